@@ -7,16 +7,14 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use config::{Config, Origin};
-use net::boot::Ready;
+use net::boot::{CONTROLLERS_FILE, Ready};
 
 use crate::args::ServeArgs;
 use crate::loggers::Levels;
 
 /// Runs the broker. Errors are printed here, because each kind has its own exit code.
 pub(crate) fn run(args: &ServeArgs) -> ExitCode {
-    let (file, data) = (args.config.as_deref(), args.data.as_deref());
-    let settings = Settings { config: file, data, set: &args.set };
-    let config = match configure(&settings, args.listen.as_deref()) {
+    let config = match configure_node(args) {
         Ok(config) => config,
         Err(message) => {
             tell(&message);
@@ -33,6 +31,27 @@ pub(crate) fn run(args: &ServeArgs) -> ExitCode {
     }
 }
 
+/// The configuration of `serve`. A node that has been in a cluster needs neither `--cluster` nor
+/// `--join` again.
+fn configure_node(args: &ServeArgs) -> Result<Config, String> {
+    let (file, data) = (args.config.as_deref(), args.data.as_deref());
+    let settings = Settings { config: file, data, set: &args.set };
+    let mut flags = Vec::new();
+    if let Some(listen) = &args.listen {
+        flags.push(("--listen", "listeners", config::listener::from_host_port(listen)?));
+    }
+    let cluster = ("--cluster", "odradek.cluster", "true".to_owned());
+    flags.extend(args.cluster.then(|| cluster.clone()));
+    flags.extend(args.join.clone().map(|join| ("--join", "odradek.join", join)));
+    let config = configure(&settings, &flags)?;
+    let has_joined = config.log_dirs().iter().any(|dir| dir.join(CONTROLLERS_FILE).exists());
+    if !has_joined || config.is_joinable() || !config.bootstrap_servers().is_empty() {
+        return Ok(config);
+    }
+    flags.push(cluster);
+    configure(&settings, &flags)
+}
+
 /// Sources of a node's configuration, except for flags that only one command has.
 pub(crate) struct Settings<'a> {
     /// The file given with `--config`.
@@ -44,8 +63,11 @@ pub(crate) struct Settings<'a> {
 }
 
 /// Builds the configuration. Later sources override earlier ones: file, environment, `--data` and
-/// `--listen`, `--set`.
-pub(crate) fn configure(settings: &Settings<'_>, listen: Option<&str>) -> Result<Config, String> {
+/// `flags`, `--set`. Each of `flags` is an option, with the key and the value that it stands for.
+pub(crate) fn configure(
+    settings: &Settings<'_>,
+    flags: &[(&'static str, &str, String)],
+) -> Result<Config, String> {
     let mut builder = Config::builder().host_name(host_name);
     if let Some(file) = settings.config {
         builder = builder.file(file);
@@ -61,9 +83,8 @@ pub(crate) fn configure(settings: &Settings<'_>, listen: Option<&str>) -> Result
         })?;
         builder = builder.put("log.dirs", dir, Origin::Flag("--data"));
     }
-    if let Some(listen) = listen {
-        let listeners = config::listener::from_host_port(listen)?;
-        builder = builder.put("listeners", &listeners, Origin::Flag("--listen"));
+    for (flag, key, value) in flags {
+        builder = builder.put(key, value, Origin::Flag(flag));
     }
     let builder = settings.set.iter().fold(builder, |builder, set| builder.set(set));
     builder.build().map_err(|errors| errors.to_string())

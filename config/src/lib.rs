@@ -36,6 +36,7 @@ mod file;
 mod group;
 mod jaas;
 mod jaas_file;
+mod join;
 mod layer;
 mod load;
 mod memory;

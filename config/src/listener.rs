@@ -64,9 +64,9 @@ pub struct HostPort {
 /// A parsed `NAME://HOST:PORT`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Address {
-    name: String,
-    host: String,
-    port: u16,
+    pub(crate) name: String,
+    pub(crate) host: String,
+    pub(crate) port: u16,
 }
 
 impl Listener {
@@ -205,6 +205,12 @@ pub fn is_wildcard(host: &str) -> bool {
     host.is_empty()
         || host.parse() == Ok(IpAddr::V4(Ipv4Addr::UNSPECIFIED))
         || host.parse() == Ok(IpAddr::V6(Ipv6Addr::UNSPECIFIED))
+}
+
+/// Whether a host is one that only its own machine reaches. Names are not resolved.
+#[must_use]
+pub fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 pub(crate) fn parse_addresses(parts: &[String]) -> Result<Vec<Address>, String> {

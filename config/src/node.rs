@@ -20,7 +20,7 @@ use crate::stores::{self, Stores};
 use crate::table::{Key, Scope, Standing};
 use crate::tls::{self, Tls};
 use crate::value::{self, Value};
-use crate::{group, jaas_file, providers};
+use crate::{group, jaas_file, join, providers};
 
 /// One broker's configuration at one moment. Cloning is cheap, and clones may go to any core.
 ///
@@ -48,7 +48,7 @@ impl fmt::Debug for Inner {
 }
 
 /// Values derived from keys that are read only at startup.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct AtStart {
     listeners: Vec<Listener>,
     advertised: Vec<Advertised>,
@@ -102,7 +102,7 @@ impl Config {
     /// validated individually.
     pub(crate) fn from_start(start: Start) -> Result<Self, LoadError> {
         let Start { fixed, mut of_listeners, jaas_file, mut idle, host_name } = start;
-        let layers = Layers { fixed: Arc::new(fixed), ..Layers::default() };
+        let layers = join::with_controller_listener(fixed)?;
         let settings = Settings::read(|key| layers.effective(key));
         providers::note_used(&settings, &mut idle);
         let fault = |(key, message): (&str, String)| {
@@ -223,6 +223,28 @@ impl Config {
             topic_defaults: self.inner.topic_defaults.clone(),
             stores: self.inner.stores.clone(),
             start: Arc::clone(&self.inner.start),
+            layers,
+        };
+        Self { inner: Arc::new(inner) }
+    }
+
+    /// This configuration with what a [joinable](Settings::is_joinable) node has learnt from its
+    /// log directories or its cluster: the ids, and further controllers to contact.
+    #[must_use]
+    pub fn as_member(&self, node_id: i32, cluster_id: &str, controllers: &[HostPort]) -> Self {
+        let mut fixed = BTreeMap::clone(&self.inner.layers.fixed);
+        let (node_id, cluster_id) = (Value::Int(node_id.into()), Value::Text(cluster_id.into()));
+        for (key, value) in [("node.id", node_id), ("cluster.id", cluster_id)] {
+            fixed.entry(key).or_insert(Static { value, origin: Origin::Flag("--join") });
+        }
+        let layers = Layers { fixed: Arc::new(fixed), ..self.inner.layers.clone() };
+        let mut start = AtStart::clone(&self.inner.start);
+        start.members.add_servers(controllers);
+        let inner = Inner {
+            settings: Settings::read(|key| layers.effective(key)),
+            topic_defaults: self.inner.topic_defaults.clone(),
+            stores: self.inner.stores.clone(),
+            start: Arc::new(start),
             layers,
         };
         Self { inner: Arc::new(inner) }

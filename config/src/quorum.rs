@@ -1,6 +1,6 @@
 //! The members of the metadata quorum, and this node's role in it.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use crate::client::{self, ClientSecurity};
 use crate::keys::Settings;
@@ -26,7 +26,7 @@ pub struct Voter {
 }
 
 /// The quorum as configured.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Members {
     pub(crate) roles: Roles,
     pub(crate) voters: Vec<Voter>,
@@ -34,6 +34,18 @@ pub(crate) struct Members {
     pub(crate) servers: Vec<HostPort>,
     /// Whether this node is a controller and no other is named.
     pub(crate) is_only: bool,
+}
+
+impl Members {
+    /// Adds the addresses of other controllers, which the settings do not name.
+    pub(crate) fn add_servers(&mut self, others: &[HostPort]) {
+        for other in others {
+            self.is_only = false;
+            if !self.servers.contains(other) {
+                self.servers.push(other.clone());
+            }
+        }
+    }
 }
 
 /// One of `controller.quorum.voters`, `ID@HOST:PORT`.
@@ -59,6 +71,10 @@ pub(crate) fn read(
     let voters = settings.controller_quorum_voters.iter().map(|voter| parse_voter(voter));
     let voters: Vec<Voter> =
         voters.collect::<Result<_, _>>().map_err(|why| (VOTERS, format!("{VOTERS}: {why}")))?;
+    if !voters.is_empty() && !settings.odradek_join.is_empty() {
+        let message = format!("{VOTERS}: a node with --join finds the voters itself; leave it out");
+        return Err((VOTERS, message));
+    }
     // As in Kafka, the bootstrap servers are ignored if the voters are configured.
     let servers = match voters.is_empty() {
         true => servers(settings)?,
@@ -86,10 +102,10 @@ fn servers(settings: &Settings) -> Result<Vec<HostPort>, Fault> {
 
 /// Checks that a broker-only node can find a controller.
 fn check_broker(settings: &Settings, own: &[Listener], members: &Members) -> Result<(), Fault> {
-    if members.servers.is_empty() {
+    if members.servers.is_empty() && settings.odradek_join.is_empty() {
         let message = format!(
             "process.roles = broker: a controller is missing; say where the controllers are with \
-             {VOTERS} or {SERVERS}, or remove process.roles to run a standalone node"
+             {VOTERS} or {SERVERS}, use --join, or remove process.roles to run a standalone node"
         );
         return Err((ROLES, message));
     }
@@ -118,7 +134,7 @@ pub(crate) fn check_login(
     listener: &Listener,
     own: &ClientSecurity,
 ) -> Result<(), Fault> {
-    if !listener.security.is_sasl() || members.is_only {
+    if !listener.security.is_sasl() || members.is_only && !settings.is_joinable() {
         return Ok(());
     }
     let (mechanism, name) = (&*settings.sasl_mechanism_controller_protocol, &listener.name);
@@ -196,8 +212,11 @@ fn is_own(
 ) -> bool {
     // With `--listen` there is no controller listener, so there is no port to compare.
     let port_is_own = own.is_empty() || own.iter().any(|listener| listener.port == *port);
-    let is_loopback = host.eq_ignore_ascii_case("localhost")
-        || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    // Nodes on one machine may share a port, each on a loopback address of its own.
+    let is_bound = |listener: &Listener| {
+        listener.port == *port && (listener.is_wildcard() || may_be_same(&listener.host, host))
+    };
+    let is_loopback = listener::is_loopback(host) && (own.is_empty() || own.iter().any(is_bound));
     let is_named = |address: &str| {
         let host_port = address.split_once("://").map_or(address, |(_, host_port)| host_port);
         listener::parse_host_port(host_port).is_ok_and(|(own, _)| own.eq_ignore_ascii_case(host))
@@ -210,6 +229,19 @@ fn is_own(
                 let short = name.split('.').next().unwrap_or(name);
                 name.eq_ignore_ascii_case(host) || short.eq_ignore_ascii_case(host)
             }))
+}
+
+/// Whether a listener's host may mean this loopback host. It does not if the two are different
+/// loopback addresses.
+fn may_be_same(bound: &str, loopback: &str) -> bool {
+    match (bound.parse::<IpAddr>(), loopback.parse::<IpAddr>()) {
+        (Ok(bound), _) if !bound.is_loopback() => true,
+        (Ok(bound), Ok(other)) => bound == other,
+        (Ok(ip), Err(_)) | (Err(_), Ok(ip)) => {
+            ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST
+        }
+        (Err(_), Err(_)) => true,
+    }
 }
 
 const MECHANISM: &str = "sasl.mechanism.controller.protocol";
@@ -272,6 +304,19 @@ mod tests {
         }
         for other in ["localhost:9094", "shop-2:9093", "localhost:9093,shop-2:9093"] {
             assert!(!with(other).expect(other).is_only_controller(), "{other}");
+        }
+    }
+
+    #[test]
+    fn another_loopback_address_is_another_node() {
+        let is_only = |servers: &str| {
+            let own = "listeners=PLAINTEXT://127.0.0.11:9092,CONTROLLER://127.0.0.11:9093";
+            let servers = format!("controller.quorum.bootstrap.servers={servers}");
+            load(&[own, BOTH[1], &servers]).expect("valid").is_only_controller()
+        };
+        assert!(is_only("127.0.0.11:9093"));
+        for other in ["127.0.0.12:9093", "127.0.0.11:9093,127.0.0.13:9093", "localhost:9093"] {
+            assert!(!is_only(other), "{other}");
         }
     }
 

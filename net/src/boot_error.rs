@@ -70,6 +70,9 @@ pub enum BootError {
     /// The cluster that this node is to join does not respond, or rejects it.
     #[error("cannot join the cluster: {0}")]
     Cluster(String),
+    /// The options or settings do not let this node join the cluster.
+    #[error("cannot join the cluster: {0}")]
+    Join(String),
     /// A shutdown was requested while the node waited for the cluster.
     #[error("the node was stopped during startup")]
     Stopped,
@@ -96,7 +99,7 @@ impl BootError {
             | Self::Quorum(_)
             | Self::Feature(_) => ExitCode::Data,
             Self::Stopped => ExitCode::Stopped,
-            Self::Tls { .. } | Self::TokenKeys { .. } => ExitCode::Usage,
+            Self::Tls { .. } | Self::TokenKeys { .. } | Self::Join(_) => ExitCode::Usage,
             Self::Bind { .. } => ExitCode::Bind,
             Self::Adopt(_) | Self::Cluster(_) | Self::Unclean(_) => ExitCode::Failed,
         }

@@ -12,6 +12,7 @@ mod fetch_watches;
 mod fetchers;
 mod followers;
 mod groups;
+mod joining;
 mod loads;
 mod many_cores;
 mod metadata;

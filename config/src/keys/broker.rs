@@ -29,6 +29,19 @@ keys! {
             one_of(&["broker", "controller"]), fixed,
             "Roles of this node: a broker serves clients, a controller votes in the metadata \
              quorum. A node can have both.";
+        "odradek.cluster" odradek_cluster: Bool = false, fixed,
+            "Whether other nodes may join this one, as with `--cluster`. Unless `listeners` has a \
+             controller listener, the node opens one on the port after its inter-broker \
+             listener. With empty log directories it rejoins its former cluster, or else begins \
+             a new one.";
+        "odradek.join" odradek_join: List, checked(bootstrap_servers, BOOTSTRAP_SERVERS), fixed,
+            example("10.0.0.1:9092"),
+            "Inter-broker addresses of nodes of the cluster to join, as with `--join`. The \
+             controller gives the node its id, unless `node.id` is set. The node opens a \
+             controller listener as for `odradek.cluster`.";
+        "odradek.cluster.listen.ms" odradek_cluster_listen_ms: IntMillis = 3_000, min(0), fixed,
+            "How long an empty node with `odradek.cluster` listens for its former cluster before \
+             it begins a new one. Keep it above `controller.quorum.fetch.timeout.ms`.";
         "broker.rack" broker_rack: OptText, fixed, example("rack-1"),
             "Rack or availability zone of this node.";
         "log.dirs" log_dirs: List = "./data", checked(log_dirs, LOG_DIRS), fixed,
@@ -185,7 +198,9 @@ keys! {
              down.";
         "initial.broker.registration.timeout.ms" initial_broker_registration_timeout_ms: IntMillis = 60_000,
             min(1), fixed,
-            "How long a starting broker tries to register with the controller before it exits.";
+            "How long a starting broker tries to register with the controller before it exits. \
+             Unless it is set, a node that is a controller too, or that joins by `odradek.join`, \
+             waits for the other nodes without a limit.";
         "controller.quorum.auto.join.enable" controller_quorum_auto_join_enable: Bool = false, fixed,
             "Whether a controller that is not a voter adds itself to the quorum. A controller \
              that is listed in `controller.quorum.voters` always does.";

@@ -113,6 +113,7 @@ mod groups;
 pub(crate) mod heartbeat;
 mod incremental_alter_configs;
 pub(crate) mod init_producer_id;
+mod join_cluster;
 pub(crate) mod join_group;
 pub(crate) mod leave_group;
 mod list_config_resources;
@@ -362,4 +363,5 @@ apis! {
     UpdateRaftVoter: update_raft_voter(UpdateRaftVoterRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(8 KiB);
     UnregisterController: unregister_controller(whole) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(4 KiB);
     DescribeFacts: describe_facts(whole) ordered, on(Both), needs(either(Describe, ClusterAction)), budget(256 KiB);
+    JoinCluster: join_cluster(JoinClusterRequest) ordered, on(Both), needs(cluster(ClusterAction)), budget(16 KiB);
 }

@@ -93,6 +93,7 @@ fn with_one_code(cx: &Cx, code: ErrorCode) -> Option<Reply> {
         ListConfigResources: list_config_resources::ListConfigResourcesResponse { throttle_time_ms },
         AddRaftVoter: add_raft_voter::AddRaftVoterResponse { throttle_time_ms, error_message },
         RemoveRaftVoter: remove_raft_voter::RemoveRaftVoterResponse { throttle_time_ms, error_message },
+        JoinCluster: join_cluster::JoinClusterResponse { throttle_time_ms, error_message },
         UpdateRaftVoter: update_raft_voter::UpdateRaftVoterResponse { throttle_time_ms },
         UnregisterController: unregister_controller::UnregisterControllerResponse { throttle_time_ms, error_message },
     }

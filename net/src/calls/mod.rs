@@ -64,8 +64,8 @@ use self::metadata::{
 use self::node::{ClosePartitions, DrainConnections};
 use self::produce::ProduceCall;
 use self::quorum::{
-    AwaitMetadataLog, ChangeVoters, DescribeLeader, GetQuorumLeader, ReadMetadataLog, ReadSnapshot,
-    VoterRequest,
+    AdmitNode, AwaitMetadataLog, ChangeVoters, DescribeLeader, GetQuorumLeader, ListControllers,
+    ReadMetadataLog, ReadSnapshot, VoterRequest,
 };
 use self::sessions::SessionCall;
 use self::transactions::{
@@ -158,6 +158,8 @@ macro_rules! every_call {
             VoterRequest -> quorum::VoterResponse;
             DescribeLeader -> Option<quorum::KnownLeader>;
             ChangeVoters -> quorum::VotersChanged;
+            ListControllers -> quorum::ListedControllers;
+            AdmitNode -> quorum::NodeAdmitted;
             JoinGroup -> groups::JoinOutcome, cancellable;
             SyncGroup -> groups::SyncOutcome, cancellable;
             GroupHeartbeat -> groups::ClassicHeartbeatOutcome;

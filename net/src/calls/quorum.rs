@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::listener::HostPort;
 use engine::buf::Slice;
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::partition::EpochEnd;
+use replication::controller::admit::Applicant;
 use replication::quorum::{
     Answer, Known, ReplicaKey, Request, SnapshotId, VoterChange, VoterEndpoint,
 };
@@ -100,6 +102,18 @@ pub(crate) struct ChangeVoters {
 
 /// The result of a voter change, with Kafka's error code and a message on failure.
 pub(crate) type VotersChanged = Result<(), Failure>;
+
+/// Requests the controllers' addresses, for a node that wants to join.
+pub(crate) struct ListControllers;
+
+/// The addresses, with the active controller's first. Fails if the cluster takes no other nodes.
+pub(crate) type ListedControllers = Result<Vec<HostPort>, Failure>;
+
+/// Admits a node, and returns its id; served by the active controller.
+pub(crate) struct AdmitNode(pub(crate) Applicant);
+
+/// The id of a node that was admitted.
+pub(crate) type NodeAdmitted = Result<BrokerId, Failure>;
 
 /// A quorum request from another voter to this one.
 pub(crate) struct VoterRequest {

@@ -1,5 +1,6 @@
 //! A standby controller maintains its own entry in the voter set: it reports its endpoints to the
-//! leader, and requests to be added if it should be a voter and is not.
+//! leader, and requests to be added if it should be a voter and is not. The active controller
+//! [keeps the voters complete](super::seats) instead.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,17 +13,31 @@ use wire::msg::update_raft_voter::{
     self as update, UpdateRaftVoterRequest, UpdateRaftVoterResponse,
 };
 
+use super::ControllerCore;
+use super::remote::active_controller;
+use super::seats::Reminder;
 use crate::peer::{Endpoint, PeerError};
 use crate::quorum::MetadataReplica;
 
 /// Keeps this controller's entry in the voter set up to date, until the node stops.
-pub(super) async fn run(replica: Rc<MetadataReplica>) {
+pub(super) async fn run(core: Rc<ControllerCore>, replica: Rc<MetadataReplica>) {
     let (mut reported_in, mut last) = (None, None);
+    let (mut others_lost, mut own_lost) = (Reminder::default(), Reminder::default());
     while !replica.core.is_draining() {
         replica.core.rt.sleep(INTERVAL).await;
+        if let Some(active) = active_controller(&core) {
+            active.keep_seats(&mut others_lost).await;
+        }
         let Some(leader) = replica.active_controller() else { continue };
         let epoch = replica.epoch();
         let place = replica.place();
+        if own_lost.is_due(core.rt.now(), matches!(place, Place::Replaced(_))) {
+            tracing::warn!(
+                "this controller has lost its vote, because its disk is not the one that voted; \
+                 run `odradek quorum add {}` to give it back",
+                core.node.id
+            );
+        }
         let outcome = match place {
             Place::Fine => continue,
             // A static voter reports its endpoints once to each leader.

@@ -69,7 +69,7 @@ pub(crate) async fn check(
             check_alone(rt, config, listeners, found, Some(replayed)).await
         }
         _ => {
-            if config.is_only_controller() {
+            if config.is_only_controller() && !config.is_joinable() {
                 tracing::warn!(
                     "the quorum has other voters, but this node's settings name none of them, so on an empty \
                      disk it would begin a second cluster; set controller.quorum.bootstrap.servers to all \

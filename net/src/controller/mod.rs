@@ -13,15 +13,18 @@
 //! its response only after the broker has applied it; a slow data disk delays that, but not the
 //! commit. Callers use the [`link`].
 
+mod admission;
 mod auto_join;
 pub(crate) mod check;
 mod fast_fencing;
 pub(crate) mod link;
+pub(crate) mod member;
 mod producer_ids;
 mod proposal;
 mod registration;
 mod remote;
 mod requests;
+mod seats;
 mod state;
 pub(crate) mod term;
 mod upkeep;

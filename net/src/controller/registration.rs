@@ -4,6 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use replication::backoff::Backoff;
 use replication::controller::activate::RegisterController;
 use wire::error_code::ErrorCode;
 use wire::msg::controller_registration::{
@@ -16,8 +17,11 @@ use crate::quorum::MetadataReplica;
 /// Registers this controller whenever the metadata lacks its incarnation id, until the node stops.
 pub(super) async fn run(replica: Rc<MetadataReplica>, own: RegisterController) {
     let core = &replica.core;
+    // Begin with short pauses: tools show no address for this controller until it has registered.
+    let mut backoff = Backoff::new(FIRST_INTERVAL, INTERVAL);
     while !core.is_draining() {
-        core.rt.sleep(INTERVAL).await;
+        core.rt.sleep(backoff.pause()).await;
+        backoff.grow();
         let known = replica.committed(|loader| {
             let image = loader.image();
             let controller = image.controllers().get(own.id);
@@ -31,6 +35,8 @@ pub(super) async fn run(replica: Rc<MetadataReplica>, own: RegisterController) {
         }
         match register(&replica, &own).await {
             Ok(ErrorCode::NONE) => {}
+            // The leader has been elected, and its controller is not active yet.
+            Ok(ErrorCode::NOT_CONTROLLER) => {}
             Ok(code) => tracing::warn!(
                 "the active controller rejected this controller's registration, will retry: {}",
                 code.name()
@@ -71,5 +77,6 @@ async fn register(
     Ok(ErrorCode(response.error_code))
 }
 
+const FIRST_INTERVAL: Duration = Duration::from_millis(50);
 const INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(2);

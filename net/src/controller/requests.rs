@@ -130,6 +130,11 @@ impl Serve<ControllerCore> for DescribeQuorum {
                 }
             }
         });
+        // A static voter that has not registered yet has its address in the settings.
+        for (id, endpoints) in described.nodes.iter_mut().filter(|(_, known)| known.is_empty()) {
+            let name = core.node.config.controller_listener_name();
+            endpoints.extend(replica.address_of(*id).map(|it| endpoint(name, &it.host, it.port)));
+        }
         Ok(described)
     }
 }

@@ -74,7 +74,8 @@ impl Terms {
         let registering = registration::run(Rc::clone(&self.replica), self.registration());
         let rt = &self.replica.core.rt;
         rt.spawn("controller-registration", registering).detach();
-        rt.spawn("voter-place", auto_join::run(Rc::clone(&self.replica))).detach();
+        let placing = auto_join::run(Rc::clone(&self.core), Rc::clone(&self.replica));
+        rt.spawn("voter-place", placing).detach();
         let mut active = first;
         loop {
             if let Some(active) = active.take() {

@@ -25,10 +25,33 @@ impl Serve<ControllerCore> for ChangeVoters {
         let Some(active) = active_controller(&core) else {
             return Err(Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER));
         };
-        let change = match change {
-            VoterChange::Add(key, voter) => active.checked_addition(key, voter).await?,
-            change => change,
-        };
+        match change {
+            VoterChange::Add(key, voter) => {
+                active.replica.may_add(key).map_err(to_failure)?;
+                active.change_and_commit(active.with_levels(key, voter).await?, timeout).await?;
+                active.note_no_vote(key, false).await
+            }
+            VoterChange::Remove(key) if active.replica.is_voter(key) => {
+                // The note comes first, or the controller would give the vote back at once.
+                active.note_no_vote(key, true).await?;
+                let removed = active.change_and_commit(change, timeout).await;
+                if active.replica.is_voter(key) {
+                    active.note_no_vote(key, false).await?;
+                }
+                removed
+            }
+            change => active.change_and_commit(change, timeout).await,
+        }
+    }
+}
+
+impl ActiveController {
+    /// Makes a voter change, and waits up to `timeout` for its commit.
+    pub(super) async fn change_and_commit(
+        &self,
+        change: VoterChange,
+        timeout: Option<Duration>,
+    ) -> VotersChanged {
         let what = match &change {
             VoterChange::Add(key, _) => format!("controller {} becomes a voter", key.id.0),
             VoterChange::Remove(key) => format!("controller {} is no longer a voter", key.id.0),
@@ -37,10 +60,10 @@ impl Serve<ControllerCore> for ChangeVoters {
             }
             _ => "the voter set is stored in the metadata log from now on".to_owned(),
         };
-        let Some(proposal) = active.change_voters(change).await? else { return Ok(()) };
+        let Some(proposal) = self.change_voters(change).await? else { return Ok(()) };
         tracing::info!("the metadata quorum changes: {what}");
         let Some(timeout) = timeout else { return Ok(()) };
-        match select(pin!(active.replica.await_commit(proposal)), core.rt.sleep(timeout)).await {
+        match select(pin!(self.replica.await_commit(proposal)), self.core.rt.sleep(timeout)).await {
             Either::Left((Ok(()), _)) => Ok(()),
             Either::Left((Err(_), _)) => Err(Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
             Either::Right(_) => Err(Failure::new(
@@ -50,9 +73,7 @@ impl Serve<ControllerCore> for ChangeVoters {
             )),
         }
     }
-}
 
-impl ActiveController {
     /// Writes a voter change to the metadata log, between the controller's own records. Returns `None` if
     /// there was nothing to write.
     async fn change_voters(&self, change: VoterChange) -> Result<Option<Proposal>, Failure> {
@@ -66,12 +87,11 @@ impl ActiveController {
 
     /// Requests the supported range of `kraft.version` from a new voter. A node that does not
     /// respond could not vote either, and would only make the majority larger.
-    async fn checked_addition(
+    pub(super) async fn with_levels(
         &self,
         key: ReplicaKey,
         voter: Voter,
     ) -> Result<VoterChange, Failure> {
-        self.replica.may_add(key).map_err(to_failure)?;
         let Some(endpoint) = self.replica.listener_among(&voter.endpoints) else {
             let why = "a voter needs a listener by which the others reach it";
             return Err(Failure::new(ErrorCode::INVALID_REQUEST, why));

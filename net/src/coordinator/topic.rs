@@ -28,7 +28,9 @@ pub(crate) fn new_topic(
     // The topic keeps its replication factor for good, so wait for enough brokers rather than lower it. While
     // the factor exceeds the number of brokers, the controller rejects the topic and the client retries.
     let replicas = |key: &str, wanted: i16| {
-        let waits = config.origin(key).is_some() || uptime < WAIT_FOR_BROKERS;
+        // In a cluster that nodes join, it gains replicas when they come.
+        let waits =
+            config.origin(key).is_some() || uptime < WAIT_FOR_BROKERS && !config.is_joinable();
         if waits && !config.is_only_controller() { wanted } else { wanted.min(brokers(image)) }
     };
     match name {

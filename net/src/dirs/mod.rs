@@ -10,6 +10,7 @@
 //!
 //! Log lines name a `target`, because users set their level by the loggers `net.node` and `net.boot`.
 
+pub(crate) mod controllers;
 mod offline;
 mod replay;
 

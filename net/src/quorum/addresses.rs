@@ -8,11 +8,13 @@
 use std::collections::BTreeMap;
 
 use engine::ids::BrokerId;
+use replication::controller::notes::Note;
 use replication::quorum::{Known, VoterEndpoint};
 use wire::plant::Plant;
 
 use super::MetadataReplica;
 use super::leader_address::LeaderAddress;
+use crate::dirs::controllers::ADDRESSES_MAX;
 use crate::peer::Endpoint;
 
 impl MetadataReplica {
@@ -55,6 +57,31 @@ impl MetadataReplica {
             }
         }
         found
+    }
+
+    /// The voters, and then the other controllers that were started with `--cluster` or `--join`.
+    /// This node may be among them.
+    pub(crate) fn known_controllers(&self) -> Vec<(BrokerId, Endpoint)> {
+        let mut ids: Vec<BrokerId> = self.quorum.borrow().voters().ids().collect();
+        self.committed(|loader| {
+            let registered = loader.image().controllers().iter().map(|controller| controller.id);
+            let is_other =
+                |id: &BrokerId| !ids.contains(id) && Note::Member(*id).is_set(loader.image());
+            let others: Vec<_> = registered.filter(is_other).collect();
+            ids.extend(others);
+        });
+        let address = |id| Some((id, self.address_of(id).or_else(|| self.registered_address(id))?));
+        ids.into_iter().filter_map(address).take(ADDRESSES_MAX).collect()
+    }
+
+    /// The address in a controller's registration.
+    pub(super) fn registered_address(&self, controller: BrokerId) -> Option<Endpoint> {
+        let name = self.core.node.config.controller_listener_name();
+        self.committed(|loader| {
+            let all = &loader.image().controllers().get(controller)?.endpoints;
+            let named = all.iter().find(|it| it.name.eq_ignore_ascii_case(name)).or(all.first())?;
+            Some(Endpoint { host: named.host.to_string(), port: named.port })
+        })
     }
 
     /// Records the leader's address as given in a request or response.

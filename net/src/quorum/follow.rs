@@ -111,9 +111,13 @@ impl MetadataReplica {
     ///
     /// # Errors
     /// If no controller responds within `initial.broker.registration.timeout.ms`, or it belongs to
-    /// another cluster.
+    /// another cluster. Unless that key is set, a controller waits without a limit, because the
+    /// others may need its vote, and so does a node that has joined.
     pub(crate) async fn catch_up(self: &Rc<Self>) -> Result<(), BootError> {
-        let timeout = self.core.node.config.initial_broker_registration_timeout_ms;
+        let config = &self.core.node.config;
+        let timeout = config.initial_broker_registration_timeout_ms;
+        let has_limit = config.origin("initial.broker.registration.timeout.ms").is_some()
+            || !config.roles().controller && !config.is_joinable();
         let deadline = self.core.rt.now() + millis(timeout);
         loop {
             let committed = self.follower_state.committed.get();
@@ -129,7 +133,7 @@ impl MetadataReplica {
                     return Err(BootError::Mismatch(failure.to_string()));
                 }
                 Some(FollowError::Defect(reason)) => return Err(BootError::Metadata(reason)),
-                failure if self.core.rt.now() >= deadline => {
+                failure if has_limit && self.core.rt.now() >= deadline => {
                     let last =
                         failure.map_or("still catching up".to_owned(), |last| last.to_string());
                     return Err(BootError::Cluster(format!(

@@ -18,6 +18,11 @@ impl MetadataReplica {
         self.quorum.borrow().voters().voters.len()
     }
 
+    /// Whether a replica is in the newest voter set, committed or not.
+    pub(crate) fn is_voter(&self, key: ReplicaKey) -> bool {
+        self.quorum.borrow().voters().has(key)
+    }
+
     /// Checks whether a replica could be added as a voter now.
     pub(crate) fn may_add(&self, key: ReplicaKey) -> Result<(), VoterRefusal> {
         self.quorum.borrow().may_add(key)

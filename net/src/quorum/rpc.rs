@@ -53,6 +53,21 @@ impl MetadataReplica {
         self.core.rt.spawn("voter", sending).detach();
     }
 
+    /// Announces this leader to a controller that does not vote. If it has lost its disk, it learns
+    /// of its cluster in this way. The response does not matter.
+    pub(crate) fn invite(self: &Rc<Self>, id: BrokerId) {
+        let Some((endpoint, epoch)) = self.registered_address(id).zip(self.leader_epoch()) else {
+            return;
+        };
+        let replica = Rc::clone(self);
+        let inviting = async move {
+            let (peers, node) = (&replica.core.peers.controllers, &replica.core.node);
+            let absent = Voter { peers, endpoint: &endpoint, node, id };
+            drop(absent.begin_epoch(node.id, epoch, None).await);
+        };
+        self.core.rt.spawn("invitation", inviting).detach();
+    }
+
     /// Reports to the simulator that this node casts the vote in `request`.
     pub(super) fn report_vote(&self, request: &Request) {
         if let Request::Vote(vote) = request

@@ -14,8 +14,8 @@
 //! - **InitProducerId** 6 is unstable in 4.3 and not offered.
 //! - Keys 4–7 (LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown) were removed and are
 //!   reserved.
-//! - **DescribeFacts** is Odradek's own. It is announced by a [capability](ApiKey::capability), so
-//!   Kafka's clients never see its key.
+//! - **DescribeFacts** and **JoinCluster** are Odradek's own. Each is announced by a
+//!   [capability](ApiKey::capability), so Kafka's clients never see its key.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -122,6 +122,7 @@ impl ApiKey {
     pub const fn capability(self) -> Option<&'static str> {
         match self {
             Self::DescribeFacts => Some(crate::msg::describe_facts::CAPABILITY),
+            Self::JoinCluster => Some(crate::msg::join_cluster::CAPABILITY),
             _ => None,
         }
     }
@@ -260,6 +261,7 @@ api_keys! {
     92 DeleteShareGroupOffsets 0..=0 flexible 0;
     94 UnregisterController 0..=0 flexible 0;
     21000 DescribeFacts 0..=0 flexible 0;
+    21001 JoinCluster 0..=0 flexible 0;
 }
 
 #[cfg(test)]
@@ -268,7 +270,7 @@ mod tests {
 
     #[test]
     fn keys_come_back() {
-        assert_eq!(ApiKey::ALL.len(), 91);
+        assert_eq!(ApiKey::ALL.len(), 92);
         for api in ApiKey::ALL {
             assert_eq!(ApiKey::from_key(api.key()), Some(*api));
             assert!(api.min_version() <= api.max_version(), "{api}");

@@ -259,4 +259,5 @@ apis! {
     unregister_controller UnregisterController
         UnregisterControllerRequest => UnregisterControllerResponse<'b>;
     describe_facts DescribeFacts DescribeFactsRequest => DescribeFactsResponse;
+    join_cluster JoinCluster JoinClusterRequest<'a> => JoinClusterResponse<'b>;
 }

@@ -67,6 +67,7 @@ impl Controller {
         }
         let mut cleared = if self.elr_enabled() { cleared_elr(&records) } else { Vec::new() };
         records.append(&mut cleared);
+        records.extend(self.note_of_min_isr(&records));
         self.decide(records, outcomes)
     }
 

@@ -101,12 +101,13 @@ impl Controller {
         records: &mut Vec<MetadataRecord>,
     ) -> Result<CreatedTopic, Refusal> {
         self.check_name(&topic.name)?;
-        let configs = self.check_configs(&topic.configs, topic.internal)?;
+        let mut configs = self.check_configs(&topic.configs, topic.internal)?;
         let mut partitions = if topic.assignments.is_empty() {
             self.place_new_topic(turn, topic)?
         } else {
             self.assigned(topic)?
         };
+        self.add_default_min_isr(&mut configs, &partitions);
         let id = turn.random.topic_id();
         records.push(TopicRecord { name: topic.name.clone(), topic_id: id.0 }.into());
         self.write_configs(&topic.name, &configs, records);
@@ -230,7 +231,7 @@ impl Controller {
             count => usize::try_from(count).expect("positive"),
         };
         let factor = match topic.replication_factor {
-            -1 => i16::try_from(self.config.default_replication_factor).unwrap_or(i16::MAX),
+            -1 => self.default_replication_factor(),
             factor => factor,
         };
         let unable = |why: &dyn std::fmt::Display| {
@@ -356,7 +357,9 @@ impl Controller {
     pub(super) fn usable_brokers(&self) -> Vec<UsableBroker> {
         let brokers = self.image.brokers().iter();
         let usable = brokers
-            .filter(|broker| !broker.in_controlled_shutdown && broker.has_open_directory())
+            // As in Kafka, a broker whose shutdown has ended counts like any other fenced one.
+            .filter(|broker| broker.fenced || !broker.in_controlled_shutdown)
+            .filter(|broker| broker.has_open_directory())
             .map(|broker| UsableBroker {
                 id: broker.id,
                 rack: broker.rack.as_ref().map(ToString::to_string),

@@ -19,6 +19,7 @@
 
 pub mod acls;
 pub mod activate;
+pub mod admit;
 pub mod adopt;
 pub mod brokers;
 pub mod change;
@@ -26,6 +27,7 @@ pub mod configs;
 pub mod create;
 pub mod create_partitions;
 pub mod credentials;
+mod defaults;
 pub mod delete;
 pub mod directories;
 pub mod elect;

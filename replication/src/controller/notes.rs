@@ -15,7 +15,11 @@ pub enum Note {
     /// The cluster was made by `--cluster` or `--join`, so it chooses its voters and replication
     /// factors itself.
     Joinable,
-    /// The node was started with `--cluster` or `--join`. The value is its controller address.
+    /// An operator has set the cluster's default `min.insync.replicas`. The value alone does not
+    /// show that, because every cluster begins with one.
+    MinIsrChosen,
+    /// The node was started with `--cluster` or `--join`. The value is its controller
+    /// address, or its inter-broker address if it is no controller.
     Member(BrokerId),
     /// The broker has joined, and has not had its share of replicas and leaders yet. The note is
     /// written with the id, so the broker may not be registered yet.
@@ -49,7 +53,7 @@ impl Note {
     #[must_use]
     pub fn node(self) -> Option<BrokerId> {
         match self {
-            Self::Joinable => None,
+            Self::Joinable | Self::MinIsrChosen => None,
             Self::Member(id) | Self::AwaitsShare(id) | Self::NoVote(id) | Self::Removed(id) => {
                 Some(id)
             }
@@ -71,7 +75,8 @@ impl Note {
 
     fn key(self) -> String {
         match self {
-            Self::Joinable => JOINABLE.to_owned(),
+            Self::Joinable => "odradek.joinable".to_owned(),
+            Self::MinIsrChosen => "odradek.min.isr.chosen".to_owned(),
             Self::Member(id) => format!("odradek.member.{id}"),
             Self::AwaitsShare(id) => format!("odradek.awaits.share.{id}"),
             Self::NoVote(id) => format!("odradek.no.vote.{id}"),
@@ -80,12 +85,10 @@ impl Note {
     }
 
     fn parse(key: &str) -> Option<Self> {
-        if key == JOINABLE {
-            return Some(Self::Joinable);
-        }
-        let id = BrokerId(key.rsplit_once('.')?.1.parse().ok()?);
-        let about = [Self::Member, Self::AwaitsShare, Self::NoVote, Self::Removed];
-        about.into_iter().map(|note| note(id)).find(|note| note.key() == key)
+        let id = key.rsplit_once('.')?.1.parse().ok().map(BrokerId);
+        let of_node = [Self::Member, Self::AwaitsShare, Self::NoVote, Self::Removed];
+        let of_node = of_node.into_iter().filter_map(|note| id.map(note));
+        of_node.chain([Self::Joinable, Self::MinIsrChosen]).find(|note| note.key() == key)
     }
 }
 
@@ -111,4 +114,3 @@ fn resource() -> ConfigResource {
 
 /// The value of a note that is only set or not.
 pub const SET: &str = "true";
-const JOINABLE: &str = "odradek.joinable";

@@ -1,3 +1,4 @@
+mod joining;
 mod recovery;
 
 use super::adopt::{AdoptPartition, AdoptTopic, AdoptTopics};

@@ -26,6 +26,7 @@
 //! | `blank` | a voter that may have lost its disk, its log or its votes |
 //! | `invariants` | what is checked after every event |
 //! | `membership` | voters that are added, removed and updated |
+//! | `seats` | which observers become voters by themselves |
 //! | `messages` | what voters say to each other |
 
 mod blank;
@@ -39,6 +40,7 @@ mod membership;
 mod messages;
 mod recover;
 pub mod retention;
+pub mod seats;
 pub mod snapshot;
 mod vote;
 pub mod voters;

@@ -24,7 +24,7 @@ use crate::serve::{Settings, configure};
 pub(crate) fn run(args: &AdoptArgs) -> ExitCode {
     let settings =
         Settings { config: args.config.as_deref(), data: args.data.as_deref(), set: &args.set };
-    let config = match configure(&settings, None) {
+    let config = match configure(&settings, &[]) {
         Ok(config) => config,
         Err(message) => {
             eprintln!("odradek: {message}");

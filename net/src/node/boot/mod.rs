@@ -11,6 +11,9 @@
 //! detected before the disk is changed, and reported with its remedy.
 
 mod acls;
+mod apply;
+mod arrive;
+mod callers;
 mod cluster_id;
 pub(crate) mod stop;
 
@@ -39,12 +42,13 @@ use crate::broker::Broker;
 use crate::broker::{availability, background, checkpoint_files, moves, replicas};
 use crate::conn::{self, listen};
 use crate::controller::term::Terms;
-use crate::controller::{ActiveController, check};
+use crate::controller::{ActiveController, check, member};
 use crate::core::certificates::{self, Certificates, Outgoing};
 use crate::core::node::{Listening, Node};
 use crate::core::token_keys::TokenKeys;
 use crate::core::{Core, Notice};
-use crate::dirs::{Dirs, Found, Worker, Workers, random_id};
+pub use crate::dirs::controllers::CONTROLLERS_FILE;
+use crate::dirs::{Dirs, Found, Worker, Workers, controllers, random_id};
 use crate::loggers::Loggers;
 use crate::mesh::Msg;
 use crate::node::adopt;
@@ -424,6 +428,7 @@ async fn prepare(
     listeners: &[Listener],
     workers: Workers,
 ) -> Result<(Arc<Node>, Dirs, Checked), BootError> {
+    let config = arrive::arrive(rt, config, purpose, listeners).await?;
     let (clients, controllers) = listeners.split_at(listeners.len().min(config.listeners().len()));
     let listening =
         listening(rt, &config, config.listeners(), config.advertised(), clients).await?;
@@ -475,7 +480,14 @@ async fn take_directories(
         }
     }
     // All checks have passed, and nothing on disk has been changed yet.
-    Ok((found.take(rt, config, workers).await?, checked))
+    let dirs = found.take(rt, config, workers).await?;
+    // Before there is a metadata log, or the next start could take this node for a lone one.
+    let others = config.bootstrap_servers();
+    let has_joined = config.is_joinable() && !config.is_only_controller();
+    if has_joined && controllers::read(rt, config.log_dirs()).await.is_none() {
+        controllers::write(rt, &dirs.contents, others).await.map_err(BootError::Metadata)?;
+    }
+    Ok((dirs, checked))
 }
 
 /// Starts the other cores.
@@ -525,6 +537,10 @@ async fn serve(
     for (index, listener) in listeners.iter().enumerate().take(core.node.listeners.len()) {
         let accept = listen::accept(Rc::clone(core), listener.clone(), index);
         core.rt.spawn("accept", accept).detach();
+    }
+    if core.node.config.is_joinable() {
+        let keeping = member::run(Rc::clone(&core.controller), Rc::clone(&roles.replica));
+        core.rt.spawn("member", keeping).detach();
     }
     if core.node.has_certificates() {
         core.rt.spawn("certificates", renew(Rc::clone(core))).detach();
@@ -597,7 +613,7 @@ async fn bind(rt: &Rt, config: &Config) -> Result<Vec<Listener>, BootError> {
     }
     // In a cluster, the port refuses connections until this node serves. Clients then go to other
     // brokers, and the controller sees that the previous process has exited.
-    if config.is_only_controller() {
+    if config.is_only_controller() && !config.is_joinable() {
         open(config, &bound)?;
     }
     Ok(bound)

@@ -1,0 +1,315 @@
+//! A node without metadata applies to its cluster for an id.
+//!
+//! ```text
+//! a join address ─ lists ─▶ controllers ─▶ the active one connects back, and gives the id
+//! a leader that calls this node's port ───▶
+//! with --cluster, if nobody responds or calls: a new cluster
+//! ```
+
+use std::cell::RefCell;
+use std::pin::pin;
+use std::time::Duration;
+
+use config::Config;
+use config::listener::{ListenerSecurity, is_loopback, parse_server};
+use engine::ids::BrokerId;
+use engine::rt::{Instant, Listener, Rt};
+use futures_util::StreamExt;
+use futures_util::future::{Either, select};
+use futures_util::stream::FuturesUnordered;
+use replication::controller::admit::Applicant;
+use wire::error_code::ErrorCode;
+
+use super::callers::{Caller, Port};
+use super::{BootError, outgoing};
+use crate::calls::Failure;
+use crate::controller::member::{self, Welcome};
+use crate::core::deadlines::millis;
+use crate::peer::{Endpoint, PeerError, Peers};
+
+/// What a node needs to contact a cluster before it has an id.
+pub(super) struct Application<'a> {
+    pub(super) rt: &'a Rt,
+    pub(super) config: &'a Config,
+    own: Applicant,
+    brokers: Peers,
+    controllers: Peers,
+}
+
+/// Why an attempt has failed, from the least to the most telling.
+#[derive(Debug)]
+pub(super) enum Setback {
+    /// No node has responded.
+    Nobody(String),
+    /// A cluster exists, and may admit this node later.
+    Later(String),
+    Never(BootError),
+}
+
+/// Pauses between attempts, and logs what the node waits for.
+pub(super) struct Waiting<'a> {
+    rt: &'a Rt,
+    deadline: Option<Instant>,
+    next_log: Instant,
+    logged: String,
+}
+
+/// Applies until the node is admitted, or begins a cluster. Returns the node's configuration.
+pub(super) async fn run(
+    application: &Application<'_>,
+    listener: Option<&Listener>,
+) -> Result<Config, BootError> {
+    let caller = RefCell::new(None);
+    let applying = pin!(application.persist(&caller));
+    let Some((listener, own)) = listener.zip(application.config.controller_listeners().first())
+    else {
+        return applying.await;
+    };
+    let is_plaintext = own.security == ListenerSecurity::Plaintext;
+    let port = Port { rt: application.rt, listener, name: &own.name, is_plaintext };
+    match select(applying, pin!(port.listen(&caller))).await {
+        Either::Left((outcome, _)) => outcome,
+        Either::Right((never, _)) => match never {},
+    }
+}
+
+impl<'a> Application<'a> {
+    pub(super) async fn new(rt: &'a Rt, config: &'a Config) -> Result<Self, BootError> {
+        let to_controllers = outgoing(rt, config.to_controllers(), "controllers").await?;
+        let to_brokers = match config.roles().broker {
+            true => outgoing(rt, config.to_brokers(), "other brokers").await?,
+            false => std::sync::Arc::clone(&to_controllers),
+        };
+        let id = config.origin("node.id").map(|_| BrokerId(config.node_id));
+        Ok(Self {
+            rt,
+            config,
+            own: Applicant { id, is_new: true, ..member::applicant(config) },
+            brokers: Peers::new(rt, CLIENT_ID, &to_brokers),
+            controllers: Peers::new(rt, CLIENT_ID, &to_controllers),
+        })
+    }
+
+    pub(super) fn waiting(&self) -> Waiting<'a> {
+        let (now, config) = (self.rt.now(), self.config);
+        let timeout = config.origin("initial.broker.registration.timeout.ms");
+        let deadline = timeout.map(|_| now + millis(config.initial_broker_registration_timeout_ms));
+        Waiting { rt: self.rt, deadline, next_log: now + QUIET, logged: String::new() }
+    }
+
+    async fn persist(&self, caller: &RefCell<Option<Caller>>) -> Result<Config, BootError> {
+        let (rt, config) = (self.rt, self.config);
+        let listen_ms = config.odradek_cluster_listen_ms;
+        let mut may_begin = config.odradek_cluster && config.roles().controller;
+        let begin_at = rt.now() + millis(listen_ms);
+        if may_begin && listen_ms > 0 {
+            tracing::info!("there is no metadata; listening {listen_ms} ms for a former cluster");
+        }
+        let mut waiting = self.waiting();
+        loop {
+            let heard = caller.borrow().clone().filter(|_| config.odradek_cluster);
+            let setback = match self.attempt(heard).await {
+                Ok(config) => return Ok(config),
+                Err(setback) => setback,
+            };
+            may_begin &= matches!(setback, Setback::Nobody(_));
+            if !may_begin {
+                waiting.after(setback).await?;
+            } else if rt.now() < begin_at || caller.borrow().is_some() {
+                rt.sleep(AGAIN).await;
+            } else {
+                tracing::info!("beginning a new cluster; other nodes join it with --join");
+                return Ok(config.clone());
+            }
+        }
+    }
+
+    async fn attempt(&self, caller: Option<Caller>) -> Result<Config, Setback> {
+        if let Some(Caller { leader: Some(leader), .. }) = &caller {
+            return self.apply_at(leader, std::slice::from_ref(leader)).await;
+        }
+        match (self.look_up().await, caller) {
+            (Ok((via, welcome)), _) => {
+                welcome.outcome.map_err(|failure| self.rejected(&via, &failure))?;
+                self.apply_at(&via, &self.others(welcome.controllers)).await
+            }
+            (Err(Setback::Nobody(_)), Some(caller)) => Err(Setback::Later(expected_by(&caller))),
+            (Err(setback), _) => Err(setback),
+        }
+    }
+
+    /// The first response of a join address that names its cluster.
+    pub(super) async fn look_up(&self) -> Result<(Endpoint, Welcome), Setback> {
+        let ask = |via: Endpoint| async move {
+            match member::send(&self.brokers, &via, None, &Applicant::default()).await {
+                Ok(Some(Welcome { cluster_id, outcome: Err(failure), .. }))
+                    if cluster_id.is_empty() =>
+                {
+                    Err(self.rejected(&via, &failure))
+                }
+                Ok(Some(welcome)) => Ok((via, welcome)),
+                Ok(None) => Err(Setback::Never(BootError::Join(format!(
+                    "{via} is Apache Kafka or an older Odradek, which know no --join; upgrade \
+                     it, or set node.id and controller.quorum.bootstrap.servers instead"
+                )))),
+                Err(error) => Err(no_response(&error)),
+            }
+        };
+        let mut asked: FuturesUnordered<_> =
+            self.config.join_addresses().into_iter().map(ask).collect();
+        let mut setbacks = Vec::new();
+        while let Some(outcome) = asked.next().await {
+            match outcome {
+                Ok(found) => return Ok(found),
+                Err(setback) => setbacks.push(setback),
+            }
+        }
+        let most_telling = setbacks.into_iter().max_by(|a, b| a.rank().cmp(&b.rank()));
+        Err(most_telling.unwrap_or(Setback::Nobody("no join address is given".to_owned())))
+    }
+
+    /// Applies at each of the controllers that `via` has listed, until the active one responds.
+    async fn apply_at(&self, via: &Endpoint, controllers: &[Endpoint]) -> Result<Config, Setback> {
+        self.check_loopback(via, controllers)
+            .map_err(|why| Setback::Never(BootError::Join(why)))?;
+        let mut why = format!("the cluster of {via} has no active controller");
+        for at in controllers {
+            let cluster_id = self.config.cluster_id.as_deref();
+            let welcome = match member::send(&self.controllers, at, cluster_id, &self.own).await {
+                Ok(Some(welcome)) => welcome,
+                Ok(None) => {
+                    why = format!("the controller at {at} is too old to give ids; upgrade it");
+                    continue;
+                }
+                Err(error) => {
+                    why = format!("no active controller responds: {error}");
+                    continue;
+                }
+            };
+            match welcome.outcome {
+                Ok(id) => {
+                    tracing::info!(cluster_id = welcome.cluster_id, "joining as node {id}");
+                    let others = self.others(welcome.controllers);
+                    return Ok(self.config.as_member(id.0, &welcome.cluster_id, &others));
+                }
+                Err(failure) if failure.code == ErrorCode::NOT_CONTROLLER => {}
+                Err(failure) => return Err(self.rejected(at, &failure)),
+            }
+        }
+        Err(Setback::Later(why))
+    }
+
+    /// Rejects loopback addresses, unless the cluster is on this machine.
+    fn check_loopback(&self, via: &Endpoint, controllers: &[Endpoint]) -> Result<(), String> {
+        if is_loopback(&via.host) {
+            return Ok(());
+        }
+        let mut own = self.own.broker_address.iter().chain(&self.own.controller_address);
+        if let Some(own) = own.find(|it| parse_server(it).is_ok_and(|it| is_loopback(&it.0))) {
+            return Err(format!(
+                "this node would advertise {own}, a loopback address that the cluster of {via} \
+                 cannot reach; give --listen an address of this machine in their network"
+            ));
+        }
+        match controllers.first().filter(|it| is_loopback(&it.host)) {
+            Some(theirs) => Err(format!(
+                "the controller of {via} advertises {theirs}, a loopback address that other \
+                 machines cannot reach; restart it with --listen on an address in the network"
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// The listed controllers without this node's own address.
+    pub(super) fn others(&self, mut listed: Vec<Endpoint>) -> Vec<Endpoint> {
+        listed.retain(|it| Some(it.to_string()) != self.own.controller_address);
+        listed
+    }
+
+    fn rejected(&self, by: &Endpoint, failure: &Failure) -> Setback {
+        match failure.code {
+            ErrorCode::INVALID_REQUEST => {
+                Setback::Never(BootError::Join(format!("{by}: {failure}")))
+            }
+            ErrorCode::INCONSISTENT_CLUSTER_ID => Setback::Never(BootError::Mismatch(format!(
+                "{by} belongs to another cluster than {}, which cluster.id or the log directories \
+                 name; correct --join",
+                self.config.cluster_id.as_deref().unwrap_or_default()
+            ))),
+            ErrorCode::CLUSTER_AUTHORIZATION_FAILED => Setback::Never(BootError::Join(format!(
+                "{by} denies the request; add the user that this node logs in as to super.users \
+                 on every node. That node's log names the user"
+            ))),
+            _ => Setback::Later(format!("{by}: {failure}")),
+        }
+    }
+}
+
+impl Setback {
+    /// With the text, so that the same setbacks in another order give the same log line.
+    fn rank(&self) -> (u8, &str) {
+        match self {
+            Self::Nobody(why) => (0, why),
+            Self::Later(why) => (1, why),
+            Self::Never(_) => (2, ""),
+        }
+    }
+}
+
+impl Waiting<'_> {
+    /// Waits for the next attempt. Fails if there will be none.
+    pub(super) async fn after(&mut self, setback: Setback) -> Result<(), BootError> {
+        let why = match setback {
+            Setback::Never(error) => return Err(error),
+            Setback::Nobody(why) | Setback::Later(why) => why,
+        };
+        let now = self.rt.now();
+        if self.deadline.is_some_and(|deadline| now >= deadline) {
+            return Err(BootError::Cluster(why));
+        }
+        if why != self.logged && now >= self.next_log {
+            tracing::info!("waiting to join the cluster: {why}");
+            (self.logged, self.next_log) = (why, now + QUIET);
+        } else if now >= self.next_log + LONG {
+            tracing::warn!("still waiting to join the cluster: {why}");
+            self.next_log = now;
+        }
+        self.rt.sleep(AGAIN).await;
+        Ok(())
+    }
+}
+
+fn no_response(error: &PeerError) -> Setback {
+    match error {
+        PeerError::Unreachable { .. } | PeerError::Silent { .. } => Setback::Nobody(format!(
+            "{error}; --join needs the address at which clients reach a running node"
+        )),
+        _ => Setback::Later(format!(
+            "{error}; if that node needs TLS or a login, start this one with settings from \
+             `odradek secure node`"
+        )),
+    }
+}
+
+/// Why a node that a cluster has called begins none of its own.
+fn expected_by(Caller { from, cluster_id, .. }: &Caller) -> String {
+    match cluster_id {
+        Some(id) => format!(
+            "the node at {from} expects a controller of cluster {} here, so no second cluster is \
+             begun; start a majority of its voters, or if they are lost, run `odradek quorum \
+             recover` on another node",
+            id.escape_debug()
+        ),
+        None => format!(
+            "the node at {from} expects a controller here, so no second cluster is begun; start \
+             this node with --join and the address of another node"
+        ),
+    }
+}
+
+const CLIENT_ID: &str = "odradek-join";
+const AGAIN: Duration = Duration::from_millis(200);
+/// The least time before a log line. Nodes that start together wait for each other at first.
+const QUIET: Duration = Duration::from_secs(1);
+/// The time between two warnings.
+const LONG: Duration = Duration::from_secs(30);

@@ -1,0 +1,135 @@
+//! Finds the id and the controllers of a node that starts with `--cluster` or `--join`, before
+//! anything on its disks is changed.
+//!
+//! | the log directories | the node |
+//! |---|---|
+//! | remember other controllers, or have a metadata log | takes its id from them, and only checks that `--join` names no other cluster |
+//! | have neither | [applies](super::apply) for an id, or with `--cluster` begins a cluster if none calls |
+
+use std::pin::pin;
+use std::time::Duration;
+
+use config::Config;
+use engine::log::dir::{DirContents, DirState, MetaProperties};
+use engine::rt::{Listener, Rt};
+use futures_util::future::{Either, select};
+
+use super::apply::{self, Application};
+use super::{BootError, Purpose};
+use crate::dirs::{METADATA_TOPIC, controllers};
+use crate::peer::Endpoint;
+
+/// Returns the configuration with what the log directories or the cluster add to it.
+pub(super) async fn arrive(
+    rt: &Rt,
+    config: Config,
+    purpose: &Purpose,
+    listeners: &[Listener],
+) -> Result<Config, BootError> {
+    if !config.is_joinable() || !matches!(purpose, Purpose::Serve { .. }) {
+        return Ok(config);
+    }
+    let arriving = pin!(find_cluster(rt, &config, listeners));
+    match select(arriving, pin!(purpose.stop_requested())).await {
+        Either::Left((config, _)) => config,
+        Either::Right(_) => Err(BootError::Stopped),
+    }
+}
+
+async fn find_cluster(
+    rt: &Rt,
+    config: &Config,
+    listeners: &[Listener],
+) -> Result<Config, BootError> {
+    let meta = meta_properties(rt, config).await?;
+    let remembered = controllers::read(rt, config.log_dirs()).await;
+    let (has_joined, remembered) = (remembered.is_some(), remembered.unwrap_or_default());
+    let known = match &meta {
+        Some(meta) => config.as_member(meta.node_id, &meta.cluster_id, &remembered),
+        None => config.clone(),
+    };
+    let names_others = !known.is_only_controller() && !known.bootstrap_servers().is_empty();
+    if let Some(meta) = meta
+        && (!remembered.is_empty() || has_metadata_log(rt, config).await)
+    {
+        // A lone node that is told to join must not serve its own cluster instead.
+        let must_wait = !config.odradek_cluster && !names_others && !has_joined;
+        let application = Application::new(rt, &known).await?;
+        let found = check_cluster(&application, &meta, must_wait).await?;
+        return Ok(known.as_member(meta.node_id, &meta.cluster_id, &found));
+    }
+    if names_others && config.odradek_join.is_empty() {
+        return Ok(known);
+    }
+    let port = listeners.get(config.listeners().len());
+    super::open(config, port.map(std::slice::from_ref).unwrap_or_default())?;
+    apply::run(&Application::new(rt, &known).await?, port).await
+}
+
+/// The identity in the first formatted directory. [`Found`](crate::dirs::Found) checks the others.
+async fn meta_properties(rt: &Rt, config: &Config) -> Result<Option<MetaProperties>, BootError> {
+    let mut failure = None;
+    for path in config.log_dirs() {
+        match DirContents::inspect(rt, path).await {
+            Ok(DirState::Formatted(meta)) => return Ok(Some(meta)),
+            Ok(DirState::Empty) => {}
+            Err(error) => failure = failure.or(Some(error)),
+        }
+    }
+    failure.map_or(Ok(None), |error| Err(error.into()))
+}
+
+async fn has_metadata_log(rt: &Rt, config: &Config) -> bool {
+    for path in config.log_dirs() {
+        if rt.exists(&path.join(format!("{METADATA_TOPIC}-0"))).await.unwrap_or(false) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Checks that the join addresses belong to this node's own cluster, and returns the other
+/// controllers that they list. Addresses that do not respond are skipped, unless `must_wait`.
+async fn check_cluster(
+    application: &Application<'_>,
+    meta: &MetaProperties,
+    must_wait: bool,
+) -> Result<Vec<Endpoint>, BootError> {
+    let (rt, config) = (application.rt, application.config);
+    let mut waiting = application.waiting();
+    loop {
+        let looked_up = match select(pin!(application.look_up()), rt.sleep(BRIEFLY)).await {
+            Either::Left((looked_up, _)) => looked_up,
+            Either::Right((_, rest)) if must_wait => rest.await,
+            Either::Right(_) => return Ok(Vec::new()),
+        };
+        let (via, welcome) = match looked_up {
+            Ok(found) => found,
+            Err(_) if !must_wait => return Ok(Vec::new()),
+            Err(setback) => {
+                waiting.after(setback).await?;
+                continue;
+            }
+        };
+        if welcome.cluster_id == meta.cluster_id {
+            return Ok(application.others(welcome.controllers));
+        }
+        let (own, other) = (&meta.cluster_id, &welcome.cluster_id);
+        // The mistake is the other node's then, and must not keep this one from starting.
+        if welcome.controllers.iter().any(|it| config.bootstrap_servers().contains(it)) {
+            tracing::warn!(
+                "{via} was a node of this cluster, {own}, but has begun the cluster {other}; stop \
+                 it, empty its log directories, and start it with --join"
+            );
+            return Ok(Vec::new());
+        }
+        return Err(BootError::Mismatch(format!(
+            "{via} belongs to cluster {other}, but the log directories belong to cluster {own} \
+             (meta.properties), and clusters cannot be merged; join with empty directories, or \
+             leave --join out"
+        )));
+    }
+}
+
+/// How long a join address may delay a node that knows its cluster.
+const BRIEFLY: Duration = Duration::from_millis(500);

@@ -1,0 +1,153 @@
+//! Listens on the controller port of a node that has no cluster yet, for nodes that expect one of
+//! theirs at this address.
+//!
+//! A leader sends BeginQuorumEpoch to every silent member, voters without a leader send Vote, and
+//! observers send Fetch. Each of them names its cluster, and none gets a response.
+
+use std::cell::RefCell;
+use std::convert::Infallible;
+use std::pin::pin;
+use std::time::Duration;
+
+use engine::rt::{Listener, Rt, Stream};
+use futures_util::StreamExt;
+use futures_util::future::select;
+use futures_util::stream;
+use wire::api_key::ApiKey;
+use wire::cursor::Cursor;
+use wire::header::RequestHeader;
+use wire::msg::api_versions::{ApiVersion, ApiVersionsResponse};
+use wire::msg::begin_quorum_epoch::BeginQuorumEpochRequest;
+use wire::msg::fetch::FetchRequest;
+use wire::msg::vote::VoteRequest;
+use wire::writer::Writer;
+
+use crate::peer::Endpoint;
+
+/// What a caller has shown of its cluster. On a secured port that is only its own address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Caller {
+    pub(super) from: std::net::IpAddr,
+    pub(super) cluster_id: Option<String>,
+    /// The active controller, if that was the caller.
+    pub(super) leader: Option<Endpoint>,
+}
+
+/// A controller port that nothing else serves yet.
+pub(super) struct Port<'a> {
+    pub(super) rt: &'a Rt,
+    pub(super) listener: &'a Listener,
+    pub(super) name: &'a str,
+    pub(super) is_plaintext: bool,
+}
+
+impl Port<'_> {
+    /// Accepts connections until it is dropped, and keeps the most helpful caller in `best`.
+    pub(super) async fn listen(&self, best: &RefCell<Option<Caller>>) -> Infallible {
+        let serve = |accepted: Option<Stream>| async move {
+            let Some(stream) = accepted else { return };
+            let hear = async {
+                let Some(caller) = self.hear(&stream).await else { return };
+                let mut best = best.borrow_mut();
+                if caller.leader.is_some() || best.is_none() {
+                    *best = Some(caller);
+                }
+            };
+            select(pin!(hear), self.rt.sleep(TIMEOUT)).await;
+        };
+        let accepted = stream::repeat(()).then(|()| self.accept());
+        accepted.for_each_concurrent(CONNECTIONS_MAX, serve).await;
+        std::future::pending().await
+    }
+
+    async fn accept(&self) -> Option<Stream> {
+        let accepted = self.listener.accept().await;
+        let stream = accepted.and_then(|(handoff, _)| Stream::adopt(self.rt, handoff));
+        if stream.is_err() {
+            self.rt.sleep(PAUSE).await;
+        }
+        stream.ok()
+    }
+
+    /// Reads requests up to the first that names a cluster.
+    async fn hear(&self, stream: &Stream) -> Option<Caller> {
+        let from = stream.peer_addr().ip();
+        if !self.is_plaintext {
+            // A probe of the port sends nothing.
+            receive(stream, &mut [0]).await?;
+            return Some(Caller { from, cluster_id: None, leader: None });
+        }
+        loop {
+            let mut length = [0; 4];
+            receive(stream, &mut length).await?;
+            let length = usize::try_from(u32::from_be_bytes(length)).ok();
+            let mut frame = vec![0; length.filter(|length| *length <= FRAME_BYTES_MAX)?];
+            receive(stream, &mut frame).await?;
+            let mut cur = Cursor::new(&frame);
+            let header = RequestHeader::decode(&mut cur).ok()?;
+            if !header.api.supports(header.api_version) {
+                return None;
+            }
+            if header.api != ApiKey::ApiVersions {
+                let (cluster_id, leader) = self.cluster_of(&header, &mut cur)?;
+                return Some(Caller { from, cluster_id: Some(cluster_id), leader });
+            }
+            stream.send(&[&versions(&header)?]).await.ok()?;
+        }
+    }
+
+    /// The cluster id in a request, and the leader's address if the request has it.
+    fn cluster_of(
+        &self,
+        header: &RequestHeader<'_>,
+        cur: &mut Cursor<'_>,
+    ) -> Option<(String, Option<Endpoint>)> {
+        let version = header.api_version;
+        let (cluster_id, leader) = match header.api {
+            ApiKey::Vote => (VoteRequest::decode(cur, version).ok()?.cluster_id, None),
+            ApiKey::Fetch => (FetchRequest::decode(cur, version).ok()?.cluster_id, None),
+            ApiKey::BeginQuorumEpoch => {
+                let request = BeginQuorumEpochRequest::decode(cur, version).ok()?;
+                let mut all = request.leader_endpoints.iter();
+                let named = all.find(|it| it.name.eq_ignore_ascii_case(self.name));
+                let leader = named.map(|it| Endpoint { host: it.host.to_owned(), port: it.port });
+                (request.cluster_id, leader)
+            }
+            _ => return None,
+        };
+        Some((cluster_id?.to_owned(), leader))
+    }
+}
+
+/// The response to ApiVersions, which offers the requests that name a cluster.
+fn versions(header: &RequestHeader<'_>) -> Option<Vec<u8>> {
+    let offered = [ApiKey::Fetch, ApiKey::ApiVersions, ApiKey::Vote, ApiKey::BeginQuorumEpoch];
+    let api_keys = offered.into_iter().map(|key| ApiVersion {
+        api_key: key.key(),
+        min_version: *key.advertised().start(),
+        max_version: *key.advertised().end(),
+    });
+    let response = ApiVersionsResponse { api_keys: api_keys.collect(), ..Default::default() };
+    let mut writer = Writer::new();
+    let frame = writer.begin_frame();
+    header.response().encode(&mut writer, header.api, header.api_version);
+    response.encode(&mut writer, header.api_version).ok()?;
+    writer.end_frame(frame).ok()?;
+    Some(writer.into_bytes())
+}
+
+/// Fills the buffer; `None` if the connection ends first.
+async fn receive(stream: &Stream, mut buf: &mut [u8]) -> Option<()> {
+    while !buf.is_empty() {
+        let received = stream.recv(buf).await.ok().filter(|received| *received > 0)?;
+        buf = &mut buf[received..];
+    }
+    Some(())
+}
+
+const CONNECTIONS_MAX: usize = 64;
+const FRAME_BYTES_MAX: usize = 16 << 10;
+/// How long one connection may take.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause after a failure to accept, such as for lack of file descriptors.
+const PAUSE: Duration = Duration::from_millis(100);

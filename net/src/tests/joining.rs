@@ -1,0 +1,275 @@
+//! Nodes that start with `--cluster` and `--join`: they get ids and votes, also with new disks and
+//! over failovers, and never begin a second cluster.
+
+use std::cell::RefCell;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use config::Config;
+use engine::ids::CoreId;
+use engine::rt::sim::{Crash, NodeId, SimOptions, World};
+use replication::quorum::{QuorumDescription, ReplicaKey};
+use wire::api_key::ApiKey;
+use wire::msg::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
+
+use crate::api::ApiCore;
+use crate::node::boot::{self, BootError, ExitCode};
+use crate::testing::Client;
+
+thread_local! {
+    /// The nodes that serve, by machine. A probe cannot hold an `Rc`, but runs on this thread.
+    static SERVING: RefCell<[Option<Rc<ApiCore>>; MACHINES]> = RefCell::default();
+}
+
+const MACHINES: usize = 4;
+const CLUSTER: &str = "odradek.cluster=true";
+
+struct Machines {
+    world: World,
+    nodes: Vec<NodeId>,
+    /// How often each machine's disk was replaced.
+    disks: [usize; MACHINES],
+    errors: Arc<Mutex<Vec<BootError>>>,
+}
+
+impl Machines {
+    fn new(seed: u64) -> Self {
+        let world = World::new(seed, SimOptions::default());
+        let nodes = (0..MACHINES).map(|_| world.add_node(1)).collect();
+        Self { world, nodes, disks: [0; MACHINES], errors: Arc::default() }
+    }
+
+    /// Starts `count` machines at once, of which the first begins the cluster.
+    fn cluster(seed: u64, count: usize) -> Self {
+        let machines = Self::new(seed);
+        machines.boot(0, &[CLUSTER]);
+        (1..count).for_each(|machine| machines.boot(machine, &[&machines.join(0)]));
+        machines.until("all serve", || (0..count).all(|machine| id(machine).is_some()));
+        machines
+    }
+
+    fn addr(&self, machine: usize) -> SocketAddr {
+        SocketAddr::new(self.world.ip(self.nodes[machine]), 9092)
+    }
+
+    fn join(&self, machine: usize) -> String {
+        format!("odradek.join={}", self.addr(machine))
+    }
+
+    fn boot(&self, machine: usize, settings: &[&str]) {
+        let config = Config::builder()
+            .set(&format!("log.dirs=/disk{}", self.disks[machine]))
+            .set(&format!("listeners=PLAINTEXT://{}", self.addr(machine)))
+            .set("odradek.journal.bytes=0");
+        let config = settings.iter().fold(config, |it, set| it.set(set)).build().expect("valid");
+        let probe = Box::new(move |core| SERVING.with_borrow_mut(|all| all[machine] = Some(core)));
+        let (starts, handle) = boot::core_starts_probed(config, 1, None, |_| (), Some(probe));
+        for start in starts {
+            let (errors, handle) = (Arc::clone(&self.errors), handle.clone());
+            self.world.start_core(self.nodes[machine], CoreId(0), move |rt| async move {
+                let ended = boot::run(rt, start).await;
+                errors.lock().expect("one thread").extend(ended.err());
+                drop(handle);
+            });
+        }
+    }
+
+    fn kill(&self, machine: usize) {
+        drop(SERVING.with_borrow_mut(|all| all[machine].take()));
+        self.world.crash(self.nodes[machine], Crash::Kill);
+        self.world.restart(self.nodes[machine]);
+    }
+
+    fn replace_disk(&mut self, machine: usize, settings: &[&str]) {
+        self.kill(machine);
+        self.disks[machine] += 1;
+        self.boot(machine, settings);
+    }
+
+    fn pass(&self, time: Duration) {
+        let rt = self.world.client_rt();
+        self.world.block_on(2 * time, async move { rt.sleep(time).await }).expect("time passes");
+    }
+
+    fn until(&self, what: &str, holds: impl Fn() -> bool) {
+        for _ in 0..600 {
+            if holds() {
+                return;
+            }
+            self.pass(Duration::from_millis(100));
+        }
+        panic!("not within a minute: {what}; {:?}; {:?}", self.errors, quorum());
+    }
+
+    /// Waits until exactly these nodes vote, each with its present disk.
+    fn until_voters(&self, ids: &[i32]) {
+        self.until(&format!("{ids:?} vote"), || {
+            let voters = quorum().map(|quorum| quorum.voters).unwrap_or_default();
+            let has_disk = |it: &replication::quorum::ReplicaDescription| {
+                serving()
+                    .iter()
+                    .any(|core| own_key(core) == ReplicaKey { id: it.id, directory: it.directory })
+            };
+            voters.iter().map(|it| it.id.0).eq(ids.iter().copied()) && voters.iter().all(has_disk)
+        });
+        // The last change is committed by then.
+        self.pass(Duration::from_secs(1));
+    }
+
+    fn remove_voter(&self, machine: usize) {
+        let key = SERVING.with_borrow(|all| own_key(all[machine].as_ref().expect("it serves")));
+        let (rt, addr) = (self.world.client_rt(), self.addr(machine));
+        let removed = self.world.block_on(Duration::from_secs(60), async move {
+            let (voter_id, voter_directory_id) = (key.id.0, key.directory);
+            let request = RemoveRaftVoterRequest { cluster_id: None, voter_id, voter_directory_id };
+            let mut client = Client::connect(&rt, addr).await;
+            let code = |cur: &mut wire::cursor::Cursor<'_>| {
+                RemoveRaftVoterResponse::decode(cur, 0).expect("a response").error_code
+            };
+            client.ask(ApiKey::RemoveRaftVoter, 0, &request, code).await
+        });
+        assert_eq!(removed, Some(Some(0)));
+    }
+
+    /// The exit code and the error of a node that does not start.
+    fn rejection(&self, machine: usize, settings: &[&str]) -> (ExitCode, String) {
+        self.boot(machine, settings);
+        self.until("it exits", || !self.errors.lock().expect("one thread").is_empty());
+        self.kill(machine);
+        let error = self.errors.lock().expect("one thread").remove(0);
+        (error.exit_code(), error.to_string())
+    }
+}
+
+impl Drop for Machines {
+    fn drop(&mut self) {
+        drop(SERVING.take());
+    }
+}
+
+fn serving() -> Vec<Rc<ApiCore>> {
+    SERVING.with_borrow(|all| all.iter().flatten().cloned().collect())
+}
+
+fn id(machine: usize) -> Option<i32> {
+    SERVING.with_borrow(|all| all[machine].as_ref().map(|core| core.node.id.0))
+}
+
+fn machine_of(node: i32) -> usize {
+    (0..MACHINES).find(|machine| id(*machine) == Some(node)).expect("it serves")
+}
+
+fn own_key(core: &ApiCore) -> ReplicaKey {
+    let directory = core.node.dirs[0].meta.directory_id.expect("it is formatted");
+    ReplicaKey { id: core.node.id, directory }
+}
+
+fn quorum() -> Option<QuorumDescription> {
+    let views = serving().into_iter().filter_map(|core| core.quorum.replica.get()?.describe().ok());
+    views.max_by_key(|view| view.epoch)
+}
+
+fn is_one_cluster() -> bool {
+    serving().windows(2).all(|pair| pair[0].node.cluster_id == pair[1].node.cluster_id)
+}
+
+#[test]
+fn nodes_that_join_at_once_get_ids_of_their_own_and_three_vote() {
+    for seed in 1..=3 {
+        let machines = Machines::cluster(seed, 2);
+        machines.pass(Duration::from_secs(5));
+        machines.until_voters(&[1]);
+        machines.boot(2, &[&machines.join(1)]);
+        machines.boot(3, &[&machines.join(0)]);
+        machines.until("all serve", || serving().len() == 4);
+        let mut ids: Vec<_> = (0..4).filter_map(id).collect();
+        ids.sort_unstable();
+        assert_eq!(ids, [1, 2, 3, 4]);
+        machines.pass(Duration::from_secs(5));
+        assert_eq!(quorum().map(|it| (it.voters.len(), it.observers.len())), Some((3, 1)));
+    }
+}
+
+#[test]
+fn every_disk_can_be_replaced_and_the_first_node_rejoins() {
+    for seed in 1..=3 {
+        let mut machines = Machines::cluster(seed, 3);
+        machines.until_voters(&[1, 2, 3]);
+        let before = [id(0), id(1), id(2)];
+        for machine in 0..3 {
+            let flag = if machine == 0 { CLUSTER.to_owned() } else { machines.join(0) };
+            machines.replace_disk(machine, &[&flag]);
+            machines.until_voters(&[1, 2, 3]);
+            assert!([id(0), id(1), id(2)] == before && is_one_cluster(), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn an_observer_fills_a_place_and_the_former_voter_is_found_with_a_new_disk() {
+    let mut machines = Machines::cluster(1, 3);
+    machines.until_voters(&[1, 2, 3]);
+    machines.boot(3, &[&machines.join(2)]);
+    machines.until("the fourth serves", || id(3) == Some(4));
+    machines.remove_voter(0);
+    machines.until_voters(&[2, 3, 4]);
+    machines.replace_disk(0, &[CLUSTER]);
+    machines.until("the first serves", || id(0).is_some());
+    assert!(id(0) == Some(1) && is_one_cluster());
+    machines.remove_voter(machine_of(4));
+    machines.pass(Duration::from_secs(5));
+    machines.until_voters(&[2, 3]);
+}
+
+#[test]
+fn nodes_wait_for_each_other_without_the_join_address() {
+    let machines = Machines::cluster(1, 3);
+    machines.until_voters(&[1, 2, 3]);
+    (0..3).for_each(|machine| machines.kill(machine));
+    machines.boot(1, &[&machines.join(0)]);
+    machines.pass(Duration::from_secs(70));
+    assert!(serving().is_empty() && machines.errors.lock().expect("one thread").is_empty());
+    machines.boot(2, &[&machines.join(0)]);
+    machines.until("two serve", || serving().len() == 2);
+}
+
+#[test]
+fn the_only_voter_begins_no_second_cluster_while_an_observer_calls() {
+    let mut machines = Machines::cluster(1, 2);
+    machines.replace_disk(0, &[CLUSTER]);
+    let limited = [CLUSTER, "initial.broker.registration.timeout.ms=10000"];
+    machines.pass(Duration::from_secs(10));
+    assert_eq!(id(0), None);
+    machines.kill(0);
+    let (_, why) = machines.rejection(0, &limited);
+    assert!(why.contains("no second cluster is begun") && why.contains("quorum recover"), "{why}");
+}
+
+#[test]
+fn a_node_that_cannot_join_says_why_and_uses_up_no_id() {
+    let machines = Machines::cluster(1, 1);
+    machines.boot(1, &[]);
+    machines.until("the lone node serves", || id(1).is_some());
+    let (first, lone) = (machines.join(0), machines.join(1));
+    let brief = "initial.broker.registration.timeout.ms=5000";
+    let unreachable = format!("advertised.listeners=PLAINTEXT://{}", machines.addr(3));
+    let cases: [(&[&str], ExitCode, &str); 6] = [
+        (&[&lone], ExitCode::Usage, "restart it with --cluster"),
+        (&[&first, "advertised.listeners=PLAINTEXT://localhost:1"], ExitCode::Usage, "loopback"),
+        (&[&first, "cluster.id=other"], ExitCode::Data, "another cluster than other"),
+        (&[&first, "node.id=1", brief], ExitCode::Failed, "is still alive"),
+        (&[&first, &unreachable, brief], ExitCode::Failed, "cannot connect to this node"),
+        (&[&machines.join(3), brief], ExitCode::Failed, "--join needs the address"),
+    ];
+    for (settings, code, why) in cases {
+        let said = machines.rejection(2, settings);
+        assert!(said.0 == code && said.1.contains(why), "{said:?}");
+    }
+    machines.kill(1);
+    let (code, why) = machines.rejection(1, &[&first]);
+    assert!(code == ExitCode::Data && why.contains("cannot be merged"), "{why}");
+    machines.boot(2, &[&first]);
+    machines.until("it joins", || id(2) == Some(2));
+}

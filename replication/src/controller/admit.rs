@@ -1,0 +1,146 @@
+//! Admits nodes that start with `--cluster` or `--join`, and gives them their ids.
+//!
+//! A node is recognised by its address. So a node that repeats its request gets the same id, from
+//! any later controller too, and an empty node at a dead node's address takes that node's place.
+
+use std::collections::BTreeSet;
+
+use config::listener::host_port;
+use engine::ids::BrokerId;
+
+use super::notes::{Note, SET};
+use super::{Controller, Decision, ErrorKind, Refusal, Turn};
+use crate::image::{Endpoint, Image, ResourceKind};
+
+/// A node that asks to be a member.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Applicant {
+    /// The id that its settings or its log directories give it.
+    pub id: Option<BrokerId>,
+    /// Whether it has no metadata yet. Any other node only reports its address.
+    pub is_new: bool,
+    /// Its advertised inter-broker address as `HOST:PORT`, if it is a broker.
+    pub broker_address: Option<String>,
+    /// Its advertised controller address as `HOST:PORT`, if it is a controller.
+    pub controller_address: Option<String>,
+}
+
+/// The place that a node was given.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Admitted {
+    pub id: BrokerId,
+    /// Whether a broker or controller with this id is registered.
+    pub was_registered: bool,
+}
+
+impl Applicant {
+    /// The value of its [`Note::Member`].
+    #[must_use]
+    pub fn address(&self) -> Option<&str> {
+        self.controller_address.as_deref().or(self.broker_address.as_deref())
+    }
+
+    fn is_at(&self, address: &str) -> bool {
+        let mut own = self.controller_address.iter().chain(&self.broker_address);
+        own.any(|own| own.eq_ignore_ascii_case(address))
+    }
+}
+
+impl Controller {
+    /// Notes a node as a member, and returns its id. `replicas` are the voters and observers of
+    /// the metadata log, whose ids are in use even if they have not registered.
+    pub fn admit(
+        &mut self,
+        turn: &Turn<'_>,
+        applicant: &Applicant,
+        replicas: &[BrokerId],
+    ) -> Decision<Result<Admitted, Refusal>> {
+        let id = match self.choose_id(turn, applicant, replicas) {
+            Ok(id) => id,
+            Err(refusal) => return Decision::unchanged(Err(refusal)),
+        };
+        let was_registered =
+            self.image.brokers().get(id).is_some() || self.image.controllers().get(id).is_some();
+        let mut notes = vec![(Note::Joinable, Some(SET)), (Note::Member(id), applicant.address())];
+        if applicant.is_new && !was_registered && applicant.broker_address.is_some() {
+            notes.push((Note::AwaitsShare(id), Some(SET)));
+        }
+        let records = notes.into_iter().filter_map(|(note, value)| note.record(&self.image, value));
+        self.decide(records.collect(), Ok(Admitted { id, was_registered }))
+    }
+
+    fn choose_id(
+        &self,
+        turn: &Turn<'_>,
+        applicant: &Applicant,
+        replicas: &[BrokerId],
+    ) -> Result<BrokerId, Refusal> {
+        let invalid = |text: String| Refusal::new(ErrorKind::InvalidRequest, text);
+        let address = applicant.address().filter(|it| it.len() <= ADDRESS_LEN_MAX);
+        let address = address.ok_or_else(|| {
+            invalid(format!("a node needs an address of at most {ADDRESS_LEN_MAX} bytes"))
+        })?;
+        if let Some(id) = applicant.id.filter(|id| Note::Removed(*id).is_set(&self.image)) {
+            return Err(invalid(format!(
+                "node {id} was removed from the cluster, and its id is not used again; start it \
+                 with empty log directories and without node.id"
+            )));
+        }
+        if let Some(id) = applicant.id.filter(|_| !applicant.is_new) {
+            return Ok(id);
+        }
+        let here = self.nodes_at(applicant);
+        let timeout = self.options.session_timeout;
+        let is_alive = |id: &&BrokerId| {
+            let serves = self.image.brokers().get(**id).is_some_and(|broker| !broker.fenced);
+            **id == self.options.node || serves && self.sessions.is_alive(turn.now, **id, timeout)
+        };
+        if let Some(id) = applicant.id.iter().chain(&here).find(is_alive) {
+            let text = format!(
+                "node {id} has this node's address or id, and is still alive; if it has just \
+                 stopped, this node takes its place within broker.session.timeout.ms. Otherwise \
+                 give this node another address than {address}, and no node.id"
+            );
+            return Err(Refusal::new(ErrorKind::DuplicateBrokerRegistration, text));
+        }
+        // Of several nodes that have had the address, the one that registered last.
+        let epoch = |id: &BrokerId| self.image.brokers().get(*id).map(|broker| broker.epoch);
+        if let Some(id) = applicant.id.or(here.into_iter().max_by_key(epoch)) {
+            return Ok(id);
+        }
+        let highest = used_ids(&self.image, replicas).last().map_or(0, |id| id.0.max(0));
+        let next = highest.checked_add(1).map(BrokerId);
+        next.ok_or_else(|| invalid(format!("no id is left above {highest}; set node.id")))
+    }
+
+    /// The nodes that have one of the applicant's addresses, except removed ones.
+    fn nodes_at(&self, applicant: &Applicant) -> BTreeSet<BrokerId> {
+        let image = &self.image;
+        let is_at = |endpoints: &[Endpoint]| {
+            endpoints.iter().any(|it| applicant.is_at(&host_port(&it.host, it.port)))
+        };
+        let members = Note::all(image).filter_map(|(note, address)| match note {
+            Note::Member(id) if applicant.is_at(address) => Some(id),
+            _ => None,
+        });
+        let brokers = image.brokers().iter().filter(|it| is_at(&it.endpoints)).map(|it| it.id);
+        let controllers = image.controllers().iter().filter(|it| is_at(&it.endpoints));
+        let all = members.chain(brokers).chain(controllers.map(|it| it.id));
+        all.filter(|id| !Note::Removed(*id).is_set(image)).collect()
+    }
+}
+
+/// Every node id that the metadata or the quorum names.
+fn used_ids(image: &Image, replicas: &[BrokerId]) -> BTreeSet<BrokerId> {
+    let mut used: BTreeSet<BrokerId> = replicas.iter().copied().collect();
+    used.extend(image.brokers().iter().map(|broker| broker.id));
+    used.extend(image.controllers().iter().map(|controller| controller.id));
+    used.extend(image.topics().partitions().flat_map(|(.., it)| it.replicas.iter().copied()));
+    let configured = image.configs().names(ResourceKind::Broker);
+    used.extend(configured.iter().filter_map(|name| name.parse().ok().map(BrokerId)));
+    used.extend(Note::all(image).filter_map(|(note, _)| note.node()));
+    used
+}
+
+/// The longest DNS name with a port, rounded up.
+const ADDRESS_LEN_MAX: usize = 300;

@@ -1,0 +1,178 @@
+//! Nodes that join: their ids, the voters that are chosen among them, and the defaults for topics.
+
+use super::*;
+use crate::controller::activate::RegisterController;
+use crate::controller::admit::Applicant;
+use crate::controller::notes::{self, Note};
+use crate::quorum::seats::{self, Seating};
+use crate::quorum::{QuorumDescription, ReplicaDescription};
+
+const MIN_ISR: &str = "min.insync.replicas";
+const NOW_MS: i64 = 100_000;
+
+fn at(host: &str) -> Applicant {
+    Applicant {
+        id: None,
+        is_new: true,
+        broker_address: Some(format!("{host}:9092")),
+        controller_address: Some(format!("{host}:9093")),
+    }
+}
+
+impl World {
+    fn admit(&mut self, applicant: &Applicant) -> Result<i32, ErrorKind> {
+        let outcome = self.turn(|c, turn| c.admit(turn, applicant, &[])).outcome;
+        outcome.map(|admitted| admitted.id.0).map_err(|refusal| refusal.kind)
+    }
+
+    /// A cluster in which the members 1 and up are brokers and controllers, at the hosts h1 and up.
+    fn of_members(members: i32, settings: &[&str]) -> Self {
+        let mut world = Self::with_config(members, settings);
+        for id in (1..=members).map(BrokerId) {
+            let own = Applicant { id: Some(id), is_new: false, ..at(&format!("h{id}")) };
+            assert_eq!(world.admit(&own), Ok(id.0));
+            let (endpoints, features) = (Vec::new(), Vec::new());
+            let request = RegisterController { id, incarnation: Uuid::ONE, endpoints, features };
+            world.controller.register_controller(&request).outcome.expect("a new version");
+        }
+        world
+    }
+
+    fn write(&mut self, records: Vec<MetadataRecord>) {
+        drop(self.controller.decide(records, ()));
+    }
+
+    /// The voter changes for these voters and observers.
+    fn seating(&self, voters: &[ReplicaDescription], observers: &[ReplicaDescription]) -> Seating {
+        let quorum = QuorumDescription {
+            leader: BrokerId(1),
+            epoch: LeaderEpoch(1),
+            high_watermark: None,
+            voters: voters.to_vec(),
+            observers: observers.to_vec(),
+            nodes: Vec::new(),
+        };
+        seats::plan(&quorum, self.controller.image(), NOW_MS)
+    }
+
+    fn added(&self, voters: &[i32], observers: &[i32]) -> Vec<i32> {
+        let live = |ids: &[i32]| ids.iter().map(|id| replica(*id, 0)).collect::<Vec<_>>();
+        self.seating(&live(voters), &live(observers)).add.iter().map(|key| key.id.0).collect()
+    }
+
+    /// The replicas and the own `min.insync.replicas` of a new topic.
+    fn defaults_of(&mut self, new: NewTopic) -> (i16, Option<String>) {
+        let mut created = self.create(vec![new]).remove(0).result.expect("created");
+        (created.replication_factor, created.configs.remove(MIN_ISR))
+    }
+}
+
+fn replica(id: i32, silent_ms: i64) -> ReplicaDescription {
+    let seen = Some(NOW_MS - silent_ms);
+    let (id, directory) = (BrokerId(id), World::directory(id));
+    ReplicaDescription {
+        id,
+        directory,
+        log_end: None,
+        last_fetch_ms: seen,
+        last_caught_up_ms: seen,
+    }
+}
+
+#[test]
+fn ids_are_new_and_a_repeated_request_gets_the_same() {
+    let mut world = World::of_members(2, &[]);
+    assert_eq!([world.admit(&at("a")), world.admit(&at("b"))], [Ok(3), Ok(4)]);
+    assert_eq!(world.admit(&at("a")), Ok(3));
+    assert!(Note::AwaitsShare(BrokerId(3)).is_set(world.controller.image()));
+    assert!(!Note::AwaitsShare(BrokerId(2)).is_set(world.controller.image()));
+    let observed = world.turn(|c, turn| c.admit(turn, &at("c"), &[BrokerId(40)])).outcome;
+    assert_eq!(observed.expect("admitted").id, BrokerId(41));
+}
+
+#[test]
+fn a_removed_nodes_id_is_not_given_again() {
+    let mut world = World::of_members(1, &[]);
+    assert_eq!(world.admit(&at("a")), Ok(2));
+    world.write(notes::removal(world.controller.image(), BrokerId(2)));
+    let by_id = Applicant { id: Some(BrokerId(2)), ..at("a") };
+    assert_eq!(world.admit(&by_id), Err(ErrorKind::InvalidRequest));
+    assert_eq!(world.admit(&at("a")), Ok(3));
+}
+
+#[test]
+fn an_empty_node_takes_a_place_only_from_a_dead_one() {
+    let mut world = World::of_members(3, &[]);
+    let elsewhere = Applicant { id: Some(BrokerId(3)), ..at("new") };
+    let before = world.controller.image().clone();
+    for applicant in [&at("h2"), &elsewhere] {
+        assert_eq!(world.admit(applicant), Err(ErrorKind::DuplicateBrokerRegistration));
+    }
+    assert_eq!(*world.controller.image(), before);
+    world.now += 2 * SESSION_TIMEOUT;
+    assert_eq!([world.admit(&at("h2")), world.admit(&elsewhere)], [Ok(2), Ok(3)]);
+    assert!(!Note::AwaitsShare(BrokerId(2)).is_set(world.controller.image()));
+    assert_eq!(world.admit(&at("h1")), Err(ErrorKind::DuplicateBrokerRegistration));
+}
+
+#[test]
+fn voters_are_filled_up_to_three_and_never_to_two() {
+    let mut world = World::of_members(4, &[]);
+    world.start_broker(5, 1, -1);
+    assert_eq!(world.added(&[1], &[2]), [0; 0]);
+    assert_eq!(world.added(&[1], &[2, 5]), [0; 0], "5 has not joined by --join");
+    assert_eq!(world.added(&[1], &[2, 3, 4]), [2, 3]);
+    assert_eq!(world.added(&[1, 2, 3], &[4]), [0; 0]);
+    let behind = world.seating(&[replica(1, 0)], &[replica(2, 0), replica(3, 5000)]);
+    assert_eq!(behind, Seating::default());
+    drop(world.controller.set_note(Note::NoVote(BrokerId(3)), true));
+    assert_eq!(world.added(&[1, 2], &[3]), [0; 0]);
+    assert_eq!(world.added(&[1, 2], &[3, 4]), [4]);
+}
+
+#[test]
+fn a_new_disk_replaces_only_a_silent_voter() {
+    let world = World::of_members(3, &[]);
+    let seating = |silent_ms| {
+        let old = ReplicaDescription { directory: Uuid([9; 16]), ..replica(3, silent_ms) };
+        world.seating(&[replica(1, 0), replica(2, 0), old], &[replica(3, 0)])
+    };
+    assert_eq!(seating(500), Seating::default());
+    let Seating { remove, add } = seating(5000);
+    assert_eq!(remove.map(|key| key.directory), Some(Uuid([9; 16])));
+    assert_eq!(add.iter().map(|key| key.directory).collect::<Vec<_>>(), [World::directory(3)]);
+}
+
+#[test]
+fn three_members_give_new_topics_safe_defaults() {
+    let two = Some("2".to_owned());
+    assert_eq!(World::new(3).defaults_of(topic("t", 1, -1)), (1, None));
+    assert_eq!(World::of_members(2, &[]).defaults_of(topic("t", 1, -1)), (1, None));
+    let mut world = World::of_members(3, &[]);
+    assert_eq!(world.defaults_of(topic("t", 1, -1)), (3, two.clone()));
+    assert_eq!(world.defaults_of(topic("pair", 1, 2)), (2, None));
+    let own = NewTopic { replication_factor: -1, ..configured("own", MIN_ISR, Some("3")) };
+    assert_eq!(world.defaults_of(own), (3, Some("3".to_owned())));
+    // A broker that has shut down keeps its place in new topics.
+    let stopping = Heartbeat { want_shutdown: true, ..world.beat(3) };
+    for _ in 0..2 {
+        for beat in [stopping.clone(), world.beat(1), world.beat(2)] {
+            world.turn(|c, turn| c.heartbeat(turn, &beat)).outcome.expect("registered");
+        }
+    }
+    assert!(world.controller.image().brokers().get(BrokerId(3)).is_some_and(|it| it.fenced));
+    assert_eq!(world.defaults_of(topic("meanwhile", 1, -1)), (3, two));
+}
+
+#[test]
+fn an_operators_choice_replaces_the_defaults() {
+    let set = ["default.replication.factor=1", "min.insync.replicas=1"];
+    let mut world = World::of_members(3, &set);
+    assert_eq!(world.defaults_of(topic("t", 1, -1)), (1, None));
+    assert_eq!(world.defaults_of(topic("three", 1, 3)), (3, None));
+    let mut world = World::of_members(3, &[]);
+    let change = ConfigsChange::Incremental(vec![(MIN_ISR.to_owned(), 0, Some("1".to_owned()))]);
+    let resources = vec![AlterResource { resource: ConfigResource::cluster_default(), change }];
+    drop(world.controller.alter_configs(&AlterConfigs { resources, validate_only: false }));
+    assert_eq!(world.defaults_of(topic("t", 1, -1)), (3, None));
+}
