@@ -13,7 +13,8 @@ pub(crate) enum QuorumCommand {
         #[command(flatten)]
         bootstrap: Bootstrap,
     },
-    /// Add controllers as voters; they must already be running as observers.
+    /// Add controllers as voters; they must already be running as observers. A controller with
+    /// a new disk replaces the voter that has its id.
     Add {
         #[command(flatten)]
         bootstrap: Bootstrap,

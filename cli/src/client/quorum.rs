@@ -104,41 +104,90 @@ pub(crate) fn describe(cluster: &mut Cluster) -> Result<Quorum> {
     Ok(Quorum { leader: found.leader_id, replicas })
 }
 
-/// Adds an observer as a voter, retrying while it catches up.
-pub(crate) fn add(cluster: &mut Cluster, id: i32) -> Result<()> {
+/// Makes a running controller a voter, retrying while it catches up. If the voter with its id has
+/// another directory, whose disk is gone, that voter is replaced. Returns whether it was.
+pub(crate) fn add(cluster: &mut Cluster, id: i32) -> Result<bool> {
     let deadline = Instant::now() + PATIENCE;
+    let (mut since_ms, mut is_replaced) = (None, false);
     loop {
         let quorum = describe(cluster)?;
-        if quorum.replica(id, true).is_some() {
-            return Ok(());
-        }
-        let outcome = match quorum.replica(id, false) {
-            // A controller registers its listeners shortly after it starts.
-            Some(found) if found.listeners.is_empty() && Instant::now() < deadline => {
-                thread::sleep(PAUSE);
-                continue;
-            }
-            Some(found) if found.listeners.is_empty() => bail!(
-                "controller {id} has not registered a listener: does its process.roles include \
-                 controller?"
-            ),
-            Some(found) => ask_to_add(cluster, found),
-            None if Instant::now() < deadline => {
-                thread::sleep(PAUSE);
-                continue;
-            }
-            None => bail!(
-                "no controller {id} follows the metadata log: start it with controller.quorum.bootstrap.servers \
-                 naming one of the others"
-            ),
+        let since_ms = *since_ms.get_or_insert(quorum.leader_ms());
+        let outcome = match quorum.next_step(id, since_ms) {
+            Step::Done => return Ok(is_replaced),
+            Step::Wait(why) if Instant::now() >= deadline => bail!(why),
+            Step::Wait(_) => Ok(false),
+            Step::Remove(former) => ask_to_remove(cluster, former).map(|()| {
+                is_replaced = true;
+                false
+            }),
+            Step::Add(found) => ask_to_add(cluster, found).map(|()| true),
         };
+        // The controller may be making the same change by itself.
+        let is_overtaken =
+            |code| matches!(code, ErrorCode::DUPLICATE_VOTER | ErrorCode::VOTER_NOT_FOUND);
+        let may_pass = |code| (passes(code) || is_overtaken(code)) && Instant::now() < deadline;
         match outcome {
-            Err(failure) if passes(code_of(&failure)) && Instant::now() < deadline => {
-                thread::sleep(PAUSE);
+            Ok(true) => return Ok(is_replaced),
+            Err(failure) if !may_pass(code_of(&failure)) => {
+                return Err(failure.context(format!("controller {id}")));
             }
-            outcome => return outcome.with_context(|| format!("controller {id}")),
+            _ => thread::sleep(PAUSE),
         }
     }
+}
+
+/// What it takes to make a controller a voter.
+#[derive(Debug)]
+enum Step<'a> {
+    Done,
+    /// With the error to report if the wait does not end.
+    Wait(String),
+    Remove(&'a Replica),
+    Add(&'a Replica),
+}
+
+impl Quorum {
+    /// The leader's clock, in Unix milliseconds.
+    fn leader_ms(&self) -> i64 {
+        let leader = self.replicas.iter().find(|replica| replica.id == self.leader);
+        leader.map_or_else(|| self.now_ms(), |leader| leader.seen_ms)
+    }
+
+    /// Only a replica that has fetched after `since_ms` is known to run.
+    fn next_step(&self, id: i32, since_ms: i64) -> Step<'_> {
+        let runs = |replica: &&Replica| replica.seen_ms > since_ms + SEEN_ERROR_MS;
+        let observers = self.replicas.iter().filter(|it| it.id == id && !it.votes);
+        let observer = observers.max_by_key(|it| it.seen_ms);
+        let has_waited = self.leader_ms() > since_ms + SILENT_MS;
+        match (self.replica(id, true), observer) {
+            (Some(voter), _) if id == self.leader || runs(&voter) => Step::Done,
+            (Some(voter), Some(new)) if runs(&new) && has_waited => Step::Remove(voter),
+            (Some(_), _) => Step::Wait(format!(
+                "controller {id} is a voter, but does not follow the metadata log, so its vote is \
+                 missing: start it, and if its disk is new, run this command again"
+            )),
+            // A controller registers its listeners shortly after it starts.
+            (None, Some(found)) if found.listeners.is_empty() => Step::Wait(format!(
+                "controller {id} has not registered a listener: does its process.roles include \
+                 controller?"
+            )),
+            (None, Some(found)) => Step::Add(found),
+            (None, None) => Step::Wait(format!(
+                "no controller {id} follows the metadata log: start it with --join, or with \
+                 controller.quorum.bootstrap.servers naming one of the others"
+            )),
+        }
+    }
+}
+
+fn ask_to_remove(cluster: &mut Cluster, voter: &Replica) -> Result<()> {
+    let request = RemoveRaftVoterRequest {
+        cluster_id: None,
+        voter_id: voter.id,
+        voter_directory_id: voter.directory,
+    };
+    let answer: RemoveRaftVoterResponse<'_> = cluster.any().call(&request)?;
+    Ok(refused(answer.error_code, answer.error_message)?)
 }
 
 fn ask_to_add(cluster: &mut Cluster, found: &Replica) -> Result<()> {
@@ -165,14 +214,8 @@ pub(crate) fn remove(cluster: &mut Cluster, id: i32) -> Result<()> {
         let Some(found) = quorum.replica(id, true) else {
             bail!("controller {id} is not a voter; see odradek quorum describe")
         };
-        let request = RemoveRaftVoterRequest {
-            cluster_id: None,
-            voter_id: id,
-            voter_directory_id: found.directory,
-        };
-        let answer: RemoveRaftVoterResponse<'_> = cluster.any().call(&request)?;
-        match refused(answer.error_code, answer.error_message) {
-            Err(refusal) if passes(refusal.code) && Instant::now() < deadline => {
+        match ask_to_remove(cluster, found) {
+            Err(failure) if passes(code_of(&failure)) && Instant::now() < deadline => {
                 thread::sleep(PAUSE);
             }
             outcome => return outcome.with_context(|| format!("controller {id}")),
@@ -189,3 +232,35 @@ const LOG: &str = "__cluster_metadata";
 const SILENCE: &str = "the broker's response has no entry for the metadata quorum";
 const PATIENCE: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(200);
+/// By how much a leader may overstate the time of a replica's last fetch.
+const SEEN_ERROR_MS: i64 = 500;
+/// A voter that runs fetches several times within this time.
+const SILENT_MS: i64 = 2000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_voter_is_replaced_only_when_it_is_silent_and_its_new_disk_fetches() {
+        let replica = |id, directory: u8, votes, seen_ms| {
+            let listeners = vec![Listener { name: "C".to_owned(), host: "h".to_owned(), port: 1 }];
+            Replica { id, directory: Uuid([directory; 16]), votes, end: 0, seen_ms, listeners }
+        };
+        let step = |now, others: &[Replica]| {
+            let replicas = [&[replica(1, 1, true, now)], others].concat();
+            match (Quorum { leader: 1, replicas }).next_step(3, 1000) {
+                Step::Done => "done".to_owned(),
+                Step::Wait(_) => "wait".to_owned(),
+                Step::Remove(it) => format!("remove {}", it.directory.0[0]),
+                Step::Add(it) => format!("add {}", it.directory.0[0]),
+            }
+        };
+        let (old, new) = (replica(3, 7, true, 900), replica(3, 8, false, 1900));
+        assert_eq!(step(9000, std::slice::from_ref(&old)), "wait");
+        assert_eq!(step(2000, &[old.clone(), new.clone()]), "wait");
+        assert_eq!(step(9000, &[old, new.clone()]), "remove 7");
+        assert_eq!(step(9000, &[replica(3, 7, true, 8900), new.clone()]), "done");
+        assert_eq!(step(9000, &[replica(3, 7, false, 900), new]), "add 8");
+    }
+}
