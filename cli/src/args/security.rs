@@ -16,9 +16,13 @@ pub(crate) enum SecureCommand {
         dir: PathBuf,
         /// Names or addresses by which clients reach the nodes [default: this machine's name].
         nodes: Vec<String>,
-        /// Port of the listener.
+        /// Port of the listener; with --adopt, the lowest one to try.
         #[arg(long, default_value_t = 9093)]
         port: u16,
+        /// Secure the running cluster at this address instead of a new one: write each node's
+        /// settings for three rolling restarts.
+        #[arg(long, value_name = "HOST:PORT", conflicts_with = "nodes")]
+        adopt: Option<String>,
     },
     /// Create certificates and settings for more nodes, or renew them; brokers load a new
     /// certificate without a restart.
@@ -28,9 +32,9 @@ pub(crate) enum SecureCommand {
         /// Names or addresses by which clients reach the nodes.
         #[arg(required = true)]
         nodes: Vec<String>,
-        /// Port of the listener.
-        #[arg(long, default_value_t = 9093)]
-        port: u16,
+        /// Port of the listener [default: that of the other nodes].
+        #[arg(long)]
+        port: Option<u16>,
     },
 }
 

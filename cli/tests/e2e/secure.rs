@@ -9,9 +9,11 @@ use std::time::Duration;
 
 use crate::logins::{is_missing, run};
 use crate::support::broker::{self, Broker, binary};
+use crate::support::eventually;
 use crate::support::java::Java;
 use crate::support::process::{self, Finished};
 
+const LIMIT: Duration = Duration::from_secs(60);
 const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
 
 fn odradek(arguments: &[&str], password: Option<&str>, input: &str) -> Finished {
@@ -132,7 +134,8 @@ fn a_new_user_has_a_safe_cluster_at_once() {
         let starting = nodes.map(|node| scope.spawn(move || own(node)));
         starting.map(|node| node.join().expect("it starts")).into()
     });
-    odradek(&["secure", "node", &name, "127.0.0.14", port[0], port[1]], None, "").expect_success();
+    odradek(&["secure", "node", &name, "127.0.0.14"], None, "").expect_success();
+    does_not_join_with_a_foreign_certificate(&dir, "127.0.0.14");
     brokers.push(own("127.0.0.14"));
 
     let server = format!("{}:{}", nodes[1], port[1]);
@@ -148,6 +151,35 @@ fn a_new_user_has_a_safe_cluster_at_once() {
     let mut read: Vec<&str> = read.lines().collect();
     read.sort_unstable();
     assert_eq!(read, ["one", "two"]);
+    boss(&["topic", "create", "safe"], "");
+    assert!(boss(&["config", "describe", "--topic", "safe"], "").contains("min.insync.replicas"));
+    // The quorum is dynamic, and the fourth node fills the place.
+    let voters = || {
+        let said = boss(&["quorum", "describe"], "");
+        let rows = said.lines().skip(1).filter(|row| !row.contains("observer"));
+        rows.filter_map(|row| row.split_whitespace().next()?.parse().ok()).collect::<Vec<i32>>()
+    };
+    eventually("three nodes vote", LIMIT, || (voters() == [1, 2, 3]).then_some(()));
+    boss(&["quorum", "remove", "2"], "");
+    eventually("the fourth node votes", LIMIT, || (voters() == [1, 3, 4]).then_some(()));
+}
+
+/// The node has the admin's password and trusts the cluster's CA, but another CA has signed its own
+/// certificate.
+fn does_not_join_with_a_foreign_certificate(dir: &Path, node: &str) {
+    let home = broker::home();
+    let other = home.path().join("other").display().to_string();
+    odradek(&["secure", "init", &other, node], None, "").expect_success();
+    let mut command = Command::new(binary());
+    command.arg("serve").arg("--data").arg(broker::data_of(&home));
+    let foreign = format!("ssl.keystore.location={other}/{node}.pem");
+    let brief =
+        ["initial.broker.registration.timeout.ms=1500", "odradek.admin.listener=", &foreign];
+    for setting in settings_of(dir, node).iter().map(String::as_str).chain(brief) {
+        command.args(["--set", setting]);
+    }
+    let said = process::run(command, b"", LIMIT).expect_failure();
+    assert!(said.contains("cannot join the cluster") && !broker::data_of(&home).exists(), "{said}");
 }
 
 /// `odradek perf` sets up TLS by itself for the brokers that it starts.

@@ -1,44 +1,45 @@
 //! `odradek secure …`: creates all files for a broker with TLS and authentication.
 
+mod adopt;
 mod settings;
 
-use std::fs::{self, OpenOptions};
+use std::collections::BTreeSet;
+use std::fs::{self, OpenOptions, Permissions};
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
+use config::listener::host_port;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
 use security::client::random_text;
 
-use self::settings::Member;
+use self::settings::{Files, Place};
 use crate::args::SecureCommand;
 
 /// Runs one of the secure commands.
 pub(crate) fn run(command: SecureCommand) -> Result<()> {
     match command {
-        SecureCommand::Init { dir, nodes, port } => init(&dir, nodes, port),
+        SecureCommand::Init { dir, adopt: Some(server), port, .. } => adopt(&dir, &server, port),
+        SecureCommand::Init { dir, nodes, port, .. } => init(&dir, nodes, port),
         SecureCommand::Node { dir, nodes, port } => {
             let dir = whole(&dir)?;
             let password = password(&dir)?;
             nodes.iter().try_for_each(|node| {
-                let member = settings::next_member(&dir)?;
-                add(&dir, node, port, &password, member.as_ref())
+                let (place, usual) = settings::next_place(&dir)?;
+                add(&dir, node, port.or(usual).unwrap_or(PORT), &password, &place)
             })
         }
     }
 }
 
-fn init(dir: &Path, mut nodes: Vec<String>, port: u16) -> Result<()> {
-    if nodes.is_empty() {
-        nodes.push(dns_lookup::get_hostname().context("this machine has no name; give one")?);
-    }
-    nodes.iter().try_for_each(|node| check(node))?;
-    let members = settings::cluster(&nodes, port)?;
+/// Creates the directory with a CA and the admin's settings. Returns its absolute path, and the
+/// admin's password.
+fn found(dir: &Path) -> Result<(PathBuf, String)> {
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let dir = whole(dir)?;
     let key = new_key()?;
@@ -52,12 +53,62 @@ fn init(dir: &Path, mut nodes: Vec<String>, port: u16) -> Result<()> {
         outcome => outcome?,
     }
     write(&dir.join(CA), &authority.pem(), true)?;
+    // Every client needs it, and it holds no secret.
+    fs::set_permissions(dir.join(CA), Permissions::from_mode(0o644))?;
     let password = random_text();
-    let admin = dir.join(ADMIN);
-    write(&admin, &settings::admin(&dir.join(CA), &password), true)?;
-    for (node, member) in nodes.iter().zip(&members) {
-        add(&dir, node, port, &password, member.as_ref())?;
+    write(&dir.join(ADMIN), &settings::admin(&dir.join(CA), &password), true)?;
+    Ok((dir, password))
+}
+
+fn adopt(dir: &Path, server: &str, port: u16) -> Result<()> {
+    let nodes = adopt::inspect(server, port)?;
+    let first = nodes.first().context("the cluster has no broker")?;
+    let hosts: BTreeSet<&str> = nodes.iter().map(|node| &*node.host).collect();
+    hosts.iter().try_for_each(|host| check(host))?;
+    let (dir, password) = found(dir)?;
+    hosts.iter().try_for_each(|host| certify(&dir, host))?;
+    for round in 1..=adopt::ROUNDS {
+        let folder = dir.join(format!("round-{round}"));
+        fs::create_dir_all(&folder)
+            .with_context(|| format!("cannot create {}", folder.display()))?;
+        for node in &nodes {
+            let files = Files { dir: &dir, node: &node.host, password: &password };
+            let path = folder.join(format!("node-{}.properties", node.id));
+            write(&path, &node.settings(round, &nodes, &files), false)?;
+        }
     }
+    let (admin, shown) = (dir.join(ADMIN), dir.display());
+    println!(
+        "\nGive each node its own files and ca.pem in the same place. Then restart one node after the other, in\n\
+         three rounds, each from its present working directory and without its present options:\n\n  \
+         odradek serve --config {shown}/round-1/node-ID.properties    opens the new listeners\n  \
+         odradek serve --config {shown}/round-2/node-ID.properties    makes the nodes use them\n  \
+         odradek serve --config {shown}/round-3/node-ID.properties    closes the old ones\n\n\
+         Before round 3, create users and ACLs, and move all clients to the new addresses:\n"
+    );
+    for node in &nodes {
+        println!("  node {}: {}", node.id, host_port(&node.host, node.port));
+    }
+    let server = host_port(&first.host, first.port);
+    println!(
+        "\n  odradek user set alice --bootstrap-server {server} --command-config {}",
+        admin.display()
+    );
+    println!("\nClients need {}. Keep {CA_KEY} where no broker is.", dir.join(CA).display());
+    Ok(())
+}
+
+fn init(dir: &Path, mut nodes: Vec<String>, port: u16) -> Result<()> {
+    if nodes.is_empty() {
+        nodes.push(dns_lookup::get_hostname().context("this machine has no name; give one")?);
+    }
+    nodes.iter().try_for_each(|node| check(node))?;
+    let places = settings::cluster(&nodes, port)?;
+    let (dir, password) = found(dir)?;
+    for (node, place) in nodes.iter().zip(&places) {
+        add(&dir, node, port, &password, place)?;
+    }
+    let admin = dir.join(ADMIN);
     let admin = admin.display();
     match &nodes[..] {
         [_] => println!("\nStart the broker, and ask it as the admin:\n"),
@@ -95,8 +146,23 @@ fn check(node: &str) -> Result<()> {
 }
 
 /// Writes the certificate and settings of one node.
-fn add(dir: &Path, node: &str, port: u16, password: &str, member: Option<&Member>) -> Result<()> {
+fn add(dir: &Path, node: &str, port: u16, password: &str, place: &Place) -> Result<()> {
     check(node)?;
+    certify(dir, node)?;
+    let settings = dir.join(format!("{node}.properties"));
+    let text = settings::server(&Files { dir, node, password }, port, place);
+    match write(&settings, &text, true) {
+        Err(error) if is_there(&error) => println!("{}: kept as it is", settings.display()),
+        outcome => {
+            outcome?;
+            println!("{}: its settings", settings.display());
+        }
+    }
+    Ok(())
+}
+
+/// Writes or renews the certificate of one node.
+fn certify(dir: &Path, node: &str) -> Result<()> {
     let read = |name: &str| {
         let path = dir.join(name);
         fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
@@ -105,21 +171,12 @@ fn add(dir: &Path, node: &str, port: u16, password: &str, member: Option<&Member
     let issuer = Issuer::from_ca_cert_pem(&ca, KeyPair::from_pem(&ca_key)?)?;
     let key = new_key()?;
     let certificate = certificate(node)?.signed_by(&key, &issuer)?;
-    let (pem, settings) = (format!("{node}.pem"), format!("{node}.properties"));
-    let (pem, settings) = (dir.join(pem), dir.join(settings));
+    let pem = dir.join(format!("{node}.pem"));
     // Replace the file atomically, because a running broker reloads it when it changes.
     let next = dir.join(format!("{node}.pem.new"));
     write(&next, &format!("{}{}", key.serialize_pem(), certificate.pem()), false)?;
     fs::rename(&next, &pem)?;
     println!("{}: certificate and key of {node}, for two years", pem.display());
-    let text = settings::server(&pem, &dir.join(CA), node, port, password, member);
-    match write(&settings, &text, true) {
-        Err(error) if is_there(&error) => println!("{}: kept as it is", settings.display()),
-        outcome => {
-            outcome?;
-            println!("{}: its settings", settings.display());
-        }
-    }
     Ok(())
 }
 
@@ -199,13 +256,13 @@ fn is_there(error: &anyhow::Error) -> bool {
 const CA: &str = "ca.pem";
 const CA_KEY: &str = "ca-key.pem";
 const ADMIN: &str = "admin.properties";
+/// The default of `--port`.
+const PORT: u16 = 9093;
 const CA_DAYS: u64 = 3650;
 const NODE_DAYS: u64 = 730;
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt;
-
     use super::*;
 
     #[test]
@@ -223,11 +280,13 @@ mod tests {
             let mode = fs::metadata(dir.join(secret)).expect(secret).permissions().mode();
             assert_eq!(mode & 0o777, 0o600, "{secret}");
         }
+        let mode = fs::metadata(dir.join("ca.pem")).expect("made").permissions().mode();
+        assert_eq!(mode & 0o777, 0o644);
         let again = init(&dir, nodes, 9093).expect_err("it is there").to_string();
         assert!(again.contains("secure node"), "{again}");
         let dir = whole(&dir).expect("there");
         let password = password(&dir).expect("the admin's");
-        add(&dir, "broker1.example", 9093, &password, None).expect("renewed");
+        add(&dir, "broker1.example", 9093, &password, &Place::Alone).expect("renewed");
         assert_ne!(read("broker1.example.pem"), first);
         for wrong in ["", "../x", "a b", "admin", "-x", "127.0.0.1:9093"] {
             assert!(check(wrong).is_err(), "{wrong}");

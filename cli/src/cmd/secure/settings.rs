@@ -1,50 +1,102 @@
 //! The settings that `odradek secure` writes: for a broker, for the nodes of a cluster, and for the admin.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use security::client::random_bytes;
+use config::listener::{host_port, parse_server};
 
-/// The settings that only a node of a cluster has.
+/// What a node's settings refer to.
+pub(super) struct Files<'a> {
+    /// The directory with the certificates.
+    pub(super) dir: &'a Path,
+    /// The node's name, which its certificate has too.
+    pub(super) node: &'a str,
+    /// The admin's password, with which nodes log in too.
+    pub(super) password: &'a str,
+}
+
+/// How a node finds its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Member {
-    cluster_id: String,
-    node_id: i32,
-    /// The voters in the format of `controller.quorum.voters`.
-    voters: String,
-    is_controller: bool,
-    controller_port: u16,
+pub(super) enum Place {
+    Alone,
+    /// It joins the nodes at these addresses. The first node begins the cluster if there is none.
+    Joins {
+        others: Vec<String>,
+        is_first: bool,
+    },
+    /// It is a broker of a cluster with static voters, for which earlier releases wrote settings.
+    Static {
+        cluster_id: String,
+        node_id: i32,
+        voters: String,
+    },
 }
 
-/// The members of a new cluster, in the order given. The first three are voters. With two nodes
-/// only the first is, because a quorum of two stops when either fails. A single node gets `None`.
-pub(super) fn cluster(nodes: &[String], port: u16) -> Result<Vec<Option<Member>>> {
+/// The places of the nodes of a new cluster, in the order given.
+pub(super) fn cluster(nodes: &[String], port: u16) -> Result<Vec<Place>> {
     if nodes.len() < 2 {
-        return Ok(vec![None; nodes.len()]);
+        return Ok(vec![Place::Alone; nodes.len()]);
     }
-    let controller_port =
-        port.checked_add(1).context("--port is too high: controllers listen on the next port")?;
-    let count = if nodes.len() < 3 { 1 } else { 3 };
-    let voter = |(id, node): (i32, &String)| format!("{id}@{}:{controller_port}", host(node));
-    let voters: Vec<_> = (1..).zip(nodes).take(count).map(voter).collect();
-    let (voters, cluster_id) = (voters.join(","), URL_SAFE_NO_PAD.encode(random_bytes()));
-    let member = |node_id: i32| Member {
-        cluster_id: cluster_id.clone(),
-        node_id,
-        voters: voters.clone(),
-        is_controller: usize::try_from(node_id).is_ok_and(|id| id <= count),
-        controller_port,
+    ensure!(
+        (1..u16::MAX).contains(&port),
+        "--port must be from 1 to 65534, not {port}: controllers listen on the next port"
+    );
+    let place = |(index, own): (usize, &String)| {
+        let others = nodes.iter().filter(|node| *node != own).map(|node| host_port(node, port));
+        Place::Joins { others: others.collect(), is_first: index == 0 }
     };
-    Ok((1..).take(nodes.len()).map(|node_id| Some(member(node_id))).collect())
+    Ok(nodes.iter().enumerate().map(place).collect())
 }
 
-/// The role of an additional node: a broker of the cluster that the settings in `dir` describe,
-/// with the next `node.id`. `None` if they describe no cluster.
-pub(super) fn next_member(dir: &Path) -> Result<Option<Member>> {
-    let mut last: Option<Member> = None;
+/// The place of an additional node in the cluster that the settings in `dir` describe, and the
+/// port that they use.
+pub(super) fn next_place(dir: &Path) -> Result<(Place, Option<u16>)> {
+    let mut files = read_all(dir)?;
+    let adopted = dir.join(format!("round-{}", super::adopt::ROUNDS));
+    if adopted.is_dir() {
+        files.extend(read_all(&adopted)?);
+    }
+    let address =
+        |file: &Values| parse_server(file.get("advertised.listeners")?.split(',').next()?).ok();
+    let addresses: Vec<_> = files.iter().filter_map(address).collect();
+    let port = addresses.first().map(|(_, port)| *port);
+    let mut last: Option<(i32, &String, &String)> = None;
+    for file in &files {
+        let known =
+            (file.get("node.id"), file.get("cluster.id"), file.get("controller.quorum.voters"));
+        let (Some(id), Some(cluster_id), Some(voters)) = known else { continue };
+        let id = id.parse().with_context(|| format!("node.id={id} is not a number"))?;
+        ensure!(
+            last.is_none_or(|last| last.1 == cluster_id),
+            "{} has settings of different clusters; move those of {cluster_id} elsewhere",
+            dir.display()
+        );
+        last = last.max(Some((id, cluster_id, voters)));
+    }
+    let joins =
+        |file: &Values| file.contains_key("odradek.join") || file.contains_key("odradek.cluster");
+    let place = match last {
+        Some((id, cluster_id, voters)) => Place::Static {
+            cluster_id: cluster_id.clone(),
+            node_id: id.saturating_add(1),
+            voters: voters.clone(),
+        },
+        None if files.iter().any(joins) => {
+            let others = addresses.iter().map(|(host, port)| host_port(host, *port));
+            Place::Joins { others: others.collect(), is_first: false }
+        }
+        None => Place::Alone,
+    };
+    Ok((place, port))
+}
+
+type Values = BTreeMap<String, String>;
+
+/// The settings in each properties file of a directory, in the order of their names.
+fn read_all(dir: &Path) -> Result<Vec<Values>> {
+    let mut files = BTreeMap::new();
     for entry in fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
         let path = entry?.path();
         if path.extension().is_none_or(|extension| extension != "properties") {
@@ -52,97 +104,82 @@ pub(super) fn next_member(dir: &Path) -> Result<Option<Member>> {
         }
         let text =
             fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-        let value = |key: &str| {
-            let mut pairs = text.lines().filter_map(|line| line.split_once('='));
-            pairs.find(|(name, _)| name.trim() == key).map(|(_, value)| value.trim().to_owned())
-        };
-        let known = (value("cluster.id"), value("node.id"), value("controller.quorum.voters"));
-        let (Some(cluster_id), Some(node_id), Some(voters)) = known else { continue };
-        let node_id = node_id
-            .parse()
-            .with_context(|| format!("{}: node.id={node_id} is not a number", path.display()))?;
-        if let Some(last) = &last {
-            ensure!(
-                last.cluster_id == cluster_id,
-                "{} belongs to a different cluster than the other settings there; move it elsewhere",
-                path.display()
-            );
-        }
-        if last.as_ref().is_none_or(|last| last.node_id < node_id) {
-            last = Some(Member {
-                cluster_id,
-                node_id,
-                voters,
-                is_controller: false,
-                controller_port: 0,
-            });
-        }
+        let pairs = text.lines().filter_map(|line| line.split_once('='));
+        let pairs = pairs.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()));
+        files.insert(path, pairs.collect());
     }
-    Ok(last.map(|last| Member { node_id: last.node_id + 1, ..last }))
+    Ok(files.into_values().collect())
 }
 
 /// The contents of a node's properties file.
-pub(super) fn server(
-    pem: &Path,
-    ca: &Path,
-    node: &str,
-    port: u16,
-    password: &str,
-    member: Option<&Member>,
-) -> String {
-    let (host, pem, ca) = (host(node), escaped(pem), escaped(ca));
-    let login = format!(
-        "{PLAIN} required username=\"admin\" password=\"{password}\" user_admin=\"{password}\";"
-    );
-    let (controllers, cluster) = match member {
-        Some(member) => (member.listener(), member.settings(&login)),
-        None => Default::default(),
+pub(super) fn server(files: &Files<'_>, port: u16, place: &Place) -> String {
+    let cluster = match place {
+        Place::Alone => String::new(),
+        Place::Joins { others, is_first } => format!(
+            "\n# As with --cluster and --join. The controller listens on the next port.\n{}odradek.join={}\n",
+            if *is_first { "odradek.cluster=true\n" } else { "" },
+            others.join(",")
+        ),
+        Place::Static { cluster_id, node_id, voters } => format!(
+            "\n\
+             cluster.id={cluster_id}\n\
+             node.id={node_id}\n\
+             process.roles=broker\n\
+             controller.quorum.voters={voters}\n\
+             controller.listener.names=CONTROLLER\n\
+             listener.security.protocol.map=SASL_SSL:SASL_SSL,CONTROLLER:SASL_SSL\n"
+        ),
     };
     format!(
-        "listeners=SASL_SSL://:{port}{controllers}\n\
-         advertised.listeners=SASL_SSL://{host}:{port}\n\
-         ssl.keystore.location={pem}\n\
-         ssl.truststore.location={ca}\n\
+        "listeners=SASL_SSL://:{port}\n\
+         advertised.listeners=SASL_SSL://{}\n\
+         inter.broker.listener.name=SASL_SSL\n\
+         {}{}{cluster}",
+        host_port(files.node, port),
+        security(files, ""),
+        controller_login(files, "CONTROLLER")
+    )
+}
+
+/// The settings for TLS, logins and ACLs. `more_super_users` is added to the admin.
+pub(super) fn security(files: &Files<'_>, more_super_users: &str) -> String {
+    let path = |name: &str| escaped(&files.dir.join(name).display().to_string());
+    format!(
+        "ssl.keystore.location={}\n\
+         ssl.truststore.location={}\n\
          \n\
          # Other users come and go with `odradek user`.\n\
          sasl.enabled.mechanisms=SCRAM-SHA-512,SCRAM-SHA-256,PLAIN\n\
-         listener.name.sasl_ssl.plain.sasl.jaas.config={login}\n\
+         listener.name.sasl_ssl.plain.sasl.jaas.config={}\n\
          sasl.mechanism.inter.broker.protocol=PLAIN\n\
          \n\
          # What they may do says `odradek acl`.\n\
          authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
-         super.users=User:admin\n\
-         {cluster}"
+         super.users=User:admin{more_super_users}\n",
+        path(&format!("{}.pem", files.node)),
+        path(super::CA),
+        login(files)
     )
 }
 
-impl Member {
-    fn listener(&self) -> String {
-        match self.is_controller {
-            true => format!(",CONTROLLER://:{}", self.controller_port),
-            false => String::new(),
-        }
-    }
+/// The settings of the controller listener with this name.
+pub(super) fn controller_login(files: &Files<'_>, listener: &str) -> String {
+    let prefix = format!("listener.name.{}", listener.to_ascii_lowercase());
+    format!(
+        "\n\
+         # Only nodes reach controllers: with their certificate, and as the admin.\n\
+         sasl.mechanism.controller.protocol=PLAIN\n\
+         {prefix}.ssl.client.auth=required\n\
+         {prefix}.sasl.enabled.mechanisms=PLAIN\n\
+         {prefix}.plain.sasl.jaas.config={}\n",
+        login(files)
+    )
+}
 
-    fn settings(&self, login: &str) -> String {
-        let Self { cluster_id, node_id, voters, is_controller, .. } = self;
-        let roles = if *is_controller { "broker,controller" } else { "broker" };
-        format!(
-            "\n\
-             # The nodes of a cluster have all of this in common but node.id and process.roles.\n\
-             cluster.id={cluster_id}\n\
-             node.id={node_id}\n\
-             process.roles={roles}\n\
-             controller.quorum.voters={voters}\n\
-             controller.listener.names=CONTROLLER\n\
-             listener.security.protocol.map=SASL_SSL:SASL_SSL,CONTROLLER:SASL_SSL\n\
-             inter.broker.listener.name=SASL_SSL\n\
-             sasl.mechanism.controller.protocol=PLAIN\n\
-             # Only nodes and the admin log in at controllers.\n\
-             listener.name.controller.sasl.enabled.mechanisms=PLAIN\n\
-             listener.name.controller.plain.sasl.jaas.config={login}\n"
-        )
-    }
+fn login(Files { password, .. }: &Files<'_>) -> String {
+    format!(
+        "{PLAIN} required username=\"admin\" password=\"{password}\" user_admin=\"{password}\";"
+    )
 }
 
 /// The contents of the admin's client properties file.
@@ -153,18 +190,13 @@ pub(super) fn admin(ca: &Path, password: &str) -> String {
          ssl.truststore.location={}\n\
          sasl.mechanism=PLAIN\n\
          sasl.jaas.config={PLAIN} required username=\"admin\" password=\"{password}\";\n",
-        escaped(ca)
+        escaped(&ca.display().to_string())
     )
 }
 
-/// The node's name for use in `HOST:PORT`, with brackets around an IPv6 address.
-fn host(node: &str) -> String {
-    if node.contains(':') { format!("[{node}]") } else { node.to_owned() }
-}
-
-/// A path with its backslashes escaped for a properties file.
-fn escaped(path: &Path) -> String {
-    path.display().to_string().replace('\\', "\\\\")
+/// A value with its backslashes and line ends escaped for a properties file.
+pub(super) fn escaped(value: &str) -> String {
+    value.replace('\\', "\\\\").replace('\n', "\\n")
 }
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
@@ -173,45 +205,53 @@ const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 mod tests {
     use super::*;
 
-    fn written(dir: &Path, name: &str, member: &Member) -> config::Config {
-        let file = dir.join(format!("{name}.properties"));
-        let text = server(&dir.join("x.pem"), &dir.join("ca.pem"), name, 9093, "pw", Some(member));
-        fs::write(&file, text).expect("written");
-        config::Config::builder().file(&file).build().expect("valid")
+    fn written(dir: &Path, node: &str, place: &Place) -> config::ConfigBuilder {
+        let file = dir.join(format!("{node}.properties"));
+        fs::write(&file, server(&Files { dir, node, password: "pw" }, 7000, place))
+            .expect("written");
+        config::Config::builder().file(&file)
     }
 
     #[test]
-    fn three_nodes_vote_and_a_further_one_joins_them() {
+    fn the_first_node_begins_the_cluster_and_a_further_one_joins_it() {
         let home = tempfile::tempdir().expect("a directory");
-        assert_eq!(next_member(home.path()).expect("none is fine"), None);
-        let names = ["a.example", "b.example", "fd00::3", "d.example"].map(str::to_owned);
-        let members = cluster(&names, 9093).expect("a cluster");
-        let members: Vec<Member> = members.into_iter().flatten().collect();
-        assert_eq!(members.len(), 4);
-        for (place, (name, member)) in names.iter().zip(&members).enumerate() {
-            let config = written(home.path(), name, member);
-            assert_eq!(config.node_id, i32::try_from(place).expect("few") + 1);
-            assert_eq!(config.voters().len(), 3);
-            assert_eq!(config.roles().controller, place < 3);
-            assert!(config.roles().broker);
-            if place < 3 {
-                let offered = &config.logins("CONTROLLER").expect("it has logins").mechanisms;
-                assert_eq!(offered.iter().map(|it| it.kind.name()).collect::<Vec<_>>(), ["PLAIN"]);
-            }
+        assert_eq!(next_place(home.path()).expect("none is fine"), (Place::Alone, None));
+        let names = ["a.example", "b.example", "fd00::3"].map(str::to_owned);
+        for (name, place) in names.iter().zip(cluster(&names, 7000).expect("a cluster")) {
+            let config = written(home.path(), name, &place).build().expect("valid");
+            assert_eq!(config.odradek_cluster, name == "a.example");
+            assert_eq!(config.join_addresses().len(), 2);
+            let own = &config.controller_advertised()[0];
+            assert_eq!((&own.host, own.port), (name, 7001));
+            let offered = &config.logins("CONTROLLER").expect("it has logins").mechanisms;
+            assert_eq!(offered.iter().map(|it| it.kind.name()).collect::<Vec<_>>(), ["PLAIN"]);
+            assert_eq!(config.tls("CONTROLLER").expect("it has TLS").client_auth, "required");
         }
-        let fifth = next_member(home.path()).expect("read").expect("of the cluster");
-        assert_eq!(fifth.cluster_id, members[0].cluster_id);
-        let config = written(home.path(), "e.example", &fifth);
-        assert_eq!((config.node_id, config.roles().controller), (5, false));
+        let (fourth, port) = next_place(home.path()).expect("read");
+        let config = written(home.path(), "d.example", &fourth).build().expect("valid");
+        assert_eq!((config.odradek_cluster, config.join_addresses().len()), (false, 3));
+        assert_eq!(port, Some(7000));
+        assert!(cluster(&names, u16::MAX).is_err());
     }
 
     #[test]
-    fn two_voters_would_stop_when_either_is_gone() {
-        let members = cluster(&["a".to_owned(), "b".to_owned()], 9093).expect("a cluster");
-        let votes: Vec<bool> =
-            members.iter().flatten().map(|member| member.is_controller).collect();
-        assert_eq!(votes, [true, false]);
-        assert_eq!(cluster(&["a".to_owned()], 9093).expect("one"), [None]);
-        assert!(cluster(&["a".to_owned(), "b".to_owned()], u16::MAX).is_err());
+    fn a_single_broker_can_grow_later() {
+        let home = tempfile::tempdir().expect("a directory");
+        assert_eq!(cluster(&["a".to_owned()], 7000).expect("one"), [Place::Alone]);
+        let alone = written(home.path(), "a", &Place::Alone).build().expect("valid");
+        assert!(alone.controller_listeners().is_empty() && alone.inert().is_empty());
+        let grown = written(home.path(), "a", &Place::Alone).set("odradek.cluster=true").build();
+        assert!(grown.expect("valid").to_controllers().login.is_some());
+    }
+
+    #[test]
+    fn a_cluster_with_static_voters_gets_a_broker() {
+        let home = tempfile::tempdir().expect("a directory");
+        let earlier = "cluster.id=c\nnode.id=4\ncontroller.quorum.voters=1@a:9094\n";
+        fs::write(home.path().join("d.properties"), earlier).expect("written");
+        let (fifth, _) = next_place(home.path()).expect("read");
+        let config = written(home.path(), "e", &fifth).build().expect("valid");
+        assert_eq!((config.node_id, config.roles().controller), (5, false));
+        assert_eq!((config.cluster_id.as_deref(), config.voters().len()), (Some("c"), 1));
     }
 }
