@@ -32,6 +32,7 @@ fn main() -> ExitCode {
     restore_default_sigpipe();
     let outcome = match command {
         Command::Serve(_) => unreachable!("returned above"),
+        Command::Dev(args) => cmd::dev::run(&args),
         Command::Topic(command) => cmd::topic::run(command),
         Command::Produce(args) => cmd::produce::run(&args),
         Command::Consume(args) => match cmd::consume::run(&args) {

@@ -2,6 +2,7 @@
 
 mod bootstrap;
 mod config;
+mod dev;
 mod group;
 mod node;
 mod quorum;
@@ -17,6 +18,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use config::{ConfigCommand, Entity};
+pub(crate) use dev::DevArgs;
 pub(crate) use group::{GroupCommand, ResetArgs};
 pub(crate) use node::NodeCommand;
 pub(crate) use quorum::QuorumCommand;
@@ -47,6 +49,8 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run a broker.
     Serve(ServeArgs),
+    /// Run a cluster in this terminal, and kill and restart its nodes to watch failovers.
+    Dev(DevArgs),
     /// Create, list, describe, alter and delete topics.
     #[command(subcommand)]
     Topic(TopicCommand),
@@ -127,6 +131,14 @@ pub(crate) struct ServeArgs {
     /// 127.0.0.1:9092].
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) listen: Option<String>,
+    /// Let other nodes join this one. Its controller listens on the port after that of --listen.
+    /// With an empty data directory it rejoins its former cluster, or else begins a new one.
+    #[arg(long)]
+    pub(crate) cluster: bool,
+    /// Join the cluster of the node that clients reach at this address; commas separate several.
+    /// The cluster gives this node its id. Its controller listens as with --cluster.
+    #[arg(long, value_name = "HOST:PORT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) join: Option<String>,
     /// Set one configuration key; may be repeated, and overrides the file and the environment.
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,

@@ -3,6 +3,7 @@
 pub(crate) mod acl;
 pub(crate) mod config;
 pub(crate) mod consume;
+pub(crate) mod dev;
 pub(crate) mod group;
 pub(crate) mod log;
 pub(crate) mod metrics;

@@ -22,6 +22,7 @@ mod exactly_once;
 mod exchange;
 mod group_loads;
 mod group_readers;
+mod growing;
 mod hostile;
 mod isolated_broker;
 mod join_cluster;

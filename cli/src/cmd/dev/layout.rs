@@ -1,0 +1,144 @@
+//! The directories and addresses of the nodes of `odradek dev`.
+
+use std::fs;
+use std::net::TcpListener;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use config::listener::{host_port, is_wildcard, parse_host_port};
+
+use crate::args::DevArgs;
+
+/// Where the nodes are. Their numbers begin at 1, and are their ids.
+pub(super) struct Layout {
+    root: PathBuf,
+    host: String,
+    port: u16,
+    pub(super) nodes: u16,
+    /// Whether no node has run here yet.
+    pub(super) is_new: bool,
+}
+
+impl Layout {
+    /// Checks the options, and only then creates the directory.
+    pub(super) fn prepare(args: &DevArgs) -> Result<Self> {
+        let (root, shown) = (args.data.clone(), args.data.display());
+        ensure!(
+            !root.join("meta.properties").exists(),
+            "{shown} is the data directory of a single node; give --data another one"
+        );
+        let last = (1..=NODES_MAX).rfind(|node| root.join(format!("node{node}")).exists());
+        let stored = last.and_then(|_| fs::read_to_string(root.join(ADDRESS_FILE)).ok());
+        let (host, port) = first_address(args.listen.as_deref(), stored.as_deref().map(str::trim))?;
+        let nodes = args.nodes.max(last.unwrap_or(0));
+        let port = match port {
+            0 => free_ports(&host, 2 * nodes)?,
+            port => check_ports(&host, port, 2 * nodes).map(|()| port)?,
+        };
+        fs::create_dir_all(&root)
+            .and_then(|()| fs::write(root.join(ADDRESS_FILE), host_port(&host, port) + "\n"))
+            .with_context(|| format!("cannot write to {shown}"))?;
+        Ok(Self { root, host, port, nodes, is_new: last.is_none() })
+    }
+
+    pub(super) fn data(&self, node: u16) -> PathBuf {
+        self.root.join(format!("node{node}"))
+    }
+
+    pub(super) fn log(&self, node: u16) -> PathBuf {
+        self.root.join(format!("node{node}.log"))
+    }
+
+    /// The node's `--listen`.
+    pub(super) fn listen(&self, node: u16) -> String {
+        host_port(&self.host, self.port_of(node))
+    }
+
+    /// The address at which a client on this machine reaches the node.
+    pub(super) fn address(&self, node: u16) -> String {
+        host_port(
+            if is_wildcard(&self.host) { "127.0.0.1" } else { &self.host },
+            self.port_of(node),
+        )
+    }
+
+    /// The addresses of all nodes but `except`, with commas between them.
+    pub(super) fn addresses(&self, except: Option<u16>) -> String {
+        let nodes = (1..=self.nodes).filter(|node| Some(*node) != except);
+        nodes.map(|node| self.address(node)).collect::<Vec<_>>().join(",")
+    }
+
+    fn port_of(&self, node: u16) -> u16 {
+        self.port + 2 * (node - 1)
+    }
+}
+
+/// The first node's address. A cluster keeps its addresses, because its nodes remember them.
+fn first_address(given: Option<&str>, stored: Option<&str>) -> Result<(String, u16)> {
+    let parse = |text: &str| {
+        parse_host_port(text).map_err(|why| anyhow!("{text}: {why}; write HOST:PORT, as {DEFAULT}"))
+    };
+    let Some(stored) = stored else { return parse(given.unwrap_or(DEFAULT)) };
+    let (wanted, kept) = (parse(given.unwrap_or(stored))?, parse(stored)?);
+    ensure!(
+        wanted == kept || wanted == (kept.0.clone(), 0),
+        "the cluster in this directory listens on {stored}, and its nodes remember that; leave \
+         --listen out, or give --data another directory"
+    );
+    Ok(kept)
+}
+
+fn check_ports(host: &str, first: u16, count: u16) -> Result<()> {
+    let last = first.checked_add(count - 1).with_context(|| {
+        format!("the nodes need {count} ports from {first} on, but ports end at 65535")
+    })?;
+    for port in first..=last {
+        TcpListener::bind((bind_host(host), port)).with_context(|| {
+            format!(
+                "the nodes need the ports {first} to {last}; stop what listens on {}, or choose \
+                 others with --listen",
+                host_port(host, port)
+            )
+        })?;
+    }
+    Ok(())
+}
+
+/// The first of `count` free ports in a row. They are below those that Linux gives to outgoing
+/// connections, so that a killed node finds its ports free again.
+fn free_ports(host: &str, count: u16) -> Result<u16> {
+    let offset = u16::try_from(std::process::id() % 1000).unwrap_or_default();
+    let mut firsts = (0..1000).map(|step| 10_000 + (offset + step) % 1000 * 20);
+    let found = firsts.find(|first| check_ports(host, *first, count).is_ok());
+    found.with_context(|| {
+        format!("{host} has no {count} free ports in a row, or is another machine")
+    })
+}
+
+fn bind_host(host: &str) -> &str {
+    if host.is_empty() { "0.0.0.0" } else { host }
+}
+
+const DEFAULT: &str = "127.0.0.1:9092";
+/// Holds the first node's address.
+const ADDRESS_FILE: &str = "address";
+/// The limit of `--nodes`.
+const NODES_MAX: u16 = 9;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_keeps_its_address() {
+        let port = |given, stored| first_address(given, stored).map(|(_, port)| port).ok();
+        assert_eq!(port(None, None), Some(9092));
+        assert_eq!(port(Some("h:7"), None), Some(7));
+        for given in [None, Some("h:7"), Some("h:0")] {
+            assert_eq!(port(given, Some("h:7")), Some(7));
+        }
+        for given in ["h:8", "other:7", "h"] {
+            assert_eq!(port(Some(given), Some("h:7")), None);
+        }
+    }
+}
