@@ -41,6 +41,8 @@ fn main() -> ExitCode {
         },
         Command::Group(command) => cmd::group::run(command),
         Command::Txn(command) => cmd::txn::run(command),
+        Command::Move(command) => cmd::moves::run(command),
+        Command::Balance(args) => cmd::balance::run(&args),
         Command::Scrub(args) => cmd::scrub::run(&args),
         Command::Secure(command) => cmd::secure::run(command),
         Command::User(command) => cmd::user::run(command),
@@ -51,6 +53,7 @@ fn main() -> ExitCode {
             Err(error) => Err(error),
         },
         Command::Quorum(command) => cmd::quorum::run(command),
+        Command::Feature(command) => cmd::feature::run(command),
         Command::Log(command) => match cmd::log::run(command) {
             Ok(code) => return code,
             Err(error) => Err(error),

@@ -73,6 +73,12 @@ pub enum BootError {
     /// The options or settings do not let this node join the cluster.
     #[error("cannot join the cluster: {0}")]
     Join(String),
+    /// `odradek node remove` has removed this node.
+    #[error(
+        "node {0} was removed from the cluster; to use this machine again, start it with empty log \
+         directories, as a new node"
+    )]
+    Removed(i32),
     /// A shutdown was requested while the node waited for the cluster.
     #[error("the node was stopped during startup")]
     Stopped,
@@ -97,6 +103,7 @@ impl BootError {
             | Self::Metadata(_)
             | Self::DamagedMetadata(_)
             | Self::Quorum(_)
+            | Self::Removed(_)
             | Self::Feature(_) => ExitCode::Data,
             Self::Stopped => ExitCode::Stopped,
             Self::Tls { .. } | Self::TokenKeys { .. } | Self::Join(_) => ExitCode::Usage,

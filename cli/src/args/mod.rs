@@ -1,9 +1,12 @@
 //! The command line. Options have Kafka's names wherever a Kafka user would expect them.
 
+mod balance;
 mod bootstrap;
 mod config;
 mod dev;
+mod feature;
 mod group;
+mod moves;
 mod node;
 mod quorum;
 mod reset;
@@ -16,10 +19,13 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+pub(crate) use balance::{BalanceArgs, Switch};
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use config::{ConfigCommand, Entity};
 pub(crate) use dev::DevArgs;
+pub(crate) use feature::{FeatureCommand, Levels};
 pub(crate) use group::{GroupCommand, ResetArgs};
+pub(crate) use moves::{DrainArgs, ElectArgs, MoveCommand, Pace};
 pub(crate) use node::NodeCommand;
 pub(crate) use quorum::QuorumCommand;
 pub(crate) use reset::ResetTo;
@@ -64,6 +70,11 @@ pub(crate) enum Command {
     /// List, describe and abort transactions.
     #[command(subcommand)]
     Txn(TxnCommand),
+    /// List and cancel the moves of replicas that are under way.
+    #[command(subcommand)]
+    Move(MoveCommand),
+    /// Show the moves of leaders, replicas and directories that even out the brokers, and make them.
+    Balance(BalanceArgs),
     /// Make every replica check its files and repair them from other replicas; report remaining
     /// damage.
     Scrub(ScrubArgs),
@@ -85,6 +96,9 @@ pub(crate) enum Command {
     /// Describe the controller quorum, and add or remove voters.
     #[command(subcommand)]
     Quorum(QuorumCommand),
+    /// Show, upgrade and downgrade the feature levels of a cluster.
+    #[command(subcommand)]
+    Feature(FeatureCommand),
     /// Inspect, verify and import partition files of Odradek or Kafka.
     #[command(subcommand)]
     Log(LogCommand),
@@ -215,22 +229,8 @@ pub(crate) enum TopicCommand {
         /// Topics to show [default: all].
         topics: Vec<String>,
     },
-    /// Add partitions, set or reset configurations.
-    Alter {
-        #[command(flatten)]
-        bootstrap: Bootstrap,
-        /// Name of the topic.
-        topic: String,
-        /// New total number of partitions; it can only be increased.
-        #[arg(long)]
-        partitions: Option<i32>,
-        /// A configuration to set; may be repeated.
-        #[arg(long = "config", value_name = "KEY=VALUE")]
-        configs: Vec<String>,
-        /// A configuration to reset to its default; may be repeated.
-        #[arg(long = "delete-config", value_name = "KEY")]
-        delete_configs: Vec<String>,
-    },
+    /// Add partitions, change the replication factor, set or reset configurations.
+    Alter(AlterArgs),
     /// Move partitions to another log directory of the same broker, while they stay online.
     Move {
         #[command(flatten)]
@@ -250,19 +250,7 @@ pub(crate) enum TopicCommand {
     },
     /// Elect the preferred replicas as leaders, or with --unclean any replica for partitions
     /// without a leader.
-    Elect {
-        #[command(flatten)]
-        bootstrap: Bootstrap,
-        /// Name of the topic.
-        topic: String,
-        /// A partition to elect a leader for; may be repeated [default: all].
-        #[arg(long = "partition")]
-        partitions: Vec<i32>,
-        /// Elect the most complete running replica, even if it is not in sync. Acknowledged records
-        /// that it lacks are lost.
-        #[arg(long)]
-        unclean: bool,
-    },
+    Elect(ElectArgs),
     /// Delete topics and all their records.
     Delete {
         #[command(flatten)]
@@ -274,6 +262,29 @@ pub(crate) enum TopicCommand {
         #[arg(long)]
         if_exists: bool,
     },
+}
+
+/// `odradek topic alter`.
+#[derive(Debug, Args)]
+pub(crate) struct AlterArgs {
+    #[command(flatten)]
+    pub(crate) bootstrap: Bootstrap,
+    /// Name of the topic.
+    pub(crate) topic: String,
+    /// New total number of partitions; it can only be increased.
+    #[arg(long)]
+    pub(crate) partitions: Option<i32>,
+    /// New number of replicas. The command ends when they are in sync.
+    #[arg(long, conflicts_with = "partitions", value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) replication_factor: Option<u16>,
+    #[command(flatten)]
+    pub(crate) pace: Pace,
+    /// A configuration to set; may be repeated.
+    #[arg(long = "config", value_name = "KEY=VALUE")]
+    pub(crate) configs: Vec<String>,
+    /// A configuration to reset to its default; may be repeated.
+    #[arg(long = "delete-config", value_name = "KEY")]
+    pub(crate) delete_configs: Vec<String>,
 }
 
 /// `odradek produce`.

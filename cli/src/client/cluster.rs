@@ -107,6 +107,23 @@ impl Cluster {
         self.leaders.get_mut(&id).context("just inserted")
     }
 
+    /// How to reach the cluster, also after its bootstrap servers have stopped.
+    pub(crate) fn access(&self) -> Access {
+        let known = self.brokers.values().map(String::as_str).take(SERVERS_MAX);
+        let servers: Vec<_> = self.access.servers.split(',').chain(known).collect();
+        Access { servers: servers.join(","), ..self.access.clone() }
+    }
+
+    /// Whether the last Metadata response listed the broker, which it does unless it is fenced.
+    pub(crate) fn is_live(&self, id: i32) -> bool {
+        self.brokers.contains_key(&id)
+    }
+
+    /// Closes the connection to a broker, so that the next request opens a new one.
+    pub(crate) fn disconnect(&mut self, id: i32) {
+        self.leaders.remove(&id);
+    }
+
     /// Ids of all brokers, in order.
     pub(crate) fn brokers(&mut self) -> Result<Vec<i32>> {
         self.metadata(None, false)?;
@@ -265,3 +282,6 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The broker's default limit on partitions in one DescribeTopicPartitions response.
 const PAGE_PARTITIONS: i32 = 2000;
+
+/// How many brokers stand in for the bootstrap servers. A survey asks all of them at once.
+const SERVERS_MAX: usize = 3;

@@ -9,6 +9,7 @@
 
 mod admin_port;
 mod audit;
+mod balance;
 mod certificates;
 mod cluster_tools;
 mod commands;
@@ -34,6 +35,7 @@ mod kill_controllers;
 mod kill_nine;
 mod logins;
 mod lost_disk;
+mod maintain;
 mod measured_clusters;
 mod migration;
 mod misconfigured;

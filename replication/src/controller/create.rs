@@ -272,6 +272,7 @@ impl Controller {
                 )));
             }
             self.check_assignment(replicas, factor)?;
+            self.check_uncordoned(replicas, &[])?;
             factor = Some(replicas.len());
             let partition = self.new_partition(replicas.clone()).ok_or_else(|| {
                 invalid(format!(
@@ -359,7 +360,7 @@ impl Controller {
         let usable = brokers
             // As in Kafka, a broker whose shutdown has ended counts like any other fenced one.
             .filter(|broker| broker.fenced || !broker.in_controlled_shutdown)
-            .filter(|broker| broker.has_open_directory())
+            .filter(|broker| !self.image.is_cordoned(broker.id))
             .map(|broker| UsableBroker {
                 id: broker.id,
                 rack: broker.rack.as_ref().map(ToString::to_string),

@@ -20,7 +20,9 @@ impl Controller {
             && brokers().count() >= REPLICAS;
         let factor = match is_automatic {
             // A broker that is being drained takes no replicas.
-            true => brokers().filter(|it| it.has_open_directory()).count().clamp(1, REPLICAS),
+            true => {
+                brokers().filter(|it| !self.image.is_cordoned(it.id)).count().clamp(1, REPLICAS)
+            }
             false => self.config.default_replication_factor as usize,
         };
         i16::try_from(factor).unwrap_or(i16::MAX)

@@ -1,4 +1,6 @@
+mod balancing;
 mod joining;
+mod leave;
 mod recovery;
 
 use super::adopt::{AdoptPartition, AdoptTopic, AdoptTopics};

@@ -30,10 +30,8 @@ pub fn plan(quorum: &QuorumDescription, image: &Image, now_ms: i64) -> Seating {
         return Seating { remove: Some(key(old)), add: vec![key(new)] };
     }
     let mut seated: Vec<BrokerId> = quorum.voters.iter().map(|voter| voter.id).collect();
-    let is_willing = |it: &&ReplicaDescription| {
-        let is_draining = image.brokers().get(it.id).is_some_and(|it| !it.has_open_directory());
-        !is_draining && !Note::NoVote(it.id).is_set(image)
-    };
+    let is_willing =
+        |it: &&ReplicaDescription| !image.is_cordoned(it.id) && !Note::NoVote(it.id).is_set(image);
     let rack = |id: BrokerId| -> Option<Arc<str>> { image.brokers().get(id)?.rack.clone() };
     let mut add = Vec::new();
     while seated.len() < VOTERS {
