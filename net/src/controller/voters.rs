@@ -31,11 +31,11 @@ impl Serve<ControllerCore> for ChangeVoters {
                 active.change_and_commit(active.with_levels(key, voter).await?, timeout).await?;
                 active.note_no_vote(key, false).await
             }
-            VoterChange::Remove(key) if active.replica.is_voter(key) => {
+            VoterChange::Remove(key) if active.replica.has_voter(key) => {
                 // The note comes first, or the controller would give the vote back at once.
                 active.note_no_vote(key, true).await?;
                 let removed = active.change_and_commit(change, timeout).await;
-                if active.replica.is_voter(key) {
+                if active.replica.has_voter(key) {
                     active.note_no_vote(key, false).await?;
                 }
                 removed

@@ -19,7 +19,7 @@ impl MetadataReplica {
     }
 
     /// Whether a replica is in the newest voter set, committed or not.
-    pub(crate) fn is_voter(&self, key: ReplicaKey) -> bool {
+    pub(crate) fn has_voter(&self, key: ReplicaKey) -> bool {
         self.quorum.borrow().voters().has(key)
     }
 
