@@ -123,9 +123,14 @@ fn odradek(arguments: &[&str]) -> String {
     process::run(command, b"", LIMIT).expect_success()
 }
 
-/// Ids of the voters, the leader first.
+/// Ids of the voters, the leader first. Waits for the end of an election.
 pub(crate) fn voters(address: &str) -> Vec<i32> {
-    let said = odradek(&["quorum", "describe", "--bootstrap-server", address]);
+    let said = eventually("the quorum has a leader", LIMIT, || {
+        let mut command = Command::new(broker::binary());
+        command.args(["quorum", "describe", "--bootstrap-server", address]);
+        let described = process::run(command, b"", LIMIT);
+        (!described.err.contains("has no leader")).then(|| described.expect_success())
+    });
     let rows = said.lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>());
     let mut voters: Vec<_> = rows.filter(|row| row[1] != "observer").collect();
     voters.sort_by_key(|row| row[1] != "leader");
