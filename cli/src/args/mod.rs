@@ -12,6 +12,7 @@ mod quorum;
 mod reset;
 mod scrub;
 mod security;
+mod status;
 mod tune;
 mod txn;
 
@@ -31,6 +32,7 @@ pub(crate) use quorum::QuorumCommand;
 pub(crate) use reset::ResetTo;
 pub(crate) use scrub::ScrubArgs;
 pub(crate) use security::{AclAction, AclCommand, QuotaCommand, Rule, SecureCommand, UserCommand};
+pub(crate) use status::{Nodes, ReportArgs, StatusArgs};
 pub(crate) use tune::{CpuList, TuneArgs};
 pub(crate) use txn::TxnCommand;
 
@@ -57,6 +59,10 @@ pub(crate) enum Command {
     Serve(ServeArgs),
     /// Run a cluster in this terminal, and kill and restart its nodes to watch failovers.
     Dev(DevArgs),
+    /// Show whether a cluster is well, and what the next failure would break.
+    Status(StatusArgs),
+    /// Print what a bug report needs, without secrets.
+    Report(ReportArgs),
     /// Create, list, describe, alter and delete topics.
     #[command(subcommand)]
     Topic(TopicCommand),
