@@ -126,7 +126,6 @@ pub(super) fn server(files: &Files<'_>, port: u16, place: &Place) -> String {
              node.id={node_id}\n\
              process.roles=broker\n\
              controller.quorum.voters={voters}\n\
-             controller.listener.names=CONTROLLER\n\
              listener.security.protocol.map=SASL_SSL:SASL_SSL,CONTROLLER:SASL_SSL\n"
         ),
     };
@@ -134,6 +133,7 @@ pub(super) fn server(files: &Files<'_>, port: u16, place: &Place) -> String {
         "listeners=SASL_SSL://:{port}\n\
          advertised.listeners=SASL_SSL://{}\n\
          inter.broker.listener.name=SASL_SSL\n\
+         controller.listener.names=CONTROLLER\n\
          {}{}{cluster}",
         host_port(files.node, port),
         security(files, ""),
