@@ -34,7 +34,7 @@ keys! {
              controller listener, the node opens one on the port after its inter-broker \
              listener. With empty log directories it rejoins its former cluster, or else begins \
              a new one.";
-        "odradek.join" odradek_join: List, checked(bootstrap_servers, BOOTSTRAP_SERVERS), fixed,
+        "odradek.join" odradek_join: List = "", checked(bootstrap_servers, BOOTSTRAP_SERVERS), fixed,
             example("10.0.0.1:9092"),
             "Inter-broker addresses of nodes of the cluster to join, as with `--join`. The \
              controller gives the node its id, unless `node.id` is set. The node opens a \

@@ -1,13 +1,11 @@
 //! Serves nodes that start with `--cluster` or `--join`: lists the controllers, and gives ids.
 
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use config::listener::parse_server;
 use engine::ids::BrokerId;
 use engine::rt::Rt;
-use futures_util::future::{Either, select, select_ok};
 use replication::controller::admit::Admitted;
 use replication::controller::notes::Note;
 use wire::error_code::ErrorCode;
@@ -17,6 +15,7 @@ use super::remote::active_controller;
 use crate::calls::Failure;
 use crate::calls::quorum::{AdmitNode, ListControllers, ListedControllers};
 use crate::core::Serve;
+use crate::peer::{self, Endpoint};
 
 impl Serve<ControllerCore> for ListControllers {
     async fn serve(core: Rc<ControllerCore>, _: Self) -> ListedControllers {
@@ -66,27 +65,12 @@ impl Serve<ControllerCore> for AdmitNode {
 async fn check_reachable(rt: &Rt, address: &str) -> Result<(), Failure> {
     let (host, port) =
         parse_server(address).map_err(|why| Failure::new(ErrorCode::INVALID_REQUEST, why))?;
-    let connect = async {
-        let resolved = rt.resolve(&host, port).await?;
-        let attempts = resolved.iter().take(ADDRESSES_MAX).map(|it| Box::pin(rt.connect(*it)));
-        let attempts: Vec<_> = attempts.collect();
-        if attempts.is_empty() {
-            return Err("it has no address".to_owned());
-        }
-        select_ok(attempts).await.map(drop).map_err(|error| error.to_string())
-    };
-    let why = match select(pin!(connect), rt.sleep(TIMEOUT)).await {
-        Either::Left((Ok(()), _)) => return Ok(()),
-        Either::Left((Err(why), _)) => why,
-        Either::Right(_) => "it does not respond in time".to_owned(),
-    };
+    let Err(why) = peer::reach(rt, &Endpoint { host, port }, TIMEOUT).await else { return Ok(()) };
     let text = format!(
-        "the active controller cannot connect to this node at {address}: {why}; give --listen or \
+        "the active controller cannot connect to this node ({why}); give --listen or \
          advertised.listeners an address that the other nodes reach, and open both its ports"
     );
     Err(Failure::new(ErrorCode::NETWORK_EXCEPTION, text))
 }
 
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// The most addresses of one name that are tried.
-const ADDRESSES_MAX: usize = 16;

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use engine::rt::Instant;
-use replication::controller::notes::Note;
 use replication::image::{Image, LevelRange};
 use replication::quorum::seats::{self, Seating};
 use replication::quorum::{ReplicaKey, Voter, VoterChange};
@@ -74,19 +73,6 @@ impl ActiveController {
             self.change_and_commit(change, Some(COMMIT_TIMEOUT)).await?;
         }
         Ok(())
-    }
-
-    /// Notes whether an operator has taken a node's vote, in a cluster that chooses its voters.
-    pub(super) async fn note_no_vote(&self, key: ReplicaKey, is_set: bool) -> Result<(), Failure> {
-        let note = Note::NoVote(key.id);
-        let changes = self.read(|controller| {
-            Note::Joinable.is_set(controller.image()) && note.is_set(controller.image()) != is_set
-        });
-        if changes != Ok(true) {
-            return Ok(());
-        }
-        let noted = self.propose_only(move |controller, _| controller.set_note(note, is_set)).await;
-        noted.map_err(|_| Failure::bare(wire::error_code::ErrorCode::NOT_LEADER_OR_FOLLOWER))
     }
 }
 

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
+use replication::controller::notes::Note;
 use replication::image::LevelRange;
 use replication::quorum::{ReplicaKey, Voter, VoterChange, VoterEndpoint, VoterRefusal};
 use wire::error_code::ErrorCode;
@@ -72,6 +73,19 @@ impl ActiveController {
                  have it yet",
             )),
         }
+    }
+
+    /// Notes whether an operator has taken a node's vote, in a cluster that chooses its voters.
+    async fn note_no_vote(&self, key: ReplicaKey, is_set: bool) -> Result<(), Failure> {
+        let note = Note::NoVote(key.id);
+        let changes = self.read(|controller| {
+            Note::Joinable.is_set(controller.image()) && note.is_set(controller.image()) != is_set
+        });
+        if changes != Ok(true) {
+            return Ok(());
+        }
+        let noted = self.propose_only(move |controller, _| controller.set_note(note, is_set)).await;
+        noted.map_err(|_| Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER))
     }
 
     /// Writes a voter change to the metadata log, between the controller's own records. Returns `None` if

@@ -44,6 +44,18 @@ pub(super) async fn connect(
     Ok(Socket::Tls(Rc::new(secured.map_err(|why| unreachable(why, false))?)))
 }
 
+/// Checks that a port accepts connections, and sends nothing.
+pub(crate) async fn reach(
+    rt: &Rt,
+    endpoint: &Endpoint,
+    timeout: Duration,
+) -> Result<(), PeerError> {
+    match select(pin!(connect(rt, endpoint, None)), pin!(rt.sleep(timeout))).await {
+        Either::Left((connected, _)) => connected.map(drop),
+        Either::Right(_) => Err(PeerError::Silent { endpoint: endpoint.clone() }),
+    }
+}
+
 /// Returns the first connection that succeeds. The next address is tried as soon as an attempt fails, or
 /// after `ADDRESS_TIME`.
 async fn first_to_accept(rt: &Rt, addresses: &[SocketAddr]) -> io::Result<Stream> {

@@ -28,6 +28,7 @@ use replication::backoff::Backoff;
 use wire::schema::Message;
 
 pub(crate) use self::channel::{Channel, ChannelOptions, PeerError, PeerResponse};
+pub(crate) use self::connect::reach;
 pub(crate) use self::state::PeerCore;
 use crate::core::certificates::Outgoing;
 

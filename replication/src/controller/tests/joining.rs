@@ -155,7 +155,7 @@ fn three_members_give_new_topics_safe_defaults() {
     assert_eq!(world.defaults_of(own), (3, Some("3".to_owned())));
     // A broker that has shut down keeps its place in new topics.
     let stopping = Heartbeat { want_shutdown: true, ..world.beat(3) };
-    for _ in 0..2 {
+    for _ in 0..3 {
         for beat in [stopping.clone(), world.beat(1), world.beat(2)] {
             world.turn(|c, turn| c.heartbeat(turn, &beat)).outcome.expect("registered");
         }
