@@ -7,6 +7,7 @@
 pub(crate) mod acls;
 pub(crate) mod broker;
 pub(crate) mod connections;
+pub(crate) mod core_moves;
 pub(crate) mod counts;
 pub(crate) mod facts;
 mod failure;
@@ -44,6 +45,10 @@ use self::broker::{
     ApplyChange, ChooseNewDirectories, DeletePartitions, FailDirectory, GatherLogEnds,
     GatherPositions, MeasureLoads, MovePartitions, OpenPartitions, PartitionMoved,
     PreferDirectories, ReportImpaired,
+};
+use self::core_moves::{
+    AdoptPartition, DropCheckpointEntry, PausePartition, ReleasePartition, ResumePartition,
+    WriteCheckpoint,
 };
 use self::counts::GatherCounts;
 use self::facts::{FindAges, GatherFacts, GetQuorumFacts};
@@ -101,6 +106,12 @@ macro_rules! every_call {
             FailDirectory -> ();
             MovePartitions -> broker::MovesBegun;
             PartitionMoved -> bool;
+            ReleasePartition -> core_moves::Release;
+            PausePartition -> ();
+            AdoptPartition -> ();
+            ResumePartition -> ();
+            WriteCheckpoint -> bool;
+            DropCheckpointEntry -> ();
             ReportImpaired -> ();
             GatherLogEnds -> Vec<replication::controller::recovery::LogEnd>;
             ChooseNewDirectories -> broker::Placed;
