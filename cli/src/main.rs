@@ -36,6 +36,7 @@ fn main() -> ExitCode {
 fn run(command: Command) -> ExitCode {
     let outcome = match command {
         Command::Serve(_) => unreachable!("returned above"),
+        Command::Dev(args) => cmd::dev::run(&args),
         Command::Status(args) => match cmd::status::run(&args) {
             Ok(code) => return code,
             Err(error) => Err(error),

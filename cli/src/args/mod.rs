@@ -3,6 +3,7 @@
 mod balance;
 mod bootstrap;
 mod config;
+mod dev;
 mod feature;
 mod group;
 mod moves;
@@ -22,6 +23,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 pub(crate) use balance::{BalanceArgs, Switch};
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use config::{ConfigCommand, Entity};
+pub(crate) use dev::DevArgs;
 pub(crate) use feature::{FeatureCommand, Levels};
 pub(crate) use group::{GroupCommand, ResetArgs};
 pub(crate) use moves::{DrainArgs, ElectArgs, MoveCommand, Pace};
@@ -55,6 +57,8 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run a broker.
     Serve(ServeArgs),
+    /// Run a cluster in this terminal, and kill and restart its nodes to watch failovers.
+    Dev(DevArgs),
     /// Show whether a cluster is well, and what the next failure would break.
     Status(StatusArgs),
     /// Print what a bug report needs, without secrets.
@@ -147,6 +151,14 @@ pub(crate) struct ServeArgs {
     /// 127.0.0.1:9092].
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) listen: Option<String>,
+    /// Let other nodes join this one. Its controller listens on the port after that of --listen.
+    /// With an empty data directory it rejoins its former cluster, or else begins a new one.
+    #[arg(long)]
+    pub(crate) cluster: bool,
+    /// Join the cluster of the node that clients reach at this address; commas separate several.
+    /// The cluster gives this node its id. Its controller listens as with --cluster.
+    #[arg(long, value_name = "HOST:PORT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) join: Option<String>,
     /// Set one configuration key; may be repeated, and overrides the file and the environment.
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,

@@ -4,6 +4,7 @@ pub(crate) mod acl;
 pub(crate) mod balance;
 pub(crate) mod config;
 pub(crate) mod consume;
+pub(crate) mod dev;
 mod elect;
 pub(crate) mod feature;
 pub(crate) mod group;
