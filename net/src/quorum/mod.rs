@@ -178,12 +178,17 @@ impl MetadataReplica {
         replica.execute(effects).await.map_err(BootError::Metadata)?;
         replica.record_synced().await;
         replica.note_voters();
-        core.rt.spawn("metadata-failure", Rc::clone(&replica).watch_for_failure()).detach();
-        core.rt.spawn("metadata-contact", Rc::clone(&replica).watch_contact()).detach();
-        core.rt.spawn("metadata-log", housekeep(Rc::clone(&replica))).detach();
-        core.rt.spawn("metadata-timers", clock::run(Rc::clone(&replica))).detach();
+        replica.start_tasks();
         let removed = if is_alone { replayed.removed } else { none_removed() };
         Ok((replica, removed, wanted))
+    }
+
+    fn start_tasks(self: &Rc<Self>) {
+        let rt = &self.core.rt;
+        rt.spawn("metadata-failure", Rc::clone(self).watch_for_failure()).detach();
+        rt.spawn("metadata-contact", Rc::clone(self).watch_contact()).detach();
+        rt.spawn("metadata-log", housekeep(Rc::clone(self))).detach();
+        rt.spawn("metadata-timers", clock::run(Rc::clone(self))).detach();
     }
 
     /// The committed image.
