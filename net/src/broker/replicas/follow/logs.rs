@@ -35,7 +35,8 @@ pub(super) struct LogView<'a> {
 impl<'a> LogView<'a> {
     pub(super) fn new(core: &'a Core, now: Instant) -> Self {
         let throttle = core.replica_throttle(Side::Follower).and_then(|throttle| {
-            let wait = throttle.wait(now);
+            // Check again soon, in case the throttle is raised or removed.
+            let wait = throttle.wait(now).min(Duration::from_secs(1));
             (!wait.is_zero()).then_some((throttle, wait))
         });
         Self { core, throttle }
