@@ -7,6 +7,7 @@
 pub(crate) mod acls;
 pub(crate) mod broker;
 pub(crate) mod connections;
+pub(crate) mod core_moves;
 pub(crate) mod counts;
 pub(crate) mod facts;
 mod failure;
@@ -45,6 +46,10 @@ use self::broker::{
     GatherPositions, MeasureLoads, MovePartitions, OpenPartitions, PartitionMoved,
     PreferDirectories, ReportImpaired,
 };
+use self::core_moves::{
+    AdoptPartition, DropCheckpointEntry, PausePartition, ReleasePartition, ResumePartition,
+    WriteCheckpoint,
+};
 use self::counts::GatherCounts;
 use self::facts::{FindAges, GatherFacts, GetQuorumFacts};
 pub(crate) use self::failure::Failure;
@@ -64,8 +69,8 @@ use self::metadata::{
 use self::node::{ClosePartitions, DrainConnections};
 use self::produce::ProduceCall;
 use self::quorum::{
-    AwaitMetadataLog, ChangeVoters, DescribeLeader, GetQuorumLeader, ReadMetadataLog, ReadSnapshot,
-    VoterRequest,
+    AdmitNode, AwaitMetadataLog, ChangeVoters, DescribeLeader, GetQuorumLeader, ListControllers,
+    ReadMetadataLog, ReadSnapshot, VoterRequest,
 };
 use self::sessions::SessionCall;
 use self::transactions::{
@@ -101,6 +106,12 @@ macro_rules! every_call {
             FailDirectory -> ();
             MovePartitions -> broker::MovesBegun;
             PartitionMoved -> bool;
+            ReleasePartition -> core_moves::Release;
+            PausePartition -> ();
+            AdoptPartition -> ();
+            ResumePartition -> ();
+            WriteCheckpoint -> bool;
+            DropCheckpointEntry -> ();
             ReportImpaired -> ();
             GatherLogEnds -> Vec<replication::controller::recovery::LogEnd>;
             ChooseNewDirectories -> broker::Placed;
@@ -158,6 +169,8 @@ macro_rules! every_call {
             VoterRequest -> quorum::VoterResponse;
             DescribeLeader -> Option<quorum::KnownLeader>;
             ChangeVoters -> quorum::VotersChanged;
+            ListControllers -> quorum::ListedControllers;
+            AdmitNode -> quorum::NodeAdmitted;
             JoinGroup -> groups::JoinOutcome, cancellable;
             SyncGroup -> groups::SyncOutcome, cancellable;
             GroupHeartbeat -> groups::ClassicHeartbeatOutcome;

@@ -1,4 +1,5 @@
 mod balancing;
+mod joining;
 mod leave;
 mod recovery;
 

@@ -11,6 +11,9 @@
 //! detected before the disk is changed, and reported with its remedy.
 
 mod acls;
+mod apply;
+mod arrive;
+mod callers;
 mod cluster_id;
 pub(crate) mod stop;
 
@@ -36,15 +39,17 @@ use crate::api;
 use crate::api::ApiCore;
 pub use crate::boot_error::{AdoptError, BootError, ExitCode};
 use crate::broker::Broker;
-use crate::broker::{availability, background, checkpoint_files, moves, replicas};
+use crate::broker::{availability, background, checkpoint_files, core_moves, moves, replicas};
 use crate::conn::{self, listen};
 use crate::controller::term::Terms;
-use crate::controller::{ActiveController, check};
+use crate::controller::{ActiveController, check, member};
+use crate::core::busyness::Busyness;
 use crate::core::certificates::{self, Certificates, Outgoing};
 use crate::core::node::{Listening, Node};
 use crate::core::token_keys::TokenKeys;
 use crate::core::{Core, Notice};
-use crate::dirs::{Dirs, Found, Worker, Workers, random_id};
+pub use crate::dirs::controllers::CONTROLLERS_FILE;
+use crate::dirs::{Dirs, Found, Worker, Workers, controllers, random_id};
 use crate::loggers::Loggers;
 use crate::mesh::Msg;
 use crate::node::adopt;
@@ -100,6 +105,8 @@ enum Purpose {
     /// To serve until a shutdown is requested.
     Serve {
         control: Inbox<Control>,
+        /// The requests of [`Handle::move_partition`].
+        core_moves: Inbox<u64>,
         loggers: Option<Arc<dyn Loggers>>,
         ready: Box<dyn FnOnce(Ready) + Send>,
         /// A test's hook into the node.
@@ -135,6 +142,7 @@ pub(crate) type Probe = Box<dyn FnOnce(Rc<ApiCore>) + Send>;
 #[derive(Clone, Debug)]
 pub struct Handle {
     control: InboxSender<Control>,
+    core_moves: InboxSender<u64>,
     pub(crate) admin: NodeChannel,
 }
 
@@ -143,6 +151,12 @@ impl Handle {
     pub fn stop(&self) {
         // A full channel already has the request, and a closed one means that the node stopped.
         drop(self.control.try_send(Control::Stop));
+    }
+
+    /// Requests a move of a partition to another core, whatever the load: a simulation has too little. `draw`
+    /// selects both. Ignored while an earlier request waits.
+    pub fn move_partition(&self, draw: u64) {
+        drop(self.core_moves.try_send(draw));
     }
 }
 
@@ -165,14 +179,16 @@ pub fn core_starts_with(
     ready: impl FnOnce(Ready) + Send + 'static,
 ) -> (Vec<CoreStart>, Handle) {
     let (sender, control) = inbox(CONTROL_CAPACITY);
+    let (mover, core_moves) = inbox(1);
     let purpose = Purpose::Serve {
         control,
+        core_moves,
         loggers,
         ready: Box::new(ready),
         #[cfg(test)]
         probe: None,
     };
-    with_handle(config, cores, purpose, sender)
+    with_handle(config, cores, purpose, sender, mover)
 }
 
 /// As [`core_starts_with`], with a hook for tests.
@@ -185,8 +201,9 @@ pub(crate) fn core_starts_probed(
     probe: Option<Probe>,
 ) -> (Vec<CoreStart>, Handle) {
     let (sender, control) = inbox(CONTROL_CAPACITY);
-    let purpose = Purpose::Serve { control, loggers, ready: Box::new(ready), probe };
-    with_handle(config, cores, purpose, sender)
+    let (mover, core_moves) = inbox(1);
+    let purpose = Purpose::Serve { control, core_moves, loggers, ready: Box::new(ready), probe };
+    with_handle(config, cores, purpose, sender, mover)
 }
 
 fn with_handle(
@@ -194,11 +211,12 @@ fn with_handle(
     cores: usize,
     purpose: Purpose,
     control: InboxSender<Control>,
+    core_moves: InboxSender<u64>,
 ) -> (Vec<CoreStart>, Handle) {
     let (sender, admin_requests) = inbox(ADMIN_REQUESTS_CAPACITY);
     (
         core_starts_for(config, cores, purpose, admin_requests),
-        Handle { control, admin: NodeChannel(sender) },
+        Handle { control, core_moves, admin: NodeChannel(sender) },
     )
 }
 
@@ -361,6 +379,7 @@ async fn lead(
     let done = match purpose {
         Purpose::Serve {
             control,
+            core_moves,
             loggers: _,
             ready,
             #[cfg(test)]
@@ -373,7 +392,7 @@ async fn lead(
             ready(readiness(&core, &roles, &listeners, rt.now().since(started)));
             match is_to_stop {
                 true => Ok(()),
-                false => serve(&core, &roles, &listeners, control).await,
+                false => serve(&core, &roles, &listeners, control, core_moves).await,
             }
         }
         Purpose::Adopt(adoption) => {
@@ -424,6 +443,7 @@ async fn prepare(
     listeners: &[Listener],
     workers: Workers,
 ) -> Result<(Arc<Node>, Dirs, Checked), BootError> {
+    let config = arrive::arrive(rt, config, purpose, listeners).await?;
     let (clients, controllers) = listeners.split_at(listeners.len().min(config.listeners().len()));
     let listening =
         listening(rt, &config, config.listeners(), config.advertised(), clients).await?;
@@ -441,6 +461,7 @@ async fn prepare(
         decides_alone: AtomicBool::new(checked.is_alone),
         session_has_expired: AtomicBool::new(false),
         cores: workers.cores(),
+        busyness: Busyness::new(workers.cores()),
         listeners: listening,
         controller_listeners,
         loggers: purpose.loggers(),
@@ -475,7 +496,14 @@ async fn take_directories(
         }
     }
     // All checks have passed, and nothing on disk has been changed yet.
-    Ok((found.take(rt, config, workers).await?, checked))
+    let dirs = found.take(rt, config, workers).await?;
+    // Before there is a metadata log, or the next start could take this node for a lone one.
+    let others = config.bootstrap_servers();
+    let has_joined = config.is_joinable() && !config.is_only_controller();
+    if has_joined && controllers::read(rt, config.log_dirs()).await.is_none() {
+        controllers::write(rt, &dirs.contents, others).await.map_err(BootError::Metadata)?;
+    }
+    Ok((dirs, checked))
 }
 
 /// Starts the other cores.
@@ -518,13 +546,20 @@ async fn serve(
     roles: &Roles,
     listeners: &[Listener],
     control: Inbox<Control>,
+    move_requests: Inbox<u64>,
 ) -> Result<(), BootError> {
     let (stop, stopped) = flume::bounded(0);
+    let moving = core_moves::run(Rc::clone(&core.broker), move_requests, stopped.clone());
+    let mover = core.rt.spawn("moves between cores", moving);
     let keeper =
         core.rt.spawn("positions", checkpoint_files::keep(Rc::clone(&core.broker), stopped));
     for (index, listener) in listeners.iter().enumerate().take(core.node.listeners.len()) {
         let accept = listen::accept(Rc::clone(core), listener.clone(), index);
         core.rt.spawn("accept", accept).detach();
+    }
+    if core.node.config.is_joinable() {
+        let keeping = member::run(Rc::clone(&core.controller), Rc::clone(&roles.replica));
+        core.rt.spawn("member", keeping).detach();
     }
     if core.node.has_certificates() {
         core.rt.spawn("certificates", renew(Rc::clone(core))).detach();
@@ -550,6 +585,7 @@ async fn serve(
     drop(stop);
     // A panic in that task was logged, and shutdown rewrites the files that it was writing.
     drop(keeper.await);
+    drop(mover.await);
     served
 }
 
@@ -601,7 +637,7 @@ async fn bind(rt: &Rt, config: &Config) -> Result<Vec<Listener>, BootError> {
     }
     // In a cluster, the port refuses connections until this node serves. Clients then go to other
     // brokers, and the controller sees that the previous process has exited.
-    if config.is_only_controller() {
+    if config.is_only_controller() && !config.is_joinable() {
         open(config, &bound)?;
     }
     Ok(bound)
