@@ -45,3 +45,4 @@ mod tests;
 
 pub use coordinator::open_txns;
 pub use node::{adopt, boot, limits, serve};
+pub use peer::measure::measure;

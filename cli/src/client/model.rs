@@ -1,11 +1,12 @@
 //! The balancer's model of a cluster.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
-use engine::ids::BrokerId;
-use replication::balance::Cluster as Model;
-use wire::msg::describe_facts::section;
+use engine::ids::{BrokerId, PartitionId};
+use replication::balance::{Broker, Cluster as Model, Partition};
+use wire::msg::describe_facts::{ClusterFacts, section};
 
 use super::cluster::Cluster;
 use super::facts;
@@ -22,9 +23,9 @@ pub(crate) fn model(cluster: &mut Cluster) -> Result<Model> {
         "a plan must know all topics, but this user lacks DESCRIBE on {} of them",
         survey.cluster.hidden_topics
     );
-    let mut model = Model::of_facts(&survey.cluster);
+    let mut model = of_facts(&survey.cluster);
     let found = survey.nodes.iter().filter_map(|(id, it)| Some((BrokerId(*id), it.as_ref().ok()?)));
-    model.measure(&found.collect()).map_err(|silent| {
+    net::measure(&mut model, &found.collect()).map_err(|silent| {
         let missing = survey.nodes.get(&silent.0).and_then(|it| it.as_ref().err());
         let why = missing.map_or("has not reported them all".to_owned(), ToString::to_string);
         anyhow!(
@@ -33,6 +34,32 @@ pub(crate) fn model(cluster: &mut Cluster) -> Result<Model> {
         )
     })?;
     Ok(model)
+}
+
+/// The brokers and partitions, without directories, sizes and traffic.
+fn of_facts(facts: &ClusterFacts) -> Model {
+    let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
+    let brokers = facts.nodes.iter().filter(|it| it.is_broker).map(|it| Broker {
+        id: BrokerId(it.id),
+        rack: it.rack.as_deref().map(Arc::from),
+        alive: !it.is_fenced && !it.is_shutting_down,
+        cordoned: it.is_cordoned,
+        directories: Vec::new(),
+    });
+    let partitions = facts.topics.iter().flat_map(|topic| {
+        let name: Arc<str> = topic.name.as_str().into();
+        topic.partitions.iter().map(move |it| Partition {
+            topic: Arc::clone(&name),
+            id: PartitionId(it.index),
+            replicas: ids(&it.replicas),
+            isr: ids(&it.isr),
+            leader: (it.leader >= 0).then_some(BrokerId(it.leader)),
+            adding: ids(&it.adding),
+            removing: ids(&it.removing),
+            ..Partition::default()
+        })
+    });
+    Model { brokers: brokers.collect(), partitions: partitions.collect() }
 }
 
 /// Only a broker that hangs makes a command wait this long.

@@ -5,9 +5,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use replication::balance::Cluster;
 use replication::controller::balancing::{Driver, Goal, Next, Planned};
 
 use super::ActiveController;
+use crate::peer::measure::measure;
 use crate::quorum::monotonic;
 
 /// Makes the moves that somebody has asked for, while the controller is active.
@@ -63,8 +65,13 @@ async fn plan(active: &ActiveController, goal: Goal) -> Option<Planned> {
         }
     }
     // A plan for a large cluster takes too long for a core, which also serves heartbeats and clients.
-    let planned = active.core.rt.blocking(move || goal.plan(&image, &facts)).await;
-    planned.inspect_err(|error| tracing::error!("the balancer failed, will retry: {error}")).ok()
+    let plan = move || {
+        let mut model = Cluster::of_image(&image);
+        measure(&mut model, &facts.iter().map(|(id, facts)| (*id, facts)).collect()).ok()?;
+        Some(goal.plan(&model))
+    };
+    let planned = active.core.rt.blocking(plan).await;
+    planned.inspect_err(|error| tracing::error!("the balancer failed, will retry: {error}")).ok()?
 }
 
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);

@@ -12,6 +12,7 @@ mod channel;
 mod connect;
 mod facts;
 mod login;
+pub(crate) mod measure;
 mod probe;
 mod state;
 

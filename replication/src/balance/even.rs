@@ -250,7 +250,7 @@ const MEASURES: [usize; 3] = [0, 1, 2];
 /// Traffic changes by the minute, so it may be twice as uneven as the other measures.
 const TOLERANCES: Load = [1.0, 1.0, 2.0];
 /// An idle or empty cluster is not balanced by the few bytes that it has.
-const UNITS_MIN: Load = [1.0, 1_048_576.0, 1_048_576.0];
+const UNITS_MIN: Load = [1.0, 1_048_576.0, 10_485_760.0];
 /// The distance between these two is the hysteresis: after a plan, loads must drift far before the
 /// next one.
 const GAP_TO_BEGIN: f64 = 0.1;

@@ -12,7 +12,6 @@
 
 mod directories;
 mod even;
-mod facts;
 mod layout;
 mod leaders;
 mod model;

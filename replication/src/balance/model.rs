@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use engine::ids::{BrokerId, PartitionId};
 
+use crate::image::Image;
+
 /// A cluster at one moment. The same model always gives the same plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cluster {
@@ -60,6 +62,33 @@ pub struct Partition {
     pub bytes_in: u64,
     /// Bytes per second to consumers.
     pub bytes_out: u64,
+}
+
+impl Cluster {
+    /// The brokers and partitions of an image, without directories, sizes and traffic.
+    #[must_use]
+    pub fn of_image(image: &Image) -> Self {
+        let brokers = image.brokers().iter().map(|it| Broker {
+            id: it.id,
+            rack: it.rack.clone(),
+            alive: it.is_active(),
+            cordoned: image.is_cordoned(it.id),
+            directories: Vec::new(),
+        });
+        let partitions = image.topics().iter().flat_map(|topic| {
+            topic.partitions().map(|(id, it)| Partition {
+                topic: Arc::clone(&topic.name),
+                id,
+                replicas: it.replicas.clone(),
+                isr: it.isr.clone(),
+                leader: it.leader,
+                adding: it.adding.clone(),
+                removing: it.removing.clone(),
+                ..Partition::default()
+            })
+        });
+        Self { brokers: brokers.collect(), partitions: partitions.collect() }
+    }
 }
 
 impl Broker {

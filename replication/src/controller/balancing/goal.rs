@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use engine::ids::BrokerId;
-use wire::msg::describe_facts::DescribeFactsResponse;
 
 use crate::balance::{self, Cluster, Move, Obstacle, Partition, Reason};
 use crate::controller::Controller;
@@ -74,11 +73,7 @@ impl Goal {
 
     /// Plans the moves. This can take a second, so the shell runs it on another thread.
     #[must_use]
-    pub fn plan(&self, image: &Image, facts: &[(BrokerId, DescribeFactsResponse)]) -> Planned {
-        let mut cluster = Cluster::of_image(image);
-        if cluster.measure(&facts.iter().map(|(id, facts)| (*id, facts)).collect()).is_err() {
-            return Planned::default();
-        }
+    pub fn plan(&self, cluster: &Cluster) -> Planned {
         let plan = match self {
             &Self::InternalTopics { offsets, transactions } => {
                 let wanted = |partition: &Partition| match &*partition.topic {
@@ -86,10 +81,10 @@ impl Goal {
                     TRANSACTIONS => transactions,
                     _ => 0,
                 };
-                Ok(balance::add_replicas(&cluster, wanted))
+                Ok(balance::add_replicas(cluster, wanted))
             }
-            Self::Share(brokers) => balance::share(&cluster, brokers),
-            Self::Balance => Ok(balance::balance(&cluster)),
+            Self::Share(brokers) => balance::share(cluster, brokers),
+            Self::Balance => Ok(balance::balance(cluster)),
         };
         let plan = match plan {
             Ok(plan) => plan,

@@ -277,6 +277,8 @@ impl Driver {
         }
         retry.backoff.reset();
         if started > 0 {
+            // A new leader has not measured its traffic yet, so no balancing follows at once.
+            self.balanced_at = Some(now);
             tracing::info!(partitions = started, "the controller has made its moves to {goal}");
         }
         match goal {

@@ -1,8 +1,7 @@
 //! The controller's own moves, and the return of preferred leaders.
 
-use wire::msg::describe_facts::{DescribeFactsResponse, DirFacts, ReplicaFacts};
-
 use super::*;
+use crate::balance::{Cluster, Directory};
 use crate::controller::balancing::{Driver, MOVES_MAX, Next};
 use crate::controller::notes::Note;
 use crate::controller::preferred::Returns;
@@ -26,21 +25,13 @@ impl World {
         world
     }
 
-    /// What a broker would report if each partition had a megabyte.
-    fn facts_of(&self, id: BrokerId) -> (BrokerId, DescribeFactsResponse) {
-        let held = self.controller.image().topics().partitions_of(id);
-        let replicas = held.map(|(topic, partition, _)| ReplicaFacts {
-            topic: topic.name.to_string(),
-            partition: partition.0,
-            dir: 0,
-            size_bytes: 1 << 20,
-            ..ReplicaFacts::default()
-        });
-        let mut replicas: Vec<_> = replicas.collect();
-        replicas.sort_by_key(|it| (it.topic.clone(), it.partition));
-        let dirs =
-            vec![DirFacts { total_bytes: 1 << 40, free_bytes: 1 << 39, ..Default::default() }];
-        (id, DescribeFactsResponse { dirs, replicas, ..Default::default() })
+    /// The cluster with roomy disks, and a megabyte in each partition.
+    fn model(&self) -> Cluster {
+        let mut model = Cluster::of_image(self.controller.image());
+        let disk = Directory { total_bytes: 1 << 40, free_bytes: 1 << 39, ..Directory::default() };
+        model.brokers.iter_mut().for_each(|it| it.directories.push(disk.clone()));
+        model.partitions.iter_mut().for_each(|it| it.bytes = 1 << 20);
+        model
     }
 
     /// Does the shell's work for some seconds.
@@ -51,10 +42,7 @@ impl World {
                 Next::Wait => {}
                 Next::Step => drop(driver.step(self.now, &mut self.controller)),
                 Next::Plan(goal) => {
-                    let image = self.controller.image();
-                    let facts: Vec<_> =
-                        image.brokers().unfenced().map(|it| self.facts_of(it.id)).collect();
-                    let planned = goal.plan(image, &facts);
+                    let planned = goal.plan(&self.model());
                     driver.planned(self.now, goal, planned);
                 }
             }
