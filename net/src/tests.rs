@@ -14,6 +14,7 @@ mod facts;
 mod fetch_watches;
 mod fetchers;
 mod followers;
+mod full_disk;
 mod groups;
 mod joining;
 mod loads;

@@ -22,7 +22,7 @@ pub struct PartitionHandover {
     owes_checkpoint: bool,
     acked_unsynced: i64,
     /// The counters of [`Traffic`](super::Traffic), which must not go back.
-    traffic: [u64; 3],
+    traffic: [u64; 4],
 }
 
 impl Partition {

@@ -50,7 +50,7 @@ use self::core_moves::{
     AdoptPartition, DropCheckpointEntry, PausePartition, ReleasePartition, ResumePartition,
     WriteCheckpoint,
 };
-use self::counts::GatherCounts;
+use self::counts::{GatherCounts, ReadHeader};
 use self::facts::{FindAges, GatherFacts, GetQuorumFacts};
 pub(crate) use self::failure::Failure;
 use self::fetch::{FetchCall, FetchWait};
@@ -121,6 +121,7 @@ macro_rules! every_call {
             DrainConnections -> usize;
             ClosePartitions -> Vec<String>;
             GatherCounts -> admin::counts::CoreReport;
+            ReadHeader -> Option<engine::batch::BatchHeader>;
             FindOpenTransactions -> Vec<transactions::Open>;
             EndTransactions -> bool;
             ProduceCall -> produce::Produced;

@@ -13,6 +13,7 @@
 pub(crate) mod controllers;
 mod offline;
 mod replay;
+pub(crate) mod reserve;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -207,6 +208,7 @@ impl Found {
             let outcome = root.lock(rt).await;
             locked.extend(is_usable(&root.path, outcome)?.then_some(root));
         }
+        reserve::Reserve::of(rt, &metadata_path).release_for_start().await;
         let cluster_id = self.cluster_id.unwrap_or_else(|| random_id(rt).to_string());
         let mut formatted = Vec::new();
         for mut root in locked {
