@@ -29,6 +29,7 @@
 mod device;
 mod state;
 mod tee;
+mod write_cache;
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -41,6 +42,7 @@ use wire::plant::Plant;
 pub(super) use self::device::Write;
 pub(super) use self::state::Growth;
 use self::state::{Mark, State, WriteInFlight};
+pub(super) use self::write_cache::CommitTimes;
 use super::journal::JournalSlot;
 use super::segment::Segment;
 use crate::buf::{BLOCK, Chunk};
@@ -285,7 +287,7 @@ impl Appender {
                 }
             }
             state.unsynced_records += records;
-            let now = self.cx.rt.now();
+            let now = self.cx.rt.coarse_now();
             state.last_append = Some(now);
             state.continues = true;
             state.unsynced_since.get_or_insert(now);

@@ -55,6 +55,8 @@ pub(in crate::log) struct State {
     pub(super) last_append: Option<Instant>,
     /// When the oldest unsynced byte was appended.
     pub(super) unsynced_since: Option<Instant>,
+    /// When the oldest append that needs no sync and still waits for the journal began.
+    pub(super) waits_for_journal_since: Option<Instant>,
     /// Full chunks that have not been submitted to the device yet.
     pub(super) ready: VecDeque<Rc<Chunk>>,
     /// The chunk before `open`. Its incomplete last block is copied to the start of the next chunk.
@@ -125,6 +127,7 @@ impl State {
             },
             last_append: None,
             unsynced_since: None,
+            waits_for_journal_since: None,
             unsynced_records: 0,
             sync_began: None,
             cut_unsynced: false,

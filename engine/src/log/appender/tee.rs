@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use super::Appender;
+use super::{Appender, write_cache};
 use crate::error::LogError;
 use crate::log::journal::JournalSlot;
 
@@ -14,10 +14,20 @@ impl Appender {
         let Some(slot) = &self.slot else { return };
         let mut state = self.state.borrow_mut();
         let from = state.journaling.max(state.synced);
-        state.tees = self.policy.get().sync_at_once
-            && state.committed() == state.end
-            && slot.begin(self, from, state.end - from, bytes)
-            && self.catch_up(slot, from, state.end);
+        let tee = |logs_min| {
+            state.committed() == state.end
+                && slot.begin(self, from, state.end - from, bytes, logs_min)
+                && self.catch_up(slot, from, state.end)
+        };
+        if self.policy.get().sync_at_once {
+            state.tees = tee(1);
+            return;
+        }
+        let now = self.cx.rt.now();
+        state.tees = slot.journal.commit_times.are_short(now) && tee(write_cache::LOGS_MIN);
+        if state.tees {
+            state.waits_for_journal_since.get_or_insert(now);
+        }
     }
 
     /// Copies the appended bytes `from..to` into the open journal entry. Returns false if some of them are no
@@ -42,6 +52,11 @@ impl Appender {
             }
             state.journaled = end;
             state.note_durable();
+            if let Some(began) = state.waits_for_journal_since.take()
+                && let Some(slot) = &self.slot
+            {
+                slot.journal.commit_times.note(began, self.cx.rt.now());
+            }
         }
         self.moved.wake_all();
         (self.on_progress)();

@@ -53,7 +53,7 @@ pub use self::replay::{Leftover, OnDamage, Replayed};
 use self::shared::Mailbox;
 pub(crate) use self::shared::Shared;
 use self::writer::Writer;
-use super::appender::Appender;
+use super::appender::{Appender, CommitTimes};
 use crate::buf::BLOCK;
 use crate::cx::LogMetrics;
 use crate::error::LogError;
@@ -108,6 +108,7 @@ pub(crate) struct Journal {
     directory: Uuid,
     limits: Cell<JournalLimits>,
     shared: Arc<Shared>,
+    pub(super) commit_times: CommitTimes,
     /// Set when this core starts using the journal.
     member: OnceCell<Member>,
     state: RefCell<State>,
@@ -233,6 +234,7 @@ impl Journal {
             rt: rt.clone(),
             path: root.join(FILE),
             shared: Arc::clone(shared),
+            commit_times: CommitTimes::default(),
             member: OnceCell::new(),
             directory,
             limits: Cell::new(JournalLimits::OFF),
@@ -352,8 +354,15 @@ impl JournalSlot {
 
     /// Decides whether an append of `bytes` also goes to the journal, and if so begins its entry at segment
     /// `position`. The entry also covers the `before` bytes that precede the append and are not durable yet,
-    /// because a replay must not leave a gap in the segment.
-    pub(crate) fn begin(&self, owner: &Appender, position: u64, before: u64, bytes: u64) -> bool {
+    /// because a replay must not leave a gap in the segment. At least `logs_min` logs must be active.
+    pub(crate) fn begin(
+        &self,
+        owner: &Appender,
+        position: u64,
+        before: u64,
+        bytes: u64,
+        logs_min: usize,
+    ) -> bool {
         let journal = &self.journal;
         let limits = journal.limits.get();
         if limits.bytes == 0 || bytes > limits.append_bytes_max.min(FRAME_BYTES as u64 / 2) {
@@ -361,8 +370,9 @@ impl JournalSlot {
         }
         {
             let mut state = journal.state.borrow_mut();
-            let has_company = limits.logs_min <= 1
-                || state.active_logs.count(journal.rt.now(), &self.window) >= limits.logs_min;
+            let logs_min = logs_min.max(limits.logs_min);
+            let has_company = logs_min <= 1
+                || state.active_logs.count(journal.rt.now(), &self.window) >= logs_min;
             let is_full = state.ready.len() >= READY_MAX;
             match state.stage {
                 Stage::Making | Stage::Ready

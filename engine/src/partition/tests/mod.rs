@@ -31,3 +31,4 @@ mod side_faults;
 mod trim;
 mod txn_check;
 mod upkeep;
+mod write_cache;
