@@ -363,15 +363,12 @@ impl Log {
         to: u64,
         windows: &Windows,
     ) -> Result<SmallVec<[Slice; 4]>, Missing> {
-        let missing = self.missing(segment, from, to, windows);
-        if !missing.is_empty() {
-            return Err(Missing::Windows(Rc::clone(segment), missing));
-        }
         let mut slices = SmallVec::new();
         let mut at = from;
         while at < to {
             let Some(chunk) = self.cached(segment, at, windows) else {
-                return Err(Missing::Windows(Rc::clone(segment), SmallVec::from_slice(&[at])));
+                let missing = self.missing(segment, at, to, windows);
+                return Err(Missing::Windows(Rc::clone(segment), missing));
             };
             let end = chunk.end().min(to);
             slices.push(chunk.slice(at, end));
