@@ -22,9 +22,9 @@ pub(crate) struct Handover {
 /// The keys and buffers of a connection with TLS.
 pub(crate) struct TlsSession {
     pub(crate) tls: Connection,
-    /// Received bytes; those from index `taken` on are not decrypted yet.
+    /// The receive buffer, and the part of it that is not decrypted yet.
     pub(crate) received: Vec<u8>,
-    pub(crate) taken: usize,
+    pub(crate) unread: std::ops::Range<usize>,
 }
 
 /// Who the client is and how it connected.

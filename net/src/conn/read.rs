@@ -182,8 +182,9 @@ impl Reader {
         }
     }
 
-    /// Gives the pooled buffer back if nothing is in it.
+    /// Gives the buffers back if nothing is in them.
     pub(crate) fn rest(&mut self) {
+        self.stream.rest();
         self.crowded = false;
         if self.buf.as_ref().is_some_and(|buf| buf.len == 0) {
             self.buf = None;
@@ -218,6 +219,9 @@ impl Reader {
             buf.len += 1;
         }
         let missing = self.missing();
+        if self.buf.is_some() || self.stream.has_spare_memory() {
+            watch.note_spare_memory();
+        }
         watch.enter(match &self.buf {
             _ if self.pending().is_empty() => Activity::Idle,
             None => Activity::Inline,

@@ -3,7 +3,7 @@
 //! After the handshake, only responses cause writes: TLS's own messages, such as key updates, wait
 //! in its buffer for the next response. That keeps receiving cancel-safe.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -30,9 +30,14 @@ pub(crate) enum Socket {
 pub(crate) struct Secured {
     stream: Stream,
     session: RefCell<TlsSession>,
-    /// How many bytes to receive at a time. It adapts to the traffic, so that idle connections use
-    /// little memory.
-    chunk: Cell<usize>,
+}
+
+/// A session's receive buffer while a receive waits, because the session must not stay borrowed meanwhile.
+/// It returns on drop, so a cancelled receive keeps it too.
+struct Receiving<'a> {
+    session: &'a RefCell<TlsSession>,
+    buffer: Vec<u8>,
+    filled: usize,
 }
 
 /// Why a TLS handshake failed.
@@ -69,6 +74,21 @@ impl Socket {
         match self {
             Self::Plain(stream) => stream.recv_hint(buf, expect).await,
             Self::Tls(secured) => secured.recv(buf).await,
+        }
+    }
+
+    /// Whether [`Self::rest`] has memory to release.
+    pub(super) fn has_spare_memory(&self) -> bool {
+        matches!(self, Self::Tls(secured) if secured.session.borrow().received.len() > CHUNK_MIN)
+    }
+
+    /// Releases the receive buffer of an idle connection.
+    pub(super) fn rest(&self) {
+        if let Self::Tls(secured) = self
+            && let session = &mut *secured.session.borrow_mut()
+            && session.unread.is_empty()
+        {
+            (session.received, session.unread) = (Vec::new(), 0..0);
         }
     }
 
@@ -158,11 +178,11 @@ impl Secured {
 
     fn new(stream: Stream, mut tls: Connection) -> Self {
         tls.set_buffer_limit(Some(SEND_BYTES));
-        Self::with(stream, TlsSession { tls, received: Vec::new(), taken: 0 })
+        Self::with(stream, TlsSession { tls, received: Vec::new(), unread: 0..0 })
     }
 
     fn with(stream: Stream, session: TlsSession) -> Self {
-        Self { stream, session: RefCell::new(session), chunk: Cell::new(CHUNK_MIN) }
+        Self { stream, session: RefCell::new(session) }
     }
 
     /// The client's own certificate, if it has one.
@@ -176,15 +196,11 @@ impl Secured {
             if let Some(len) = self.session.borrow_mut().read(buf)? {
                 return Ok(len);
             }
-            let mut chunk = vec![0; self.chunk.get()];
-            let len = self.stream.recv(&mut chunk).await?;
-            if len == 0 {
+            let mut receiving = Receiving::begin(&self.session);
+            receiving.filled = self.stream.recv(&mut receiving.buffer).await?;
+            if receiving.filled == 0 {
                 return Ok(0);
             }
-            self.chunk.set(if len == chunk.len() { CHUNK_MAX } else { CHUNK_MIN });
-            chunk.truncate(len);
-            let mut session = self.session.borrow_mut();
-            (session.received, session.taken) = (chunk, 0);
         }
     }
 
@@ -282,15 +298,32 @@ impl TlsSession {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 outcome => return outcome.map(Some),
             }
-            let mut rest = &self.received[self.taken..];
+            let mut rest = &self.received[self.unread.clone()];
             if rest.is_empty() {
-                self.received = Vec::new();
-                self.taken = 0;
                 return Ok(None);
             }
-            self.taken += self.tls.read_tls(&mut rest)?;
+            self.unread.start += self.tls.read_tls(&mut rest)?;
             self.tls.process_new_packets().map_err(io::Error::other)?;
         }
+    }
+}
+
+impl<'a> Receiving<'a> {
+    /// Takes the buffer, all of which is decrypted. It grows if the last receive has filled it.
+    fn begin(session: &'a RefCell<TlsSession>) -> Self {
+        let TlsSession { received, unread, .. } = &mut *session.borrow_mut();
+        let mut buffer = std::mem::take(received);
+        if std::mem::take(unread).end == buffer.len() && buffer.len() < CHUNK_MAX {
+            buffer = vec![0; (4 * buffer.len()).max(CHUNK_MIN)];
+        }
+        Self { session, buffer, filled: 0 }
+    }
+}
+
+impl Drop for Receiving<'_> {
+    fn drop(&mut self) {
+        let mut session = self.session.borrow_mut();
+        (session.received, session.unread) = (std::mem::take(&mut self.buffer), 0..self.filled);
     }
 }
 
@@ -313,10 +346,13 @@ impl Write for AtOnce<'_> {
 
 /// The receive buffer for handshakes; a client's messages usually fit.
 const HANDSHAKE_CHUNK: usize = 4 << 10;
-/// The receive size while there is little traffic.
+/// The receive buffer of a new or idle connection.
 const CHUNK_MIN: usize = 1 << 10;
-/// The receive size under load: four TLS records.
+/// The receive buffer under load: four TLS records.
 const CHUNK_MAX: usize = 64 << 10;
 /// Encrypted bytes to send at a time: few enough to be still in the processor's cache when the
 /// kernel copies them.
 const SEND_BYTES: usize = 128 << 10;
+
+#[cfg(test)]
+mod tests;

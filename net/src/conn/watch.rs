@@ -137,6 +137,8 @@ pub(crate) struct Watch {
     /// memory.
     hurried: Cell<bool>,
     requests_in_flight: Cell<usize>,
+    /// Whether the connection holds memory to release once it is idle. If not, it is not woken for that.
+    has_spare_memory: Cell<bool>,
     /// The peer has disconnected, so tasks that only wait on its behalf may stop.
     gone: Cell<bool>,
     /// Cancels a receive that waits on an idle connection, so that the task gets the reader back.
@@ -165,6 +167,7 @@ impl Watch {
             wanted_ticks: Cell::new(0),
             hurried: Cell::new(false),
             requests_in_flight: Cell::new(0),
+            has_spare_memory: Cell::new(false),
             gone: Cell::new(false),
             interrupted: Cell::new(false),
             verdict: RefCell::default(),
@@ -218,10 +221,18 @@ impl Watch {
     /// Records how many of the connection's requests are in flight.
     pub(crate) fn set_in_flight(&self, requests: usize) {
         self.requests_in_flight.set(requests);
-        if requests == 0 {
+        match requests {
             // With no request in flight, the connection holds no memory that others could be waiting for.
-            self.wanted_ticks.set(0);
+            0 => self.wanted_ticks.set(0),
+            1 => {}
+            // Their futures are kept for later requests.
+            _ => self.note_spare_memory(),
         }
+    }
+
+    /// Records that the connection holds memory which it does not need while it is idle.
+    pub(crate) fn note_spare_memory(&self) {
+        self.has_spare_memory.set(true);
     }
 
     /// Makes the connection's long polls end when they are next polled.
@@ -334,7 +345,9 @@ impl Watch {
             Activity::Idle if idle && self.requests_in_flight.get() == 0 => {
                 self.kill(CloseReason::Idle);
             }
-            Activity::Idle if quiet == REST_TICKS => self.interrupt(),
+            Activity::Idle if quiet == REST_TICKS && self.has_spare_memory.take() => {
+                self.interrupt()
+            }
             Activity::Idle => {}
             Activity::InLineHolding if quiet >= timeouts.request_ticks => {
                 self.kill(CloseReason::NoMemory);
@@ -465,6 +478,23 @@ mod tests {
         assert!(matches!(after(Activity::Large, 10, CALM), Some(CloseReason::StalledFrame)));
         assert!(matches!(after(Activity::Large, 4, TIGHT), Some(CloseReason::StalledFrame)));
         assert!(after(Activity::Paused, 10_000, TIGHT).is_none());
+    }
+
+    #[test]
+    fn an_idle_connection_is_woken_only_to_release_memory() {
+        let watch = Watch::new();
+        let is_woken = || {
+            watch.received(1);
+            watch.enter(Activity::Idle);
+            (0..10).for_each(|_| watch.tick(TIMEOUTS, CALM));
+            watch.interrupted.take()
+        };
+        watch.set_in_flight(1);
+        assert!(!is_woken());
+        watch.set_in_flight(2);
+        assert!(is_woken() && !is_woken());
+        watch.note_spare_memory();
+        assert!(is_woken() && !is_woken());
     }
 
     #[test]
