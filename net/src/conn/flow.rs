@@ -165,10 +165,13 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             self.ended = Some(CloseReason::Stopping);
         }
         let was_idle = self.lane.is_empty();
-        let mut has_begun = false;
+        let (mut has_begun, mut is_first) = (false, true);
         loop {
             has_begun |= self.start(cx, start);
-            let has_response = self.lane.poll(cx).is_ready();
+            let has_response = match std::mem::take(&mut is_first) {
+                true => self.lane.poll(cx).is_ready(),
+                false => self.lane.poll_again(cx).is_ready(),
+            };
             watch.set_in_flight(self.lane.len());
             if has_response {
                 let is_small =
@@ -193,7 +196,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             let next = self.next.take().expect("it is there");
             self.destination = None;
             self.conn.watch.calm();
-            self.lane.push(next.order(), start(next));
+            self.lane.push(next.order(), || start(next));
         }
         // End a running long poll early if the next request must not wait for it. Otherwise a
         // client could use the long poll to hold that request's memory indefinitely.

@@ -36,6 +36,8 @@ pub(crate) struct Lane<F> {
     slots: VecDeque<(Order, Slot<F>)>,
     /// The last request in the lane must get its response before another starts.
     barrier: bool,
+    /// The number of requests at the end that [`Lane::poll_again`] must not skip.
+    unpolled: usize,
     /// Allocations to reuse for the futures of later requests.
     spare: Vec<Pin<Box<Option<F>>>>,
     limit: usize,
@@ -53,7 +55,7 @@ enum Slot<F> {
 impl<F: Future<Output = Reply>> Lane<F> {
     /// A lane for at most `limit` requests at a time.
     pub(crate) fn new(limit: usize) -> Self {
-        Self { slots: VecDeque::new(), barrier: false, spare: Vec::new(), limit }
+        Self { slots: VecDeque::new(), barrier: false, unpolled: 0, spare: Vec::new(), limit }
     }
 
     /// Nothing is being served and nothing waits to be sent.
@@ -78,24 +80,33 @@ impl<F: Future<Output = Reply>> Lane<F> {
         }
     }
 
-    /// Adds a request; it starts with the next [`Lane::poll`].
-    pub(crate) fn push(&mut self, order: Order, request: F) {
+    /// Adds a request; it starts with the next [`Lane::poll`]. Its future has some kilobytes, so it is made
+    /// only once its memory is there.
+    #[inline]
+    pub(crate) fn push(&mut self, order: Order, request: impl FnOnce() -> F) {
         assert!(self.admits(order), "the caller checked that the lane admits it");
         self.barrier = order == Order::Ordered;
-        let future = match self.spare.pop() {
-            Some(mut empty) => {
-                empty.set(Some(request));
-                empty
-            }
-            None => Box::pin(Some(request)),
-        };
+        let mut future = self.spare.pop().unwrap_or_else(|| Box::pin(None));
+        future.set(Some(request()));
+        self.unpolled += 1;
         self.slots.push_back((order, Slot::Running(future)));
     }
 
     /// Polls every request, in order. Ready when the response to the oldest request can be sent.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        for (_, slot) in &mut self.slots {
+        self.unpolled = self.slots.len();
+        self.poll_again(cx)
+    }
+
+    /// Like [`Lane::poll`], later in the same poll of the task. It skips the pipelined requests that were
+    /// polled already, because they wake the task when they can continue.
+    pub(crate) fn poll_again(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let polled = self.slots.len() - std::mem::take(&mut self.unpolled);
+        for (index, (order, slot)) in self.slots.iter_mut().enumerate() {
             let Slot::Running(future) = slot else { continue };
+            if index < polled && *order == Order::Pipelined {
+                continue;
+            }
             let Poll::Ready(reply) = step(future, cx) else { continue };
             let Slot::Running(mut empty) = std::mem::replace(slot, Slot::Done(reply)) else {
                 unreachable!("it was running just now")
@@ -190,8 +201,8 @@ mod tests {
     fn responses_are_sent_in_request_order() {
         let gate = Rc::new(Cell::new(false));
         let mut lane = Lane::new(8);
-        lane.push(Order::Pipelined, when(&gate));
-        lane.push(Order::Pipelined, at_once());
+        lane.push(Order::Pipelined, || when(&gate));
+        lane.push(Order::Pipelined, at_once);
         assert!(poll(&mut lane).is_pending(), "the second one is done, but waits behind the first");
         assert!(lane.pop().is_none());
         gate.set(true);
@@ -202,12 +213,12 @@ mod tests {
     #[test]
     fn an_ordered_request_waits_and_makes_wait() {
         let mut lane = Lane::new(8);
-        lane.push(Order::Pipelined, at_once());
+        lane.push(Order::Pipelined, at_once);
         assert!(lane.admits(Order::Pipelined) && !lane.admits(Order::Ordered));
         assert!(poll(&mut lane).is_ready());
         assert!(!lane.admits(Order::Ordered), "its answer is not sent yet");
         drop(lane.pop());
-        lane.push(Order::Ordered, at_once());
+        lane.push(Order::Ordered, at_once);
         assert!(!lane.admits(Order::Pipelined));
         assert!(poll(&mut lane).is_ready());
         drop(lane.pop());
@@ -218,9 +229,9 @@ mod tests {
     fn one_serial_request_runs_beside_pipelined_ones() {
         let gate = Rc::new(Cell::new(false));
         let mut lane = Lane::new(8);
-        lane.push(Order::Serial, when(&gate));
+        lane.push(Order::Serial, || when(&gate));
         assert!(lane.admits(Order::Pipelined) && !lane.admits(Order::Serial));
-        lane.push(Order::Pipelined, when(&gate));
+        lane.push(Order::Pipelined, || when(&gate));
         gate.set(true);
         assert!(poll(&mut lane).is_ready());
         assert!(!lane.admits(Order::Serial), "its answer is not sent yet");
@@ -232,8 +243,8 @@ mod tests {
     fn the_lane_is_bounded() {
         let gate = Rc::new(Cell::new(false));
         let mut lane = Lane::new(2);
-        lane.push(Order::Pipelined, when(&gate));
-        lane.push(Order::Pipelined, when(&gate));
+        lane.push(Order::Pipelined, || when(&gate));
+        lane.push(Order::Pipelined, || when(&gate));
         assert!(!lane.admits(Order::Pipelined));
     }
 
@@ -243,23 +254,44 @@ mod tests {
         let mut lane: Lane<Job> = Lane::new(8);
         for n in 0..5 {
             let seen = Rc::clone(&seen);
-            lane.push(
-                Order::Pipelined,
+            lane.push(Order::Pipelined, || {
                 Box::pin(async move {
                     seen.borrow_mut().push(n);
                     Reply::Silent
-                }),
-            );
+                })
+            });
         }
         assert!(poll(&mut lane).is_ready());
         assert_eq!(*seen.borrow(), [0, 1, 2, 3, 4]);
     }
 
     #[test]
+    fn a_waiting_pipelined_request_is_polled_once_for_each_poll_of_the_task() {
+        let polls = Rc::new(Cell::new(0));
+        let counted = || -> Job {
+            let polls = Rc::clone(&polls);
+            Box::pin(poll_fn(move |_| {
+                polls.set(polls.get() + 1);
+                Poll::Pending
+            }))
+        };
+        let mut lane = Lane::new(8);
+        let mut polls_after = |order| {
+            lane.push(order, counted);
+            assert!(lane.poll_again(&mut Context::from_waker(Waker::noop())).is_pending());
+            polls.take()
+        };
+        let orders = [Order::Pipelined, Order::Pipelined, Order::Serial, Order::Pipelined];
+        assert_eq!(orders.map(&mut polls_after), [1, 1, 1, 2], "a long poll may have to end");
+        assert!(poll(&mut lane).is_pending());
+        assert_eq!(polls.get(), 4);
+    }
+
+    #[test]
     fn a_panic_stays_in_its_slot() {
         let mut lane: Lane<Job> = Lane::new(8);
-        lane.push(Order::Pipelined, Box::pin(async { panic!("on purpose") }));
-        lane.push(Order::Pipelined, at_once());
+        lane.push(Order::Pipelined, || Box::pin(async { panic!("on purpose") }));
+        lane.push(Order::Pipelined, at_once);
         assert!(poll(&mut lane).is_ready());
         assert!(matches!(lane.pop(), Some(Reply::Panicked(text)) if text == "on purpose"));
         assert!(matches!(lane.pop(), Some(Reply::Silent)));
