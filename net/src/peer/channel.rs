@@ -1,7 +1,7 @@
 //! One connection to another node. Requests may be pipelined, and responses arrive in the same
 //! order.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::collections::VecDeque;
 use std::io;
 use std::pin::pin;
@@ -183,8 +183,8 @@ impl Channel {
     }
 
     /// The API versions that the other node serves.
-    pub(crate) fn versions(&self) -> Versions {
-        self.client.borrow().versions().clone()
+    pub(crate) fn versions(&self) -> Ref<'_, Versions> {
+        Ref::map(self.client.borrow(), Client::versions)
     }
 
     /// Whether an error has made the connection unusable.

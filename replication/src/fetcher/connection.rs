@@ -22,6 +22,8 @@ pub(super) struct Connection {
     pub(super) is_new: bool,
     /// The fetch positions may have changed since the last request.
     pub(super) has_news: bool,
+    /// Until when the next request waits for the syncs of the last response.
+    awaits_syncs_until: Instant,
 }
 
 /// A Fetch request in flight.
@@ -51,6 +53,7 @@ impl Connection {
             leader_supports_synced_offset: false,
             is_new: true,
             has_news: true,
+            awaits_syncs_until: Instant::ZERO,
         }
     }
 
@@ -96,9 +99,20 @@ impl Connection {
         self.leader_supports_synced_offset && self.session.is_open()
     }
 
+    /// Notes that the `bytes` of records in a response were appended.
+    ///
+    /// A few records are synced soon, and a request that waits for that can report it. Otherwise that takes a
+    /// second request, which costs both brokers more than the records did.
+    pub(super) fn appended(&mut self, now: Instant, bytes: usize) {
+        if (1..=FEW_BYTES).contains(&bytes) {
+            self.awaits_syncs_until = now + SYNC_AWAITED;
+        }
+    }
+
     /// The earliest time to send another request; `None` if a response or a sync must come first.
     pub(super) fn may_send_at(&self, now: Instant) -> Option<Instant> {
         match (self.in_flight.front(), self.reads_ahead()) {
+            (None, true) if self.sync_waits > 0 => Some(self.awaits_syncs_until.max(now)),
             (None, true) => Some(now),
             (None, false) => (self.sync_waits == 0).then_some(now),
             // Send a second Fetch only once the first is probably in a long poll, which the second then ends.
@@ -113,5 +127,9 @@ impl Connection {
 
 /// If the leader does not respond within this time, the fetcher reconnects.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// After a larger response the follower fetches at once, so that the network and the drive work together.
+const FEW_BYTES: usize = 256 << 10;
+/// The longest time for which a slow sync delays the next request.
+const SYNC_AWAITED: Duration = Duration::from_millis(1);
 /// A request without a response after this time is assumed to be in a long poll.
 const HELD_AFTER: Duration = Duration::from_micros(300);

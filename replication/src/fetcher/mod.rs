@@ -69,6 +69,8 @@ pub enum Event<L> {
     Responded { session: Option<i32>, supports_synced_offset: bool },
     /// The caller has applied one partition's part of the response to a request that was sent at `sent_at`.
     Applied { key: PartitionKey, outcome: FetchOutcome, sent_at: Instant },
+    /// The caller has applied a whole response, which had so many bytes of records.
+    Appended { bytes: usize },
     /// A [`SyncWait`] has ended.
     Synced(SyncId),
     /// The fetcher's task was woken by a finished sync, or by [`Effects::wake`].
@@ -203,6 +205,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             Event::Applied { key, outcome, sent_at } => {
                 effects.warn = self.applied(now, key, outcome, sent_at);
             }
+            Event::Appended { bytes } => self.connection.appended(now, bytes),
             Event::Synced(SyncId { key, generation }) => {
                 self.connection.sync_waits -= 1;
                 let followed = self.partitions.get_mut(&key);

@@ -93,12 +93,13 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             self.resumes_at = resumes.filter(|at| *at > now).min();
             self.connection.has_news = true;
         }
-        let may_send_at = self.connection.may_send_at(now);
+        let mut may_send_at = self.connection.may_send_at(now);
         if may_send_at.is_some_and(|at| at <= now) {
             let positions = self.positions(now, &logs(), await_sync);
+            // Ask again, because `positions` may have begun to wait for syncs.
+            may_send_at = self.connection.may_send_at(now);
             (self.connection.has_news, self.has_gained) = (false, false);
-            let may_send = self.connection.reads_ahead() || self.connection.sync_waits == 0;
-            if !positions.is_empty() && may_send {
+            if !positions.is_empty() && may_send_at.is_some_and(|at| at <= now) {
                 return self.send(now, positions);
             }
         }

@@ -116,6 +116,29 @@ impl Rig {
 }
 
 #[test]
+fn one_request_reports_a_quick_sync_and_fetches_more() {
+    let appended = |bytes| {
+        let mut rig = Rig::with_session(true);
+        rig.view.log_end = 10;
+        rig.handle(Event::Appended { bytes });
+        rig
+    };
+    let mut quick = appended(4_000);
+    assert_eq!([quick.step(), quick.step()], [Did::Wait(ms(1)), Did::Wait(ms(1))]);
+    quick.view.synced = 10;
+    quick.end_wait();
+    assert_eq!(quick.step(), Did::Send((9, 1), 500, vec![(10, 10)]));
+    assert_eq!(quick.step(), Did::Wait(RESPONSE_TIMEOUT));
+
+    let mut slow = appended(4_000);
+    assert_eq!(slow.step(), Did::Wait(ms(1)));
+    slow.now += ms(1);
+    assert_eq!(slow.step(), Did::Send((9, 1), 500, vec![(10, 0)]));
+
+    assert_eq!(appended(1 << 20).step(), Did::Send((9, 1), 500, vec![(10, 0)]), "it reads ahead");
+}
+
+#[test]
 fn a_follower_of_kafka_fetches_only_after_its_sync() {
     let mut rig = Rig::with_session(false);
     rig.view.log_end = 10;

@@ -47,7 +47,7 @@ impl FetcherTask {
         let now = core.rt.now();
         let Some(request) = self.handle(now, responded).apply else { return Ok(()) };
         let throttle = core.replica_throttle(Side::Follower);
-        let mut applying = Vec::new();
+        let (mut applying, mut bytes) = (Vec::new(), 0);
         for topic in &response.responses {
             for data in &topic.partitions {
                 let partition = PartitionId(data.partition_index);
@@ -58,6 +58,7 @@ impl FetcherTask {
                 {
                     let partition = Rc::clone(partition);
                     let (sent, records) = (*sent, records_of(frame, &data));
+                    bytes += records.len();
                     core.replication.bytes_fetched.add(records.len() as u64);
                     if self.is_in_sync && !records.is_empty() {
                         partition.note_clients(now);
@@ -77,6 +78,7 @@ impl FetcherTask {
         for (key, applied) in outcomes {
             self.note(core, key, applied, request.sent_at, now);
         }
+        self.handle(now, Event::Appended { bytes });
         Ok(())
     }
 
