@@ -25,6 +25,7 @@ mod replicas;
 mod responses;
 mod secured;
 mod sequences;
+mod spawn_counts;
 mod sync_counts;
 mod transactions;
 

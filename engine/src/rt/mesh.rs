@@ -123,10 +123,27 @@ impl<M: Send + 'static> MeshPort<M> {
     /// # Errors
     /// Returns the message if there is no room or the core has stopped.
     pub fn try_send(&self, to: CoreId, message: M) -> Result<(), TrySendError<M>> {
+        self.try_send_quietly(to, message).map(|()| self.wake(to))
+    }
+
+    /// Like [`MeshPort::try_send`], but the receiver may sleep on until [`MeshPort::wake`] is called.
+    ///
+    /// # Errors
+    /// As [`MeshPort::try_send`].
+    #[inline]
+    pub fn try_send_quietly(&self, to: CoreId, message: M) -> Result<(), TrySendError<M>> {
         if self.queues.borrow()[to.index()].waiting.is_empty() {
             self.push(to, message)
         } else {
             Err(TrySendError::Full(message))
+        }
+    }
+
+    /// Wakes a core that waits for messages.
+    #[inline]
+    pub fn wake(&self, to: CoreId) {
+        if self.mailboxes[to.index()].wake_receiver() && to != self.core {
+            self.wakeups.set(self.wakeups.get() + 1);
         }
     }
 
@@ -165,7 +182,10 @@ impl<M: Send + 'static> MeshPort<M> {
         let own = self.own();
         // Take at most one mailbox's worth, so that a fast sender cannot keep us in this loop.
         let first = own.messages.pop()?;
-        batch.extend(std::iter::from_fn(|| own.messages.pop()).take(own.messages.capacity()));
+        while !own.messages.is_empty() && batch.len() < own.messages.capacity() {
+            let Some(next) = own.messages.pop() else { break };
+            batch.push_back(next);
+        }
         drop(batch);
         own.wake_senders();
         Some(first)
@@ -184,17 +204,14 @@ impl<M: Send + 'static> MeshPort<M> {
         (self.messages.get(), self.wakeups.get())
     }
 
+    #[inline]
     fn push(&self, to: CoreId, message: M) -> Result<(), TrySendError<M>> {
         let mailbox = &self.mailboxes[to.index()];
         if mailbox.closed.load(Ordering::Acquire) {
             return Err(TrySendError::Closed(message));
         }
         mailbox.messages.push((self.core, message)).map_err(|(_, m)| TrySendError::Full(m))?;
-        let has_woken = mailbox.wake_receiver();
-        if to != self.core {
-            self.messages.set(self.messages.get() + 1);
-            self.wakeups.set(self.wakeups.get() + u64::from(has_woken));
-        }
+        self.messages.set(self.messages.get() + u64::from(to != self.core));
         Ok(())
     }
 
@@ -268,6 +285,7 @@ impl<M: Send + 'static> Sending<'_, M> {
         let message = self.message.take().expect("a finished send is not polled again");
         match self.port.push(self.to, message) {
             Ok(()) => {
+                self.port.wake(self.to);
                 self.leave();
                 Poll::Ready(Ok(()))
             }

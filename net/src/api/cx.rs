@@ -64,14 +64,15 @@ impl Cx {
     /// Resolves and authorizes a topic that the request gives by name, or from version `by_id` on
     /// by id.
     pub(crate) fn topic_id(&self, name: &str, id: Uuid, by_id: i16) -> Result<TopicId, ErrorCode> {
-        let image = self.image();
-        let (known, unknown) = match self.version >= by_id {
-            true => (image.topics().get(TopicId(id)), ErrorCode::UNKNOWN_TOPIC_ID),
-            false => (image.topics().named(name), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
-        };
-        // A client that may not see a topic does not learn whether it exists.
-        self.permits_topic(known.map_or(name, |topic| &topic.name))?;
-        known.map(|topic| topic.id).ok_or(unknown)
+        self.core.with_image(|image| {
+            let (known, unknown) = match self.version >= by_id {
+                true => (image.topics().get(TopicId(id)), ErrorCode::UNKNOWN_TOPIC_ID),
+                false => (image.topics().named(name), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+            };
+            // A client that may not see a topic does not learn whether it exists.
+            self.permits_topic(known.map_or(name, |topic| &topic.name))?;
+            known.map(|topic| topic.id).ok_or(unknown)
+        })
     }
 
     /// Resolves a topic name in a request from another node. Nodes need no permission on topics.

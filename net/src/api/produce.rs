@@ -127,8 +127,9 @@ impl<'a> Plan<'a> {
         // repairs.
         let internal = *self.cx.client_id != *ADMIN_CLIENT
             && id.is_ok_and(|id| {
-                let image = self.cx.image();
-                image.topics().get(id).is_some_and(|topic| is_internal(&topic.name))
+                self.cx.core.with_image(|image| {
+                    image.topics().get(id).is_some_and(|topic| is_internal(&topic.name))
+                })
             });
         self.slots.reserve(topic.partition_data.len());
         for data in &topic.partition_data {

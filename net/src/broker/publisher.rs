@@ -83,7 +83,7 @@ impl Broker {
         let removes = !delta.topics_deleted.is_empty() || !left.is_empty();
         let moved = removes || !placed.is_empty();
         let config = if delta.configs_changed.is_empty() {
-            self.core.config()
+            self.core.published().config
         } else {
             self.dynamic_config(&image)
         };
@@ -237,7 +237,7 @@ impl<'a> Pending<'a> {
             // Apply the newest leaders to the pending image first, and take them from there: a replica that
             // the pending image deletes must not rejoin the ISR.
             let image = broker.core.image().with_leaders_of(&self.image.with_leaders_of(&newest));
-            let published = Published { image: Arc::new(image), config: broker.core.config() };
+            let published = Published { image: Arc::new(image), ..broker.core.published() };
             broker.apply(&self.change_to(published)).await;
         }
     }

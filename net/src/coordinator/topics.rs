@@ -25,7 +25,8 @@ pub(crate) struct Topics {
 
 impl Topics {
     pub(super) fn set(&self, published: &Published) {
-        drop(self.image.replace(Arc::clone(&published.image)));
+        // A shallow copy, so that its reference count is not shared with other cores.
+        drop(self.image.replace(Arc::new(Image::clone(&published.image))));
         drop(self.config.replace(published.config.clone()));
         self.timings.set(Some(timings_of(&published.config)));
     }

@@ -64,7 +64,10 @@ pub(crate) struct Core {
     /// This core's handle for each of `log.dirs`, in their order.
     pub(crate) dirs: Vec<Rc<LogDir>>,
     pub(crate) partitions: Partitions,
-    published: RefCell<Published>,
+    /// The metadata and the configuration as published last. Each core has reference counts of its own for
+    /// them: requests clone both, and shared counts would move between the CPUs' caches each time.
+    image: RefCell<Arc<Image>>,
+    config: RefCell<Rc<Config>>,
     stopping: Stopping,
 }
 
@@ -79,7 +82,6 @@ impl Core {
     /// A core that serves nothing yet.
     pub(crate) fn new(rt: Rt, node: Arc<Node>, port: Rc<MeshPort<Msg<Self>>>) -> Rc<Self> {
         let share = node.config.core_memory(node.cores);
-        let published = Published { image: Arc::default(), config: node.config.clone() };
         let engine = EngineCx::new(rt.clone(), engine_limits(&rt, share.cache, node.cores));
         engine.set_producer_limits(producer_limits(&node.config));
         Rc::new(Self {
@@ -93,7 +95,8 @@ impl Core {
             log_limits: LogLimits::default(),
             authorizer: Authorizer::new(&node.config),
             quotas: Quotas::default(),
-            published: RefCell::new(published),
+            image: RefCell::default(),
+            config: RefCell::new(Rc::new(node.config.clone())),
             stopping: Stopping::default(),
             node,
             rt,
@@ -112,22 +115,22 @@ impl Core {
 
     /// The metadata as published last.
     pub(crate) fn image(&self) -> Arc<Image> {
-        Arc::clone(&self.published.borrow().image)
+        Arc::clone(&self.image.borrow())
     }
 
     /// Passes the current metadata image to a closure, without cloning it.
     pub(crate) fn with_image<T>(&self, inspect: impl FnOnce(&Image) -> T) -> T {
-        inspect(&self.published.borrow().image)
+        inspect(&self.image.borrow())
     }
 
     /// Image and configuration as published last.
     pub(crate) fn published(&self) -> Published {
-        self.published.borrow().clone()
+        Published { image: self.image(), config: Config::clone(&self.config()) }
     }
 
     /// The node's configuration now, dynamic keys included.
-    pub(crate) fn config(&self) -> Config {
-        self.published.borrow().config.clone()
+    pub(crate) fn config(&self) -> Rc<Config> {
+        Rc::clone(&self.config.borrow())
     }
 
     /// Replaces this core's metadata image and configuration.
@@ -138,7 +141,9 @@ impl Core {
         self.authorizer.published(&before, &published.image);
         self.quotas.published(&before, &published.image);
         drop(before);
-        drop(self.published.replace(published));
+        // The copy is shallow: it shares all parts of the image.
+        drop(self.image.replace(Arc::new(Image::clone(&published.image))));
+        drop(self.config.replace(Rc::new(published.config)));
     }
 
     /// Aborts the startup after a shutdown request: the node stops waiting for other nodes.

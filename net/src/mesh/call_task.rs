@@ -2,7 +2,7 @@
 //!
 //! A request is polled once as soon as it is received, which preserves the order of requests. Most finish
 //! there; one that must wait continues in a task. Tasks and their memory are reused for later
-//! requests of the same type, so a busy core does not allocate for them.
+//! requests of the same type, so a busy core spawns none: glommio takes a process-wide lock for each spawn.
 
 use std::any::{Any, TypeId};
 use std::cell::{Cell, RefCell};
@@ -78,10 +78,11 @@ impl CallTasks {
     }
 }
 
-/// Serves a call. The first poll happens here, so calls start in the order in which they arrived.
+/// Serves a call. The first poll happens here, so calls start in the order in which they arrived. A call that
+/// returns `None` was cancelled, and gets no response.
 pub(super) fn serve<H: Host, F>(host: &Rc<H>, from: CoreId, ticket: Ticket, call: F)
 where
-    F: Future<Output = Served<H>> + 'static,
+    F: Future<Output = Option<Served<H>>> + 'static,
 {
     let tasks = &host.mesh().tasks;
     let call_task = tasks.take::<F>().unwrap_or_default();
@@ -90,7 +91,7 @@ where
     // Without a task yet, no waker is needed: the new task polls the call again.
     let waker = task.as_ref().unwrap_or(Waker::noop());
     if let Poll::Ready(reply) = call_task.step(&mut Context::from_waker(waker)) {
-        Mesh::send(host, from, Msg::Reply { ticket, reply });
+        respond(host, from, ticket, reply);
         if !tasks.keep(Rc::clone(&call_task)) {
             call_task.dismiss();
         }
@@ -102,13 +103,19 @@ where
     }
 }
 
+fn respond<H: Host>(host: &Rc<H>, to: CoreId, ticket: Ticket, reply: Option<Served<H>>) {
+    if let Some(reply) = reply {
+        Mesh::send(host, to, Msg::Reply { ticket, reply });
+    }
+}
+
 impl<F: Future + 'static> CallTask<F> {
     async fn work<H: Host>(self: Rc<Self>, host: Rc<H>)
     where
-        F: Future<Output = Served<H>>,
+        F: Future<Output = Option<Served<H>>>,
     {
         while let Some((to, ticket, reply)) = poll_fn(|cx| self.poll(cx)).await {
-            Mesh::send(&host, to, Msg::Reply { ticket, reply });
+            respond(&host, to, ticket, reply);
             if !host.mesh().tasks.keep(Rc::clone(&self)) {
                 return;
             }

@@ -3,7 +3,7 @@
 //! ```text
 //! calling core                                        serving core
 //!   ask(to, request)     ── Request { ticket, .. } ─▶  serve: polled once at once,
-//!   Answer (a future)    ◀─ Reply { ticket, .. } ────  the rest spawned if it must wait
+//!   Answer (a future)    ◀─ Reply { ticket, .. } ────  the rest in a task if it must wait
 //! ```
 //!
 //! This module does not know what the messages contain: a [`Host`] names their types and handles
@@ -18,13 +18,14 @@
 //! flight, which connections limit.
 
 mod call_task;
+mod wakeups;
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::ops::ControlFlow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 
@@ -35,6 +36,7 @@ use futures_util::future::{AbortHandle, abortable};
 use slab::Slab;
 
 use call_task::CallTasks;
+use wakeups::Wakeups;
 
 /// What the mesh needs from a core: the types of its messages, and its end of the mesh.
 pub(crate) trait Host: Sized + 'static {
@@ -112,6 +114,7 @@ pub(crate) struct Mesh<H: Host> {
     /// Calls being served here that may be cancelled.
     abortable: RefCell<Map<(CoreId, Ticket), AbortHandle>>,
     tasks: CallTasks,
+    wakeups: Wakeups,
 }
 
 /// Outgoing messages for one core that did not fit into the channel to it.
@@ -150,6 +153,7 @@ impl<H: Host> Mesh<H> {
             generation: Cell::new(0),
             abortable: RefCell::new(Map::with_hasher(rt.hash_state())),
             tasks: CallTasks::new(rt),
+            wakeups: Wakeups::default(),
         }
     }
 
@@ -235,8 +239,8 @@ impl<H: Host> Mesh<H> {
                 lane.late.push_back(msg);
                 return;
             }
-            match mesh.port.try_send(to, msg) {
-                Ok(()) => return,
+            match mesh.port.try_send_quietly(to, msg) {
+                Ok(()) => return mesh.wakeups.owe(&mesh.port, to),
                 Err(TrySendError::Full(msg)) => {
                     lane.flushing = true;
                     lane.late.push_back(msg);
@@ -323,8 +327,15 @@ pub(crate) async fn run<H: Host>(host: Rc<H>, receiver: impl Receiver<H>) {
         }
         ControlFlow::Continue(())
     };
-    take_all(host.rt(), &host.mesh().port, take).await;
-    host.mesh().tasks.dismiss();
+    let Mesh { port, wakeups, tasks, .. } = host.mesh();
+    let mut receiving = pin!(take_all(host.rt(), port, take));
+    poll_fn(|cx| {
+        let ended = receiving.as_mut().poll(cx);
+        wakeups.flush(port, ended.is_pending().then(|| cx.waker()));
+        ended
+    })
+    .await;
+    tasks.dismiss();
 }
 
 async fn take_all<M: Send>(
@@ -376,34 +387,17 @@ pub(crate) fn serve<H: Host>(
 ) {
     let serving = AssertUnwindSafe(serving).catch_unwind();
     let serving = serving.map(|reply| reply.map_err(|_| Panicked));
-    match cancellable {
-        true => begin_to_wait(host, from, ticket, serving),
-        false => call_task::serve(host, from, ticket, serving),
-    }
-}
-
-/// Serves a cancellable request, which usually waits for long. It gets a task only if its first
-/// poll does not finish it.
-fn begin_to_wait<H: Host, F>(host: &Rc<H>, from: CoreId, ticket: Ticket, serving: F)
-where
-    F: Future<Output = Served<H>> + 'static,
-{
-    let mut serving = Box::pin(serving);
-    if let Some(reply) = (&mut serving).now_or_never() {
-        return Mesh::send(host, from, Msg::Reply { ticket, reply });
+    if !cancellable {
+        return call_task::serve(host, from, ticket, serving.map(Some));
     }
     let (serving, handle) = abortable(serving);
     host.mesh().abortable.borrow_mut().insert((from, ticket), handle);
     let own = Rc::clone(host);
-    let rest = async move {
-        let host = own;
-        let outcome = serving.await;
-        host.mesh().abortable.borrow_mut().remove(&(from, ticket));
-        if let Ok(reply) = outcome {
-            Mesh::send(&host, from, Msg::Reply { ticket, reply });
-        }
-    };
-    drop(host.rt().spawn("call", rest));
+    let serving = serving.map(move |outcome| {
+        own.mesh().abortable.borrow_mut().remove(&(from, ticket));
+        outcome.ok()
+    });
+    call_task::serve(host, from, ticket, serving);
 }
 
 /// The caller's side of a request to another core.

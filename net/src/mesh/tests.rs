@@ -84,9 +84,9 @@ fn a_busy_cores_own_work_does_not_hold_other_cores_up() {
 
 #[test]
 fn clerks_stay_for_the_next_calls_of_their_kind() {
-    async fn wait(rt: Rt) -> Served<Core> {
+    async fn wait(rt: Rt) -> Option<Served<Core>> {
         rt.sleep(Duration::from_millis(1)).await;
-        Err(Panicked)
+        Some(Err(Panicked))
     }
     let shell = Shell::start(4, 2, &[]);
     let core = &shell.cores[1];

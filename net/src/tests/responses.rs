@@ -193,7 +193,7 @@ fn led_elsewhere(topic_id: Uuid) -> Image {
 fn a_produce_to_another_brokers_partition_returns_the_leader() {
     let shell = Shell::start(1, 1, &[]);
     let topic_id = Uuid([7; 16]);
-    let (image, config) = (Arc::new(led_elsewhere(topic_id)), shell.cores[0].config());
+    let (image, config) = (Arc::new(led_elsewhere(topic_id)), shell.cores[0].published().config);
     shell.cores[0].set_published(Published { image, config });
     shell.run(Duration::from_secs(10), |rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;

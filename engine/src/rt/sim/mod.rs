@@ -255,6 +255,12 @@ impl World {
         self.shared.sched.polls()
     }
 
+    /// Tasks spawned so far, on all nodes. On a real node each spawn takes a lock that all cores share.
+    #[must_use]
+    pub fn spawns(&self) -> u64 {
+        self.shared.sched.spawns()
+    }
+
     /// Tasks that have not ended, on all nodes.
     #[must_use]
     pub fn tasks(&self) -> usize {

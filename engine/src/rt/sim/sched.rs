@@ -43,6 +43,7 @@ pub(super) struct Sched {
     events: RefCell<BTreeMap<EventKey, Event>>,
     next_id: Cell<u64>,
     polls: Cell<u64>,
+    spawns: Cell<u64>,
     poll_time_max: Duration,
 }
 
@@ -106,6 +107,7 @@ impl Sched {
             events: RefCell::default(),
             next_id: Cell::new(0),
             polls: Cell::new(0),
+            spawns: Cell::new(0),
             poll_time_max,
         }
     }
@@ -116,6 +118,10 @@ impl Sched {
 
     pub(super) fn polls(&self) -> u64 {
         self.polls.get()
+    }
+
+    pub(super) fn spawns(&self) -> u64 {
+        self.spawns.get()
     }
 
     /// A hash of every scheduling decision so far.
@@ -135,6 +141,7 @@ impl Sched {
     }
 
     pub(super) fn spawn(&self, node: NodeId, core: CoreId, future: LocalFuture) {
+        self.spawns.set(self.spawns.get() + 1);
         let id = self.id();
         let mut tasks = self.tasks.borrow_mut();
         let entry = tasks.vacant_entry();

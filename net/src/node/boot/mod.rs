@@ -552,7 +552,7 @@ async fn serve(
 /// Reloads changed certificates until the node stops.
 async fn renew(core: Rc<ApiCore>) {
     while !core.is_draining() {
-        let (node, config, now) = (Arc::clone(&core.node), core.config(), core.rt.now());
+        let (node, config, now) = (Arc::clone(&core.node), core.published().config, core.rt.now());
         // Ignore a panic during the reload: it was logged, and the old certificates stay in use.
         drop(core.rt.blocking(move || node.renew_certificates(&config, now)).await);
         core.rt.sleep(certificates::REFRESH).await;
