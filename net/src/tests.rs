@@ -26,6 +26,7 @@ mod responses;
 mod secured;
 mod sequences;
 mod spawn_counts;
+mod start;
 mod sync_counts;
 mod transactions;
 
