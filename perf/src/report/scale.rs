@@ -9,8 +9,8 @@ use crate::scale::{Point, Scaled, Scaling};
 use crate::units::{digits, nanos};
 
 /// What the figures mean.
-pub(crate) const LEGEND: &str = "Messages between cores, wake-ups of other cores, syncs and CPU \
-    time are per Produce request, less the idle rate.\nThe busiest core's share is of the busy \
+pub(crate) const LEGEND: &str = "Messages between cores, the wake-ups that they cause, syncs and \
+    CPU time are per Produce request, less the idle rate.\nThe busiest core's share is of the busy \
     time of all cores.";
 
 /// A figure of the report.
@@ -36,7 +36,7 @@ const fn time(head: &'static str, title: &'static str, of: fn(&Point) -> Option<
 
 const COLUMNS: [Column; 7] = [
     count("messages", "mesh messages per request", |point| point.per_request.messages),
-    count("wake-ups", "wake-ups of other cores per request", |point| point.per_request.wakeups),
+    count("wake-ups", "wake-ups by messages per request", |point| point.per_request.wakeups),
     count("syncs", "syncs per request", |point| point.per_request.syncs),
     time("CPU us", "CPU µs per request", |point| point.per_request.cpu_us),
     Column {
@@ -164,6 +164,11 @@ fn notes(scaled: &Scaled) -> Vec<String> {
             point.run.stolen.is_some_and(|stolen| stolen >= table::STOLEN_MIN)
         });
     }
+    note(
+        "With so few requests, changes of the idle rate distort the costs: give a longer --duration \
+         (cores: {cores}).",
+        &|point| (1.0..REQUESTS_MIN).contains(&(point.requests_per_s * point.run.seconds)),
+    );
     note("A dash: the broker lacks that metric, or completed no request.", &|point| {
         COLUMNS.iter().any(|column| column.is_count && (column.of)(point).is_none())
     });
@@ -172,6 +177,8 @@ fn notes(scaled: &Scaled) -> Vec<String> {
 
 /// The share of its CPU time from which on the load cannot keep up.
 const LOAD_BUSY: f64 = 0.9;
+/// Below this many requests, one more periodic message to each of many cores shows in the cost of a request.
+const REQUESTS_MIN: f64 = 100.0;
 
 #[cfg(test)]
 mod tests {
@@ -216,7 +223,9 @@ mod tests {
         let mut pinned = scaled(None);
         pinned.points[1].run.load_cost.cores = 0.95;
         pinned.points[1].run.truth = Some(Tally { lost: 2, ..Tally::default() });
+        (pinned.points[0].run.seconds, pinned.points[1].run.seconds) = (0.05, 1.0);
         let text = text(&pinned);
+        assert!(text.contains("longer --duration (cores: 1+1+1)"), "{text}");
         assert!(text.contains("limit the rate (cores: 7+8+9)"), "{text}");
         assert!(text.contains("FAULT  a<b>, 8 cores: read back: 2 lost"), "{text}");
     }
