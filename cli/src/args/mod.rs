@@ -3,10 +3,12 @@
 mod bootstrap;
 mod config;
 mod group;
+mod node;
 mod quorum;
 mod reset;
 mod scrub;
 mod security;
+mod status;
 mod tune;
 mod txn;
 
@@ -17,10 +19,12 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use config::{ConfigCommand, Entity};
 pub(crate) use group::{GroupCommand, ResetArgs};
+pub(crate) use node::NodeCommand;
 pub(crate) use quorum::QuorumCommand;
 pub(crate) use reset::ResetTo;
 pub(crate) use scrub::ScrubArgs;
 pub(crate) use security::{AclAction, AclCommand, QuotaCommand, Rule, SecureCommand, UserCommand};
+pub(crate) use status::{Nodes, ReportArgs, StatusArgs};
 pub(crate) use tune::{CpuList, TuneArgs};
 pub(crate) use txn::TxnCommand;
 
@@ -45,6 +49,10 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run a broker.
     Serve(ServeArgs),
+    /// Show whether a cluster is well, and what the next failure would break.
+    Status(StatusArgs),
+    /// Print what a bug report needs, without secrets.
+    Report(ReportArgs),
     /// Create, list, describe, alter and delete topics.
     #[command(subcommand)]
     Topic(TopicCommand),
@@ -73,6 +81,9 @@ pub(crate) enum Command {
     /// List, set and remove quotas of users, clients and IP addresses.
     #[command(subcommand)]
     Quota(QuotaCommand),
+    /// List the nodes of a cluster, and take them out of service.
+    #[command(subcommand)]
+    Node(NodeCommand),
     /// Describe the controller quorum, and add or remove voters.
     #[command(subcommand)]
     Quorum(QuorumCommand),
