@@ -49,6 +49,8 @@ fn run(command: Command) -> ExitCode {
         },
         Command::Group(command) => cmd::group::run(command),
         Command::Txn(command) => cmd::txn::run(command),
+        Command::Move(command) => cmd::moves::run(command),
+        Command::Balance(args) => cmd::balance::run(&args),
         Command::Scrub(args) => cmd::scrub::run(&args),
         Command::Secure(command) => cmd::secure::run(command),
         Command::User(command) => cmd::user::run(command),
@@ -59,6 +61,7 @@ fn run(command: Command) -> ExitCode {
             Err(error) => Err(error),
         },
         Command::Quorum(command) => cmd::quorum::run(command),
+        Command::Feature(command) => cmd::feature::run(command),
         Command::Log(command) => match cmd::log::run(command) {
             Ok(code) => return code,
             Err(error) => Err(error),

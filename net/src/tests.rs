@@ -1,10 +1,12 @@
 //! Tests of a whole node, driven by client requests.
 
 mod acls;
+mod balance;
 mod budgets;
 mod configs;
 mod controllers;
 mod core_counts;
+mod core_moves;
 mod data_loss;
 mod deposed;
 mod dir_moves;

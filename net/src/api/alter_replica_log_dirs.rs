@@ -6,7 +6,7 @@
 //! partition's current directory cancels any move in progress. A partition that is not on this node
 //! gets REPLICA_NOT_AVAILABLE, which Kafka's tools retry, and one that does not exist gets
 //! UNKNOWN_TOPIC_OR_PARTITION. As in Kafka, both are placed in the named directory if they arrive
-//! later.
+//! later. A cordoned directory gets INVALID_REPLICA_ASSIGNMENT, unless the partition is in it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -47,6 +47,9 @@ pub(super) async fn handle(cx: &Cx, request: AlterReplicaLogDirsRequest<'_>) -> 
         let home = key.and_then(|key| cx.core.partitions.home(key).map(|home| (key, home)));
         results.push(match (dir, home) {
             (Err(code), _) => code,
+            (Ok(dir), None) if cx.core.config().is_cordoned(&cx.core.node.dirs[dir].path) => {
+                ErrorCode::INVALID_REPLICA_ASSIGNMENT
+            }
             (Ok(dir), Some((key, home))) => {
                 scatter.add(home.core, slot, (key, dir));
                 ErrorCode::NONE
@@ -61,13 +64,13 @@ pub(super) async fn handle(cx: &Cx, request: AlterReplicaLogDirsRequest<'_>) -> 
             }
         });
     }
-    if !absent.is_empty() {
-        // The call fails only if core 0 has stopped. Other requests report that, so ignore the error here.
-        let _ = cx.call(CoreId(0), PreferDirectories(absent)).await;
-    }
     for (slot, outcome) in scatter.ask(cx, |parts| MovePartitions(parts.into_vec())).await {
         let outcome = outcome.unwrap_or_else(|error| Err(error.code()));
         results[slot] = outcome.err().unwrap_or(ErrorCode::NONE);
+    }
+    if !absent.is_empty() {
+        // The call fails only if core 0 has stopped. Other requests report that, so ignore the error here.
+        let _ = cx.call(CoreId(0), PreferDirectories(absent)).await;
     }
     let scrubs = super::scrub::start(cx, &request).await;
     let mut topics: BTreeMap<&str, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();

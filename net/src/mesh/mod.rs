@@ -18,6 +18,7 @@
 //! flight, which connections limit.
 
 mod call_task;
+pub(crate) mod held;
 mod wakeups;
 
 use std::cell::{Cell, RefCell};
@@ -36,6 +37,7 @@ use futures_util::future::{AbortHandle, abortable};
 use slab::Slab;
 
 use call_task::CallTasks;
+use held::{HELD, Held};
 use wakeups::Wakeups;
 
 /// What the mesh needs from a core: the types of its messages, and its end of the mesh.
@@ -115,6 +117,7 @@ pub(crate) struct Mesh<H: Host> {
     abortable: RefCell<Map<(CoreId, Ticket), AbortHandle>>,
     tasks: CallTasks,
     wakeups: Wakeups,
+    held: Held<H::Request>,
 }
 
 /// Outgoing messages for one core that did not fit into the channel to it.
@@ -154,6 +157,7 @@ impl<H: Host> Mesh<H> {
             abortable: RefCell::new(Map::with_hasher(rt.hash_state())),
             tasks: CallTasks::new(rt),
             wakeups: Wakeups::default(),
+            held: Held::default(),
         }
     }
 
@@ -303,6 +307,15 @@ pub(crate) fn ask<H: Host>(
     cancellable: bool,
 ) -> PendingReply<H> {
     let ticket = host.mesh().open_ticket(to);
+    if to == HELD {
+        held::push(host, ticket, request);
+        return PendingReply {
+            host: Rc::clone(host),
+            to,
+            ticket: Some(ticket),
+            cancellable: false,
+        };
+    }
     Mesh::send(host, to, Msg::Request { ticket, request });
     PendingReply { host: Rc::clone(host), to, ticket: Some(ticket), cancellable }
 }

@@ -1,7 +1,10 @@
 //! `odradek node …`: lists the nodes of a cluster, and takes them out of service.
 
+mod drain;
 mod list;
 mod may_stop;
+mod remove;
+mod vote;
 
 use std::process::ExitCode;
 
@@ -12,6 +15,11 @@ use crate::args::NodeCommand;
 /// Runs one of the node commands.
 pub(crate) fn run(command: NodeCommand) -> Result<ExitCode> {
     match command {
+        NodeCommand::Drain(args) => drain::run(&args).map(|()| ExitCode::SUCCESS),
+        NodeCommand::Undrain { bootstrap, node } => {
+            drain::undo(&mut bootstrap.connect()?, node).map(|()| ExitCode::SUCCESS)
+        }
+        NodeCommand::Remove { drain, yes } => remove::run(&drain, yes).map(|()| ExitCode::SUCCESS),
         NodeCommand::MayStop { nodes, id, wait } => may_stop::run(&nodes, id, wait),
         NodeCommand::List { nodes, json } => list::run(&nodes, json),
     }
