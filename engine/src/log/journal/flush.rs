@@ -17,7 +17,7 @@ use smallvec::smallvec;
 use super::format::{self, FRAME_HEAD_BYTES, HEAD_BYTES, Head};
 use super::shared::{Event, Mailbox, Piece, Request, Sender};
 use super::writer::{Next, Senders, Writer};
-use super::{FULL_BYTES, Frame, HANDED_MAX, Journal, Sent, Stage, State};
+use super::{Frame, HANDED_MAX, Journal, Sent, Stage, State};
 use crate::buf::BLOCK;
 use crate::rt::DmaBuf;
 
@@ -55,10 +55,8 @@ impl Journal {
         let own = state.next_frame().map(Frame::whole_len);
         let writer = state.writer.as_mut().filter(|writer| !writer.is_closing())?;
         let (pieces, len) = writer.next_pieces();
-        // Cores get their requests in smaller groups than a single one, so their small frames wait and merge.
-        let may_overlap = |own| own >= FULL_BYTES || self.shared.cores() == 1;
         let next = match pieces {
-            0 => writer.prepare(own? as u64, may_overlap(own?), me),
+            0 => writer.prepare(own? as u64, true, me),
             _ => writer.prepare(len.next_multiple_of(BLOCK) as u64, writer.has_full_frame(), me),
         };
         let (buf, at) = match next {
