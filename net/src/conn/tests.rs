@@ -180,6 +180,8 @@ fn half_open_connections_hold_almost_nothing() {
         is_served(&rt, addr).await;
         clients
     });
+    // Some connections may still be on their way to the other core.
+    shell.world.run_for(Duration::from_millis(100));
     assert_eq!(shell.frame_bytes(), 0, "a few bytes stay inside the connection");
     assert!(shell.connections() >= 3000);
     shell.world.run_for(Duration::from_secs(40));
