@@ -8,6 +8,7 @@
 //! ```
 
 mod admin_port;
+mod alarms;
 mod audit;
 mod balance;
 mod certificates;
@@ -23,6 +24,7 @@ mod exactly_once;
 mod exchange;
 mod group_loads;
 mod group_readers;
+mod growing;
 mod hostile;
 mod isolated_broker;
 mod join_cluster;

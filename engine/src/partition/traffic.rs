@@ -14,8 +14,10 @@ pub struct Traffic {
     pub records_in: Counter,
     /// Bytes of batches read, by consumers or replicas.
     pub bytes_out: Counter,
+    /// The part of `bytes_out` that was read up to the log end, as replicas do and consumers cannot.
+    pub replica_bytes_out: Counter,
     /// The totals when the partition moved to this core.
-    inherited: Cell<[u64; 3]>,
+    inherited: Cell<[u64; 4]>,
 }
 
 impl Traffic {
@@ -26,16 +28,18 @@ impl Traffic {
         std::array::from_fn(|at| totals[at] - inherited[at])
     }
 
-    pub(super) fn totals(&self) -> [u64; 3] {
-        [self.bytes_in.get(), self.records_in.get(), self.bytes_out.get()]
+    pub(super) fn totals(&self) -> [u64; 4] {
+        [&self.bytes_in, &self.records_in, &self.bytes_out, &self.replica_bytes_out]
+            .map(Counter::get)
     }
 
     /// Continues from the totals of another core.
-    pub(super) fn inherit(&self, totals: [u64; 3]) {
-        let [bytes_in, records_in, bytes_out] = totals;
+    pub(super) fn inherit(&self, totals: [u64; 4]) {
+        let [bytes_in, records_in, bytes_out, replica_bytes_out] = totals;
         self.bytes_in.add(bytes_in);
         self.records_in.add(records_in);
         self.bytes_out.add(bytes_out);
+        self.replica_bytes_out.add(replica_bytes_out);
         self.inherited.set(totals);
     }
 }

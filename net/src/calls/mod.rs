@@ -50,7 +50,7 @@ use self::core_moves::{
     AdoptPartition, DropCheckpointEntry, PausePartition, ReleasePartition, ResumePartition,
     WriteCheckpoint,
 };
-use self::counts::GatherCounts;
+use self::counts::{GatherCounts, ReadHeader};
 use self::facts::{FindAges, GatherFacts, GetQuorumFacts};
 pub(crate) use self::failure::Failure;
 use self::fetch::{FetchCall, FetchWait};
@@ -69,8 +69,8 @@ use self::metadata::{
 use self::node::{ClosePartitions, DrainConnections};
 use self::produce::ProduceCall;
 use self::quorum::{
-    AwaitMetadataLog, ChangeVoters, DescribeLeader, GetQuorumLeader, ReadMetadataLog, ReadSnapshot,
-    VoterRequest,
+    AdmitNode, AwaitMetadataLog, ChangeVoters, DescribeLeader, GetQuorumLeader, ListControllers,
+    ReadMetadataLog, ReadSnapshot, VoterRequest,
 };
 use self::sessions::SessionCall;
 use self::transactions::{
@@ -121,6 +121,7 @@ macro_rules! every_call {
             DrainConnections -> usize;
             ClosePartitions -> Vec<String>;
             GatherCounts -> admin::counts::CoreReport;
+            ReadHeader -> Option<engine::batch::BatchHeader>;
             FindOpenTransactions -> Vec<transactions::Open>;
             EndTransactions -> bool;
             ProduceCall -> produce::Produced;
@@ -169,6 +170,8 @@ macro_rules! every_call {
             VoterRequest -> quorum::VoterResponse;
             DescribeLeader -> Option<quorum::KnownLeader>;
             ChangeVoters -> quorum::VotersChanged;
+            ListControllers -> quorum::ListedControllers;
+            AdmitNode -> quorum::NodeAdmitted;
             JoinGroup -> groups::JoinOutcome, cancellable;
             SyncGroup -> groups::SyncOutcome, cancellable;
             GroupHeartbeat -> groups::ClassicHeartbeatOutcome;

@@ -74,7 +74,8 @@ impl Terms {
         let registering = registration::run(Rc::clone(&self.replica), self.registration());
         let rt = &self.replica.core.rt;
         rt.spawn("controller-registration", registering).detach();
-        rt.spawn("voter-place", auto_join::run(Rc::clone(&self.replica))).detach();
+        let placing = auto_join::run(Rc::clone(&self.core), Rc::clone(&self.replica));
+        rt.spawn("voter-place", placing).detach();
         let mut active = first;
         loop {
             if let Some(active) = active.take() {
@@ -93,7 +94,9 @@ impl Terms {
             }
             match ActiveController::become_active(&self).await {
                 Ok(taken) => {
-                    tracing::info!("this node is now the active controller");
+                    let last_followed = self.replica.last_heard().map(|(node, _)| node.0);
+                    let epoch = taken.epoch.0;
+                    tracing::info!(epoch, last_followed, "this node is now the active controller");
                     taken.take_over();
                     active = Some(taken);
                 }

@@ -13,6 +13,7 @@ mod applied;
 mod apply;
 mod clock;
 mod commit;
+mod contact;
 pub(crate) mod damage;
 mod facts;
 mod failure;
@@ -52,6 +53,7 @@ use wire::plant::Plant;
 use self::applied::EffectWaiters;
 pub(crate) use self::applied::Finish;
 use self::clock::Clock;
+use self::contact::Contact;
 pub(crate) use self::files::{BlankMark, MetaFiles};
 use self::follow::FollowerState;
 use self::log::MetaLog;
@@ -96,6 +98,7 @@ pub(crate) struct MetadataReplica {
     clock: Clock,
     /// This node's state as a follower.
     follower_state: FollowerState,
+    contact: Contact,
     /// The number of requests to other voters that are in flight.
     sending: Cell<usize>,
     /// Whether the marker file that keeps this voter from voting is on disk.
@@ -165,6 +168,7 @@ impl MetadataReplica {
             committed_as_leader: Cell::default(),
             clock: Clock::default(),
             follower_state: FollowerState::default(),
+            contact: Contact::default(),
             sending: Cell::default(),
             is_marked_blank: Cell::new(replayed.quorum.was_blank || replayed.quorum.loss.is_some()),
             is_broken: Cell::default(),
@@ -174,11 +178,17 @@ impl MetadataReplica {
         replica.execute(effects).await.map_err(BootError::Metadata)?;
         replica.record_synced().await;
         replica.note_voters();
-        core.rt.spawn("metadata-failure", Rc::clone(&replica).watch_for_failure()).detach();
-        core.rt.spawn("metadata-log", housekeep(Rc::clone(&replica))).detach();
-        core.rt.spawn("metadata-timers", clock::run(Rc::clone(&replica))).detach();
+        replica.start_tasks();
         let removed = if is_alone { replayed.removed } else { none_removed() };
         Ok((replica, removed, wanted))
+    }
+
+    fn start_tasks(self: &Rc<Self>) {
+        let rt = &self.core.rt;
+        rt.spawn("metadata-failure", Rc::clone(self).watch_for_failure()).detach();
+        rt.spawn("metadata-contact", Rc::clone(self).watch_contact()).detach();
+        rt.spawn("metadata-log", housekeep(Rc::clone(self))).detach();
+        rt.spawn("metadata-timers", clock::run(Rc::clone(self))).detach();
     }
 
     /// The committed image.
@@ -360,7 +370,7 @@ impl MetadataReplica {
             match effect {
                 Effect::Persist { .. } if self.core.rt.planted(Plant::ForgottenVotes) => {}
                 Effect::Persist { state, version } => {
-                    let persisted = self.log.files.persist(&state, version).await;
+                    let persisted = self.log.persist(&state, version).await;
                     persisted.map_err(|error| format!("quorum-state: {error}"))?;
                 }
                 Effect::Append { at, epoch, records } => {
@@ -496,9 +506,10 @@ fn options(core: &Core) -> QuorumOptions {
     }
 }
 
-/// Periodically rolls and indexes the metadata log's segments, forever.
+/// Periodically rolls and indexes the metadata log's segments, and refills its reserve, forever.
 async fn housekeep(replica: Rc<MetadataReplica>) {
     loop {
+        replica.log.reserve.refill().await;
         replica.core.rt.sleep(HOUSEKEEPING).await;
         if replica.core.is_draining() {
             return;
