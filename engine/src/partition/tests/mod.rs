@@ -32,3 +32,4 @@ mod side_faults;
 mod trim;
 mod txn_check;
 mod upkeep;
+mod write_cache;
