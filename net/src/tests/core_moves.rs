@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use engine::batch::{BatchBuilder, BatchHeader, BatchOptions, NewRecord};
 use engine::compress::Codecs;
-use engine::ids::CoreId;
+use engine::ids::{CoreId, PartitionId};
 use engine::rt::Rt;
 use engine::rt::sim::{Crash, World};
 use futures_util::future::{Either, join, join_all, select};
+use replication::cores::PartitionKey;
 use replication::fact::Fact;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
@@ -20,6 +21,7 @@ use wire::msg::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use super::many_cores::{Brokers, Consumer};
 use super::replicas::delete_before;
 use super::{batch, dir_moves, fetch, pipelined, produce, produce_batch, sequences, transactions};
+use crate::calls::broker::Home;
 use crate::node::boot::Handle;
 use crate::testing::{Client, Lines, Whole};
 
@@ -159,6 +161,37 @@ fn long_polls_wait_on_and_wake_on_the_new_core() {
             }
         });
     }
+}
+
+#[test]
+fn a_fetch_ends_if_its_partition_gets_another_owner_without_a_move() {
+    let mut node = Whole::new(10, 2, &[]);
+    // To a waiting fetch, this looks like a replica that is reassigned away and back.
+    let owner = node.probe(async |core| {
+        let (key, partition) = loop {
+            core.rt.sleep(10 * MILLISECOND).await;
+            let Some(topic) = core.image().topics().named("t").map(|it| it.id) else { continue };
+            let key = PartitionKey { topic, partition: PartitionId(0) };
+            if let Some(open) = core.partitions.open(key).ok().filter(|it| it.waiting().1 >= 2) {
+                break (key, open);
+            }
+        };
+        let home = core.partitions.home(key).expect("it is open here");
+        core.partitions.remove(key);
+        core.partitions.settle(key, Home { core: CoreId(1), ..home });
+        partition.wake_readers();
+        home.core
+    });
+    node.boot();
+    let codes = node.run(|rt, addr| async move {
+        // Each core gets one of the connections.
+        let mut clients = join_all((0..2).map(|_| Client::connect(&rt, addr))).await;
+        assert_eq!(clients[0].create("t", 1, &[]).await, ErrorCode::NONE);
+        let poll = async |client: &mut Client| fetch(client, "t", 0, 0, 20_000).await.0;
+        join_all(clients.iter_mut().map(poll)).await
+    });
+    assert_eq!(node.taken(&owner), CoreId(0));
+    assert_eq!(codes, [ErrorCode::NOT_LEADER_OR_FOLLOWER; 2]);
 }
 
 #[test]

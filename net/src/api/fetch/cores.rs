@@ -27,6 +27,8 @@ impl Plan {
             if over || self.is_enough(&found) {
                 let (found, charge) = self.read(cx, found, charge).await;
                 if self.has_missed_a_move(cx, &found) {
+                    // A replica that was deleted and created again has a new owner without any pause.
+                    seen = None;
                     continue;
                 }
                 cx.conn.fetch_watches.set(watches);
