@@ -30,6 +30,7 @@ mod replicas;
 mod responses;
 mod secured;
 mod sequences;
+mod spawn_counts;
 mod start;
 mod sync_counts;
 mod transactions;
