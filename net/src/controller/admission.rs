@@ -44,9 +44,11 @@ impl Serve<ControllerCore> for AdmitNode {
         let quorum = active.replica.describe().map_err(|_| not_active())?;
         let replicas: Vec<_> =
             quorum.voters.iter().chain(&quorum.observers).map(|it| it.id).collect();
+        let fetching = active.replica.fetched_within(SILENCE);
         let address = applicant.address().unwrap_or_default().to_owned();
-        let decided = active
-            .propose_only(move |controller, turn| controller.admit(turn, &applicant, &replicas));
+        let decided = active.propose_only(move |controller, turn| {
+            controller.admit(turn, &applicant, &replicas, &fetching)
+        });
         let Admitted { id, was_registered } =
             decided.await.map_err(|error| Failure::from_error(&error))??;
         if is_new && was_registered {
@@ -73,4 +75,6 @@ async fn check_reachable(rt: &Rt, address: &str) -> Result<(), Failure> {
     Err(Failure::new(ErrorCode::NETWORK_EXCEPTION, text))
 }
 
+/// A node that runs fetches the metadata several times within this time.
+const SILENCE: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(2);

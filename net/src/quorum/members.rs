@@ -1,6 +1,7 @@
 //! The voter set according to this node's log, and changes to it.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch};
 use replication::quorum::{Place, ReplicaKey, Voter, VoterChange, VoterRefusal};
@@ -21,6 +22,11 @@ impl MetadataReplica {
     /// Whether a replica is in the newest voter set, committed or not.
     pub(crate) fn has_voter(&self, key: ReplicaKey) -> bool {
         self.quorum.borrow().voters().has(key)
+    }
+
+    /// The other replicas that have fetched from this leader within this time.
+    pub(crate) fn fetched_within(&self, time: Duration) -> Vec<BrokerId> {
+        self.quorum.borrow().fetched_since(monotonic(&self.core).saturating_sub(time))
     }
 
     /// Checks whether a replica could be added as a voter now.

@@ -248,6 +248,21 @@ fn the_only_voter_begins_no_second_cluster_while_an_observer_calls() {
 }
 
 #[test]
+fn a_dedicated_controller_keeps_its_id_while_it_runs() {
+    let machines = Machines::cluster(1, 1);
+    let (join, own) = (machines.join(0), format!("listeners=CONTROLLER://{}", machines.addr(1)));
+    let names = "controller.listener.names=CONTROLLER";
+    machines.boot(1, &[&join, &own, names, "process.roles=controller"]);
+    machines.until("it observes", || quorum().is_some_and(|it| it.observers.len() == 1));
+    let brief = "initial.broker.registration.timeout.ms=5000";
+    let (_, why) = machines.rejection(2, &[&join, "node.id=2", brief]);
+    assert!(why.contains("is still alive"), "{why}");
+    machines.kill(1);
+    machines.boot(2, &[&join, "node.id=2"]);
+    machines.until("its place is taken", || id(2) == Some(2));
+}
+
+#[test]
 fn a_node_that_cannot_join_says_why_and_uses_up_no_id() {
     let machines = Machines::cluster(1, 1);
     machines.boot(1, &[]);

@@ -48,14 +48,16 @@ impl Applicant {
 
 impl Controller {
     /// Notes a node as a member, and returns its id. `replicas` are the voters and observers of
-    /// the metadata log, whose ids are in use even if they have not registered.
+    /// the metadata log, whose ids are in use even if they have not registered. `fetching` are
+    /// those of them that run: a dedicated controller and a fenced broker have no session.
     pub fn admit(
         &mut self,
         turn: &Turn<'_>,
         applicant: &Applicant,
         replicas: &[BrokerId],
+        fetching: &[BrokerId],
     ) -> Decision<Result<Admitted, Refusal>> {
-        let id = match self.choose_id(turn, applicant, replicas) {
+        let id = match self.choose_id(turn, applicant, replicas, fetching) {
             Ok(id) => id,
             Err(refusal) => return Decision::unchanged(Err(refusal)),
         };
@@ -74,6 +76,7 @@ impl Controller {
         turn: &Turn<'_>,
         applicant: &Applicant,
         replicas: &[BrokerId],
+        fetching: &[BrokerId],
     ) -> Result<BrokerId, Refusal> {
         let invalid = |text: String| Refusal::new(ErrorKind::InvalidRequest, text);
         let address = applicant.address().filter(|it| it.len() <= ADDRESS_LEN_MAX);
@@ -93,7 +96,9 @@ impl Controller {
         let timeout = self.options.session_timeout;
         let is_alive = |id: &&BrokerId| {
             let serves = self.image.brokers().get(**id).is_some_and(|broker| !broker.fenced);
-            **id == self.options.node || serves && self.sessions.is_alive(turn.now, **id, timeout)
+            **id == self.options.node
+                || fetching.contains(*id)
+                || serves && self.sessions.is_alive(turn.now, **id, timeout)
         };
         if let Some(id) = applicant.id.iter().chain(&here).find(is_alive) {
             let text = format!(

@@ -40,6 +40,14 @@ pub struct ReplicaDescription {
 }
 
 impl Quorum {
+    /// The other replicas that have fetched from this leader at `since` or later.
+    #[must_use]
+    pub fn fetched_since(&self, since: Duration) -> Vec<BrokerId> {
+        let State::Leader(leadership) = &self.state else { return Vec::new() };
+        let recent = leadership.replicas.iter().filter(|(_, progress)| progress.fetched >= since);
+        recent.map(|(key, _)| key.id).collect()
+    }
+
     /// Describes the quorum for DescribeQuorum; `None` if this node is not the leader.
     #[must_use]
     pub fn describe(&self, wall_ms: i64) -> Option<QuorumDescription> {

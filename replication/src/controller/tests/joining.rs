@@ -21,7 +21,7 @@ fn at(host: &str) -> Applicant {
 
 impl World {
     fn admit(&mut self, applicant: &Applicant) -> Result<i32, ErrorKind> {
-        let outcome = self.turn(|c, turn| c.admit(turn, applicant, &[])).outcome;
+        let outcome = self.turn(|c, turn| c.admit(turn, applicant, &[], &[])).outcome;
         outcome.map(|admitted| admitted.id.0).map_err(|refusal| refusal.kind)
     }
 
@@ -86,7 +86,7 @@ fn ids_are_new_and_a_repeated_request_gets_the_same() {
     assert_eq!(world.admit(&at("a")), Ok(3));
     assert!(Note::AwaitsShare(BrokerId(3)).is_set(world.controller.image()));
     assert!(!Note::AwaitsShare(BrokerId(2)).is_set(world.controller.image()));
-    let observed = world.turn(|c, turn| c.admit(turn, &at("c"), &[BrokerId(40)])).outcome;
+    let observed = world.turn(|c, turn| c.admit(turn, &at("c"), &[BrokerId(40)], &[])).outcome;
     assert_eq!(observed.expect("admitted").id, BrokerId(41));
 }
 
