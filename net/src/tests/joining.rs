@@ -236,6 +236,18 @@ fn nodes_wait_for_each_other_without_the_join_address() {
 }
 
 #[test]
+fn a_member_starts_although_its_join_address_has_become_a_lone_node() {
+    let mut machines = Machines::cluster(1, 3);
+    machines.until_voters(&[1, 2, 3]);
+    machines.replace_disk(0, &[]);
+    machines.until("the lone node serves", || id(0).is_some());
+    let before = id(1);
+    machines.kill(1);
+    machines.boot(1, &[&machines.join(0)]);
+    machines.until("the member serves", || id(1) == before);
+}
+
+#[test]
 fn the_only_voter_begins_no_second_cluster_while_an_observer_calls() {
     let mut machines = Machines::cluster(1, 2);
     machines.replace_disk(0, &[CLUSTER]);

@@ -116,7 +116,10 @@ async fn check_cluster(
         }
         let (own, other) = (&meta.cluster_id, &welcome.cluster_id);
         // The mistake is the other node's then, and must not keep this one from starting.
-        if welcome.controllers.iter().any(|it| config.bootstrap_servers().contains(it)) {
+        // A lone node lists no controllers, so look for the address that its own had.
+        let beside = Endpoint { host: via.host.clone(), port: via.port.saturating_add(1) };
+        let mut theirs = welcome.controllers.iter().chain([&beside]);
+        if theirs.any(|it| config.bootstrap_servers().contains(it)) {
             tracing::warn!(
                 "{via} was a node of this cluster, {own}, but has begun the cluster {other}; stop \
                  it, empty its log directories, and start it with --join"
