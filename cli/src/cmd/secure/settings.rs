@@ -25,6 +25,8 @@ pub(super) enum Place {
     Joins {
         others: Vec<String>,
         is_first: bool,
+        /// `None` lets the controller choose, for a cluster whose ids were given that way.
+        node_id: Option<i32>,
     },
     /// It is a broker of a cluster with static voters, for which earlier releases wrote settings.
     Static {
@@ -43,17 +45,18 @@ pub(super) fn cluster(nodes: &[String], port: u16) -> Result<Vec<Place>> {
         (1..u16::MAX).contains(&port),
         "--port must be from 1 to 65534, not {port}: controllers listen on the next port"
     );
-    let place = |(index, own): (usize, &String)| {
+    let place = |(id, own): (i32, &String)| {
         let others = nodes.iter().filter(|node| *node != own).map(|node| host_port(node, port));
-        Place::Joins { others: others.collect(), is_first: index == 0 }
+        Place::Joins { others: others.collect(), is_first: id == 1, node_id: Some(id) }
     };
-    Ok(nodes.iter().enumerate().map(place).collect())
+    Ok((1..).zip(nodes).map(place).collect())
 }
 
 /// The place of an additional node in the cluster that the settings in `dir` describe, and the
 /// port that they use.
 pub(super) fn next_place(dir: &Path) -> Result<(Place, Option<u16>)> {
     let mut files = read_all(dir)?;
+    let highest = files.iter().filter_map(|file| file.get("node.id")?.parse::<i32>().ok()).max();
     let adopted = dir.join(format!("round-{}", super::adopt::ROUNDS));
     if adopted.is_dir() {
         files.extend(read_all(&adopted)?);
@@ -85,7 +88,8 @@ pub(super) fn next_place(dir: &Path) -> Result<(Place, Option<u16>)> {
         },
         None if files.iter().any(joins) => {
             let others = addresses.iter().map(|(host, port)| host_port(host, *port));
-            Place::Joins { others: others.collect(), is_first: false }
+            let node_id = highest.map(|id| id.saturating_add(1));
+            Place::Joins { others: others.collect(), is_first: false, node_id }
         }
         None => Place::Alone,
     };
@@ -115,10 +119,11 @@ fn read_all(dir: &Path) -> Result<Vec<Values>> {
 pub(super) fn server(files: &Files<'_>, port: u16, place: &Place) -> String {
     let cluster = match place {
         Place::Alone => String::new(),
-        Place::Joins { others, is_first } => format!(
-            "\n# As with --cluster and --join. The controller listens on the next port.\n{}odradek.join={}\n",
-            if *is_first { "odradek.cluster=true\n" } else { "" },
-            others.join(",")
+        Place::Joins { others, is_first, node_id } => format!(
+            "\n{}# As with --join. The controller listens on the next port.\nodradek.join={}\n{}",
+            node_id.map(|id| format!("node.id={id}\n")).unwrap_or_default(),
+            others.join(","),
+            if *is_first { BEGINS } else { "" }
         ),
         Place::Static { cluster_id, node_id, voters } => format!(
             "\n\
@@ -199,6 +204,10 @@ pub(super) fn escaped(value: &str) -> String {
     value.replace('\\', "\\\\").replace('\n', "\\n")
 }
 
+const BEGINS: &str = "\
+    # Delete the next line once the cluster runs. With it, this node begins a second cluster if its\n\
+    # disk is empty while all other nodes are down.\n\
+    odradek.cluster=true\n";
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
 #[cfg(test)]
@@ -217,8 +226,10 @@ mod tests {
         let home = tempfile::tempdir().expect("a directory");
         assert_eq!(next_place(home.path()).expect("none is fine"), (Place::Alone, None));
         let names = ["a.example", "b.example", "fd00::3"].map(str::to_owned);
-        for (name, place) in names.iter().zip(cluster(&names, 7000).expect("a cluster")) {
+        let places = cluster(&names, 7000).expect("a cluster");
+        for (id, (name, place)) in (1..).zip(names.iter().zip(places)) {
             let config = written(home.path(), name, &place).build().expect("valid");
+            assert_eq!(config.node_id, id);
             assert_eq!(config.odradek_cluster, name == "a.example");
             assert_eq!(config.join_addresses().len(), 2);
             let own = &config.controller_advertised()[0];
@@ -230,7 +241,7 @@ mod tests {
         let (fourth, port) = next_place(home.path()).expect("read");
         let config = written(home.path(), "d.example", &fourth).build().expect("valid");
         assert_eq!((config.odradek_cluster, config.join_addresses().len()), (false, 3));
-        assert_eq!(port, Some(7000));
+        assert_eq!((config.node_id, port), (4, Some(7000)));
         assert!(cluster(&names, u16::MAX).is_err());
     }
 
