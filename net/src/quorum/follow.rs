@@ -159,8 +159,10 @@ impl MetadataReplica {
                 return Err(BootError::Stopped);
             }
             let failure = self.follower_state.error.borrow().clone();
+            // One member that has begun a second cluster must not keep the others from starting.
+            let knows_others = || config.is_joinable() && self.controllers().len() > 1;
             match failure {
-                Some(failure @ FollowError::OtherCluster { .. }) => {
+                Some(failure @ FollowError::OtherCluster { .. }) if !knows_others() => {
                     return Err(BootError::Mismatch(failure.to_string()));
                 }
                 Some(FollowError::Defect(reason)) => return Err(BootError::Metadata(reason)),

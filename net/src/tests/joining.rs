@@ -248,6 +248,19 @@ fn a_member_starts_although_its_join_address_has_become_a_lone_node() {
 }
 
 #[test]
+fn the_majority_starts_although_the_first_node_has_begun_a_second_cluster() {
+    let mut machines = Machines::cluster(1, 3);
+    machines.until_voters(&[1, 2, 3]);
+    (1..3).for_each(|machine| machines.kill(machine));
+    machines.replace_disk(0, &[CLUSTER]);
+    machines.until("the second cluster serves", || id(0).is_some());
+    machines.boot(1, &[&machines.join(0)]);
+    machines.pass(Duration::from_secs(10));
+    machines.boot(2, &[&machines.join(0)]);
+    machines.until("the majority serves", || id(1).is_some() && id(2).is_some());
+}
+
+#[test]
 fn the_only_voter_begins_no_second_cluster_while_an_observer_calls() {
     let mut machines = Machines::cluster(1, 2);
     machines.replace_disk(0, &[CLUSTER]);
