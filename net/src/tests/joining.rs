@@ -236,6 +236,31 @@ fn nodes_wait_for_each_other_without_the_join_address() {
 }
 
 #[test]
+fn a_member_starts_although_its_join_address_has_become_a_lone_node() {
+    let mut machines = Machines::cluster(1, 3);
+    machines.until_voters(&[1, 2, 3]);
+    machines.replace_disk(0, &[]);
+    machines.until("the lone node serves", || id(0).is_some());
+    let before = id(1);
+    machines.kill(1);
+    machines.boot(1, &[&machines.join(0)]);
+    machines.until("the member serves", || id(1) == before);
+}
+
+#[test]
+fn the_majority_starts_although_the_first_node_has_begun_a_second_cluster() {
+    let mut machines = Machines::cluster(1, 3);
+    machines.until_voters(&[1, 2, 3]);
+    (1..3).for_each(|machine| machines.kill(machine));
+    machines.replace_disk(0, &[CLUSTER]);
+    machines.until("the second cluster serves", || id(0).is_some());
+    machines.boot(1, &[&machines.join(0)]);
+    machines.pass(Duration::from_secs(10));
+    machines.boot(2, &[&machines.join(0)]);
+    machines.until("the majority serves", || id(1).is_some() && id(2).is_some());
+}
+
+#[test]
 fn the_only_voter_begins_no_second_cluster_while_an_observer_calls() {
     let mut machines = Machines::cluster(1, 2);
     machines.replace_disk(0, &[CLUSTER]);
@@ -245,6 +270,21 @@ fn the_only_voter_begins_no_second_cluster_while_an_observer_calls() {
     machines.kill(0);
     let (_, why) = machines.rejection(0, &limited);
     assert!(why.contains("no second cluster is begun") && why.contains("quorum recover"), "{why}");
+}
+
+#[test]
+fn a_dedicated_controller_keeps_its_id_while_it_runs() {
+    let machines = Machines::cluster(1, 1);
+    let (join, own) = (machines.join(0), format!("listeners=CONTROLLER://{}", machines.addr(1)));
+    let names = "controller.listener.names=CONTROLLER";
+    machines.boot(1, &[&join, &own, names, "process.roles=controller"]);
+    machines.until("it observes", || quorum().is_some_and(|it| it.observers.len() == 1));
+    let brief = "initial.broker.registration.timeout.ms=5000";
+    let (_, why) = machines.rejection(2, &[&join, "node.id=2", brief]);
+    assert!(why.contains("is still alive"), "{why}");
+    machines.kill(1);
+    machines.boot(2, &[&join, "node.id=2"]);
+    machines.until("its place is taken", || id(2) == Some(2));
 }
 
 #[test]
