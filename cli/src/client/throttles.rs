@@ -91,9 +91,32 @@ pub(crate) fn set_lists(cluster: &mut Cluster, topic: &str, lists: &Lists) -> Re
 
 /// Sets a broker's rates in bytes per second, or with `None` deletes them.
 pub(crate) fn set_rates(cluster: &mut Cluster, broker: i32, rate: Option<u64>) -> Result<()> {
-    let rate = rate.map(|rate| rate.to_string());
-    let changes =
-        RATES.map(|key| rate.as_ref().map_or(Change::Delete(key), |it| Change::Set(key, it)));
+    put_rates(cluster, broker, &Rates(RATES.map(|_| rate.map(|rate| rate.to_string()))))
+}
+
+/// The dynamic rates of one broker.
+#[derive(Debug, Default)]
+pub(crate) struct Rates([Option<String>; 3]);
+
+/// A broker's dynamic rates. Only the broker itself reports them, so one that is down has none.
+pub(crate) fn rates(cluster: &mut Cluster, broker: i32) -> Result<Rates> {
+    cluster.topics_of([])?;
+    if !cluster.is_live(broker) {
+        return Ok(Rates::default());
+    }
+    let resource = Resource::Broker(broker);
+    let entries = configs::describe(cluster, &resource)?;
+    let own = |key| entries.iter().find(|it| it.name == key && it.source.is_own(&resource));
+    Ok(Rates(RATES.map(|key| own(key)?.value.clone())))
+}
+
+/// Replaces a broker's dynamic rates.
+pub(crate) fn put_rates(cluster: &mut Cluster, broker: i32, rates: &Rates) -> Result<()> {
+    let changes = RATES.iter().zip(&rates.0).map(|(key, rate)| match rate {
+        Some(rate) => Change::Set(key, rate),
+        None => Change::Delete(key),
+    });
+    let changes: Vec<_> = changes.collect();
     match configs::alter(cluster, &Resource::Broker(broker), &changes, false) {
         // Kafka's brokers accept only their own configuration, so that of a dead one must stay.
         Err(error) if !is_broken(&error) && !cluster.is_live(broker) => Ok(()),

@@ -119,7 +119,15 @@ fn by_command(address: &str) {
     assert!(shown.contains("evens out") && shown.contains("Nothing was changed."), "{shown}");
     assert_eq!(plan(address)["brokers"][3]["now"]["replicas"], 0);
 
+    let own = "config alter --broker 4 --set leader.replication.throttled.rate=987654321";
+    odradek(address, own).expect_success();
+    let only_own_rate_is_set = || {
+        let shown = odradek(address, "config describe --broker 4").expect_success();
+        (shown.matches("throttled.rate").count() == 1 && shown.contains("987654321")).then_some(())
+    };
+    eventually("the operator's rate is set", TIMEOUT, only_own_rate_is_set);
     of_page(address, "balance --execute --throttle 100MiB").expect_success();
+    eventually("the operator's rate is back", TIMEOUT, only_own_rate_is_set);
     eventually("the brokers are even", TIMEOUT, || is_even(&plan(address), "now").then_some(()));
     let shown = of_page(address, "balance").expect_success();
     assert!(shown.contains("The brokers are even."), "{shown}");

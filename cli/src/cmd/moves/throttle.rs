@@ -1,6 +1,7 @@
 //! The throttle of one plan. It covers only the moves under way, because the traffic of a listed
 //! replica counts against the rate even while it is in sync.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
@@ -8,7 +9,7 @@ use anyhow::Result;
 use super::plan::{Move, Target};
 use crate::client::cluster::Cluster;
 use crate::client::partitions::TopicPartition;
-use crate::client::throttles::{self, Lists};
+use crate::client::throttles::{self, Lists, Rates};
 
 pub(super) struct Throttle {
     rate: Option<u64>,
@@ -16,8 +17,10 @@ pub(super) struct Throttle {
     kept: BTreeMap<String, Lists>,
     /// The lists that the cluster has; `None` while a change is not acknowledged.
     written: BTreeMap<String, Option<Lists>>,
-    /// The brokers whose rates may be set.
+    /// The brokers whose rates are set.
     limited: BTreeSet<i32>,
+    /// The rates to put back on each broker whose rates may be set.
+    before: BTreeMap<i32, Rates>,
     /// Whether an earlier run of this plan left its throttle on.
     was_left_on: bool,
 }
@@ -32,7 +35,8 @@ impl Throttle {
             kept.insert(topic.clone(), rest);
             written.insert(topic, Some(lists));
         }
-        Ok(Self { rate, kept, written, limited: BTreeSet::new(), was_left_on })
+        let (limited, before) = Default::default();
+        Ok(Self { rate, kept, written, limited, before, was_left_on })
     }
 
     /// Throttles these moves, and no others of the plan.
@@ -45,6 +49,13 @@ impl Throttle {
                 brokers.extend(from);
             }
             for broker in brokers {
+                if let Entry::Vacant(unknown) = self.before.entry(broker) {
+                    // The rates that an earlier run has left are not the operator's.
+                    unknown.insert(match self.was_left_on {
+                        true => Rates::default(),
+                        false => throttles::rates(cluster, broker)?,
+                    });
+                }
                 if !self.limited.contains(&broker) {
                     throttles::set_rates(cluster, broker, self.rate)?;
                     self.limited.insert(broker);
@@ -68,6 +79,6 @@ impl Throttle {
         if self.was_left_on && self.kept.values().all(Lists::is_empty) {
             throttles::clear_rates(cluster)?;
         }
-        self.limited.iter().try_for_each(|broker| throttles::set_rates(cluster, *broker, None))
+        self.before.iter().try_for_each(|(id, rates)| throttles::put_rates(cluster, *id, rates))
     }
 }
