@@ -90,6 +90,16 @@ pub(crate) fn reassign(
     cluster: &mut Cluster,
     targets: &[(&TopicPartition, Option<&[i32]>)],
 ) -> Result<Rejected> {
+    reassign_with(cluster, targets, true)
+}
+
+/// Like [`reassign`]. Without `may_resize`, the controller rejects a target that would change its
+/// partition's replication factor. Kafka 4.0 cannot check that.
+pub(crate) fn reassign_with(
+    cluster: &mut Cluster,
+    targets: &[(&TopicPartition, Option<&[i32]>)],
+    may_resize: bool,
+) -> Result<Rejected> {
     let mut rejected = Rejected::new();
     for targets in targets.chunks(PARTITIONS_MAX) {
         let topics = by_topic(targets.iter().copied()).into_iter().map(|(name, of)| {
@@ -99,9 +109,10 @@ pub(crate) fn reassign(
             });
             ReassignableTopic { name, partitions: partitions.collect() }
         });
+        let version = cluster.any().version::<AlterPartitionReassignmentsRequest<'_>>()?;
         let request = AlterPartitionReassignmentsRequest {
             timeout_ms: TIMEOUT_MS,
-            allow_replication_factor_change: true,
+            allow_replication_factor_change: may_resize || version == 0,
             topics: topics.collect(),
         };
         let response: AlterPartitionReassignmentsResponse<'_> = cluster.any().call(&request)?;

@@ -151,3 +151,29 @@ fn continuously(address: &str) {
     });
     of_page(address, "balance --continuous off").expect_success();
 }
+
+#[test]
+fn an_old_plan_does_not_change_a_replication_factor() {
+    let settings = ["replica.fetch.response.max.bytes=1024", "odradek.journal.bytes=4194304"];
+    let cluster = Cluster::start(&settings);
+    let address = cluster.addresses();
+    let run = |line: &str| odradek(&address, line);
+    let create = |topic: &str, replicas: &str| {
+        run(&format!("kafka-topics --create --topic {topic} --replica-assignment {replicas}"))
+    };
+    // More throttled copies than broker 3 writes at a time, so that the move of `later` waits.
+    create("bulk", &["1:2"; 24].join(",")).expect_success();
+    create("later", "1:2").expect_success();
+    let filling = (0..24).map(|at| Record::of(vec![b'x'; 100_000]).to(at));
+    client::produce(&address, &[], "bulk", &filling.collect::<Vec<_>>());
+    let output = thread::scope(|scope| {
+        let drain = scope.spawn(|| run("node drain 1 --throttle 1KiB"));
+        let moves = || run("move list").out.contains("bulk-").then_some(());
+        eventually("the drain has begun", TIMEOUT, moves);
+        run("topic delete later").expect_success();
+        create("later", "2").expect_success();
+        run("topic delete bulk").expect_success();
+        drain.join().expect("the drain ends").expect_failure()
+    });
+    assert!(output.contains("the replication factor of later-0 has changed"), "{output}");
+}

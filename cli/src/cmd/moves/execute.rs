@@ -188,10 +188,13 @@ impl<'a> Run<'a> {
         self.apply_throttle(cluster, batch)?;
         // Noted first, so that they are cancelled if only some of them start.
         self.started.extend(batch.iter().copied().map(Started::new));
-        let mut targets = Vec::new();
+        let (mut resized, mut others) = (Vec::new(), Vec::new());
         for Move { at, to, .. } in batch {
             match to {
-                Target::Replicas { to, .. } => targets.push((at, Some(&to[..]))),
+                Target::Replicas { from, to } if from.len() != to.len() => {
+                    resized.push((at, Some(&to[..])));
+                }
+                Target::Replicas { to, .. } => others.push((at, Some(&to[..]))),
                 Target::Directory { broker, path } => {
                     match persist(cluster, |it| moves::move_to_directory(it, at, *broker, path)) {
                         Err(error) if is_deleted(code_of(&error)) => {}
@@ -200,8 +203,14 @@ impl<'a> Run<'a> {
                 }
             }
         }
-        let rejected = persist(cluster, |cluster| moves::reassign(cluster, &targets))?;
+        // A plan may be hours old, and must not undo a replication factor that was set since.
+        let mut rejected = persist(cluster, |it| moves::reassign_with(it, &others, false))?;
+        rejected.extend(persist(cluster, |cluster| moves::reassign(cluster, &resized))?);
         match rejected.into_iter().find(|(_, why)| !is_deleted(why.code)) {
+            Some((at, why)) if why.code == ErrorCode::INVALID_REPLICATION_FACTOR => bail!(
+                "the replication factor of {at} has changed since the plan was made; run the \
+                 command again for a new plan"
+            ),
             Some((at, why)) => Err(why).with_context(|| format!("cannot move {at}")),
             None => Ok(()),
         }
