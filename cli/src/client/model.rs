@@ -54,6 +54,7 @@ fn of_facts(facts: &ClusterFacts) -> Model {
             replicas: ids(&it.replicas),
             isr: ids(&it.isr),
             leader: (it.leader >= 0).then_some(BrokerId(it.leader)),
+            min_isr: usize::try_from(topic.min_isr).unwrap_or(1),
             adding: ids(&it.adding),
             removing: ids(&it.removing),
             ..Partition::default()

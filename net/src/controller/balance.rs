@@ -44,7 +44,7 @@ pub(super) async fn run(active: Rc<ActiveController>) {
 
 /// `None` if a broker's facts are missing: without them it would look idle and empty.
 async fn plan(active: &ActiveController, goal: Goal) -> Option<Planned> {
-    let image = active.read(|controller| controller.image().clone()).ok()?;
+    let (image, config) = active.read(|it| (it.image().clone(), it.config().clone())).ok()?;
     let brokers: Vec<_> =
         image.brokers().iter().filter(|it| it.is_active()).map(|it| it.id).collect();
     let request = |id| async move { (id, active.core.peers.broker_facts(id, FACTS_TIMEOUT).await) };
@@ -66,7 +66,7 @@ async fn plan(active: &ActiveController, goal: Goal) -> Option<Planned> {
     }
     // A plan for a large cluster takes too long for a core, which also serves heartbeats and clients.
     let plan = move || {
-        let mut model = Cluster::of_image(&image);
+        let mut model = Cluster::of_image(&image, &config);
         measure(&mut model, &facts.iter().map(|(id, facts)| (*id, facts)).collect()).ok()?;
         Some(goal.plan(&model))
     };

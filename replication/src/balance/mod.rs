@@ -40,7 +40,7 @@ pub fn balance(cluster: &Cluster) -> Plan {
     let mut layout = Layout::new(cluster, FILL_TO_EVEN);
     let healthy = healthy(cluster);
     let mut bins = layout.bins();
-    let mut items = layout.items(&bins, |it, broker| healthy[it] && layout.is_usable(broker));
+    let mut items = movable(&layout, &bins, &healthy);
     bins.relieve(&mut items, &mut excess(&layout), &mut layout);
     span_racks(&mut layout, &mut bins, &mut items);
     // Once anything moves, finish the job: the cluster is then far from needing the next plan.
@@ -59,6 +59,9 @@ pub fn balance(cluster: &Cluster) -> Plan {
     let mut plan = layout.plan(bins.steps + steps);
     plan.skipped = healthy.iter().filter(|it| !**it).count();
     plan.obstacles = bins.open.iter().filter_map(|it| layout.obstacle(*it)).collect();
+    if let Some(it) = cluster.partitions.iter().find(|it| it.pauses_for_copy()) {
+        plan.obstacles.push(Obstacle::MinIsr { topic: it.topic.clone(), min_isr: it.min_isr });
+    }
     directories::even(&layout, &mut plan);
     plan
 }
@@ -80,7 +83,7 @@ pub fn share(cluster: &Cluster, brokers: &[BrokerId]) -> Result<Plan, Obstacle> 
         layout.obstacle(broker).map_or(Ok(()), Err)?;
         bins.open.push(broker);
     }
-    let mut items = layout.items(&bins, |it, broker| healthy[it] && layout.is_usable(broker));
+    let mut items = movable(&layout, &bins, &healthy);
     bins.even(&mut items, Begin::Always, Reason::Replicas, &mut layout);
     let steps = leaders::even(&mut layout, Begin::Always, |_, it| healthy[it]);
     let skipped = healthy.iter().filter(|it| !**it).count();
@@ -89,6 +92,14 @@ pub fn share(cluster: &Cluster, brokers: &[BrokerId]) -> Result<Plan, Obstacle> 
 
 fn healthy(cluster: &Cluster) -> Vec<bool> {
     cluster.partitions.iter().map(Partition::is_healthy).collect()
+}
+
+/// The replicas that may move to another broker only to even out load.
+fn movable(layout: &Layout<'_>, bins: &Bins, healthy: &[bool]) -> Vec<Item> {
+    let partitions = &layout.cluster.partitions;
+    layout.items(bins, |it, broker| {
+        healthy[it] && !partitions[it].pauses_for_copy() && layout.is_usable(broker)
+    })
 }
 
 /// The bytes that each broker must lose because its disks together are nearly full.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use config::Config;
 use engine::ids::{BrokerId, PartitionId};
 
 use crate::image::Image;
@@ -52,6 +53,8 @@ pub struct Partition {
     pub directories: Vec<Option<usize>>,
     pub isr: Vec<BrokerId>,
     pub leader: Option<BrokerId>,
+    /// The topic's `min.insync.replicas`.
+    pub min_isr: usize,
     /// The replicas that a reassignment is adding.
     pub adding: Vec<BrokerId>,
     /// The replicas that a reassignment is removing.
@@ -67,7 +70,7 @@ pub struct Partition {
 impl Cluster {
     /// The brokers and partitions of an image, without directories, sizes and traffic.
     #[must_use]
-    pub fn of_image(image: &Image) -> Self {
+    pub fn of_image(image: &Image, config: &Config) -> Self {
         let brokers = image.brokers().iter().map(|it| Broker {
             id: it.id,
             rack: it.rack.clone(),
@@ -76,12 +79,14 @@ impl Cluster {
             directories: Vec::new(),
         });
         let partitions = image.topics().iter().flat_map(|topic| {
-            topic.partitions().map(|(id, it)| Partition {
+            let min_isr = image.configs().of_topic(config, &topic.name).min_insync_replicas;
+            topic.partitions().map(move |(id, it)| Partition {
                 topic: Arc::clone(&topic.name),
                 id,
                 replicas: it.replicas.clone(),
                 isr: it.isr.clone(),
                 leader: it.leader,
+                min_isr: min_isr as usize,
                 adding: it.adding.clone(),
                 removing: it.removing.clone(),
                 ..Partition::default()
@@ -121,6 +126,13 @@ impl Partition {
         self.leader.is_some()
             && !self.is_reassigning()
             && self.replicas.iter().all(|replica| self.isr.contains(replica))
+    }
+
+    /// Whether a move to another broker would stop writes with `acks=all` until its copy is in sync.
+    /// The minimum is capped by the number of replicas, and one that is being added raises that cap.
+    #[must_use]
+    pub fn pauses_for_copy(&self) -> bool {
+        self.replicas.len() < self.min_isr
     }
 
     /// The replicas that remain when the reassignment under way has ended.

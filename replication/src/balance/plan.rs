@@ -111,6 +111,11 @@ pub enum Obstacle {
     Offline { partition: String },
     #[error("{partition} is being reassigned. Wait for that move to end, or cancel it")]
     Moving { partition: String },
+    #[error(
+        "topic {topic} has fewer replicas than min.insync.replicas={min_isr}, so a move would stop \
+         its writes with acks=all. Such topics stay. Raise the replication factor, or lower the minimum"
+    )]
+    MinIsr { topic: Arc<str>, min_isr: usize },
 }
 
 impl Plan {

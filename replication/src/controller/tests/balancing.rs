@@ -27,7 +27,7 @@ impl World {
 
     /// The cluster with roomy disks, and a megabyte in each partition.
     fn model(&self) -> Cluster {
-        let mut model = Cluster::of_image(self.controller.image());
+        let mut model = Cluster::of_image(self.controller.image(), self.controller.config());
         let disk = Directory { total_bytes: 1 << 40, free_bytes: 1 << 39, ..Directory::default() };
         model.brokers.iter_mut().for_each(|it| it.directories.push(disk.clone()));
         model.partitions.iter_mut().for_each(|it| it.bytes = 1 << 20);
@@ -155,6 +155,22 @@ fn an_operators_rate_and_reassignment_are_left_alone() {
     assert_eq!(world.controller.next_offset(), before);
     world.drive_to_rest(&mut driver);
     assert_eq!((world.holds(4).1, world.value(&fourth, RATE)), (30, Some("1000")));
+}
+
+#[test]
+fn no_replica_moves_if_its_copy_would_stop_the_writes() {
+    let (mut world, mut driver) = (World::new(1), Driver::default());
+    let created = world.create(vec![topic("strict", 10, 1), topic("t", 10, 1)]);
+    assert!(created.iter().all(|it| it.result.is_ok()));
+    world.put(ConfigResource::topic("strict"), "min.insync.replicas", "2");
+    world.start_broker(2, 1, -1);
+    drop(world.controller.set_note(Note::AwaitsShare(BrokerId(2)), true));
+    world.put(ConfigResource::cluster_default(), "odradek.balance.enable", "true");
+    world.drive_to_rest(&mut driver);
+    world.drive(&mut driver, 1_000);
+    assert!((0..10).all(|at| world.partition("strict", at).replicas == ids(&[1])));
+    assert_eq!((world.moving(), world.holds(2)), (0, (10, 10)));
+    assert!(!Note::AwaitsShare(BrokerId(2)).is_set(world.controller.image()));
 }
 
 #[test]
