@@ -28,12 +28,14 @@ fn measure_partition(
 ) -> Result<(), BrokerId> {
     let mut size = None;
     partition.directories.clear();
+    partition.doubtful.clear();
     for id in &partition.replicas {
         let found = facts
             .get(id)
             .and_then(|it| Some((&it.dirs, it.replica(&partition.topic, partition.id.0)?)));
         let Some((dirs, replica)) = found.filter(|(_, replica)| replica.error.is_none()) else {
             partition.directories.push(None);
+            partition.doubtful.push(*id);
             continue;
         };
         // The model leaves out directories that are offline, which shifts the later ones.
@@ -116,6 +118,7 @@ mod tests {
         assert_eq!(model.brokers[1].directories[0].total_bytes, 870, "without other files");
         let found = &model.partitions[0];
         assert_eq!((found.bytes, &found.directories[..]), (70, &[None, Some(0)][..]));
+        assert_eq!(found.doubtful, [BrokerId(1)]);
         assert_eq!(measure(&mut model, &[(BrokerId(1), &facts)].into()), Ok(()));
         assert_eq!((model.partitions[0].bytes_in, model.partitions[0].bytes_out), (10, 25));
     }

@@ -52,6 +52,8 @@ pub struct Partition {
     /// is unknown, or if the replica is moving between directories.
     pub directories: Vec<Option<usize>>,
     pub isr: Vec<BrokerId>,
+    /// The replicas that are damaged, or that their brokers have not reported. They may be in the ISR.
+    pub doubtful: Vec<BrokerId>,
     pub leader: Option<BrokerId>,
     /// The topic's `min.insync.replicas`.
     pub min_isr: usize,

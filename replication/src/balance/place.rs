@@ -38,7 +38,7 @@ pub fn drain(cluster: &Cluster, broker: BrokerId, racks: Racks) -> Result<Plan, 
 }
 
 /// Gives every partition of a topic `factor` replicas. A lower factor drops replicas that are out of
-/// sync first, and keeps as many racks as it can.
+/// sync first, then those that are damaged or do not respond, and keeps as many racks as it can.
 ///
 /// # Errors
 /// Why some partition cannot have that many.
@@ -105,7 +105,9 @@ fn resize(
         let rank = |broker: usize| {
             let is_behind = !layout.will_sync(partition, broker);
             let crowd = layout.crowd(partition, Some(broker), broker);
-            (is_behind, !layout.is_usable(broker), crowd, known.leader != Some(layout.ids[broker]))
+            let id = layout.ids[broker];
+            let is_doubtful = known.doubtful.contains(&id);
+            (is_behind, is_doubtful, !layout.is_usable(broker), crowd, known.leader != Some(id))
         };
         let worst = layout.now[partition].iter().copied().max_by(|&a, &b| {
             rank(a).cmp(&rank(b)).then(bins.weight(&item, a).total_cmp(&bins.weight(&item, b)))

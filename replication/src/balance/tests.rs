@@ -300,3 +300,13 @@ fn the_replication_factor_rises_and_falls() {
     assert!(as_far_as_possible.moves.iter().all(|it| it.to.len() == 3));
     assert_eq!((as_far_as_possible.moves.len(), as_far_as_possible.obstacles.len()), (30, 1));
 }
+
+#[test]
+fn a_lower_factor_keeps_the_sound_replica_rather_than_the_leader() {
+    let mut cluster = striped(2, 2, 1, 2, EQUAL);
+    let kept =
+        |cluster: &Cluster| replication_factor(cluster, "t0", 1).expect("fewer").moves.remove(0).to;
+    assert_eq!(kept(&cluster), [BrokerId(0)]);
+    cluster.partitions[0].doubtful = vec![BrokerId(0)];
+    assert_eq!(kept(&cluster), [BrokerId(1)]);
+}
