@@ -5,15 +5,14 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 
 use crate::args::Nodes;
-use crate::cmd::status::nodes::State;
 use crate::cmd::status::words::{printable, some};
 use crate::cmd::status::{Observer, Wait};
 
 pub(super) fn run(nodes: &Nodes, id: i32, wait: Option<Option<u32>>) -> Result<ExitCode> {
     let (mut observer, mut wait) = (Observer::new(nodes)?, Wait::new(wait));
     loop {
-        let status = match observer.observe(0) {
-            Ok((_, status)) => status,
+        let (survey, status) = match observer.observe(0) {
+            Ok(seen) => seen,
             Err(error) if wait.is_over() => return Err(error),
             Err(error) => {
                 wait.pause(&format!("{error:#}"));
@@ -25,7 +24,7 @@ pub(super) fn run(nodes: &Nodes, id: i32, wait: Option<Option<u32>>) -> Result<E
             bail!("there is no node {id}; the nodes are {known}");
         };
         if node.breaks.is_empty() {
-            let note = if node.state == State::Down { ": it is down already" } else { "" };
+            let note = if node.has_ended(&survey) { ": it is down already" } else { "" };
             println!("Node {id} may be stopped{note}.");
             return Ok(ExitCode::SUCCESS);
         }

@@ -102,6 +102,17 @@ impl Quorum {
 }
 
 impl Node {
+    /// Whether its process is known to be gone. A refused connection alone does not show that: behind a
+    /// tunnel or a firewall, only the other nodes may reach its address.
+    pub(crate) fn has_ended(&self, survey: &Survey) -> bool {
+        let silent_ms = match survey.has_controller {
+            true => self.silent_ms,
+            // A controller that this command does not reach may still hear from it.
+            false => Some(survey.quorum.leader_silent_ms),
+        };
+        self.state == State::Down && !silent_ms.is_some_and(|ms| (0..FRESH_MS).contains(&ms))
+    }
+
     /// Completes "node 4 …" for a node that does not serve.
     pub(super) fn absence(&self) -> String {
         let silence = self.silent_ms.filter(|ms| *ms >= FRESH_MS).map(span);
@@ -150,7 +161,7 @@ pub(super) fn assess(survey: &Survey) -> (Vec<Node>, Quorum) {
     count_replicas(survey, &mut nodes);
     let losses = losses(survey, &nodes);
     for (node, loss) in nodes.iter_mut().zip(losses) {
-        if node.state != State::Down {
+        if !node.has_ended(survey) {
             node.breaks = breaks(survey, &quorum, node, &loss);
         }
     }

@@ -170,6 +170,21 @@ fn a_hung_broker_counts_as_lost_before_the_controller_notices() {
 }
 
 #[test]
+fn a_node_that_refuses_only_this_command_is_not_down_already() {
+    let mut survey = healthy();
+    add_topic(&mut survey, "alone", 1, &[&[3]]);
+    survey.nodes.insert(3, Err(Missing::Down));
+    assert_eq!(may_stop(&judge(&survey)), [0; 0], "the controller hears from it");
+    survey.has_controller = false;
+    assert_eq!(may_stop(&judge(&survey)), [0; 0], "the asked node hears from a controller");
+    survey.quorum.leader_silent_ms = 17_000;
+    assert_eq!(may_stop(&judge(&survey)), [3]);
+    survey.has_controller = true;
+    fence(&mut survey, 3, Missing::Down);
+    assert_eq!(may_stop(&judge(&survey)), [3]);
+}
+
+#[test]
 fn without_a_majority_the_cluster_fails_and_its_metadata_is_stale() {
     let mut survey = healthy();
     survey.has_controller = false;
