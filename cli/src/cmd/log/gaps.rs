@@ -51,8 +51,9 @@ impl Gaps {
                 }
                 _ if self.is_compacted => continue,
                 Some(cleaned) if gap.end <= cleaned => continue,
-                Some(_) => "compaction has not reached them",
-                None => {
+                Some(0) => "compaction has not reached them",
+                // A follower copies the gaps of a leader that has compacted further than it has.
+                Some(_) | None => {
                     unexplained.push(format!(
                         "{offsets}: they were compacted or discarded, or a segment is missing"
                     ));
@@ -104,6 +105,8 @@ mod tests {
         assert_eq!([counts(false, false), counts(true, false)], [(0, 1), (1, 0)]);
         put(".kafka_cleanshutdown", "");
         assert_eq!([counts(false, false), counts(false, true)], [(1, 0), (0, 0)]);
+        put("cleaner-offset-checkpoint", "0\n1\nt 0 10\n");
+        assert_eq!(counts(false, false), (0, 1), "a follower that was away");
         put("cleaner-offset-checkpoint", "0\n1\nt 0 30\n");
         assert_eq!(counts(false, false), (0, 0));
         put("t-0/00000000000000000020.index", "");
