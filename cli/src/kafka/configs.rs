@@ -12,6 +12,7 @@ use super::configs_users::{self, Parts};
 use super::{Failed, Server, exception, parse};
 use crate::client::cluster::Cluster;
 use crate::client::configs::{self, Change, Entry, Resource, Source};
+use crate::client::gaps::Gaps;
 use crate::client::groups;
 
 /// Manipulate and describe entity config for a topic, broker, client-metrics, group, user, client or ip.
@@ -288,8 +289,9 @@ fn every(cluster: &mut Cluster, kind: Kind) -> Result<Vec<Resource>> {
 /// Existing groups, and groups that only have a configuration.
 fn groups(cluster: &mut Cluster) -> Result<BTreeSet<String>> {
     let set = configs::named(cluster, &[configs::GROUP])?.into_iter().map(|(_, name)| name);
-    let there = groups::list(cluster, &[], &[])?.into_iter().map(|it| it.group);
-    Ok(set.chain(there).collect())
+    // Every broker has their configurations, so as in Kafka an offline coordinator is no error.
+    let there = groups::list_known(cluster, &[], &[], &mut Gaps::default())?;
+    Ok(set.chain(there.into_iter().map(|it| it.group)).collect())
 }
 
 /// A telemetry subscription exists as long as it has a configuration.

@@ -219,13 +219,22 @@ fn chosen(
 }
 
 fn describe_all(groups: &mut Groups, options: &Options) -> Result<()> {
-    let names = names_of(groups, options)?;
+    let mut gaps = Gaps::default();
+    // A coordinator that is offline must not hide the groups of the others.
+    let names = match options.all_groups {
+        true => {
+            let listed = list_known(groups.cluster(), &[], &[], &mut gaps)?;
+            listed.into_iter().map(|it| it.group).collect()
+        }
+        false => names_of(groups, options)?,
+    };
     let view = match options {
         Options { members: true, .. } => View::Members,
         Options { state: Some(_), .. } => View::State,
         _ => View::Offsets,
     };
-    names.iter().try_for_each(|name| describe::print(groups, name, view, options.verbose))
+    names.iter().try_for_each(|name| describe::print(groups, name, view, options.verbose))?;
+    gaps.finish()
 }
 
 /// The named groups, or all groups with `--all-groups`.

@@ -196,6 +196,34 @@ fn a_grown_cluster_that_depends_on_one_node_is_not_well() {
 }
 
 #[test]
+fn an_offline_coordinator_hides_only_its_own_groups() {
+    let settings = ["offsets.topic.num.partitions=2", "offsets.topic.replication.factor=1"];
+    let (first, controller) = Broker::with_controller(&settings);
+    let (mut second, address) = (join(2, &controller, &settings), first.address());
+    status(address, "two brokers", |it| it["nodes"][1]["state"] == "up");
+    let create = |topic: &str, assignment: &str| {
+        let options = format!("--create --topic {topic} --replica-assignment {assignment}");
+        let line = format!("odradek kafka-topics --bootstrap-server {address} {options}");
+        run(address, &line).expect_success();
+    };
+    create("t", "1");
+    create("__consumer_offsets", "1,2");
+    // The hash of "b" is even, and that of "a" is odd.
+    for group in ["a", "b"] {
+        let line = format!("odradek group reset {group} --topic t --to-latest --execute");
+        eventually(&line, LIMIT, || run(address, &line).status.success().then_some(()));
+    }
+    second.kill();
+    status(address, "a fenced broker", |it| it["nodes"][1]["leaders"] == 0);
+    let options = format!("--bootstrap-server {address} --describe --all-groups");
+    let said = run(address, &format!("odradek kafka-consumer-groups {options}")).expect_success();
+    assert!(said.lines().any(|line| line.starts_with("b ")), "{said}");
+    assert!(said.contains("__consumer_offsets has partitions without a leader: 1"), "{said}");
+    let options = format!("--bootstrap-server {address} --describe --group b");
+    run(address, &format!("odradek kafka-configs {options}")).expect_success();
+}
+
+#[test]
 fn a_report_has_no_secret_and_facts_obey_acls() {
     let broker = guarded(&[
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
