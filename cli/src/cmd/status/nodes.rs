@@ -110,7 +110,7 @@ impl Node {
             // A controller that this command does not reach may still hear from it.
             false => Some(survey.quorum.leader_silent_ms),
         };
-        self.state == State::Down && !silent_ms.is_some_and(|ms| (0..FRESH_MS).contains(&ms))
+        self.state == State::Down && silent_ms.is_none_or(|ms| !(0..FRESH_MS).contains(&ms))
     }
 
     /// Completes "node 4 …" for a node that does not serve.
