@@ -3,7 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -31,8 +31,9 @@ struct Background {
 
 impl Site {
     fn new() -> Self {
-        let is_free = |port: &u16| TcpListener::bind(("0.0.0.0", port + 1)).is_ok();
-        let port = std::iter::repeat_with(broker::free_port).find(is_free).expect("endless");
+        // A node uses the next port too, so that must not be given to anything else.
+        let reserves_next = |port: &u16| broker::free_port() == port + 1;
+        let port = std::iter::repeat_with(broker::free_port).find(reserves_next).expect("endless");
         Self { home: broker::home(), port }
     }
 
