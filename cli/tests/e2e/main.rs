@@ -22,6 +22,7 @@ mod damaged_disks;
 mod encryption;
 mod exactly_once;
 mod exchange;
+mod figures;
 mod group_loads;
 mod group_readers;
 mod growing;

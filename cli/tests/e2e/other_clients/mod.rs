@@ -49,17 +49,7 @@ impl Client {
     }
 
     fn node_with(script: &'static str) -> Option<Self> {
-        if !process::available("npm", "--version") {
-            skip("npm is needed for kafkajs");
-            return None;
-        }
-        let home = fetched("kafkajs", |home| {
-            let mut npm = Command::new("npm");
-            npm.args(["install", "--silent", "--no-audit", "--no-fund", "--prefix"]);
-            npm.arg(home).arg(KAFKAJS);
-            vec![npm]
-        });
-        Some(Self { program: "node".into(), home, script })
+        Some(Self { program: "node".into(), home: kafkajs()?, script })
     }
 
     /// Runs a member until it has consumed `count` records, and returns the numbers that it
@@ -96,6 +86,21 @@ impl Client {
         let child = command.stdin(Stdio::piped()).stdout(file).spawn().expect("a program");
         Member { child, script, out }
     }
+}
+
+/// The directory that has kafkajs in its `node_modules`.
+pub(crate) fn kafkajs() -> Option<PathBuf> {
+    if !process::available("npm", "--version") {
+        skip("npm is needed for kafkajs");
+        return None;
+    }
+    let home = fetched("kafkajs", |home| {
+        let mut npm = Command::new("npm");
+        npm.args(["install", "--silent", "--no-audit", "--no-fund", "--prefix"]);
+        npm.arg(home).arg(KAFKAJS);
+        vec![npm]
+    });
+    Some(home)
 }
 
 /// A running member process.

@@ -33,6 +33,10 @@ pub(crate) struct Broker {
     settings: Vec<String>,
     /// The network namespace that it runs in, if not this process's own.
     namespace: Option<String>,
+    /// Another release's binary, which runs instead of the one under test.
+    program: Option<PathBuf>,
+    /// Further options of `odradek serve`.
+    options: Vec<String>,
 }
 
 impl Broker {
@@ -41,10 +45,7 @@ impl Broker {
     /// Tests which only speak the protocol use this, so that they can be tried on Apache Kafka.
     pub(crate) fn start() -> Self {
         match std::env::var("ODRADEK_TEST_BOOTSTRAP") {
-            Ok(address) => {
-                let (home, settings) = (home(), vec![]);
-                Self { child: None, address, admin: None, home, settings, namespace: None }
-            }
+            Ok(address) => Self::stopped(home(), &address, &[]),
             Err(_) => Self::own(&[]),
         }
     }
@@ -65,11 +66,46 @@ impl Broker {
     }
 
     fn begin(home: TempDir, settings: &[&str], namespace: Option<String>) -> Self {
-        let settings = settings.iter().map(|&s| s.to_owned()).collect();
-        let address = "127.0.0.1:0".to_owned();
-        let mut broker = Self { child: None, address, admin: None, home, settings, namespace };
+        let mut broker = Self::stopped(home, "127.0.0.1:0", settings);
+        broker.namespace = namespace;
         broker.restart();
         broker
+    }
+
+    fn stopped(home: TempDir, address: &str, settings: &[&str]) -> Self {
+        Self {
+            child: None,
+            address: address.to_owned(),
+            admin: None,
+            home,
+            settings: settings.iter().map(|&s| s.to_owned()).collect(),
+            namespace: None,
+            program: None,
+            options: vec![],
+        }
+    }
+
+    /// Starts a node with `--cluster` or `--join ADDRESS`, which uses the next port too.
+    pub(crate) fn with_options(options: &[&str]) -> Self {
+        let port = std::iter::repeat_with(free_port).find(|port| free_port() == port + 1);
+        let address = format!("127.0.0.1:{}", port.expect("endless"));
+        let mut broker = Self::stopped(home(), &address, &[]);
+        broker.options = options.iter().map(|&it| it.to_owned()).collect();
+        broker.restart();
+        broker
+    }
+
+    /// Starts a node with another release's binary.
+    pub(crate) fn of_release(program: &Path, settings: &[&str]) -> Self {
+        let mut broker = Self::stopped(home(), "127.0.0.1:0", settings);
+        broker.program = Some(program.to_owned());
+        broker.restart();
+        broker
+    }
+
+    /// Makes later starts use the binary under test.
+    pub(crate) fn upgrade(&mut self) {
+        self.program = None;
     }
 
     /// Starts a combined node that other brokers can join. Returns it and its controller address.
@@ -102,6 +138,11 @@ impl Broker {
         }
         for setting in &self.settings {
             command.args(["--set", setting]);
+        }
+        command.args(&self.options);
+        if let Some(program) = &self.program {
+            let own = std::mem::replace(&mut command, Command::new(program));
+            command.args(own.get_args()).stdin(Stdio::null());
         }
         if let Some(namespace) = &self.namespace {
             command = network::inside(namespace, &command);
