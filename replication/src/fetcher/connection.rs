@@ -3,9 +3,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use engine::ids::{LeaderEpoch, Offset};
 use engine::rt::Instant;
 
 use super::session::{Positions, Session, SessionRequest};
+use crate::cores::PartitionKey;
 
 /// The state of one connection to the leader.
 #[derive(Debug)]
@@ -22,6 +24,9 @@ pub(super) struct Connection {
     pub(super) is_new: bool,
     /// The fetch positions may have changed since the last request.
     pub(super) has_news: bool,
+    /// The newest positions lack a partition because a request in flight fetches it. A request with them
+    /// does not wait for records, or it would hold that partition up afterwards.
+    pub(super) has_left_out: bool,
     /// Until when the next request waits for the syncs of the last response.
     awaits_syncs_until: Instant,
 }
@@ -53,6 +58,7 @@ impl Connection {
             leader_supports_synced_offset: false,
             is_new: true,
             has_news: true,
+            has_left_out: false,
             awaits_syncs_until: Instant::ZERO,
         }
     }
@@ -85,6 +91,12 @@ impl Connection {
             None => self.session.lost(),
         }
         session.map(|_| request)
+    }
+
+    /// Whether a request in flight fetches the partition from this offset.
+    pub(super) fn is_fetching(&self, key: PartitionKey, epoch: LeaderEpoch, from: Offset) -> bool {
+        let mut positions = self.in_flight.iter().filter_map(|it| it.positions.get(&key));
+        positions.any(|it| (it.epoch, it.from) == (epoch, from))
     }
 
     /// When the oldest request in flight times out.

@@ -151,7 +151,7 @@ struct Followed<L> {
     failures: Streak,
     /// The log ends below the leader's high watermark. The follower then syncs each response before it
     /// fetches more: otherwise the backlog would fill the disk's queue and the core's write buffers, and
-    /// delay the partitions that are in sync.
+    /// delay the partitions that are in sync. Outside the ISR it is assumed until the first response.
     is_behind: bool,
     backlog: Backlog,
     truncations: Truncations,
@@ -250,7 +250,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             backoff: self.settings.backoff(),
             failures: Streak::default(),
             is_out_of_range: false,
-            is_behind: false,
+            is_behind: !self.settings.is_in_sync,
             backlog: Backlog::NEW,
             truncations: Truncations::default(),
             is_awaited: false,

@@ -126,6 +126,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
     ) -> Positions {
         let bytes_max = self.settings.partition_bytes_max;
         let mut positions = Positions::new();
+        self.connection.has_left_out = false;
         for (&key, followed) in &mut self.partitions {
             // A failed log stays failed until the next start.
             if followed.resume_at > now || logs.has_failed(&followed.log) {
@@ -145,6 +146,11 @@ impl<L: Clone + PartialEq> Fetcher<L> {
                 await_sync(SyncWait { id, log: followed.log.clone(), synced });
             }
             if !is_settled || lags && (followed.is_behind || !self.connection.reads_ahead()) {
+                continue;
+            }
+            // The leader has records for the request in flight, and would send them a second time.
+            if followed.is_behind && self.connection.is_fetching(key, followed.epoch, log_end) {
+                self.connection.has_left_out = true;
                 continue;
             }
             let turn = followed.backlog.turn(now, || logs.drive(&followed.log));
@@ -172,7 +178,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         connection.in_flight.push_back(InFlightFetch { sent_at: now, session, positions });
         Step::Send {
             session: &connection.in_flight.back().expect("pushed just now").session,
-            max_wait_ms: if connection.is_new { 0 } else { wait },
+            max_wait_ms: if connection.is_new || connection.has_left_out { 0 } else { wait },
             with_synced_offsets: connection.leader_supports_synced_offset,
         }
     }

@@ -180,6 +180,33 @@ fn a_log_below_the_high_watermark_does_not_read_ahead() {
 }
 
 #[test]
+fn a_second_request_does_not_fetch_a_backlog_again() {
+    let mut rig = Rig::new(false);
+    let respond = |rig: &mut Rig| {
+        let responded = Event::Responded { session: Some(9), supports_synced_offset: true };
+        let request = rig.handle(responded).apply.expect("a request");
+        request.positions.into_keys().collect::<Vec<_>>()
+    };
+    let sent_wait = |rig: &mut Rig| {
+        rig.now += ms(1);
+        if let Did::Send(_, wait, _) = rig.step() { Some(wait) } else { None }
+    };
+    sent_wait(&mut rig);
+    respond(&mut rig);
+    assert_eq!(sent_wait(&mut rig), Some(500));
+    rig.handle(Event::Woken);
+    assert_eq!(sent_wait(&mut rig), None, "the only partition is being fetched");
+    rig.follow(1, 1);
+    rig.handle(Event::Woken);
+    assert_eq!(sent_wait(&mut rig), Some(0), "no long poll holds the first partition up");
+    assert_eq!(respond(&mut rig), [key(0)]);
+    assert_eq!(sent_wait(&mut rig), None, "a leader that throttles causes no endless requests");
+    assert_eq!(respond(&mut rig), [key(1)]);
+    assert_eq!(sent_wait(&mut rig), Some(500));
+    assert_eq!(respond(&mut rig), [key(0), key(1)]);
+}
+
+#[test]
 fn a_new_partition_ends_a_long_poll_at_kafka_by_a_new_connection() {
     let mut rig = Rig::with_session(false);
     assert_eq!(rig.step(), Did::Send((9, 1), 500, vec![]));
