@@ -112,7 +112,12 @@ impl fmt::Display for Goal {
             Self::InternalTopics { .. } => f.write_str("add replicas to the internal topics"),
             Self::Share(brokers) => {
                 let ids: Vec<_> = brokers.iter().map(BrokerId::to_string).collect();
-                write!(f, "give broker {} its share", ids.join(" and "))
+                match ids.split_last() {
+                    Some((last, others @ [_, ..])) => {
+                        write!(f, "give brokers {} and {last} their share", others.join(", "))
+                    }
+                    _ => write!(f, "give broker {} its share", ids.concat()),
+                }
             }
             Self::Balance => f.write_str("even out the brokers"),
         }
