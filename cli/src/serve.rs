@@ -1,13 +1,14 @@
 //! `odradek serve`: builds a node's configuration, and runs the broker until a signal stops it.
 
+use std::fs;
 use std::io::{self, Write as _};
 use std::net::ToSocketAddrs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use config::{Config, Origin};
-use net::boot::{CONTROLLERS_FILE, Ready};
+use net::boot::{CONTROLLERS_FILE, Ready, decode_controllers};
 
 use crate::args::ServeArgs;
 use crate::loggers::Levels;
@@ -43,7 +44,10 @@ fn configure_node(args: &ServeArgs) -> Result<Config, String> {
     let cluster = ("--cluster", "odradek.cluster", "true".to_owned());
     flags.extend(args.cluster.then(|| cluster.clone()));
     flags.extend(args.join.clone().map(|join| ("--join", "odradek.join", join)));
-    let config = configure(&settings, &flags)?;
+    let config = match configure(&settings, &flags) {
+        Ok(config) => config,
+        Err(why) => return configure_joined_broker(&settings, flags, cluster).ok_or(why),
+    };
     let has_joined = config.log_dirs().iter().any(|dir| dir.join(CONTROLLERS_FILE).exists());
     if !has_joined || config.is_joinable() || !config.bootstrap_servers().is_empty() {
         return Ok(config);
@@ -51,6 +55,27 @@ fn configure_node(args: &ServeArgs) -> Result<Config, String> {
     flags.push(cluster);
     configure(&settings, &flags)
 }
+
+/// The configuration of a node that is only a broker, and has joined before. Its settings are
+/// valid only with the controllers that it remembers.
+fn configure_joined_broker(
+    settings: &Settings<'_>,
+    mut flags: Vec<Flag>,
+    cluster: Flag,
+) -> Option<Config> {
+    let servers = |list: String| ("--join", "controller.quorum.bootstrap.servers", list);
+    // Any address makes the settings valid, so that they show the log directories.
+    let draft = configure(settings, &[&flags[..], &[servers("localhost:1".to_owned())]].concat());
+    let draft = draft.ok().filter(|draft| !draft.roles().controller)?;
+    let read = |dir: &PathBuf| decode_controllers(&fs::read(dir.join(CONTROLLERS_FILE)).ok()?);
+    let remembered = draft.log_dirs().iter().find_map(read)?;
+    let remembered: Vec<_> = remembered.iter().map(ToString::to_string).collect();
+    flags.extend([cluster, servers(remembered.join(","))]);
+    configure(settings, &flags).ok()
+}
+
+/// An option, with the key and the value that it stands for.
+type Flag = (&'static str, &'static str, String);
 
 /// Sources of a node's configuration, except for flags that only one command has.
 pub(crate) struct Settings<'a> {
@@ -113,4 +138,22 @@ fn announce(ready: &Ready) {
         let _ = writeln!(out, "odradek admin on {admin}");
     }
     let _ = out.flush();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_that_has_joined_needs_no_join_address() {
+        let home = tempfile::tempdir().expect("a directory");
+        let set = ["process.roles=broker".to_owned()];
+        let settings = Settings { config: None, data: Some(home.path()), set: &set };
+        let cluster = ("--cluster", "odradek.cluster", "true".to_owned());
+        let configured = || configure_joined_broker(&settings, Vec::new(), cluster.clone());
+        assert!(configured().is_none());
+        fs::write(home.path().join(CONTROLLERS_FILE), "0\na:9093\nb:9093\n").expect("written");
+        let config = configured().expect("it remembers its controllers");
+        assert!(config.is_joinable() && config.bootstrap_servers().len() == 2);
+    }
 }

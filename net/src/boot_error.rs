@@ -76,7 +76,7 @@ pub enum BootError {
     /// `odradek node remove` has removed this node.
     #[error(
         "node {0} was removed from the cluster; to use this machine again, start it with empty log \
-         directories, as a new node"
+         directories and --join, as a new node. With --cluster it would begin a cluster of its own"
     )]
     Removed(i32),
     /// A shutdown was requested while the node waited for the cluster.

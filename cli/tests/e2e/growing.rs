@@ -167,7 +167,13 @@ fn one_node_becomes_three_and_survives_new_disks() {
     let first = site.serve(&start);
     let (second, third) = (site.serve(&grow[0]), site.serve(&grow[1]));
     all_vote(&one, &[1, 2, 3].map(|machine| site.data(machine)));
-    grow[2..].iter().for_each(|command| drop(run(command).expect_success()));
+    for command in &grow[2..] {
+        let is_its_turn = |it: &Finished| !it.err.contains("another plan is under way");
+        eventually("the new nodes have their share", LIMIT, || {
+            Some(run(command)).filter(is_its_turn)
+        })
+        .expect_success();
+    }
     ["orders", "__consumer_offsets"].iter().for_each(|topic| in_sync(&one, topic));
 
     drop(first);
@@ -182,6 +188,12 @@ fn one_node_becomes_three_and_survives_new_disks() {
     ["orders", "__consumer_offsets"].iter().for_each(|topic| in_sync(&one, topic));
 
     drop(third);
+    fs::remove_dir_all(site.data(3)).expect("it is there");
+    let stray = site.serve(&grow[1][..grow[1].len() - 2]);
+    eventually("the active controller reports the stray node", LIMIT, || {
+        (first.said() + &second.said()).contains("belongs to another cluster").then_some(())
+    });
+    drop(stray);
     let fourth = site.serve(&site.commands("Replace a node")[0]);
     all_vote(&one, &[1, 2, 4].map(|machine| site.data(machine)));
     ["orders", "__consumer_offsets"].iter().for_each(|topic| in_sync(&one, topic));
@@ -235,6 +247,22 @@ fn dev_runs_a_cluster_and_ends_all_its_nodes() {
     in_order(servers, "1\n2\n");
     drop(dev);
     eventually("the nodes end with a killed dev", LIMIT, || (listening() == 0).then_some(()));
+}
+
+#[test]
+fn dev_starts_without_a_node_that_was_removed() {
+    let site = Site::new();
+    let command = ["dev", "--nodes", "2", "--listen", "127.0.55.1:0"];
+    let dev = site.serve(&command);
+    let address = fs::read_to_string(site.home.path().join("dev-data/address")).expect("written");
+    let server = address.trim();
+    at(server, "node remove 2 --yes", "").expect_success();
+    dev.stop();
+    let dev = site.serve(&command);
+    dev.prints("Node 2 was removed from the cluster, and stays off.", 1);
+    let said = at(server, "quorum describe", "").expect_success();
+    assert!(!said.contains("observer"), "{said}");
+    dev.stop();
 }
 
 #[test]

@@ -9,7 +9,7 @@ use wire::msg::begin_quorum_epoch::{
 
 use super::Cx;
 use super::fetch::METADATA_TOPIC;
-use super::quorum::{ask_as_leader, check};
+use super::quorum::{ask_as_leader, check, report_if_foreign};
 use crate::conn::reply::Reply;
 use crate::controller::voters::endpoint;
 
@@ -20,6 +20,8 @@ pub(super) async fn handle(cx: &Cx, request: BeginQuorumEpochRequest<'_>) -> Rep
         let error_code = code.into();
         cx.reply(&BeginQuorumEpochResponse { error_code, ..BeginQuorumEpochResponse::default() })
     };
+    let directory = partition.as_ref().map(|it| it.voter_directory_id);
+    report_if_foreign(cx, request.cluster_id, directory).await;
     let requested = match check(cx, request.cluster_id, partition) {
         Ok(requested) => requested,
         Err(code) => return reject(code),

@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use replication::quorum::{Answer, Request, VoterChange, VoterEndpoint};
 use wire::error_code::ErrorCode;
+use wire::primitives::Uuid;
 
 use super::Cx;
-use crate::calls::quorum::{ChangeVoters, DescribeLeader, KnownLeader, VoterRequest};
+use crate::calls::quorum::{
+    ChangeVoters, DescribeLeader, ForeignRequest, KnownLeader, VoterRequest,
+};
 use crate::controller::link::CONTROLLER;
 use crate::error_codes::Failure;
 
@@ -21,6 +24,16 @@ pub(super) fn check<P>(
         return Err(ErrorCode::INCONSISTENT_CLUSTER_ID);
     }
     partition.ok_or(ErrorCode::INVALID_REQUEST)
+}
+
+/// Reports a request to this node's replica if it is from another cluster. `directory` is the one
+/// that the sender expects here.
+pub(super) async fn report_if_foreign(cx: &Cx, cluster_id: Option<&str>, directory: Option<Uuid>) {
+    let Some(other) = cluster_id.filter(|id| *id != cx.core.node.cluster_id) else { return };
+    let cluster_id = other.chars().take(LOGGED_CHARS_MAX).collect();
+    let names_directory = directory.is_some_and(|it| !it.is_zero());
+    // Ignore a node that is stopping.
+    let _ = cx.call(CONTROLLER, ForeignRequest { cluster_id, names_directory }).await;
 }
 
 /// This voter's response to a request from another voter.
@@ -85,3 +98,6 @@ pub(super) async fn ask_as_leader(
         Ok(None) | Err(_) => Err(ErrorCode::BROKER_NOT_AVAILABLE),
     }
 }
+
+/// How much of another cluster's id is logged. A generated one has 22 characters.
+const LOGGED_CHARS_MAX: usize = 100;

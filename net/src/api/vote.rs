@@ -9,7 +9,7 @@ use wire::msg::vote::{NodeEndpoint, PartitionResult, TopicResult, VoteRequest, V
 
 use super::Cx;
 use super::fetch::METADATA_TOPIC;
-use super::quorum::{ask, check};
+use super::quorum::{ask, check, report_if_foreign};
 use crate::conn::reply::Reply;
 
 pub(super) async fn handle(cx: &Cx, request: VoteRequest<'_>) -> Reply {
@@ -18,6 +18,8 @@ pub(super) async fn handle(cx: &Cx, request: VoteRequest<'_>) -> Reply {
     let reject = |code: ErrorCode| {
         cx.reply(&VoteResponse { error_code: code.into(), ..VoteResponse::default() })
     };
+    let directory = partition.as_ref().map(|it| it.voter_directory_id);
+    report_if_foreign(cx, request.cluster_id, directory).await;
     let requested = match check(cx, request.cluster_id, partition) {
         Ok(requested) => requested,
         Err(code) => return reject(code),

@@ -69,8 +69,8 @@ use self::metadata::{
 use self::node::{ClosePartitions, DrainConnections};
 use self::produce::ProduceCall;
 use self::quorum::{
-    AdmitNode, AwaitMetadataLog, ChangeVoters, DescribeLeader, GetQuorumLeader, ListControllers,
-    ReadMetadataLog, ReadSnapshot, VoterRequest,
+    AdmitNode, AwaitMetadataLog, ChangeVoters, DescribeLeader, ForeignRequest, GetQuorumLeader,
+    ListControllers, ReadMetadataLog, ReadSnapshot, VoterRequest,
 };
 use self::sessions::SessionCall;
 use self::transactions::{
@@ -172,6 +172,7 @@ macro_rules! every_call {
             ChangeVoters -> quorum::VotersChanged;
             ListControllers -> quorum::ListedControllers;
             AdmitNode -> quorum::NodeAdmitted;
+            ForeignRequest -> ();
             JoinGroup -> groups::JoinOutcome, cancellable;
             SyncGroup -> groups::SyncOutcome, cancellable;
             GroupHeartbeat -> groups::ClassicHeartbeatOutcome;

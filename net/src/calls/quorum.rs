@@ -115,6 +115,13 @@ pub(crate) struct AdmitNode(pub(crate) Applicant);
 /// The id of a node that was admitted.
 pub(crate) type NodeAdmitted = Result<BrokerId, Failure>;
 
+/// Reports a Vote or BeginQuorumEpoch that came from another cluster.
+pub(crate) struct ForeignRequest {
+    pub(crate) cluster_id: String,
+    /// Whether it names the receiver's directory. Then that cluster had a voter at this address.
+    pub(crate) names_directory: bool,
+}
+
 /// A quorum request from another voter to this one.
 pub(crate) struct VoterRequest {
     pub(crate) request: Request,

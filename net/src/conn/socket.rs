@@ -142,7 +142,7 @@ impl Socket {
 impl Secured {
     /// Performs the server side of the TLS handshake. `protocol` is the `security.protocol` that
     /// clients need, for error messages.
-    pub(super) async fn accept(
+    pub(crate) async fn accept(
         stream: Stream,
         config: Arc<ServerConfig>,
         protocol: &'static str,

@@ -15,18 +15,18 @@ use wire::msg::update_raft_voter::{
 
 use super::ControllerCore;
 use super::remote::active_controller;
-use super::seats::Reminder;
+use super::seats::{Reminder, Warnings};
 use crate::peer::{Endpoint, PeerError};
 use crate::quorum::MetadataReplica;
 
 /// Keeps this controller's entry in the voter set up to date, until the node stops.
 pub(super) async fn run(core: Rc<ControllerCore>, replica: Rc<MetadataReplica>) {
     let (mut reported_in, mut last) = (None, None);
-    let (mut others_lost, mut own_lost) = (Reminder::default(), Reminder::default());
+    let (mut warnings, mut own_lost) = (Warnings::default(), Reminder::default());
     while !replica.core.is_draining() {
         replica.core.rt.sleep(INTERVAL).await;
         if let Some(active) = active_controller(&core) {
-            active.keep_seats(&mut others_lost).await;
+            active.keep_seats(&mut warnings).await;
         }
         let Some(leader) = replica.active_controller() else { continue };
         let epoch = replica.epoch();

@@ -15,6 +15,7 @@ use wire::msg::join_cluster::{JoinClusterRequest, JoinClusterResponse};
 
 use super::ControllerCore;
 use super::remote::active_controller;
+use crate::boot_error::BootError;
 use crate::calls::Failure;
 use crate::calls::quorum::AdmitNode;
 use crate::core::Serve;
@@ -85,6 +86,7 @@ pub(crate) async fn run(core: Rc<ControllerCore>, replica: Rc<MetadataReplica>) 
     let (id, dirs) = (core.node.id, core.node.config.log_dirs());
     let own = Applicant { id: Some(id), ..applicant(&core.node.config) };
     let mut stored = controllers::read(&core.rt, dirs).await.unwrap_or_default();
+    let mut was_noted = false;
     while !core.is_draining() {
         let others = replica.known_controllers().into_iter().filter(|(other, _)| *other != id);
         let others: Vec<_> = others.map(|(_, address)| address).collect();
@@ -94,11 +96,27 @@ pub(crate) async fn run(core: Rc<ControllerCore>, replica: Rc<MetadataReplica>) 
             written.unwrap_or_else(|why| tracing::warn!("{why}"));
             stored = others;
         }
-        let is_noted = replica.committed(|loader| {
+        let (noted, is_removed) = replica.committed(|loader| {
             let image = loader.image();
-            Note::Member(id).value(image) == own.address() || Note::Removed(id).is_set(image)
+            (Note::Member(id).value(image).map(str::to_owned), Note::Removed(id).is_set(image))
         });
-        if !is_noted && let Err(why) = report(&core, &replica, &own).await {
+        let is_noted = noted.as_deref() == own.address();
+        // A broker learns of its successor from its heartbeats. Two controllers with one id would
+        // take the vote from each other for ever.
+        if let Some(other) =
+            noted.filter(|_| was_noted && !is_noted && own.broker_address.is_none())
+        {
+            return replica.stop_node(BootError::Mismatch(format!(
+                "the controller at {} has taken the place of node {id}; to use this machine \
+                 again, start it with empty log directories and --join, and without node.id",
+                other.escape_debug()
+            )));
+        }
+        was_noted |= is_noted && replica.is_caught_up();
+        if !is_noted
+            && !is_removed
+            && let Err(why) = report(&core, &replica, &own).await
+        {
             tracing::debug!("failed to report this node's address, will retry: {why}");
         }
         core.rt.sleep(INTERVAL).await;

@@ -28,6 +28,7 @@ mod remote;
 mod requests;
 mod seats;
 mod state;
+mod strays;
 pub(crate) mod term;
 mod upkeep;
 pub(crate) mod voters;
@@ -69,6 +70,8 @@ pub(crate) struct ActiveController {
     writing: Mutex<()>,
     /// Brokers whose process may have exited.
     lost: Rc<FastFencing>,
+    /// Until when no observer fills the place of a voter that an operator is replacing.
+    seats_held_until: Cell<Duration>,
     /// Whether this controller has resigned.
     over: Cell<bool>,
 }
@@ -91,6 +94,7 @@ impl ActiveController {
             queue,
             writing: Mutex::default(),
             lost: Rc::clone(lost),
+            seats_held_until: Cell::default(),
             over: Cell::new(false),
         });
         let core = &active.core;

@@ -11,7 +11,7 @@ use wire::primitives::Uuid;
 
 use super::ControllerCore;
 use super::fast_fencing::{self, FastFencing};
-use super::{ActiveController, BootError, auto_join, registration};
+use super::{ActiveController, BootError, auto_join, registration, strays};
 use crate::core::node::{endpoints, supported_features};
 use crate::dirs::Dirs;
 use crate::quorum::{MetadataReplica, format};
@@ -76,6 +76,7 @@ impl Terms {
         rt.spawn("controller-registration", registering).detach();
         let placing = auto_join::run(Rc::clone(&self.core), Rc::clone(&self.replica));
         rt.spawn("voter-place", placing).detach();
+        rt.spawn("strays", strays::run(Rc::clone(&self.core), Rc::clone(&self.replica))).detach();
         let mut active = first;
         loop {
             if let Some(active) = active.take() {

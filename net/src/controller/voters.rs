@@ -33,6 +33,7 @@ impl Serve<ControllerCore> for ChangeVoters {
                 active.note_no_vote(key, false).await
             }
             VoterChange::Remove(key) if active.replica.has_voter(key) => {
+                active.hold_seat(key);
                 // The note comes first, or the controller would give the vote back at once.
                 active.note_no_vote(key, true).await?;
                 let removed = active.change_and_commit(change, timeout).await;
@@ -76,7 +77,7 @@ impl ActiveController {
     }
 
     /// Notes whether an operator has taken a node's vote, in a cluster that chooses its voters.
-    async fn note_no_vote(&self, key: ReplicaKey, is_set: bool) -> Result<(), Failure> {
+    pub(super) async fn note_no_vote(&self, key: ReplicaKey, is_set: bool) -> Result<(), Failure> {
         let note = Note::NoVote(key.id);
         let changes = self.read(|controller| {
             Note::Joinable.is_set(controller.image()) && note.is_set(controller.image()) != is_set

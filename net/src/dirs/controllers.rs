@@ -49,7 +49,9 @@ fn encode(addresses: &[HostPort]) -> String {
     std::iter::once(format!("{VERSION}\n")).chain(lines).collect()
 }
 
-fn decode(bytes: &[u8]) -> Option<Vec<HostPort>> {
+/// The addresses in the contents of the file; `None` if it is unreadable.
+#[must_use]
+pub fn decode(bytes: &[u8]) -> Option<Vec<HostPort>> {
     let mut lines = std::str::from_utf8(bytes).ok()?.lines();
     lines.next().filter(|version| *version == VERSION)?;
     lines.map(|line| parse_server(line).ok().map(|(host, port)| HostPort { host, port })).collect()

@@ -26,6 +26,7 @@ use wire::msg::fetch::{
 };
 use wire::primitives::Uuid;
 
+use super::foreign::Foreign;
 use super::leader_address::{LeaderAddress, LeaderAddresses};
 use super::{MetadataReplica, monotonic};
 use crate::boot_error::BootError;
@@ -47,6 +48,7 @@ pub(super) struct FollowerState {
     gone: Cell<Option<LeaderEpoch>>,
     /// The last candidate that requested a vote without being a voter.
     pub(super) stranger: Cell<Option<BrokerId>>,
+    pub(super) foreign: Foreign,
     /// Whether the fetch task has been started.
     begun: Cell<bool>,
     /// Whether fetching has stopped for good.
@@ -67,8 +69,9 @@ pub(super) enum FollowError {
     /// The controller belongs to another cluster.
     #[error(
         "the controller at {endpoint} belongs to another cluster than this node, whose \
-         cluster.id is {cluster_id}; correct the address, or use the log directories of that \
-         cluster"
+         cluster.id is {cluster_id}; if that controller has lost its disk, stop it, empty its log \
+         directories, and let it join again. Otherwise correct the address, or use the log \
+         directories of that cluster"
     )]
     OtherCluster { endpoint: Endpoint, cluster_id: String },
     /// The response was damaged. None of it was kept, so this node can continue with the next
@@ -137,8 +140,14 @@ impl MetadataReplica {
         self.core.rt.spawn("metadata-follower", run(Rc::clone(self))).detach();
     }
 
-    /// Resolves when this node has applied everything that the leader last reported as committed,
-    /// or leads.
+    /// Whether this node has applied everything that the leader last reported as committed, or
+    /// leads.
+    pub(crate) fn is_caught_up(&self) -> bool {
+        let committed = self.follower_state.committed.get();
+        self.leads.get().is_some() || committed >= 0 && self.applied.get().0 >= committed
+    }
+
+    /// Resolves when this node [is caught up](Self::is_caught_up).
     ///
     /// # Errors
     /// If no controller responds within `initial.broker.registration.timeout.ms`, or it belongs to
@@ -151,18 +160,17 @@ impl MetadataReplica {
             || !config.roles().controller && !config.is_joinable();
         let deadline = self.core.rt.now() + millis(timeout);
         loop {
-            let committed = self.follower_state.committed.get();
-            if self.leads.get().is_some() || committed >= 0 && self.applied.get().0 >= committed {
+            if self.is_caught_up() {
                 return Ok(());
             }
             if self.core.gives_up() {
                 return Err(BootError::Stopped);
             }
             let failure = self.follower_state.error.borrow().clone();
-            // One member that has begun a second cluster must not keep the others from starting.
-            let knows_others = || config.is_joinable() && self.controllers().len() > 1;
             match failure {
-                Some(failure @ FollowError::OtherCluster { .. }) if !knows_others() => {
+                Some(failure @ FollowError::OtherCluster { .. })
+                    if !self.outlasts_foreign_controller() =>
+                {
                     return Err(BootError::Mismatch(failure.to_string()));
                 }
                 Some(FollowError::Defect(reason)) => return Err(BootError::Metadata(reason)),
@@ -461,6 +469,7 @@ impl Follower {
         match ErrorCode(response.error_code) {
             ErrorCode::NONE => {}
             ErrorCode::INCONSISTENT_CLUSTER_ID => {
+                replica.note_foreign_controller(endpoint);
                 let cluster_id = replica.core.node.cluster_id.clone();
                 return Err(FollowError::OtherCluster { endpoint: endpoint.clone(), cluster_id });
             }

@@ -20,6 +20,7 @@ mod failure;
 mod fetch_snapshot;
 mod files;
 mod follow;
+mod foreign;
 pub(crate) mod format;
 mod leader_address;
 mod log;
@@ -42,6 +43,7 @@ use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use futures_util::lock::Mutex;
+use replication::controller::leave::is_removed;
 use replication::fact::Fact;
 use replication::image::{BatchInfo, Image, Loader};
 use replication::quorum::{
@@ -224,7 +226,12 @@ impl MetadataReplica {
     /// The quorum as its leader sees it.
     pub(crate) fn describe(&self) -> Result<QuorumDescription, ProposeError> {
         let described = self.quorum.borrow().describe(self.core.rt.wall_ms());
-        described.ok_or(ProposeError::NotController)
+        let mut described = described.ok_or(ProposeError::NotController)?;
+        // A removed node fetches until it has read of its removal, also if it is started again.
+        self.committed(|loader| {
+            described.observers.retain(|it| !is_removed(loader.image(), it.id, &[it.directory]));
+        });
+        Ok(described)
     }
 
     /// Stops the node because a metadata task has failed, so that the metadata can no longer

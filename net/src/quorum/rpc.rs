@@ -40,9 +40,12 @@ impl MetadataReplica {
                 answer = voter.ask(&request).await;
             }
             match answer {
-                Ok(Some(answer)) => drop(replica.note(Event::Answered { from: to, answer }).await),
-                Ok(None) => {
-                    tracing::warn!(%endpoint, "a voter rejected a quorum request; it may belong to another cluster")
+                Ok(Ok(answer)) => drop(replica.note(Event::Answered { from: to, answer }).await),
+                Ok(Err(ErrorCode::INCONSISTENT_CLUSTER_ID)) => replica.warn_of_stray(to, &endpoint),
+                // It is starting or stopping.
+                Ok(Err(ErrorCode::BROKER_NOT_AVAILABLE)) => {}
+                Ok(Err(code)) => {
+                    tracing::warn!(%endpoint, "a voter rejected a quorum request: {}", code.name())
                 }
                 Err(error) => {
                     tracing::debug!(controller = to.0, "a voter did not respond: {error}")
@@ -78,6 +81,9 @@ impl MetadataReplica {
     }
 }
 
+/// A voter's response, or the error code with which it rejected the request as a whole.
+type Outcome = Result<Answer, ErrorCode>;
+
 /// Another voter, and the connections for sending requests to it.
 #[derive(Clone, Copy)]
 struct Voter<'a> {
@@ -88,9 +94,7 @@ struct Voter<'a> {
 }
 
 impl Voter<'_> {
-    /// Sends the request and returns the response; `None` if the voter rejected the request as a
-    /// whole.
-    async fn ask(self, request: &Request) -> Result<Option<Answer>, PeerError> {
+    async fn ask(self, request: &Request) -> Result<Outcome, PeerError> {
         match request {
             Request::Vote(vote_request) => self.vote(vote_request).await,
             Request::BeginEpoch { leader, epoch, receiver } => {
@@ -99,14 +103,14 @@ impl Voter<'_> {
             Request::EndEpoch { leader, epoch, successors } => {
                 self.end_epoch(*leader, *epoch, successors).await
             }
-            _ => Ok(None),
+            _ => Ok(Err(ErrorCode::INVALID_REQUEST)),
         }
     }
 
     async fn vote(
         self,
         vote_request: &replication::quorum::VoteRequest,
-    ) -> Result<Option<Answer>, PeerError> {
+    ) -> Result<Outcome, PeerError> {
         let partition = vote::PartitionData {
             partition_index: 0,
             replica_epoch: vote_request.epoch.0,
@@ -126,6 +130,7 @@ impl Voter<'_> {
         let response = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
         let response = response.read::<vote::VoteResponse<'_>>()?;
         let part = response.topics.first().and_then(|topic| topic.partitions.first());
+        let part = part.ok_or(ErrorCode(response.error_code));
         Ok(part.map(|part| Answer {
             vote: Some(Vote { pre_vote: vote_request.pre_vote, granted: part.vote_granted }),
             ..to_response(part.error_code, part.leader_id, part.leader_epoch)
@@ -137,7 +142,7 @@ impl Voter<'_> {
         leader: BrokerId,
         epoch: LeaderEpoch,
         receiver: Option<&ReplicaKey>,
-    ) -> Result<Option<Answer>, PeerError> {
+    ) -> Result<Outcome, PeerError> {
         let partition = begin::PartitionData {
             partition_index: 0,
             voter_directory_id: receiver.map(|it| it.directory).unwrap_or_default(),
@@ -159,6 +164,7 @@ impl Voter<'_> {
         let response = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
         let response = response.read::<begin::BeginQuorumEpochResponse<'_>>()?;
         let part = response.topics.first().and_then(|topic| topic.partitions.first());
+        let part = part.ok_or(ErrorCode(response.error_code));
         Ok(part.map(|part| to_response(part.error_code, part.leader_id, part.leader_epoch)))
     }
 
@@ -167,7 +173,7 @@ impl Voter<'_> {
         leader: BrokerId,
         epoch: LeaderEpoch,
         successors: &[ReplicaKey],
-    ) -> Result<Option<Answer>, PeerError> {
+    ) -> Result<Outcome, PeerError> {
         let candidate = |key: &ReplicaKey| end::ReplicaInfo {
             candidate_id: key.id.0,
             candidate_directory_id: key.directory,
@@ -195,6 +201,7 @@ impl Voter<'_> {
         let response = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
         let response = response.read::<end::EndQuorumEpochResponse<'_>>()?;
         let part = response.topics.first().and_then(|topic| topic.partitions.first());
+        let part = part.ok_or(ErrorCode(response.error_code));
         Ok(part.map(|part| to_response(part.error_code, part.leader_id, part.leader_epoch)))
     }
 }

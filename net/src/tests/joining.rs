@@ -58,6 +58,11 @@ impl Machines {
         format!("odradek.join={}", self.addr(machine))
     }
 
+    /// The join addresses of the first three machines.
+    fn join_three(&self) -> String {
+        format!("{},{},{}", self.join(0), self.addr(1), self.addr(2))
+    }
+
     fn boot(&self, machine: usize, settings: &[&str]) {
         let config = Config::builder()
             .set(&format!("log.dirs=/disk{}", self.disks[machine]))
@@ -136,6 +141,11 @@ impl Machines {
     /// The exit code and the error of a node that does not start.
     fn rejection(&self, machine: usize, settings: &[&str]) -> (ExitCode, String) {
         self.boot(machine, settings);
+        self.exit(machine)
+    }
+
+    /// The exit code and the error of a node that stops by itself.
+    fn exit(&self, machine: usize) -> (ExitCode, String) {
         self.until("it exits", || !self.errors.lock().expect("one thread").is_empty());
         self.kill(machine);
         let error = self.errors.lock().expect("one thread").remove(0);
@@ -255,9 +265,115 @@ fn the_majority_starts_although_the_first_node_has_begun_a_second_cluster() {
     machines.replace_disk(0, &[CLUSTER]);
     machines.until("the second cluster serves", || id(0).is_some());
     machines.boot(1, &[&machines.join(0)]);
+    let (code, why) = machines.exit(0);
+    assert!(code == ExitCode::Data && why.contains("expects one of its controllers"), "{why}");
     machines.pass(Duration::from_secs(10));
     machines.boot(2, &[&machines.join(0)]);
     machines.until("the majority serves", || id(1).is_some() && id(2).is_some());
+    assert!(machines.rejection(0, &[CLUSTER]).1.contains("expects one of its controllers"));
+    machines.replace_disk(0, &[CLUSTER]);
+    machines.until_voters(&[1, 2, 3]);
+}
+
+#[test]
+fn static_voters_start_although_one_has_become_another_cluster() {
+    let mut machines = Machines::new(1);
+    let controller = |machine: usize| SocketAddr::new(machines.addr(machine).ip(), 9093);
+    let voters = [0, 1, 2].map(|it| format!("{}@{}", it + 1, controller(it))).join(",");
+    let settings = [0, 1, 2].map(|it| {
+        [
+            format!("controller.quorum.voters={voters}"),
+            format!("node.id={}", it + 1),
+            format!("listeners=PLAINTEXT://{},C://{}", machines.addr(it), controller(it)),
+            "controller.listener.names=C".to_owned(),
+            "cluster.id=MkU3OEVBNTcwNTJENDM2Qg".to_owned(),
+        ]
+    });
+    let of = |machine: usize| settings[machine].each_ref().map(String::as_str);
+    (0..3).for_each(|machine| machines.boot(machine, &of(machine)));
+    machines.until("all serve", || serving().len() == 3);
+    (1..3).for_each(|machine| machines.kill(machine));
+    machines.replace_disk(0, &[CLUSTER]);
+    machines.until("the second cluster serves", || id(0).is_some());
+    machines.boot(1, &of(1));
+    machines.pass(Duration::from_secs(10));
+    machines.boot(2, &of(2));
+    machines.until("the majority serves", || id(1).is_some() && id(2).is_some());
+    // A list of voters may be a mistake, so it stops no node.
+    assert!(machines.errors.lock().expect("one thread").is_empty());
+}
+
+#[test]
+fn a_node_with_join_addresses_begins_a_cluster_only_if_they_are_all_empty() {
+    let mut machines = Machines::new(1);
+    let all = machines.join_three();
+    machines.boot(0, &[CLUSTER, &all]);
+    machines.boot(1, &[&all]);
+    machines.pass(Duration::from_secs(20));
+    assert!(serving().is_empty());
+    machines.boot(2, &[&all]);
+    machines.until_voters(&[1, 2, 3]);
+
+    let cluster_id = serving()[0].node.cluster_id.clone();
+    machines.kill(2);
+    machines.replace_disk(1, &[&all]);
+    machines.replace_disk(0, &[CLUSTER, &all]);
+    machines.pass(Duration::from_secs(60));
+    machines.boot(2, &[&all]);
+    machines.pass(Duration::from_secs(20));
+    assert!(serving().iter().all(|core| core.node.cluster_id == cluster_id));
+    assert!(machines.errors.lock().expect("one thread").is_empty());
+}
+
+#[test]
+fn nodes_with_the_same_options_make_one_cluster_and_a_new_disk_waits_for_it() {
+    for seed in 1..=3 {
+        let mut machines = Machines::new(seed);
+        let all = machines.join_three();
+        (0..3).for_each(|machine| machines.boot(machine, &[CLUSTER, &all]));
+        machines.until_voters(&[1, 2, 3]);
+        (1..3).for_each(|machine| machines.kill(machine));
+        machines.replace_disk(0, &[CLUSTER, &all]);
+        machines.pass(Duration::from_secs(20));
+        assert!(serving().is_empty(), "seed {seed}");
+        (1..3).for_each(|machine| machines.boot(machine, &[CLUSTER, &all]));
+        machines.until_voters(&[1, 2, 3]);
+        assert!(is_one_cluster(), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_member_starts_although_its_join_address_is_used_again_by_another_cluster() {
+    let machines = Machines::cluster(1, 3);
+    machines.until_voters(&[1, 2, 3]);
+    machines.boot(3, &[CLUSTER]);
+    machines.until("the other cluster serves", || id(3).is_some());
+    let before = id(1);
+    machines.kill(1);
+    machines.boot(1, &[&machines.join(3)]);
+    machines.until("the member serves", || id(1) == before);
+}
+
+#[test]
+fn a_dedicated_controller_stops_when_another_has_taken_its_place() {
+    let machines = Machines::cluster(1, 1);
+    let boot = |machine: usize| {
+        let own = format!("listeners=CONTROLLER://{}", machines.addr(machine));
+        let names = "controller.listener.names=CONTROLLER";
+        let settings = [&machines.join(0), &own, names, "process.roles=controller", "node.id=2"];
+        machines.boot(machine, &settings);
+        machines.until("it runs", || id(machine).is_some());
+        machines.pass(Duration::from_secs(5));
+    };
+    boot(1);
+    machines.kill(1);
+    boot(2);
+    assert!(machines.errors.lock().expect("one thread").is_empty());
+    boot(1);
+    let (code, why) = machines.exit(2);
+    assert!(code == ExitCode::Data && why.contains("has taken the place of node 2"), "{why}");
+    machines.pass(Duration::from_secs(5));
+    assert!(machines.errors.lock().expect("one thread").is_empty());
 }
 
 #[test]

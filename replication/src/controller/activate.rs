@@ -56,8 +56,15 @@ impl Controller {
         let sessions = Sessions::activate(now, image.brokers(), options.node);
         let config = options.config.clone();
         let unborn = image.needs_bootstrap();
-        let mut controller =
-            Self { options, config, image, next, sessions, reports: Reports::default() };
+        let mut controller = Self {
+            options,
+            config,
+            image,
+            next,
+            sessions,
+            reports: Reports::default(),
+            admissions: <_>::default(),
+        };
         controller.reconfigure();
         let mut records = Vec::new();
         if committed.open_transaction().is_some() {

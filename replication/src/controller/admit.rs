@@ -3,7 +3,8 @@
 //! A node is recognised by its address. So a node that repeats its request gets the same id, from
 //! any later controller too, and an empty node at a dead node's address takes that node's place.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use config::listener::host_port;
 use engine::ids::BrokerId;
@@ -33,6 +34,10 @@ pub struct Admitted {
     pub was_registered: bool,
 }
 
+/// When this controller gave each id, within the last session timeout. Such a node shows no other
+/// sign of life until it has formatted its disks.
+pub(super) type Admissions = BTreeMap<BrokerId, Duration>;
+
 impl Applicant {
     /// The value of its [`Note::Member`].
     #[must_use]
@@ -57,6 +62,8 @@ impl Controller {
         replicas: &[BrokerId],
         fetching: &[BrokerId],
     ) -> Decision<Result<Admitted, Refusal>> {
+        let timeout = self.options.session_timeout;
+        self.admissions.retain(|_, at| turn.now < *at + timeout);
         let id = match self.choose_id(turn, applicant, replicas, fetching) {
             Ok(id) => id,
             Err(refusal) => return Decision::unchanged(Err(refusal)),
@@ -67,8 +74,31 @@ impl Controller {
         if applicant.is_new && !was_registered && applicant.broker_address.is_some() {
             notes.push((Note::AwaitsShare(id), Some(SET)));
         }
+        if applicant.is_new {
+            self.admissions.insert(id, turn.now);
+            let of_node = |id| [(Note::Member(id), None), (Note::AwaitsShare(id), None)];
+            notes.extend(self.abandoned(replicas).into_iter().flat_map(of_node));
+        }
         let records = notes.into_iter().filter_map(|(note, value)| note.record(&self.image, value));
         self.decide(records.collect(), Ok(Admitted { id, was_registered }))
+    }
+
+    /// The members that got an id and never came, except the newest. A node that fails after each
+    /// admission, and has a new address at each start, would otherwise add notes without end.
+    fn abandoned(&self, replicas: &[BrokerId]) -> Vec<BrokerId> {
+        let image = &self.image;
+        let members = Note::all(image).filter_map(|(note, _)| match note {
+            Note::Member(id) => Some(id),
+            _ => None,
+        });
+        let has_come = |id: &BrokerId| {
+            image.brokers().get(*id).is_some()
+                || image.controllers().get(*id).is_some()
+                || replicas.contains(id)
+        };
+        let absent = members.filter(|id| !has_come(id) && !self.admissions.contains_key(id));
+        // The highest ids stay, so no id is given twice.
+        absent.collect::<BTreeSet<_>>().into_iter().rev().skip(ABSENT_MAX).collect()
     }
 
     fn choose_id(
@@ -96,7 +126,10 @@ impl Controller {
         let timeout = self.options.session_timeout;
         let is_alive = |id: &&BrokerId| {
             let serves = self.image.brokers().get(**id).is_some_and(|broker| !broker.fenced);
+            let is_arriving = self.admissions.contains_key(*id)
+                && Note::Member(**id).value(&self.image) != Some(address);
             **id == self.options.node
+                || is_arriving
                 || fetching.contains(*id)
                 || serves && self.sessions.is_alive(turn.now, **id, timeout)
         };
@@ -147,5 +180,7 @@ fn used_ids(image: &Image, replicas: &[BrokerId]) -> BTreeSet<BrokerId> {
     used
 }
 
+/// How many nodes that never came keep their ids.
+const ABSENT_MAX: usize = 16;
 /// The longest DNS name with a port, rounded up.
 const ADDRESS_LEN_MAX: usize = 300;

@@ -93,6 +93,7 @@ pub struct Controller {
     next: Offset,
     sessions: Sessions,
     reports: Reports,
+    admissions: admit::Admissions,
 }
 
 /// The current time and the source of randomness for one controller operation.

@@ -24,6 +24,9 @@ pub enum Note {
     /// The broker has joined, and has not had its share of replicas and leaders yet. The note is
     /// written with the id, so the broker may not be registered yet.
     AwaitsShare(BrokerId),
+    /// The node's vote is passing to its new disk. The value is the number of voters before that,
+    /// which the next controller restores if this one fails between the removal and the addition.
+    AwaitsVote(BrokerId),
     /// An operator removed the node from the voters, so it does not become one again by itself.
     NoVote(BrokerId),
     /// The node was removed from the cluster. No joining node gets its id.
@@ -54,9 +57,11 @@ impl Note {
     pub fn node(self) -> Option<BrokerId> {
         match self {
             Self::Joinable | Self::MinIsrChosen => None,
-            Self::Member(id) | Self::AwaitsShare(id) | Self::NoVote(id) | Self::Removed(id) => {
-                Some(id)
-            }
+            Self::Member(id)
+            | Self::AwaitsShare(id)
+            | Self::AwaitsVote(id)
+            | Self::NoVote(id)
+            | Self::Removed(id) => Some(id),
         }
     }
 
@@ -79,6 +84,7 @@ impl Note {
             Self::MinIsrChosen => "odradek.min.isr.chosen".to_owned(),
             Self::Member(id) => format!("odradek.member.{id}"),
             Self::AwaitsShare(id) => format!("odradek.awaits.share.{id}"),
+            Self::AwaitsVote(id) => format!("odradek.awaits.vote.{id}"),
             Self::NoVote(id) => format!("odradek.no.vote.{id}"),
             Self::Removed(id) => format!("odradek.removed.{id}"),
         }
@@ -86,7 +92,8 @@ impl Note {
 
     fn parse(key: &str) -> Option<Self> {
         let id = key.rsplit_once('.')?.1.parse().ok().map(BrokerId);
-        let of_node = [Self::Member, Self::AwaitsShare, Self::NoVote, Self::Removed];
+        let of_node =
+            [Self::Member, Self::AwaitsShare, Self::AwaitsVote, Self::NoVote, Self::Removed];
         let of_node = of_node.into_iter().filter_map(|note| id.map(note));
         of_node.chain([Self::Joinable, Self::MinIsrChosen]).find(|note| note.key() == key)
     }
@@ -95,7 +102,12 @@ impl Note {
 impl Controller {
     /// Sets or deletes a note that has no value of its own.
     pub fn set_note(&mut self, note: Note, is_set: bool) -> Decision<()> {
-        let record = note.record(&self.image, is_set.then_some(SET));
+        self.write_note(note, is_set.then_some(SET))
+    }
+
+    /// Gives a note a value, or deletes it.
+    pub fn write_note(&mut self, note: Note, value: Option<&str>) -> Decision<()> {
+        let record = note.record(&self.image, value);
         self.decide(record.into_iter().collect(), ())
     }
 }
@@ -103,7 +115,8 @@ impl Controller {
 /// The records that note a node as removed, and delete the other notes about it.
 #[must_use]
 pub fn removal(image: &Image, id: BrokerId) -> Vec<MetadataRecord> {
-    let outdated = [Note::Member(id), Note::AwaitsShare(id), Note::NoVote(id)];
+    let outdated =
+        [Note::Member(id), Note::AwaitsShare(id), Note::AwaitsVote(id), Note::NoVote(id)];
     let deleted = outdated.into_iter().filter_map(|note| note.record(image, None));
     Note::Removed(id).record(image, Some(SET)).into_iter().chain(deleted).collect()
 }

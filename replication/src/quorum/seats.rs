@@ -32,6 +32,12 @@ pub fn plan(quorum: &QuorumDescription, image: &Image, now_ms: i64) -> Seating {
     let mut seated: Vec<BrokerId> = quorum.voters.iter().map(|voter| voter.id).collect();
     let is_willing =
         |it: &&ReplicaDescription| !image.is_cordoned(it.id) && !Note::NoVote(it.id).is_set(image);
+    let is_owed = |it: &&ReplicaDescription| {
+        !seated.contains(&it.id) && voters_before(image, it.id) > seated.len()
+    };
+    if let Some(new) = quorum.observers.iter().filter(is_ready).filter(is_willing).find(is_owed) {
+        return Seating { remove: None, add: vec![key(new)] };
+    }
     let rack = |id: BrokerId| -> Option<Arc<str>> { image.brokers().get(id)?.rack.clone() };
     let mut add = Vec::new();
     while seated.len() < VOTERS {
@@ -45,6 +51,22 @@ pub fn plan(quorum: &QuorumDescription, image: &Image, now_ms: i64) -> Seating {
         add.push(key(best));
     }
     Seating { remove: None, add }
+}
+
+/// The nodes whose [`Note::AwaitsVote`] is outdated, because there are as many voters as before.
+#[must_use]
+pub fn settled(quorum: &QuorumDescription, image: &Image) -> Vec<BrokerId> {
+    let awaiting = Note::all(image).filter_map(|(note, _)| match note {
+        Note::AwaitsVote(id) => Some(id),
+        _ => None,
+    });
+    let votes = |id: &BrokerId| quorum.voters.iter().any(|voter| voter.id == *id);
+    awaiting.filter(|id| votes(id) || voters_before(image, *id) <= quorum.voters.len()).collect()
+}
+
+/// How many voters there were before this node's old disk was removed; 0 if it awaits no vote.
+fn voters_before(image: &Image, id: BrokerId) -> usize {
+    Note::AwaitsVote(id).value(image).and_then(|count| count.parse().ok()).unwrap_or(0)
 }
 
 /// The voters that have returned with another disk: each silent voter, with the observer that has

@@ -84,12 +84,15 @@ impl Dev<'_> {
                 self.note(id, &line);
             }
             if let Some((id, status)) = self.exited() {
-                bail!(
-                    "node {id} did not start ({status}): {}",
-                    process::last_words(&self.layout, id)
+                let why = process::last_words(&self.layout, id);
+                let was_removed = why.contains("was removed from the cluster");
+                ensure!(
+                    was_removed && self.running().count() > 0,
+                    "node {id} did not start ({status}): {why}"
                 );
+                say!("Node {id} was removed from the cluster, and stays off.");
             }
-            if self.nodes.iter().all(|node| node.is_ready) {
+            if self.running().all(|(_, node)| node.is_ready) {
                 let deadline = *deadline.get_or_insert_with(|| Instant::now() + VOTERS_TIMEOUT);
                 if self.has_voters() || Instant::now() >= deadline {
                     return Ok(true);
@@ -99,23 +102,32 @@ impl Dev<'_> {
         Ok(false)
     }
 
+    fn running(&self) -> impl Iterator<Item = (u16, &Node)> {
+        (1..).zip(&self.nodes).filter(|(_, node)| node.child.is_some())
+    }
+
+    /// The addresses of the running nodes, with commas between them.
+    fn servers(&self) -> String {
+        self.running().map(|(id, _)| self.layout.address(id)).collect::<Vec<_>>().join(",")
+    }
+
     /// Whether every node knows three voters, if there are so many nodes.
     fn has_voters(&self) -> bool {
-        let servers = self.layout.addresses(None);
+        let servers = self.servers();
         let access =
             Access { servers, client_id: "odradek-dev".to_owned(), security: <_>::default() };
         let knows_three = |facts: &Result<facts::Facts, _>| {
             facts.as_ref().is_ok_and(|facts| facts.quorum.voters.len() >= 3)
         };
-        self.layout.nodes < 3
+        self.running().count() < 3
             || facts::survey(&access, 0, Duration::from_secs(2))
                 .is_ok_and(|survey| survey.has_controller && survey.nodes.values().all(knows_three))
     }
 
     fn introduce(&self) {
-        let servers = self.layout.addresses(None);
+        let servers = self.servers();
         say!("odradek ready on {}\n", servers.replace(',', ", "));
-        for (id, node) in (1..).zip(&self.nodes) {
+        for (id, node) in self.running() {
             let admin = node.admin.as_ref().map(|it| format!("  metrics http://{it}/metrics"));
             let (address, log) = (self.layout.address(id), self.layout.log(id));
             say!("  node {id}  {address}  log {}{}", log.display(), admin.unwrap_or_default());

@@ -3,7 +3,7 @@
 //! ```text
 //! a join address ─ lists ─▶ controllers ─▶ the active one connects back, and gives the id
 //! a leader that calls this node's port ───▶
-//! with --cluster, if nobody responds or calls: a new cluster
+//! with --cluster, if nobody calls, and all join addresses are empty nodes: a new cluster
 //! ```
 
 use std::cell::RefCell;
@@ -11,17 +11,20 @@ use std::pin::pin;
 use std::time::Duration;
 
 use config::Config;
-use config::listener::{ListenerSecurity, is_loopback, parse_server};
+use config::listener::{is_loopback, parse_server};
 use engine::ids::BrokerId;
 use engine::rt::{Instant, Listener, Rt};
 use futures_util::StreamExt;
 use futures_util::future::{Either, select};
 use futures_util::stream::FuturesUnordered;
 use replication::controller::admit::Applicant;
+use wire::client::ClientError;
 use wire::error_code::ErrorCode;
 
+use super::BootError;
 use super::callers::{Caller, Port};
-use super::{BootError, outgoing};
+use super::founding::{self, Founders};
+use super::listeners::{certificates, outgoing};
 use crate::calls::Failure;
 use crate::controller::member::{self, Welcome};
 use crate::core::deadlines::millis;
@@ -65,8 +68,9 @@ pub(super) async fn run(
     else {
         return applying.await;
     };
-    let is_plaintext = own.security == ListenerSecurity::Plaintext;
-    let port = Port { rt: application.rt, listener, name: &own.name, is_plaintext };
+    let (rt, config, name) = (application.rt, application.config, &own.name);
+    let (certificates, claim) = (certificates(rt, config, name).await?, founding::claim(config));
+    let port = Port { rt, listener, name, security: own.security, certificates, claim };
     match select(applying, pin!(port.listen(&caller))).await {
         Either::Left((outcome, _)) => outcome,
         Either::Right((never, _)) => match never {},
@@ -105,6 +109,7 @@ impl<'a> Application<'a> {
         if may_begin && listen_ms > 0 {
             tracing::info!("there is no metadata; listening {listen_ms} ms for a former cluster");
         }
+        let founders = Founders::new(rt, config, CLIENT_ID).await?;
         let mut waiting = self.waiting();
         loop {
             let heard = caller.borrow().clone().filter(|_| config.odradek_cluster);
@@ -117,7 +122,9 @@ impl<'a> Application<'a> {
                 waiting.after(setback).await?;
             } else if rt.now() < begin_at || caller.borrow().is_some() {
                 rt.sleep(AGAIN).await;
-            } else {
+            } else if let Err(why) = founders.agree().await {
+                waiting.after(Setback::Nobody(why)).await?;
+            } else if caller.borrow().is_none() {
                 tracing::info!("beginning a new cluster; other nodes join it with --join");
                 return Ok(config.clone());
             }
@@ -192,7 +199,8 @@ impl<'a> Application<'a> {
                     let others = self.others(welcome.controllers);
                     return Ok(self.config.as_member(id.0, &welcome.cluster_id, &others));
                 }
-                Err(failure) if failure.code == ErrorCode::NOT_CONTROLLER => {}
+                Err(failure)
+                    if matches!(failure.code, ErrorCode::NOT_CONTROLLER | founding::EMPTY) => {}
                 Err(failure) => return Err(self.rejected(at, &failure)),
             }
         }
@@ -240,6 +248,10 @@ impl<'a> Application<'a> {
                 "{by} denies the request; add the user that this node logs in as to super.users \
                  on every node. That node's log names the user"
             ))),
+            founding::EMPTY => Setback::Nobody(format!(
+                "{by} is the controller port of an empty node; --join needs the address at which \
+                 clients reach a running node"
+            )),
             _ => Setback::Later(format!("{by}: {failure}")),
         }
     }
@@ -284,6 +296,14 @@ fn no_response(error: &PeerError) -> Setback {
         PeerError::Unreachable { .. } | PeerError::Silent { .. } => Setback::Nobody(format!(
             "{error}; --join needs the address at which clients reach a running node"
         )),
+        PeerError::Protocol { endpoint, error: ClientError::Length { announced, .. } }
+            if announced.to_be_bytes() == *b"HTTP" =>
+        {
+            Setback::Never(BootError::Join(format!(
+                "{endpoint} responds with HTTP, as a node's admin port does; --join needs the \
+                 address at which clients reach a running node"
+            )))
+        }
         _ => Setback::Later(format!(
             "{error}; if that node needs TLS or a login, start this one with settings from \
              `odradek secure node`"

@@ -3,7 +3,7 @@
 //!
 //! | the log directories | the node |
 //! |---|---|
-//! | remember other controllers, or have a metadata log | takes its id from them, and only checks that `--join` names no other cluster |
+//! | remember other controllers, or have a metadata log | takes its id from them, and warns if `--join` names another cluster. A lone node exits then |
 //! | have neither | [applies](super::apply) for an id, or with `--cluster` begins a cluster if none calls |
 
 use std::pin::pin;
@@ -53,16 +53,16 @@ async fn find_cluster(
         && (!remembered.is_empty() || has_metadata_log(rt, config).await)
     {
         // A lone node that is told to join must not serve its own cluster instead.
-        let must_wait = !config.odradek_cluster && !names_others && !has_joined;
+        let is_lone = !names_others && !has_joined;
         let application = Application::new(rt, &known).await?;
-        let found = check_cluster(&application, &meta, must_wait).await?;
+        let found = check_cluster(&application, &meta, is_lone).await?;
         return Ok(known.as_member(meta.node_id, &meta.cluster_id, &found));
     }
     if names_others && config.odradek_join.is_empty() {
         return Ok(known);
     }
     let port = listeners.get(config.listeners().len());
-    super::open(config, port.map(std::slice::from_ref).unwrap_or_default())?;
+    super::listeners::open(config, port.map(std::slice::from_ref).unwrap_or_default())?;
     apply::run(&Application::new(rt, &known).await?, port).await
 }
 
@@ -89,13 +89,15 @@ async fn has_metadata_log(rt: &Rt, config: &Config) -> bool {
 }
 
 /// Checks that the join addresses belong to this node's own cluster, and returns the other
-/// controllers that they list. Addresses that do not respond are skipped, unless `must_wait`.
+/// controllers that they list. Addresses that do not respond are skipped, unless a lone node
+/// has only `--join`.
 async fn check_cluster(
     application: &Application<'_>,
     meta: &MetaProperties,
-    must_wait: bool,
+    is_lone: bool,
 ) -> Result<Vec<Endpoint>, BootError> {
     let (rt, config) = (application.rt, application.config);
+    let must_wait = is_lone && !config.odradek_cluster;
     let mut waiting = application.waiting();
     loop {
         let looked_up = match select(pin!(application.look_up()), rt.sleep(BRIEFLY)).await {
@@ -115,14 +117,12 @@ async fn check_cluster(
             return Ok(application.others(welcome.controllers));
         }
         let (own, other) = (&meta.cluster_id, &welcome.cluster_id);
-        // The mistake is the other node's then, and must not keep this one from starting.
-        // A lone node lists no controllers, so look for the address that its own had.
-        let beside = Endpoint { host: via.host.clone(), port: via.port.saturating_add(1) };
-        let mut theirs = welcome.controllers.iter().chain([&beside]);
-        if theirs.any(|it| config.bootstrap_servers().contains(it)) {
+        // A join address stays in a service's command for years, and may be reused meanwhile.
+        if !is_lone {
             tracing::warn!(
-                "{via} was a node of this cluster, {own}, but has begun the cluster {other}; stop \
-                 it, empty its log directories, and start it with --join"
+                "the join address {via} belongs to cluster {other}, so it is ignored, and this \
+                 node stays in its own cluster, {own}. If that node has lost its disk, stop it, \
+                 empty its log directories, and start it with --join; otherwise correct --join"
             );
             return Ok(Vec::new());
         }

@@ -2,13 +2,17 @@
 //! theirs at this address.
 //!
 //! A leader sends BeginQuorumEpoch to every silent member, voters without a leader send Vote, and
-//! observers send Fetch. Each of them names its cluster, and none gets a response.
+//! observers send Fetch. Each of them names its cluster, and none gets a response. Only
+//! JoinCluster gets one, which says that this node is [empty](super::founding).
 
 use std::cell::RefCell;
 use std::convert::Infallible;
 use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
+use config::listener::ListenerSecurity;
 use engine::rt::{Listener, Rt, Stream};
 use futures_util::StreamExt;
 use futures_util::future::select;
@@ -20,11 +24,15 @@ use wire::msg::api_versions::{ApiVersion, ApiVersionsResponse};
 use wire::msg::begin_quorum_epoch::BeginQuorumEpochRequest;
 use wire::msg::fetch::FetchRequest;
 use wire::msg::vote::VoteRequest;
+use wire::schema::{self, Message};
 use wire::writer::Writer;
 
+use super::founding;
+use crate::conn::socket::{Secured, Socket};
+use crate::core::certificates::Certificates;
 use crate::peer::Endpoint;
 
-/// What a caller has shown of its cluster. On a secured port that is only its own address.
+/// What a caller has shown of its cluster. On a port with logins that is only its own address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Caller {
     pub(super) from: std::net::IpAddr,
@@ -38,7 +46,10 @@ pub(super) struct Port<'a> {
     pub(super) rt: &'a Rt,
     pub(super) listener: &'a Listener,
     pub(super) name: &'a str,
-    pub(super) is_plaintext: bool,
+    pub(super) security: ListenerSecurity,
+    pub(super) certificates: Option<Arc<Certificates>>,
+    /// This node's [claim](founding::claim) to begin the cluster.
+    pub(super) claim: Option<Endpoint>,
 }
 
 impl Port<'_> {
@@ -47,7 +58,7 @@ impl Port<'_> {
         let serve = |accepted: Option<Stream>| async move {
             let Some(stream) = accepted else { return };
             let hear = async {
-                let Some(caller) = self.hear(&stream).await else { return };
+                let Some(caller) = self.hear(stream).await else { return };
                 let mut best = best.borrow_mut();
                 if caller.leader.is_some() || best.is_none() {
                     *best = Some(caller);
@@ -70,29 +81,37 @@ impl Port<'_> {
     }
 
     /// Reads requests up to the first that names a cluster.
-    async fn hear(&self, stream: &Stream) -> Option<Caller> {
+    async fn hear(&self, stream: Stream) -> Option<Caller> {
         let from = stream.peer_addr().ip();
-        if !self.is_plaintext {
-            // A probe of the port sends nothing.
-            receive(stream, &mut [0]).await?;
-            return Some(Caller { from, cluster_id: None, leader: None });
-        }
+        let socket = match &self.certificates {
+            None => Socket::Plain(stream),
+            Some(own) => {
+                let secured = Secured::accept(stream, own.current(), self.security.name()).await;
+                Socket::Tls(Rc::new(secured.ok()?))
+            }
+        };
         loop {
             let mut length = [0; 4];
-            receive(stream, &mut length).await?;
+            receive(&socket, &mut length).await?;
             let length = usize::try_from(u32::from_be_bytes(length)).ok();
             let mut frame = vec![0; length.filter(|length| *length <= FRAME_BYTES_MAX)?];
-            receive(stream, &mut frame).await?;
+            receive(&socket, &mut frame).await?;
             let mut cur = Cursor::new(&frame);
             let header = RequestHeader::decode(&mut cur).ok()?;
-            if !header.api.supports(header.api_version) {
-                return None;
+            // It would name its cluster only after a login, which this port cannot check yet.
+            if self.security.is_sasl() && header.client_id.is_some_and(is_of_a_node) {
+                return Some(Caller { from, cluster_id: None, leader: None });
             }
-            if header.api != ApiKey::ApiVersions {
-                let (cluster_id, leader) = self.cluster_of(&header, &mut cur)?;
-                return Some(Caller { from, cluster_id: Some(cluster_id), leader });
-            }
-            stream.send(&[&versions(&header)?]).await.ok()?;
+            let response = match header.api {
+                api if !api.supports(header.api_version) => return None,
+                ApiKey::ApiVersions => framed(&header, &versions()),
+                ApiKey::JoinCluster => framed(&header, &founding::response(self.claim.as_ref())),
+                _ => {
+                    let (cluster_id, leader) = self.cluster_of(&header, &mut cur)?;
+                    return Some(Caller { from, cluster_id: Some(cluster_id), leader });
+                }
+            };
+            socket.send(&response?).await.ok()?;
         }
     }
 
@@ -119,27 +138,37 @@ impl Port<'_> {
     }
 }
 
-/// The response to ApiVersions, which offers the requests that name a cluster.
-fn versions(header: &RequestHeader<'_>) -> Option<Vec<u8>> {
+/// Whether a client id is one with which Odradek's and Kafka's nodes call a controller. Tools and
+/// health checks must not keep this node from beginning a cluster.
+fn is_of_a_node(client_id: &str) -> bool {
+    client_id.strip_prefix("raft-client-").unwrap_or(client_id).parse::<i32>().is_ok()
+}
+
+/// The response to ApiVersions, which offers JoinCluster and the requests that name a cluster.
+fn versions() -> ApiVersionsResponse<'static> {
     let offered = [ApiKey::Fetch, ApiKey::ApiVersions, ApiKey::Vote, ApiKey::BeginQuorumEpoch];
     let api_keys = offered.into_iter().map(|key| ApiVersion {
         api_key: key.key(),
         min_version: *key.advertised().start(),
         max_version: *key.advertised().end(),
     });
-    let response = ApiVersionsResponse { api_keys: api_keys.collect(), ..Default::default() };
+    let capabilities = ApiKey::JoinCluster.capability().into_iter().collect();
+    ApiVersionsResponse { api_keys: api_keys.collect(), capabilities, ..Default::default() }
+}
+
+fn framed<'a>(header: &RequestHeader<'_>, response: &impl Message<'a>) -> Option<Vec<u8>> {
     let mut writer = Writer::new();
     let frame = writer.begin_frame();
     header.response().encode(&mut writer, header.api, header.api_version);
-    response.encode(&mut writer, header.api_version).ok()?;
+    schema::encode(response, &mut writer, header.api_version).ok()?;
     writer.end_frame(frame).ok()?;
     Some(writer.into_bytes())
 }
 
 /// Fills the buffer; `None` if the connection ends first.
-async fn receive(stream: &Stream, mut buf: &mut [u8]) -> Option<()> {
+async fn receive(socket: &Socket, mut buf: &mut [u8]) -> Option<()> {
     while !buf.is_empty() {
-        let received = stream.recv(buf).await.ok().filter(|received| *received > 0)?;
+        let received = socket.recv(buf).await.ok().filter(|received| *received > 0)?;
         buf = &mut buf[received..];
     }
     Some(())

@@ -44,15 +44,7 @@ impl World {
 
     /// The voter changes for these voters and observers.
     fn seating(&self, voters: &[ReplicaDescription], observers: &[ReplicaDescription]) -> Seating {
-        let quorum = QuorumDescription {
-            leader: BrokerId(1),
-            epoch: LeaderEpoch(1),
-            high_watermark: None,
-            voters: voters.to_vec(),
-            observers: observers.to_vec(),
-            nodes: Vec::new(),
-        };
-        seats::plan(&quorum, self.controller.image(), NOW_MS)
+        seats::plan(&quorum(voters, observers), self.controller.image(), NOW_MS)
     }
 
     fn added(&self, voters: &[i32], observers: &[i32]) -> Vec<i32> {
@@ -64,6 +56,17 @@ impl World {
     fn defaults_of(&mut self, new: NewTopic) -> (i16, Option<String>) {
         let mut created = self.create(vec![new]).remove(0).result.expect("created");
         (created.replication_factor, created.configs.remove(MIN_ISR))
+    }
+}
+
+fn quorum(voters: &[ReplicaDescription], observers: &[ReplicaDescription]) -> QuorumDescription {
+    QuorumDescription {
+        leader: BrokerId(1),
+        epoch: LeaderEpoch(1),
+        high_watermark: None,
+        voters: voters.to_vec(),
+        observers: observers.to_vec(),
+        nodes: Vec::new(),
     }
 }
 
@@ -141,6 +144,43 @@ fn a_new_disk_replaces_only_a_silent_voter() {
     let Seating { remove, add } = seating(5000);
     assert_eq!(remove.map(|key| key.directory), Some(Uuid([9; 16])));
     assert_eq!(add.iter().map(|key| key.directory).collect::<Vec<_>>(), [World::directory(3)]);
+}
+
+#[test]
+fn a_replacement_that_was_cut_short_restores_five_voters() {
+    let mut world = World::of_members(6, &[]);
+    assert_eq!(world.added(&[1, 2, 3, 4], &[5, 6]), [0; 0]);
+    drop(world.controller.write_note(Note::AwaitsVote(BrokerId(6)), Some("5")));
+    assert_eq!(world.added(&[1, 2, 3, 4], &[5, 6]), [6]);
+    assert_eq!(world.added(&[1, 2, 3, 4, 5], &[6]), [0; 0]);
+    let settled = |voters: &[i32]| {
+        let voters: Vec<_> = voters.iter().map(|id| replica(*id, 0)).collect();
+        seats::settled(&quorum(&voters, &[]), world.controller.image()).len()
+    };
+    assert_eq!([settled(&[1, 2, 3, 4]), settled(&[1, 2, 3, 4, 5]), settled(&[1, 6])], [0, 1, 1]);
+}
+
+#[test]
+fn two_nodes_that_apply_at_once_do_not_get_one_id() {
+    let mut world = World::of_members(1, &[]);
+    let seventh = |host| Applicant { id: Some(BrokerId(7)), ..at(host) };
+    assert_eq!(world.admit(&seventh("a")), Ok(7));
+    assert_eq!(world.admit(&seventh("b")), Err(ErrorKind::DuplicateBrokerRegistration));
+    assert_eq!(world.admit(&seventh("a")), Ok(7));
+    world.now += 2 * SESSION_TIMEOUT;
+    assert_eq!(world.admit(&seventh("b")), Ok(7));
+}
+
+#[test]
+fn nodes_that_never_come_leave_a_bounded_number_of_notes() {
+    let mut world = World::of_members(2, &[]);
+    for id in 3..100 {
+        assert_eq!(world.admit(&at(&format!("pod{id}"))), Ok(id));
+        world.now += 2 * SESSION_TIMEOUT;
+    }
+    let image = world.controller.image();
+    assert_eq!(Note::all(image).filter_map(|(note, _)| note.node()).count(), 2 + 2 * 17);
+    assert!(Note::Member(BrokerId(2)).is_set(image));
 }
 
 #[test]

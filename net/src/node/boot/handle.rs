@@ -1,0 +1,211 @@
+//! What each core starts with, and the handle by which other threads reach the running node.
+
+use std::net::SocketAddr;
+#[cfg(test)]
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::{NodeChannel, ReportRequest};
+use config::Config;
+use engine::rt::{Inbox, InboxSender, MeshPort, inbox, mesh};
+
+#[cfg(test)]
+use crate::api::ApiCore;
+use crate::core::Core;
+use crate::dirs::{Worker, Workers};
+use crate::loggers::Loggers;
+use crate::mesh::Msg;
+use crate::node::adopt::Adoption;
+
+/// A command to a running node from outside.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Control {
+    /// Shut down cleanly: finish requests in flight and close all files.
+    Stop,
+}
+
+/// Reported once a node serves: its addresses, and how long startup took.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ready {
+    /// The cluster's id.
+    pub cluster_id: String,
+    /// Names of the clients' listeners with the addresses that they are bound to.
+    pub listeners: Vec<(String, SocketAddr)>,
+    /// The address of the admin port, if there is one.
+    pub admin: Option<SocketAddr>,
+    /// Partitions served, and partitions that could not be opened.
+    pub partitions: (usize, usize),
+    /// The time from the start of core 0 until the node was ready.
+    pub took: Duration,
+}
+
+/// What one core starts with. Created before the cores start, and moved to its core.
+pub struct CoreStart {
+    pub(super) port: MeshPort<Msg<Core>>,
+    pub(super) role: Role,
+}
+
+pub(super) enum Role {
+    /// What only core 0 starts with.
+    First {
+        config: Config,
+        purpose: Purpose,
+        /// Requests from the admin port.
+        admin_requests: Inbox<ReportRequest>,
+        workers: Workers,
+    },
+    Other(Worker),
+}
+
+/// What a node is started for.
+pub(super) enum Purpose {
+    /// To serve until a shutdown is requested.
+    Serve {
+        control: Inbox<Control>,
+        /// The requests of [`Handle::move_partition`].
+        core_moves: Inbox<u64>,
+        loggers: Option<Arc<dyn Loggers>>,
+        ready: Box<dyn FnOnce(Ready) + Send>,
+        /// A test's hook into the node.
+        #[cfg(test)]
+        probe: Option<Probe>,
+    },
+    /// To adopt partitions, without any listener.
+    Adopt(Adoption),
+}
+
+impl Purpose {
+    pub(super) fn loggers(&self) -> Option<Arc<dyn Loggers>> {
+        match self {
+            Self::Serve { loggers, .. } => loggers.clone(),
+            Self::Adopt(_) => None,
+        }
+    }
+
+    /// Returns when a shutdown is requested.
+    pub(super) async fn stop_requested(&self) {
+        match self {
+            Self::Serve { control, .. } if control.recv().await.is_some() => {}
+            _ => std::future::pending().await,
+        }
+    }
+}
+
+/// A test hook that runs on core 0 once the node serves.
+#[cfg(test)]
+pub(crate) type Probe = Box<dyn FnOnce(Rc<ApiCore>) + Send>;
+
+/// A handle for stopping a running node and requesting its health report, from any thread.
+#[derive(Clone, Debug)]
+pub struct Handle {
+    control: InboxSender<Control>,
+    core_moves: InboxSender<u64>,
+    pub(crate) admin: NodeChannel,
+}
+
+impl Handle {
+    /// Requests a clean shutdown. Repeated calls have no further effect.
+    pub fn stop(&self) {
+        // A full channel already has the request, and a closed one means that the node stopped.
+        drop(self.control.try_send(Control::Stop));
+    }
+
+    /// Requests a move of a partition to another core, whatever the load: a simulation has too little. `draw`
+    /// selects both. Ignored while an earlier request waits.
+    pub fn move_partition(&self, draw: u64) {
+        drop(self.core_moves.try_send(draw));
+    }
+}
+
+/// What each core of a node with `cores` cores starts with. `ready` is called when it serves.
+#[must_use]
+pub fn core_starts(
+    config: Config,
+    cores: usize,
+    ready: impl FnOnce(Ready) + Send + 'static,
+) -> (Vec<CoreStart>, Handle) {
+    core_starts_with(config, cores, None, ready)
+}
+
+/// As [`core_starts`], for a process that lets the node change its log levels.
+#[must_use]
+pub fn core_starts_with(
+    config: Config,
+    cores: usize,
+    loggers: Option<Arc<dyn Loggers>>,
+    ready: impl FnOnce(Ready) + Send + 'static,
+) -> (Vec<CoreStart>, Handle) {
+    let (sender, control) = inbox(CONTROL_CAPACITY);
+    let (mover, core_moves) = inbox(1);
+    let purpose = Purpose::Serve {
+        control,
+        core_moves,
+        loggers,
+        ready: Box::new(ready),
+        #[cfg(test)]
+        probe: None,
+    };
+    with_handle(config, cores, purpose, sender, mover)
+}
+
+/// As [`core_starts_with`], with a hook for tests.
+#[cfg(test)]
+pub(crate) fn core_starts_probed(
+    config: Config,
+    cores: usize,
+    loggers: Option<Arc<dyn Loggers>>,
+    ready: impl FnOnce(Ready) + Send + 'static,
+    probe: Option<Probe>,
+) -> (Vec<CoreStart>, Handle) {
+    let (sender, control) = inbox(CONTROL_CAPACITY);
+    let (mover, core_moves) = inbox(1);
+    let purpose = Purpose::Serve { control, core_moves, loggers, ready: Box::new(ready), probe };
+    with_handle(config, cores, purpose, sender, mover)
+}
+
+fn with_handle(
+    config: Config,
+    cores: usize,
+    purpose: Purpose,
+    control: InboxSender<Control>,
+    core_moves: InboxSender<u64>,
+) -> (Vec<CoreStart>, Handle) {
+    let (sender, admin_requests) = inbox(ADMIN_REQUESTS_CAPACITY);
+    (
+        core_starts_for(config, cores, purpose, admin_requests),
+        Handle { control, core_moves, admin: NodeChannel(sender) },
+    )
+}
+
+/// As [`core_starts`], for a node that adopts partitions and then exits.
+pub(crate) fn core_starts_to_adopt(
+    config: Config,
+    cores: usize,
+    adoption: Adoption,
+) -> Vec<CoreStart> {
+    // There is no admin port, so the sender is dropped.
+    let (_, admin_requests) = inbox(ADMIN_REQUESTS_CAPACITY);
+    core_starts_for(config, cores, Purpose::Adopt(adoption), admin_requests)
+}
+
+fn core_starts_for(
+    config: Config,
+    cores: usize,
+    purpose: Purpose,
+    admin_requests: Inbox<ReportRequest>,
+) -> Vec<CoreStart> {
+    let (workers, others) = Workers::new(cores);
+    let first = Role::First { config, purpose, admin_requests, workers };
+    let roles = std::iter::once(first).chain(others.into_iter().map(Role::Other));
+    let ports = mesh(cores, MESH_CAPACITY);
+    ports.into_iter().zip(roles).map(|(port, role)| CoreStart { port, role }).collect()
+}
+
+/// Capacity of the control channel. Further shutdown requests can be dropped: one is enough.
+const CONTROL_CAPACITY: usize = 4;
+/// The admin port sends one request at a time, but may abandon one after a timeout.
+const ADMIN_REQUESTS_CAPACITY: usize = 2;
+/// Capacity of the channel between two cores: enough for the messages between two polls of a busy core.
+const MESH_CAPACITY: usize = 1024;

@@ -1,0 +1,137 @@
+//! Binds and opens a node's listeners, and loads the certificates and keys of its connections.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::Config;
+use config::client::ClientSecurity;
+use config::listener::Advertised;
+use engine::rt::{Listener, Rt};
+
+use super::BootError;
+use crate::core::certificates::{Certificates, Outgoing};
+use crate::core::node::Listening;
+use crate::core::token_keys::TokenKeys;
+
+/// Loads the credentials that this node presents to other nodes.
+pub(super) async fn outgoing(
+    rt: &Rt,
+    settings: &ClientSecurity,
+    to: &'static str,
+) -> Result<Arc<Outgoing>, BootError> {
+    let settings = settings.clone();
+    let loaded = rt.blocking(move || Outgoing::load(&settings)).await;
+    let loaded = loaded.unwrap_or_else(|panicked| Err(panicked.to_string()));
+    let failed = |reason| BootError::Tls { listener: format!("connections to {to}"), reason };
+    Ok(Arc::new(loaded.map_err(failed)?))
+}
+
+/// Binds every listener, so that a busy port is found before anything is written.
+pub(super) async fn bind(rt: &Rt, config: &Config) -> Result<Vec<Listener>, BootError> {
+    let mut bound = Vec::new();
+    for listener in config.listeners().iter().chain(config.controller_listeners()) {
+        let failed = |reason: String| BootError::Bind { listener: listener.to_string(), reason };
+        let addresses = rt.resolve(listener.bind_host(), listener.port).await.map_err(failed)?;
+        let addr = addresses[0];
+        let backlog = config.socket_listen_backlog_size;
+        let socket = listen_on(rt, addr, backlog).await;
+        bound.push(socket.map_err(|error| failed(error.to_string()))?);
+    }
+    // In a cluster, the port refuses connections until this node serves. Clients then go to other
+    // brokers, and the controller sees that the previous process has exited.
+    if config.is_only_controller() && !config.is_joinable() {
+        open(config, &bound)?;
+    }
+    Ok(bound)
+}
+
+/// Makes bound listeners accept connections.
+pub(super) fn open(config: &Config, bound: &[Listener]) -> Result<(), BootError> {
+    for listener in bound {
+        listener.open().map_err(|error| {
+            let port = listener.local_addr().port();
+            let mut all = config.listeners().iter().chain(config.controller_listeners());
+            let named = all.find(|known| known.port == port).map(ToString::to_string);
+            let listener = named.unwrap_or_else(|| listener.local_addr().to_string());
+            BootError::Bind { listener, reason: error.to_string() }
+        })?;
+    }
+    Ok(())
+}
+
+/// Binds an address, with retries: the kernel tears io_uring down after the process exits, so a
+/// node that was just killed may hold its port for a few more milliseconds.
+async fn listen_on(rt: &Rt, addr: SocketAddr, backlog: u32) -> io::Result<Listener> {
+    let give_up = rt.now() + BIND_TIMEOUT;
+    loop {
+        match rt.bind(addr, backlog) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && rt.now() < give_up => {
+                rt.sleep(BIND_RETRY).await;
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+/// Loads the listeners' certificates and keys. Ports are the bound ones, or the configured ones if
+/// nothing was bound.
+pub(super) async fn listening(
+    rt: &Rt,
+    config: &Config,
+    configured: &[config::listener::Listener],
+    advertised: &[Advertised],
+    bound: &[Listener],
+) -> Result<Vec<Listening>, BootError> {
+    let (mut certificates, mut token_keys) = (Vec::new(), Vec::new());
+    for listener in configured {
+        token_keys.push(keys_of_tokens(rt, config, &listener.name).await?);
+        certificates.push(self::certificates(rt, config, &listener.name).await?);
+    }
+    let secured = certificates.into_iter().zip(token_keys);
+    let all = configured.iter().zip(advertised).zip(secured).enumerate();
+    let listening = all.map(|(index, ((listener, advertised), (tls, token_keys)))| Listening {
+        name: listener.name.clone(),
+        security: listener.security,
+        tls,
+        logins: config.logins(&listener.name).cloned().map(Arc::new),
+        token_keys,
+        advertised_host: advertised.host.clone(),
+        advertised_port: advertised
+            .port_or(bound.get(index).map_or(listener.port, |bound| bound.local_addr().port())),
+    });
+    Ok(listening.collect())
+}
+
+/// Loads a listener's certificates, if it has TLS.
+pub(super) async fn certificates(
+    rt: &Rt,
+    config: &Config,
+    listener: &str,
+) -> Result<Option<Arc<Certificates>>, BootError> {
+    let Some(tls) = config.tls(listener).cloned() else { return Ok(None) };
+    let name = listener.to_owned();
+    let loaded = rt.blocking(move || Certificates::load(&name, &tls)).await;
+    let loaded = loaded.unwrap_or_else(|panicked| Err(panicked.to_string()));
+    let failed = |reason| BootError::Tls { listener: listener.to_owned(), reason };
+    Ok(Some(Arc::new(loaded.map_err(failed)?)))
+}
+
+/// Loads a listener's OAuth signing keys, if it offers OAUTHBEARER.
+async fn keys_of_tokens(
+    rt: &Rt,
+    config: &Config,
+    listener: &str,
+) -> Result<Option<Arc<TokenKeys>>, BootError> {
+    let oauth = config.logins(listener).and_then(|logins| logins.oauth.clone());
+    let Some(oauth) = oauth else { return Ok(None) };
+    let (name, now) = (listener.to_owned(), rt.now());
+    let loaded = rt.blocking(move || TokenKeys::load(&name, &oauth, now)).await;
+    let loaded = loaded.unwrap_or_else(|panicked| Err(panicked.to_string()));
+    let failed = |reason| BootError::TokenKeys { listener: listener.to_owned(), reason };
+    Ok(Some(Arc::new(loaded.map_err(failed)?)))
+}
+
+const BIND_TIMEOUT: Duration = Duration::from_secs(2);
+const BIND_RETRY: Duration = Duration::from_millis(10);

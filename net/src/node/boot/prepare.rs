@@ -1,0 +1,91 @@
+//! The part of a start before the other cores begin: all checks, and then the first change on disk.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI16};
+
+use config::Config;
+use engine::ids::BrokerId;
+use engine::rt::{Listener, Rt};
+use futures_util::future::{Either, select};
+
+use super::listeners::{listening, outgoing};
+use super::{BootError, Purpose, arrive, cluster_id};
+use crate::api;
+use crate::controller::check;
+use crate::core::busyness::Busyness;
+use crate::core::certificates::Outgoing;
+use crate::core::node::{Listening, Node};
+use crate::dirs::{Dirs, Found, Workers, controllers};
+use crate::quorum::replay::Checked;
+
+/// Locks the log directories, and builds the state that all cores share.
+pub(super) async fn prepare(
+    rt: &Rt,
+    config: Config,
+    purpose: &Purpose,
+    listeners: &[Listener],
+    workers: Workers,
+) -> Result<(Arc<Node>, Dirs, Checked), BootError> {
+    let config = arrive::arrive(rt, config, purpose, listeners).await?;
+    let (clients, controllers) = listeners.split_at(listeners.len().min(config.listeners().len()));
+    let listening =
+        listening(rt, &config, config.listeners(), config.advertised(), clients).await?;
+    let (own, advertised) = (config.controller_listeners(), config.controller_advertised());
+    let controller_listeners = self::listening(rt, &config, own, advertised, controllers).await?;
+    let to_brokers = outgoing(rt, config.to_brokers(), "other brokers").await?;
+    let to_controllers = outgoing(rt, config.to_controllers(), "controllers").await?;
+    let (dirs, checked) =
+        take_directories(rt, &config, purpose, &listening, &to_controllers, &workers).await?;
+    let node = Arc::new(Node {
+        id: BrokerId(config.node_id),
+        cluster_id: dirs.cluster_id.clone(),
+        apis: api::KEYS,
+        kraft_version: AtomicI16::new(checked.kraft_version),
+        decides_alone: AtomicBool::new(checked.is_alone),
+        session_has_expired: AtomicBool::new(false),
+        cores: workers.cores(),
+        busyness: Busyness::new(workers.cores()),
+        listeners: listening,
+        controller_listeners,
+        loggers: purpose.loggers(),
+        dirs: dirs.contents.clone(),
+        metadata_dir: dirs.metadata,
+        to_brokers,
+        to_controllers,
+        accounts: Default::default(),
+        probes: Default::default(),
+        config,
+    });
+    Ok((node, dirs, checked))
+}
+
+/// Runs all checks that could prevent this start, and then locks and formats the log directories.
+async fn take_directories(
+    rt: &Rt,
+    config: &Config,
+    purpose: &Purpose,
+    listening: &[Listening],
+    to_controllers: &Arc<Outgoing>,
+    workers: &Workers,
+) -> Result<(Dirs, Checked), BootError> {
+    let mut found = Found::inspect(rt, config, workers).await?;
+    let checked = check::check(rt, config, listening, &found).await?;
+    let is_voter = config.roles().controller && !config.voters().is_empty();
+    if !checked.is_alone && found.is_new() && (!is_voter || found.cluster_id().is_none()) {
+        let requesting = pin!(cluster_id::cluster_id(rt, config, to_controllers, is_voter));
+        match select(requesting, pin!(purpose.stop_requested())).await {
+            Either::Left((cluster_id, _)) => found.join(cluster_id?)?,
+            Either::Right(_) => return Err(BootError::Stopped),
+        }
+    }
+    // All checks have passed, and nothing on disk has been changed yet.
+    let dirs = found.take(rt, config, workers).await?;
+    // Before there is a metadata log, or the next start could take this node for a lone one.
+    let others = config.bootstrap_servers();
+    let has_joined = config.is_joinable() && !config.is_only_controller();
+    if has_joined && controllers::read(rt, config.log_dirs()).await.is_none() {
+        controllers::write(rt, &dirs.contents, others).await.map_err(BootError::Metadata)?;
+    }
+    Ok((dirs, checked))
+}

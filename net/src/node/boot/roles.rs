@@ -1,0 +1,76 @@
+//! Starts a node's roles on core 0: its replica of the metadata log, its controller and its broker.
+
+use std::pin::pin;
+use std::rc::Rc;
+
+use futures_util::future::{Either, select};
+
+use super::BootError;
+use crate::api::ApiCore;
+use crate::broker::Broker;
+use crate::controller::ActiveController;
+use crate::controller::term::Terms;
+use crate::dirs::{Dirs, random_id};
+use crate::quorum::MetadataReplica;
+use crate::quorum::replay::Checked;
+
+/// The components that exist once per node, and run on core 0.
+pub(crate) struct Roles {
+    pub(crate) replica: Rc<MetadataReplica>,
+    pub(crate) broker: Rc<Broker>,
+}
+
+impl Roles {
+    /// Opens the metadata log, leads or follows it, and joins the cluster as a broker. When this
+    /// returns, every core serves its partitions.
+    pub(super) async fn begin(
+        core: &Rc<ApiCore>,
+        dirs: &Dirs,
+        checked: Checked,
+    ) -> Result<Self, BootError> {
+        let incarnation = random_id(&core.rt);
+        let (replica, removed, wanted) =
+            MetadataReplica::start(&core.quorum, dirs, checked).await?;
+        core.quorum.replica.begin(&replica);
+        let roles = core.node.config.roles();
+        let mut terms = match roles.controller {
+            true => Some(Terms::new(&core.controller, &replica, dirs, incarnation).await?),
+            false => None,
+        };
+        let mut first = None;
+        if replica.is_alone()
+            && let Some(terms) = &terms
+        {
+            first = Some(ActiveController::become_active(terms).await?);
+        } else {
+            replica.follow_others();
+            // Run the controller now: this node may be elected, and its broker needs a leader.
+            if let Some(terms) = terms.take() {
+                core.rt.spawn("controller", terms.serve(None)).detach();
+            }
+        }
+        if !roles.broker {
+            let broker =
+                Broker::start_controller_only(&core.broker, &replica, dirs, wanted, incarnation)
+                    .await;
+            if let Some(terms) = terms {
+                first.iter().for_each(ActiveController::start_timers);
+                core.rt.spawn("controller", terms.serve(first)).detach();
+            }
+            return Ok(Self { replica, broker });
+        }
+        if first.is_none() {
+            replica.catch_up().await?;
+        }
+        let starting = Broker::start(&core.broker, &replica, dirs, &removed, wanted, incarnation);
+        let broker = match select(pin!(starting), pin!(replica.failed())).await {
+            Either::Left((broker, _)) => broker?,
+            Either::Right((why, _)) => return Err(why),
+        };
+        if let Some(terms) = terms {
+            first.iter().for_each(ActiveController::start_timers);
+            core.rt.spawn("controller", terms.serve(first)).detach();
+        }
+        Ok(Self { replica, broker })
+    }
+}
