@@ -153,6 +153,9 @@ fn a_new_user_has_a_safe_cluster_at_once() {
     assert_eq!(read, ["one", "two"]);
     boss(&["topic", "create", "safe"], "");
     assert!(boss(&["config", "describe", "--topic", "safe"], "").contains("min.insync.replicas"));
+    let controller = format!("{}:{}", nodes[0], port[1].parse::<u16>().expect("a port") + 1);
+    let at_controller = ["--bootstrap-server", &controller, "--command-config", &admin];
+    odradek(&[&["node", "list"], &at_controller[..]].concat(), None, "").expect_success();
     // The quorum is dynamic, and the fourth node fills the place.
     let voters = || {
         let said = boss(&["quorum", "describe"], "");
@@ -162,6 +165,11 @@ fn a_new_user_has_a_safe_cluster_at_once() {
     eventually("three nodes vote", LIMIT, || (voters() == [1, 2, 3]).then_some(()));
     boss(&["quorum", "remove", "2"], "");
     eventually("the fourth node votes", LIMIT, || (voters() == [1, 3, 4]).then_some(()));
+
+    drop(brokers);
+    let brief = ["odradek.cluster.listen.ms=0"];
+    let said = does_not_join(&dir, nodes[0], &brief);
+    assert!(said.contains("may have this node's former cluster"), "{said}");
 }
 
 /// The node has the admin's password and trusts the cluster's CA, but another CA has signed its own
@@ -170,16 +178,23 @@ fn does_not_join_with_a_foreign_certificate(dir: &Path, node: &str) {
     let home = broker::home();
     let other = home.path().join("other").display().to_string();
     odradek(&["secure", "init", &other, node], None, "").expect_success();
+    does_not_join(dir, node, &[&format!("ssl.keystore.location={other}/{node}.pem")]);
+}
+
+/// Starts a node with an empty disk, and returns why it gives up.
+fn does_not_join(dir: &Path, node: &str, settings: &[&str]) -> String {
+    let home = broker::home();
     let mut command = Command::new(binary());
     command.arg("serve").arg("--data").arg(broker::data_of(&home));
-    let foreign = format!("ssl.keystore.location={other}/{node}.pem");
-    let brief =
-        ["initial.broker.registration.timeout.ms=1500", "odradek.admin.listener=", &foreign];
-    for setting in settings_of(dir, node).iter().map(String::as_str).chain(brief) {
+    let brief = ["initial.broker.registration.timeout.ms=1500", "odradek.admin.listener="];
+    for setting in
+        settings_of(dir, node).iter().map(String::as_str).chain([&brief, settings].concat())
+    {
         command.args(["--set", setting]);
     }
     let said = process::run(command, b"", LIMIT).expect_failure();
     assert!(said.contains("cannot join the cluster") && !broker::data_of(&home).exists(), "{said}");
+    said
 }
 
 /// `odradek perf` sets up TLS by itself for the brokers that it starts.

@@ -56,7 +56,10 @@ fn found(dir: &Path) -> Result<(PathBuf, String)> {
     // Every client needs it, and it holds no secret.
     fs::set_permissions(dir.join(CA), Permissions::from_mode(0o644))?;
     let password = random_text();
-    write(&dir.join(ADMIN), &settings::admin(&dir.join(CA), &password), true)?;
+    let (own_key, issuer) = (new_key()?, Issuer::from_ca_cert_pem(&authority.pem(), key)?);
+    let own = admin_certificate()?.signed_by(&own_key, &issuer)?;
+    let admin = settings::admin(&dir.join(CA), &password, &own_key.serialize_pem(), &own.pem());
+    write(&dir.join(ADMIN), &admin, true)?;
     Ok((dir, password))
 }
 
@@ -78,20 +81,24 @@ fn adopt(dir: &Path, server: &str, port: u16) -> Result<()> {
         }
     }
     let (admin, shown) = (dir.join(ADMIN), dir.display());
+    let secured = host_port(&first.host, first.port);
     println!(
         "\nGive each node its own files and ca.pem in the same place. Then restart one node after the other, in\n\
          three rounds, each from its present working directory and without its present options:\n\n  \
          odradek serve --config {shown}/round-1/node-ID.properties    opens the new listeners\n  \
          odradek serve --config {shown}/round-2/node-ID.properties    makes the nodes use them\n  \
          odradek serve --config {shown}/round-3/node-ID.properties    closes the old ones\n\n\
+         Before each restart, and after it:\n\n  \
+         odradek node may-stop ID --bootstrap-server {server}\n  \
+         odradek status --wait --bootstrap-server {server}\n\n\
+         In round 3, give these two --bootstrap-server {secured} --command-config {shown}/{ADMIN}\n\n\
          Before round 3, create users and ACLs, and move all clients to the new addresses:\n"
     );
     for node in &nodes {
         println!("  node {}: {}", node.id, host_port(&node.host, node.port));
     }
-    let server = host_port(&first.host, first.port);
     println!(
-        "\n  odradek user set alice --bootstrap-server {server} --command-config {}",
+        "\n  odradek user set alice --bootstrap-server {secured} --command-config {}",
         admin.display()
     );
     println!("\nClients need {}. Keep {CA_KEY} where no broker is.", dir.join(CA).display());
@@ -208,6 +215,17 @@ fn certificate(node: &str) -> Result<CertificateParams> {
     params.use_authority_key_identifier_extension = true;
     named(&mut params, node);
     for_days(&mut params, NODE_DAYS);
+    Ok(params)
+}
+
+/// It serves no listener, so no node can run with it. Nothing renews it, so it lasts as the CA does.
+fn admin_certificate() -> Result<CertificateParams> {
+    let mut params = CertificateParams::new(Vec::new())?;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    params.use_authority_key_identifier_extension = true;
+    named(&mut params, "admin");
+    for_days(&mut params, CA_DAYS);
     Ok(params)
 }
 

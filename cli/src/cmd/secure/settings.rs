@@ -5,7 +5,10 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use config::listener::{host_port, parse_server};
+use security::client::random_bytes;
 
 /// What a node's settings refer to.
 pub(super) struct Files<'a> {
@@ -21,12 +24,15 @@ pub(super) struct Files<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Place {
     Alone,
-    /// It joins the nodes at these addresses. The first node begins the cluster if there is none.
+    /// It joins the nodes at these addresses. The first node begins the cluster if they are all
+    /// empty.
     Joins {
         others: Vec<String>,
         is_first: bool,
         /// `None` lets the controller choose, for a cluster whose ids were given that way.
         node_id: Option<i32>,
+        /// `None` for a cluster that was adopted, or has grown from one node.
+        cluster_id: Option<String>,
     },
     /// It is a broker of a cluster with static voters, for which earlier releases wrote settings.
     Static {
@@ -45,9 +51,17 @@ pub(super) fn cluster(nodes: &[String], port: u16) -> Result<Vec<Place>> {
         (1..u16::MAX).contains(&port),
         "--port must be from 1 to 65534, not {port}: controllers listen on the next port"
     );
+    let cluster_id = Some(URL_SAFE_NO_PAD.encode(random_bytes()));
     let place = |(id, own): (i32, &String)| {
         let others = nodes.iter().filter(|node| *node != own).map(|node| host_port(node, port));
-        Place::Joins { others: others.collect(), is_first: id == 1, node_id: Some(id) }
+        // The cluster begins once the first three nodes run.
+        let others = others.take(if id == 1 { 2 } else { usize::MAX }).collect();
+        Place::Joins {
+            others,
+            is_first: id == 1,
+            node_id: Some(id),
+            cluster_id: cluster_id.clone(),
+        }
     };
     Ok((1..).zip(nodes).map(place).collect())
 }
@@ -89,7 +103,8 @@ pub(super) fn next_place(dir: &Path) -> Result<(Place, Option<u16>)> {
         None if files.iter().any(joins) => {
             let others = addresses.iter().map(|(host, port)| host_port(host, *port));
             let node_id = highest.map(|id| id.saturating_add(1));
-            Place::Joins { others: others.collect(), is_first: false, node_id }
+            let cluster_id = files.iter().find_map(|file| file.get("cluster.id")).cloned();
+            Place::Joins { others: others.collect(), is_first: false, node_id, cluster_id }
         }
         None => Place::Alone,
     };
@@ -119,8 +134,12 @@ fn read_all(dir: &Path) -> Result<Vec<Values>> {
 pub(super) fn server(files: &Files<'_>, port: u16, place: &Place) -> String {
     let cluster = match place {
         Place::Alone => String::new(),
-        Place::Joins { others, is_first, node_id } => format!(
-            "\n{}# As with --join. The controller listens on the next port.\nodradek.join={}\n{}",
+        Place::Joins { others, is_first, node_id, cluster_id } => format!(
+            "\n{}{}\
+             process.roles=broker,controller\n\
+             # As with --join. The controller listens on the next port.\n\
+             odradek.join={}\n{}",
+            cluster_id.as_ref().map(|id| format!("cluster.id={id}\n")).unwrap_or_default(),
             node_id.map(|id| format!("node.id={id}\n")).unwrap_or_default(),
             others.join(","),
             if *is_first { BEGINS } else { "" }
@@ -172,7 +191,7 @@ pub(super) fn controller_login(files: &Files<'_>, listener: &str) -> String {
     let prefix = format!("listener.name.{}", listener.to_ascii_lowercase());
     format!(
         "\n\
-         # Only nodes reach controllers: with their certificate, and as the admin.\n\
+         # Only nodes and the admin reach controllers: with a certificate, and as the admin.\n\
          sasl.mechanism.controller.protocol=PLAIN\n\
          {prefix}.ssl.client.auth=required\n\
          {prefix}.sasl.enabled.mechanisms=PLAIN\n\
@@ -187,15 +206,22 @@ fn login(Files { password, .. }: &Files<'_>) -> String {
     )
 }
 
-/// The contents of the admin's client properties file.
-pub(super) fn admin(ca: &Path, password: &str) -> String {
+/// The contents of the admin's client properties file. The key and the certificate are in it, so
+/// that it needs no other file than the CA's.
+pub(super) fn admin(ca: &Path, password: &str, key: &str, certificate: &str) -> String {
     format!(
         "security.protocol=SASL_SSL\n\
          ssl.truststore.type=PEM\n\
          ssl.truststore.location={}\n\
          sasl.mechanism=PLAIN\n\
-         sasl.jaas.config={PLAIN} required username=\"admin\" password=\"{password}\";\n",
-        escaped(&ca.display().to_string())
+         sasl.jaas.config={PLAIN} required username=\"admin\" password=\"{password}\";\n\
+         # Controller listeners demand a certificate.\n\
+         ssl.keystore.type=PEM\n\
+         ssl.keystore.key={}\n\
+         ssl.keystore.certificate.chain={}\n",
+        escaped(&ca.display().to_string()),
+        escaped(key.trim()),
+        escaped(certificate.trim())
     )
 }
 
@@ -205,8 +231,7 @@ pub(super) fn escaped(value: &str) -> String {
 }
 
 const BEGINS: &str = "\
-    # Delete the next line once the cluster runs. With it, this node begins a second cluster if its\n\
-    # disk is empty while all other nodes are down.\n\
+    # This node begins the cluster, but only if it and all the nodes above have empty disks.\n\
     odradek.cluster=true\n";
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
@@ -242,7 +267,11 @@ mod tests {
         let config = written(home.path(), "d.example", &fourth).build().expect("valid");
         assert_eq!((config.odradek_cluster, config.join_addresses().len()), (false, 3));
         assert_eq!((config.node_id, port), (4, Some(7000)));
+        let of_first = &read_all(home.path()).expect("read")[0]["cluster.id"];
+        assert_eq!(config.cluster_id.as_ref(), Some(of_first));
         assert!(cluster(&names, u16::MAX).is_err());
+        let five = cluster(&["a", "b", "c", "d", "e"].map(str::to_owned), 7000).expect("a cluster");
+        assert!(matches!(&five[0], Place::Joins { others, .. } if *others == ["b:7000", "c:7000"]));
     }
 
     #[test]
