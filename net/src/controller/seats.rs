@@ -8,7 +8,6 @@ use replication::controller::notes::Note;
 use replication::image::{Image, LevelRange};
 use replication::quorum::seats::{self, Seating};
 use replication::quorum::{ReplicaKey, Voter, VoterChange};
-use wire::error_code::ErrorCode;
 
 use super::ActiveController;
 use super::voters::endpoint;
@@ -116,12 +115,6 @@ impl ActiveController {
         if seats::lost_votes(&quorum, self.core.rt.wall_ms()).any(|(it, _)| it.id == old.id) {
             self.seats_held_until.set(monotonic(&self.core) + HOLD);
         }
-    }
-
-    async fn write_note(&self, note: Note, value: Option<String>) -> Result<(), Failure> {
-        let written =
-            self.propose_only(move |controller, _| controller.write_note(note, value.as_deref()));
-        written.await.map_err(|_| Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER))
     }
 }
 

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use replication::controller::notes::Note;
+use replication::controller::notes::{Note, SET};
 use replication::image::LevelRange;
 use replication::quorum::{ReplicaKey, Voter, VoterChange, VoterEndpoint, VoterRefusal};
 use wire::error_code::ErrorCode;
@@ -85,8 +85,18 @@ impl ActiveController {
         if changes != Ok(true) {
             return Ok(());
         }
-        let noted = self.propose_only(move |controller, _| controller.set_note(note, is_set)).await;
-        noted.map_err(|_| Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER))
+        self.write_note(note, is_set.then(|| SET.to_owned())).await
+    }
+
+    /// Gives a note a value or deletes it, and waits for the commit.
+    pub(super) async fn write_note(
+        &self,
+        note: Note,
+        value: Option<String>,
+    ) -> Result<(), Failure> {
+        let written =
+            self.propose_only(move |controller, _| controller.write_note(note, value.as_deref()));
+        written.await.map_err(|_| Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER))
     }
 
     /// Writes a voter change to the metadata log, between the controller's own records. Returns `None` if
