@@ -132,9 +132,10 @@ impl Application {
         assert!(doubled == 0 || self.client == Client::Kafkajs, "{name} wrote {doubled} twice");
         println!(
             "{name}: {} records, no error, none lost or reordered, {doubled} written twice, {} read \
-             twice",
+             twice, {} automatic commits put off",
             history.acked.len(),
-            history.read_again
+            history.read_again,
+            history.commits_put_off
         );
     }
 

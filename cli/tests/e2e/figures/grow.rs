@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 use super::application::{Application, Client, Load};
 use super::{Cluster, is_wanted};
 use crate::kill_brokers::{percentiles, rounds};
+use crate::support::client::LIMIT;
+use crate::support::{eventually, process};
 
 const CLIENTS: [Client; 3] = [Client::QuickLibrdkafka, Client::Librdkafka, Client::Java];
 /// How long a killed node stays away after the clients have resumed. Pauses that begin later than
@@ -28,7 +30,12 @@ fn one_node_becomes_three_of_which_any_may_die() {
     cluster.join();
     cluster.join();
     for client in CLIENTS {
-        cluster.run(&format!("topic alter {} --replication-factor 3", client.name()));
+        let alter = format!("topic alter {} --replication-factor 3", client.name());
+        let altered = eventually("the new nodes have their share", LIMIT, || {
+            let finished = process::run(cluster.command(&alter), b"", LIMIT);
+            (!finished.err.contains("another plan is under way")).then_some(finished)
+        });
+        altered.expect_success();
     }
     cluster.wait_for_redundancy();
     println!("one node became three in {:.1?}", began.elapsed());

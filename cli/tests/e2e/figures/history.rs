@@ -18,6 +18,8 @@ pub(super) struct History {
     pub(super) positions: Log,
     /// How often the consumer got an offset again, as it may after a rebalance.
     pub(super) read_again: usize,
+    /// How many automatic commits came while the coordinator moved.
+    pub(super) commits_put_off: usize,
     pub(super) errors: Vec<String>,
     /// How many records the producer has sent, once it has ended.
     pub(super) total: Option<usize>,

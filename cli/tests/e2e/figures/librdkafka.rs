@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
-use rdkafka::error::RDKafkaErrorCode::{AllBrokersDown, BrokerTransportFailure};
+use rdkafka::error::RDKafkaErrorCode::{
+    AllBrokersDown, BrokerTransportFailure, CoordinatorLoadInProgress, NoOffset, NotCoordinator,
+};
 use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
@@ -122,10 +124,12 @@ impl ProducerContext for Shared {
 
 impl ConsumerContext for Shared {
     fn commit_callback(&self, result: KafkaResult<()>, _: &TopicPartitionList) {
-        if let Err(error) = result
-            && error.rdkafka_error_code() != Some(rdkafka::error::RDKafkaErrorCode::NoOffset)
-        {
-            self.lock().errors.push(format!("commit: {error}"));
+        let Err(error) = result else { return };
+        match error.rdkafka_error_code() {
+            Some(NoOffset) => {}
+            // The group's coordinator has moved, and the next automatic commit makes up for this one.
+            Some(CoordinatorLoadInProgress | NotCoordinator) => self.lock().commits_put_off += 1,
+            _ => self.lock().errors.push(format!("commit: {error}")),
         }
     }
 }
