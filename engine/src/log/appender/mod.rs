@@ -455,6 +455,9 @@ impl Appender {
             }
             tracing::error!(log = &*self.log, %error, "log failed and no longer serves reads or writes");
             self.cx.metrics.logs_failed.inc();
+            if let Some(slot) = self.slot.as_ref().filter(|_| state.journaled > state.synced) {
+                slot.journal.stop_appends(&error);
+            }
             state.failed = Some(Box::new(error));
             self.cx.dirty.remove(state.end - state.written);
         }

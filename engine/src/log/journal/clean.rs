@@ -88,12 +88,19 @@ impl Journal {
         Ok(())
     }
 
-    /// Keeps a half for the next start to replay, and has the appends of all cores bypass the journal.
-    fn block(self: &Rc<Self>, index: usize, error: &LogError) {
-        if self.shared.block() {
+    /// Has the appends of all cores bypass the journal, because a failed log has records only here. The sooner,
+    /// the more room is left for cancelling entries.
+    pub(in crate::log) fn stop_appends(&self, error: &LogError) {
+        if self.shared.stage() == Stage::Ready && self.shared.block() {
             let path = self.path.display();
             tracing::error!(%path, %error, "the commit journal keeps the records of a failed partition until a restart, appends continue without it");
+            self.work.raise();
         }
+    }
+
+    /// Keeps a half for the next start to replay.
+    fn block(self: &Rc<Self>, index: usize, error: &LogError) {
+        self.stop_appends(error);
         self.state.borrow_mut().halves[index].cleaning = false;
         self.request(Request::Blocked { half: index });
     }

@@ -364,6 +364,25 @@ fn a_failed_log_does_not_keep_other_logs_from_being_truncated() {
 }
 
 #[test]
+fn appends_leave_the_journal_to_cancelling_entries_as_soon_as_a_log_fails() {
+    let node = Node::new(8, 4);
+    let cores = node.warm(2);
+    node.each(&cores, async |core| core.append_to_all(100).await);
+    node.each(&cores[..1], async |core| core.logs[0].1.fail("its disk failed"));
+    // More bytes than the journal holds, without a pause in which a half would be cleaned.
+    let commits = sum(&cores, |metrics| metrics.journal_commits.get());
+    node.each(&cores, async |core| {
+        for _ in 0..80 {
+            core.append(&core.logs[1], 30_000).await;
+        }
+        core.rewrite(&core.logs[1]).await;
+    });
+    // A core notices it with its next frame.
+    assert!(sum(&cores, |metrics| metrics.journal_commits.get()) <= commits + 2);
+    node.crash_and_check(Crash::PowerLoss);
+}
+
+#[test]
 fn a_blocked_journal_is_not_emptied_by_the_cores_that_close_it() {
     let (node, cores) = with_a_failed_log(3, 3);
     node.each(&cores, async |core| drop(core.kit.dir.close_journal().await));
