@@ -145,6 +145,8 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             // The core polls its sockets and disks only when no task can run. If all connections with a
             // backlog of requests could, every step of other clients would wait for a request of each.
             let _turn = match &self.next {
+                // Producers with `acks=all` would wait with a follower.
+                Some(_) if self.conn.of_replica.get() => None,
                 Some(next) if next.order() != Order::Pipelined && self.lane.is_empty() => {
                     Some(self.core.turn.acquire(1).await)
                 }
