@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::ids::PartitionId;
 use engine::log::dir::LogDir;
@@ -21,6 +22,9 @@ use super::{Cx, scrub};
 use crate::calls::logs::{DescribeLogDirs, Replica, Replicas};
 use crate::conn::reply::Reply;
 use crate::core::Serve;
+
+/// Longer than a move between cores may take.
+const MOVE_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(super) async fn handle(cx: &Cx, request: DescribeLogDirsRequest<'_>) -> Reply {
     let image = cx.image();
@@ -39,15 +43,14 @@ pub(super) async fn handle(cx: &Cx, request: DescribeLogDirsRequest<'_>) -> Repl
     });
     let all = || image.topics().iter().map(|topic| topic.partition_count()).sum();
     cx.claim(only.as_ref().map_or_else(all, |only| only.len())).await;
-    let cores: Vec<_> = cx.core.mesh.cores().collect();
     let call = DescribeLogDirs { only, with_damage: request.with_damage };
-    let calls = cores.into_iter().map(|core| cx.call(core, call.clone()));
+    let gather = async || {
+        let calls = cx.core.mesh.cores().map(|core| cx.call(core, call.clone()));
+        join_all(calls.collect::<Vec<_>>()).await
+    };
+    let parts = cx.core.between_moves(cx.core.rt.now() + MOVE_WAIT_MAX, gather).await;
     // A core that does not respond serves no partitions either, so its replicas are omitted.
-    let parts: Vec<Replicas> = join_all(calls.collect::<Vec<_>>())
-        .await
-        .into_iter()
-        .map(Result::unwrap_or_default)
-        .collect();
+    let parts: Vec<Replicas> = parts.into_iter().map(Result::unwrap_or_default).collect();
     let dirs = &cx.core.node.dirs;
     let mut found: Vec<BTreeMap<&str, Vec<&Replica>>> = vec![BTreeMap::new(); dirs.len()];
     for replica in parts.iter().flat_map(|part| &part.replicas) {

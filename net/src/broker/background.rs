@@ -1,7 +1,7 @@
 //! A core's background tasks: connection timeouts, retention and compaction.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use engine::error::LogError;
@@ -36,7 +36,7 @@ pub(crate) async fn housekeep(core: Rc<BrokerCore>) {
         }
         if core.rt.now() >= forget_at {
             forget_at = core.rt.now() + forget_every;
-            for (_, partition) in core.partitions.all_open() {
+            for (_, partition) in core.partitions.each_open() {
                 partition.expire_producers(core.rt.wall_ms());
                 core.rt.yield_now().await;
             }
@@ -51,7 +51,7 @@ pub(crate) async fn housekeep(core: Rc<BrokerCore>) {
             continue;
         }
         due = core.rt.now() + check_interval(&core);
-        for (_, partition) in core.partitions.all_open() {
+        for (_, partition) in core.partitions.each_open() {
             if let Err(error) = partition.housekeep(core.rt.wall_ms()).await
                 && !core.is_draining()
                 && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
@@ -107,9 +107,9 @@ async fn dirtiest(
     core: &BrokerCore,
     failed: &BTreeSet<PartitionKey>,
 ) -> Option<(PartitionKey, Rc<Partition>, DirtyLog)> {
-    let mut worst: Option<(PartitionKey, Rc<Partition>, DirtyLog)> = None;
+    let mut worst: Option<(PartitionKey, Weak<Partition>, DirtyLog)> = None;
     let mut uncompacted = BTreeMap::new();
-    for (key, partition) in core.partitions.all_open() {
+    for (key, partition) in core.partitions.each_open() {
         if failed.contains(&key) || !partition.config().cleanup_policy.compact {
             continue;
         }
@@ -117,7 +117,7 @@ async fn dirtiest(
             Ok(Some(dirty_log)) => {
                 uncompacted.insert(key, dirty_log.dirty_bytes());
                 if worst.as_ref().is_none_or(|(.., other)| dirty_log.ratio() > other.ratio()) {
-                    worst = Some((key, partition, dirty_log));
+                    worst = Some((key, Rc::downgrade(&partition), dirty_log));
                 }
             }
             Ok(None) => {}
@@ -126,7 +126,7 @@ async fn dirtiest(
         core.rt.yield_now().await;
     }
     core.uncompacted.replace(uncompacted);
-    worst
+    worst.and_then(|(key, partition, dirty_log)| Some((key, partition.upgrade()?, dirty_log)))
 }
 
 fn note_failure(core: &Core, partition: &Partition, error: &LogError) {

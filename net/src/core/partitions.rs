@@ -120,6 +120,14 @@ impl Partitions {
         open
     }
 
+    /// The same for a loop that waits between partitions. It holds only the current one, because a partition
+    /// cannot move to another core while it is held.
+    pub(crate) fn each_open(&self) -> impl Iterator<Item = (PartitionKey, Rc<Partition>)> + use<> {
+        let open = self.all_open().into_iter().map(|(key, it)| (key, Rc::downgrade(&it)));
+        let open: Vec<_> = open.collect();
+        open.into_iter().filter_map(|(key, partition)| Some((key, partition.upgrade()?)))
+    }
+
     /// How many partitions of this core could not be opened.
     pub(crate) fn offline(&self) -> usize {
         let owned = self.owned.borrow();

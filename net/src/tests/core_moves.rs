@@ -45,7 +45,7 @@ async fn amid_moves<T>(rt: &Rt, nodes: &[Handle], work: impl Future<Output = T>)
     let moving = async {
         loop {
             nodes.iter().for_each(|node| node.move_partition(rt.random_u64()));
-            rt.sleep(Duration::from_micros(rt.random_u64() % 20_000)).await;
+            rt.sleep(Duration::from_micros(rt.random_u64() % 15_000)).await;
         }
     };
     match select(pin!(work), pin!(moving)).await {
@@ -318,6 +318,17 @@ fn a_partition_moves_between_directories_too() {
                 rt.sleep(100 * MILLISECOND).await;
             }
             assert_eq!(dir_moves::places(&mut client).await, [path; 2]);
+        }
+    });
+}
+
+#[test]
+fn every_replica_is_listed_once_while_partitions_move() {
+    run_amid_moves(&with_topic(8, 3, &[]), 50, async |rt, addr| {
+        let mut client = Client::connect(rt, addr).await;
+        let until = rt.now() + SECOND;
+        while rt.now() < until {
+            assert_eq!(dir_moves::places(&mut client).await.len(), 3);
         }
     });
 }

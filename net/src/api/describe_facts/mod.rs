@@ -51,8 +51,9 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
     let topics: Arc<BTreeSet<String>> = Arc::new(request.topics.into_iter().collect());
     let viewer = Viewer { cx, is_node: cx.is_node() };
     let positions = &request.positions[..request.positions.len().min(POSITIONS_MAX)];
+    let cores = cx.core.between_moves(until, async || gather(cx, sections, &topics, until).await);
     let ((cores, dirs), quorum, ages_ms) = join3(
-        join(gather(cx, sections, &topics, until), volumes(cx, wants(section::DIRS), until)),
+        join(cores, volumes(cx, wants(section::DIRS), until)),
         quorum(cx, wants(section::QUORUM), until),
         replicas::ages(&viewer, positions, until),
     )

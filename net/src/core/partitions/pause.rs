@@ -2,8 +2,11 @@
 //! node is paused at a time. `broker::core_moves` has the protocol.
 
 use std::cell::{Cell, RefCell};
+use std::pin::pin;
 
 use engine::ids::CoreId;
+use engine::rt::Instant;
+use futures_util::future::select;
 use replication::cores::PartitionKey;
 
 use super::Partitions;
@@ -43,6 +46,28 @@ impl Core {
         let signal = flume::bounded(0);
         drop(pauses.current.replace(Some(Pause { key, owner, includes_fetches, signal })));
         pauses.changes.update(|count| count + 1);
+    }
+
+    /// Runs `gather`, which asks all cores for their partitions, again if a move overlapped it: the partition
+    /// may have been on no core, or on two in turn. From `until` on, the last result counts.
+    pub(crate) async fn between_moves<T>(&self, until: Instant, gather: impl AsyncFn() -> T) -> T {
+        let partitions = &self.partitions;
+        loop {
+            let seen = partitions.pauses_seen();
+            let gathered = gather().await;
+            if seen.is_some() && seen == partitions.pauses_seen() {
+                return gathered;
+            }
+            let resumed = async {
+                while partitions.pauses_seen().is_none() {
+                    partitions.pause_changed().await;
+                }
+            };
+            select(pin!(resumed), pin!(self.rt.sleep_until(until))).await;
+            if self.rt.now() >= until {
+                return gathered;
+            }
+        }
     }
 }
 
