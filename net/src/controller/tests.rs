@@ -186,9 +186,9 @@ fn on_two_disks(seed: u64) -> Whole {
     node
 }
 
-fn slow_down(node: &Whole) {
+fn slow_down(node: &Whole, latency: Duration) {
     node.world.set_disk(node.node, Path::new("/data"), |disk| {
-        (disk.latency_min, disk.latency_max) = (SLOW, SLOW);
+        (disk.latency_min, disk.latency_max) = (latency, latency);
     });
 }
 
@@ -209,7 +209,7 @@ fn partitions(node: &Whole) -> Vec<String> {
 fn a_slow_data_disk_delays_only_requests_that_need_it() {
     let mut node = on_two_disks(4);
     node.boot();
-    slow_down(&node);
+    slow_down(&node, SLOW);
     let (created, took, id, id_took) = node.run(|rt, addr| async move {
         let start = rt.now();
         let (creating, requesting) = (rt.clone(), rt.clone());
@@ -238,7 +238,7 @@ fn a_deletion_returns_before_its_files_are_removed() {
         let code = node.run(|rt, addr| async move { create(&rt, addr, "t", 4).await });
         assert_eq!(code, ErrorCode::NONE);
         assert_eq!(partitions(&node).len(), 2);
-        slow_down(&node);
+        slow_down(&node, SLOW);
         let took = node.run(|rt, addr| async move {
             let start = rt.now();
             assert_eq!(delete(&rt, addr, "t").await, ErrorCode::NONE);
@@ -267,7 +267,8 @@ fn a_topic_deleted_and_made_again_in_one_publication_is_served() {
     node.boot();
     let code = node.run(|rt, addr| async move { create(&rt, addr, "t", 4).await });
     assert_eq!(code, ErrorCode::NONE);
-    slow_down(&node);
+    // The three changes take about 150 disk operations in a row, which must end before the client gives up.
+    slow_down(&node, SLOW / 2);
     let codes = node.run(|rt, addr| async move {
         let after = |delay: Duration| rt.sleep(delay);
         // Keep the publisher busy with topic `u` while both changes of topic `t` are committed.

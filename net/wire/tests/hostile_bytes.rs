@@ -1,4 +1,4 @@
-//! No input makes a decoder panic or allocate too much. Requests and responses allocate nothing,
+//! No input makes a decoder panic or allocate too much. Kafka's requests and responses allocate nothing,
 //! and records only in proportion to their length.
 
 // Tests fail by panicking, so their helper functions may unwrap too.
@@ -170,9 +170,14 @@ fn record_budget(len: usize) -> usize {
     2 * 16 * 1024 + 64 * len
 }
 
+/// Messages borrow from their frame. Only DescribeFacts owns its data, because it travels between cores.
+fn message_budget(api: ApiKey, len: usize) -> usize {
+    if api == ApiKey::DescribeFacts { record_budget(len) } else { 0 }
+}
+
 fn request(bytes: &[u8], api: ApiKey, version: i16) -> bool {
     let (request, cost) = allocated(|| AnyRequest::decode(&mut Cursor::new(bytes), api, version));
-    assert_eq!(cost, 0, "{api} v{version}");
+    assert!(cost <= message_budget(api, bytes.len()), "{api} v{version}: {cost} bytes");
     let Ok(request) = request else { return false };
     let mut w = Writer::new();
     request.encode(&mut w, version).expect("what was decoded can be encoded");
@@ -181,7 +186,7 @@ fn request(bytes: &[u8], api: ApiKey, version: i16) -> bool {
 
 fn response(bytes: &[u8], api: ApiKey, version: i16) -> bool {
     let (response, cost) = allocated(|| AnyResponse::decode(&mut Cursor::new(bytes), api, version));
-    assert_eq!(cost, 0, "{api} v{version}");
+    assert!(cost <= message_budget(api, bytes.len()), "{api} v{version}: {cost} bytes");
     let Ok(response) = response else { return false };
     let mut w = Writer::new();
     response.encode(&mut w, version).expect("what was decoded can be encoded");
