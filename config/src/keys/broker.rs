@@ -207,6 +207,9 @@ keys! {
             min(1_024), dynamic,
             "How fast a broker copies the replicas that the controller moves to it, and the default \
              throttle of `odradek balance`. It is raised for partitions that grow too fast for it.";
+        "odradek.moves.replaced" odradek_moves_replaced: Text = "", per_broker,
+            "The throttle rates and the cordon that a command has replaced on this broker, so that \
+             they are put back even if the command is killed. Only the commands set it.";
         "log.dir.failure.timeout.ms" log_dir_failure_timeout_ms: Millis = 30_000, min(1), fixed,
             "How long a broker tries to report a failed log directory to the controller while it \
              leads a replicated partition in that directory. After this time the broker shuts \

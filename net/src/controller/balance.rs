@@ -1,12 +1,13 @@
 //! Runs the [`Driver`] of the controller's own moves: gathers facts for it, and proposes its steps.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use replication::balance::Cluster;
-use replication::controller::balancing::{Driver, Goal, Next, Planned};
+use replication::controller::balancing::{Driver, Goal, NewReplica, Next, Planned};
 
 use super::ActiveController;
 use crate::peer::measure::measure;
@@ -30,6 +31,10 @@ pub(super) async fn run(active: Rc<ActiveController>) {
                 let planned = plan(&active, goal.clone()).await.unwrap_or_default();
                 driver.borrow_mut().planned(monotonic(&active.core), goal, planned);
             }
+            Next::Measure(replicas) => {
+                let sizes = sizes(&active, replicas).await;
+                driver.borrow_mut().measured(monotonic(&active.core), sizes);
+            }
             Next::Step => {
                 let stepping = Rc::clone(&driver);
                 let step =
@@ -40,6 +45,23 @@ pub(super) async fn run(active: Rc<ActiveController>) {
             }
         }
     }
+}
+
+/// `None` if a broker does not report all its replicas.
+async fn sizes(
+    active: &ActiveController,
+    replicas: Vec<NewReplica>,
+) -> Option<Vec<(NewReplica, i64)>> {
+    let mut sizes = Vec::new();
+    for broker in replicas.iter().map(|it| it.broker).collect::<BTreeSet<_>>() {
+        let facts = active.core.peers.broker_facts(broker, FACTS_TIMEOUT).await;
+        let facts = facts.ok().filter(|it| !it.is_partial)?;
+        for it in replicas.iter().filter(|it| it.broker == broker) {
+            let size = facts.replica(&it.topic, it.partition).map_or(0, |it| it.size_bytes);
+            sizes.push((it.clone(), size));
+        }
+    }
+    Some(sizes)
 }
 
 /// `None` if a broker's facts are missing: without them it would look idle and empty.
@@ -53,7 +75,14 @@ async fn plan(active: &ActiveController, goal: Goal) -> Option<Planned> {
     let mut facts = Vec::new();
     for (broker, response) in responses {
         match response {
-            Ok(response) if response.is_partial => return None,
+            Ok(response) if response.is_partial => {
+                tracing::info!(
+                    broker = broker.0,
+                    "the controller waits for a broker's facts before it can {goal}: the broker \
+                     has not reported all its replicas, because a core hangs or it has too many"
+                );
+                return None;
+            }
             Ok(response) => facts.push((broker, response)),
             Err(error) => {
                 tracing::info!(

@@ -131,10 +131,10 @@ impl Bins {
         let has_begun = !self.open.is_empty()
             && (begin == Begin::Always
                 || self.is_uneven(items, rules)
-                || self.swap(items, GAP_TO_BEGIN, rules));
+                || self.swap(items, GAP_TO_BEGIN, counted, rules));
         for _ in (0..SWAP_ROUNDS_MAX).filter(|_| has_begun) {
             self.close_gaps(items, counted, rules);
-            if !self.swap(items, GAP_TO_SWAP, rules) {
+            if !self.swap(items, GAP_TO_SWAP, counted, rules) {
                 return;
             }
         }

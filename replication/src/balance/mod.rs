@@ -59,9 +59,7 @@ pub fn balance(cluster: &Cluster) -> Plan {
     let mut plan = layout.plan(bins.steps + steps);
     plan.skipped = healthy.iter().filter(|it| !**it).count();
     plan.obstacles = bins.open.iter().filter_map(|it| layout.obstacle(*it)).collect();
-    if let Some(it) = cluster.partitions.iter().find(|it| it.pauses_for_copy()) {
-        plan.obstacles.push(Obstacle::MinIsr { topic: it.topic.clone(), min_isr: it.min_isr });
-    }
+    plan.obstacles.extend(pause(cluster));
     directories::even(&layout, &mut plan);
     plan
 }
@@ -87,7 +85,14 @@ pub fn share(cluster: &Cluster, brokers: &[BrokerId]) -> Result<Plan, Obstacle> 
     bins.even(&mut items, Begin::Always, Reason::Replicas, &mut layout);
     let steps = leaders::even(&mut layout, Begin::Always, |_, it| healthy[it]);
     let skipped = healthy.iter().filter(|it| !**it).count();
-    Ok(Plan { skipped, ..layout.plan(bins.steps + steps) })
+    let obstacles = pause(cluster).into_iter().collect();
+    Ok(Plan { skipped, obstacles, ..layout.plan(bins.steps + steps) })
+}
+
+/// The first topic that stays because a copy would stop its writes.
+fn pause(cluster: &Cluster) -> Option<Obstacle> {
+    let it = cluster.partitions.iter().find(|it| it.pauses_for_copy())?;
+    Some(Obstacle::MinIsr { topic: it.topic.clone(), min_isr: it.min_isr })
 }
 
 fn healthy(cluster: &Cluster) -> Vec<bool> {

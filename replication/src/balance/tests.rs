@@ -175,6 +175,46 @@ fn a_hundred_brokers_and_100_000_partitions_take_few_steps() {
     assert!(plan.bytes() * 10 <= necessary * 12, "{} for {necessary}", plan.bytes());
 }
 
+/// The cluster of the end-to-end test, whose placement and measured traffic differ from run to run.
+#[test]
+fn forty_small_partitions_end_even_wherever_they_begin() {
+    for seed in 0..300_u64 {
+        let mut cluster = striped(3, 3, 40, 3, |at| 100_000 + at * 3_000);
+        for (at, it) in (0..).zip(&mut cluster.partitions) {
+            it.replicas.rotate_left((seed % 3) as usize);
+            if (seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> at & 1 == 1 {
+                it.replicas.swap(1, 2);
+            }
+            (it.leader, it.bytes_out) = (Some(it.replicas[0]), 0);
+            it.bytes_in = it.bytes / (2 + seed % 25);
+        }
+        for id in [3, 4] {
+            cluster.brokers.push(broker(id));
+            let plan = balance(&cluster);
+            let mut after = applied(&cluster, &plan);
+            let all: Vec<_> = (0..=id).map(|id| held(&after, id)).collect();
+            for measure in 0..3 {
+                let even = all.iter().map(|it| it[measure] as f64).sum::<f64>() / all.len() as f64;
+                let is_near =
+                    |it: &[u64; 3]| (it[measure] as f64 - even).abs() <= (even / 10.0).max(1.0);
+                assert!(all.iter().all(is_near), "seed {seed}: {all:?}");
+            }
+            assert!(
+                plan.bytes() * 10 <= all[0][2] * 12 || id == 4,
+                "seed {seed}: {} {all:?}",
+                plan.bytes()
+            );
+            // A new leader has measured no traffic.
+            let leaders = after.partitions.iter_mut().zip(&cluster.partitions);
+            leaders
+                .filter(|(new, old)| new.leader != old.leader)
+                .for_each(|(it, _)| it.bytes_in = 0);
+            assert_eq!(balance(&after).moves, [], "seed {seed}");
+            cluster = after;
+        }
+    }
+}
+
 #[test]
 fn small_differences_move_nothing_and_large_ones_end_far_below_the_limit() {
     let grown = |percent: u64| {
@@ -197,6 +237,13 @@ fn busy_leaders_are_spread_without_copying() {
     let plan = balance(&cluster);
     assert!(plan.moves.iter().all(|it| it.elect && it.added().count() == 0));
     assert_eq!(plan.moves.iter().filter(|it| it.reason == Reason::Traffic).count(), 4);
+    let is_busy = |it: &Move| {
+        cluster
+            .partitions
+            .iter()
+            .any(|of| (&of.topic, of.id) == (&it.topic, it.partition) && of.bytes_out > 0)
+    };
+    assert!(plan.moves.iter().all(|it| is_busy(it) || it.reason == Reason::Leaders));
     let after = applied(&cluster, &plan);
     let busy = after.partitions.iter().filter(|it| it.bytes_out > 0);
     assert_eq!(busy.map(|it| it.leader).collect::<BTreeSet<_>>().len(), 3);

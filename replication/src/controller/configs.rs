@@ -96,8 +96,9 @@ impl Controller {
         }
         let invalid =
             |error: ConfigError| Refusal::new(ErrorKind::InvalidConfig, error.to_string());
-        let (before, after) =
+        let (before, mut after) =
             self.apply(alter::Resource::Topic, resource, change).map_err(invalid)?;
+        drop_emptied_throttles(change, &mut after);
         check_lengths(&after)?;
         config::validate_topic_change(&self.config, &before, &after).map_err(invalid)?;
         if self.image.topics().named(&resource.name).is_none() {
@@ -203,6 +204,20 @@ impl Controller {
             }
         };
         Ok((before, after))
+    }
+}
+
+/// Deletes a list of throttled replicas whose last entry was subtracted. Kafka keeps it as an empty
+/// value, which means the same. A client could not delete it without a race with other writers.
+fn drop_emptied_throttles(change: &ConfigsChange, configs: &mut ConfigMap) {
+    let ConfigsChange::Incremental(operations) = change else { return };
+    for (key, op, _) in operations {
+        if Op::from_id(*op) == Some(Op::Subtract)
+            && key.ends_with(".replication.throttled.replicas")
+            && configs.get(key).is_some_and(String::is_empty)
+        {
+            configs.remove(key);
+        }
     }
 }
 

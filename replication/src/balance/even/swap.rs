@@ -5,7 +5,14 @@ use super::{Bins, Item, MEASURES, Reason, Rules, dot};
 
 impl Bins {
     /// Makes the swaps whose gap exceeds `gap`. Returns whether there were any.
-    pub(super) fn swap(&mut self, items: &mut [Item], gap: f64, rules: &mut impl Rules) -> bool {
+    /// The small item moves only to keep the count even, so its reason is `counted`.
+    pub(super) fn swap(
+        &mut self,
+        items: &mut [Item],
+        gap: f64,
+        counted: Reason,
+        rules: &mut impl Rules,
+    ) -> bool {
         let mut has_swapped = false;
         for (measure, reason) in [(1, Reason::Bytes), (2, Reason::Traffic)] {
             let mut order = self.open.clone();
@@ -28,7 +35,7 @@ impl Bins {
             for &heavy in order.iter().rev() {
                 for &light in &order {
                     if differ(self, heavy, light) {
-                        let pair = Pair { heavy, light, measure, gap, reason };
+                        let pair = Pair { heavy, light, measure, gap, reason, counted };
                         has_swapped |= self.exchange(items, &held, &pair, rules);
                     }
                 }
@@ -69,7 +76,7 @@ impl Bins {
                 && dot(net, ahead) > pair.gap * effect
             {
                 self.shift(&mut items[large], pair.light, pair.reason, rules);
-                self.shift(&mut items[small], pair.heavy, pair.reason, rules);
+                self.shift(&mut items[small], pair.heavy, pair.counted, rules);
                 has_swapped = true;
             }
         }
@@ -84,6 +91,7 @@ struct Pair {
     measure: usize,
     gap: f64,
     reason: Reason,
+    counted: Reason,
 }
 
 fn may_go(item: &Item, from: usize, to: usize, rules: &impl Rules) -> bool {

@@ -26,11 +26,20 @@ pub enum Goal {
 /// The moves towards a goal.
 #[derive(Clone, Debug, Default)]
 pub struct Planned {
-    /// Each move, with the bytes per second by which its partition grows.
-    pub(super) moves: VecDeque<(Move, u64)>,
+    pub(super) moves: VecDeque<Waiting>,
     /// Whether these moves reach the goal.
     pub(super) is_complete: bool,
     pub(super) obstacle: Option<Obstacle>,
+}
+
+/// A move that has not started.
+#[derive(Clone, Debug)]
+pub(super) struct Waiting {
+    pub(super) planned: Move,
+    /// The bytes per second by which its partition grows.
+    pub(super) bytes_in: u64,
+    /// Whether its partition rejects writes with `acks=all` during the copy.
+    pub(super) pauses: bool,
 }
 
 impl Goal {
@@ -91,16 +100,19 @@ impl Goal {
             Err(obstacle) => return Planned { obstacle: Some(obstacle), ..Planned::default() },
         };
         // A few partitions that stay ill must not keep a share open for ever.
+        let is_lasting = |it: &Obstacle| matches!(it, Obstacle::MinIsr { .. });
         let is_complete = *self == Self::Balance
-            || plan.obstacles.is_empty() && plan.skipped * 10 <= cluster.partitions.len();
-        let written = cluster.partitions.iter().filter(|it| it.bytes_in > 0);
-        let written: BTreeMap<_, _> =
-            written.map(|it| ((it.topic.clone(), it.id), it.bytes_in)).collect();
+            || plan.obstacles.iter().all(is_lasting)
+                && plan.skipped * 10 <= cluster.partitions.len();
+        let notable =
+            cluster.partitions.iter().filter(|it| it.bytes_in > 0 || it.pauses_for_copy());
+        let notable: BTreeMap<_, _> = notable.map(|it| ((it.topic.clone(), it.id), it)).collect();
         // Kafka's keys decide when preferred leaders return.
         let moves = plan.moves.into_iter().filter(|it| it.reason != Reason::PreferredLeader);
-        let moves = moves.map(|it| {
-            let bytes_in = written.get(&(it.topic.clone(), it.partition)).copied().unwrap_or(0);
-            (it, bytes_in)
+        let moves = moves.map(|planned| {
+            let found = notable.get(&(planned.topic.clone(), planned.partition));
+            let pauses = planned.bytes > 0 && found.is_some_and(|it| it.pauses_for_copy());
+            Waiting { planned, bytes_in: found.map_or(0, |it| it.bytes_in), pauses }
         });
         Planned { moves: moves.collect(), is_complete, obstacle: plan.obstacles.into_iter().next() }
     }
@@ -112,7 +124,12 @@ impl fmt::Display for Goal {
             Self::InternalTopics { .. } => f.write_str("add replicas to the internal topics"),
             Self::Share(brokers) => {
                 let ids: Vec<_> = brokers.iter().map(BrokerId::to_string).collect();
-                write!(f, "give broker {} its share", ids.join(" and "))
+                match ids.split_last() {
+                    Some((last, others @ [_, ..])) => {
+                        write!(f, "give brokers {} and {last} their share", others.join(", "))
+                    }
+                    _ => write!(f, "give broker {} its share", ids.concat()),
+                }
             }
             Self::Balance => f.write_str("even out the brokers"),
         }
@@ -120,19 +137,29 @@ impl fmt::Display for Goal {
 }
 
 impl Controller {
-    /// Raises `min.insync.replicas` of the transactions' topic to the configured value, once the
-    /// topic has a replica to spare. A topic that was created on one broker has 1.
-    pub(super) fn raise_transactions_min_isr(&mut self) -> Decision<()> {
+    /// Whether the transactions' topic has a replica to spare for a higher `min.insync.replicas` than
+    /// its own. A topic that was created on one broker has 1.
+    pub(super) fn is_transactions_min_isr_due(&self) -> bool {
         let wanted = self.config.transaction_state_log_min_isr;
-        let is_due = self.image.topics().named(TRANSACTIONS).is_some_and(|topic| {
+        let topic = self.image.topics().named(TRANSACTIONS);
+        topic.filter(|_| Note::Joinable.is_set(&self.image)).is_some_and(|topic| {
             self.image.configs().of_topic(&self.config, TRANSACTIONS).min_insync_replicas < wanted
                 && topic
                     .partitions()
                     .all(|(_, it)| !it.is_reassigning() && it.isr.len() > wanted as usize)
-        });
-        if !is_due {
+        })
+    }
+
+    /// Raises that minimum to the configured value, if it is due.
+    pub(super) fn raise_transactions_min_isr(&mut self) -> Decision<()> {
+        if !self.is_transactions_min_isr_due() {
             return Decision::unchanged(());
         }
+        let wanted = self.config.transaction_state_log_min_isr;
+        tracing::info!(
+            "the controller raises min.insync.replicas of {TRANSACTIONS} to \
+             transaction.state.log.min.isr={wanted}"
+        );
         let set = vec![(activate::MIN_ISR.to_owned(), 0, Some(wanted.to_string()))];
         let resource = ConfigResource::topic(TRANSACTIONS);
         let resources = vec![AlterResource { resource, change: ConfigsChange::Incremental(set) }];
@@ -146,4 +173,4 @@ pub(super) fn is_usable(image: &Image, broker: BrokerId) -> bool {
 }
 
 const OFFSETS: &str = "__consumer_offsets";
-pub(super) const TRANSACTIONS: &str = "__transaction_state";
+const TRANSACTIONS: &str = "__transaction_state";

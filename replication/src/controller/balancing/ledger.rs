@@ -9,7 +9,8 @@ use engine::ids::{BrokerId, PartitionId};
 use serde::{Deserialize, Serialize};
 use wire::record::metadata::{ConfigRecord, MetadataRecord};
 
-use crate::controller::STRING_LEN_MAX;
+use super::Replaced;
+use crate::controller::{Controller, STRING_LEN_MAX};
 use crate::cores::PartitionKey;
 use crate::image::{ConfigResource, Image, Partition};
 
@@ -38,6 +39,10 @@ pub(super) struct Running {
 }
 
 impl Running {
+    pub(super) fn key(&self) -> (String, i32) {
+        (self.topic.clone(), self.partition)
+    }
+
     /// The partition, unless its topic has been deleted.
     pub(super) fn find<'a>(&self, image: &'a Image) -> Option<(PartitionKey, &'a Partition)> {
         let (topic, partition) = (image.topics().named(&self.topic)?, PartitionId(self.partition));
@@ -66,16 +71,17 @@ impl Ledger {
         text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
     }
 
-    /// The records that replace this ledger by one of `moves`, and throttle those moves to `rate`.
+    /// The records that replace this ledger by one of `moves`, and throttle those moves.
     ///
     /// Only followers are throttled. The leader's throttle would also count the followers that are in
     /// sync, and slow down one that has fallen behind.
     pub(super) fn replace(
         &self,
-        image: &Image,
+        controller: &Controller,
         moves: Vec<Running>,
-        rate: u64,
     ) -> Vec<MetadataRecord> {
+        let (image, rate) =
+            (controller.image(), controller.config().odradek_balance_bytes_per_second);
         let mut next = Self { moves, rates: BTreeMap::new() };
         let topics: BTreeSet<_> =
             self.moves.iter().chain(&next.moves).map(|it| &*it.topic).collect();
@@ -92,6 +98,8 @@ impl Ledger {
                 let rate = wanted.get(&broker).copied();
                 records.extend(set(image, &resource, RATE, rate.map(|it| it.to_string())));
                 next.rates.extend(rate.map(|rate| (broker, rate)));
+            } else if let Some(&own) = self.rates.get(&broker) {
+                records.extend(release(controller, &resource, own));
             }
         }
         let text = serde_json::to_string(&next).ok().filter(|_| next != Self::default());
@@ -128,6 +136,23 @@ impl Ledger {
         // Rounded, so that the brokers' configuration does not change with every move.
         written.into_iter().map(|(id, sum)| (id, rate.max((2 * sum).next_power_of_two()))).collect()
     }
+}
+
+/// The follower throttle that is set for a broker, by the controller or by an operator.
+pub(super) fn rate_of(image: &Image, broker: BrokerId) -> Option<u64> {
+    let value = |resource| image.configs().value(&resource, RATE);
+    let own = value(ConfigResource::broker(broker));
+    own.or_else(|| value(ConfigResource::cluster_default()))?.trim().parse().ok()
+}
+
+/// Keeps a command that has replaced the controller's rate from putting it back, because nothing would
+/// clear it then.
+fn release(controller: &Controller, broker: &ConfigResource, rate: u64) -> Option<MetadataRecord> {
+    let own = controller.image().configs().get(broker)?;
+    let (config, _) = controller.config().with_dynamic(&BTreeMap::new(), own);
+    let mut replaced = Replaced::parse(&config.odradek_moves_replaced);
+    replaced.0.get_mut(RATE)?.before.take_if(|before| *before == rate.to_string())?;
+    set(controller.image(), broker, Replaced::KEY, replaced.text())
 }
 
 /// The record that sets or deletes a config, if that changes it and the value fits.

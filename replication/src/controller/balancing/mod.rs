@@ -3,6 +3,7 @@
 //! ```text
 //! next: Plan(goal) ─▶ the shell gathers facts ─▶ Goal::plan ─▶ Driver::planned
 //! next: Step ───────▶ Driver::step: ends moves, starts more, sets and clears their throttles
+//! next: Measure ────▶ the shell gathers the sizes of the copies ─▶ Driver::measured
 //! ```
 //!
 //! The moves are Kafka's reassignments. Those under way are listed in the metadata (`ledger`), and
@@ -11,15 +12,20 @@
 
 mod goal;
 mod ledger;
+mod replaced;
+mod watch;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use engine::ids::{BrokerId, PartitionId};
 
 pub use self::goal::{Goal, Planned};
-use self::goal::{TRANSACTIONS, is_usable};
+use self::goal::{Waiting, is_usable};
 use self::ledger::{Ledger, Running};
+pub use self::replaced::{Replaced, Setting};
+pub use self::watch::NewReplica;
+use self::watch::Watch;
 use super::notes::Note;
 use super::reassign::{AlterReassignments, Reassign};
 use super::{Controller, Decision};
@@ -39,6 +45,11 @@ pub struct Driver {
     quiet_until: Duration,
     /// Since when each broker that should copy a replica has been down.
     down_since: BTreeMap<BrokerId, Duration>,
+    /// Since when each moving partition has had no leader.
+    offline_since: BTreeMap<(String, i32), Duration>,
+    watch: Watch,
+    /// Until when the partitions whose copies have stalled are left out of plans.
+    left_out: BTreeMap<(String, i32), Duration>,
 }
 
 /// What the shell does next.
@@ -49,6 +60,8 @@ pub enum Next {
     Plan(Goal),
     /// Propose [`Driver::step`].
     Step,
+    /// Pass the sizes of these replicas to [`Driver::measured`].
+    Measure(Vec<NewReplica>),
 }
 
 /// A plan that is being carried out.
@@ -78,6 +91,9 @@ impl Default for Driver {
             balanced_at: None,
             quiet_until: Duration::ZERO,
             down_since: BTreeMap::new(),
+            offline_since: BTreeMap::new(),
+            watch: Watch::default(),
+            left_out: BTreeMap::new(),
         }
     }
 }
@@ -85,33 +101,63 @@ impl Default for Driver {
 impl Driver {
     /// What to do now. While nobody has asked for moves, this does not look at the partitions.
     pub fn next(&mut self, now: Duration, controller: &Controller) -> Next {
-        if self.job.is_some() || Ledger::exists(controller.image()) {
+        if Ledger::exists(controller.image()) {
+            return self.watch.due(now, controller.image()).map_or(Next::Step, Next::Measure);
+        }
+        self.watch = Watch::default();
+        if self.job.is_some() || controller.is_transactions_min_isr_due() {
             return Next::Step;
         }
         if !controller.config().odradek_balance_enable {
             self.balanced_at = None;
         }
         let Some(goal) = self.goal(now, controller) else { return Next::Wait };
-        if reassignments(controller.image()) > 0 {
+        if is_other_moving(controller.image(), &[]) {
             self.quiet_until = now + QUIET;
         }
         if now < self.quiet_until { Next::Wait } else { Next::Plan(goal) }
     }
 
     /// Accepts a plan. If none could be made, [`Planned::default`] has the goal retried.
-    pub fn planned(&mut self, now: Duration, goal: Goal, planned: Planned) {
+    pub fn planned(&mut self, now: Duration, goal: Goal, mut planned: Planned) {
+        self.left_out.retain(|_, until| now < *until);
+        let count = planned.moves.len();
+        planned.moves.retain(|Waiting { planned, .. }| {
+            !self.left_out.contains_key(&(planned.topic.to_string(), planned.partition.0))
+        });
+        // A share may end without these partitions, but the internal topics still lack replicas.
+        planned.is_complete &=
+            planned.moves.len() == count || !matches!(goal, Goal::InternalTopics { .. });
         let kind = planned.obstacle.as_ref().map(std::mem::discriminant);
-        if std::mem::replace(&mut self.retries[goal.rank()].logged, kind) != kind
+        let logged = &mut self.retries[goal.rank()].logged;
+        if std::mem::replace(logged, kind) != kind
             && let Some(obstacle) = &planned.obstacle
         {
-            tracing::warn!("the controller cannot fully {goal}, and will retry: {obstacle}");
+            let is_last = planned.is_complete && goal != Goal::Balance;
+            let retry = if is_last { "" } else { ", and will retry" };
+            tracing::warn!("the controller cannot fully {goal}{retry}: {obstacle}");
+        }
+        let pausing = planned.moves.iter().filter(|it| it.pauses).map(|it| &*it.planned.topic);
+        for topic in pausing.collect::<BTreeSet<_>>() {
+            tracing::warn!(
+                topic,
+                "an internal topic has fewer replicas than min.insync.replicas, so its partitions \
+                 reject writes until their new replicas are in sync; the controller copies them \
+                 without a throttle"
+            );
         }
         if !planned.moves.is_empty() {
-            let bytes = planned.moves.iter().map(|(it, _)| it.bytes).fold(0, u64::saturating_add);
+            let bytes =
+                planned.moves.iter().map(|it| it.planned.bytes).fold(0, u64::saturating_add);
             let partitions = planned.moves.len();
             tracing::info!(partitions, bytes, "the controller begins moves to {goal}");
         }
         self.job = Some(Job { goal, left: planned, expires: now + PLAN_LIFE, started: 0 });
+    }
+
+    /// Accepts the sizes that [`Next::Measure`] has asked for; `None` if some are unknown.
+    pub fn measured(&mut self, now: Duration, sizes: Option<Vec<(NewReplica, i64)>>) {
+        self.watch.measured(now, sizes);
     }
 
     /// Forgets the plan after a step that may not have been committed.
@@ -124,18 +170,20 @@ impl Driver {
         let ledger = Ledger::read(&controller.image);
         let mut running = Vec::new();
         let mut decision = Decision::unchanged(());
+        let is_stalled = self.watch.take_stall();
         for it in &ledger.moves {
-            let ended = self.review(now, controller, it);
+            let ended = self.review(now, controller, it, is_stalled);
             running.extend(ended.outcome.then(|| it.clone()));
             decision = decision.then(ended.map(drop));
         }
         self.down_since.retain(|id, _| running.iter().any(|it| it.added.contains(&id.0)));
+        self.offline_since.retain(|key, _| running.iter().any(|it| it.key() == *key));
+        decision = decision.then(controller.raise_transactions_min_isr());
         decision = decision.then(self.start(now, controller, &mut running));
         if running.is_empty() {
             decision = decision.then(self.end_job(now, controller));
         }
-        let rate = controller.config.odradek_balance_bytes_per_second;
-        let records = ledger.replace(&controller.image, running, rate);
+        let records = ledger.replace(controller, running);
         decision.then(controller.decide(records, ()))
     }
 
@@ -155,22 +203,24 @@ impl Driver {
         now: Duration,
         controller: &mut Controller,
         it: &Running,
+        is_stalled: bool,
     ) -> Decision<bool> {
         let image = controller.image.clone();
         let Some((key, partition)) = it.find(&image) else { return Decision::unchanged(false) };
         match (partition.is_reassigning(), it.is_target_of(partition)) {
             (true, true) if self.is_stuck(now, &image, partition) => {
-                self.abandon();
-                reassign(controller, it, None).map(|is_cancelled| !is_cancelled)
+                self.give_up(controller, it, partition, "a broker that should copy it cannot")
+            }
+            (true, true) if self.stays_offline(now, it, partition) => {
+                self.give_up(controller, it, partition, "its partition has no leader")
+            }
+            (true, true) if is_stalled => {
+                self.left_out.insert(it.key(), now + PAUSE_AFTER_STALL);
+                self.give_up(controller, it, partition, "its copy does not grow")
             }
             (true, true) => Decision::unchanged(true),
             (false, true) => {
-                let mut decision = controller.elect_preferred(it.elect.then_some(key).as_slice());
-                if it.topic == TRANSACTIONS && Note::Joinable.is_set(&image) && !it.added.is_empty()
-                {
-                    decision = decision.then(controller.raise_transactions_min_isr());
-                }
-                decision.map(|()| false)
+                controller.elect_preferred(it.elect.then_some(key).as_slice()).map(|_| false)
             }
             (false, false)
                 if it.added.iter().any(|id| !partition.replicas.contains(&BrokerId(*id))) =>
@@ -198,6 +248,40 @@ impl Driver {
             }
             image.is_cordoned(id) || now >= *self.down_since.entry(id).or_insert(now) + DOWN_MAX
         })
+    }
+
+    fn stays_offline(&mut self, now: Duration, it: &Running, partition: &Partition) -> bool {
+        if partition.leader.is_some() {
+            self.offline_since.remove(&it.key());
+            return false;
+        }
+        now >= *self.offline_since.entry(it.key()).or_insert(now) + DOWN_MAX
+    }
+
+    /// Ends a move that would hold up all other plans. The outcome says whether it goes on.
+    fn give_up(
+        &mut self,
+        controller: &mut Controller,
+        it: &Running,
+        partition: &Partition,
+        why: &str,
+    ) -> Decision<bool> {
+        self.abandon();
+        let (topic, index) = (&*it.topic, it.partition);
+        if partition.isr.iter().any(|id| !partition.adding.contains(id)) {
+            tracing::info!(topic, partition = index, "the controller cancels a move: {why}");
+            return reassign(controller, it, None).map(|is_cancelled| !is_cancelled);
+        }
+        // A cancellation would need an unclean election. Without a leader, the reassignment holds up
+        // nothing once it is out of the ledger, and ends by itself when the leader returns.
+        if partition.leader.is_none() {
+            tracing::info!(
+                topic,
+                partition = index,
+                "the controller goes on without a move: {why}"
+            );
+        }
+        Decision::unchanged(partition.leader.is_some())
     }
 
     /// An operator has cancelled a move, and does not want it to start again at once.
@@ -234,13 +318,13 @@ impl Driver {
         let Some(job) = self.job.as_ref().filter(has_more) else { return decision };
         if now > job.expires
             || self.goal(now, controller).as_ref() != Some(&job.goal)
-            || reassignments(&controller.image) > running.len()
+            || is_other_moving(&controller.image, running)
         {
             self.abandon();
         }
         while running.len() < MOVES_MAX
             && let Some(job) = &mut self.job
-            && let Some((planned, bytes_in)) = job.left.moves.pop_front()
+            && let Some(Waiting { planned, bytes_in, pauses }) = job.left.moves.pop_front()
         {
             if !is_as_planned(&controller.image, &planned) {
                 job.left.is_complete = false;
@@ -252,7 +336,7 @@ impl Driver {
                 to: planned.to.iter().map(|id| id.0).collect(),
                 added: planned.added().map(|id| id.0).collect(),
                 elect: planned.elect,
-                throttled: planned.bytes > 0,
+                throttled: planned.bytes > 0 && !pauses,
                 bytes_in,
             };
             let started = reassign(controller, &it, Some(planned.to));
@@ -325,8 +409,13 @@ fn end_shares(
     controller.decide(records, ())
 }
 
-fn reassignments(image: &Image) -> usize {
-    image.topics().partitions().filter(|(.., it)| it.is_reassigning()).count()
+/// Whether a reassignment that is not one of `own` is under way. One without a leader copies nothing,
+/// and may never end, so it does not count.
+fn is_other_moving(image: &Image, own: &[Running]) -> bool {
+    image.topics().partitions().any(|(topic, id, it)| {
+        let is_it = |own: &Running| own.partition == id.0 && *own.topic == *topic.name;
+        it.is_reassigning() && it.leader.is_some() && !own.iter().any(is_it)
+    })
 }
 
 /// The most moves under way. Each takes room on two disks until it ends, and may change a leader.
@@ -337,4 +426,5 @@ const PLAN_LIFE: Duration = Duration::from_secs(300);
 /// How long a move waits for a broker that restarts. A cancellation discards what it has copied.
 const DOWN_MAX: Duration = Duration::from_secs(60);
 const PAUSE_AFTER_CANCEL: Duration = Duration::from_secs(300);
+const PAUSE_AFTER_STALL: Duration = Duration::from_secs(3_600);
 const RETRY_MAX: Duration = Duration::from_secs(30);

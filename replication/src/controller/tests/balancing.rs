@@ -2,10 +2,11 @@
 
 use super::*;
 use crate::balance::{Cluster, Directory};
-use crate::controller::balancing::{Driver, MOVES_MAX, Next};
+use crate::controller::balancing::{Driver, MOVES_MAX, Next, Replaced, Setting};
 use crate::controller::notes::Note;
 use crate::controller::preferred::Returns;
 
+const TRANSACTIONS: &str = "__transaction_state";
 const SECOND: Duration = Duration::from_secs(1);
 const LIST: &str = "follower.replication.throttled.replicas";
 const RATE: &str = "follower.replication.throttled.rate";
@@ -36,11 +37,21 @@ impl World {
 
     /// Does the shell's work for some seconds.
     fn drive(&mut self, driver: &mut Driver, seconds: usize) {
+        self.drive_at(driver, seconds, 1_000);
+    }
+
+    /// Like `drive`, while each copy grows by so many bytes a second.
+    fn drive_at(&mut self, driver: &mut Driver, seconds: usize, rate: u64) {
         for _ in 0..seconds {
             self.now += SECOND;
             match driver.next(self.now, &self.controller) {
                 Next::Wait => {}
                 Next::Step => drop(driver.step(self.now, &mut self.controller)),
+                Next::Measure(replicas) => {
+                    let size = (self.now.as_secs() * rate).cast_signed();
+                    let sizes = replicas.into_iter().map(|it| (it, size));
+                    driver.measured(self.now, Some(sizes.collect()));
+                }
                 Next::Plan(goal) => {
                     let planned = goal.plan(&self.model());
                     driver.planned(self.now, goal, planned);
@@ -165,6 +176,8 @@ fn no_replica_moves_if_its_copy_would_stop_the_writes() {
     world.put(ConfigResource::topic("strict"), "min.insync.replicas", "2");
     world.start_broker(2, 1, -1);
     drop(world.controller.set_note(Note::AwaitsShare(BrokerId(2)), true));
+    let share = crate::balance::share(&world.model(), &[BrokerId(2)]).expect("a plan");
+    assert!(share.obstacles[0].to_string().starts_with("topic strict has fewer replicas"));
     world.put(ConfigResource::cluster_default(), "odradek.balance.enable", "true");
     world.drive_to_rest(&mut driver);
     world.drive(&mut driver, 1_000);
@@ -211,7 +224,6 @@ fn moves_to_a_broker_end_when_it_is_cordoned() {
 
 #[test]
 fn internal_topics_gain_replicas_in_a_cluster_that_grows_by_joining() {
-    const TRANSACTIONS: &str = "__transaction_state";
     let (mut world, mut driver) = (World::new(1), Driver::default());
     let names = ["__consumer_offsets", TRANSACTIONS, "t"];
     let created =
@@ -233,6 +245,108 @@ fn internal_topics_gain_replicas_in_a_cluster_that_grows_by_joining() {
             min_isr
         );
     }
+}
+
+#[test]
+fn the_minimum_of_the_transactions_rises_whoever_has_added_the_replicas() {
+    let (mut world, mut driver) = (World::new(3), Driver::default());
+    let created = world.create(vec![NewTopic { internal: true, ..topic(TRANSACTIONS, 3, 3) }]);
+    assert!(created[0].result.is_ok());
+    let resource = ConfigResource::topic(TRANSACTIONS);
+    world.drive_to_rest(&mut driver);
+    assert_eq!(world.value(&resource, "min.insync.replicas"), None);
+    world.set_fenced(3, true);
+    drop(world.controller.set_note(Note::Joinable, true));
+    world.drive_to_rest(&mut driver);
+    assert_eq!(world.value(&resource, "min.insync.replicas"), None);
+    world.set_fenced(3, false);
+    world.drive_to_rest(&mut driver);
+    assert_eq!(world.value(&resource, "min.insync.replicas"), Some("2"));
+}
+
+#[test]
+fn a_copy_that_stops_the_writes_to_an_internal_topic_is_not_throttled() {
+    let (mut world, mut driver) = (World::new(1), Driver::default());
+    let names = ["__consumer_offsets", TRANSACTIONS];
+    let created =
+        world.create(names.map(|it| NewTopic { internal: true, ..topic(it, 2, 1) }).into());
+    assert!(created.iter().all(|it| it.result.is_ok()));
+    world.put(ConfigResource::topic(names[0]), "min.insync.replicas", "2");
+    world.start_broker(2, 1, -1);
+    drop(world.controller.set_note(Note::Joinable, true));
+    world.drive(&mut driver, 5);
+    let is_throttled = names.map(|it| world.value(&ConfigResource::topic(it), LIST).is_some());
+    assert_eq!((world.moving(), is_throttled), (4, [false, true]));
+}
+
+#[test]
+fn moves_whose_source_stays_down_do_not_hold_up_the_share() {
+    let (mut world, mut driver) = (World::new(3), Driver::default());
+    assert!(world.create(vec![topic("t", 120, 1)])[0].result.is_ok());
+    world.start_broker(4, 1, -1);
+    drop(world.controller.set_note(Note::AwaitsShare(BrokerId(4)), true));
+    world.drive(&mut driver, 5);
+    let source = world.controller.list_reassignments(None)[0].removing[0];
+    world.set_fenced(source.0, true);
+    let mut run = |world: &mut World, seconds| {
+        for _ in 0..seconds {
+            world.catch_up();
+            world.drive(&mut driver, 1);
+        }
+        world.value(&ConfigResource::topic("t"), LIST).is_some()
+    };
+    assert!(run(&mut world, 50), "the source may be restarting");
+    assert!(!run(&mut world, 60));
+    world.set_fenced(source.0, false);
+    assert!(!run(&mut world, 60));
+    assert!(world.moving() == 0 && world.holds(4).1.abs_diff(30) <= 3, "{:?}", world.holds(4));
+}
+
+#[test]
+fn copies_that_do_not_grow_are_cancelled_and_left_out_of_the_next_plan() {
+    let (mut world, mut driver) = (World::joined(), Driver::default());
+    world.drive(&mut driver, 500);
+    let moving = |world: &World| -> Vec<_> {
+        world.controller.list_reassignments(None).iter().map(|it| it.partition).collect()
+    };
+    let stalled = moving(&world);
+    world.drive_at(&mut driver, 60, 0);
+    assert_eq!((stalled.len(), &moving(&world)), (MOVES_MAX, &stalled));
+    world.drive_at(&mut driver, 60, 0);
+    assert!(world.moving() > 0 && moving(&world).iter().all(|it| !stalled.contains(it)));
+    world.drive_to_rest(&mut driver);
+    assert!(!Note::AwaitsShare(BrokerId(4)).is_set(world.controller.image()));
+}
+
+#[test]
+fn a_copy_may_wait_for_a_slow_throttle() {
+    let (mut world, mut driver) = (World::joined(), Driver::default());
+    world.put(ConfigResource::broker(BrokerId(4)), RATE, "1000");
+    world.drive(&mut driver, 5);
+    let before = world.controller.next_offset();
+    world.drive_at(&mut driver, 1_000, 0);
+    assert_eq!((world.moving(), world.controller.next_offset()), (MOVES_MAX, before));
+}
+
+#[test]
+fn a_command_beside_the_controller_leaves_none_of_its_throttles() {
+    let (mut world, mut driver) = (World::joined(), Driver::default());
+    let (fourth, t) = (ConfigResource::broker(BrokerId(4)), ConfigResource::topic("t"));
+    world.drive(&mut driver, 5);
+    let replaced = |before: Option<&str>| {
+        let setting = Setting { before: before.map(str::to_owned), written: "1000".to_owned() };
+        Replaced([(RATE.to_owned(), setting)].into()).text().expect("not empty")
+    };
+    let record = replaced(world.value(&fourth, RATE));
+    assert_ne!(record, replaced(None));
+    world.put(fourth.clone(), Replaced::KEY, &record);
+    world.put(fourth.clone(), RATE, "1000");
+    drop(world.controller.alter_configs(&alter(t.clone(), &[(LIST, 2, Some("7:04"))])));
+    world.drive_to_rest(&mut driver);
+    assert_eq!(world.value(&fourth, Replaced::KEY), Some(&*replaced(None)));
+    assert_eq!((world.value(&fourth, RATE), world.value(&t, LIST)), (Some("1000"), Some("7:04")));
+    drop(world.controller.alter_configs(&alter(t.clone(), &[(LIST, 3, Some("7:04"))])));
+    assert_eq!(world.value(&t, LIST), None);
 }
 
 #[test]
