@@ -291,6 +291,9 @@ pub(crate) struct AlterArgs {
     /// A configuration to reset to its default; may be repeated.
     #[arg(long = "delete-config", value_name = "KEY")]
     pub(crate) delete_configs: Vec<String>,
+    /// Do not ask before a copy that stops writes with acks=all.
+    #[arg(long, short)]
+    pub(crate) yes: bool,
 }
 
 /// `odradek produce`.

@@ -54,6 +54,9 @@ pub(crate) struct DrainArgs {
     /// Move replicas even if their partitions then span fewer racks.
     #[arg(long)]
     pub(crate) allow_fewer_racks: bool,
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    pub(crate) yes: bool,
 }
 
 /// `odradek topic elect`.

@@ -37,13 +37,7 @@ pub(crate) enum NodeCommand {
     },
     /// Remove a node for good: drain it, hand over its vote, and unregister it.
     #[command(after_help = CANCEL)]
-    Remove {
-        #[command(flatten)]
-        drain: DrainArgs,
-        /// Do not ask for confirmation.
-        #[arg(long, short)]
-        yes: bool,
-    },
+    Remove(DrainArgs),
 }
 
 const CANCEL: &str = "Ctrl-C cancels the command. If it is killed instead, run it again to go on, or \

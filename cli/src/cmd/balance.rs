@@ -21,24 +21,24 @@ pub(crate) fn run(args: &BalanceArgs) -> Result<()> {
     if let Some(switch) = args.continuous {
         return set_continuous(cluster, switch, args.pace.throttle);
     }
+    // Without a controller, dead brokers look alive and no move could start.
+    super::node::inspect(cluster)?;
     let model = model(cluster)?;
     let plan = balance::balance(&model);
     if args.execute {
-        let moving = model.partitions.iter().filter(|it| it.is_reassigning());
+        let moving =
+            model.partitions.iter().filter(|it| it.is_reassigning() && it.leader.is_some());
         let moving: Vec<_> = moving.map(|it| TopicPartition::new(&*it.topic, it.id.0)).collect();
         moves::check_none(moving.iter())?;
         // Another plan may have begun since the model was made.
-        moves::check_idle(cluster)?;
+        moves::check_idle(cluster, |_, _| false)?;
     }
     match args.json {
         true => say(&as_json(&model, &plan).to_string()),
         false => show(&model, &plan),
     }
-    if plan.is_empty() {
-        return Ok(());
-    }
     if !args.execute {
-        if !args.json {
+        if !args.json && !plan.is_empty() {
             say("Nothing was changed. `odradek balance --execute` makes these moves.");
         }
         return Ok(());

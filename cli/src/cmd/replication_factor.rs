@@ -3,7 +3,8 @@
 use anyhow::{Context, Result, ensure};
 use replication::balance;
 
-use super::moves::{self, Move, cancel, note, say};
+use super::moves::{self, Move, note, say};
+use crate::args::AlterArgs;
 use crate::client::cluster::Cluster;
 use crate::client::configs::{self, Change, Resource};
 use crate::client::interrupt::Interrupt;
@@ -14,11 +15,12 @@ use crate::client::persist::persist;
 /// Returns when the new replicas are in sync.
 pub(super) fn change(
     cluster: &mut Cluster,
-    topic: &str,
+    args: &AlterArgs,
     factor: usize,
     changes: &[Change<'_>],
-    throttle: Option<u64>,
 ) -> Result<()> {
+    let topic = &*args.topic;
+    super::topic::check_exists(cluster, topic)?;
     let resource = Resource::Topic(topic.to_owned());
     if !changes.is_empty() {
         configs::alter(cluster, &resource, changes, true)?;
@@ -36,11 +38,15 @@ pub(super) fn change(
     let is_own = |it: &&balance::Partition| *it.topic == *topic && it.target().count() == factor;
     let moving = model.partitions.iter().filter(|it| it.is_reassigning());
     let (begun, others): (Vec<_>, Vec<_>) = moving.partition(is_own);
-    let others: Vec<_> = others.into_iter().map(Move::under_way).collect();
+    let others: Vec<_> =
+        others.into_iter().filter(|it| it.leader.is_some()).map(Move::under_way).collect();
     moves::check_none(others.iter().map(|it| &it.at))?;
     let plan = balance::replication_factor(&model, topic, factor).context("nothing was changed")?;
     let begun = begun.into_iter().map(Move::under_way);
     let planned: Vec<_> = begun.chain(plan.moves.iter().map(Move::from)).collect();
+    if moves::warn_of_pauses(&planned, |_| min_before.min(min_after)) && !args.yes {
+        moves::confirm("Stop these writes during the copy?", "the pause of the writes")?;
+    }
 
     let interrupt = Interrupt::watch();
     let reconfigure = |cluster: &mut Cluster| match changes {
@@ -55,9 +61,7 @@ pub(super) fn change(
     if !planned.is_empty() {
         say(&format!("Changing the replicas of {topic}: {}.", moves::summary(&planned)));
     }
-    moves::warn_of_pauses(&planned, |_| min_before.min(min_after));
-    moves::execute(cluster, &planned, throttle, &interrupt)?;
-    persist(cluster, |cluster| cancel::leftover_throttles(cluster, Some(topic)))?;
+    moves::execute(cluster, &planned, args.pace.throttle, &interrupt)?;
     if is_stricter {
         reconfigure(cluster)?;
     }

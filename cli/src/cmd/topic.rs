@@ -91,7 +91,7 @@ fn alter(args: &AlterArgs) -> Result<()> {
     let changes: Vec<_> = sets.chain(deletes).collect();
     if let Some(factor) = *replication_factor {
         let (cluster, factor) = (&mut bootstrap.connect()?, usize::from(factor));
-        return super::replication_factor::change(cluster, topic, factor, &changes, pace.throttle);
+        return super::replication_factor::change(cluster, args, factor, &changes);
     }
     if pace.throttle.is_some() {
         bail!("--throttle limits only a change of --replication-factor");
@@ -112,6 +112,16 @@ fn alter(args: &AlterArgs) -> Result<()> {
         println!("Altered topic {topic}.");
     }
     Ok(())
+}
+
+/// Fails in plain words if there is no such topic. Other errors are left to the caller's requests.
+pub(super) fn check_exists(cluster: &mut Cluster, topic: &str) -> Result<()> {
+    match cluster.find(topic) {
+        Err(error) if code_of(&error) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+            bail!("topic {topic:?} does not exist; see odradek topic list")
+        }
+        _ => Ok(()),
+    }
 }
 
 fn describe(cluster: &mut Cluster, names: &[String]) -> Result<()> {

@@ -1,7 +1,7 @@
 //! Runs the commands of the manual's page on balancing, while a producer writes.
 
 use std::collections::BTreeSet;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -14,16 +14,20 @@ use crate::support::broker::{Broker, binary, free_port};
 use crate::support::client::{self, Producer, Record};
 use crate::support::cluster::Cluster;
 use crate::support::eventually;
-use crate::support::process::{self, Finished};
+use crate::support::process::{self, Finished, Running};
 
 const PAGE: &str = include_str!("../../manual/balance.md");
 const PARTITIONS: i32 = 40;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-fn odradek(address: &str, line: &str) -> Finished {
+fn command(address: &str, line: &str) -> Command {
     let mut command = Command::new(binary());
     command.args(line.split_whitespace()).args(["--bootstrap-server", address]);
-    process::run(command, b"", TIMEOUT)
+    command
+}
+
+fn odradek(address: &str, line: &str) -> Finished {
+    process::run(command(address, line), b"", TIMEOUT)
 }
 
 /// Runs a command that the page shows.
@@ -110,7 +114,8 @@ fn new_brokers_take_their_share_under_load() {
 
 fn by_command(address: &str) {
     let before = eventually("the fourth broker is planned for", TIMEOUT, || {
-        Some(plan(address)).filter(|it| it["brokers"][3]["after"]["replicas"].as_u64() > Some(0))
+        let plan = Some(plan(address)).filter(|it| it["skipped_partitions"] == 0);
+        plan.filter(|it| it["brokers"][3]["after"]["replicas"].as_u64() > Some(0))
     });
     assert!(!is_even(&before, "now") && is_even(&before, "after"), "{before}");
     let necessary = before["brokers"][0]["now"]["bytes"].as_f64().expect("a number") * 0.75;
@@ -129,15 +134,20 @@ fn by_command(address: &str) {
     of_page(address, "balance --execute --throttle 100MiB").expect_success();
     eventually("the operator's rate is back", TIMEOUT, only_own_rate_is_set);
     eventually("the brokers are even", TIMEOUT, || is_even(&plan(address), "now").then_some(()));
-    let shown = of_page(address, "balance").expect_success();
-    assert!(shown.contains("The brokers are even."), "{shown}");
+    // The next plan may come from a broker that has not seen the last election yet.
+    eventually("nothing is left to move", TIMEOUT, || {
+        of_page(address, "balance").expect_success().contains("The brokers are even.").then_some(())
+    });
 }
 
 fn continuously(address: &str) {
     eventually("the fifth broker is planned for", TIMEOUT, || {
         (plan(address)["brokers"][4]["after"]["replicas"].as_u64() > Some(0)).then_some(())
     });
-    // So slow that the moves are still under way when they are listed.
+    // So slow that the moves are under way until this rate is deleted. The controller's own rate would
+    // not do: it rises with the partitions' traffic, which includes their filling for half a minute.
+    let rate = "follower.replication.throttled.rate";
+    odradek(address, &format!("config alter --broker 5 --set {rate}=1")).expect_success();
     odradek(address, "balance --continuous on --throttle 1KiB").expect_success();
     let list = || of_page(address, "move list").expect_success();
     eventually("the controller moves", TIMEOUT, || list().contains("throttled").then_some(()));
@@ -145,6 +155,7 @@ fn continuously(address: &str) {
     assert!(rejected.contains("another plan is under way"), "{rejected}");
 
     odradek(address, "balance --continuous on --throttle 100MiB").expect_success();
+    odradek(address, &format!("config alter --broker 5 --delete {rate}")).expect_success();
     of_page(address, "balance --continuous on").expect_success();
     eventually("the brokers are even, and no throttle is left", TIMEOUT, || {
         (is_even(&plan(address), "now") && list() == "No move is under way.\n").then_some(())
@@ -153,7 +164,7 @@ fn continuously(address: &str) {
 }
 
 #[test]
-fn an_old_plan_does_not_change_a_replication_factor() {
+fn a_plan_undoes_nothing_that_an_operator_has_set() {
     let settings = ["replica.fetch.response.max.bytes=1024", "odradek.journal.bytes=4194304"];
     let cluster = Cluster::start(&settings);
     let address = cluster.addresses();
@@ -166,6 +177,7 @@ fn an_old_plan_does_not_change_a_replication_factor() {
     create("later", "1:2").expect_success();
     let filling = (0..24).map(|at| Record::of(vec![b'x'; 100_000]).to(at));
     client::produce(&address, &[], "bulk", &filling.collect::<Vec<_>>());
+    kill_a_drain(&address);
     let output = thread::scope(|scope| {
         let drain = scope.spawn(|| run("node drain 1 --throttle 1KiB"));
         let moves = || run("move list").out.contains("bulk-").then_some(());
@@ -173,7 +185,51 @@ fn an_old_plan_does_not_change_a_replication_factor() {
         run("topic delete later").expect_success();
         create("later", "2").expect_success();
         run("topic delete bulk").expect_success();
-        drain.join().expect("the drain ends").expect_failure()
+        drain.join().expect("the drain ends").expect_success()
     });
-    assert!(output.contains("the replication factor of later-0 has changed"), "{output}");
+    assert!(output.contains("Broker 1 has no replicas."), "{output}");
+    let later = run("topic describe later").expect_success();
+    assert!(later.contains("\tReplicas: 2\t"), "{later}");
+    pause_writes(&address);
+}
+
+/// The settings that a killed drain has replaced come back.
+fn kill_a_drain(address: &str) {
+    let run = |line: &str| odradek(address, line).expect_success();
+    assert_eq!(run("node undrain 1"), "Broker 1 is not being drained.\n");
+    run("config alter --topic bulk --set follower.replication.throttled.replicas=0:3");
+    run("config alter --broker 3 --set follower.replication.throttled.rate=987654321");
+    run("config alter --broker 1 --set cordoned.log.dirs=");
+    let resources = ["--topic bulk", "--broker 1", "--broker 2", "--broker 3"];
+    let settings = || resources.map(|it| run(&format!("config describe {it}"))).concat();
+    let before = eventually("the operator's settings are known", TIMEOUT, || {
+        Some(settings())
+            .filter(|it| ["0:3", "987654321", "cordoned"].iter().all(|own| it.contains(own)))
+    });
+    let mut drain = command(address, "node drain 1 --throttle 1KiB");
+    drain.stdout(Stdio::null()).stderr(Stdio::null());
+    let drain = Running::start(drain);
+    eventually("the drain has begun", TIMEOUT, || run("move list").contains("bulk-").then_some(()));
+    drop(drain);
+    assert_ne!(settings(), before);
+    run("node undrain 1");
+    eventually("the settings are back", TIMEOUT, || (settings() == before).then_some(()));
+}
+
+/// A copy that stops writes needs consent.
+fn pause_writes(address: &str) {
+    let run = |line: &str| odradek(address, line);
+    client::produce(address, &[], "later", &[Record::of("one").to(0)]);
+    run("topic alter later --config min.insync.replicas=2").expect_success();
+    eventually("all brokers know the minimum", TIMEOUT, || {
+        let knows = |it| odradek(it, "topic describe later").out.contains("min.insync.replicas=2");
+        address.split(',').all(knows).then_some(())
+    });
+    for line in ["node drain 2", "topic alter later --replication-factor 2"] {
+        let output = run(line).expect_failure();
+        assert!(output.contains("confirm the pause of the writes with --yes"), "{output}");
+    }
+    run("topic alter later --replication-factor 2 --yes").expect_success();
+    let output = run("topic alter nope --replication-factor 2").expect_failure();
+    assert!(output.contains("topic \"nope\" does not exist"), "{output}");
 }

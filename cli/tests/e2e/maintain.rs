@@ -253,6 +253,7 @@ fn slow_drain(cluster: &mut Cluster, id: i32) -> Background {
 
 fn cancel_drains(cluster: &mut Cluster, id: i32) {
     cluster.rejects("odradek node remove 9 --yes", "the cluster has no node 9");
+    cluster.rejects("odradek node remove 9", "confirm the removal with --yes");
     cluster.rejects(&format!("odradek node remove {id}"), "confirm the removal with --yes");
 
     let drain = slow_drain(cluster, id);

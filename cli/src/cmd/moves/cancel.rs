@@ -9,7 +9,6 @@ use super::plan::{Move, Target};
 use crate::client::cluster::Cluster;
 use crate::client::moves::{self, Stored};
 use crate::client::partitions::TopicPartition;
-use crate::client::throttles;
 
 /// The moves under way, and the brokers that did not report their log directories.
 pub(super) fn under_way(cluster: &mut Cluster) -> Result<(Vec<Move>, Vec<i32>)> {
@@ -58,13 +57,5 @@ pub(crate) fn planned(cluster: &mut Cluster, planned: &[&Move]) -> Result<()> {
     match rejected.into_iter().find(|(_, why)| !ended.contains(&why.code)) {
         Some((at, why)) => Err(why).with_context(|| format!("cannot cancel the move of {at}")),
         None => Ok(()),
-    }
-}
-
-/// Clears the throttles that a killed command has left on for moves that have ended, in one topic or all.
-pub(crate) fn leftover_throttles(cluster: &mut Cluster, topic: Option<&str>) -> Result<()> {
-    match throttles::clear_idle_lists(cluster, topic)? {
-        (true, false) => throttles::clear_rates(cluster),
-        _ => Ok(()),
     }
 }

@@ -7,17 +7,19 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use wire::error_code::ErrorCode;
 
-use super::cancel;
+use super::overrides::METADATA_DELAY_MAX;
 use super::plan::{Move, Target};
-use super::progress::Progress;
-use super::throttle::Throttle;
+use super::progress::{Copied, Progress};
+use super::throttle::{Throttle, clear_leftovers};
 use super::view::{State, View};
+use super::{cancel, recheck};
 use crate::client::cluster::Cluster;
 use crate::client::conn::code_of;
 use crate::client::interrupt::Interrupt;
+use crate::client::model::model;
 use crate::client::moves;
 use crate::client::partitions::TopicPartition;
 use crate::client::persist::persist;
@@ -33,19 +35,26 @@ pub(crate) fn execute(
     throttle: Option<u64>,
     interrupt: &Interrupt,
 ) -> Result<()> {
-    execute_while(cluster, moves, throttle, interrupt, &mut |_| Ok(()))
+    let left_out = execute_while(cluster, moves, throttle, interrupt, &mut |_| Ok(()))?;
+    ensure!(
+        left_out == 0,
+        "{left_out} of the moves did not start, because their partitions or disks have changed \
+         since the plan was made; run the command again for a new plan"
+    );
+    Ok(())
 }
 
-/// Like [`execute`], but ends as soon as `is_wanted` fails. It runs before each batch.
+/// Like [`execute`], but ends as soon as `is_wanted` fails. It runs before each batch. Returns how
+/// many moves were left out because the plan no longer holds for them.
 pub(crate) fn execute_while(
     cluster: &mut Cluster,
     moves: &[Move],
     throttle: Option<u64>,
     interrupt: &Interrupt,
     is_wanted: &mut dyn FnMut(&mut Cluster) -> Result<()>,
-) -> Result<()> {
+) -> Result<usize> {
     if moves.is_empty() {
-        return Ok(());
+        return persist(cluster, clear_leftovers).map(|()| 0);
     }
     let ongoing = persist(cluster, moves::reassignments)?;
     let (started, waiting): (Vec<_>, Vec<_>) = moves.iter().partition(|it| it.is_among(&ongoing));
@@ -54,6 +63,8 @@ pub(crate) fn execute_while(
         started: started.into_iter().map(Started::new).collect(),
         throttle: persist(cluster, |cluster| Throttle::new(cluster, moves, throttle))?,
         progress: Progress::new(moves, throttle),
+        checked: Instant::now(),
+        left_out: 0,
     };
     let outcome = run.until_done(cluster, interrupt, is_wanted);
     run.progress.end(outcome.is_ok());
@@ -61,15 +72,26 @@ pub(crate) fn execute_while(
     let cleaned = persist(cluster, |cluster| cancel::planned(cluster, &left))
         .and_then(|()| persist(cluster, |cluster| run.throttle.clear(cluster)));
     match (outcome, cleaned) {
-        (outcome, Ok(())) => outcome,
+        (outcome, Ok(())) => outcome.map(|()| run.left_out),
         (Ok(()), Err(error)) => Err(error.context(LEFT_BEHIND)),
         (Err(first), Err(error)) => Err(error.context(format!("{first:#}; {LEFT_BEHIND}"))),
     }
 }
 
-/// Fails if reassignments are under way.
-pub(crate) fn check_idle(cluster: &mut Cluster) -> Result<()> {
-    check_none(persist(cluster, moves::reassignments)?.keys())
+/// Fails if reassignments are under way, other than those for which `is_own` holds. One without a
+/// leader copies nothing, and may never end, so it does not count.
+pub(crate) fn check_idle(
+    cluster: &mut Cluster,
+    is_own: impl Fn(&TopicPartition, &moves::Reassignment) -> bool,
+) -> Result<()> {
+    let mut others = persist(cluster, moves::reassignments)?;
+    others.retain(|at, it| !is_own(at, it));
+    let names: BTreeSet<&str> = others.keys().map(|at| &*at.topic).collect();
+    let topics = persist(cluster, |cluster| cluster.topics_of(names.iter().copied()))?;
+    check_none(others.keys().filter(|at| {
+        let found = topics.get(&at.topic).and_then(|it| it.partition(at.partition));
+        found.is_none_or(|it| it.leader >= 0)
+    }))
 }
 
 /// Fails if there are any of these partitions, which another plan moves.
@@ -90,6 +112,9 @@ struct Run<'a> {
     started: Vec<Started<'a>>,
     throttle: Throttle,
     progress: Progress,
+    /// When the waiting moves were last compared with the brokers' facts.
+    checked: Instant,
+    left_out: usize,
 }
 
 struct Started<'a> {
@@ -128,9 +153,11 @@ impl<'a> Run<'a> {
             // A missing move may have been cancelled, and then no other should start.
             if self.started.iter().all(|it| it.missing_since.is_none()) {
                 let started: Vec<_> = self.started.iter().map(|it| it.planned).collect();
+                self.recheck_waiting(cluster);
                 let batch = next_batch(&mut self.waiting, &started, &view);
                 if !batch.is_empty() {
                     is_wanted(cluster)?;
+                    let batch = self.recheck_batch(cluster, batch)?;
                     self.start(cluster, &batch)?;
                     pause = PAUSE_MIN;
                 }
@@ -140,10 +167,43 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// Leaves out the waiting moves that have become unsafe. Without facts, the plan stands.
+    fn recheck_waiting(&mut self, cluster: &mut Cluster) {
+        if self.waiting.is_empty() || self.checked.elapsed() < MODEL_LIFE {
+            return;
+        }
+        if let Ok(model) = persist(cluster, model) {
+            let mut waiting = std::mem::take(&mut self.waiting).into();
+            self.leave_out(&recheck::take_unsafe(&mut waiting, &model));
+            self.waiting = waiting.into();
+        }
+        self.checked = Instant::now();
+    }
+
+    /// Leaves out the moves of partitions that have been placed otherwise since the plan.
+    fn recheck_batch(
+        &mut self,
+        cluster: &mut Cluster,
+        batch: Vec<&'a Move>,
+    ) -> Result<Vec<&'a Move>> {
+        let names: BTreeSet<&str> = batch.iter().map(|it| &*it.at.topic).collect();
+        let topics = persist(cluster, |cluster| cluster.topics_of(names.iter().copied()))?;
+        let (batch, outdated): (Vec<_>, Vec<_>) =
+            batch.into_iter().partition(|it| recheck::is_placed_as_planned(it, &topics));
+        self.leave_out(&outdated);
+        Ok(batch)
+    }
+
+    fn leave_out(&mut self, moves: &[&Move]) {
+        self.left_out += moves.len();
+        moves.iter().for_each(|it| self.progress.leave_out(it));
+    }
+
     /// Drops the moves that are done and shows the progress. Returns the partitions among them
     /// whose preferred replica does not lead.
     fn note(&mut self, view: &View) -> Result<Vec<TopicPartition>> {
-        let (mut unelected, mut copied, mut obstacles) = (Vec::new(), 0, Vec::new());
+        let (mut unelected, mut copied, mut obstacles) =
+            (Vec::new(), Copied::default(), Vec::new());
         let mut cancelled = None;
         self.started.retain_mut(|started| {
             let planned = started.planned;
@@ -155,7 +215,8 @@ impl<'a> Run<'a> {
                 }
                 State::Copying { bytes, obstacle } => {
                     started.missing_since = None;
-                    copied += bytes.min(planned.bytes);
+                    copied.planned += bytes.min(planned.bytes);
+                    copied.all += bytes;
                     obstacles.extend(obstacle);
                 }
                 State::Missing => {
@@ -203,7 +264,7 @@ impl<'a> Run<'a> {
                 }
             }
         }
-        // A plan may be hours old, and must not undo a replication factor that was set since.
+        // The controller checks this too, because the broker's metadata may be behind.
         let mut rejected = persist(cluster, |it| moves::reassign_with(it, &others, false))?;
         rejected.extend(persist(cluster, |cluster| moves::reassign(cluster, &resized))?);
         match rejected.into_iter().find(|(_, why)| !is_deleted(why.code)) {
@@ -258,8 +319,8 @@ const STARTED_MAX: usize = 100;
 const COPIES_MAX: usize = 16;
 /// How far a batch searches for moves that may start.
 const SKIPPED_MAX: usize = 1_000;
-/// How far a broker's metadata may lag behind the controller's.
-const METADATA_DELAY_MAX: Duration = Duration::from_secs(10);
+/// How old the sizes and the state of the replicas may be when a move starts.
+const MODEL_LIFE: Duration = Duration::from_secs(60);
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 

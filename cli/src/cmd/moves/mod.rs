@@ -2,22 +2,28 @@
 
 pub(crate) mod cancel;
 mod execute;
+mod overrides;
 mod plan;
 mod progress;
+mod recheck;
 mod throttle;
 mod view;
+
+use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
 
 pub(crate) use self::execute::{check_idle, check_none, execute, execute_while};
+pub(crate) use self::overrides::{Overrides, UNSUPPORTED};
 pub(crate) use self::plan::{Move, Target, min_isr, summary, warn_of_pauses};
-pub(crate) use self::progress::{note, say, size};
+pub(crate) use self::progress::{confirm, note, say, size};
+pub(crate) use self::throttle::clear_leftovers;
 use self::view::{State, View};
 use super::table;
 use crate::args::MoveCommand;
 use crate::client::cluster::Cluster;
 use crate::client::persist::persist;
-use crate::client::throttles;
+use crate::client::throttles::{self, Entry};
 
 /// Runs one of the move commands.
 pub(crate) fn run(command: MoveCommand) -> Result<()> {
@@ -32,10 +38,13 @@ pub(crate) fn run(command: MoveCommand) -> Result<()> {
 fn list(cluster: &mut Cluster) -> Result<()> {
     let (found, silent) = cancel::under_way(cluster)?;
     let view = View::of(cluster, &found.iter().collect::<Vec<_>>())?;
-    let lists = throttles::lists(cluster)?;
+    let entries = throttles::entries(cluster)?;
+    let listed: BTreeSet<_> = entries.iter().filter_map(Entry::partition).collect();
+    let wildcards = entries.iter().filter(|it| it.partition().is_none());
+    let wildcards: BTreeSet<_> = wildcards.map(|it| &it.topic).collect();
     let rows = found.iter().filter_map(|it| {
         let State::Copying { bytes, obstacle } = view.state(it) else { return None };
-        let is_throttled = lists.get(&it.at.topic).is_some_and(|of| of.covers(it.at.partition));
+        let is_throttled = listed.contains(&it.at) || wildcards.contains(&it.at.topic);
         let (from, to) = match &it.to {
             Target::Replicas { from, to } => (ids(from), ids(to)),
             Target::Directory { broker, path } => {
@@ -50,7 +59,7 @@ fn list(cluster: &mut Cluster) -> Result<()> {
         true => say("No move is under way."),
         false => table::print(&["PARTITION", "FROM", "TO", "COPIED", "OF", "NOTE"], rows),
     }
-    if found.is_empty() && lists.values().any(|of| *of != of.without(|_| true)) {
+    if found.is_empty() && !listed.is_empty() {
         say("A throttle was left on. `odradek move cancel` clears it.");
     }
     check_responded(&silent)
@@ -71,9 +80,11 @@ fn cancel_chosen(cluster: &mut Cluster, topic: Option<&str>, partitions: &[i32])
             && (partitions.is_empty() || partitions.contains(&at.partition))
     });
     persist(cluster, |cluster| cancel::planned(cluster, &chosen))?;
-    let (_, is_any_list_left) = persist(cluster, |it| throttles::clear_idle_lists(it, topic))?;
+    let is_any_list_left = persist(cluster, |it| throttle::clear_idle_entries(it, topic))?;
     if others.is_empty() && !is_any_list_left {
-        persist(cluster, throttles::clear_rates)?;
+        persist(cluster, throttle::clear_rates)?;
+    } else if topic.is_none() {
+        persist(cluster, clear_leftovers)?;
     }
     chosen.iter().for_each(|it| say(&format!("Cancelled the move of {}.", it.at)));
     if chosen.is_empty() {

@@ -88,16 +88,20 @@ pub(crate) fn min_isr(survey: &Survey, topic: &str) -> usize {
 
 /// Warns of topics with fewer replicas than `min.insync.replicas`. They accept writes only because the
 /// minimum is capped by the number of replicas, and a replica that is being added raises that cap.
-pub(crate) fn warn_of_pauses(moves: &[Move], min_isr: impl Fn(&str) -> usize) {
+/// Returns whether there are any.
+pub(crate) fn warn_of_pauses(moves: &[Move], min_isr: impl Fn(&str) -> usize) -> bool {
     let pauses = |it: &&Move| match &it.to {
         Target::Replicas { from, .. } => it.bytes > 0 && from.len() < min_isr(&it.at.topic),
         Target::Directory { .. } => false,
     };
-    for topic in moves.iter().filter(pauses).map(|it| &it.at.topic).collect::<BTreeSet<_>>() {
+    let topics: BTreeSet<_> = moves.iter().filter(pauses).map(|it| &it.at.topic).collect();
+    for topic in &topics {
         note(&format!(
             "warning: topic {topic} has fewer replicas than min.insync.replicas={}, so a partition \
-             rejects writes with acks=all until its copy is in sync",
+             rejects writes with acks=all until its copy is in sync. A lower minimum avoids that: \
+             odradek topic alter {topic} --config min.insync.replicas=1",
             min_isr(topic)
         ));
     }
+    !topics.is_empty()
 }

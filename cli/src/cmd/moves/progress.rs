@@ -5,6 +5,8 @@ use std::collections::VecDeque;
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
+use anyhow::{Result, ensure};
+
 use super::plan::Move;
 use crate::client::partitions::TopicPartition;
 use crate::cmd::status::words;
@@ -14,8 +16,10 @@ pub(super) struct Progress {
     done: Amount,
     throttle: Option<u64>,
     began: Instant,
-    /// The bytes copied at recent times since `began`, oldest first.
-    samples: VecDeque<(Duration, u64)>,
+    /// What had been copied at recent times since `began`, oldest first.
+    samples: VecDeque<(Duration, Copied)>,
+    /// The bytes of the moves under way.
+    copying: u64,
     is_terminal: bool,
     /// When the last plain line was printed.
     printed: Duration,
@@ -27,6 +31,15 @@ struct Amount {
     bytes: u64,
 }
 
+/// Copied bytes.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Copied {
+    /// Of those that the plan has counted.
+    pub(super) planned: u64,
+    /// With those that producers have written since.
+    pub(super) all: u64,
+}
+
 impl Progress {
     pub(super) fn new(moves: &[Move], throttle: Option<u64>) -> Self {
         Self {
@@ -35,6 +48,7 @@ impl Progress {
             throttle,
             began: Instant::now(),
             samples: VecDeque::new(),
+            copying: 0,
             is_terminal: io::stderr().is_terminal(),
             printed: Duration::ZERO,
         }
@@ -45,19 +59,24 @@ impl Progress {
         self.done.bytes += planned.bytes;
     }
 
+    pub(super) fn leave_out(&mut self, planned: &Move) {
+        self.total.moves -= 1;
+        self.total.bytes -= planned.bytes;
+    }
+
     /// `copying` counts the bytes of the moves under way, of which `oldest` began first.
     pub(super) fn show(
         &mut self,
-        copying: u64,
+        copying: Copied,
         obstacle: Option<&str>,
         oldest: Option<&TopicPartition>,
     ) {
         let now = self.began.elapsed();
         let line = self.line(now, copying, obstacle, oldest);
         if self.is_terminal {
-            let bytes = u128::from(self.done.bytes + copying);
+            let bytes = u128::from(self.done.bytes + copying.planned);
             let filled = match self.total.bytes {
-                0 => self.done.moves * BAR / self.total.moves,
+                0 => self.done.moves * BAR / self.total.moves.max(1),
                 total => usize::try_from(bytes * BAR as u128 / u128::from(total)).unwrap_or(BAR),
             };
             // Wrapping is off for the line, or a narrow terminal would scroll.
@@ -72,26 +91,39 @@ impl Progress {
         if self.is_terminal {
             write("\r\x1b[K");
         }
-        let (Amount { moves, bytes }, took) = (self.done, span(self.began.elapsed()));
-        let of = if is_complete { String::new() } else { format!(" of {}", self.total.moves) };
-        note(&format!("Made {moves}{of} moves in {took}, which copied {}.", size(bytes)));
+        note(&self.summary(self.began.elapsed(), is_complete));
+    }
+
+    fn summary(&self, took: Duration, is_complete: bool) -> String {
+        let made = match (self.done.moves, self.total.moves) {
+            (_, 1) if is_complete => "1 move".to_owned(),
+            (done, _) if is_complete => format!("{done} moves"),
+            (done, 1) => format!("{done} of 1 move"),
+            (done, total) => format!("{done} of {total} moves"),
+        };
+        let rest = match self.copying {
+            bytes @ 1.. if !is_complete => format!(" Unfinished moves had copied {}.", size(bytes)),
+            _ => String::new(),
+        };
+        format!("Made {made} in {}, which copied {}.{rest}", span(took), size(self.done.bytes))
     }
 
     fn line(
         &mut self,
         now: Duration,
-        copying: u64,
+        copying: Copied,
         obstacle: Option<&str>,
         oldest: Option<&TopicPartition>,
     ) -> String {
-        let bytes = self.done.bytes + copying;
-        self.samples.push_back((now, bytes));
+        self.copying = copying.planned;
+        let [bytes, all] = [copying.planned, copying.all].map(|it| self.done.bytes + it);
+        self.samples.push_back((now, Copied { planned: bytes, all }));
         while self.samples.get(1).is_some_and(|(at, _)| *at + WINDOW <= now) {
             self.samples.pop_front();
         }
         let (since, before) = self.samples[0];
         let millis = u64::try_from((now - since).as_millis()).unwrap_or(u64::MAX);
-        let rate = (bytes.saturating_sub(before) * 1_000).checked_div(millis).unwrap_or(0);
+        let rate = (bytes.saturating_sub(before.planned) * 1_000).checked_div(millis).unwrap_or(0);
         let (done, total) = (self.done.moves, self.total);
         let mut line =
             format!("{done} of {} moves, {} of {}", total.moves, size(bytes), size(total.bytes));
@@ -102,6 +134,10 @@ impl Progress {
         match (obstacle, stalled, self.throttle) {
             (Some(obstacle), ..) => line += &format!("; {obstacle}"),
             (None, Some(at), None) => line += &format!("; {at} has not caught up with its leader"),
+            // A fetch may exceed the rate by far, and the follower then waits for as long.
+            (None, Some(at), Some(limit)) if all <= before.all => {
+                line += &format!("; {at} waits for the throttle of {}/s", size(limit));
+            }
             (None, Some(at), Some(limit)) => {
                 line += &format!("; {at} does not catch up at the throttle of {}/s", size(limit));
             }
@@ -120,6 +156,20 @@ pub(crate) fn say(line: &str) {
 /// Like [`say`], on standard error.
 pub(crate) fn note(line: &str) {
     write(&format!("{line}\n"));
+}
+
+/// Asks `question` on the terminal, and fails unless the answer is yes. `what` names the deed.
+pub(crate) fn confirm(question: &str, what: &str) -> Result<()> {
+    ensure!(
+        io::stdin().is_terminal(),
+        "nothing was changed: there is no terminal to ask on; confirm {what} with --yes"
+    );
+    write(&format!("{question} [y/N] "));
+    let mut line = String::new();
+    io::stdin().read_line(&mut line)?;
+    let is_yes = ["y", "yes"].iter().any(|yes| line.trim().eq_ignore_ascii_case(yes));
+    ensure!(is_yes, "nothing was changed");
+    Ok(())
 }
 
 fn write(text: &str) {
@@ -151,12 +201,31 @@ mod tests {
         let (at, to) = (TopicPartition::new("t", 0), Target::Replicas { from: vec![], to: vec![] });
         let mut progress = Progress::new(&[Move { at: at.clone(), bytes: 1 << 30, to }], None);
         let mut line = |seconds, mib: u64, obstacle| {
-            progress.line(Duration::from_secs(seconds), mib << 20, obstacle, Some(&at))
+            let copied = Copied { planned: mib << 20, all: mib << 20 };
+            progress.line(Duration::from_secs(seconds), copied, obstacle, Some(&at))
         };
         // What an earlier run has copied does not count for the rate.
         assert_eq!(line(0, 4, None), "0 of 1 moves, 4.0 MiB of 1.0 GiB");
         assert_eq!(line(10, 24, None), "0 of 1 moves, 24.0 MiB of 1.0 GiB, 2.0 MiB/s, 8 min left");
         assert!(line(20, 24, None).ends_with("GiB; t-0 has not caught up with its leader"));
         assert!(line(21, 24, Some("t-0 has no leader")).ends_with("GiB; t-0 has no leader"));
+    }
+
+    #[test]
+    fn waiting_for_the_throttle_is_not_falling_behind() {
+        let (at, to) = (TopicPartition::new("t", 0), Target::Replicas { from: vec![], to: vec![] });
+        let planned = [Move { at: at.clone(), bytes: 2_048, to }];
+        let mut progress = Progress::new(&planned, Some(1_024));
+        let mut line = |seconds, all| {
+            let copied = Copied { planned: 2_048, all };
+            progress.line(Duration::from_secs(seconds), copied, None, Some(&at))
+        };
+        assert!(line(0, 2_048).ends_with("; throttled to 1.0 KiB/s"));
+        assert!(line(10, 2_048).ends_with("; t-0 waits for the throttle of 1.0 KiB/s"));
+        assert!(line(20, 9_000).ends_with("; t-0 does not catch up at the throttle of 1.0 KiB/s"));
+        let cancelled = progress.summary(Duration::ZERO, false);
+        assert!(cancelled.ends_with("0 B. Unfinished moves had copied 2.0 KiB."), "{cancelled}");
+        progress.finish(&planned[0]);
+        assert!(progress.summary(Duration::ZERO, true).starts_with("Made 1 move in "));
     }
 }

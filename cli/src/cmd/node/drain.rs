@@ -11,7 +11,6 @@ use config::cordon::{ALL, KEY};
 use engine::ids::BrokerId;
 use replication::balance::{self, Obstacle, Racks};
 use replication::controller::names::is_internal;
-use wire::error_code::ErrorCode;
 use wire::msg::describe_facts::{DescribeFactsRequest, section};
 
 use crate::args::DrainArgs;
@@ -23,7 +22,7 @@ use crate::client::interrupt::Interrupt;
 use crate::client::model::model;
 use crate::client::moves::reassignments;
 use crate::client::persist::persist;
-use crate::cmd::moves::{self, Move, cancel, note, say};
+use crate::cmd::moves::{self, Move, Overrides, UNSUPPORTED, cancel, note, say};
 
 /// The drain of one broker.
 pub(super) struct Drain<'a> {
@@ -41,8 +40,11 @@ pub(super) fn run(args: &DrainArgs) -> Result<()> {
     let survey = inspect(&mut cluster)?;
     check_broker(&survey, id)?;
     let mut drain = Drain::new(args, &survey, false);
-    let planned = drain.check(&mut cluster, &survey)?;
+    let planned = drain.check(&mut cluster)?;
     say(&format!("Draining broker {id}: {}.", moves::summary(&planned)));
+    if moves::warn_of_pauses(&planned, |topic| moves::min_isr(&survey, topic)) && !args.yes {
+        moves::confirm("Stop these writes during the copy?", "the pause of the writes")?;
+    }
     let interrupt = Interrupt::watch();
     drain.cordoned(&mut cluster, |drain, cluster| drain.evacuate(cluster, &interrupt))?;
     say(&format!(
@@ -54,19 +56,32 @@ pub(super) fn run(args: &DrainArgs) -> Result<()> {
 
 /// Cancels a drain or a removal, also one that another command is running.
 pub(super) fn undo(cluster: &mut Cluster, id: i32) -> Result<()> {
-    check_broker(&inspect(cluster)?, id)?;
-    // The cordon goes first, so that a running command starts no further moves.
-    match persist(cluster, |cluster| set_cordon(cluster, id, false)) {
-        Err(error) if UNSUPPORTED.contains(&code_of(&error)) && cluster.is_live(id) => {}
-        outcome => outcome.context("cannot lift the cordon")?,
+    let survey = inspect(cluster)?;
+    check_broker(&survey, id)?;
+    let is_drained = survey.registered(id).is_some_and(|node| node.is_cordoned);
+    let own = own_cordon(cluster, id);
+    let was_cordoned = is_drained || own.as_deref() == Some(ALL);
+    // The cordon goes first, so that a running command starts no further moves. One of only some
+    // directories is an operator's, and stays.
+    if was_cordoned || own.is_none() {
+        match persist(cluster, |cluster| lift_cordon(cluster, id)) {
+            Err(error) if UNSUPPORTED.contains(&code_of(&error)) && cluster.is_live(id) => {}
+            outcome => outcome.context("cannot lift the cordon")?,
+        }
     }
     let ongoing = persist(cluster, reassignments)?;
     let leaving = ongoing.iter().filter(|(_, it)| it.removing.contains(&id));
     let leaving: Vec<_> = leaving.map(|(at, it)| Move::of(at, it, 0)).collect();
     persist(cluster, |cluster| cancel::planned(cluster, &leaving.iter().collect::<Vec<_>>()))?;
-    persist(cluster, |cluster| cancel::leftover_throttles(cluster, None))?;
-    if !leaving.is_empty() {
-        say(&format!("Cancelled the moves of {} partitions.", leaving.len()));
+    persist(cluster, moves::clear_leftovers)?;
+    match &leaving[..] {
+        [] if !was_cordoned => {
+            say(&format!("Broker {id} is not being drained."));
+            return Ok(());
+        }
+        [] => {}
+        [only] => say(&format!("Cancelled the move of {}.", only.at)),
+        _ => say(&format!("Cancelled the moves of {} partitions.", leaving.len())),
     }
     if cluster.is_live(id) && !wait_for_cordon(cluster, id, false)? {
         bail!(
@@ -75,13 +90,13 @@ pub(super) fn undo(cluster: &mut Cluster, id: i32) -> Result<()> {
         );
     }
     say(&format!(
-        "Broker {id} is no longer cordoned. `odradek balance --execute` gives it its share again."
+        "Broker {id} is in service again. `odradek balance --execute` gives it its share again."
     ));
     Ok(())
 }
 
 /// The nodes, the partitions and the quorum, as an active controller has them.
-pub(super) fn inspect(cluster: &mut Cluster) -> Result<Survey> {
+pub(crate) fn inspect(cluster: &mut Cluster) -> Result<Survey> {
     persist(cluster, |cluster| cluster.topics_of([]))?;
     let deadline = Instant::now() + SETTLE_TIMEOUT;
     loop {
@@ -109,16 +124,12 @@ impl<'a> Drain<'a> {
     }
 
     /// Returns the moves, or why the drain cannot be finished. Changes nothing.
-    pub(super) fn check(&self, cluster: &mut Cluster, survey: &Survey) -> Result<Vec<Move>> {
+    pub(super) fn check(&self, cluster: &mut Cluster) -> Result<Vec<Move>> {
         let id = self.args.node;
-        let ongoing = persist(cluster, reassignments)?;
         // A drain that was begun takes turns with other plans, or they could keep it from ending.
-        let others = ongoing.iter().filter(|(_, it)| !it.removing.contains(&id));
-        moves::check_none(others.map(|(at, _)| at).filter(|_| !self.was_cordoned))?;
+        moves::check_idle(cluster, |_, it| self.was_cordoned || it.removing.contains(&id))?;
         let planned = self.plan(cluster, self.was_cordoned);
-        let planned = planned.with_context(|| format!("nothing was changed on broker {id}"))?;
-        moves::warn_of_pauses(&planned, |topic| moves::min_isr(survey, topic));
-        Ok(planned)
+        planned.with_context(|| format!("nothing was changed on broker {id}"))
     }
 
     /// Runs `work` with the broker cordoned. If that fails, the cordon is as it was before.
@@ -128,9 +139,9 @@ impl<'a> Drain<'a> {
         work: impl FnOnce(&Self, &mut Cluster) -> Result<()>,
     ) -> Result<()> {
         let id = self.args.node;
-        let before = own_cordon(cluster, id);
+        let mut cordon = Overrides::of(id);
         if !self.was_cordoned {
-            match persist(cluster, |cluster| set_cordon(cluster, id, true)) {
+            match persist(cluster, |cluster| cordon.set(cluster, &[KEY], ALL)) {
                 Ok(()) => {}
                 // The metadata version or the controller is too old, or the broker is not registered.
                 Err(error) if UNSUPPORTED.contains(&code_of(&error)) => {
@@ -145,17 +156,14 @@ impl<'a> Drain<'a> {
         }
         self.is_watched = wait_for_cordon(cluster, id, true)?;
         let Err(error) = work(self, cluster) else { return Ok(()) };
-        let change = before.as_deref().map_or(Change::Delete(KEY), |it| Change::Set(KEY, it));
-        let restore =
-            |it: &mut Cluster| configs::alter(it, &Resource::Broker(id), &[change], false);
-        if !self.was_cordoned && persist(cluster, restore).is_ok() {
+        if !self.was_cordoned && persist(cluster, |it| cordon.restore(it, &[KEY])).is_ok() {
             bail!("{error:#}. Broker {id} is in service again; replicas that have moved stay away");
         }
         bail!("{error:#}. Run the command again to go on, or end it by `odradek node undrain {id}`")
     }
 
     /// Moves replicas until the broker has none. It plans again after each round, because topics may
-    /// have been created just before the cordon.
+    /// have been created just before the cordon, or been placed otherwise since the plan.
     pub(super) fn evacuate(&self, cluster: &mut Cluster, interrupt: &Interrupt) -> Result<()> {
         let (id, throttle) = (self.args.node, self.args.pace.throttle);
         let mut is_wanted = |cluster: &mut Cluster| {
@@ -165,12 +173,13 @@ impl<'a> Drain<'a> {
         };
         for _ in 0..ROUNDS_MAX {
             let planned = self.plan(cluster, true)?;
-            if planned.is_empty() && self.was_cordoned {
-                return persist(cluster, |cluster| cancel::leftover_throttles(cluster, None));
-            } else if planned.is_empty() {
+            let left_out =
+                moves::execute_while(cluster, &planned, throttle, interrupt, &mut is_wanted)?;
+            if planned.is_empty() {
                 return Ok(());
+            } else if left_out > 0 {
+                thread::sleep(PAUSE);
             }
-            moves::execute_while(cluster, &planned, throttle, interrupt, &mut is_wanted)?;
         }
         bail!("broker {id} has been given new replicas {ROUNDS_MAX} times during the drain")
     }
@@ -227,9 +236,12 @@ fn shrink_internal_topics(model: &mut balance::Cluster, id: BrokerId) {
     }
 }
 
-fn set_cordon(cluster: &mut Cluster, id: i32, is_set: bool) -> Result<()> {
-    let change = if is_set { Change::Set(KEY, ALL) } else { Change::Delete(KEY) };
-    configs::alter(cluster, &Resource::Broker(id), &[change], false)
+/// Puts back the cordon that a drain has replaced, or else deletes it.
+fn lift_cordon(cluster: &mut Cluster, id: i32) -> Result<()> {
+    if Overrides::of(id).restore(cluster, &[KEY])? {
+        return Ok(());
+    }
+    configs::alter(cluster, &Resource::Broker(id), &[Change::Delete(KEY)], false)
 }
 
 /// The dynamic `cordoned.log.dirs` of a broker that is up.
@@ -265,7 +277,6 @@ fn wait_for_cordon(cluster: &mut Cluster, id: i32, wanted: bool) -> Result<bool>
     Ok(true)
 }
 
-const UNSUPPORTED: [ErrorCode; 2] = [ErrorCode::INVALID_CONFIG, ErrorCode::INVALID_REQUEST];
 pub(super) const ROUNDS_MAX: usize = 20;
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Long enough for a hung controller to be replaced, and for a hung broker to be fenced.

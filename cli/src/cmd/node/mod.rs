@@ -10,6 +10,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 
+pub(super) use self::drain::inspect;
 use crate::args::NodeCommand;
 
 /// Runs one of the node commands.
@@ -19,7 +20,7 @@ pub(crate) fn run(command: NodeCommand) -> Result<ExitCode> {
         NodeCommand::Undrain { bootstrap, node } => {
             drain::undo(&mut bootstrap.connect()?, node).map(|()| ExitCode::SUCCESS)
         }
-        NodeCommand::Remove { drain, yes } => remove::run(&drain, yes).map(|()| ExitCode::SUCCESS),
+        NodeCommand::Remove(args) => remove::run(&args).map(|()| ExitCode::SUCCESS),
         NodeCommand::MayStop { nodes, id, wait } => may_stop::run(&nodes, id, wait),
         NodeCommand::List { nodes, json } => list::run(&nodes, json),
     }

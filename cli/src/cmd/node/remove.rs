@@ -1,6 +1,6 @@
 //! `odradek node remove`: drains a node, hands over its vote, and removes it from the metadata.
 
-use std::io::{self, IsTerminal};
+use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -20,17 +20,13 @@ use crate::client::persist::persist;
 use crate::client::quorum;
 use crate::cmd::moves::{self, Move, Target, note, say};
 
-pub(super) fn run(args: &DrainArgs, is_confirmed: bool) -> Result<()> {
+pub(super) fn run(args: &DrainArgs) -> Result<()> {
     let (mut cluster, id) = (args.bootstrap.connect()?, args.node);
     let survey = inspect(&mut cluster)?;
     let has_replicas = survey.partitions().any(|(_, it)| it.replicas.contains(&id));
     let is_broker = survey.registered(id).is_some_and(|node| node.is_broker);
     if survey.registered(id).is_none() && !has_replicas {
-        // Only the controller knows whether an earlier run has ended the removal.
-        let outcome = persist(&mut cluster, |cluster| unregister(cluster, id))?;
-        ensure!(outcome.is_some(), "the cluster has no node {id}; see odradek node list");
-        say(&format!("Node {id} has been removed already."));
-        return Ok(());
+        return remove_unregistered(&mut cluster, args);
     }
     let mut others = survey.cluster.nodes.iter().filter(|node| node.id != id);
     ensure!(
@@ -40,23 +36,20 @@ pub(super) fn run(args: &DrainArgs, is_confirmed: bool) -> Result<()> {
     let handover = vote::plan(&survey, id).context("nothing was changed")?;
     let mut drain = Drain::new(args, &survey, true);
     let planned = match is_broker || has_replicas {
-        true => drain.check(&mut cluster, &survey)?,
+        true => drain.check(&mut cluster)?,
         false => Vec::new(),
     };
     say(&announcement(&survey, id, &planned, handover));
-    if !is_confirmed {
-        confirm(id)?;
-    }
+    moves::warn_of_pauses(&planned, |topic| moves::min_isr(&survey, topic));
+    confirm(args)?;
     let interrupt = Interrupt::watch();
     if is_broker {
         drain.cordoned(&mut cluster, |drain, cluster| drain.evacuate(cluster, &interrupt))?;
     } else if has_replicas {
         drain.evacuate(&mut cluster, &interrupt)?;
     }
-    let is_final = finish(&mut cluster, &drain, &interrupt)
+    let Removal { is_final, stops } = finish(&mut cluster, &drain, &interrupt)
         .with_context(|| format!("node {id} is not removed yet; run the command again to go on"))?;
-    // Nodes of Kafka and of earlier releases do not report the section `NODE`.
-    let stops = survey.facts(id).is_some_and(|facts| facts.has(section::NODE));
     let rest = match (is_final, stops) {
         (true, true) => "It stops by itself.",
         (true, false) => "Stop it if it is still running.",
@@ -66,6 +59,26 @@ pub(super) fn run(args: &DrainArgs, is_confirmed: bool) -> Result<()> {
         }
     };
     say(&format!("Node {id} is removed. {rest}"));
+    Ok(())
+}
+
+/// Only the controller knows whether such a node was removed, was unregistered by Kafka's tool, or has
+/// joined and not registered yet. The request bars the latter two, so it needs consent too.
+fn remove_unregistered(cluster: &mut Cluster, args: &DrainArgs) -> Result<()> {
+    let id = args.node;
+    if !args.yes {
+        say(&format!(
+            "Node {id} is not registered. If the cluster has ever had it, a removal bars its id for \
+             good, also with empty log directories."
+        ));
+    }
+    confirm(args)?;
+    let outcome = persist(cluster, |cluster| unregister(cluster, id))?;
+    ensure!(outcome.is_some(), "the cluster has no node {id}; see odradek node list");
+    say(&format!(
+        "Node {id} has been removed already, or was not registered. It cannot return; give a new \
+         node another node.id."
+    ));
     Ok(())
 }
 
@@ -79,46 +92,69 @@ fn announcement(survey: &Survey, id: i32, planned: &[Move], handover: Option<Han
         }
     };
     let risk = match handover {
+        Some(Handover { voters: 1, .. }) => " The cluster then depends on that voter.",
         Some(Handover { may_fail: 0, .. }) => " The failure of one more voter then stops it.",
         _ => "",
     };
-    let fewer = planned.iter().find_map(|it| match &it.to {
-        Target::Replicas { from, to } if to.len() < from.len() => Some((&it.at.topic, to.len())),
-        _ => None,
-    });
-    let fewer = fewer.map_or(String::new(), |(topic, left)| {
-        format!(" The replication factor of {topic} falls to {left}.")
-    });
+    let fewer = lower_factors(planned, |topic| moves::min_isr(survey, topic));
     format!("Removing node {id}{state}: {}.{fewer}{vote}{risk}", moves::summary(planned))
 }
 
-fn confirm(id: i32) -> Result<()> {
-    ensure!(
-        io::stdin().is_terminal(),
-        "nothing was changed: there is no terminal to ask on; confirm the removal with --yes"
-    );
-    eprint!("Remove node {id} for good? [y/N] ");
-    let mut line = String::new();
-    io::stdin().read_line(&mut line)?;
-    let is_yes = ["y", "yes"].iter().any(|yes| line.trim().eq_ignore_ascii_case(yes));
-    ensure!(is_yes, "nothing was changed");
-    Ok(())
+/// Names the topics that lose a replica, and what that does to their writes.
+fn lower_factors(planned: &[Move], min_isr: impl Fn(&str) -> usize) -> String {
+    let fewer = planned.iter().filter_map(|it| match &it.to {
+        Target::Replicas { from, to } if to.len() < from.len() => Some((&*it.at.topic, to.len())),
+        _ => None,
+    });
+    let mut text = String::new();
+    for (topic, left) in fewer.collect::<BTreeMap<_, _>>() {
+        text += &format!(" The replication factor of {topic} falls to {left}.");
+        if left > 1 && min_isr(topic) >= left {
+            text += &format!(
+                " With min.insync.replicas={}, it then rejects writes while any of its brokers is \
+                 down, unless you run `odradek topic alter {topic} --config min.insync.replicas={}` \
+                 afterwards.",
+                min_isr(topic),
+                left - 1
+            );
+        }
+    }
+    text
+}
+
+fn confirm(args: &DrainArgs) -> Result<()> {
+    match args.yes {
+        true => Ok(()),
+        false => moves::confirm(&format!("Remove node {} for good?", args.node), "the removal"),
+    }
+}
+
+/// What becomes of a removed node.
+struct Removal {
+    /// The controller keeps it out.
+    is_final: bool,
+    /// It was running at the end, and knows that it must stop.
+    stops: bool,
 }
 
 /// Takes the vote and unregisters the node. Each step follows from the cluster's state, so it does
-/// not matter which of the earlier ones a failover has swallowed. Returns whether the controller
-/// keeps the node out.
-fn finish(cluster: &mut Cluster, drain: &Drain<'_>, interrupt: &Interrupt) -> Result<bool> {
+/// not matter which of the earlier ones a failover has swallowed.
+fn finish(cluster: &mut Cluster, drain: &Drain<'_>, interrupt: &Interrupt) -> Result<Removal> {
     let id = drain.args.node;
     let (mut deadline, mut is_final, mut rounds) = (Instant::now() + TIMEOUT, None, 0);
+    let mut stops = false;
     loop {
         ensure!(is_final.is_some() || interrupt.asked().is_none(), "interrupted");
         let survey = inspect(cluster)?;
+        if is_final.is_none() {
+            // Nodes of Kafka and of earlier releases do not report the section `NODE`.
+            stops = survey.facts(id).is_some_and(|facts| facts.has(section::NODE));
+        }
         let step = match (vote::plan(&survey, id), is_final) {
             (Err(why), _) => Err(why),
             (Ok(Some(handover)), _) => hand_over(cluster, id, handover),
             // Checked after the unregistration, before which the node may add itself to the voters.
-            (Ok(None), Some(is_final)) => return Ok(is_final),
+            (Ok(None), Some(is_final)) => return Ok(Removal { is_final, stops }),
             (Ok(None), None) if survey.quorum.leader == id => Ok(()),
             (Ok(None), None) => persist(cluster, |cluster| unregister(cluster, id))
                 .map(|outcome| is_final = Some(outcome.unwrap_or(false))),
@@ -166,3 +202,20 @@ fn unregister(cluster: &mut Cluster, id: i32) -> Result<Option<bool>> {
 
 /// How long the steps after the drain may keep failing.
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::partitions::TopicPartition;
+
+    #[test]
+    fn every_lower_factor_is_named_with_a_minimum_that_it_makes_tight() {
+        let planned = [("offsets", 0), ("offsets", 1), ("transactions", 0)].map(|(topic, at)| {
+            let to = Target::Replicas { from: vec![1, 2, 3], to: vec![1, 2] };
+            Move { at: TopicPartition::new(topic, at), bytes: 0, to }
+        });
+        let text = lower_factors(&planned, |topic| if topic == "offsets" { 1 } else { 2 });
+        assert_eq!((text.matches("falls to 2.").count(), text.matches("rejects").count()), (2, 1));
+        assert!(text.contains("topic alter transactions --config min.insync.replicas=1"), "{text}");
+    }
+}
