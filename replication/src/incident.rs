@@ -54,6 +54,9 @@ pub fn summarize(before: &Image, after: &Image, node: &Config) -> Option<Inciden
         causes.push(match (is_news, totals.lacking) {
             // Replicas catch up one by one, so only the last is news.
             (false, 1..) => return None,
+            (false, 0) if totals.offline > 0 => {
+                "the partitions that have a leader are in sync again".to_owned()
+            }
             (false, 0) => "all replicas are in sync again".to_owned(),
             _ if changes.moved > 0 => "leaders were elected".to_owned(),
             _ if changes.harms => "replicas cannot serve".to_owned(),
@@ -70,6 +73,14 @@ pub fn summarize(before: &Image, after: &Image, node: &Config) -> Option<Inciden
         counted(totals.offline, "is", "are"),
     );
     Some(Incident { text, harms_clients: changes.harms })
+}
+
+/// Whether a broker that became active between `before` and `between` is no longer active in `after`. Its
+/// loss is then a new incident, which a summary from `before` to `after` would not show.
+#[must_use]
+pub fn is_new_incident(before: &Image, between: &Image, after: &Image) -> bool {
+    let mut active = between.brokers().iter().filter(|it| it.is_active());
+    active.any(|it| !before.brokers().is_active(it.id) && !after.brokers().is_active(it.id))
 }
 
 /// What happened to brokers, with one phrase for all that did the same.
@@ -124,7 +135,7 @@ fn min_isr(image: &Image, node: &Config, topic: &Topic) -> usize {
     usize::try_from(image.configs().of_topic(node, &topic.name).min_insync_replicas).unwrap_or(1)
 }
 
-/// What happened to the partitions that are in both images.
+/// What happened to the partitions that exist now.
 #[derive(Default)]
 struct Changes {
     moved: usize,
@@ -146,7 +157,11 @@ impl Changes {
         for of_topic in delta.partitions_changed.chunk_by(|a, b| a.topic.id == b.topic.id) {
             let min_isr = min_isr(after, node, &of_topic[0].topic);
             for PartitionChange { old, new, .. } in of_topic {
-                old.iter().for_each(|old| changes.add(old, new, min_isr));
+                match old {
+                    Some(old) => changes.add(old, new, min_isr),
+                    // It was created and harmed between the two images.
+                    None => changes.harms |= Health::of(new, || min_isr) >= Health::UnderMinIsr,
+                }
             }
         }
         changes

@@ -14,15 +14,13 @@ use super::ActiveController;
 pub(super) async fn log(active: Rc<ActiveController>, mut logged: Image) {
     let replica = &active.replica;
     loop {
-        let seen = logged.provenance();
-        let changed = async {
-            replica.differs(&seen, Image::provenance).await;
-            active.core.rt.sleep(COALESCE).await;
-        };
+        let changes = coalesce(&active, &logged);
         // The next controller starts from the image that it finds, so the last changes are logged here.
         let deposed = replica.deposed(active.epoch);
-        let is_last = matches!(select(pin!(deposed), pin!(changed)).await, Either::Left(_));
-        let image = replica.image();
+        let (image, is_last) = match select(pin!(deposed), pin!(changes)).await {
+            Either::Left(_) => (replica.image(), true),
+            Either::Right((image, _)) => (image, false),
+        };
         // A node that stops takes its partitions offline, which is no news if no other broker had any.
         let is_alone = active.core.is_draining() && image.brokers().iter().count() <= 1;
         match incident::summarize(&logged, &image, &active.core.config()).filter(|_| !is_alone) {
@@ -34,6 +32,26 @@ pub(super) async fn log(active: Rc<ActiveController>, mut logged: Image) {
             return;
         }
         logged = image;
+    }
+}
+
+/// Waits for a change after `logged`, and returns the last image of the incident that it begins.
+async fn coalesce(active: &ActiveController, logged: &Image) -> Image {
+    let (replica, rt) = (&active.replica, &active.core.rt);
+    replica.differs(&logged.provenance(), Image::provenance).await;
+    let until = rt.now() + COALESCE;
+    let mut latest = replica.image();
+    loop {
+        let seen = latest.provenance();
+        let changed = replica.differs(&seen, Image::provenance);
+        if let Either::Left(_) = select(pin!(rt.sleep_until(until)), pin!(changed)).await {
+            return latest;
+        }
+        let next = replica.image();
+        if incident::is_new_incident(logged, &latest, &next) {
+            return latest;
+        }
+        latest = next;
     }
 }
 

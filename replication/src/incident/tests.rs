@@ -134,3 +134,36 @@ fn other_changes_are_no_incident() {
         "one still lacks a replica"
     );
 }
+
+#[test]
+fn the_loss_of_a_partition_that_was_just_created_is_a_warning() {
+    let created = PartitionRecord {
+        partition_id: 3,
+        topic_id: TOPIC,
+        replicas: vec![4],
+        isr: vec![4],
+        directories: vec![Uuid::ONE],
+        leader: 4,
+        ..PartitionRecord::default()
+    };
+    assert_eq!(line(&mut cluster(), &[created.clone().into()]), None);
+    let lost = [created.into(), fence(4), change(3, -1, &[4]).into()];
+    let lost = line(&mut cluster(), &lost).expect("news");
+    assert!(lost.starts_with("WARN broker 4 is gone: ") && lost.ends_with("t-3"), "{lost}");
+}
+
+#[test]
+fn the_loss_of_a_broker_that_has_just_returned_is_a_new_incident() {
+    let up = cluster();
+    let down = with(&up, &[fence(4)]);
+    assert!(is_new_incident(&down, &up, &down));
+    assert!(!is_new_incident(&up, &up, &down) && !is_new_incident(&up, &down, &up));
+    assert!(!is_new_incident(&down, &up, &up));
+}
+
+#[test]
+fn not_all_replicas_are_in_sync_while_a_partition_is_offline() {
+    let mut image = with(&cluster(), &[change(0, 1, &[1, 2]).into(), change(2, -1, &[1]).into()]);
+    let said = line(&mut image, &[change(0, 1, &[1, 2, 3]).into()]).expect("news");
+    assert!(said.starts_with("INFO the partitions that have a leader are in sync"), "{said}");
+}
