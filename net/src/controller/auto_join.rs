@@ -63,8 +63,15 @@ pub(super) async fn run(core: Rc<ControllerCore>, replica: Rc<MetadataReplica>) 
                     "the quorum's leader updated this controller's entry in the voter set"
                 )
             }
-            // This node has not caught up yet, or another voter change is in progress.
-            Ok(ErrorCode::REQUEST_TIMED_OUT) | Err(_) => {
+            // This node has not caught up yet, another voter change is in progress, or the leader changes.
+            Ok(
+                ErrorCode::REQUEST_TIMED_OUT
+                | ErrorCode::NOT_LEADER_OR_FOLLOWER
+                | ErrorCode::NOT_CONTROLLER
+                | ErrorCode::FENCED_LEADER_EPOCH
+                | ErrorCode::UNKNOWN_LEADER_EPOCH,
+            )
+            | Err(_) => {
                 tracing::debug!(
                     ?place,
                     ?outcome,
