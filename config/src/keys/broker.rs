@@ -728,5 +728,6 @@ fn address_counts(value: &Value) -> Result<(), Problem> {
 
 fn cpus(value: &Value) -> Result<(), Problem> {
     let Value::Text(text) = value else { return Ok(()) };
-    crate::cpus::parse(text).map(drop).ok_or_else(|| Problem::Text(format!("Value must be {CPUS}")))
+    let wrong = || Problem::Text(format!("Value must be {CPUS}, and name no CPU twice"));
+    crate::cpus::parse(text).map(drop).ok_or_else(wrong)
 }
