@@ -180,7 +180,14 @@ fn list(groups: &mut Groups, options: &Options) -> Result<Result<()>, Failed> {
     let kinds = chosen("types", options.kind.as_deref(), &KINDS)?;
     let mut gaps = Gaps::default();
     let listed = list_known(groups.cluster(), &states, &kinds, &mut gaps);
-    Ok(listed.map(|listed| print_list(listed, options)).and_then(|()| gaps.finish()))
+    Ok(listed.map(|listed| print_list(listed, options)).map(|()| warn_of(gaps)))
+}
+
+/// Scripts read the groups from standard output, so what is missing goes to standard error.
+fn warn_of(gaps: Gaps) {
+    if let Err(missing) = gaps.finish() {
+        eprintln!("Warning: {missing}");
+    }
 }
 
 fn print_list(listed: Vec<Listed>, options: &Options) {
@@ -234,7 +241,8 @@ fn describe_all(groups: &mut Groups, options: &Options) -> Result<()> {
         _ => View::Offsets,
     };
     names.iter().try_for_each(|name| describe::print(groups, name, view, options.verbose))?;
-    gaps.finish()
+    warn_of(gaps);
+    Ok(())
 }
 
 /// The named groups, or all groups with `--all-groups`.
