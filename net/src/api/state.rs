@@ -30,7 +30,7 @@ pub(crate) struct ApiCore {
     /// The watches that connections keep on this core's partitions.
     pub(crate) fetch_watches: Watches,
     /// The samples from which DescribeFacts gives rates.
-    pub(super) meter: Meter,
+    pub(crate) meter: Meter,
 }
 
 impl ApiCore {

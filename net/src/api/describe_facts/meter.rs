@@ -24,6 +24,8 @@ pub(crate) struct Meter {
     pub(super) started: Instant,
     /// The number of requests that are reading records for their ages.
     pub(super) searches: Cell<usize>,
+    /// The number of batch headers that are being read for the lag metrics.
+    pub(crate) header_reads: Cell<usize>,
     /// When the last round began.
     sampled: Cell<Instant>,
     /// The traffic of each replica, and its size in the last round.
@@ -68,8 +70,9 @@ impl<const N: usize> Window<N> {
 
 impl Meter {
     pub(crate) fn new(now: Instant) -> Self {
-        let (replicas, followers, groups, grown, searches) = Default::default();
-        Self { started: now, searches, sampled: Cell::new(now), replicas, followers, groups, grown }
+        let (replicas, followers, groups, grown, searches, header_reads) = Default::default();
+        let sampled = Cell::new(now);
+        Self { started: now, searches, header_reads, sampled, replicas, followers, groups, grown }
     }
 
     /// A replica's window. Its counters begin at zero when it comes to this core, which was after the

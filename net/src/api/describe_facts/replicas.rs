@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use engine::batch::header::{BatchHeader, HEADER_BYTES};
 use engine::ids::{BrokerId, CoreId, Offset, PartitionId};
 use engine::log::dir::LogDir;
-use engine::partition::{Partition, ReadBound, ReadSpec};
+use engine::partition::{Partition, ReadBound};
 use engine::rt::Instant;
 use futures_util::future::join_all;
 use replication::cores::PartitionKey;
@@ -204,16 +203,13 @@ impl Serve<ApiCore> for FindAges {
 
 async fn age(core: &ApiCore, key: PartitionKey, offset: Offset) -> Option<i64> {
     let partition = core.partitions.open(key).ok()?;
-    let mut from = offset.max(partition.offsets().log_start);
+    let offsets = partition.offsets();
+    let mut from = Some(offset).filter(|it| *it <= offsets.log_end)?;
     for _ in 0..MARKERS_MAX {
-        let up_to = ReadBound::HighWatermark;
-        let spec = ReadSpec { from, max_bytes: 1, at_least_one: true, up_to };
-        let read = partition.read(spec).await.ok()?;
-        if read.bytes == 0 {
+        let header = partition.header_from(from).await.ok()?;
+        let Some(header) = header.filter(|it| it.next_offset() <= offsets.high_watermark) else {
             return Some(0);
-        }
-        let bytes = read.slices.iter().flat_map(|slice| slice.iter().copied());
-        let header = BatchHeader::decode(&bytes.take(HEADER_BYTES).collect::<Vec<_>>()).ok()?;
+        };
         // A consumer that has read everything stands before the last transaction's marker.
         if !header.attributes.is_control() {
             let written = Some(header.max_timestamp).filter(|it| *it >= 0)?;
@@ -229,7 +225,7 @@ fn short(error: impl ToString) -> String {
     error.to_string().chars().take(500).collect()
 }
 
-/// How many requests may read for ages on one core at once. Each holds one batch in memory.
+/// How many requests may read for ages on one core at once.
 const SEARCHES_MAX: usize = 4;
 /// How many transaction markers in a row are skipped in search of a record.
 const MARKERS_MAX: usize = 8;

@@ -1,6 +1,6 @@
 //! Collects metrics on the cores: each core copies its counters, and core 0 combines them.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -19,7 +19,6 @@ use replication::cores::PartitionKey;
 use replication::image::Image;
 use replication::incident::lacks_replica;
 
-use super::ages::Ages;
 use super::{lag, within};
 use crate::api::ApiCore;
 use crate::calls::counts::GatherCounts;
@@ -35,7 +34,7 @@ pub(crate) async fn serve_reports(
     admin_requests: Inbox<ReportRequest>,
     serving: Rc<Cell<bool>>,
 ) {
-    let ages = Rc::<RefCell<Ages>>::default();
+    let lags = Rc::new(lag::Kept::new(&core));
     while let Some(ReportRequest { counts, answer }) = admin_requests.recv().await {
         // Skip the work if the HTTP client has disconnected.
         if answer.is_disconnected() {
@@ -43,11 +42,11 @@ pub(crate) async fn serve_reports(
         }
         // A task for each, so that no probe waits for a scrape. They stay few: each ends by its timeouts,
         // and the admin port waits longer than that before it sends another of the same kind.
-        let (own, ages, serving) = (Rc::clone(&core), Rc::clone(&ages), serving.get());
+        let (own, lags, serving) = (Rc::clone(&core), Rc::clone(&lags), serving.get());
         let reporting = async move {
             let mut report = report(&own, counts, serving).await;
             if counts {
-                survey(&own, &mut report, &ages).await;
+                survey(&own, &mut report, &lags).await;
             }
             drop(answer.try_send(report));
         };
@@ -56,7 +55,7 @@ pub(crate) async fn serve_reports(
 }
 
 /// Adds what only other nodes and the disks know.
-async fn survey(core: &Rc<ApiCore>, report: &mut Report, ages: &RefCell<Ages>) {
+async fn survey(core: &Rc<ApiCore>, report: &mut Report, kept: &lag::Kept) {
     let replica = core.quorum.replica.get();
     let reach = OptionFuture::from(replica.as_ref().map(|replica| replica.reach_voters()));
     let disks = core.dirs.iter().map(async |dir| {
@@ -64,7 +63,7 @@ async fn survey(core: &Rc<ApiCore>, report: &mut Report, ages: &RefCell<Ages>) {
         Some(Disk { path: dir.path().display().to_string(), space })
     });
     let (reach, disks, lags) =
-        join3(reach, join_all(disks), lag::measure(core, report, ages)).await;
+        join3(reach, join_all(disks), lag::measure(core, report, kept)).await;
     report.standing.reach = reach;
     report.disks = disks.into_iter().flatten().collect();
     report.lags = lags;

@@ -26,11 +26,26 @@ use super::within;
 use crate::api::ApiCore;
 use crate::calls::counts::ReadHeader;
 use crate::core::{Floor, Serve};
-use crate::peer::Peers;
+use crate::peer::{PeerError, Peers};
+
+/// What one scrape leaves for the next.
+pub(super) struct Kept {
+    ages: RefCell<Ages>,
+    /// Connections of its own, so that a scrape never delays the markers of a transaction.
+    peers: Peers,
+}
+
+impl Kept {
+    pub(super) fn new(core: &ApiCore) -> Self {
+        let client_id = format!("broker-{}-lag", core.node.id);
+        let peers = Peers::new(&core.rt, client_id, &core.node.to_brokers);
+        Self { ages: RefCell::default(), peers }
+    }
+}
 
 /// Measures the lag of each group and topic in `report`.
-pub(super) async fn measure(core: &Rc<ApiCore>, report: &Report, ages: &RefCell<Ages>) -> Vec<Lag> {
-    let image = &*report.image;
+pub(super) async fn measure(core: &Rc<ApiCore>, report: &Report, kept: &Kept) -> Vec<Lag> {
+    let (image, Kept { ages, peers }) = (&*report.image, kept);
     let counts = || report.cores.iter().flatten().filter_map(|shot| shot.counts.as_deref());
     let mut committed: BTreeMap<PartitionKey, BTreeSet<i64>> = BTreeMap::new();
     for pair in counts().flat_map(|counts| &counts.committed) {
@@ -39,8 +54,6 @@ pub(super) async fn measure(core: &Rc<ApiCore>, report: &Report, ages: &RefCell<
         }
         core.rt.yield_now().await;
     }
-    // Connections of its own, so that a scrape never delays the markers of a transaction.
-    let peers = Peers::new(&core.rt, format!("broker-{}-lag", core.node.id), &core.node.to_brokers);
     let leaders = Leaders { core, image, peers };
     let ends = leaders.ends(&committed, counts()).await;
     let now_ms = core.rt.wall_ms();
@@ -102,7 +115,7 @@ type Ends = BTreeMap<PartitionKey, i64>;
 struct Leaders<'a> {
     core: &'a Rc<ApiCore>,
     image: &'a Image,
-    peers: Peers,
+    peers: &'a Peers,
 }
 
 impl Leaders<'_> {
@@ -161,8 +174,13 @@ impl Leaders<'_> {
         let request =
             ListOffsetsRequest { replica_id, topics: topics.collect(), ..Default::default() };
         let mut listed = Vec::new();
-        if let Some(endpoint) = self.core.peers.broker_endpoint(leader)
-            && let Ok(frame) = self.peers.ask(&endpoint, &request, TIMEOUT).await
+        let Some(endpoint) = self.core.peers.broker_endpoint(leader) else { return listed };
+        let mut outcome = self.peers.ask(&endpoint, &request, TIMEOUT).await;
+        // The leader may have restarted since the last scrape opened the connection.
+        if matches!(outcome, Err(PeerError::Closed { .. })) {
+            outcome = self.peers.ask(&endpoint, &request, TIMEOUT).await;
+        }
+        if let Ok(frame) = outcome
             && let Ok(response) = frame.read::<ListOffsetsResponse<'_>>()
         {
             for topic in &response.topics {
@@ -225,7 +243,20 @@ struct Listed {
 
 impl Serve<ApiCore> for ReadHeader {
     async fn serve(core: Rc<ApiCore>, Self(key, offset): Self) -> Option<BatchHeader> {
-        core.partitions.open(key).ok()?.header_from(offset).await.ok()?
+        let partition = core.partitions.open(key).ok()?;
+        // Reads of earlier scrapes remain while a disk hangs.
+        let reads = Some(core.meter.header_reads.get()).filter(|it| *it < READS_MAX)?;
+        core.meter.header_reads.set(reads + 1);
+        let (sender, found) = flume::bounded(1);
+        // A task of its own, so that the rebuild of an index goes on after the scrape's timeout.
+        let rt = core.rt.clone();
+        let read = async move {
+            let header = partition.header_from(offset).await;
+            core.meter.header_reads.set(core.meter.header_reads.get() - 1);
+            let _ = sender.try_send(header.ok().flatten());
+        };
+        rt.spawn("batch header", read).detach();
+        found.recv_async().await.ok()?
     }
 }
 
