@@ -83,6 +83,7 @@ impl Conn {
         };
         conn.exchange(&greeting).map_err(|error| match is_timeout(&error) {
             true => error.context(format!("{host_port} accepts connections, but may be hung")),
+            false if error.is::<SpeaksHttp>() => error.context(format!("{host_port} is no broker")),
             false => error.context(strange()),
         })?;
         conn.client.learn(&sent.read(&conn.response).with_context(strange)?)?;
@@ -184,7 +185,7 @@ impl Conn {
     }
 
     fn receive(&mut self) -> Result<()> {
-        let mut prefix = [0; 4];
+        let (mut prefix, sent_at) = ([0; 4], Instant::now());
         match self.stream.read_exact(&mut prefix) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 let timeout = self.stream.socket().read_timeout()?.unwrap_or_default();
@@ -192,7 +193,13 @@ impl Conn {
                     format!("the broker did not respond within {:.0} s", timeout.as_secs_f64());
                 return Err(io::Error::new(io::ErrorKind::TimedOut, text).into());
             }
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                return Err(io::Error::new(error.kind(), closed_after(sent_at.elapsed())).into());
+            }
             read => read.context("the broker closed the connection")?,
+        }
+        if prefix == *b"HTTP" {
+            bail!(SpeaksHttp);
         }
         let len = response_length(prefix, RESPONSE_BYTES_MAX)?;
         self.response.clear();
@@ -207,6 +214,30 @@ impl Conn {
         Ok(())
     }
 }
+
+/// Describes a connection that ended in place of a response. A broker that cannot forward a request to the
+/// controller tries for a while, and then closes the connection without an error code, as Kafka's do.
+fn closed_after(waited: Duration) -> String {
+    match waited.as_secs() {
+        ..10 => "the broker closed the connection".to_owned(),
+        seconds => format!(
+            "the broker closed the connection after {seconds} s, as it does if the cluster has no \
+             active controller; see odradek status"
+        ),
+    }
+}
+
+/// The peer responded as a web server does.
+#[derive(Debug)]
+struct SpeaksHttp;
+
+impl fmt::Display for SpeaksHttp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("it speaks HTTP, as a node's admin port does; name the node's client port")
+    }
+}
+
+impl std::error::Error for SpeaksHttp {}
 
 /// Whether the connection failed rather than the request, so a retry on a new connection may
 /// succeed.
@@ -283,3 +314,37 @@ pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The limit on a response, well above our largest Fetch response. A larger length prefix means that the peer
 /// is not a broker.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Shutdown, TcpListener};
+
+    use super::*;
+
+    /// The error of connecting to a server that sends `bytes` and closes its side.
+    fn greeted_with(bytes: &'static [u8]) -> Error {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let address = listener.local_addr().expect("bound").to_string();
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept()?;
+            stream.write_all(bytes)?;
+            stream.shutdown(Shutdown::Write)?;
+            io::copy(&mut stream, &mut io::sink())
+        });
+        Conn::open_within(&address, &Access::default(), ANSWER_TIMEOUT).expect_err("no broker")
+    }
+
+    #[test]
+    fn a_web_server_is_recognized() {
+        let said = format!("{:#}", greeted_with(b"HTTP/1.1 400 Bad Request\r\n\r\n"));
+        assert!(said.contains("admin port") && !said.contains("TLS"), "{said}");
+    }
+
+    #[test]
+    fn a_connection_that_closes_late_points_to_the_controller() {
+        let error = greeted_with(b"");
+        assert!(is_broken(&error) && !format!("{error:#}").contains("buffer"), "{error:#}");
+        assert!(!closed_after(Duration::from_secs(1)).contains("controller"));
+        assert!(closed_after(Duration::from_secs(25)).contains("no active controller"));
+    }
+}

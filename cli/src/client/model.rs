@@ -21,7 +21,7 @@ pub(crate) fn model(cluster: &mut Cluster) -> Result<Model> {
     ensure!(
         survey.cluster.hidden_topics == 0,
         "a plan must know all topics, but this user lacks DESCRIBE on {} of them",
-        survey.cluster.hidden_topics
+        usize::try_from(survey.cluster.hidden_topics).map_or("some".into(), |it| it.to_string())
     );
     let mut model = of_facts(&survey.cluster);
     let found = survey.nodes.iter().filter_map(|(id, it)| Some((BrokerId(*id), it.as_ref().ok()?)));

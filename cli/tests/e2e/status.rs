@@ -12,7 +12,7 @@ use wire::msg::alter_partition_reassignments::{
 
 use crate::logins::guarded;
 use crate::quorum::{LIMIT, Voters, join};
-use crate::support::broker::{self, Broker, binary};
+use crate::support::broker::{self, Broker, binary, free_port};
 use crate::support::eventually;
 use crate::support::process::{self, Finished};
 
@@ -128,7 +128,9 @@ fn the_status_follows_a_cluster_through_its_failures() {
     let cells: Vec<_> = lag.split_whitespace().collect();
     assert_eq!(cells[5..11], ["SECONDS", "readers", "orders", "3", "0", "7"], "{lag}");
     assert!(cells[11].parse::<u32>().is_ok_and(|seconds| (2..600).contains(&seconds)), "{lag}");
-    assert!(fails(&first, "odradek node may-stop 9").contains("the nodes are 1, 2, 3"));
+    assert!(
+        fails(&first, "odradek node may-stop 9 --timeout 10000").contains("the nodes are 1, 2, 3")
+    );
 
     nodes[2].signal(libc::SIGSTOP);
     status(&first, "a hung node", |it| {
@@ -141,13 +143,20 @@ fn the_status_follows_a_cluster_through_its_failures() {
     assert!(fixes(&lacking, "under-replicated")[0].ends_with("odradek node remove 3"), "{lacking}");
     let reasons = fails(&first, "odradek node may-stop 2 --timeout 10000");
     assert!(reasons.contains("majority") && reasons.contains("min.insync.replicas"), "{reasons}");
-    assert!(fails(&first, "odradek status --wait 1").contains("Waiting: "));
+    // A first check that takes the whole second is also the last.
+    eventually("it waits", LIMIT, || {
+        fails(&first, "odradek status --wait 1").contains("Waiting: ").then_some(())
+    });
 
     describes_a_move_to_the_dead_node(&first);
 
     nodes[1].kill();
     let reason = "there is no active controller: 1 of 3 voters is reachable, 2 are needed";
     status(&first, "no majority", |it| it["verdict"] == "failing" && it["reason"] == reason);
+    assert!(
+        fails(&first, "odradek node may-stop 3 --timeout 10000").contains("no active controller")
+    );
+    assert!(fails(nodes[1].address(), "odradek status").contains("name its controller port"));
     assert!(fails(&first, "odradek node list --timeout 10000").contains("down"));
     nodes[1].restart();
     nodes[2].restart();
@@ -170,7 +179,9 @@ fn a_grown_cluster_that_depends_on_one_node_is_not_well() {
     });
     let alter = |topic| format!("odradek topic alter {topic} --replication-factor 3");
     assert_eq!(fixes(&grown, "single-copy"), [alter("old"), alter("__consumer_offsets")]);
-    assert!(fails(address, "odradek node may-stop 1").contains("last in-sync replica"));
+    assert!(
+        fails(address, "odradek node may-stop 1 --timeout 10000").contains("last in-sync replica")
+    );
 
     first.kill();
     eventually("old is offline", LIMIT, || {
@@ -215,12 +226,49 @@ fn an_offline_coordinator_hides_only_its_own_groups() {
     }
     second.kill();
     status(address, "a fenced broker", |it| it["nodes"][1]["leaders"] == 0);
-    let options = format!("--bootstrap-server {address} --describe --all-groups");
-    let said = run(address, &format!("odradek kafka-consumer-groups {options}")).expect_success();
-    assert!(said.lines().any(|line| line.starts_with("b ")), "{said}");
-    assert!(said.contains("__consumer_offsets has partitions without a leader: 1"), "{said}");
+    let groups = |options: &str| {
+        let line = format!("odradek kafka-consumer-groups --bootstrap-server {address} {options}");
+        let finished = run(address, &line);
+        let gap = "__consumer_offsets has partitions without a leader: 1";
+        assert!(finished.err.contains(gap), "{}", finished.err);
+        finished.expect_success()
+    };
+    assert_eq!(groups("--list"), "b\n");
+    let said = groups("--describe --all-groups");
+    assert!(said.lines().any(|line| line.starts_with("b ")) && !said.contains("Error"), "{said}");
     let options = format!("--bootstrap-server {address} --describe --group b");
     run(address, &format!("odradek kafka-configs {options}")).expect_success();
+}
+
+#[test]
+fn a_node_behind_a_tunnel_is_not_down_and_one_of_another_cluster_is_not_up() {
+    let [first, second] = [(); 2].map(|()| [(); 4].map(|()| format!("127.0.0.1:{}", free_port())));
+    let start = |id: i32, [outside, closed, inside, controller]: &[String; 4]| {
+        let mut settings = vec![
+            format!("node.id={id}"),
+            format!("listeners=OUT://{outside},IN://{inside},C://{controller}"),
+            format!("advertised.listeners=OUT://{closed},IN://{inside}"),
+            "listener.security.protocol.map=OUT:PLAINTEXT,IN:PLAINTEXT,C:PLAINTEXT".to_owned(),
+            "inter.broker.listener.name=IN".to_owned(),
+            "controller.listener.names=C".to_owned(),
+        ];
+        settings
+            .extend((id > 1).then(|| format!("controller.quorum.bootstrap.servers={}", first[3])));
+        Broker::own(&settings.iter().map(String::as_str).collect::<Vec<_>>())
+    };
+    let (_leader, mut other) = (start(1, &first), start(2, &second));
+    run(&first[2], "odradek topic create t --partitions 2 --replication-factor 2").expect_success();
+    for (tunnel, unseen) in [(&second[0], 0), (&first[0], 1)] {
+        status(tunnel, "a tunnel", |it| {
+            it["verdict"] == "well"
+                && it["partitions"]["total"] == 2
+                && it["nodes"][unseen]["state"] == "unseen"
+        });
+    }
+    other.kill();
+    status(&first[0], "a dead node", |it| it["nodes"][1]["state"] == "down");
+    let _stray = Broker::own(&["node.id=2", &format!("listeners=PLAINTEXT://{}", second[2])]);
+    status(&first[2], "a stray node", |it| fixes(it, "other-cluster").len() == 1);
 }
 
 #[test]

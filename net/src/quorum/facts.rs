@@ -44,7 +44,8 @@ impl MetadataReplica {
         if facts.leader == self.core.node.id.0 {
             facts.leader = -1;
         }
-        if let Some((_, at)) = self.last_heard() {
+        let heard = self.last_heard().map(|(_, at)| at);
+        if let Some(at) = heard.max(self.follower_state.led_until.get()) {
             let silent = monotonic(&self.core).saturating_sub(at);
             facts.leader_silent_ms = i64::try_from(silent.as_millis()).unwrap_or(i64::MAX);
         }

@@ -43,6 +43,8 @@ pub(super) struct FollowerState {
     pub(super) committed: Cell<i64>,
     /// The controller that responded last, and when.
     pub(super) heard: Cell<Option<(BrokerId, Duration)>>,
+    /// When this node last ceased to lead.
+    pub(super) led_until: Cell<Option<Duration>>,
     /// The newest epoch whose leader's process is known to have exited.
     gone: Cell<Option<LeaderEpoch>>,
     /// The last candidate that requested a vote without being a voter.

@@ -451,6 +451,9 @@ impl MetadataReplica {
     }
 
     fn lead(&self, epoch: Option<LeaderEpoch>) {
+        if self.leads.get().is_some() {
+            self.follower_state.led_until.set(Some(monotonic(&self.core)));
+        }
         self.leads.set(epoch);
         self.note_committed();
         if epoch.is_none() {

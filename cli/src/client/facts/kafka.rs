@@ -1,6 +1,7 @@
 //! Facts from Kafka's own requests, for nodes that do not serve DescribeFacts.
 
 use anyhow::{Context, Result, ensure};
+use wire::error_code::ErrorCode;
 use wire::msg::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 use wire::msg::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
@@ -12,7 +13,7 @@ use wire::msg::describe_log_dirs::DescribeLogDirsRequest;
 use wire::msg::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumResponse, PartitionRequest, ReplicaState, TopicRequest,
 };
-use wire::msg::metadata::{MetadataRequest, MetadataResponse};
+use wire::msg::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 
 use super::Facts;
 use crate::client::cluster::host_port;
@@ -42,7 +43,10 @@ pub(super) fn metadata(conn: &mut Conn) -> Result<Facts> {
     });
     let mut topics: Vec<_> = topics.collect();
     topics.sort_by(|a, b| a.name.cmp(&b.name));
-    add_min_isr(conn, &mut topics)?;
+    let hidden_topics = match add_min_isr(conn, &mut topics)? {
+        0 if !may_describe_any_topic(conn)? => -1,
+        unknown => unknown,
+    };
     let include_fenced_brokers = conn.version::<DescribeClusterRequest>()? >= 2;
     let request = DescribeClusterRequest { include_fenced_brokers, ..Default::default() };
     let response: DescribeClusterResponse<'_> = conn.call(&request)?;
@@ -56,12 +60,32 @@ pub(super) fn metadata(conn: &mut Conn) -> Result<Facts> {
         ..RegisteredNode::default()
     });
     let cluster_id = response.cluster_id.to_owned();
-    let cluster = ClusterFacts { cluster_id, nodes: nodes.collect(), topics, hidden_topics: 0 };
+    let cluster = ClusterFacts {
+        cluster_id,
+        nodes: nodes.collect(),
+        topics,
+        hidden_topics,
+        is_joinable: false,
+    };
     Ok(Facts { sections: section::CLUSTER, cluster, ..Facts::default() })
 }
 
-/// A topic whose configuration the caller may not describe keeps the default of 1.
-fn add_min_isr(conn: &mut Conn, topics: &mut [TopicFacts]) -> Result<()> {
+/// Metadata leaves out the topics that the caller may not describe, without a sign of them. But it checks
+/// the permission for a named topic before its existence.
+fn may_describe_any_topic(conn: &mut Conn) -> Result<bool> {
+    let topic = MetadataRequestTopic { name: Some(NO_TOPIC), ..Default::default() };
+    let request = MetadataRequest {
+        topics: Some(vec![topic].into()),
+        allow_auto_topic_creation: false,
+        ..MetadataRequest::default()
+    };
+    let response: MetadataResponse<'_> = conn.call(&request)?;
+    let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED.0;
+    Ok(response.topics.iter().all(|it| it.error_code != denied))
+}
+
+/// Returns the number of topics whose value the caller may not describe. They keep the default of 1.
+fn add_min_isr(conn: &mut Conn, topics: &mut [TopicFacts]) -> Result<i32> {
     let resources = topics.iter().map(|topic| DescribeConfigsResource {
         resource_type: TOPIC_RESOURCE,
         resource_name: &topic.name,
@@ -70,25 +94,47 @@ fn add_min_isr(conn: &mut Conn, topics: &mut [TopicFacts]) -> Result<()> {
     let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
     let response: DescribeConfigsResponse<'_> = conn.call(&request)?;
     drop(request);
+    let mut unknown = 0;
     for result in &response.results {
         let value = result.configs.first().and_then(|it| it.value?.parse().ok());
         let at = topics.binary_search_by(|it| it.name.as_str().cmp(result.resource_name));
         if let (Some(value), Ok(at)) = (value, at) {
             topics[at].min_isr = value;
+            topics[at].has_default_min_isr =
+                result.configs.iter().all(|it| it.config_source != TOPIC_SOURCE);
+        } else if result.error_code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0 {
+            unknown += 1;
         }
     }
-    Ok(())
+    Ok(unknown)
+}
+
+/// A broker's own `min.insync.replicas`; −1 if the caller may not describe it.
+fn default_min_isr(conn: &mut Conn, node_id: i32) -> Result<i32> {
+    let name = node_id.to_string();
+    let resource = DescribeConfigsResource {
+        resource_type: BROKER_RESOURCE,
+        resource_name: &name,
+        configuration_keys: Some(vec!["min.insync.replicas"].into()),
+    };
+    let request = DescribeConfigsRequest { resources: vec![resource].into(), ..Default::default() };
+    let response: DescribeConfigsResponse<'_> = conn.call(&request)?;
+    let value = response.results.first().and_then(|it| it.configs.first()?.value?.parse().ok());
+    Ok(value.unwrap_or(-1))
 }
 
 /// A broker's directories and replicas. Of a controller, this shows only that it responds.
 pub(super) fn log_dirs(conn: &mut Conn, node_id: i32, sections: i32) -> Result<Facts> {
-    let is_wanted = sections & (section::DIRS | section::REPLICAS) != 0;
-    if !is_wanted || conn.version::<DescribeLogDirsRequest<'_>>().is_err() {
-        return Ok(Facts { node_id, ..Facts::default() });
+    let mut facts = Facts { node_id, ..Facts::default() };
+    if conn.version::<DescribeLogDirsRequest<'_>>().is_err() {
+        return Ok(facts);
     }
-    let request = DescribeLogDirsRequest { topics: None, with_damage: false };
-    let facts = Facts::from_log_dirs(node_id, &conn.call(&request)?);
-    check(facts.error_code, "the log directories")?;
+    if sections & (section::DIRS | section::REPLICAS) != 0 {
+        let request = DescribeLogDirsRequest { topics: None, with_damage: false };
+        facts = Facts::from_log_dirs(node_id, &conn.call(&request)?);
+        check(facts.error_code, "the log directories")?;
+    }
+    facts.node.default_min_isr = default_min_isr(conn, node_id)?;
     Ok(facts)
 }
 
@@ -129,5 +175,10 @@ pub(super) fn quorum(conn: &mut Conn) -> Result<QuorumFacts> {
     })
 }
 
-/// The `ConfigResource` type of topics.
+/// The `ConfigResource` types of topics and brokers.
 const TOPIC_RESOURCE: i8 = 2;
+const BROKER_RESOURCE: i8 = 4;
+/// The source of a value that is set on the topic itself.
+const TOPIC_SOURCE: i8 = 1;
+/// A name that only a permission for all topics is likely to cover.
+const NO_TOPIC: &str = "0.odradek.checks.its.permission";

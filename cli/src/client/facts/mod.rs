@@ -7,12 +7,12 @@
 mod kafka;
 pub(crate) mod moving;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, anyhow};
 pub(crate) use wire::msg::describe_facts::DescribeFactsResponse as Facts;
 use wire::msg::describe_facts::{
     ClusterFacts, DescribeFactsRequest, POSITIONS_MAX, PartitionFacts, Position, QuorumFacts,
@@ -56,10 +56,14 @@ pub(crate) enum Missing {
     Silent,
     /// It is alive, but rejected the login or the request.
     Rejected(String),
+    /// Its address refuses connections from here, but the active controller has heard from it since.
+    OutOfReach,
+    /// A node of the cluster with this id has its address.
+    OtherCluster(String),
 }
 
 impl Missing {
-    fn of(error: &anyhow::Error) -> Self {
+    pub(crate) fn of(error: &anyhow::Error) -> Self {
         use io::ErrorKind::{ConnectionRefused, ConnectionReset, InvalidData, UnexpectedEof};
         match error.chain().find_map(|it| it.downcast_ref::<io::Error>()).map(io::Error::kind) {
             Some(ConnectionRefused) => Self::Down,
@@ -78,6 +82,8 @@ impl fmt::Display for Missing {
             Self::Down => f.write_str("refuses connections"),
             Self::Silent => f.write_str("does not respond"),
             Self::Rejected(why) => write!(f, "rejects this command: {why}"),
+            Self::OutOfReach => f.write_str("cannot be reached from here"),
+            Self::OtherCluster(id) => write!(f, "has a node of cluster {id} at its address"),
         }
     }
 }
@@ -146,18 +152,75 @@ impl Survey {
         let ask = move |conn: &mut Conn, id: &i32| {
             let before = now_ms();
             let facts = facts_of(conn, *id, sections, until)?;
-            let (clock, found) = (facts.node.clock_ms, facts.node_id);
-            ensure!(found == *id, "its address is now that of node {found}");
+            let clock = facts.node.clock_ms;
             // The node read its clock at some time between the request and the response.
             let ahead = (clock >= 0).then(|| clock - clock.min(now_ms()).max(before));
             Ok((facts, ahead))
         };
         for (id, outcome) in in_parallel(access, new, until, ask) {
-            let outcome = outcome.map_err(|error| Missing::of(&error)).map(|(facts, ahead)| {
-                self.clocks_ahead_ms.extend(ahead.map(|ahead| (id, ahead)));
-                facts
-            });
+            let outcome =
+                outcome.map_err(|error| Missing::of(&error)).and_then(|(facts, ahead)| {
+                    self.check_identity(id, &facts)?;
+                    self.clocks_ahead_ms.extend(ahead.map(|ahead| (id, ahead)));
+                    Ok(facts)
+                });
             self.nodes.insert(id, outcome);
+        }
+    }
+
+    /// Fails if another node has responded at the address of node `id`.
+    fn check_identity(&self, id: i32, facts: &Facts) -> Result<(), Missing> {
+        match facts.node_id {
+            _ if facts.has(section::NODE) && facts.node.cluster_id != self.cluster.cluster_id => {
+                Err(Missing::OtherCluster(facts.node.cluster_id.clone()))
+            }
+            found if found == id => Ok(()),
+            found => Err(Missing::Rejected(format!("its address is now that of node {found}"))),
+        }
+    }
+
+    /// Gives each topic without a `min.insync.replicas` the highest default among its brokers, because
+    /// a leader applies its own. For a broker that has not reported one, the highest known counts.
+    fn apply_default_min_isr(&mut self) {
+        let reported = self.nodes.iter().filter_map(|(id, facts)| {
+            Some((*id, facts.as_ref().ok()?.node.default_min_isr)).filter(|it| it.1 > 0)
+        });
+        let reported: BTreeMap<_, _> = reported.collect();
+        let highest = reported.values().copied().max().unwrap_or(1);
+        for topic in self.cluster.topics.iter_mut().filter(|it| it.has_default_min_isr) {
+            let assumed = highest.max(topic.min_isr);
+            let brokers = topic.partitions.iter().flat_map(|it| &it.replicas);
+            let defaults = brokers.map(|id| reported.get(id).copied().unwrap_or(assumed));
+            topic.min_isr = defaults.max().unwrap_or(assumed);
+        }
+    }
+
+    /// Through a tunnel only the first node can be reached. Finds the brokers that refused the connection,
+    /// but that the controller has heard from since. While any other broker responds, they are really ill.
+    fn find_out_of_reach(&mut self, access: &Access, asked: Instant, until: Instant) {
+        let others = self.cluster.nodes.iter().filter(|it| it.is_broker && it.id != self.first.0);
+        if !self.has_controller || others.clone().any(|it| self.facts(it.id).is_some()) {
+            return;
+        }
+        let mut wanted = heard_within(&self.quorum, FRESH_MS);
+        wanted.retain(|id| {
+            let refuses = matches!(self.nodes.get(id), Some(Err(Missing::Down)));
+            refuses && others.clone().any(|it| it.id == *id && !it.is_fenced)
+        });
+        // A fetch that a node sent just before it died may count until the leader has responded to it.
+        let since = asked + FETCH_WAIT;
+        let until = until.min(Instant::now().max(since) + 2 * FETCH_WAIT);
+        while !wanted.is_empty() && Instant::now() + POLL_INTERVAL < until {
+            thread::sleep(POLL_INTERVAL);
+            let Some(passed) = Instant::now().checked_duration_since(since) else { continue };
+            let first = vec![((), self.first.1.clone())];
+            let mut views = in_parallel(access, first, until, |conn, ()| kafka::quorum(conn));
+            let Some(((), Ok(view))) = views.next() else { return };
+            for id in heard_within(&view, i64::try_from(passed.as_millis()).unwrap_or(0)) {
+                if wanted.remove(&id) {
+                    self.nodes.insert(id, Err(Missing::OutOfReach));
+                }
+            }
         }
     }
 
@@ -184,7 +247,7 @@ impl Survey {
             let others = self.nodes.values().flatten().filter(may_lead);
             let others = others.filter_map(|it| self.registered(it.node_id));
             let brokers = others.filter(|it| it.is_broker).take(2);
-            let brokers = brokers.map(|it| ((), it.address.clone())).collect();
+            let brokers = brokers.filter_map(|it| Some(((), self.address(it.id)?))).collect();
             let mut views = in_parallel(access, brokers, until, |conn, ()| kafka::quorum(conn));
             found = views.find_map(|((), view)| view.ok());
         }
@@ -193,6 +256,12 @@ impl Survey {
             self.has_controller = true;
         }
     }
+}
+
+/// The nodes that have fetched from the quorum's leader in the last `ms` milliseconds, and the leader.
+fn heard_within(quorum: &QuorumFacts, ms: i64) -> BTreeSet<i32> {
+    let members = quorum.voters.iter().chain(&quorum.observers);
+    members.filter(|it| (0..ms).contains(&it.silent_ms)).map(|it| it.id).collect()
 }
 
 /// Collects `sections` from all nodes, with the sections `NODE` and `QUORUM` and one node's metadata.
@@ -210,6 +279,7 @@ pub(crate) fn survey(access: &Access, sections: i32, limit: Duration) -> Result<
         let now = Instant::now();
         now + deadline.saturating_duration_since(now).mul_f64(share)
     };
+    let asked = Instant::now();
     survey.ask_nodes(access, sections, part(0.7));
     if let Some(better) = survey.better_source()
         && let Ok((_, newer)) = metadata_of(access, vec![better], part(0.4))
@@ -218,7 +288,9 @@ pub(crate) fn survey(access: &Access, sections: i32, limit: Duration) -> Result<
         survey.ask_nodes(access, sections, part(0.5));
     }
     survey.find_controller(access, part(0.8));
+    survey.find_out_of_reach(access, asked, part(0.9));
     survey.ask_nodes(access, sections, deadline);
+    survey.apply_default_min_isr();
     Ok(survey)
 }
 
@@ -319,3 +391,30 @@ where
 
 /// A node that follows the controller gets a response at least this often, in milliseconds.
 pub(crate) const FRESH_MS: i64 = 3000;
+/// A little more than the quorum's leader holds a fetch for which it has no records.
+const FETCH_WAIT: Duration = Duration::from_millis(550);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_without_a_minimum_isr_gets_the_highest_default_of_its_brokers() {
+        let mut survey = Survey::default();
+        for (id, default) in [(1, 1), (2, 2), (3, 3), (4, -1)] {
+            let mut facts = Facts::default();
+            facts.node.default_min_isr = default;
+            survey.nodes.insert(id, Ok(facts));
+        }
+        for (replicas, has_default_min_isr) in [([1, 2], true), ([1, 4], true), ([1, 3], false)] {
+            let partitions =
+                vec![PartitionFacts { replicas: replicas.into(), ..Default::default() }];
+            let topic = TopicFacts { has_default_min_isr, partitions, ..TopicFacts::default() };
+            survey.cluster.topics.push(topic);
+        }
+        survey.apply_default_min_isr();
+        let applied: Vec<_> = survey.cluster.topics.iter().map(|it| it.min_isr).collect();
+        assert_eq!(applied, [2, 3, 1]);
+    }
+}

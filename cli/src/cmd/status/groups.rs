@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use wire::msg::describe_facts::{CommitFacts, GroupFacts, Position};
+use wire::msg::describe_facts::{CommitFacts, GroupFacts, POSITIONS_MAX, Position};
 
 use super::words::{quoted, some, span};
 use super::{Level, Problem};
@@ -39,9 +39,7 @@ struct Behind<'a> {
 fn behind(survey: &Survey) -> Vec<Behind<'_>> {
     let groups = survey.nodes.values().flatten().flat_map(|facts| &facts.groups);
     let mut all: Vec<_> = groups.map(|group| measure(survey, group)).collect();
-    all.retain(|it| it.records > 0 || it.unknown > 0);
-    all.sort_by_key(|it| (Reverse(it.records), &it.group.name));
-    all.truncate(GROUPS_SHOWN);
+    all.sort_by_key(|it| (Reverse(it.records), Reverse(it.unknown), &it.group.name));
     all
 }
 
@@ -67,9 +65,14 @@ fn measure<'a>(survey: &Survey, group: &'a GroupFacts) -> Behind<'a> {
     behind
 }
 
-/// The offsets whose ages the status shows, each with its leader's address.
+/// The offsets whose ages are needed, each with its leader's address: those of the groups that are shown,
+/// and of those whose members may have stopped committing.
 pub(super) fn positions(survey: &Survey) -> Vec<(String, Position)> {
-    let lagging = behind(survey).into_iter().flat_map(|it| it.lagging);
+    let is_timed = |(rank, it): &(usize, Behind<'_>)| {
+        *rank < SHOWN_MAX || it.group.members.iter().any(|it| it.commit_age_ms >= STALL_MS)
+    };
+    let timed = behind(survey).into_iter().enumerate().filter(is_timed);
+    let lagging = timed.flat_map(|(_, it)| it.lagging).take(POSITIONS_MAX);
     let positions = lagging.filter_map(|(_, commit, leader)| {
         let CommitFacts { topic, partition, offset, .. } = commit.clone();
         Some((survey.address(leader)?, Position { topic, partition, offset }))
@@ -77,6 +80,7 @@ pub(super) fn positions(survey: &Survey) -> Vec<(String, Position)> {
     positions.collect()
 }
 
+/// All groups, the furthest behind first.
 pub(super) fn furthest_behind(survey: &Survey, ages: &Ages) -> Vec<GroupLag> {
     let age = |it: &CommitFacts| ages.get(&(it.topic.clone(), it.partition, it.offset)).copied();
     let lags = behind(survey).into_iter().map(|it| {
@@ -128,7 +132,7 @@ impl GroupLag {
     }
 }
 
-const GROUPS_SHOWN: usize = 5;
+pub(super) const SHOWN_MAX: usize = 5;
 /// For how many partitions of a group the age is requested. Each costs the leader one read.
 const PARTITIONS_TIMED: usize = 16;
 /// Six of the default intervals between automatic commits.

@@ -18,7 +18,7 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Error, Result, anyhow};
 use wire::msg::describe_facts::section;
 
 use self::groups::GroupLag;
@@ -27,7 +27,7 @@ use self::partitions::{Counts, Transfer};
 use self::words::printable;
 use crate::args::{Nodes, StatusArgs};
 use crate::client::conn::Access;
-use crate::client::facts::{self, Ages, Survey};
+use crate::client::facts::{self, Ages, Missing, Survey};
 use crate::client::times::now_ms;
 
 /// The judgement of a cluster.
@@ -83,11 +83,13 @@ impl Status {
     pub(crate) fn of(survey: &Survey, ages: &Ages, now_ms: i64) -> Self {
         let (nodes, quorum) = nodes::assess(survey);
         let (counts, of_partitions) = partitions::assess(survey, &nodes);
-        let groups = groups::furthest_behind(survey, ages);
+        let mut groups = groups::furthest_behind(survey, ages);
         let mut problems = nodes::problems(survey, &nodes, &quorum);
         problems.extend(of_partitions);
         problems.extend(warnings::of(survey, &nodes, &counts, now_ms));
         problems.extend(groups.iter().filter_map(GroupLag::problem));
+        groups.retain(|it| it.records > 0 || it.unknown > 0);
+        groups.truncate(groups::SHOWN_MAX);
         problems.sort_by_key(|problem| problem.level);
         let transfers = partitions::transfers(survey);
         Self { problems, nodes, quorum, counts, transfers, groups }
@@ -121,27 +123,48 @@ pub(crate) struct Observer {
     timeout: Duration,
     /// A few nodes that responded last time, in case the bootstrap servers are restarted.
     others: String,
+    /// Until when the nodes are left alone, because each survey has them list all partitions.
+    rests_until: Instant,
 }
 
 impl Observer {
     pub(crate) fn new(nodes: &Nodes) -> Result<Self> {
         let access = nodes.bootstrap.access()?;
-        Ok(Self { access, timeout: nodes.timeout(), others: String::new() })
+        Ok(Self {
+            access,
+            timeout: nodes.timeout(),
+            others: String::new(),
+            rests_until: Instant::now(),
+        })
     }
 
     /// Asks all nodes for `sections`.
     pub(crate) fn observe(&mut self, sections: i32) -> Result<(Survey, Status)> {
+        thread::sleep(self.rests_until.saturating_duration_since(Instant::now()));
         let (started, limit) = (Instant::now(), self.timeout.mul_f64(0.8));
         let survey = facts::survey(&self.access, sections, limit).or_else(|error| {
             let access = Access { servers: self.others.clone(), ..self.access.clone() };
-            facts::survey(&access, sections, limit).map_err(|_| error)
+            facts::survey(&access, sections, limit).map_err(|_| with_hint(error))
         })?;
         let up = survey.cluster.nodes.iter().filter(|it| survey.facts(it.id).is_some());
         self.others = up.take(3).map(|it| &*it.address).collect::<Vec<_>>().join(",");
         let left = self.timeout.saturating_sub(started.elapsed());
         let ages = facts::ages(&self.access, groups::positions(&survey), left);
         let status = Status::of(&survey, &ages, now_ms());
+        let partitions = u32::try_from(status.counts.all).unwrap_or(u32::MAX);
+        self.rests_until = Instant::now() + REST_PER_PARTITION * partitions;
         Ok((survey, status))
+    }
+}
+
+/// Adds that a closed port may be that of a node that runs.
+fn with_hint(error: Error) -> Error {
+    match Missing::of(&error) {
+        Missing::Down => anyhow!(
+            "{error:#}. A node that waits for a majority of the voters has not opened its client \
+             port yet: name its controller port, or see its log or /readyz"
+        ),
+        _ => error,
     }
 }
 
@@ -199,3 +222,6 @@ pub(crate) fn run(args: &StatusArgs) -> Result<ExitCode> {
         thread::sleep(Duration::from_secs(2));
     }
 }
+
+/// Five seconds for 100 000 partitions.
+const REST_PER_PARTITION: Duration = Duration::from_micros(50);

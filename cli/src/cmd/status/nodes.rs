@@ -18,12 +18,23 @@ pub(crate) struct Node {
     pub(crate) vote: Vote,
     /// How long ago the active controller last heard from it.
     pub(super) silent_ms: Option<i64>,
+    /// What brings it back if it does not serve.
+    pub(super) remedy: Remedy,
     pub(crate) leaders: usize,
     pub(crate) replicas: usize,
     /// Its leaders and replicas if all were spread evenly over the brokers that are not cordoned.
     pub(super) fair_share: (usize, usize),
     /// What stopping it now would break. Empty if it may be stopped.
     pub(crate) breaks: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Remedy {
+    RestartOrRemove,
+    /// Nothing can be removed without an active controller.
+    Restart,
+    /// A node of another cluster has its address.
+    Rejoin,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,12 +116,23 @@ impl Node {
     /// Whether its process is known to be gone. A refused connection alone does not show that: behind a
     /// tunnel or a firewall, only the other nodes may reach its address.
     pub(crate) fn has_ended(&self, survey: &Survey) -> bool {
-        let silent_ms = match survey.has_controller {
-            true => self.silent_ms,
-            // A controller that this command does not reach may still hear from it.
-            false => Some(survey.quorum.leader_silent_ms),
-        };
-        self.state == State::Down && silent_ms.is_none_or(|ms| !(0..FRESH_MS).contains(&ms))
+        let is_heard = self.silent_ms.is_some_and(|ms| ms < FRESH_MS);
+        survey.has_controller && self.state == State::Down && !is_heard
+    }
+
+    /// The fix for a node that does not serve. `name` is `it` or `broker 4`.
+    pub(super) fn fix(&self, name: &str) -> String {
+        let id = self.id;
+        match self.remedy {
+            Remedy::RestartOrRemove => {
+                format!("restart {name}; if it is gone for good: odradek node remove {id}")
+            }
+            Remedy::Restart => format!("restart {name}"),
+            Remedy::Rejoin => format!(
+                "stop the node at the address of node {id}, and start it with the log directories \
+                 of node {id}; if they are lost, with empty ones and --join"
+            ),
+        }
     }
 
     /// Completes "node 4 …" for a node that does not serve.
@@ -149,7 +171,12 @@ pub(super) fn assess(survey: &Survey) -> (Vec<Node>, Quorum) {
         let state = state(survey, it, silent_ms.is_some_and(|ms| ms < FRESH_MS));
         let (vote, breaks) = (vote(survey, it, state), Vec::new());
         let (leaders, replicas, fair_share) = Default::default();
-        Node { id: it.id, state, vote, silent_ms, leaders, replicas, fair_share, breaks }
+        let remedy = match survey.nodes.get(&it.id) {
+            Some(Err(Missing::OtherCluster(_))) => Remedy::Rejoin,
+            _ if survey.has_controller => Remedy::RestartOrRemove,
+            _ => Remedy::Restart,
+        };
+        Node { id: it.id, state, vote, silent_ms, remedy, leaders, replicas, fair_share, breaks }
     });
     let mut nodes: Vec<_> = nodes.collect();
     let voting = nodes.iter().filter(|it| matches!(it.vote, Vote::Leader | Vote::Voter));
@@ -179,7 +206,9 @@ fn state(survey: &Survey, node: &RegisteredNode, is_heard: bool) -> State {
         Some(Ok(_)) => State::Up,
         // A controller's listener is often closed to all but the other nodes. A broker's must be open.
         Some(Err(Missing::Down)) if node.is_broker || !leads => State::Down,
+        Some(Err(Missing::OtherCluster(_))) if node.is_broker || !is_heard => State::Down,
         Some(Err(Missing::Rejected(_))) if is_heard => State::Unseen,
+        Some(Err(Missing::OutOfReach)) => State::Unseen,
         _ if is_heard && !node.is_broker => State::Unseen,
         _ => State::Silent,
     };
@@ -252,12 +281,21 @@ impl<'a> Affected<'a> {
     }
 }
 
-/// For each node, the partitions that would go offline without it, and those that would be under
-/// their minimum ISR.
-fn losses<'a>(survey: &'a Survey, nodes: &[Node]) -> Vec<[Affected<'a>; 2]> {
-    let mut losses = vec![<[Affected<'_>; 2]>::default(); nodes.len()];
+/// For each node, the partitions that would go offline without it, those that would be under their
+/// minimum ISR, and those without a live ISR, of which it may have the only records.
+fn losses<'a>(survey: &'a Survey, nodes: &[Node]) -> Vec<[Affected<'a>; 3]> {
+    let mut losses = vec![<[Affected<'_>; 3]>::default(); nodes.len()];
     for (topic, partition) in survey.partitions() {
         let live = live_isr(nodes, partition);
+        if partition.leader < 0 || live.is_empty() {
+            for id in &partition.replicas {
+                if let Ok(at) = nodes.binary_search_by_key(id, |it| it.id)
+                    && !(partition.isr.contains(id) && live.iter().all(|other| other == id))
+                {
+                    losses[at][2].add(topic);
+                }
+            }
+        }
         // A silent member counts as lost for the others. For itself it does not, as it may be serving.
         for id in &partition.isr {
             let left = live.iter().filter(|other| *other != id).count();
@@ -271,7 +309,7 @@ fn losses<'a>(survey: &'a Survey, nodes: &[Node]) -> Vec<[Affected<'a>; 2]> {
     losses
 }
 
-fn breaks(survey: &Survey, quorum: &Quorum, node: &Node, loss: &[Affected<'_>; 2]) -> Vec<String> {
+fn breaks(survey: &Survey, quorum: &Quorum, node: &Node, loss: &[Affected<'_>; 3]) -> Vec<String> {
     let mut breaks = Vec::new();
     let left = quorum.voting.iter().filter(|id| **id != node.id).count();
     if quorum.leader.is_none() {
@@ -288,8 +326,12 @@ fn breaks(survey: &Survey, quorum: &Quorum, node: &Node, loss: &[Affected<'_>; 2
     if loss[1].partitions > 0 {
         breaks.push(format!("{} would be under min.insync.replicas", loss[1].name()));
     }
+    if loss[2].partitions > 0 {
+        breaks
+            .push(format!("it may have the only records of {}, without a leader", loss[2].name()));
+    }
     let is_broker = survey.registered(node.id).is_some_and(|it| it.is_broker);
-    if is_broker && (survey.cluster.hidden_topics > 0 || survey.is_partial) {
+    if is_broker && (survey.cluster.hidden_topics != 0 || survey.is_partial) {
         breaks.push("not all topics could be checked".to_owned());
     }
     breaks
@@ -313,7 +355,7 @@ pub(super) fn problems(survey: &Survey, nodes: &[Node], quorum: &Quorum) -> Vec<
         let ready: Vec<_> = ready.take(3 - voters).map(|it| it.id.to_string()).collect();
         problems.push(match voters + ready.len() {
             3 => {
-                let fix = format!("odradek quorum add {}", ready.join(" "));
+                let fix = unless_joining(survey, format!("odradek quorum add {}", ready.join(" ")));
                 Level::AtRisk.problem("few-voters", text, fix)
             }
             _ => {
@@ -323,6 +365,21 @@ pub(super) fn problems(survey: &Survey, nodes: &[Node], quorum: &Quorum) -> Vec<
         });
     }
     problems
+}
+
+/// Whether a node has started so recently that leaders and replicas may still be on their way to it.
+pub(super) fn is_settling(survey: &Survey) -> bool {
+    survey.nodes.values().flatten().any(|it| (0..SETTLING_MS).contains(&it.node.uptime_ms))
+}
+
+/// The fix for something that the controller does by itself soon after a node has joined.
+pub(super) fn unless_joining(survey: &Survey, fix: String) -> String {
+    match survey.cluster.is_joinable && is_settling(survey) {
+        true => format!(
+            "wait, as the controller does this after a join; if it has not in a minute: {fix}"
+        ),
+        false => fix,
+    }
 }
 
 fn no_controller(quorum: &Quorum) -> Problem {
@@ -335,11 +392,13 @@ fn no_controller(quorum: &Quorum) -> Problem {
             ": {voting} of {voters} voters {reachable} reachable, {majority} {needed} needed"
         );
     }
-    let absent = quorum.voters.iter().filter(|id| !quorum.voting.contains(id));
+    let absent: Vec<_> = quorum.voters.iter().filter(|id| !quorum.voting.contains(id)).collect();
+    let (noun, they_are) =
+        if absent.len() == 1 { ("voter", "it is") } else { ("voters", "they are") };
     let fix = match voting >= majority || voters == 0 {
         true => "if no election ends within seconds, check the controllers' logs".to_owned(),
         false => format!(
-            "start the voters {}; if they are lost for good: odradek quorum recover --help",
+            "start {noun} {}; if {they_are} lost for good: odradek quorum recover --help",
             some(absent)
         ),
     };
@@ -350,18 +409,28 @@ fn node_problem(survey: &Survey, node: &Node, registered: &RegisteredNode) -> Op
     let id = node.id;
     let own = survey.facts(id).filter(|it| it.has(section::QUORUM)).map(|it| &it.quorum);
     let is_cut_off = own.is_some_and(|it| !(0..3 * FRESH_MS).contains(&it.leader_silent_ms));
+    let other = match survey.nodes.get(&id) {
+        Some(Err(Missing::OtherCluster(other))) => other.as_str(),
+        _ => "",
+    };
     let check = format!("check its log, and that it reaches controller {}", survey.quorum.leader);
     let (kind, text, fix) = match node.state {
+        State::Down if node.remedy == Remedy::Rejoin => (
+            "other-cluster",
+            format!(
+                "node {id} is down: the node at {} belongs to cluster {other}",
+                registered.address
+            ),
+            node.fix("it"),
+        ),
         _ if node.vote == Vote::Lost => (
             "lost-vote",
             format!("node {id} has lost its vote, because it has a new metadata directory"),
             format!("odradek quorum add {id}"),
         ),
-        State::Down | State::Silent | State::Stopping => (
-            "node-down",
-            format!("node {id} {}", node.absence()),
-            format!("restart it; if it is gone for good: odradek node remove {id}"),
-        ),
+        State::Down | State::Silent | State::Stopping => {
+            ("node-down", format!("node {id} {}", node.absence()), node.fix("it"))
+        }
         // Without a controller, every node is cut off.
         _ if !survey.has_controller => return None,
         State::Fenced => ("node-fenced", format!("broker {id} runs, but is fenced"), check),
@@ -376,3 +445,5 @@ fn node_problem(survey: &Survey, node: &Node, registered: &RegisteredNode) -> Op
     let is_needed = registered.is_broker || node.vote != Vote::Observer;
     Some(if is_needed { Level::AtRisk } else { Level::Warning }.problem(kind, text, fix))
 }
+
+const SETTLING_MS: i64 = 60_000;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use wire::msg::describe_facts::{FollowerFacts, PartitionFacts, TopicFacts, cause};
 
-use super::nodes::{Affected, Node, find, live_isr, min_isr};
+use super::nodes::{Affected, Node, Remedy, find, live_isr, min_isr, unless_joining};
 use super::words::{count, quoted};
 use super::{Level, Problem};
 use crate::client::facts::Survey;
@@ -99,7 +99,13 @@ pub(super) fn assess(survey: &Survey, nodes: &[Node]) -> (Counts, Vec<Problem>) 
         let serves = |id: &i32| find(nodes, *id).is_some_and(|it| it.state.serves());
         note(kind, missing.map(|id| (id, Some(id).filter(serves).and_then(reason))));
     }
-    let problems = causes.iter().map(|(cause, affected)| problem(cause, affected, nodes, brokers));
+    let problems = causes.iter().map(|(cause, affected)| {
+        let mut problem = problem(cause, affected, nodes, brokers);
+        if cause.kind == Kind::SingleCopy && cause.internal.is_some() {
+            problem.fix = unless_joining(survey, problem.fix);
+        }
+        problem
+    });
     (counts, problems.collect())
 }
 
@@ -156,8 +162,11 @@ fn problem(cause: &Cause<'_>, affected: &Affected<'_>, nodes: &[Node], brokers: 
             let text = format!("{who} {} offline{without}{lacked}", verb("is", "are"));
             let absent = cause.missing.map(|(id, _)| id);
             let absent = absent.filter(|id| find(nodes, *id).is_none_or(|it| !it.state.serves()));
-            let first =
-                absent.map_or("see the controller's log".into(), |id| format!("start broker {id}"));
+            let first = match absent {
+                None => "see the controller's log".to_owned(),
+                Some(id) if find(nodes, id).is_some_and(|it| it.remedy == Remedy::Rejoin) => fix,
+                Some(id) => format!("start broker {id}"),
+            };
             let fix = match successor {
                 Successor::None => first,
                 Successor::OutOfSync => format!(
@@ -200,7 +209,9 @@ fn lack(nodes: &[Node], (id, reason): (i32, Option<i8>)) -> (String, String) {
     let remove = format!("restart broker {id}; if it is gone for good: odradek node remove {id}");
     let (which, fix) = match (find(nodes, id), reason) {
         (None, _) => ("is not registered".to_owned(), remove),
-        (Some(node), _) if !node.state.serves() => (node.absence(), remove),
+        (Some(node), _) if !node.state.serves() => {
+            (node.absence(), node.fix(&format!("broker {id}")))
+        }
         (_, Some(cause::CATCHING_UP | cause::AWAITS_CONTROLLER)) => {
             ("is catching up".to_owned(), "odradek status --wait".to_owned())
         }
@@ -241,7 +252,8 @@ pub(super) fn transfers(survey: &Survey) -> Vec<Transfer> {
                 transfers.push(transfer(id, "directory", "copying", Some(left)));
             }
             let is_added = partition.adding.contains(&id);
-            if partition.isr.contains(&id) || !is_added && survey.facts(id).is_none() {
+            let can_catch_up = survey.facts(id).is_some() && partition.leader >= 0;
+            if partition.isr.contains(&id) || !is_added && !can_catch_up {
                 continue;
             }
             let (kind, led) =

@@ -108,10 +108,10 @@ fn summary(survey: &Survey, status: &Status) -> Vec<String> {
     }
     let missing = survey.nodes.iter().filter(|(_, facts)| facts.is_err()).map(|(id, _)| id);
     if let missing @ [_, ..] = &missing.collect::<Vec<_>>()[..] {
-        lines.push(format!(
-            "Stale: node {} gave no facts; the row is from the metadata",
-            some(missing)
-        ));
+        let (noun, rows) =
+            if missing.len() == 1 { ("node", "row is") } else { ("nodes", "rows are") };
+        let missing = some(missing);
+        lines.push(format!("Stale: {noun} {missing} gave no facts; the {rows} from the metadata"));
     }
     if survey.has_controller {
         let fragile: Vec<_> = status.nodes.iter().filter(|it| !it.breaks.is_empty()).collect();
@@ -121,7 +121,9 @@ fn summary(survey: &Survey, status: &Status) -> Vec<String> {
             Some(rest @ [_, ..]) => {
                 lines.push(format!("Likewise: node {}", some(rest.iter().map(|it| it.id))))
             }
-            _ if fragile.is_empty() => lines.push("Any one node may fail.".to_owned()),
+            _ if fragile.is_empty() && counts.offline == 0 => {
+                lines.push("Any one node may fail.".to_owned())
+            }
             _ => {}
         }
     }

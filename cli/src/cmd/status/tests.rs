@@ -178,7 +178,7 @@ fn a_node_that_refuses_only_this_command_is_not_down_already() {
     survey.has_controller = false;
     assert_eq!(may_stop(&judge(&survey)), [0; 0], "the asked node hears from a controller");
     survey.quorum.leader_silent_ms = 17_000;
-    assert_eq!(may_stop(&judge(&survey)), [3]);
+    assert_eq!(may_stop(&judge(&survey)), [0; 0], "no controller can tell");
     survey.has_controller = true;
     fence(&mut survey, 3, Missing::Down);
     assert_eq!(may_stop(&judge(&survey)), [3]);
@@ -193,7 +193,11 @@ fn without_a_majority_the_cluster_fails_and_its_metadata_is_stale() {
     let reason = "there is no active controller: 1 of 3 voters is reachable, 2 are needed";
     assert_eq!((status.verdict(), &*status.reason()), ("failing", reason));
     assert_eq!((status.counts.offline, status.counts.under_min_isr), (2, 1));
-    assert!(screen::of(&survey, &status).contains("Stale: leaders and replicas"));
+    let screen = screen::of(&survey, &status);
+    assert!(
+        screen.contains("Stale: leaders and replicas") && screen.contains("start voters 2, 3;")
+    );
+    assert!(!screen.contains("node remove") && may_stop(&status).is_empty(), "{screen}");
 }
 
 #[test]
@@ -292,7 +296,78 @@ fn a_disk_that_fills_within_an_hour_is_a_risk_once_that_is_measured() {
 #[test]
 fn no_broker_may_stop_while_topics_are_hidden() {
     let mut survey = healthy();
-    survey.cluster.hidden_topics = 1;
+    for hidden in [1, -1] {
+        survey.cluster.hidden_topics = hidden;
+        let status = judge(&survey);
+        assert_eq!((kinds(&status), may_stop(&status)), (vec!["hidden-topics"], vec![]));
+    }
+}
+
+#[test]
+fn a_node_that_may_have_the_only_records_of_an_offline_partition_may_not_stop() {
+    let mut survey = cluster(3);
+    add_topic(&mut survey, "orders", 1, &[&[1, 2]]);
+    let partition = &mut survey.cluster.topics[0].partitions[0];
+    (partition.leader, partition.isr, partition.elr) = (-1, vec![], vec![2]);
+    let error = Some("its log directory is not in log.dirs".to_owned());
+    let failed = ReplicaFacts { topic: "orders".into(), error, ..Default::default() };
+    facts_of(&mut survey, 2).replicas.push(failed);
     let status = judge(&survey);
-    assert_eq!((kinds(&status), may_stop(&status)), (vec!["hidden-topics"], vec![]));
+    assert_eq!((kinds(&status), may_stop(&status)), (vec!["offline", "replica-failed"], vec![3]));
+    let screen = screen::of(&survey, &status);
+    for wrong in ["Any one node may fail", "Copying", "scrub"] {
+        assert!(!screen.contains(wrong), "{screen}");
+    }
+}
+
+#[test]
+fn a_node_of_another_cluster_is_named_and_not_restarted() {
+    let mut survey = healthy();
+    fence(&mut survey, 3, Missing::OtherCluster("X".into()));
+    let status = judge(&survey);
+    assert_eq!(status.reason(), "node 3 is down: the node at host3:9092 belongs to cluster X");
+    assert_eq!(kinds(&status), ["other-cluster", "under-replicated"]);
+    assert!(status.problems.iter().all(|it| it.fix.ends_with("--join")), "{status:?}");
+}
+
+#[test]
+fn what_the_controller_is_about_to_do_is_not_proposed() {
+    let fix = |survey: &Survey| judge(survey).problems.pop().map(|it| it.fix).unwrap_or_default();
+    let mut survey = healthy();
+    add_topic(&mut survey, "busy", 2, &[&[1, 2, 3][..], &[2, 3, 1], &[3, 1, 2]].repeat(4));
+    survey.cluster.topics[0].partitions.iter_mut().for_each(|it| it.leader = 1);
+    assert!(fix(&survey).ends_with("odradek topic elect --all"));
+    facts_of(&mut survey, 2).node.uptime_ms = 2000;
+    assert_eq!(fix(&survey), "");
+
+    survey.cluster.is_joinable = true;
+    survey.quorum.voters.truncate(1);
+    add_topic(&mut survey, "__consumer_offsets", 1, &[&[1]]);
+    let status = judge(&survey);
+    assert_eq!(kinds(&status), ["few-voters", "single-copy"]);
+    assert!(status.problems.iter().all(|it| it.fix.starts_with("wait")), "{status:?}");
+
+    survey.cluster.nodes[2].is_cordoned = true;
+    assert!(fix(&survey).starts_with("odradek node remove 3"));
+    survey.cluster.topics[1].partitions[0].removing = vec![3];
+    assert!(fix(&survey).starts_with("wait"));
+}
+
+#[test]
+fn a_stalled_group_is_found_behind_busier_ones() {
+    let mut survey = healthy();
+    led(&mut survey, ReplicaFacts { high_watermark: 900, ..Default::default() });
+    let group = |name: &str, offset, heartbeat_age_ms, commit_age_ms| GroupFacts {
+        name: name.into(),
+        members: vec![MemberFacts { heartbeat_age_ms, commit_age_ms, ..Default::default() }],
+        commits: vec![CommitFacts { topic: "orders".into(), partition: 0, offset, member: 0 }],
+        ..GroupFacts::default()
+    };
+    let mut all = vec![group("busy", 0, 0, 0); 6];
+    all.extend([group("frozen", 900, 20_000, 0), group("stuck", 899, 0, 95_000)]);
+    facts_of(&mut survey, 2).groups = all;
+    let timed: Vec<_> = groups::positions(&survey).iter().map(|it| it.1.offset).collect();
+    assert_eq!(timed, [0, 0, 0, 0, 0, 899]);
+    let status = Status::of(&survey, &Ages::from([(("orders".into(), 0, 899), 90_000)]), NOW_MS);
+    assert_eq!((kinds(&status), status.groups.len()), (vec!["stalled-members"; 2], 5));
 }

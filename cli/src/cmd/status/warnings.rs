@@ -2,39 +2,52 @@
 
 use std::collections::BTreeMap;
 
-use wire::msg::describe_facts::{DirFacts, section};
+use wire::msg::describe_facts::{DirFacts, PartitionFacts, ReplicaFacts, section};
 
-use super::nodes::{Node, State};
+use super::nodes::{Node, State, is_settling};
 use super::partitions::Counts;
 use super::words::{count, size, some, span};
 use super::{Level, Problem};
-use crate::client::facts::{Facts, Survey};
+use crate::client::facts::{Facts, Missing, Survey};
 
 pub(super) fn of(survey: &Survey, nodes: &[Node], counts: &Counts, now_ms: i64) -> Vec<Problem> {
     let mut problems = Vec::new();
     for facts in survey.nodes.values().flatten() {
         problems.extend(facts.dirs.iter().filter_map(|dir| disk(facts.node_id, dir)));
-        problems.extend(failed_replicas(facts));
+        problems.extend(failed_replicas(survey, facts));
         problems.extend(certificate(facts, now_ms));
     }
     problems.extend(versions(survey));
     problems.extend(ignored_settings(survey));
     problems.extend(clocks(survey));
     problems.extend(gaps(survey, nodes));
-    for node in survey.cluster.nodes.iter().filter(|it| it.is_cordoned) {
-        let id = node.id;
-        let text = format!("broker {id} is cordoned, and gets no new replicas");
-        let fix = format!("odradek node remove {id}, or odradek node undrain {id}");
-        problems.push(Level::Warning.problem("cordoned", text, fix));
-    }
+    let cordoned = survey.cluster.nodes.iter().filter(|it| it.is_cordoned);
+    problems.extend(cordoned.map(|it| cordon(survey, it.id)));
     if counts.moving == 0 {
         problems.extend(throttle(survey));
         // Leaders and replicas are uneven for a good reason while something is down.
-        if counts.offline + counts.under_min_isr + counts.under_replicated == 0 {
-            problems.extend(imbalance(nodes));
+        let ill = counts.offline + counts.under_min_isr + counts.under_replicated;
+        if ill == 0 && !is_settling(survey) {
+            problems.extend(imbalance(survey, nodes));
         }
     }
     problems
+}
+
+fn cordon(survey: &Survey, id: i32) -> Problem {
+    let (text, fix) = match survey.partitions().any(|(_, it)| it.removing.contains(&id)) {
+        true => (
+            format!("broker {id} is cordoned, and its replicas are moving to other brokers"),
+            format!(
+                "wait; odradek move list shows the moves. To keep it: odradek node undrain {id}"
+            ),
+        ),
+        false => (
+            format!("broker {id} is cordoned, and gets no new replicas"),
+            format!("odradek node remove {id}, or odradek node undrain {id}"),
+        ),
+    };
+    Level::Warning.problem("cordoned", text, fix)
 }
 
 /// When the directory's volume is full, if its replicas keep growing as they have.
@@ -76,7 +89,7 @@ fn disk(node: i32, dir: &DirFacts) -> Option<Problem> {
     Some(level.problem("disk-filling", text, fix))
 }
 
-fn failed_replicas(facts: &Facts) -> Option<Problem> {
+fn failed_replicas(survey: &Survey, facts: &Facts) -> Option<Problem> {
     let dir = |index: i32| facts.dirs.get(usize::try_from(index).ok()?);
     let failed = facts.replicas.iter().filter(|it| it.error.is_some());
     let failed: Vec<_> =
@@ -90,7 +103,14 @@ fn failed_replicas(facts: &Facts) -> Option<Problem> {
         first.partition,
         first.error.as_deref()?
     );
-    Some(Level::AtRisk.problem("replica-failed", text, "odradek scrub"))
+    let is_offline = |it: &&ReplicaFacts| {
+        survey.partition(&it.topic, it.partition).is_some_and(|it| it.leader < 0)
+    };
+    let fix = match failed.iter().all(is_offline) {
+        true => "a replica is copied again from its leader, so fix the offline partitions first",
+        false => "odradek scrub",
+    };
+    Some(Level::AtRisk.problem("replica-failed", text, fix))
 }
 
 fn certificate(facts: &Facts, now_ms: i64) -> Option<Problem> {
@@ -152,8 +172,12 @@ fn gaps(survey: &Survey, nodes: &[Node]) -> Vec<Problem> {
     for node in nodes.iter().filter(|it| it.state == State::Unseen) {
         let is_broker = survey.registered(node.id).is_some_and(|it| it.is_broker);
         if let (true, Some(Err(missing))) = (is_broker, survey.nodes.get(&node.id)) {
-            let fix =
-                "give --bootstrap-server and credentials for a listener that all brokers have";
+            let fix = match missing {
+                Missing::OutOfReach => {
+                    "run this command where the brokers' addresses can be reached"
+                }
+                _ => "give --bootstrap-server and credentials for a listener that all brokers have",
+            };
             problems.push(Level::Warning.problem(
                 "unseen",
                 format!("broker {} {missing}", node.id),
@@ -161,10 +185,17 @@ fn gaps(survey: &Survey, nodes: &[Node]) -> Vec<Problem> {
             ));
         }
     }
-    if let Ok(hidden @ 1..) = usize::try_from(survey.cluster.hidden_topics) {
-        let topics = count(hidden, "topic is", "topics are");
+    if survey.cluster.hidden_topics != 0 {
+        let topics = usize::try_from(survey.cluster.hidden_topics)
+            .map_or("some topics may be".to_owned(), |it| count(it, "topic is", "topics are"));
         let text = format!("{topics} not checked, because this user may not describe them");
-        let fix = "odradek acl allow USER describe 'topic:*'";
+        let fix = match survey.facts(survey.source).is_some_and(|it| it.has(section::NODE)) {
+            true => "odradek acl allow USER describe 'topic:*'",
+            // Kafka's requests give `min.insync.replicas` only with this permission, which implies no other.
+            false => {
+                "allow the user DESCRIBE and DESCRIBE_CONFIGS on all topics: odradek acl --help"
+            }
+        };
         problems.push(Level::Warning.problem("hidden-topics", text, fix));
     }
     let partial = survey.nodes.values().flatten().filter(|it| it.is_partial).map(|it| it.node_id);
@@ -189,14 +220,20 @@ fn throttle(survey: &Survey) -> Option<Problem> {
     Some(Level::Warning.problem("throttle-left-on", text, "odradek move cancel"))
 }
 
-fn imbalance(nodes: &[Node]) -> Option<Problem> {
+fn imbalance(survey: &Survey, nodes: &[Node]) -> Option<Problem> {
     let is_off = |has: usize, fair: usize| has.abs_diff(fair) > (fair / 5).max(2);
     let sharing = || nodes.iter().filter(|it| it.fair_share.1 > 0);
     let replicas = sharing().map(|it| (it.id, it.replicas, it.fair_share.1, "replicas"));
     let leaders = sharing().map(|it| (it.id, it.leaders, it.fair_share.0, "leaders"));
     let (id, has, fair, what) = replicas.chain(leaders).find(|it| is_off(it.1, it.2))?;
     let text = format!("broker {id} has {has} {what}, and its fair share is {fair}");
-    Some(Level::Warning.problem("uneven", text, "odradek balance --execute"))
+    let prefers = |it: &PartitionFacts| it.replicas.first() == Some(&id);
+    let preferred = survey.partitions().filter(|(_, it)| prefers(it)).count();
+    let fix = match what == "leaders" && !is_off(preferred, fair) {
+        true => "wait for the preferred leaders to return, or: odradek topic elect --all",
+        false => "odradek balance --execute",
+    };
+    Some(Level::Warning.problem("uneven", text, fix))
 }
 
 const MINUTE: i64 = 60_000;

@@ -2,64 +2,81 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::ids::BrokerId;
+use engine::ids::{BrokerId, PartitionId};
 use replication::controller::leave::is_gone;
-use replication::image::{ConfigResource, Endpoint, Image, Topic};
+use replication::controller::notes::Note;
+use replication::image::{ConfigResource, Endpoint, Image, Partition, Topic};
 use wire::msg::describe_facts::{ClusterFacts, PartitionFacts, RegisteredNode, TopicFacts};
 
-use super::{Room, Viewer};
+use super::{PARTITIONS_A_TURN, Room, Viewer, default_min_isr};
 use crate::api::Cx;
 use crate::api::authz::ResourceKind;
 use crate::peer;
 
-pub(super) fn describe(
+pub(super) async fn describe(
     viewer: &Viewer<'_>,
     wanted: &BTreeSet<String>,
     room: &mut Room,
 ) -> ClusterFacts {
     let (cx, image) = (viewer.cx, viewer.cx.image());
-    let cluster_id = cx.core.node.cluster_id.clone();
-    let mut facts = ClusterFacts { cluster_id, nodes: nodes(cx, &image), ..Default::default() };
-    let defaults = config::TopicConfig::effective(&cx.core.config(), &BTreeMap::new());
-    let default_min_isr = i32::try_from(defaults.min_insync_replicas).unwrap_or(i32::MAX);
+    let mut facts = ClusterFacts {
+        cluster_id: cx.core.node.cluster_id.clone(),
+        nodes: nodes(cx, &image),
+        is_joinable: Note::Joinable.is_set(&image),
+        ..ClusterFacts::default()
+    };
+    let (min_isr, mut visited) = (default_min_isr(&cx.core), 0_usize);
     for topic in image.topics().iter().filter(|it| wanted.is_empty() || wanted.contains(&*it.name))
     {
         if !viewer.sees(ResourceKind::Topic, &topic.name) {
             facts.hidden_topics += 1;
         } else if room.take(topic.name.len()) {
-            facts.topics.push(describe_topic(&image, topic, default_min_isr, room));
+            let mut described = describe_topic(&image, topic, min_isr);
+            for (index, it) in
+                topic.partitions().take_while(|it| room.take(4 * it.1.replicas.len()))
+            {
+                described.partitions.push(describe_partition(index, it));
+                visited += 1;
+                if visited.is_multiple_of(PARTITIONS_A_TURN) {
+                    cx.core.rt.yield_now().await;
+                }
+            }
+            facts.topics.push(described);
         }
     }
     facts.topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
     facts
 }
 
-fn describe_topic(image: &Image, topic: &Topic, min_isr: i32, room: &mut Room) -> TopicFacts {
+/// A topic without its partitions.
+fn describe_topic(image: &Image, topic: &Topic, default_min_isr: i32) -> TopicFacts {
     let resource = ConfigResource::topic(&topic.name);
     let value = |key: &str| image.configs().value(&resource, key).map(str::trim);
     let lists =
         ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
-    let ids = |ids: &[BrokerId]| ids.iter().map(|id| id.0).collect::<Vec<_>>();
-    let fitting = topic.partitions().take_while(|(_, it)| room.take(4 * it.replicas.len()));
-    let partitions = fitting.map(|(index, it)| {
-        let mut elr = ids(&it.elr);
-        elr.extend(it.last_known_elr.iter().filter(|id| !it.elr.contains(id)).map(|id| id.0));
-        PartitionFacts {
-            index: index.0,
-            leader: it.leader.map_or(-1, |id| id.0),
-            replicas: ids(&it.replicas),
-            isr: ids(&it.isr),
-            adding: ids(&it.adding),
-            removing: ids(&it.removing),
-            elr,
-        }
-    });
+    let min_isr = value("min.insync.replicas").and_then(|it| it.parse().ok());
     TopicFacts {
         name: topic.name.to_string(),
         id: topic.id.0,
-        min_isr: value("min.insync.replicas").and_then(|it| it.parse().ok()).unwrap_or(min_isr),
+        min_isr: min_isr.unwrap_or(default_min_isr),
+        has_default_min_isr: min_isr.is_none(),
         is_throttled: lists.into_iter().any(|key| value(key).is_some_and(|it| !it.is_empty())),
-        partitions: partitions.collect(),
+        partitions: Vec::new(),
+    }
+}
+
+fn describe_partition(index: PartitionId, it: &Partition) -> PartitionFacts {
+    let ids = |ids: &[BrokerId]| ids.iter().map(|id| id.0).collect::<Vec<_>>();
+    let mut elr = ids(&it.elr);
+    elr.extend(it.last_known_elr.iter().filter(|id| !it.elr.contains(id)).map(|id| id.0));
+    PartitionFacts {
+        index: index.0,
+        leader: it.leader.map_or(-1, |id| id.0),
+        replicas: ids(&it.replicas),
+        isr: ids(&it.isr),
+        adding: ids(&it.adding),
+        removing: ids(&it.removing),
+        elr,
     }
 }
 

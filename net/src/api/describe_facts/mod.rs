@@ -10,14 +10,16 @@ mod groups;
 pub(crate) mod meter;
 mod replicas;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::ids::BrokerId;
 use engine::rt::Instant;
 use futures_util::future::{Either, join, join_all, join3, select};
+use replication::image::Image;
 use wire::msg::describe_facts::{
     CertificateFacts, DescribeFactsRequest, DescribeFactsResponse, DirFacts, IgnoredSettings,
     NodeFacts, POSITIONS_MAX, QuorumFacts, section,
@@ -41,14 +43,12 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
 async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
     let sections = request.sections & section::ALL;
     let wants = |section: i32| sections & section != 0;
-    let image = cx.image();
-    let partitions: usize = image.topics().iter().map(|topic| topic.partition_count()).sum();
-    let lists = usize::from(wants(section::CLUSTER)) + usize::from(wants(section::REPLICAS));
-    let elements = partitions * lists + request.topics.len() + request.positions.len();
+    let topics: Arc<BTreeSet<String>> = Arc::new(request.topics.into_iter().collect());
+    let listed = listed_elements(&cx.image(), cx.core.node.id, sections, &topics);
+    let elements = listed + topics.len() + request.positions.len();
     cx.claim(elements + if wants(section::GROUPS) { GROUP_ELEMENTS } else { 0 }).await;
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let until = cx.core.rt.now() + timeout.clamp(TIMEOUT_MIN, TIMEOUT_MAX);
-    let topics: Arc<BTreeSet<String>> = Arc::new(request.topics.into_iter().collect());
     let viewer = Viewer { cx, is_node: cx.is_node() };
     let positions = &request.positions[..request.positions.len().min(POSITIONS_MAX)];
     let ((cores, dirs), quorum, ages_ms) = join3(
@@ -81,7 +81,7 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
     }
     if wants(section::CLUSTER) {
         let mut room = Room::new(CLUSTER_BYTES_MAX);
-        response.cluster = cluster::describe(&viewer, &topics, &mut room);
+        response.cluster = cluster::describe(&viewer, &topics, &mut room).await;
         response.is_partial |= room.is_exceeded;
     }
     if wants(section::NODE) {
@@ -89,6 +89,27 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
     }
     response.throttle_time_ms = cx.throttle_ms();
     cx.reply(&response)
+}
+
+/// The elements to reserve memory for: the node's own replicas, and the partitions, which need less than
+/// half of an element's memory each.
+fn listed_elements(
+    image: &Image,
+    own: BrokerId,
+    sections: i32,
+    wanted: &BTreeSet<String>,
+) -> usize {
+    let (mut partitions, mut replicas) = (0, 0);
+    for topic in image.topics().iter().filter(|it| wanted.is_empty() || wanted.contains(&*it.name))
+    {
+        if sections & section::CLUSTER != 0 {
+            partitions += topic.partition_count();
+        }
+        if sections & section::REPLICAS != 0 {
+            replicas += topic.partitions().filter(|(_, it)| it.replicas.contains(&own)).count();
+        }
+    }
+    replicas + usize::div_ceil(partitions, 2)
 }
 
 /// Decides which topics and groups the caller may see. Other nodes see all, as in the metadata log.
@@ -202,6 +223,8 @@ fn node(core: &ApiCore) -> NodeFacts {
     });
     NodeFacts {
         version: env!("CARGO_PKG_VERSION").to_owned(),
+        cluster_id: core.node.cluster_id.clone(),
+        default_min_isr: default_min_isr(core),
         uptime_ms: number(core.rt.now().since(core.meter.started).as_millis()),
         clock_ms: core.rt.wall_ms(),
         is_broker: roles.broker,
@@ -212,6 +235,11 @@ fn node(core: &ApiCore) -> NodeFacts {
         certificates: certificates.collect(),
         ignored_settings: ignored.collect(),
     }
+}
+
+fn default_min_isr(core: &ApiCore) -> i32 {
+    let defaults = config::TopicConfig::effective(&core.config(), &BTreeMap::new());
+    i32::try_from(defaults.min_insync_replicas).unwrap_or(i32::MAX)
 }
 
 /// Runs on every core.
@@ -256,7 +284,37 @@ const PARTITIONS_A_TURN: usize = 256;
 
 #[cfg(test)]
 mod tests {
+    use wire::primitives::Uuid;
+    use wire::record::metadata::{PartitionRecord, TopicRecord};
+
     use super::*;
+
+    #[test]
+    fn memory_is_reserved_only_for_what_is_listed() {
+        let mut image = Image::default();
+        for (id, name) in [(7, "a"), (8, "b")] {
+            let topic_id = Uuid([id; 16]);
+            let topic = TopicRecord { name: name.to_owned(), topic_id };
+            image.replay(&topic.into()).expect("a new topic");
+            for partition_id in 0..100 {
+                let leader = partition_id % 10;
+                let partition = PartitionRecord {
+                    partition_id,
+                    topic_id,
+                    replicas: vec![leader],
+                    isr: vec![leader],
+                    directories: vec![Uuid::ONE],
+                    leader,
+                    ..PartitionRecord::default()
+                };
+                image.replay(&partition.into()).expect("a new partition");
+            }
+        }
+        let (all, one) = (BTreeSet::new(), BTreeSet::from(["b".to_owned()]));
+        let listed = |sections, topics| listed_elements(&image, BrokerId(3), sections, topics);
+        assert_eq!([listed(section::NODE, &all), listed(section::REPLICAS, &all)], [0, 20]);
+        assert_eq!([listed(section::ALL, &all), listed(section::ALL, &one)], [120, 60]);
+    }
 
     #[test]
     fn nothing_fits_after_the_first_element_that_does_not() {

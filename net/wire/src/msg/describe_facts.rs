@@ -94,6 +94,8 @@ wire! {
     /// The process.
     struct NodeFacts {
         version: String,
+        /// Shows whether the node at an address is still one of the caller's cluster.
+        cluster_id: String,
         uptime_ms: i64 = -1,
         /// The node's clock, in Unix milliseconds.
         clock_ms: i64 = -1,
@@ -103,6 +105,8 @@ wire! {
         cores: i32 = -1,
         /// The end offset of the metadata that the node has applied.
         metadata_offset: i64 = -1,
+        /// The `min.insync.replicas` that it applies to topics without one, as their leader.
+        default_min_isr: i32 = -1,
         certificates: Vec<CertificateFacts>,
         ignored_settings: Vec<IgnoredSettings>,
     }
@@ -158,6 +162,8 @@ wire! {
         topics: Vec<TopicFacts>,
         /// The number of topics that the caller may not describe.
         hidden_topics: i32,
+        /// Nodes join by `--join`, and the controller gives them votes and replicas by itself.
+        is_joinable: bool,
     }
 
     /// A node in the metadata.
@@ -182,6 +188,8 @@ wire! {
         id: Uuid,
         /// `min.insync.replicas`. A partition with fewer replicas needs only those.
         min_isr: i32 = 1,
+        /// The topic has no `min.insync.replicas`, and `min_isr` is this node's default.
+        has_default_min_isr: bool,
         /// Whether the topic lists replicas for the replication throttles.
         is_throttled: bool,
         /// Sorted by index.
