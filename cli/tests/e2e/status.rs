@@ -77,6 +77,16 @@ fn reassign(address: &str, name: &str, replicas: &[i32]) {
     stream.read_exact(&mut [0; 4]).expect("a response");
 }
 
+fn runs_the_commands_of_the_manual(first: &str) {
+    let blocks = PAGE.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let lines: Vec<_> = blocks.flat_map(str::lines).filter(|it| !it.contains("--watch")).collect();
+    assert!(lines.len() >= 7, "{lines:?}");
+    for line in lines {
+        let line = format!("touch node-1.log; {line}");
+        eventually(&line, LIMIT, || run(first, &line).status.success().then_some(()));
+    }
+}
+
 /// Node 3 is dead, so its new replica stays among those that are being added.
 fn describes_a_move_to_the_dead_node(first: &str) {
     run(first, "odradek kafka-topics --bootstrap-server $ODRADEK_BOOTSTRAP_SERVER --create --topic moved --replica-assignment 1:2").expect_success();
@@ -115,13 +125,7 @@ fn the_status_follows_a_cluster_through_its_failures() {
     );
     assert!(well["nodes"][0]["dirs"][0]["free_bytes"].as_i64() > Some(0), "{well}");
 
-    let blocks = PAGE.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
-    let lines: Vec<_> = blocks.flat_map(str::lines).filter(|it| !it.contains("--watch")).collect();
-    assert!(lines.len() >= 7, "{lines:?}");
-    for line in lines {
-        let line = format!("touch node-1.log; {line}");
-        eventually(&line, LIMIT, || run(&first, &line).status.success().then_some(()));
-    }
+    runs_the_commands_of_the_manual(&first);
     let watched = run(&first, "odradek status --watch --json | head -2").expect_success();
     assert_eq!(watched.lines().filter(|line| line.contains("\"verdict\"")).count(), 2);
     let lag = run(&first, "odradek group lag --seconds").expect_success();
