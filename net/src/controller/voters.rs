@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use replication::controller::notes::Note;
+use replication::controller::notes::{Note, SET};
 use replication::image::LevelRange;
 use replication::quorum::{ReplicaKey, Voter, VoterChange, VoterEndpoint, VoterRefusal};
 use wire::error_code::ErrorCode;
@@ -33,6 +33,7 @@ impl Serve<ControllerCore> for ChangeVoters {
                 active.note_no_vote(key, false).await
             }
             VoterChange::Remove(key) if active.replica.has_voter(key) => {
+                active.hold_seat(key);
                 // The note comes first, or the controller would give the vote back at once.
                 active.note_no_vote(key, true).await?;
                 let removed = active.change_and_commit(change, timeout).await;
@@ -76,7 +77,7 @@ impl ActiveController {
     }
 
     /// Notes whether an operator has taken a node's vote, in a cluster that chooses its voters.
-    async fn note_no_vote(&self, key: ReplicaKey, is_set: bool) -> Result<(), Failure> {
+    pub(super) async fn note_no_vote(&self, key: ReplicaKey, is_set: bool) -> Result<(), Failure> {
         let note = Note::NoVote(key.id);
         let changes = self.read(|controller| {
             Note::Joinable.is_set(controller.image()) && note.is_set(controller.image()) != is_set
@@ -84,8 +85,18 @@ impl ActiveController {
         if changes != Ok(true) {
             return Ok(());
         }
-        let noted = self.propose_only(move |controller, _| controller.set_note(note, is_set)).await;
-        noted.map_err(|_| Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER))
+        self.write_note(note, is_set.then(|| SET.to_owned())).await
+    }
+
+    /// Gives a note a value or deletes it, and waits for the commit.
+    pub(super) async fn write_note(
+        &self,
+        note: Note,
+        value: Option<String>,
+    ) -> Result<(), Failure> {
+        let written =
+            self.propose_only(move |controller, _| controller.write_note(note, value.as_deref()));
+        written.await.map_err(|_| Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER))
     }
 
     /// Writes a voter change to the metadata log, between the controller's own records. Returns `None` if
