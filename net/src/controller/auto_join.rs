@@ -15,18 +15,18 @@ use wire::msg::update_raft_voter::{
 
 use super::ControllerCore;
 use super::remote::active_controller;
-use super::seats::Reminder;
+use super::seats::{Reminder, Warnings};
 use crate::peer::{Endpoint, PeerError};
 use crate::quorum::MetadataReplica;
 
 /// Keeps this controller's entry in the voter set up to date, until the node stops.
 pub(super) async fn run(core: Rc<ControllerCore>, replica: Rc<MetadataReplica>) {
     let (mut reported_in, mut last) = (None, None);
-    let (mut others_lost, mut own_lost) = (Reminder::default(), Reminder::default());
+    let (mut warnings, mut own_lost) = (Warnings::default(), Reminder::default());
     while !replica.core.is_draining() {
         replica.core.rt.sleep(INTERVAL).await;
         if let Some(active) = active_controller(&core) {
-            active.keep_seats(&mut others_lost).await;
+            active.keep_seats(&mut warnings).await;
         }
         let Some(leader) = replica.active_controller() else { continue };
         let epoch = replica.epoch();
@@ -63,8 +63,15 @@ pub(super) async fn run(core: Rc<ControllerCore>, replica: Rc<MetadataReplica>) 
                     "the quorum's leader updated this controller's entry in the voter set"
                 )
             }
-            // This node has not caught up yet, or another voter change is in progress.
-            Ok(ErrorCode::REQUEST_TIMED_OUT) | Err(_) => {
+            // This node has not caught up yet, another voter change is in progress, or the leader changes.
+            Ok(
+                ErrorCode::REQUEST_TIMED_OUT
+                | ErrorCode::NOT_LEADER_OR_FOLLOWER
+                | ErrorCode::NOT_CONTROLLER
+                | ErrorCode::FENCED_LEADER_EPOCH
+                | ErrorCode::UNKNOWN_LEADER_EPOCH,
+            )
+            | Err(_) => {
                 tracing::debug!(
                     ?place,
                     ?outcome,
