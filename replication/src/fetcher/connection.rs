@@ -33,8 +33,6 @@ pub struct InFlightFetch {
     pub session: SessionRequest,
     /// The positions of all partitions that the request covers, including unchanged ones.
     pub positions: Positions,
-    /// Whether the leader has records for one of them, and so responds without a long poll.
-    pub(super) expects_records: bool,
 }
 
 /// The session of a connection that is no longer needed.
@@ -117,8 +115,6 @@ impl Connection {
             (None, true) if self.sync_waits > 0 => Some(self.awaits_syncs_until.max(now)),
             (None, true) => Some(now),
             (None, false) => (self.sync_waits == 0).then_some(now),
-            // The leader is reading from its disk, and would read the same records for a second Fetch.
-            (Some(first), _) if first.expects_records => None,
             // Send a second Fetch only once the first is probably in a long poll, which the second then ends.
             // If the leader were about to return records, both responses would contain them.
             (Some(first), true) if self.in_flight.len() == 1 && self.has_news => {

@@ -169,11 +169,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         let resumes = self.resumes_at.map(|at| at.since(now).as_millis());
         let resumes = resumes.and_then(|ms| i32::try_from(ms).ok()).unwrap_or(wait);
         let wait = if connection.reads_ahead() { wait } else { wait.min(resumes) };
-        // A throttled leader may hold the request all the same. No producer waits for this fetcher then.
-        let is_behind = |key| self.partitions.get(key).is_some_and(|followed| followed.is_behind);
-        let expects_records = !self.settings.is_in_sync && positions.keys().any(is_behind);
-        let request = InFlightFetch { sent_at: now, session, positions, expects_records };
-        connection.in_flight.push_back(request);
+        connection.in_flight.push_back(InFlightFetch { sent_at: now, session, positions });
         Step::Send {
             session: &connection.in_flight.back().expect("pushed just now").session,
             max_wait_ms: if connection.is_new { 0 } else { wait },
