@@ -26,24 +26,7 @@ pub(super) fn change(
         configs::alter(cluster, &resource, changes, true)?;
     }
     let (min_before, min_after) = min_isr(cluster, &resource, changes)?;
-    let model = model(cluster)?;
-    let own = || model.partitions.iter().filter(|it| *it.topic == *topic);
-    let lowers = own().any(|it| it.target().count() > factor);
-    ensure!(
-        factor >= min_after || !lowers,
-        "nothing was changed: topic {topic} has {MIN_ISR}={min_after}, which a replication factor \
-         of {factor} cannot meet. Add --config {MIN_ISR}={factor}, or less"
-    );
-    // The moves of an earlier run of this command are taken over.
-    let is_own = |it: &&balance::Partition| *it.topic == *topic && it.target().count() == factor;
-    let moving = model.partitions.iter().filter(|it| it.is_reassigning());
-    let (begun, others): (Vec<_>, Vec<_>) = moving.partition(is_own);
-    let others: Vec<_> =
-        others.into_iter().filter(|it| it.leader.is_some()).map(Move::under_way).collect();
-    moves::check_none(others.iter().map(|it| &it.at))?;
-    let plan = balance::replication_factor(&model, topic, factor).context("nothing was changed")?;
-    let begun = begun.into_iter().map(Move::under_way);
-    let planned: Vec<_> = begun.chain(plan.moves.iter().map(Move::from)).collect();
+    let mut planned = plan(cluster, topic, factor, min_after)?;
     if moves::warn_of_pauses(&planned, |_| min_before.min(min_after)) && !args.yes {
         moves::confirm("Stop these writes during the copy?", "the pause of the writes")?;
     }
@@ -61,7 +44,12 @@ pub(super) fn change(
     if !planned.is_empty() {
         say(&format!("Changing the replicas of {topic}: {}.", moves::summary(&planned)));
     }
-    moves::execute(cluster, &planned, args.pace.throttle, &interrupt)?;
+    // The controller may give new nodes their share meanwhile, which outdates some of the moves.
+    let throttle = args.pace.throttle;
+    if moves::execute_while(cluster, &planned, throttle, &interrupt, &mut |_| Ok(()))? > 0 {
+        planned = plan(cluster, topic, factor, min_after)?;
+        moves::execute(cluster, &planned, throttle, &interrupt)?;
+    }
     if is_stricter {
         reconfigure(cluster)?;
     }
@@ -72,6 +60,29 @@ pub(super) fn change(
         ));
     }
     Ok(())
+}
+
+/// Waits for other plans, and returns the moves that give the topic `factor` replicas.
+fn plan(cluster: &mut Cluster, topic: &str, factor: usize, min_isr: usize) -> Result<Vec<Move>> {
+    // The moves of an earlier run of this command are taken over.
+    moves::await_idle(cluster, |at, it| at.topic == topic && it.target().len() == factor)?;
+    let model = model(cluster)?;
+    let own = || model.partitions.iter().filter(|it| *it.topic == *topic);
+    let lowers = own().any(|it| it.target().count() > factor);
+    ensure!(
+        factor >= min_isr || !lowers,
+        "nothing was changed: topic {topic} has {MIN_ISR}={min_isr}, which a replication factor \
+         of {factor} cannot meet. Add --config {MIN_ISR}={factor}, or less"
+    );
+    let (begun, others): (Vec<_>, Vec<_>) =
+        own().filter(|it| it.is_reassigning()).partition(|it| it.target().count() == factor);
+    // Another plan may have begun since the wait. It can go on beside this one, unless it moves this topic.
+    let others: Vec<_> =
+        others.into_iter().filter(|it| it.leader.is_some()).map(Move::under_way).collect();
+    moves::check_none(others.iter().map(|it| &it.at))?;
+    let plan = balance::replication_factor(&model, topic, factor).context("nothing was changed")?;
+    let begun = begun.into_iter().map(Move::under_way);
+    Ok(begun.chain(plan.moves.iter().map(Move::from)).collect())
 }
 
 /// The topic's `min.insync.replicas` before and after `changes`, which have been validated.

@@ -168,11 +168,7 @@ fn one_node_becomes_three_and_survives_new_disks() {
     let (second, third) = (site.serve(&grow[0]), site.serve(&grow[1]));
     all_vote(&one, &[1, 2, 3].map(|machine| site.data(machine)));
     for command in &grow[2..] {
-        let is_its_turn = |it: &Finished| !it.err.contains("another plan is under way");
-        eventually("the new nodes have their share", LIMIT, || {
-            Some(run(command)).filter(is_its_turn)
-        })
-        .expect_success();
+        run(command).expect_success();
     }
     ["orders", "__consumer_offsets"].iter().for_each(|topic| in_sync(&one, topic));
 

@@ -78,35 +78,6 @@ pub(crate) fn execute_while(
     }
 }
 
-/// Fails if reassignments are under way, other than those for which `is_own` holds. One without a
-/// leader copies nothing, and may never end, so it does not count.
-pub(crate) fn check_idle(
-    cluster: &mut Cluster,
-    is_own: impl Fn(&TopicPartition, &moves::Reassignment) -> bool,
-) -> Result<()> {
-    let mut others = persist(cluster, moves::reassignments)?;
-    others.retain(|at, it| !is_own(at, it));
-    let names: BTreeSet<&str> = others.keys().map(|at| &*at.topic).collect();
-    let topics = persist(cluster, |cluster| cluster.topics_of(names.iter().copied()))?;
-    check_none(others.keys().filter(|at| {
-        let found = topics.get(&at.topic).and_then(|it| it.partition(at.partition));
-        found.is_none_or(|it| it.leader >= 0)
-    }))
-}
-
-/// Fails if there are any of these partitions, which another plan moves.
-pub(crate) fn check_none<'a>(mut moving: impl Iterator<Item = &'a TopicPartition>) -> Result<()> {
-    let Some(first) = moving.next() else { return Ok(()) };
-    let others = match moving.count() {
-        0 => String::new(),
-        count => format!(" and {count} more"),
-    };
-    bail!(
-        "nothing was changed: another plan is under way, which moves {first}{others}. Wait for it \
-         (odradek move list), or cancel it (odradek move cancel)"
-    )
-}
-
 struct Run<'a> {
     waiting: VecDeque<&'a Move>,
     started: Vec<Started<'a>>,

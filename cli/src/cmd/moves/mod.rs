@@ -7,17 +7,19 @@ mod plan;
 mod progress;
 mod recheck;
 mod throttle;
+mod turn;
 mod view;
 
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
 
-pub(crate) use self::execute::{check_idle, check_none, execute, execute_while};
+pub(crate) use self::execute::{execute, execute_while};
 pub(crate) use self::overrides::{Overrides, UNSUPPORTED};
 pub(crate) use self::plan::{Move, Target, min_isr, summary, warn_of_pauses};
 pub(crate) use self::progress::{confirm, note, say, size};
 pub(crate) use self::throttle::clear_leftovers;
+pub(crate) use self::turn::{await_idle, check_idle, check_none};
 use self::view::{State, View};
 use super::table;
 use crate::args::MoveCommand;
