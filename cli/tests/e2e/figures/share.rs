@@ -25,8 +25,10 @@ const BASELINE: Duration = Duration::from_secs(15);
 const REST: Duration = Duration::from_secs(8);
 const POLL: Duration = Duration::from_millis(500);
 
-/// The leader and the replicas of each partition, those of the internal topics included.
-type Placement = Vec<(String, i32, i32, Vec<i32>)>;
+/// A partition's topic, index, leader and replicas.
+type Placed = (String, i32, i32, Vec<i32>);
+/// All partitions, those of the internal topics included.
+type Placement = Vec<Placed>;
 
 /// What one node has and has done.
 #[derive(Clone, Copy)]
@@ -168,7 +170,7 @@ impl Change {
     fn report(&self) -> Vec<String> {
         let Self { name, period, necessary, placement, .. } = self;
         println!("{name}: {:.1?}", period.end - period.start);
-        let count = |has: &dyn Fn(i32, &(String, i32, i32, Vec<i32>)) -> bool| -> Vec<f64> {
+        let count = |has: &dyn Fn(i32, &Placed) -> bool| -> Vec<f64> {
             let ids = 1..=self.nodes as i32;
             ids.map(|id| placement.iter().filter(|it| has(id, it)).count() as f64).collect()
         };
