@@ -14,7 +14,6 @@ use std::time::{Duration, Instant};
 use std::{env, fmt, fs};
 
 use engine::batch::BatchHeader;
-use rdkafka::consumer::Consumer;
 use rdkafka::message::Message;
 use rdkafka::topic_partition_list::Offset;
 
@@ -190,7 +189,7 @@ pub(crate) fn verify(cluster: &Cluster, sent: &[u64]) {
             let offset = i64::try_from(expected).expect("few");
             assert_eq!(place, (offset, &*value_of(partition, expected)), "partition {partition}");
         }
-        let end = consumer.fetch_watermarks(TOPIC, number, LIMIT).expect("an answer");
+        let end = client::watermarks(&consumer, TOPIC, number);
         assert_eq!(end, (0, i64::try_from(*count).expect("few")), "partition {partition}");
     }
 }

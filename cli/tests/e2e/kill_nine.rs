@@ -9,12 +9,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use rdkafka::consumer::Consumer;
 use rdkafka::message::Message;
 use rdkafka::topic_partition_list::Offset;
 
 use crate::support::broker::Broker;
-use crate::support::client::{self, ENDLESS, LIMIT, Producer, Record, create_topic};
+use crate::support::client::{self, ENDLESS, Producer, Record, create_topic};
 
 const PARTITIONS: i32 = 6;
 /// Small batches go through the commit journal, large ones do not.
@@ -109,7 +108,7 @@ impl Load {
 pub(crate) fn verify(address: &str, topic: &str, load: &Load) {
     for partition in 0..PARTITIONS {
         let consumer = client::consumer(address, &[]);
-        let (low, high) = consumer.fetch_watermarks(topic, partition, LIMIT).expect("an answer");
+        let (low, high) = client::watermarks(&consumer, topic, partition);
         assert_eq!(low, 0);
         let sent = (0..load.sent).filter(|number| Load::partition_of(*number) == partition);
         client::assign(&consumer, topic, partition, Offset::Beginning);

@@ -176,6 +176,21 @@ pub(crate) fn assign(consumer: &BaseConsumer, topic: &str, partition: i32, from:
     consumer.assign(&list).expect("an assignment");
 }
 
+/// A partition's first and end offset. librdkafka does not retry this request, although a leader may be
+/// returning to its preferred replica.
+pub(crate) fn watermarks(consumer: &BaseConsumer, topic: &str, partition: i32) -> (i64, i64) {
+    use RDKafkaErrorCode::{LeaderNotAvailable, NotLeaderForPartition, OffsetNotAvailable};
+    super::eventually("the partition's leader responds", LIMIT, || {
+        let result = consumer.fetch_watermarks(topic, partition, LIMIT);
+        let code = result.as_ref().err().and_then(KafkaError::rdkafka_error_code);
+        if matches!(code, Some(NotLeaderForPartition | LeaderNotAvailable | OffsetNotAvailable)) {
+            consumer.fetch_metadata(Some(topic), LIMIT).expect("a response");
+            return None;
+        }
+        Some(result.expect("a response"))
+    })
+}
+
 /// The next `count` messages from the assigned partitions. Any error fails the test.
 pub(crate) fn take(consumer: &BaseConsumer, count: usize) -> Vec<OwnedMessage> {
     take_despite(consumer, count, &[])
