@@ -18,8 +18,8 @@ pub(super) async fn handle(cx: &Cx, request: VoteRequest<'_>) -> Reply {
     let reject = |code: ErrorCode| {
         cx.reply(&VoteResponse { error_code: code.into(), ..VoteResponse::default() })
     };
-    let directory = partition.as_ref().map(|it| it.voter_directory_id);
-    report_if_foreign(cx, request.cluster_id, directory).await;
+    // A candidate may be the last node of a cluster that is gone, so its request stops no node.
+    report_if_foreign(cx, request.cluster_id, None).await;
     let requested = match check(cx, request.cluster_id, partition) {
         Ok(requested) => requested,
         Err(code) => return reject(code),

@@ -118,7 +118,8 @@ pub(crate) type NodeAdmitted = Result<BrokerId, Failure>;
 /// Reports a Vote or BeginQuorumEpoch that came from another cluster.
 pub(crate) struct ForeignRequest {
     pub(crate) cluster_id: String,
-    /// Whether it names the receiver's directory. Then that cluster had a voter at this address.
+    /// Whether it is from a leader and names the receiver's directory. Then that cluster runs, and had a
+    /// voter at this address.
     pub(crate) names_directory: bool,
 }
 

@@ -102,18 +102,22 @@ pub(crate) async fn run(core: Rc<ControllerCore>, replica: Rc<MetadataReplica>) 
         });
         let is_noted = noted.as_deref() == own.address();
         // A broker learns of its successor from its heartbeats. Two controllers with one id would
-        // take the vote from each other for ever.
-        if let Some(other) =
-            noted.filter(|_| was_noted && !is_noted && own.broker_address.is_none())
-        {
+        // take the vote from each other for ever, so the one that has it stays.
+        let is_caught_up = replica.is_caught_up();
+        let is_displaced = own.broker_address.is_none()
+            && !is_noted
+            && !replica.is_voter()
+            && (was_noted || is_caught_up && replica.has_lost_its_vote());
+        if let Some(other) = noted.filter(|_| is_displaced) {
             return replica.stop_node(BootError::Mismatch(format!(
                 "the controller at {} has taken the place of node {id}; to use this machine \
                  again, start it with empty log directories and --join, and without node.id",
                 other.escape_debug()
             )));
         }
-        was_noted |= is_noted && replica.is_caught_up();
-        if !is_noted
+        was_noted |= is_noted && is_caught_up;
+        if is_caught_up
+            && !is_noted
             && !is_removed
             && let Err(why) = report(&core, &replica, &own).await
         {

@@ -24,6 +24,12 @@ impl MetadataReplica {
         self.quorum.borrow().voters().has(key)
     }
 
+    /// Whether a node with this node's id and another directory votes.
+    pub(crate) fn has_lost_its_vote(&self) -> bool {
+        let quorum = self.quorum.borrow();
+        !quorum.is_voter() && quorum.voters().ids().any(|id| id == self.core.node.id)
+    }
+
     /// The other replicas that have fetched from this leader within this time.
     pub(crate) fn fetched_within(&self, time: Duration) -> Vec<BrokerId> {
         self.quorum.borrow().fetched_since(monotonic(&self.core).saturating_sub(time))

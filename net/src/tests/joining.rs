@@ -265,10 +265,12 @@ fn the_majority_starts_although_the_first_node_has_begun_a_second_cluster() {
     machines.replace_disk(0, &[CLUSTER]);
     machines.until("the second cluster serves", || id(0).is_some());
     machines.boot(1, &[&machines.join(0)]);
+    // One node alone may be what is left of a cluster that was given up.
+    machines.pass(Duration::from_secs(10));
+    assert!(machines.errors.lock().expect("one thread").is_empty());
+    machines.boot(2, &[&machines.join(0)]);
     let (code, why) = machines.exit(0);
     assert!(code == ExitCode::Data && why.contains("expects one of its controllers"), "{why}");
-    machines.pass(Duration::from_secs(10));
-    machines.boot(2, &[&machines.join(0)]);
     machines.until("the majority serves", || id(1).is_some() && id(2).is_some());
     assert!(machines.rejection(0, &[CLUSTER]).1.contains("expects one of its controllers"));
     machines.replace_disk(0, &[CLUSTER]);
@@ -374,6 +376,30 @@ fn a_dedicated_controller_stops_when_another_has_taken_its_place() {
     assert!(code == ExitCode::Data && why.contains("has taken the place of node 2"), "{why}");
     machines.pass(Duration::from_secs(5));
     assert!(machines.errors.lock().expect("one thread").is_empty());
+}
+
+#[test]
+fn a_replaced_controller_that_comes_back_leaves_the_vote_to_its_successor() {
+    let machines = Machines::cluster(1, 2);
+    let boot = |machine: usize| {
+        let own = format!("listeners=CONTROLLER://{}", machines.addr(machine));
+        let names = "controller.listener.names=CONTROLLER";
+        let settings = [&machines.join(0), &own, names, "process.roles=controller", "node.id=3"];
+        machines.boot(machine, &settings);
+    };
+    boot(2);
+    machines.until_voters(&[1, 2, 3]);
+    machines.kill(2);
+    machines.pass(Duration::from_secs(15));
+    boot(3);
+    machines.until_voters(&[1, 2, 3]);
+    boot(2);
+    let (code, why) = machines.exit(2);
+    let successor = format!("{} has taken the place of node 3", machines.addr(3));
+    assert!(code == ExitCode::Data && why.contains(&successor), "{why}");
+    machines.pass(Duration::from_secs(10));
+    assert!(machines.errors.lock().expect("one thread").is_empty());
+    machines.until_voters(&[1, 2, 3]);
 }
 
 #[test]
