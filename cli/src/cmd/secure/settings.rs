@@ -54,10 +54,9 @@ pub(super) fn cluster(nodes: &[String], port: u16) -> Result<Vec<Place>> {
     let cluster_id = Some(URL_SAFE_NO_PAD.encode(random_bytes()));
     let place = |(id, own): (i32, &String)| {
         let others = nodes.iter().filter(|node| *node != own).map(|node| host_port(node, port));
-        // The cluster begins once the first three nodes run.
-        let others = others.take(if id == 1 { 2 } else { usize::MAX }).collect();
         Place::Joins {
-            others,
+            // Any of them may become a voter, so the first begins no cluster unless all are empty.
+            others: others.collect(),
             is_first: id == 1,
             node_id: Some(id),
             cluster_id: cluster_id.clone(),
@@ -271,7 +270,7 @@ mod tests {
         assert_eq!(config.cluster_id.as_ref(), Some(of_first));
         assert!(cluster(&names, u16::MAX).is_err());
         let five = cluster(&["a", "b", "c", "d", "e"].map(str::to_owned), 7000).expect("a cluster");
-        assert!(matches!(&five[0], Place::Joins { others, .. } if *others == ["b:7000", "c:7000"]));
+        assert!(matches!(&five[0], Place::Joins { others, .. } if others.len() == 4));
     }
 
     #[test]
