@@ -84,7 +84,8 @@ impl Throttle {
         for own in self.overrides.values_mut().filter(|it| !is_shared || !it.is_recorded()) {
             own.restore(cluster, &RATES)?;
         }
-        if was_left_on { clear_leftovers(cluster) } else { Ok(()) }
+        // That includes the rates of a command that has ended meanwhile.
+        clear_leftovers(cluster)
     }
 }
 
