@@ -2,6 +2,7 @@
 
 use clap::{Args, ValueEnum};
 
+use super::moves::THROTTLE;
 use super::{Bootstrap, Pace};
 
 #[derive(Debug, Args)]
@@ -27,6 +28,3 @@ pub(crate) enum Switch {
     On,
     Off,
 }
-
-const THROTTLE: &str = "Most bytes per second that a broker copies for the moves, such as 100MiB \
-                        [default: odradek.balance.bytes.per.second, which is 50MiB]";

@@ -33,6 +33,10 @@ pub(crate) struct Pace {
     pub(crate) throttle: Option<u64>,
 }
 
+/// The help of `--throttle` in the commands that have a default for it.
+pub(super) const THROTTLE: &str = "Most bytes per second that a broker copies for the moves, such as 100MiB \
+                        [default: odradek.balance.bytes.per.second, which is 50MiB]";
+
 fn rate(text: &str) -> Result<u64, String> {
     let Bytes(rate) = text.trim_end_matches("/s").parse().map_err(|error| format!("{error}"))?;
     match (1_024..=i64::MAX as u64).contains(&rate) {
@@ -43,6 +47,7 @@ fn rate(text: &str) -> Result<u64, String> {
 
 /// The options of `odradek node drain` and `remove`.
 #[derive(Debug, Args)]
+#[command(mut_arg("throttle", |it| it.help(THROTTLE)))]
 pub(crate) struct DrainArgs {
     #[command(flatten)]
     pub(crate) bootstrap: Bootstrap,

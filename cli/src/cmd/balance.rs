@@ -7,7 +7,7 @@ use engine::ids::BrokerId;
 use replication::balance::{self, Cluster as Model, Plan};
 use serde_json::{Value, json};
 
-use super::moves::{self, Move, Target, say, size};
+use super::moves::{self, Move, RATE, Target, say, size};
 use super::table;
 use crate::args::{BalanceArgs, Switch};
 use crate::client::cluster::Cluster;
@@ -43,11 +43,12 @@ pub(crate) fn run(args: &BalanceArgs) -> Result<()> {
         }
         return Ok(());
     }
+    let planned = to_execute(&plan);
     let throttle = match args.pace.throttle {
         Some(rate) => rate,
-        None => default_throttle(cluster, &model, &plan)?,
+        None => moves::default_rate(cluster, &model, &planned)?,
     };
-    moves::execute(cluster, &to_execute(&plan), Some(throttle), &Interrupt::watch())
+    moves::execute(cluster, &planned, Some(throttle), &Interrupt::watch())
 }
 
 fn set_continuous(cluster: &mut Cluster, switch: Switch, throttle: Option<u64>) -> Result<()> {
@@ -62,27 +63,6 @@ fn set_continuous(cluster: &mut Cluster, switch: Switch, throttle: Option<u64>) 
         false => "Continuous balancing is off. The moves under way will finish.",
     });
     Ok(())
-}
-
-/// The cluster's rate, on top of what the busiest of the moving partitions replicate anyway. That
-/// counts against a throttle too, and could use it up.
-fn default_throttle(cluster: &mut Cluster, model: &Model, plan: &Plan) -> Result<u64> {
-    let mut rate = config::Config::default().odradek_balance_bytes_per_second;
-    if let Some(&broker) = cluster.brokers()?.first() {
-        let entries = configs::describe(cluster, &Resource::Broker(broker))?;
-        let set = entries.into_iter().find(|it| it.name == RATE).and_then(|it| it.value);
-        rate = set.and_then(|it| it.parse().ok()).unwrap_or(rate);
-    }
-    let copied = plan.moves.iter().filter(|it| it.bytes > 0);
-    let copies: BTreeMap<_, _> =
-        copied.map(|it| ((&it.topic, it.partition), it.to.len())).collect();
-    let replicated = model.partitions.iter().filter_map(|it| {
-        Some(it.bytes_in.saturating_mul(*copies.get(&(&it.topic, it.id))? as u64))
-    });
-    let mut replicated: Vec<_> = replicated.collect();
-    replicated.sort_unstable();
-    let rate = replicated.into_iter().rev().take(BUSIEST).fold(rate, u64::saturating_add);
-    Ok(rate.min(i64::MAX.cast_unsigned()))
 }
 
 fn to_execute(plan: &Plan) -> Vec<Move> {
@@ -209,6 +189,3 @@ fn as_json(model: &Model, plan: &Plan) -> Value {
 }
 
 const ENABLE: &str = "odradek.balance.enable";
-const RATE: &str = "odradek.balance.bytes.per.second";
-/// As many as the executor copies to one broker at a time.
-const BUSIEST: usize = 16;

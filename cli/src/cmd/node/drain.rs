@@ -165,7 +165,7 @@ impl<'a> Drain<'a> {
     /// Moves replicas until the broker has none. It plans again after each round, because topics may
     /// have been created just before the cordon, or been placed otherwise since the plan.
     pub(super) fn evacuate(&self, cluster: &mut Cluster, interrupt: &Interrupt) -> Result<()> {
-        let (id, throttle) = (self.args.node, self.args.pace.throttle);
+        let id = self.args.node;
         let mut is_wanted = |cluster: &mut Cluster| {
             let is_lifted = self.is_watched && is_cordoned(cluster, id)? == Some(false);
             ensure!(!is_lifted, "another command has cancelled the drain");
@@ -173,6 +173,7 @@ impl<'a> Drain<'a> {
         };
         for _ in 0..ROUNDS_MAX {
             let planned = self.plan(cluster, true)?;
+            let throttle = self.throttle(cluster, &planned)?;
             let left_out =
                 moves::execute_while(cluster, &planned, throttle, interrupt, &mut is_wanted)?;
             if planned.is_empty() {
@@ -182,6 +183,15 @@ impl<'a> Drain<'a> {
             }
         }
         bail!("broker {id} has been given new replicas {ROUNDS_MAX} times during the drain")
+    }
+
+    /// Without a limit, all other brokers would copy at their disks' speed, and clients would wait.
+    fn throttle(&self, cluster: &mut Cluster, planned: &[Move]) -> Result<Option<u64>> {
+        if self.args.pace.throttle.is_some() || planned.is_empty() {
+            return Ok(self.args.pace.throttle);
+        }
+        let model = persist(cluster, model)?;
+        persist(cluster, |cluster| moves::default_rate(cluster, &model, planned)).map(Some)
     }
 
     /// The moves off the broker, with those under way. With `waits`, an obstacle must last a while,
