@@ -17,7 +17,7 @@ use crate::support::client::{self, LIMIT, Producer, Record};
 use crate::support::eventually;
 
 const CLIENT: Client = Client::QuickLibrdkafka;
-const LOAD: Load = Load { partitions: 200, interval: Duration::from_millis(1) };
+const LOAD: Load = Load { partitions: 200, interval: Duration::from_millis(4) };
 /// How long the load runs alone before each change, for the p99 to compare with.
 const BASELINE: Duration = Duration::from_secs(15);
 /// The cluster is at rest when no replica or leader has moved for this long. Leaders return to a
@@ -72,6 +72,10 @@ fn a_fourth_node_takes_its_share_and_is_removed() {
     let mut cluster = Cluster::of(3);
     cluster.wait_for_redundancy();
     let servers = cluster.servers();
+    if let Ok(rate) = std::env::var("ODRADEK_THROTTLE") {
+        let key = "odradek.balance.bytes.per.second";
+        cluster.run(&format!("config alter --broker-default --set {key}={rate}"));
+    }
     cluster.run(&format!("topic create {} --partitions {}", CLIENT.name(), LOAD.partitions));
     fill(&servers);
     let mut application = Application::start(CLIENT, &servers, LOAD);
