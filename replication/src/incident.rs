@@ -75,12 +75,20 @@ pub fn summarize(before: &Image, after: &Image, node: &Config) -> Option<Inciden
     Some(Incident { text, harms_clients: changes.harms })
 }
 
-/// Whether a broker that became active between `before` and `between` is no longer active in `after`. Its
-/// loss is then a new incident, which a summary from `before` to `after` would not show.
+/// Whether `after` changes a broker or a partition that came between `before` and `between`. That is a new
+/// incident, which a summary from `before` to `after` would not show.
 #[must_use]
 pub fn is_new_incident(before: &Image, between: &Image, after: &Image) -> bool {
     let mut active = between.brokers().iter().filter(|it| it.is_active());
+    let is_of_new_partition = |PartitionChange { topic, partition, old, new }: &PartitionChange| {
+        let is_news = |old: &Partition| {
+            (old.leader, &old.isr, &old.replicas) != (new.leader, &new.isr, &new.replicas)
+        };
+        old.as_deref().is_some_and(is_news)
+            && before.topics().partition(topic.id, *partition).is_none()
+    };
     active.any(|it| !before.brokers().is_active(it.id) && !after.brokers().is_active(it.id))
+        || delta(between, after).partitions_changed.iter().any(is_of_new_partition)
 }
 
 /// What happened to brokers, with one phrase for all that did the same.

@@ -162,6 +162,15 @@ fn the_loss_of_a_broker_that_has_just_returned_is_a_new_incident() {
 }
 
 #[test]
+fn a_change_of_a_partition_that_was_just_created_is_a_new_incident() {
+    let created = cluster();
+    let moved = with(&created, &[change(0, 2, &[1, 2, 3]).into()]);
+    assert!(is_new_incident(&Image::default(), &created, &moved));
+    assert!(!is_new_incident(&created, &created, &moved));
+    assert!(!is_new_incident(&Image::default(), &Image::default(), &created));
+}
+
+#[test]
 fn not_all_replicas_are_in_sync_while_a_partition_is_offline() {
     let mut image = with(&cluster(), &[change(0, 1, &[1, 2]).into(), change(2, -1, &[1]).into()]);
     let said = line(&mut image, &[change(0, 1, &[1, 2, 3]).into()]).expect("news");
