@@ -206,7 +206,8 @@ keys! {
         "odradek.balance.bytes.per.second" odradek_balance_bytes_per_second: Bytes = 52_428_800,
             min(1_024), dynamic,
             "How fast a broker copies the replicas that the controller moves to it, and the default \
-             throttle of `odradek balance`. It is raised for partitions that grow too fast for it.";
+             throttle of `odradek balance`, `node drain` and `node remove`. It is raised for \
+             partitions that grow too fast for it.";
         "odradek.moves.replaced" odradek_moves_replaced: Text = "", per_broker,
             "The throttle rates and the cordon that a command has replaced on this broker, so that \
              they are put back even if the command is killed. Only the commands set it.";
