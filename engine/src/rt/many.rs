@@ -69,8 +69,8 @@ impl Rt {
     }
 
     /// Syncs the directories `dirs` of `root`: their own names, their entries and their files.
-    /// Missing ones are skipped. For many directories this is one sync of the file system, which
-    /// also flushes other programs' data.
+    /// Missing ones are skipped, and so is what other tasks remove meanwhile. For many directories this is
+    /// one sync of the file system, which also flushes other programs' data.
     ///
     /// # Errors
     /// Any file system error. None of the data may then be considered durable.
@@ -79,14 +79,14 @@ impl Rt {
             return core.sync_trees(root, dirs).await;
         }
         for dir in dirs {
-            let entries = match self.list_dir(&dir).await {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                entries => entries?,
-            };
+            let Some(entries) = if_there(self.list_dir(&dir).await)? else { continue };
             for entry in entries.iter().filter(|entry| !entry.is_dir) {
-                self.open(&dir.join(&entry.name), OpenMode::ReadWrite).await?.sync().await?;
+                let opened = self.open(&dir.join(&entry.name), OpenMode::ReadWrite).await;
+                if let Some(file) = if_there(opened)? {
+                    file.sync().await?;
+                }
             }
-            self.sync_dir(&dir).await?;
+            if_there(self.sync_dir(&dir).await)?;
         }
         self.sync_dir(root).await
     }
@@ -109,6 +109,14 @@ impl Rt {
             self.replace_file(&path, &contents).await?;
         }
         Ok(())
+    }
+}
+
+/// `None` if the file or directory does not exist.
+pub(super) fn if_there<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
     }
 }
 

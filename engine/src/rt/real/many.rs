@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use super::Core;
 use super::file::{list, read_whole};
 use crate::rt::DirFiles;
-use crate::rt::many::MANY;
+use crate::rt::many::{MANY, if_there};
 
 impl Core {
     pub(in crate::rt) async fn look_into(
@@ -54,14 +54,13 @@ impl Core {
         let root = root.to_owned();
         self.in_pool(move || {
             for dir in dirs {
-                let entries = match list(&dir) {
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                    entries => entries?,
-                };
-                for entry in entries.iter().filter(|entry| !entry.is_dir) {
-                    fs::File::open(dir.join(&entry.name))?.sync_all()?;
+                let Some(entries) = if_there(list(&dir))? else { continue };
+                let files = entries.iter().filter(|entry| !entry.is_dir);
+                for path in files.map(|entry| dir.join(&entry.name)).chain([dir.clone()]) {
+                    if let Some(file) = if_there(fs::File::open(path))? {
+                        file.sync_all()?;
+                    }
                 }
-                fs::File::open(dir)?.sync_all()?;
             }
             fs::File::open(root)?.sync_all()
         })

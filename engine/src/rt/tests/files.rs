@@ -2,6 +2,8 @@
 
 use std::{io, path::PathBuf, rc::Rc};
 
+use futures_util::future::join;
+
 use super::behaviours;
 use crate::rt::{DmaBuf, OpenMode, Rt};
 
@@ -28,6 +30,21 @@ behaviours! {
         assert!(read[4096..].iter().all(|b| *b == 7));
         assert_eq!(buf.len(), 8192, "the caller keeps the buffer");
         file.close().await.unwrap();
+    }
+
+    async fn a_directory_is_synced_while_its_files_are_removed(rt: Rt, dir: PathBuf) {
+        let log = dir.join("log");
+        let names: Vec<String> = (100..200).map(|n| format!("{n}.deleted")).collect();
+        let files = names.iter().map(|name| (name.clone(), vec![7])).collect();
+        rt.make_dir_with(&log, files).await.unwrap();
+        let remove = async {
+            // The sync begins at the other end of the listing.
+            for name in names.iter().rev() {
+                rt.remove_file(&log.join(name)).await.unwrap();
+            }
+        };
+        let (synced, ()) = join(rt.sync_trees(&dir, vec![log.clone()]), remove).await;
+        synced.unwrap();
     }
 
     async fn files_are_synced_together(rt: Rt, dir: PathBuf) {
