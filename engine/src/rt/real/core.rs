@@ -227,9 +227,9 @@ impl Core {
 
     /// Runs `f` on the blocking pool. The result goes through our own cell because glommio leaks
     /// its cell when the future is dropped, and panics are caught because they would end the pool's
-    /// thread.
+    /// thread. It counts as in flight, because that thread panics if the executor ends before it.
     pub(in crate::rt) async fn blocking<R: Send + 'static>(
-        &self,
+        self: &Rc<Self>,
         f: impl FnOnce() -> R + Send + 'static,
     ) -> Result<R, BlockingPanicked> {
         let result = Arc::new(Mutex::new(None));
@@ -238,7 +238,7 @@ impl Core {
             let done = fenced_call(f);
             *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(done);
         };
-        glommio::executor().spawn_blocking(work).await;
+        self.finish(async move { glommio::executor().spawn_blocking(work).await }).await;
         let done = result.lock().unwrap_or_else(PoisonError::into_inner).take();
         done.expect("the pool says that it is done when it is")
     }

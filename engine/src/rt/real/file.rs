@@ -94,49 +94,49 @@ impl Core {
         }
     }
 
-    pub(in crate::rt) async fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+    pub(in crate::rt) async fn create_dir_all(self: &Rc<Self>, path: &Path) -> io::Result<()> {
         let path = path.to_owned();
         self.in_pool(move || fs::create_dir_all(path)).await
     }
 
-    pub(in crate::rt) async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+    pub(in crate::rt) async fn rename(self: &Rc<Self>, from: &Path, to: &Path) -> io::Result<()> {
         let (from, to) = (from.to_owned(), to.to_owned());
         self.in_pool(move || fs::rename(from, to)).await
     }
 
-    pub(in crate::rt) async fn remove_file(&self, path: &Path) -> io::Result<()> {
+    pub(in crate::rt) async fn remove_file(self: &Rc<Self>, path: &Path) -> io::Result<()> {
         let path = path.to_owned();
         self.in_pool(move || fs::remove_file(path)).await
     }
 
-    pub(in crate::rt) async fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+    pub(in crate::rt) async fn remove_dir_all(self: &Rc<Self>, path: &Path) -> io::Result<()> {
         let path = path.to_owned();
         self.in_pool(move || fs::remove_dir_all(path)).await
     }
 
-    pub(in crate::rt) async fn list_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
+    pub(in crate::rt) async fn list_dir(self: &Rc<Self>, path: &Path) -> io::Result<Vec<DirEntry>> {
         let path = path.to_owned();
         self.in_pool(move || list(&path)).await
     }
 
-    pub(in crate::rt) async fn sync_dir(&self, path: &Path) -> io::Result<()> {
+    pub(in crate::rt) async fn sync_dir(self: &Rc<Self>, path: &Path) -> io::Result<()> {
         let path = path.to_owned();
         self.in_pool(move || fs::File::open(path)?.sync_all()).await
     }
 
-    pub(in crate::rt) async fn sync_file_system(&self, dir: &Path) -> io::Result<()> {
+    pub(in crate::rt) async fn sync_file_system(self: &Rc<Self>, dir: &Path) -> io::Result<()> {
         let dir = dir.to_owned();
         // Open a new descriptor, so that syncfs reports the errors from now on.
         self.in_pool(move || Ok(rustix::fs::syncfs(fs::File::open(dir)?)?)).await
     }
 
-    pub(in crate::rt) async fn exists(&self, path: &Path) -> io::Result<bool> {
+    pub(in crate::rt) async fn exists(self: &Rc<Self>, path: &Path) -> io::Result<bool> {
         let path = path.to_owned();
         self.in_pool(move || path.try_exists()).await
     }
 
     pub(in crate::rt) async fn read_file(
-        &self,
+        self: &Rc<Self>,
         path: &Path,
         len_max: usize,
     ) -> io::Result<Vec<u8>> {
@@ -144,7 +144,11 @@ impl Core {
         self.in_pool(move || read_whole(&path, len_max)).await
     }
 
-    pub(in crate::rt) async fn write_file(&self, path: &Path, contents: &[u8]) -> io::Result<()> {
+    pub(in crate::rt) async fn write_file(
+        self: &Rc<Self>,
+        path: &Path,
+        contents: &[u8],
+    ) -> io::Result<()> {
         let (path, contents) = (path.to_owned(), contents.to_owned());
         self.in_pool(move || {
             let mut file = fs::File::create(path)?;
@@ -154,13 +158,13 @@ impl Core {
         .await
     }
 
-    pub(in crate::rt) async fn space(&self, path: &Path) -> io::Result<Space> {
+    pub(in crate::rt) async fn space(self: &Rc<Self>, path: &Path) -> io::Result<Space> {
         let path = path.to_owned();
         self.in_pool(move || space(&path)).await
     }
 
     pub(super) async fn in_pool<R: Send + 'static>(
-        &self,
+        self: &Rc<Self>,
         f: impl FnOnce() -> io::Result<R> + Send + 'static,
     ) -> io::Result<R> {
         self.blocking(f).await.unwrap_or_else(|panicked| Err(io::Error::other(panicked)))

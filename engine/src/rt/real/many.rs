@@ -3,6 +3,7 @@
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::{fs, io};
 
 use futures_util::future::try_join_all;
@@ -14,7 +15,7 @@ use crate::rt::many::{MANY, if_there};
 
 impl Core {
     pub(in crate::rt) async fn look_into(
-        &self,
+        self: &Rc<Self>,
         dir: &Path,
         wanted: &'static [&'static str],
         len_max: usize,
@@ -31,7 +32,7 @@ impl Core {
     }
 
     pub(in crate::rt) async fn make_dir_with(
-        &self,
+        self: &Rc<Self>,
         dir: &Path,
         files: Vec<(String, Vec<u8>)>,
     ) -> io::Result<()> {
@@ -44,7 +45,7 @@ impl Core {
     }
 
     pub(in crate::rt) async fn sync_trees(
-        &self,
+        self: &Rc<Self>,
         root: &Path,
         dirs: Vec<PathBuf>,
     ) -> io::Result<()> {
@@ -68,7 +69,7 @@ impl Core {
     }
 
     pub(in crate::rt) async fn replace_files(
-        &self,
+        self: &Rc<Self>,
         root: &Path,
         files: Vec<(PathBuf, Vec<u8>)>,
     ) -> io::Result<()> {
@@ -90,7 +91,7 @@ impl Core {
 
     /// Applies `work` to every item, spread over the threads of the blocking pool.
     async fn in_parts<T: Send + 'static>(
-        &self,
+        self: &Rc<Self>,
         items: Vec<T>,
         work: fn(T) -> io::Result<()>,
     ) -> io::Result<()> {

@@ -177,6 +177,20 @@ fn passing_lets_ready_tasks_run_first() {
     start(vec![unpinned(order)]).unwrap().join().unwrap();
 }
 
+#[test]
+fn a_core_waits_for_its_blocking_pool_before_it_ends() {
+    let (done, finished) = mpsc::channel();
+    let abandon = main(move |rt| async move {
+        let work = rt.blocking(move || {
+            std::thread::sleep(Duration::from_millis(50));
+            done.send(()).unwrap();
+        });
+        assert!(futures_util::FutureExt::now_or_never(work).is_none());
+    });
+    start(vec![unpinned(abandon)]).unwrap().join().unwrap();
+    assert_eq!(finished.try_recv(), Ok(()));
+}
+
 fn false_() -> bool {
     false
 }
