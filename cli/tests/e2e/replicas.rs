@@ -140,11 +140,14 @@ fn kafkas_tool_moves_a_partition_within_a_rate() {
         told.contains("leader.replication.throttled.rate=1000000")
     };
     reassign(&["--execute", "--throttle", "1000000"]);
-    assert!(throttled("1") && throttled("3"), "each broker has the rate");
+    // A broker applies a changed config some time after the controller has committed it.
+    eventually("each broker has the rate", FAILOVER, || {
+        (throttled("1") && throttled("3")).then_some(())
+    });
     eventually("the partition has moved", FAILOVER, || {
         reassign(&["--verify"]).contains("is completed").then_some(())
     });
-    assert!(!throttled("1"), "the tool takes the throttle back");
+    eventually("the tool takes the throttle back", FAILOVER, || (!throttled("1")).then_some(()));
     let consumer = client::consumer(&addresses, &[]);
     client::assign(&consumer, "far", 0, rdkafka::topic_partition_list::Offset::Beginning);
     let read = client::take(&consumer, records.len());
