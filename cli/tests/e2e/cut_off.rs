@@ -51,9 +51,11 @@ fn assert_others_go_on(addresses: &[String; 3], silence: impl Fn(u8, bool)) {
         let pause = longest_silence(&mut load, 3_000);
         println!("node {node}: nothing was acknowledged for {pause:?}");
         silence(node, false);
+        // The node that was silent serves stale metadata, with full ISRs, until it has caught up.
+        let other = format!("{}:9092", addresses[usize::from(node) % 3]);
         eventually("it has caught up", LIMIT, || {
             load.run_for(Duration::from_millis(20));
-            in_sync(&all, TOPIC, 3);
+            in_sync(&other, TOPIC, 3);
             Some(())
         });
     }
