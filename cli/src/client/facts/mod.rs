@@ -1,8 +1,8 @@
 //! Collects the facts of all nodes at once, within a time limit that no node can extend.
 //!
-//! One node's metadata names the others. Each node is then asked by a thread of its own, and one
+//! One node's metadata names the others. Each node then gets its request from a thread of its own, and one
 //! that has not responded by the deadline is recorded as missing. Nodes of Kafka and of older
-//! releases are asked with Kafka's own requests (`kafka`).
+//! releases get Kafka's own requests (`kafka`).
 
 mod kafka;
 pub(crate) mod moving;
@@ -31,7 +31,7 @@ pub(crate) struct Survey {
     pub(crate) source: i32,
     /// Whether that node left out topics, because there are too many.
     pub(crate) is_partial: bool,
-    /// The node that was asked first, and the address at which it responded.
+    /// The node that got the first request, and the address at which it responded.
     pub(crate) first: (i32, String),
     /// The quorum as its leader sees it, or else as `source` does.
     pub(crate) quorum: QuorumFacts,
@@ -143,7 +143,7 @@ impl Survey {
         self.cluster.nodes.sort_by_key(|it| it.id);
     }
 
-    /// Requests `sections` from the nodes that have not been asked yet.
+    /// Requests `sections` from the nodes that have had no request yet.
     fn ask_nodes(&mut self, access: &Access, sections: i32, until: Instant) {
         self.nodes.retain(|id, _| self.cluster.nodes.iter().any(|it| it.id == *id));
         let new = self.cluster.nodes.iter().filter(|it| !self.nodes.contains_key(&it.id));
@@ -197,7 +197,7 @@ impl Survey {
 
     /// Through a tunnel only the first node can be reached. Finds the brokers that refused the connection,
     /// but that the controller has heard from since. While any other broker responds, they are really ill.
-    fn find_out_of_reach(&mut self, access: &Access, asked: Instant, until: Instant) {
+    fn find_out_of_reach(&mut self, access: &Access, requested: Instant, until: Instant) {
         let others = self.cluster.nodes.iter().filter(|it| it.is_broker && it.id != self.first.0);
         if !self.has_controller || others.clone().any(|it| self.facts(it.id).is_some()) {
             return;
@@ -208,7 +208,7 @@ impl Survey {
             refuses && others.clone().any(|it| it.id == *id && !it.is_fenced)
         });
         // A fetch that a node sent just before it died may count until the leader has responded to it.
-        let since = asked + FETCH_WAIT;
+        let since = requested + FETCH_WAIT;
         let until = until.min(Instant::now().max(since) + 2 * FETCH_WAIT);
         while !wanted.is_empty() && Instant::now() + POLL_INTERVAL < until {
             thread::sleep(POLL_INTERVAL);
@@ -279,7 +279,7 @@ pub(crate) fn survey(access: &Access, sections: i32, limit: Duration) -> Result<
         let now = Instant::now();
         now + deadline.saturating_duration_since(now).mul_f64(share)
     };
-    let asked = Instant::now();
+    let requested = Instant::now();
     survey.ask_nodes(access, sections, part(0.7));
     if let Some(better) = survey.better_source()
         && let Ok((_, newer)) = metadata_of(access, vec![better], part(0.4))
@@ -288,7 +288,7 @@ pub(crate) fn survey(access: &Access, sections: i32, limit: Duration) -> Result<
         survey.ask_nodes(access, sections, part(0.5));
     }
     survey.find_controller(access, part(0.8));
-    survey.find_out_of_reach(access, asked, part(0.9));
+    survey.find_out_of_reach(access, requested, part(0.9));
     survey.ask_nodes(access, sections, deadline);
     survey.apply_default_min_isr();
     Ok(survey)
