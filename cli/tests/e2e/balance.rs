@@ -10,6 +10,7 @@ use rdkafka::consumer::Consumer;
 use rdkafka::{Message, Offset, TopicPartitionList};
 use serde_json::Value;
 
+use crate::support::applied::await_same_metadata;
 use crate::support::broker::{Broker, binary, free_port};
 use crate::support::client::{self, Producer, Record};
 use crate::support::cluster::Cluster;
@@ -56,6 +57,9 @@ fn add_broker(cluster: &mut Cluster, id: usize) {
     let others = cluster.brokers[0].settings().iter().chain(&own);
     let broker = Broker::own(&others.map(String::as_str).collect::<Vec<_>>());
     cluster.brokers.push(broker);
+    // Any broker may supply a plan's metadata, and one that is still opening the partitions of
+    // `__consumer_offsets` shows the new broker before that topic.
+    await_same_metadata(&cluster.addresses());
 }
 
 /// Writes numbered records until `is_over` is set. Returns how many were acknowledged.

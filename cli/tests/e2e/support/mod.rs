@@ -1,5 +1,6 @@
 //! Shared test support: the broker under test, and the clients that drive it.
 
+pub(crate) mod applied;
 pub(crate) mod broker;
 pub(crate) mod client;
 pub(crate) mod cluster;
