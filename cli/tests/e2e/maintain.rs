@@ -16,6 +16,7 @@ use tempfile::NamedTempFile;
 
 use crate::kill_nine::{Load, verify};
 use crate::quorum::{self, Voters};
+use crate::support::applied::await_same_metadata;
 use crate::support::broker::{self, Broker};
 use crate::support::client::{self, LIMIT, Record};
 use crate::support::eventually;
@@ -90,7 +91,10 @@ impl Cluster {
         quorum::voters(&self.servers())
     }
 
+    /// Returns once all nodes know what the earlier commands have changed, because a command may read
+    /// the metadata of any of them.
     fn command(&self, line: &str) -> Command {
+        await_same_metadata(&self.servers());
         let mut command = Command::new(broker::binary());
         command.args(line.split(' ').skip(1)).args(["--bootstrap-server", &self.servers()]);
         command
