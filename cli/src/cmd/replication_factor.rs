@@ -1,5 +1,8 @@
 //! `odradek topic alter --replication-factor`.
 
+use std::thread;
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use replication::balance;
 
@@ -64,9 +67,7 @@ pub(super) fn change(
 
 /// Waits for other plans, and returns the moves that give the topic `factor` replicas.
 fn plan(cluster: &mut Cluster, topic: &str, factor: usize, min_isr: usize) -> Result<Vec<Move>> {
-    // The moves of an earlier run of this command are taken over.
-    moves::await_idle(cluster, |at, it| at.topic == topic && it.target().len() == factor)?;
-    let model = model(cluster)?;
+    let model = idle_model(cluster, topic, factor)?;
     let own = || model.partitions.iter().filter(|it| *it.topic == *topic);
     let lowers = own().any(|it| it.target().count() > factor);
     ensure!(
@@ -83,6 +84,26 @@ fn plan(cluster: &mut Cluster, topic: &str, factor: usize, min_isr: usize) -> Re
     let plan = balance::replication_factor(&model, topic, factor).context("nothing was changed")?;
     let begun = begun.into_iter().map(Move::under_way);
     Ok(begun.chain(plan.moves.iter().map(Move::from)).collect())
+}
+
+/// Waits for other plans, and returns the model. Waits again if the model shows that one moves the
+/// topic: it has begun since the wait, or the broker has not applied its end yet.
+fn idle_model(cluster: &mut Cluster, topic: &str, factor: usize) -> Result<balance::Cluster> {
+    let mut waits = 0;
+    loop {
+        // The moves of an earlier run of this command are taken over.
+        moves::await_idle(cluster, |at, it| at.topic == topic && it.target().len() == factor)?;
+        waits += 1;
+        let model = model(cluster)?;
+        let is_busy = model.partitions.iter().any(|it| {
+            let is_other = it.is_reassigning() && it.target().count() != factor;
+            *it.topic == *topic && it.leader.is_some() && is_other
+        });
+        if !is_busy || waits == WAITS_MAX {
+            return Ok(model);
+        }
+        thread::sleep(PAUSE);
+    }
 }
 
 /// The topic's `min.insync.replicas` before and after `changes`, which have been validated.
@@ -105,3 +126,6 @@ fn min_isr(
 }
 
 const MIN_ISR: &str = "min.insync.replicas";
+/// How often the command waits for other plans before it fails.
+const WAITS_MAX: usize = 20;
+const PAUSE: Duration = Duration::from_millis(200);
