@@ -152,6 +152,9 @@ fn a_new_user_has_a_safe_cluster_at_once() {
     read.sort_unstable();
     assert_eq!(read, ["one", "two"]);
     boss(&["topic", "create", "safe"], "");
+    eventually("node 2 knows the topic", LIMIT, || {
+        boss(&["topic", "list"], "").contains("safe").then_some(())
+    });
     assert!(boss(&["config", "describe", "--topic", "safe"], "").contains("min.insync.replicas"));
     let controller = format!("{}:{}", nodes[0], port[1].parse::<u16>().expect("a port") + 1);
     let at_controller = ["--bootstrap-server", &controller, "--command-config", &admin];
