@@ -125,7 +125,8 @@ fn at(server: &str, line: &str, input: &str) -> Finished {
     process::run(odradek(&arguments), input.as_bytes(), LIMIT)
 }
 
-/// Waits until three nodes vote, each with the disk that it has now.
+/// Waits until three nodes vote, each with the disk that it has now. They must not be behind, because
+/// the leader lists a voter before the others have the record that adds it.
 fn all_vote(server: &str, directories: &[PathBuf; 3]) {
     let ids = directories.each_ref().map(|data| {
         let meta = fs::read_to_string(data.join("meta.properties")).expect("it has started");
@@ -133,8 +134,9 @@ fn all_vote(server: &str, directories: &[PathBuf; 3]) {
     });
     eventually("three nodes vote", LIMIT, || {
         let said = at(server, "quorum describe", "").out;
-        let votes =
-            |id: &String| said.lines().any(|row| row.contains(id) && !row.contains("observer"));
+        let is_current =
+            |row: &str| !row.contains("observer") && row.split_whitespace().nth(2) == Some("0");
+        let votes = |id: &String| said.lines().any(|row| row.contains(id) && is_current(row));
         ids.iter().all(votes).then_some(())
     });
 }
