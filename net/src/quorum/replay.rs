@@ -4,11 +4,13 @@
 //! early. If recovery then ends the log at another offset, the open log is replayed again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
 use engine::batch::header::{BatchError, BatchView, Batches, HEADER_BYTES, is_zero_header};
+use engine::error::{LogError, ReadError};
 use engine::ids::{LeaderEpoch, Offset, TopicId};
 use engine::partition::{Partition, ReadBound, ReadSpec};
 use engine::rt::OpenMode;
@@ -123,11 +125,14 @@ impl Replayed {
         Ok(replayed)
     }
 
-    /// Replays the open log.
+    /// Replays the open log. Recovery has removed torn writes, so an invalid batch is damage.
     pub(crate) async fn from_log(
         files: &MetaFiles,
         partition: &Rc<Partition>,
     ) -> Result<Self, BootError> {
+        let damaged = |error: &dyn Display| {
+            BootError::DamagedMetadata(format!("{}: {error}", files.dir.display()))
+        };
         let mut replayed = Self::begin(files).await?;
         let offsets = partition.offsets();
         replayed.check_range(files, offsets.log_start, offsets.log_end)?;
@@ -139,14 +144,15 @@ impl Replayed {
                 at_least_one: true,
                 up_to: ReadBound::LogEnd,
             };
-            let read = partition.read(spec).await;
-            let read = read.map_err(|error| BootError::Metadata(error.to_string()))?;
+            let read = partition.read(spec).await.map_err(|error| match error {
+                ReadError::Log(LogError::Corrupt { .. }) => damaged(&error),
+                error => BootError::Metadata(error.to_string()),
+            })?;
             let bytes: Vec<u8> =
                 read.slices.iter().flat_map(|slice| slice.iter().copied()).collect();
             for batch in Batches::new(&bytes) {
-                let batch = batch.map_err(|error| BootError::Metadata(error.to_string()))?;
-                let taken = replayed.take(&batch)?;
-                taken.map_err(|error| BootError::Metadata(error.to_string()))?;
+                let batch = batch.map_err(|error| damaged(&error))?;
+                replayed.take(&batch)?.map_err(|error| damaged(&error))?;
             }
             if replayed.end() == from {
                 return Err(BootError::Metadata(format!("nothing can be read at offset {from}")));

@@ -202,6 +202,28 @@ fn two_voters_survive_damage_that_the_newest_snapshot_replaces() {
 }
 
 #[test]
+fn a_damaged_log_is_fetched_again_although_its_synced_end_is_gone() {
+    let mut controllers = Controllers::start(7, 3);
+    let [leader, damaged, _] = controllers.settled();
+    // After a clean shutdown, recovery does not read the log, and only the replay finds the damage.
+    controllers.handles[damaged].as_ref().expect("it runs").stop();
+    let has_stopped = || controllers.outcomes[damaged].borrow().is_some();
+    assert!(controllers.world.run_until(Duration::from_secs(60), has_stopped));
+    controllers.kill(damaged);
+    controllers.on_disk(damaged, |rt| async move {
+        rt.remove_file(Path::new("/data/odradek-metadata-end")).await.expect("removed");
+        apply(rt, Damage::FlippedOldBit).await;
+    });
+    controllers.boot(damaged);
+    controllers.settled();
+    let marks = ["no-vote", "-stray"].map(|part| controllers.count_files(damaged, part));
+    assert_eq!(marks, [0, 1], "{:?}", controllers.outcomes);
+    // Without the leader, the majority needs the repaired voter.
+    controllers.kill(leader);
+    assert_ne!(controllers.settled()[0], leader);
+}
+
+#[test]
 fn a_loss_of_power_is_no_damage() {
     let mut controllers = Controllers::start_with(3, 3, &["metadata.max.idle.interval.ms=1"]);
     for round in 0..8 {
