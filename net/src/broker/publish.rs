@@ -84,6 +84,11 @@ impl Serve<BrokerCore> for ApplyChange {
 impl Serve<BrokerCore> for DeletePartitions {
     async fn serve(core: Rc<BrokerCore>, Self(change): Self) {
         let _turn = core.partitions.change_lock.lock().await;
+        // Shutdown has yet to write the closed logs' last files, so their directories must stay. The next
+        // start treats them like those of any change that the node has missed.
+        if core.partitions.are_closed.get() {
+            return;
+        }
         for topic in &change.delta.topics_deleted {
             core.notify_coordinators(|it| it.topic_deleted(topic));
             for (partition, _) in topic.partitions() {

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use engine::ids::CoreId;
+use engine::ids::{CoreId, PartitionId};
 use engine::rt::Rt;
 use engine::rt::sim::DiskOptions;
+use replication::image::Delta;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 use wire::msg::delete_topics::{DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse};
@@ -18,6 +20,10 @@ use wire::msg::metadata::{MetadataRequest, MetadataRequestTopic, MetadataRespons
 use wire::primitives::Uuid;
 
 use super::produce;
+use crate::broker::checkpoint_files;
+use crate::calls::broker::{Change, DeletePartitions};
+use crate::calls::node::ClosePartitions;
+use crate::core::Floor;
 use crate::testing::{Client, Whole};
 
 /// Runs `change` on the disk of a node that stopped.
@@ -157,6 +163,29 @@ fn a_topic_that_is_deleted_while_it_is_offline_is_not_in_the_way_of_the_next() {
         assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
         assert_eq!(produce(&mut client, "t", 0, &["x"]).await, (ErrorCode::NONE, 0));
     });
+}
+
+#[test]
+fn a_shutdown_is_clean_although_a_closed_partition_leaves_the_node() {
+    let mut node = Whole::new(7, 1, &[]);
+    let sealed = node.probe(async |core| {
+        // The client has ended by then.
+        core.rt.sleep(Duration::from_secs(10)).await;
+        let published = core.published();
+        let topic = Arc::clone(published.image.topics().named("t").expect("it was created"));
+        let left = vec![(topic, PartitionId(0))];
+        let change = Change { published, delta: Delta::default(), placed: Vec::new(), left };
+        assert_eq!(core.call(CoreId(0), ClosePartitions).await, Ok(Vec::new()));
+        assert_eq!(core.broker.call(CoreId(0), DeletePartitions(Arc::new(change))).await, Ok(()));
+        checkpoint_files::seal(&core.broker, 0).await
+    });
+    node.boot();
+    node.run(|rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
+        assert_eq!(outcomes(&mut client, 1).await, [ErrorCode::NONE]);
+    });
+    assert_eq!(node.taken(&sealed), Ok(()));
 }
 
 /// The result of producing a record to each partition of `t`.
