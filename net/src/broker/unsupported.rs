@@ -32,13 +32,17 @@ pub(super) fn check_metadata(image: &Image) -> Result<(), String> {
 /// could become their coordinator.
 pub(super) async fn check_groups(core: &BrokerCore, image: &Image) -> Result<(), String> {
     let others = image.brokers().iter().filter(|it| it.is_active() && it.id != core.node.id);
+    // The brokers of a new cluster are unfenced a moment before they listen, and have no groups to miss.
+    let may_have_groups = image.topics().named(CONSUMER_OFFSETS).is_some();
     let requests = others.map(async |broker| {
         groups_of(core, broker).await.unwrap_or_else(|error| {
-            tracing::warn!(
-                broker = broker.id.0,
-                "failed to check another broker for share groups and streams groups, which are not \
-                 supported; joining the cluster anyway: {error}"
-            );
+            if may_have_groups {
+                tracing::warn!(
+                    broker = broker.id.0,
+                    "failed to check another broker for share groups and streams groups, which are not \
+                     supported; joining the cluster anyway: {error}"
+                );
+            }
             Vec::new()
         })
     });
@@ -73,6 +77,8 @@ async fn groups_of(core: &BrokerCore, broker: &image::Broker) -> Result<Vec<Stri
     Ok(groups.map(|group| format!("{} group {}", group.group_type, group.group_id)).collect())
 }
 
+/// Kafka creates this topic before the first group of any type.
+const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 /// Kafka creates this topic with the first share group.
 const SHARE_GROUP_STATE: &str = "__share_group_state";
 const TYPES: [&str; 2] = ["share", "streams"];
