@@ -39,19 +39,25 @@ fn records_age_out_by_size_and_by_time() {
         produce(broker.address(), &[("linger.ms", "0")], topic, &vec![record.clone(); 50]);
     }
     let limit = Duration::from_secs(20);
-    // Retention deletes the segments one after another.
-    eventually("the oldest segments go, and readers begin behind them", limit, || {
-        let start = start_of(&broker, "by-size");
-        let first = consume(broker.address(), "by-size", 0, Offset::Beginning, 1).remove(0);
-        (start > 10 && first.offset() == start).then_some(())
+    let files_of = |partition: &str| -> Vec<String> {
+        let entries = fs::read_dir(broker.data().join(partition)).expect("a partition");
+        entries.map(|e| e.expect("an entry").file_name().to_string_lossy().into_owned()).collect()
+    };
+    // Retention deletes the segments one after another, and keeps the 15 records from offset 35 on. A
+    // consumer fails if its first offset is deleted before it fetches, so it starts afterwards.
+    eventually("the oldest segments go", limit, || {
+        let names = files_of("by-size-0");
+        let bases = names.iter().filter_map(|name| name.strip_suffix(".log")?.parse::<i64>().ok());
+        (bases.filter(|base| *base <= 35).count() == 1).then_some(())
     });
+    let start = start_of(&broker, "by-size");
+    assert!(start > 10, "{start}");
+    assert_eq!(consume(broker.address(), "by-size", 0, Offset::Beginning, 1)[0].offset(), start);
     // Records dated 1970 have expired, even those in the active segment.
     eventually("all is old", limit, || (start_of(&broker, "by-time") == 50).then_some(()));
     eventually("files are unlinked", limit, || {
-        let entries = fs::read_dir(broker.data().join("by-time-0")).expect("a partition");
-        let names: Vec<_> = entries.map(|e| e.expect("an entry").file_name()).collect();
-        let count =
-            |suffix| names.iter().filter(|name| name.to_string_lossy().ends_with(suffix)).count();
+        let names = files_of("by-time-0");
+        let count = |suffix: &str| names.iter().filter(|name| name.ends_with(suffix)).count();
         (count(".log") == 1 && count(".deleted") == 0).then_some(())
     });
 }
