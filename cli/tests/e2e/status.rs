@@ -117,7 +117,9 @@ fn the_status_follows_a_cluster_through_its_failures() {
     );
     let controller = format!("127.0.0.1:{}", voters.ports[1].1);
     let well = status(&controller, "well", |it| {
-        it["verdict"] == "well" && it["groups"][0]["lag_records"] == 7
+        // A node leaves out the space of a disk that does not report it in time.
+        let has_space = !it["nodes"][0]["dirs"][0]["free_bytes"].is_null();
+        it["verdict"] == "well" && it["groups"][0]["lag_records"] == 7 && has_space
     });
     assert_eq!(
         (&well["quorum"]["may_fail"], &well["nodes"][0]["may_stop"]),
