@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use rdkafka::admin::{NewTopic, TopicReplication};
 use rdkafka::consumer::Consumer;
-use rdkafka::error::RDKafkaErrorCode;
 
 use crate::admin_port::scrape;
 use crate::support::broker::{Broker, free_port, home};
@@ -35,18 +34,7 @@ pub(crate) fn join(first: &Broker, controller: &str, id: i32) -> Broker {
 pub(crate) fn create(address: &str, name: &str, replicas: i32) {
     let topic = NewTopic::new(name, PARTITIONS, TopicReplication::Fixed(replicas));
     let topic = topic.set("min.insync.replicas", "1");
-    let mut expected = Ok(name.to_owned());
-    let made = eventually("an answer", LIMIT, || {
-        let admin = client::admin(address);
-        let made = client::block_on(admin.create_topics([&topic], &client::options())).ok();
-        if made.is_none() {
-            // librdkafka may abandon a request to a bootstrap broker while it discovers the
-            // cluster. The broker may still have created the topic.
-            expected = Err((name.to_owned(), RDKafkaErrorCode::TopicAlreadyExists));
-        }
-        made
-    });
-    assert!(made == [Ok(name.to_owned())] || made == [expected], "{made:?}");
+    client::create_in_cluster(address, &topic);
     in_sync(address, name, usize::try_from(replicas).expect("few"));
 }
 

@@ -81,10 +81,7 @@ impl Three {
     fn create(&self, name: &str, replicas: &[&[i32]], min_isr: &str) {
         let topic =
             NewTopic::new(name, replicas.len() as i32, TopicReplication::Variable(replicas));
-        let (admin, topic) =
-            (client::admin(self.address()), topic.set("min.insync.replicas", min_isr));
-        let made = client::block_on(admin.create_topics(&[topic], &client::options()));
-        assert_eq!(made.expect("a response"), [Ok(name.to_owned())]);
+        client::create_in_cluster(self.address(), &topic.set("min.insync.replicas", min_isr));
     }
 
     fn restart(&mut self, place: usize) {

@@ -253,6 +253,22 @@ pub(crate) fn create_topic(address: &str, name: &str, partitions: i32, configs: 
     assert_eq!(results.expect("an answer"), [Ok(name.to_owned())]);
 }
 
+/// Creates a topic on a cluster of several brokers.
+pub(crate) fn create_in_cluster(addresses: &str, topic: &NewTopic<'_>) {
+    let name = topic.name.to_owned();
+    let mut expected = Ok(name.clone());
+    let made = super::eventually("a response", LIMIT, || {
+        let made = block_on(admin(addresses).create_topics([topic], &options())).ok();
+        if made.is_none() {
+            // librdkafka may abandon a request to a bootstrap broker while it discovers the
+            // cluster. The broker may still have created the topic.
+            expected = Err((name.clone(), RDKafkaErrorCode::TopicAlreadyExists));
+        }
+        made
+    });
+    assert!(made == [Ok(name)] || made == [expected], "{made:?}");
+}
+
 pub(crate) fn admin(address: &str) -> AdminClient<DefaultClientContext> {
     config(address, &[]).create().expect("a valid admin configuration")
 }

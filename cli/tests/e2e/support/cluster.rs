@@ -53,9 +53,7 @@ impl Cluster {
         for (key, value) in [("min.insync.replicas", "2")].iter().chain(configs) {
             topic = topic.set(key, value);
         }
-        let made = client::admin(&self.addresses());
-        let made = client::block_on(made.create_topics(&[topic], &client::options()));
-        assert_eq!(made.expect("an answer"), [Ok(name.to_owned())]);
+        client::create_in_cluster(&self.addresses(), &topic);
         self.in_sync(name);
     }
 
