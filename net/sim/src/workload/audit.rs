@@ -116,9 +116,16 @@ impl Client {
         listed.is_some_and(|topics| topics.iter().all(|(_, id)| *id != place.topic))
     }
 
+    /// The offset of the partition's newest batch, if that was acknowledged.
+    fn last_acknowledged(&self, place: Place) -> Option<i64> {
+        let history = self.scene.history.borrow();
+        history.batches.iter().rev().find(|batch| batch.place == place)?.acked
+    }
+
     async fn read_all(&mut self, place: Place) -> bool {
         let deadline = self.scene.now() + PATIENCE;
-        let mut from = 0;
+        let (mut from, appended) = (0, self.last_acknowledged(place));
+        let visible_by = self.scene.now() + NEW_LEADER;
         let mut audit =
             Audit { place, log_start: -1, high_watermark: -1, records: BTreeMap::new() };
         loop {
@@ -140,7 +147,10 @@ impl Client {
                 for batch in read {
                     audit.records.extend((batch.base..).zip(batch.records.iter().copied()));
                 }
-                if part.next >= part.high_watermark {
+                // If the high watermark stays behind, records are lost, and the invariants report that.
+                let is_behind = appended.is_some_and(|offset| part.high_watermark <= offset)
+                    && self.scene.now() < visible_by;
+                if part.next >= part.high_watermark && !is_behind {
                     history.audits.push(audit);
                     return true;
                 }
@@ -176,6 +186,10 @@ fn whole(place: Place, from: i64) -> FetchSpec {
         names_epoch: true,
     }
 }
+
+/// How long an acknowledged record may be invisible. As in Kafka, a new leader's high watermark is behind its
+/// predecessor's until the followers have fetched.
+const NEW_LEADER: Duration = Duration::from_secs(5);
 
 /// Timeout for an audit step. A healthy node responds in milliseconds, and recovery takes far less
 /// than this.
