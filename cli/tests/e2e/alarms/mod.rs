@@ -207,17 +207,8 @@ fn healthy_work_logs_no_warning_and_each_failure_fires_its_alerts() {
     failures(three);
 }
 
-fn failures(mut three: Three) {
-    three.create("single", &[&[3]], "1");
-    three.create("strict", &[&[1, 3]], "2");
-    let healthy = three.moment(&[
-        ("odradek_quorum_voters_reachable", 9.0),
-        ("odradek_node_caught_up", 3.0),
-        // Node 3 can lose only a log that it has created.
-        (r#"odradek_topic_partitions{topic="single"}"#, 1.0),
-        (r#"odradek_topic_partitions{topic="strict"}"#, 2.0),
-    ]);
-    let mut recording = Recording::new(healthy.clone());
+/// Records failures that would take too long to bring about, by setting their values.
+fn slow_failures(recording: &mut Recording, healthy: &Moment) {
     let slow = [
         ("odradek_quorum_vote_lost", 1.0),
         ("odradek_offsets_partitions_unreadable", 1.0),
@@ -232,6 +223,20 @@ fn failures(mut three: Three) {
                   CertificateExpires";
     let alerts: Vec<_> = alerts.split(' ').collect();
     recording.fires("values that the test has set", &healthy.with(&slow), &alerts);
+}
+
+fn failures(mut three: Three) {
+    three.create("single", &[&[3]], "1");
+    three.create("strict", &[&[1, 3]], "2");
+    let healthy = three.moment(&[
+        ("odradek_quorum_voters_reachable", 9.0),
+        ("odradek_node_caught_up", 3.0),
+        // Node 3 can lose only a log that it has created.
+        (r#"odradek_topic_partitions{topic="single"}"#, 1.0),
+        (r#"odradek_topic_partitions{topic="strict"}"#, 2.0),
+    ]);
+    let mut recording = Recording::new(healthy.clone());
+    slow_failures(&mut recording, &healthy);
 
     three.kill(2);
     let failed = three.moment(&[
