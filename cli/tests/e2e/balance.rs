@@ -57,8 +57,8 @@ fn add_broker(cluster: &mut Cluster, id: usize) {
     let others = cluster.brokers[0].settings().iter().chain(&own);
     let broker = Broker::own(&others.map(String::as_str).collect::<Vec<_>>());
     cluster.brokers.push(broker);
-    // Any broker may supply a plan's metadata, and one that is still opening the partitions of
-    // `__consumer_offsets` shows the new broker before that topic.
+    // The planner reads its metadata from any broker. A broker that is still opening the partitions of
+    // `__consumer_offsets` already lists the new broker, but not that topic, so the plan would omit it.
     await_same_metadata(&cluster.addresses());
 }
 

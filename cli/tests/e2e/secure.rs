@@ -122,9 +122,7 @@ fn settings_of(dir: &Path, node: &str) -> Vec<String> {
 fn a_new_user_has_a_safe_cluster_at_once() {
     let home = broker::home();
     let dir = home.path().join("secure");
-    // The nodes use the next port too, so that must not be given to another test.
-    let port = std::iter::repeat_with(broker::free_port).find(|it| broker::free_port() == it + 1);
-    let (name, port) = (dir.display().to_string(), port.expect("endless").to_string());
+    let (name, port) = (dir.display().to_string(), broker::free_port_pair().to_string());
     let nodes = ["127.0.0.11", "127.0.0.12", "127.0.0.13"];
     let port = ["--port", &port];
     odradek(&[&["secure", "init", &name], &nodes[..], &port].concat(), None, "").expect_success();

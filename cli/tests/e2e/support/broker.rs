@@ -87,8 +87,7 @@ impl Broker {
 
     /// Starts a node with `--cluster` or `--join ADDRESS`, which uses the next port too.
     pub(crate) fn with_options(options: &[&str]) -> Self {
-        let port = std::iter::repeat_with(free_port).find(|port| free_port() == port + 1);
-        let address = format!("127.0.0.1:{}", port.expect("endless"));
+        let address = format!("127.0.0.1:{}", free_port_pair());
         let mut broker = Self::stopped(home(), &address, &[]);
         broker.options = options.iter().map(|&it| it.to_owned()).collect();
         broker.restart();
@@ -299,6 +298,11 @@ pub(crate) fn free_port() -> u16 {
             return port;
         }
     }
+}
+
+/// Like [`free_port`], and also reserves the next port, which a node uses for its controller.
+pub(crate) fn free_port_pair() -> u16 {
+    std::iter::repeat_with(free_port).find(|port| free_port() == port + 1).expect("endless")
 }
 
 /// A fresh home for a broker; its data directory does not exist yet.
