@@ -81,6 +81,16 @@ choice! {
         Records = "records",
     }
 
+    /// `odradek.io`: the kernel interface that the cores use for disks and sockets.
+    IoMode {
+        /// io_uring where the machine allows it, and epoll otherwise.
+        Auto = "auto",
+        /// io_uring, or an error at startup.
+        IoUring = "io_uring",
+        /// epoll for sockets, and a pool of threads for files.
+        Epoll = "epoll",
+    }
+
     /// `log.format`: how Odradek writes its own log lines.
     LogFormat {
         /// Human-readable text.

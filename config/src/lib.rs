@@ -50,7 +50,8 @@ mod topic;
 mod value;
 
 pub use choice::{
-    BatchValidation, CleanupPolicy, CompressionType, Durability, LogFormat, LogLevel, TimestampType,
+    BatchValidation, CleanupPolicy, CompressionType, Durability, IoMode, LogFormat, LogLevel,
+    TimestampType,
 };
 pub use connections::ListenerLimits;
 pub use describe::{Described, DescribedSynonym};

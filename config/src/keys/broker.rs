@@ -1,7 +1,7 @@
 //! Broker keys that the broker's code reads directly.
 
 use super::keys;
-use crate::choice::{LogFormat, LogLevel};
+use crate::choice::{IoMode, LogFormat, LogLevel};
 use crate::error::Problem;
 use crate::listener;
 use crate::quorum;
@@ -539,6 +539,10 @@ keys! {
         "cores.spin.us" cores_spin_us: Count = 0, range(0, 1_000_000), fixed,
             "How many microseconds an idle pinned core polls for work before it sleeps. Higher \
              values lower latency and use more CPU.";
+        "odradek.io" odradek_io: IoMode = "auto", one_of(IoMode::NAMES), fixed,
+            "How the cores do disk and network I/O. `auto` uses io_uring, and falls back to epoll \
+             if io_uring is blocked or too old, or locked memory is short. Durability and features \
+             are the same; epoll takes more CPU time.";
         "cores.moves.enable" cores_moves_enable: Bool = true, dynamic,
             "Whether busy partitions move from a busy core to a quieter one while they serve. A \
              move needs half a minute of uneven load, and clients notice only a short delay.";
