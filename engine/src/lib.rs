@@ -8,7 +8,7 @@
 //! batch       Kafka's record batches: read, check, build; `compress` and `checksum` for them
 //! buf         memory that crosses cores without being copied
 //! cx, meter   what all logs of one core share; metrics
-//! rt          clocks, random numbers, files, sockets and cores, real (io_uring) or simulated
+//! rt          clocks, random numbers, files, sockets and cores, real (io_uring or epoll) or simulated
 //! ```
 //!
 //! Read `partition` first, then `log`. The README explains how records are written, and the

@@ -205,7 +205,7 @@ fn log_of(broker: &Broker, partition: usize) -> Vec<u8> {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_when_brokers_are_killed() {
+pub(crate) fn nothing_acknowledged_is_lost_when_brokers_are_killed() {
     let kills = rounds().unwrap_or(3);
     let mut random = Random(number("ODRADEK_KILL_SEED").unwrap_or(0x9e37_79b9_7f4a_7c15) | 1);
     let mut cluster = Cluster::start(&[]);

@@ -133,7 +133,7 @@ pub(crate) fn verify(address: &str, topic: &str, load: &Load) {
 const UNKNOWN: i64 = -1001;
 
 #[test]
-fn nothing_acknowledged_is_lost_or_doubled() {
+pub(crate) fn nothing_acknowledged_is_lost_or_doubled() {
     // A small journal: quick to create, and it switches between its halves often.
     let log = kill_under_load("odradek.journal.bytes=4194304", SMALL_BATCHES);
     assert!(log.contains("the commit journal was replayed"), "it was used:\n{log}");

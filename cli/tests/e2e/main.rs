@@ -59,6 +59,7 @@ mod tokens;
 mod typed_input;
 mod upkeep;
 mod walkthrough;
+mod without_io_uring;
 
 mod librdkafka {
     mod admin;
@@ -67,6 +68,6 @@ mod librdkafka {
     mod idempotence;
     mod metadata;
     mod offsets;
-    mod records;
-    mod transactions;
+    pub(crate) mod records;
+    pub(crate) mod transactions;
 }

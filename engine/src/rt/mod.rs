@@ -5,8 +5,8 @@
 //!                      Rt · File · Stream · Timer · JoinHandle · MeshPort
 //!                         one branch per call, decided at run time
 //!                 real::  ────────────┴────────────  sim::
-//!        one glommio executor per core       many nodes × cores on one thread,
-//!        io_uring files, TCP, blocking pool  virtual time, faulty disks and links
+//!        one executor per core, on           many nodes × cores on one thread,
+//!        io_uring (glommio) or on epoll      virtual time, faulty disks and links
 //! ```
 //!
 //! An `Rt` belongs to one core of one node and is passed explicitly; there is no ambient executor.
@@ -69,6 +69,15 @@ impl Rt {
         match &self.0 {
             RtForm::Real(core) => core.id(),
             RtForm::Sim(core) => core.id(),
+        }
+    }
+
+    /// The kernel interface that this core uses. The simulator has none.
+    #[must_use]
+    pub fn backend(&self) -> Option<real::Backend> {
+        match &self.0 {
+            RtForm::Real(core) => Some(core.backend()),
+            RtForm::Sim(_) => None,
         }
     }
 
@@ -143,7 +152,7 @@ impl Rt {
     /// Resolves at `deadline`, at once if it has passed.
     pub fn sleep_until(&self, deadline: Instant) -> Timer {
         match &self.0 {
-            RtForm::Real(core) => Timer::real(core.timer(deadline)),
+            RtForm::Real(core) => core.timer(deadline),
             RtForm::Sim(core) => Timer::sim(core.timer(deadline)),
         }
     }

@@ -7,20 +7,25 @@ use std::{
     task::{Context, Poll},
 };
 
-use super::sim;
+use super::{real::epoll, sim};
 
 /// Resolves at its deadline; dropping it cancels it.
 #[must_use = "a timer does nothing unless awaited"]
 pub struct Timer(TimerForm);
 
 enum TimerForm {
-    Real(glommio::timer::Timer),
+    IoUring(glommio::timer::Timer),
+    Epoll(epoll::Timer),
     Sim(sim::Timer),
 }
 
 impl Timer {
-    pub(super) fn real(timer: glommio::timer::Timer) -> Self {
-        Self(TimerForm::Real(timer))
+    pub(super) fn io_uring(timer: glommio::timer::Timer) -> Self {
+        Self(TimerForm::IoUring(timer))
+    }
+
+    pub(super) fn epoll(timer: epoll::Timer) -> Self {
+        Self(TimerForm::Epoll(timer))
     }
 
     pub(super) fn sim(timer: sim::Timer) -> Self {
@@ -33,7 +38,8 @@ impl Future for Timer {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         match &mut self.0 {
-            TimerForm::Real(timer) => Pin::new(timer).poll(cx).map(drop),
+            TimerForm::IoUring(timer) => Pin::new(timer).poll(cx).map(drop),
+            TimerForm::Epoll(timer) => Pin::new(timer).poll(cx),
             TimerForm::Sim(timer) => Pin::new(timer).poll(cx),
         }
     }

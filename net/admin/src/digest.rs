@@ -9,8 +9,8 @@ use engine::meter::{Metrics, Snapshot};
 
 use super::families::{
     BuildMetrics, CertificateMetrics, ControllerMetrics, CoordinatorMetrics, DiskMetrics,
-    LagMetrics, NodeMetrics, OffsetsMetrics, PartitionMetrics, ProcessMetrics, QuorumMetrics,
-    TopicMetrics,
+    IoMetrics, LagMetrics, NodeMetrics, OffsetsMetrics, PartitionMetrics, ProcessMetrics,
+    QuorumMetrics, TopicMetrics,
 };
 use super::text::{Form, Page, Row};
 use super::{Report, health};
@@ -107,6 +107,7 @@ fn page(
     page.one(&node(report).snapshot());
     disks(&mut page, report);
     certificates(&mut page, report);
+    io_backend(&mut page, report);
     page.one(&process.snapshot());
     let build = BuildMetrics::default();
     build.info.set(1);
@@ -153,6 +154,13 @@ fn certificates(page: &mut Page, report: &Report) {
     });
     let rows: Vec<_> = rows.collect();
     page.table(&rows.iter().map(|(listener, it)| (vec![*listener], it)).collect::<Vec<_>>());
+}
+
+fn io_backend(page: &mut Page, report: &Report) {
+    let Some(backend) = report.backend else { return };
+    let metrics = IoMetrics::default();
+    metrics.backend.set(1);
+    page.table(&[(vec![backend.name()], &metrics.snapshot())]);
 }
 
 /// Merges the snapshots of all cores into one per key.

@@ -236,6 +236,13 @@ engine::metrics! {
 }
 
 engine::metrics! {
+    /// The kernel interface that the cores use.
+    pub(crate) IoMetrics by [backend] {
+        backend: Gauge "1; the label is io_uring or epoll, as chosen by odradek.io",
+    }
+}
+
+engine::metrics! {
     /// The version of this build.
     pub(crate) BuildMetrics by [version] {
         info: Gauge "1",
@@ -266,6 +273,7 @@ const FAMILIES: &[(&str, &[Description])] = &[
     ("Disks", DiskMetrics::DESCRIPTIONS),
     ("Certificates", CertificateMetrics::DESCRIPTIONS),
     ("Process", ProcessMetrics::DESCRIPTIONS),
+    ("I/O backend", IoMetrics::DESCRIPTIONS),
     ("Program", BuildMetrics::DESCRIPTIONS),
 ];
 

@@ -80,6 +80,8 @@ pub struct Report {
     pub node: engine::ids::BrokerId,
     /// When each listener's certificate expires, in Unix seconds.
     pub certificates: Vec<(String, i64)>,
+    /// The kernel interface that the cores use.
+    pub backend: Option<engine::rt::real::Backend>,
     pub standing: Standing,
     /// Only in a report with counters, like `lags`.
     pub disks: Vec<Disk>,

@@ -195,6 +195,7 @@ mod tests {
             quorum: None,
             node: engine::ids::BrokerId(1),
             certificates: Vec::new(),
+            backend: None,
             standing: Default::default(),
             disks: Vec::new(),
             lags: Vec::new(),

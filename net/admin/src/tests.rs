@@ -104,6 +104,7 @@ fn bare(phase: Phase, shots: Vec<Option<CoreReport>>) -> Report {
         quorum: None,
         node: BrokerId(1),
         certificates: Vec::new(),
+        backend: None,
         standing: Default::default(),
         disks: Vec::new(),
         lags: Vec::new(),

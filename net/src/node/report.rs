@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use config::Config;
 use config::listener::{Listener, ListenerSecurity};
+use engine::rt::real::Executors;
 use replication::image::Image;
 
 use crate::core::node::Node;
@@ -65,6 +66,18 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
     }
     for (why, keys) in config.inert() {
         tracing::warn!(keys = keys.join(" "), "these settings change nothing here: {why}");
+    }
+}
+
+/// Logs the cores' kernel interface, and why it is not io_uring.
+pub(crate) fn io_backend(executors: &Executors) {
+    let backend = executors.backend();
+    match executors.fallback() {
+        // No warning, because this is the normal case in a container.
+        Some(why) => tracing::info!(
+            "using {backend}, which is as durable as io_uring but takes more CPU time, because {why}"
+        ),
+        None => tracing::info!("using {backend} for disks and sockets"),
     }
 }
 

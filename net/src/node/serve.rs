@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use admin::Port;
 use config::Config;
-use engine::rt::real::{self, CoreSpec, SmallPages, StartError};
+use engine::rt::real::{CoreSpec, Executors, SmallPages, StartError};
 
 use crate::loggers::Loggers;
 use crate::node::adopt::Adoption;
@@ -106,16 +106,18 @@ pub(crate) fn run_adoption(config: &Config, adoption: Adoption) -> Result<(), Se
 
 fn run_cores(config: &Config, starts: Vec<CoreStart>, cpus: &[usize]) -> Result<(), ServeError> {
     let cores = starts.len();
+    let specs: Vec<_> =
+        (0..cores).map(|core| spec(config, cores, cpus.get(core).copied())).collect();
+    let executors = Executors::start(config.odradek_io, &specs)?;
+    report::io_backend(&executors);
     let (outcome, outcomes) = mpsc::channel();
-    let mains = starts.into_iter().enumerate().map(|(index, start)| {
+    let running = executors.run(starts.into_iter().map(|start| {
         let outcome = outcome.clone();
-        let main = move |rt| async move {
+        move |rt| async move {
             // The receiver lives until every core has ended.
             drop(outcome.send(boot::run(rt, start).await));
-        };
-        (spec(config, cores, cpus.get(index).copied()), main)
-    });
-    let running = real::start(mains.collect())?;
+        }
+    }));
     drop(outcome);
     while let Some(exit) = running.next_exit() {
         if let Err(message) = exit.result {

@@ -192,7 +192,7 @@ impl Advice {
         }
         if machine.io_uring_disabled {
             let finding = "the kernel was told to refuse io_uring to all, or to all but root; \
-                           without it no broker starts";
+                           without it a broker uses epoll, which takes more CPU time";
             self.remedy(finding, &["sysctl -w kernel.io_uring_disabled=0"]);
         }
         if release(&machine.kernel).is_some_and(|release| release < KERNEL_MIN) {

@@ -96,7 +96,7 @@ fn a_timestamp_outside_the_topics_window_is_refused() {
 }
 
 #[test]
-fn large_messages_pass_up_to_the_topics_limit() {
+pub(crate) fn large_messages_pass_up_to_the_topics_limit() {
     let broker = Broker::start();
     let topic = unique("large");
     create_topic(broker.address(), &topic, 1, &[("max.message.bytes", "8000000")]);

@@ -140,7 +140,7 @@ fn a_transaction_that_is_never_ended_is_aborted_by_its_timeout() {
 }
 
 #[test]
-fn open_and_decided_transactions_outlive_a_killed_broker() {
+pub(crate) fn open_and_decided_transactions_outlive_a_killed_broker() {
     let mut broker = Broker::own(&[]);
     create_topic(broker.address(), "t", 3, &[]);
     let producer = producer(broker.address(), "survivor");

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::{network, process};
+use super::{network, process, seccomp};
 
 /// The startup timeout. A start takes milliseconds, but a build may be running next to the tests.
 const START_LIMIT: Duration = Duration::from_secs(60);
@@ -341,6 +341,8 @@ fn serve_as_set(data: &Path) -> Command {
 /// assertions.
 pub(crate) fn binary() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
+    // Every test that starts a node comes here first.
+    seccomp::block_for_all_if_set();
     BINARY.get_or_init(|| {
         let named = std::env::var_os("ODRADEK_BIN");
         named.map_or_else(|| env!("CARGO_BIN_EXE_odradek").into(), PathBuf::from)

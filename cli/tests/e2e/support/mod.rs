@@ -14,6 +14,7 @@ pub(crate) mod network;
 pub(crate) mod process;
 pub(crate) mod raw;
 mod runner;
+pub(crate) mod seccomp;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};

@@ -6,6 +6,10 @@ use std::{
 };
 
 use glommio::{BuilderErrorKind, GlommioError, ReactorErrorKind};
+use rustix::{
+    io::Errno,
+    thread::{CpuSet, sched_setaffinity},
+};
 
 /// Why the cores cannot start. The error message names the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -44,6 +48,16 @@ pub enum StartError {
         /// The required minimum.
         needed_bytes: u64,
     },
+    /// The kernel found too little lockable memory for the rings, which counts all processes of a user.
+    #[error(
+        "the rings of io_uring do not fit into this user's limit on locked memory, {limit_bytes} \
+         bytes; raise it: `ulimit -l unlimited`, LimitMEMLOCK=infinity in a systemd unit, or \
+         --ulimit memlock=-1 for a container"
+    )]
+    RingMemory {
+        /// The soft limit.
+        limit_bytes: u64,
+    },
     /// A core is to be pinned to a CPU that this process may not use.
     #[error(
         "CPU {cpu} is not among those that this process may use: {available}; remove it from \
@@ -55,6 +69,9 @@ pub enum StartError {
         /// The list of CPUs that this process may use.
         available: String,
     },
+    /// io_uring cannot be used, and the configuration allows no fallback.
+    #[error("{0}; or set odradek.io=auto to fall back to epoll")]
+    Required(Box<Self>),
     /// Too many open files, processes or the like.
     #[error("the system denied a resource that a core needs: {0}")]
     System(#[from] io::Error),
@@ -63,11 +80,13 @@ pub enum StartError {
     Other(String),
 }
 
-/// Checks the requirements before any thread is started. glommio itself would exit the process, or
+/// Checks io_uring's requirements before any thread is started. glommio itself would exit the process, or
 /// only log the problem.
 pub(super) fn environment() -> Result<(), StartError> {
-    memlock()?;
+    // Raise the limit first, but report it second: a higher limit does not help if io_uring is blocked.
+    let memlock = memlock();
     let supported = supported_operations().map_err(from_setup)?;
+    memlock?;
     let missing = |what| StartError::Kernel { release: kernel_release(), missing: what };
     let supported = supported.ok_or_else(|| missing("io_uring probe"))?;
     match NEEDED.into_iter().find(|(code, _)| !supported[*code]) {
@@ -88,6 +107,14 @@ fn supported_operations() -> io::Result<Option<[bool; OPERATIONS]>> {
         Ok(ring @ 0..) => unsafe { OwnedFd::from_raw_fd(ring) },
         _ => return Err(io::Error::last_os_error()),
     };
+    // A seccomp profile may block any of the three calls.
+    // SAFETY: the call submits nothing, waits for nothing, and gets no memory.
+    if unsafe {
+        libc::syscall(libc::SYS_io_uring_enter, ring.as_raw_fd(), 0, 0, 0, 0_usize, 0_usize)
+    } < 0
+    {
+        return Err(io::Error::last_os_error());
+    }
     // A header of two words, then one word per operation: its code, a spare byte, its flags.
     let mut probe = [0_u64; 2 + OPERATIONS];
     // SAFETY: the kernel fills `probe`, which has room for the number of operations given.
@@ -101,7 +128,8 @@ fn supported_operations() -> io::Result<Option<[bool; OPERATIONS]>> {
         )
     };
     if result < 0 {
-        return Ok(None);
+        let error = io::Error::last_os_error();
+        return if error.raw_os_error() == Some(libc::EINVAL) { Ok(None) } else { Err(error) };
     }
     let mut supported = [false; OPERATIONS];
     for word in &probe[2..] {
@@ -114,9 +142,9 @@ fn supported_operations() -> io::Result<Option<[bool; OPERATIONS]>> {
 }
 
 /// Converts the error of a system call made while a core was set up.
-pub(super) fn from_io(e: io::Error) -> StartError {
+fn from_io(e: io::Error) -> StartError {
     match e.raw_os_error() {
-        Some(libc::EPERM | libc::ENOSYS) => from_setup(e),
+        Some(libc::EPERM | libc::ENOSYS | libc::ENOMEM) => from_setup(e),
         _ => StartError::System(e),
     }
 }
@@ -140,6 +168,18 @@ pub(super) fn from_glommio(e: GlommioError<()>, cpu: Option<usize>) -> StartErro
         (GlommioError::IoError(e), _) => from_io(e),
         (other, _) => StartError::Other(other.to_string()),
     }
+}
+
+/// Pins this thread to a CPU.
+pub(super) fn pin_to(cpu: usize) -> Result<(), StartError> {
+    let mut only = CpuSet::new();
+    if cpu < CpuSet::MAX_CPU {
+        only.set(cpu);
+    }
+    sched_setaffinity(None, &only).map_err(|error| match error {
+        Errno::INVAL => StartError::Cpu { cpu, available: allowed_cpus() },
+        other => StartError::System(other.into()),
+    })
 }
 
 /// Raises the soft limit on open files to the hard limit, and returns the new limit.
@@ -196,7 +236,8 @@ fn from_setup(e: io::Error) -> StartError {
         Some(libc::ENOSYS) if kernel_at_least(5, 8) => StartError::Refused(e),
         Some(libc::ENOSYS) => StartError::Kernel { release: kernel_release(), missing: "io_uring" },
         Some(libc::ENOMEM) => {
-            StartError::MemLock { limit_bytes: 0, needed_bytes: MEMLOCK_BYTES_MIN }
+            let limit_bytes = raise(libc::RLIMIT_MEMLOCK, 0).map_or(0, |limit| limit.rlim_cur);
+            StartError::RingMemory { limit_bytes }
         }
         _ => StartError::System(e),
     }

@@ -10,22 +10,25 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use glommio::{
-    TaskQueueHandle,
-    io::{DmaBuffer, ReadResult},
-    timer,
-};
+use glommio::io::{DmaBuffer, ReadResult};
 use rustix::time::{ClockId, clock_gettime};
 
-use super::{lend::Lender, net::Accepting, op::InFlight, resolver::Resolver};
+use super::{
+    driver::{Backend, Driver},
+    lend::Lender,
+    net::Accepting,
+    op::InFlight,
+    resolver::Resolver,
+};
 use crate::{
     ids::CoreId,
-    rt::{BlockingPanicked, DmaBuf, HashState, Instant, dma::DmaPool, task::fenced_call},
+    rt::{BlockingPanicked, DmaBuf, HashState, Instant, Timer, dma::DmaPool, task::fenced_call},
 };
 
 /// A core's executor and what belongs to it.
 pub(in crate::rt) struct Core {
     id: CoreId,
+    pub(super) driver: Driver,
     /// The start of the process's monotonic clock, the same on all cores.
     epoch: std::time::Instant,
     /// The same moment on the kernel's monotonic clock.
@@ -63,10 +66,16 @@ struct Entropy {
 
 impl Core {
     /// Sets up this thread's core. Runs on its executor.
-    pub(super) fn start(id: CoreId, common: &Common, idle_bytes_max: usize) -> Rc<Self> {
+    pub(super) fn start(
+        id: CoreId,
+        driver: Driver,
+        common: &Common,
+        idle_bytes_max: usize,
+    ) -> Rc<Self> {
         let pool = DmaPool::device(idle_bytes_max);
         let core = Rc::new(Self {
             id,
+            driver,
             epoch: common.epoch,
             kernel_epoch: clock(ClockId::Monotonic).saturating_sub(common.epoch.elapsed()),
             hash_seed: common.hash_seed,
@@ -81,7 +90,7 @@ impl Core {
             polled: Cell::new(0),
             expects_io: Cell::new(false),
         });
-        spawn(heartbeat(Rc::clone(&core)));
+        core.spawn(heartbeat(Rc::clone(&core)));
         core
     }
 
@@ -93,7 +102,7 @@ impl Core {
         }
         for _ in 0..SETTLE_ROUNDS {
             // Sleep at least once, so that glommio closes the files that were dropped.
-            timer::sleep(Duration::from_millis(1)).await;
+            self.driver.sleep(Duration::from_millis(1)).await;
             if self.in_flight.count() == 0 {
                 break;
             }
@@ -103,6 +112,10 @@ impl Core {
 
     pub(in crate::rt) fn id(&self) -> CoreId {
         self.id
+    }
+
+    pub(in crate::rt) fn backend(&self) -> Backend {
+        self.driver.backend()
     }
 
     pub(in crate::rt) fn now(&self) -> Instant {
@@ -152,12 +165,12 @@ impl Core {
         &self.resolver
     }
 
-    pub(in crate::rt) fn timer(&self, deadline: Instant) -> timer::Timer {
-        timer::Timer::new(deadline.since(self.now()))
+    pub(in crate::rt) fn timer(&self, deadline: Instant) -> Timer {
+        self.driver.sleep(deadline.since(self.now()))
     }
 
     pub(in crate::rt) fn spawn(&self, task: impl Future<Output = ()> + 'static) {
-        spawn(task);
+        self.driver.spawn(task);
     }
 
     pub(in crate::rt) fn alloc(&self, len: usize) -> DmaBuf {
@@ -169,7 +182,10 @@ impl Core {
     }
 
     pub(in crate::rt) fn alloc_once(&self, len: usize) -> DmaBuf {
-        self.pool.once(glommio::allocate_dma_buffer(len))
+        match self.driver {
+            Driver::IoUring => self.pool.once(glommio::allocate_dma_buffer(len)),
+            Driver::Epoll(_) => self.pool.get(len),
+        }
     }
 
     pub(super) fn write_once(&self, copy: DmaBuffer) -> DmaBuf {
@@ -198,7 +214,7 @@ impl Core {
     pub(in crate::rt) async fn yield_now(&self) {
         self.note_run();
         if self.now().since(self.run_began.get()) > RUN_MAX {
-            end_run().await;
+            self.driver.end_run().await;
         }
     }
 
@@ -210,16 +226,22 @@ impl Core {
     pub(in crate::rt) async fn begin_io(&self) {
         self.note_run();
         if self.expects_io.get() {
-            end_run().await;
+            self.driver.end_run().await;
         }
     }
 
-    /// Detects whether the executor has polled io_uring since the last call. glommio counts its runs of
-    /// tasks, and resets the count when it is read.
+    /// Detects whether the executor has polled sockets and disks since the last call.
     fn note_run(&self) {
-        let stats = glommio::executor().executor_stats();
-        self.polled.set(self.polled.get() + stats.tasks_executed());
-        if stats.scheduler_runs() > 0 {
+        let has_polled = match &self.driver {
+            Driver::IoUring => {
+                // glommio counts its runs of tasks, and resets the count when it is read.
+                let stats = glommio::executor().executor_stats();
+                self.polled.set(self.polled.get() + stats.tasks_executed());
+                stats.scheduler_runs() > 0
+            }
+            Driver::Epoll(executor) => executor.take_has_polled(),
+        };
+        if has_polled {
             self.run_began.set(self.now());
             self.expects_io.set(false);
         }
@@ -238,7 +260,7 @@ impl Core {
             let done = fenced_call(f);
             *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(done);
         };
-        self.finish(async move { glommio::executor().spawn_blocking(work).await }).await;
+        self.finish(self.driver.clone().blocking(Box::new(work))).await;
         let done = result.lock().unwrap_or_else(PoisonError::into_inner).take();
         done.expect("the pool says that it is done when it is")
     }
@@ -249,33 +271,22 @@ fn clock(id: ClockId) -> Duration {
     Duration::from_secs(part(time.tv_sec)) + Duration::from_nanos(part(time.tv_nsec))
 }
 
-/// Suspends this task until the executor has polled sockets and disks. A yield is not enough, because glommio
-/// polls io_uring only when no task is runnable. The shortest possible sleep makes this task non-runnable, so
-/// the poll happens once all tasks do the same.
-async fn end_run() {
-    timer::sleep(Duration::from_micros(1)).await;
-}
-
-/// Spawns a task that starts once the current one waits. glommio's plain spawn polls the new task
-/// immediately, inside the spawner, which could hit borrows that a simulated run would not.
-fn spawn(task: impl Future<Output = ()> + 'static) {
-    glommio::spawn_local_into(task, TaskQueueHandle::default())
-        .expect("the default queue exists as long as its executor")
-        // Always detach, because glommio leaks a cancelled task.
-        .detach();
-}
-
 /// Wakes the executor periodically to limit a known glommio bug: if its thread is descheduled at
 /// the wrong moment, it sleeps although tasks are ready, until something else wakes it.
 ///
-/// The wake-ups are frequent while tasks run, and rare otherwise. This task also frees idle buffers.
+/// The wake-ups are frequent while tasks run, and rare otherwise. This task also frees idle buffers,
+/// which is its only job with epoll.
 async fn heartbeat(core: Rc<Core>) {
     let mut trim_due = core.now() + TRIM_EVERY;
     let mut beat = BEAT_BUSY;
     loop {
-        timer::sleep(beat).await;
+        core.driver.sleep(beat).await;
         core.note_run();
-        beat = if core.polled.take() > POLLS_OF_A_BEAT { BEAT_BUSY } else { BEAT_IDLE };
+        beat = match core.driver {
+            Driver::IoUring if core.polled.take() > POLLS_OF_A_BEAT => BEAT_BUSY,
+            Driver::IoUring => BEAT_IDLE,
+            Driver::Epoll(_) => TRIM_EVERY,
+        };
         let now = core.now();
         if now >= trim_due {
             trim_due = now + TRIM_EVERY;

@@ -1,5 +1,5 @@
-//! Files and directories of the real runtime. Contents go through glommio's `DmaFile`, and
-//! directory operations through the blocking pool.
+//! Files and directories of the real runtime. Contents go through glommio's `DmaFile` or a
+//! [`PooledFile`], and directory operations through the blocking pool.
 //!
 //! glommio writes only whole buffers. A full buffer with a power-of-two size is written as it is.
 //! For any other, the part to write is copied into glommio's registered memory. That is cheap,
@@ -9,7 +9,7 @@ use std::{
     fmt, fs,
     io::{self, Read as _, Write as _},
     os::{
-        fd::{AsRawFd, BorrowedFd, OwnedFd},
+        fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd},
         unix::{ffi::OsStrExt as _, fs::MetadataExt as _},
     },
     panic::AssertUnwindSafe,
@@ -23,7 +23,7 @@ use glommio::{
     io::{DmaBuffer, DmaFile, OpenOptions},
 };
 
-use super::Core;
+use super::{Core, driver::Driver, epoll::PooledFile};
 use crate::rt::{
     DMA_ALIGN, DirEntry, DmaBuf, OpenMode, Space, file::too_large, task::panic_message,
 };
@@ -31,8 +31,13 @@ use crate::rt::{
 /// An open file.
 pub(in crate::rt) struct OpenFile {
     core: Rc<Core>,
-    dma: DmaFile,
+    handle: Handle,
     path: PathBuf,
+}
+
+enum Handle {
+    IoUring(DmaFile),
+    Epoll(PooledFile),
 }
 
 impl Core {
@@ -43,21 +48,38 @@ impl Core {
     ) -> io::Result<OpenFile> {
         let (core, path) = (Rc::clone(self), path.to_owned());
         self.finish(async move {
-            core.disable_polling(&path).await;
-            let options = options(mode);
-            // glommio accesses the path again after opening it, and panics if it is gone.
-            let dma = AssertUnwindSafe(options.dma_open(&path)).catch_unwind().await;
-            let dma = dma.map_err(|panic| {
-                let message = panic_message(panic.as_ref());
-                io::Error::other(format!("opening {} panicked: {message}", path.display()))
-            })?;
-            Ok(OpenFile { core, dma: dma.map_err(cause)?, path })
+            let handle = match &core.driver {
+                Driver::IoUring => Handle::IoUring(core.open_dma(&path, mode).await?),
+                Driver::Epoll(executor) => {
+                    Handle::Epoll(PooledFile::open(executor, &path, mode).await?)
+                }
+            };
+            Ok(OpenFile { core, handle, path })
         })
         .await
     }
 
+    async fn open_dma(&self, path: &Path, mode: OpenMode) -> io::Result<DmaFile> {
+        self.disable_polling(path).await;
+        let options = options(mode);
+        // glommio accesses the path again after opening it, and panics if it is gone.
+        let dma = AssertUnwindSafe(options.dma_open(path)).catch_unwind().await;
+        let dma = dma.map_err(|panic| {
+            let message = panic_message(panic.as_ref());
+            io::Error::other(format!("opening {} panicked: {message}", path.display()))
+        })?;
+        dma.map_err(cause)
+    }
+
     pub(in crate::rt) fn copied(&self, bytes: &[u8]) -> DmaBuf {
-        self.write_once(copy(bytes))
+        match self.driver {
+            Driver::IoUring => self.write_once(copy(bytes)),
+            Driver::Epoll(_) => {
+                let mut copy = self.alloc(bytes.len().next_multiple_of(DMA_ALIGN));
+                copy_padded(bytes, &mut copy);
+                copy
+            }
+        }
     }
 
     /// glommio decides by the first file that it opens on a device whether the device supports
@@ -203,16 +225,20 @@ impl OpenFile {
         self.core.finish(async move { file.write_whole(&buf, len, pos).await }).await
     }
 
-    async fn write_whole(&self, buf: &DmaBuf, len: usize, pos: u64) -> io::Result<()> {
+    async fn write_whole(&self, buf: &Rc<DmaBuf>, len: usize, pos: u64) -> io::Result<()> {
         let mut done = 0;
         // A write may be short. The next attempt then reports the reason.
         while done < len {
             let at = pos + done as u64;
-            let written = match buf.device(len) {
-                Some(whole) if done == 0 => self.dma.write_rc_at(Rc::clone(whole), at).await,
-                _ => self.dma.write_at(copy(&buf[done..len]), at).await,
+            let written = match &self.handle {
+                Handle::IoUring(dma) => match buf.device(len) {
+                    Some(whole) if done == 0 => dma.write_rc_at(Rc::clone(whole), at).await,
+                    _ => dma.write_at(copy(&buf[done..len]), at).await,
+                }
+                .map_err(cause),
+                Handle::Epoll(file) => file.write_at(buf, done..len, at).await,
             };
-            match written.map_err(cause) {
+            match written {
                 Ok(0) => return Err(io::Error::from(io::ErrorKind::WriteZero)),
                 // After a short write, count only whole blocks. The rest is written again, because direct I/O
                 // must be aligned.
@@ -263,19 +289,31 @@ impl OpenFile {
 
     async fn read_some(&self, pos: u64, len: usize) -> io::Result<DmaBuf> {
         loop {
-            // Use the aligned read, because glommio's unaligned one returns garbage at the end of a
-            // file.
-            match self.dma.read_at_aligned(pos, len).await.map_err(cause) {
-                Ok(read) => return Ok(self.core.buffer_of(read, len)),
+            let read = match &self.handle {
+                // Use the aligned read, because glommio's unaligned one returns garbage at the end of a
+                // file.
+                Handle::IoUring(dma) => {
+                    let read = dma.read_at_aligned(pos, len).await.map_err(cause);
+                    read.map(|read| self.core.buffer_of(read, len))
+                }
+                Handle::Epoll(file) => file.read_at(self.core.alloc(len), pos).await,
+            };
+            match read {
                 Err(e) if is_transient(&e) => {}
-                Err(e) => return Err(e),
+                read => return read,
             }
         }
     }
 
     pub(in crate::rt) async fn sync(self: &Rc<Self>) -> io::Result<()> {
         let file = Rc::clone(self);
-        self.core.finish(async move { file.dma.fdatasync().await.map_err(cause) }).await
+        let sync = async move {
+            match &file.handle {
+                Handle::IoUring(dma) => dma.fdatasync().await.map_err(cause),
+                Handle::Epoll(file) => file.sync().await,
+            }
+        };
+        self.core.finish(sync).await
     }
 
     pub(in crate::rt) async fn allocate(self: &Rc<Self>, len: u64) -> io::Result<()> {
@@ -283,15 +321,19 @@ impl OpenFile {
             return Ok(());
         }
         let file = Rc::clone(self);
-        self.core
-            .finish(async move { file.dma.pre_allocate(len, false).await.map_err(cause) })
-            .await
+        let allocate = async move {
+            match &file.handle {
+                Handle::IoUring(dma) => dma.pre_allocate(len, false).await.map_err(cause),
+                Handle::Epoll(file) => file.allocate(len).await,
+            }
+        };
+        self.core.finish(allocate).await
     }
 
     /// Reopens the file with `O_DSYNC`. It goes through the descriptor, because the path may name
     /// another file by now.
     pub(in crate::rt) async fn write_through(&self) -> io::Result<Self> {
-        let descriptor = PathBuf::from(format!("/proc/self/fd/{}", self.dma.as_raw_fd()));
+        let descriptor = PathBuf::from(format!("/proc/self/fd/{}", self.fd()));
         let through = self.core.open(&descriptor, OpenMode::WriteThrough).await?;
         Ok(Self { path: self.path.clone(), ..through })
     }
@@ -318,7 +360,7 @@ impl OpenFile {
         // the descriptor is open.
         let (result, stat) = unsafe {
             let mut stat = std::mem::zeroed::<libc::stat64>();
-            (libc::fstat64(self.dma.as_raw_fd(), &raw mut stat), stat)
+            (libc::fstat64(self.fd(), &raw mut stat), stat)
         };
         match result {
             0 => Ok(stat),
@@ -330,18 +372,31 @@ impl OpenFile {
     /// runs in the blocking pool.
     pub(in crate::rt) async fn close(self) -> io::Result<()> {
         let last = self.duplicate()?;
-        let Self { core, dma, .. } = self;
+        let Self { core, handle, .. } = self;
         let pool = Rc::clone(&core);
         core.finish(async move {
-            let closed = dma.close().await.map_err(cause);
+            let closed = match handle {
+                Handle::IoUring(dma) => dma.close().await.map_err(cause),
+                Handle::Epoll(file) => {
+                    file.close();
+                    Ok(())
+                }
+            };
             pool.in_pool(move || close(last)).await.and(closed)
         })
         .await
     }
 
+    fn fd(&self) -> RawFd {
+        match &self.handle {
+            Handle::IoUring(dma) => dma.as_raw_fd(),
+            Handle::Epoll(file) => file.as_raw_fd(),
+        }
+    }
+
     fn duplicate(&self) -> io::Result<OwnedFd> {
-        // SAFETY: the descriptor is open while `self.dma` lives, which outlives this borrow.
-        unsafe { BorrowedFd::borrow_raw(self.dma.as_raw_fd()) }.try_clone_to_owned()
+        // SAFETY: the descriptor is open while `self.handle` lives, which outlives this borrow.
+        unsafe { BorrowedFd::borrow_raw(self.fd()) }.try_clone_to_owned()
     }
 }
 
@@ -357,10 +412,14 @@ fn copy(bytes: &[u8]) -> DmaBuffer {
     let len = bytes.len().next_multiple_of(DMA_ALIGN);
     let mut copy = glommio::allocate_dma_buffer(len.next_power_of_two());
     copy.trim_to_size(len);
-    let (data, padding) = copy.as_bytes_mut().split_at_mut(bytes.len());
+    copy_padded(bytes, copy.as_bytes_mut());
+    copy
+}
+
+fn copy_padded(bytes: &[u8], to: &mut [u8]) {
+    let (data, padding) = to.split_at_mut(bytes.len());
     data.copy_from_slice(bytes);
     padding.fill(0);
-    copy
 }
 
 /// Extracts the system error from a glommio error.

@@ -1,7 +1,9 @@
-//! The real runtime: one thread per core, each with a glommio executor.
+//! The real runtime: one thread per core, each with its own executor.
 //!
-//! All file I/O and all waiting for sockets goes through glommio. glommio 0.9.0 has bugs that could
-//! each bring a broker down. The table shows where each is worked around:
+//! All file I/O and all waiting for sockets goes through glommio, or through `epoll` where io_uring is
+//! not allowed. `driver`, `socket` and `file` branch between the two, and the rest serves both.
+//!
+//! glommio 0.9.0 has bugs that could each bring a broker down. The table shows where each is worked around:
 //!
 //! | fault | met by |
 //! |---|---|
@@ -17,13 +19,15 @@
 //! | writes whole buffers only | `dma`, `file::OpenFile::copy` |
 //! | a truncation in its pool hits whoever has the descriptor by then | `file::OpenFile::truncate` |
 //! | sends one slice at a time; no FIN before the next turn | `net::Stream` |
-//! | a spawned task runs inside its spawner | `core::spawn` |
-//! | the first sleep is slow | `start::live` |
+//! | a spawned task runs inside its spawner | `Driver::spawn` |
+//! | the first sleep is slow | `start::Launch::live` |
 //! | ends the process on an old kernel | `check` |
 //! | interrupts, timers and barriers that a core can do without | the crate `engine/ring` |
 
 mod check;
 mod core;
+mod driver;
+pub(super) mod epoll;
 pub(super) mod file;
 mod lend;
 mod many;
@@ -31,6 +35,7 @@ pub(super) mod net;
 mod op;
 mod pages;
 mod resolver;
+mod socket;
 mod start;
 #[cfg(test)]
 mod tests;
@@ -40,5 +45,6 @@ use odradek_ring as _;
 
 pub(super) use self::core::Core;
 pub use check::{StartError, open_files_max, raise_open_files};
+pub use driver::Backend;
 pub use pages::SmallPages;
-pub use start::{CoreExit, CoreSpec, RunningCores, start};
+pub use start::{CoreExit, CoreSpec, Executors, RunningCores, start};

@@ -1,6 +1,6 @@
-//! TCP for the real runtime. glommio accepts, receives and waits for readiness. Sends use
+//! TCP for the real runtime. The backend accepts, receives and waits for readiness. Sends use
 //! `sendmsg`, because glommio has no vectored write, or [`Lender`] for zero copy. Only when the
-//! socket is full does glommio's stream send a piece itself, because it cannot wait for room
+//! socket is full does the backend send a piece itself, because glommio cannot wait for room
 //! without sending.
 
 use std::{
@@ -9,18 +9,20 @@ use std::{
     future::poll_fn,
     io, mem,
     net::{Shutdown, SocketAddr},
-    os::fd::{AsRawFd, BorrowedFd, FromRawFd, IntoRawFd, OwnedFd, RawFd},
-    pin::Pin,
+    os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd},
     rc::Rc,
     task::{Context, Poll, Waker},
 };
 
-use futures_io::{AsyncRead, AsyncWrite};
-use glommio::net::{TcpListener, TcpStream};
 use smallvec::SmallVec;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
-use super::{Core, file::cause, lend::Lender, op::Counted};
+use super::{
+    Core,
+    lend::Lender,
+    op::Counted,
+    socket::{Bound, Connected},
+};
 use crate::rt::{Lent, Outgoing};
 
 /// A bound socket, which listens once it is open.
@@ -34,7 +36,7 @@ pub(in crate::rt) struct Listener {
 /// A listening socket and the task that accepts from it. That task is never cancelled: glommio
 /// would lose a connection that arrives meanwhile.
 pub(super) struct Accepting {
-    tcp: TcpListener,
+    tcp: Bound,
     /// The socket's descriptor, which `tcp` owns.
     fd: RawFd,
     state: RefCell<Accepted>,
@@ -63,7 +65,7 @@ pub(in crate::rt) struct Handoff {
 /// A connected socket.
 pub(in crate::rt) struct Stream {
     /// Owns the descriptor. Borrowed only inside a poll.
-    tcp: RefCell<TcpStream>,
+    tcp: RefCell<Connected>,
     fd: RawFd,
     lender: Rc<Lender>,
     local: SocketAddr,
@@ -86,9 +88,8 @@ impl Core {
         socket.set_reuse_address(true)?;
         socket.bind(&addr.into())?;
         let local = address(socket.local_addr()?)?;
-        let fd = socket.into_raw_fd();
-        // SAFETY: the descriptor is a bound socket that nobody else owns any more.
-        let tcp = unsafe { TcpListener::from_raw_fd(fd) };
+        let fd = socket.as_raw_fd();
+        let tcp = Bound::new(&self.driver, socket)?;
         let accepting = Rc::new(Accepting { tcp, fd, state: RefCell::default() });
         self.register(&accepting);
         let backlog = i32::try_from(backlog.max(1)).unwrap_or(i32::MAX);
@@ -97,15 +98,13 @@ impl Core {
     }
 
     pub(in crate::rt) async fn connect(&self, addr: SocketAddr) -> io::Result<Stream> {
-        let tcp = TcpStream::connect(addr).await.map_err(io::Error::from)?;
+        let tcp = Connected::connect(&self.driver, addr).await?;
         Stream::new(tcp, None, Rc::clone(self.lender()))
     }
 
     pub(in crate::rt) fn adopt(&self, handoff: Handoff) -> io::Result<Stream> {
         let Handoff { fd, local, peer } = handoff;
-        // SAFETY: the descriptor is a connected socket, owned by the handoff until here and by the
-        // stream from now on.
-        let tcp = unsafe { TcpStream::from_raw_fd(fd.into_raw_fd()) };
+        let tcp = Connected::adopt(&self.driver, fd)?;
         Stream::new(tcp, Some((local, peer)), Rc::clone(self.lender()))
     }
 }
@@ -149,15 +148,7 @@ impl Accepting {
     /// Accepts until the socket is shut down.
     async fn run(&self) {
         while poll_fn(|cx| self.poll_room(cx)).await {
-            let accepted = self.tcp.shared_accept().await.map_err(cause).and_then(|accepted| {
-                let stream = accepted.bind_to_executor();
-                // SAFETY: the descriptor is open while `stream` lives, which outlives this borrow.
-                let fd = unsafe { BorrowedFd::borrow_raw(stream.as_raw_fd()) };
-                // Duplicate the descriptor, because glommio returns it only as a stream bound to
-                // this core.
-                fd.try_clone_to_owned().map(Socket::from)
-            });
-            let taker = match accepted {
+            let taker = match self.tcp.accept().await {
                 Ok(socket) => match handoff(socket) {
                     Ok(accepted) => self.put(Ok(accepted)),
                     // The peer has already disconnected, so it has no address. Skip it.
@@ -245,7 +236,7 @@ fn handoff(socket: Socket) -> io::Result<(Handoff, SocketAddr)> {
 
 impl Stream {
     fn new(
-        tcp: TcpStream,
+        tcp: Connected,
         addresses: Option<(SocketAddr, SocketAddr)>,
         lender: Rc<Lender>,
     ) -> io::Result<Self> {
@@ -281,15 +272,15 @@ impl Stream {
         self.peer
     }
 
-    /// Receives with one system call if data has arrived, and with none while it has not. glommio's
-    /// stream registers for readiness as soon as a receive has drained the socket, and the next
+    /// Receives with one system call if data has arrived, and with none while it has not. The
+    /// backend registers for readiness as soon as a receive has drained the socket, and the next
     /// receive waits for that.
     pub(in crate::rt) async fn recv(&self, buf: &mut [u8], expect: usize) -> io::Result<usize> {
         if buf.is_empty() {
             return Ok(0);
         }
         poll_fn(|cx| {
-            let received = Pin::new(&mut *self.tcp.borrow_mut()).poll_read(cx, buf);
+            let received = self.tcp.borrow_mut().poll_read(cx, buf);
             if received.is_pending() {
                 self.set_low_water(expect.min(buf.len()));
             }
@@ -321,8 +312,8 @@ impl Stream {
             )
         };
         // This is only a hint: a failure just causes more wake-ups.
-        if result == 0 {
-            self.low_water.set(low_water);
+        if result == 0 && low_water < self.low_water.replace(low_water) {
+            self.tcp.borrow().low_water_lowered();
         }
     }
 
@@ -416,7 +407,7 @@ impl Stream {
 
     /// Waits for room, and sends what then fits of one slice.
     async fn send_piece(&self, piece: &[u8]) -> io::Result<usize> {
-        poll_fn(|cx| Pin::new(&mut *self.tcp.borrow_mut()).poll_write(cx, piece)).await
+        poll_fn(|cx| self.tcp.borrow_mut().poll_write(cx, piece)).await
     }
 
     pub(in crate::rt) fn shutdown(&self) {

@@ -11,12 +11,15 @@ use std::{
     time::Duration,
 };
 
-use glommio::{LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement, timer};
+use config::IoMode;
+use glommio::{LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement};
 
 use super::{
     Core,
     check::{self, StartError},
     core::{Common, fill_from_kernel},
+    driver::{Backend, Driver},
+    epoll,
 };
 use crate::{
     ids::CoreId,
@@ -57,56 +60,117 @@ pub struct RunningCores {
     exits: flume::Receiver<CoreExit>,
 }
 
-/// Starts one executor per entry and runs its function on it. Returns once all are up.
+/// The cores' threads, whose executors wait for their work. Dropping this ends them.
 ///
-/// # Errors
-/// The reason why the cores cannot start, with the remedy. Cores that have already started keep
-/// running, because the process is expected to exit.
-pub fn start<F, Fut>(cores: Vec<(CoreSpec, F)>) -> Result<RunningCores, StartError>
-where
-    F: FnOnce(Rt) -> Fut + Send + 'static,
-    Fut: Future<Output = ()> + 'static,
-{
-    let boxed = |main: F| -> Main { Box::new(move |rt| Box::pin(main(rt))) };
-    start_boxed(cores.into_iter().map(|(spec, main)| (spec, boxed(main))).collect())
+/// No work begins before all executors run. So if io_uring fails only for the last core, as when locked
+/// memory runs out, the whole node can still fall back to epoll.
+pub struct Executors {
+    backend: Backend,
+    fallback: Option<StartError>,
+    mains: Vec<flume::Sender<Main>>,
+    cores: RunningCores,
 }
 
 /// What a core runs.
 type Main = Box<dyn FnOnce(Rt) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
 
-fn start_boxed(cores: Vec<(CoreSpec, Main)>) -> Result<RunningCores, StartError> {
-    check::environment()?;
-    let mut seed = [0; 8];
-    fill_from_kernel(&mut seed);
-    let common = Common {
-        epoch: std::time::Instant::now(),
-        hash_seed: u64::from_le_bytes(seed),
-        resolver: Arc::default(),
-    };
-    let count = cores.len();
-    let (exit, exits) = flume::bounded(count.max(1));
-    let (up, ups) = flume::bounded(count.max(1));
-    let mut threads = Vec::with_capacity(count);
-    for (id, (spec, main)) in cores.into_iter().enumerate() {
-        let id = CoreId(u16::try_from(id).expect("core ids are 16 bits"));
-        let (common, exit, up) = (common.clone(), exit.clone(), up.clone());
-        let life = move || {
-            let result =
-                catch_unwind(AssertUnwindSafe(|| live(id, count, &spec, &common, main, up)));
-            let result = result.unwrap_or_else(|payload| Err(panic_message(payload.as_ref())));
-            // The send fails if nothing watches the cores any more, which is harmless.
-            drop(exit.send(CoreExit { core: id, result }));
+/// What a core's thread starts with.
+struct Launch {
+    id: CoreId,
+    spec: CoreSpec,
+    common: Common,
+    /// Reports whether the executor runs.
+    up: flume::Sender<Result<(), StartError>>,
+    main: flume::Receiver<Main>,
+}
+
+/// Starts one executor on io_uring per entry, and runs its function on it.
+///
+/// # Errors
+/// Those of [`Executors::start`].
+pub fn start<F, Fut>(cores: Vec<(CoreSpec, F)>) -> Result<RunningCores, StartError>
+where
+    F: FnOnce(Rt) -> Fut + Send + 'static,
+    Fut: Future<Output = ()> + 'static,
+{
+    let (specs, mains): (Vec<_>, Vec<_>) = cores.into_iter().unzip();
+    Ok(Executors::start(IoMode::IoUring, &specs)?.run(mains))
+}
+
+impl Executors {
+    /// Starts one executor for each of `specs`, and returns once all are up.
+    ///
+    /// # Errors
+    /// The reason why the cores cannot start, with the remedy.
+    pub fn start(mode: IoMode, specs: &[CoreSpec]) -> Result<Self, StartError> {
+        if mode == IoMode::Epoll {
+            return Self::on(Backend::Epoll, specs);
+        }
+        match check::environment().and_then(|()| Self::on(Backend::IoUring, specs)) {
+            started @ (Ok(_) | Err(StartError::Cpu { .. })) => started,
+            Err(error) if mode == IoMode::IoUring => Err(StartError::Required(Box::new(error))),
+            Err(error) => Ok(Self { fallback: Some(error), ..Self::on(Backend::Epoll, specs)? }),
+        }
+    }
+
+    fn on(backend: Backend, specs: &[CoreSpec]) -> Result<Self, StartError> {
+        let mut seed = [0; 8];
+        fill_from_kernel(&mut seed);
+        let common = Common {
+            epoch: std::time::Instant::now(),
+            hash_seed: u64::from_le_bytes(seed),
+            resolver: Arc::default(),
         };
-        let thread = thread::Builder::new().name(format!("core-{id}")).spawn(life);
-        threads.push(thread.map_err(check::from_io)?);
+        let count = specs.len();
+        let (exit, exits) = flume::bounded(count.max(1));
+        let (up, ups) = flume::bounded(count.max(1));
+        let (mut threads, mut mains) = (Vec::new(), Vec::new());
+        for (id, spec) in specs.iter().cloned().enumerate() {
+            let id = CoreId(u16::try_from(id).expect("core ids are 16 bits"));
+            let ((sender, main), exit) = (flume::bounded(1), exit.clone());
+            let launch = Launch { id, spec, common: common.clone(), up: up.clone(), main };
+            let life = move || {
+                let result = catch_unwind(AssertUnwindSafe(|| launch.run(backend, count)));
+                let result = result.unwrap_or_else(|payload| Err(panic_message(payload.as_ref())));
+                // The send fails if nothing watches the cores any more, which is harmless.
+                drop(exit.send(CoreExit { core: id, result }));
+            };
+            threads.push(thread::Builder::new().name(format!("core-{id}")).spawn(life)?);
+            mains.push(sender);
+        }
+        drop((exit, up));
+        for _ in 0..count {
+            ups.recv().unwrap_or_else(|_| {
+                Err(StartError::Other("a core's thread exited during startup".into()))
+            })?;
+        }
+        Ok(Self { backend, fallback: None, mains, cores: RunningCores { threads, exits } })
     }
-    drop((exit, up));
-    for _ in 0..count {
-        ups.recv().unwrap_or_else(|_| {
-            Err(StartError::Other("a core's thread exited during startup".into()))
-        })?;
+
+    /// The backend that all cores use.
+    #[must_use]
+    pub fn backend(&self) -> Backend {
+        self.backend
     }
-    Ok(RunningCores { threads, exits })
+
+    /// Why `auto` could not use io_uring.
+    #[must_use]
+    pub fn fallback(&self) -> Option<&StartError> {
+        self.fallback.as_ref()
+    }
+
+    /// Runs one function on each core, in the order of the cores.
+    pub fn run<F, Fut>(self, mains: impl IntoIterator<Item = F>) -> RunningCores
+    where
+        F: FnOnce(Rt) -> Fut + Send + 'static,
+        Fut: Future<Output = ()> + 'static,
+    {
+        for (core, main) in self.mains.iter().zip(mains) {
+            // The send fails if the thread has ended, which `RunningCores` reports.
+            drop(core.send(Box::new(move |rt| Box::pin(main(rt)))));
+        }
+        self.cores
+    }
 }
 
 impl RunningCores {
@@ -135,41 +199,48 @@ impl fmt::Debug for RunningCores {
     }
 }
 
-/// A core's thread from beginning to end.
-fn live(
-    id: CoreId,
-    cores: usize,
-    spec: &CoreSpec,
-    common: &Common,
-    main: Main,
-    up: flume::Sender<Result<(), StartError>>,
-) -> Result<(), String> {
-    let executor = match executor(spec, cores) {
-        Ok(executor) => executor,
-        Err(e) => {
-            let message = e.to_string();
-            drop(up.send(Err(e)));
-            return Err(message);
+impl Launch {
+    /// A core's thread from beginning to end.
+    fn run(self, backend: Backend, cores: usize) -> Result<(), String> {
+        let failed = |error: StartError| {
+            let message = error.to_string();
+            drop(self.up.send(Err(error)));
+            message
+        };
+        match backend {
+            Backend::IoUring => {
+                let executor = glommio_executor(&self.spec, cores).map_err(failed)?;
+                executor.run(self.live(Driver::IoUring))
+            }
+            Backend::Epoll => {
+                let executor = epoll_executor(&self.spec).map_err(failed)?;
+                executor.run(self.live(Driver::Epoll(Rc::clone(&executor))))
+            }
         }
-    };
-    let (common, idle_bytes_max) = (common.clone(), spec.dma_idle_bytes_max);
-    executor.run(async move {
-        let core = Core::start(id, &common, idle_bytes_max);
+    }
+
+    async fn live(self, driver: Driver) -> Result<(), String> {
         // Sleep once now: glommio registers for `membarrier` at the first sleep of a process, which takes
         // milliseconds.
-        timer::sleep(Duration::from_micros(1)).await;
+        driver.end_run().await;
+        drop(self.up.send(Ok(())));
+        drop(self.up);
+        // Blocking is harmless here, because the executor has no other task yet.
+        let Ok(main) = self.main.recv() else { return Ok(()) };
+        let core = Core::start(self.id, driver, &self.common, self.spec.dma_idle_bytes_max);
         let rt = Rt(RtForm::Real(Rc::clone(&core)));
-        let main = async move {
-            drop(up.send(Ok(())));
-            drop(up);
-            main(rt).await;
-        };
-        let (handle, task) = JoinHandle::pair("main", Box::pin(main), None);
+        let (handle, task) = JoinHandle::pair("main", Box::pin(async { main(rt).await }), None);
         task.await;
         let result = handle.await.map_err(|panicked| panicked.message);
         core.settle().await;
         result
-    })
+    }
+}
+
+fn epoll_executor(spec: &CoreSpec) -> Result<Rc<epoll::Executor>, StartError> {
+    let executor = epoll::Executor::new(spec.spin.unwrap_or_default())?;
+    spec.cpu.map_or(Ok(()), check::pin_to)?;
+    Ok(executor)
 }
 
 /// The memory that glommio registers with the kernel for one of `cores` cores, which makes it resident
@@ -179,7 +250,7 @@ fn registered_bytes(cores: usize) -> usize {
     if cores <= 32 { 8 << 20 } else { 4 << 20 }
 }
 
-fn executor(spec: &CoreSpec, cores: usize) -> Result<LocalExecutor, StartError> {
+fn glommio_executor(spec: &CoreSpec, cores: usize) -> Result<LocalExecutor, StartError> {
     let placement = spec.cpu.map_or(Placement::Unbound, Placement::Fixed);
     let builder = LocalExecutorBuilder::new(placement)
         .io_memory(registered_bytes(cores))

@@ -8,6 +8,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use config::IoMode;
+
 use super::*;
 use crate::{
     buf::ChunkPool,
@@ -25,21 +27,91 @@ fn unpinned(main: Main) -> (CoreSpec, Main) {
     (CoreSpec::default(), main)
 }
 
+fn start_on(mode: IoMode, cores: Vec<(CoreSpec, Main)>) -> Result<RunningCores, StartError> {
+    let (specs, mains): (Vec<_>, Vec<_>) = cores.into_iter().unzip();
+    Ok(Executors::start(mode, &specs)?.run(mains))
+}
+
+macro_rules! on_both_backends {
+    ($($name:ident,)+) => {
+        mod io_uring {
+            $(#[test] fn $name() { super::$name(config::IoMode::IoUring); })+
+        }
+        mod epoll {
+            $(#[test] fn $name() { super::$name(config::IoMode::Epoll); })+
+        }
+    };
+}
+
+on_both_backends! {
+    a_core_that_panics_is_reported_and_the_others_run_on,
+    a_function_that_panics_before_its_future_is_a_failed_core,
+    a_cpu_that_is_not_there_is_named,
+    a_pinned_core_runs_on_its_cpu,
+    yields_keep_a_busy_core_responsive,
+    a_core_lives_on_beside_a_peer_that_does_not_read,
+    passing_lets_ready_tasks_run_first,
+    a_core_waits_for_its_blocking_pool_before_it_ends,
+    a_core_knows_the_processor_time_it_used,
+    a_spinning_core_serves_timers_and_other_threads,
+    no_core_runs_unless_all_can_start,
+    the_pool_of_a_pinned_core_may_use_all_cpus,
+}
+
 #[test]
-fn a_core_that_panics_is_reported_and_the_others_run_on() {
+fn auto_prefers_io_uring() {
+    let executors = Executors::start(IoMode::Auto, &[CoreSpec::default()]).unwrap();
+    assert_eq!(executors.backend(), Backend::IoUring, "{:?}", executors.fallback());
+}
+
+fn a_spinning_core_serves_timers_and_other_threads(mode: IoMode) {
+    let spin = Some(Duration::from_millis(2));
+    let spins = main(|rt| async move {
+        for ms in [1, 5] {
+            rt.sleep(Duration::from_millis(ms)).await;
+            let pause = move || std::thread::sleep(Duration::from_millis(ms));
+            assert_eq!(rt.blocking(pause).await, Ok(()));
+        }
+    });
+    let spec = CoreSpec { cpu: Some(0), spin, ..CoreSpec::default() };
+    start_on(mode, vec![(spec, spins)]).unwrap().join().unwrap();
+}
+
+fn no_core_runs_unless_all_can_start(mode: IoMode) {
+    let (ran, runs) = mpsc::channel();
+    let first = unpinned(main(move |_| async move { ran.send(()).unwrap() }));
+    let second = (CoreSpec { cpu: Some(9999), ..CoreSpec::default() }, main(|_| async {}));
+    assert!(start_on(mode, vec![first, second]).is_err());
+    assert_eq!(runs.recv(), Err(mpsc::RecvError));
+}
+
+fn the_pool_of_a_pinned_core_may_use_all_cpus(mode: IoMode) {
+    let cpus = || rustix::thread::sched_getaffinity(None).unwrap().count();
+    let all = cpus();
+    let counts = main(move |rt| async move {
+        assert_eq!((cpus(), rt.blocking(cpus).await), (1, Ok(all)));
+    });
+    let spec = CoreSpec { cpu: Some(0), ..CoreSpec::default() };
+    start_on(mode, vec![(spec, counts)]).unwrap().join().unwrap();
+}
+
+fn a_core_that_panics_is_reported_and_the_others_run_on(mode: IoMode) {
     let (done, finished) = mpsc::channel();
     let (seen, exit_seen) = mpsc::channel();
-    let cores = start(vec![
-        unpinned(main(|_| async { assert!(false_(), "as planned") })),
-        // Keep this core running until the other core's exit is seen, because printing the panic may take
-        // long.
-        unpinned(main(move |rt| async move {
-            while exit_seen.try_recv().is_err() {
-                rt.sleep(Duration::from_millis(1)).await;
-            }
-            done.send(rt.core()).unwrap();
-        })),
-    ])
+    let cores = start_on(
+        mode,
+        vec![
+            unpinned(main(|_| async { assert!(false_(), "as planned") })),
+            // Keep this core running until the other core's exit is seen, because printing the panic may take
+            // long.
+            unpinned(main(move |rt| async move {
+                while exit_seen.try_recv().is_err() {
+                    rt.sleep(Duration::from_millis(1)).await;
+                }
+                done.send(rt.core()).unwrap();
+            })),
+        ],
+    )
     .unwrap();
     let exit = cores.next_exit().unwrap();
     assert_eq!((exit.core, exit.result), (CoreId(0), Err("as planned".to_owned())));
@@ -51,35 +123,31 @@ fn a_core_that_panics_is_reported_and_the_others_run_on() {
     cores.join().unwrap();
 }
 
-#[test]
-fn a_function_that_panics_before_its_future_is_a_failed_core() {
-    let cores = start(vec![unpinned(Box::new(|_| panic!("no future")))]).unwrap();
+fn a_function_that_panics_before_its_future_is_a_failed_core(mode: IoMode) {
+    let cores = start_on(mode, vec![unpinned(Box::new(|_| panic!("no future")))]).unwrap();
     let failed = cores.join().unwrap_err();
     assert_eq!(failed[0].result, Err("no future".to_owned()));
 }
 
-#[test]
-fn a_cpu_that_is_not_there_is_named() {
+fn a_cpu_that_is_not_there_is_named(mode: IoMode) {
     let spec = CoreSpec { cpu: Some(9999), ..CoreSpec::default() };
-    let refused = start(vec![(spec, main(|_| async {}))]).map(drop).unwrap_err();
+    let refused = start_on(mode, vec![(spec, main(|_| async {}))]).map(drop).unwrap_err();
     assert!(matches!(refused, StartError::Cpu { cpu: 9999, .. }), "{refused}");
     assert!(refused.to_string().contains("9999"));
 }
 
-#[test]
-fn a_pinned_core_runs_on_its_cpu() {
+fn a_pinned_core_runs_on_its_cpu(mode: IoMode) {
     let spec = CoreSpec { cpu: Some(0), ..CoreSpec::default() };
     let on_cpu = main(|rt| async move {
         rt.sleep(Duration::from_millis(1)).await;
         // SAFETY: no pointers are involved.
         assert_eq!(unsafe { libc::sched_getcpu() }, 0);
     });
-    start(vec![(spec, on_cpu)]).unwrap().join().unwrap();
+    start_on(mode, vec![(spec, on_cpu)]).unwrap().join().unwrap();
 }
 
 /// A task that computes forever but yields must not starve sockets and timers.
-#[test]
-fn yields_keep_a_busy_core_responsive() {
+fn yields_keep_a_busy_core_responsive(mode: IoMode) {
     let busy = main(|rt| async move {
         let stop = std::rc::Rc::new(std::cell::Cell::new(false));
         for _ in 0..4 {
@@ -105,7 +173,7 @@ fn yields_keep_a_busy_core_responsive() {
         // be busy.
         assert!(late[25] < Duration::from_millis(9), "{late:?}");
     });
-    start(vec![unpinned(busy)]).unwrap().join().unwrap();
+    start_on(mode, vec![unpinned(busy)]).unwrap().join().unwrap();
 }
 
 #[test]
@@ -119,32 +187,34 @@ fn a_buffer_for_one_write_needs_no_copy() {
 }
 
 /// A peer that does not read zero-copy data must not block the core.
-#[test]
-fn a_core_lives_on_beside_a_peer_that_does_not_read() {
+fn a_core_lives_on_beside_a_peer_that_does_not_read(mode: IoMode) {
     const LEN: usize = 64 << 10;
     const TIMES: usize = 256;
     let (listening, address) = mpsc::channel();
     let (alive, seen) = mpsc::channel();
-    let cores = start(vec![unpinned(main(move |rt| async move {
-        let listener = rt.listen(([127, 0, 0, 1], 0).into(), 1).await.unwrap();
-        listening.send(listener.local_addr()).unwrap();
-        let stream = Stream::adopt(&rt, listener.accept().await.unwrap().0).unwrap();
-        let pool = ChunkPool::new(rt.clone());
-        let sends = rt.spawn("sends", async move {
-            let chunk = pool.take(LEN, 0);
-            chunk.extend(&[7; LEN]);
-            let slice = chunk.slice(0, LEN as u64);
-            while slice.lend().is_none() {}
-            for _ in 0..TIMES {
-                let lent = Outgoing::Lent(slice.lend().unwrap());
-                stream.send_outgoing(&[lent]).await.unwrap();
-            }
-        });
-        // By now the sending task has run and filled the socket.
-        rt.sleep(Duration::from_millis(50)).await;
-        alive.send(()).unwrap();
-        sends.await.unwrap();
-    }))])
+    let cores = start_on(
+        mode,
+        vec![unpinned(main(move |rt| async move {
+            let listener = rt.listen(([127, 0, 0, 1], 0).into(), 1).await.unwrap();
+            listening.send(listener.local_addr()).unwrap();
+            let stream = Stream::adopt(&rt, listener.accept().await.unwrap().0).unwrap();
+            let pool = ChunkPool::new(rt.clone());
+            let sends = rt.spawn("sends", async move {
+                let chunk = pool.take(LEN, 0);
+                chunk.extend(&[7; LEN]);
+                let slice = chunk.slice(0, LEN as u64);
+                while slice.lend().is_none() {}
+                for _ in 0..TIMES {
+                    let lent = Outgoing::Lent(slice.lend().unwrap());
+                    stream.send_outgoing(&[lent]).await.unwrap();
+                }
+            });
+            // By now the sending task has run and filled the socket.
+            rt.sleep(Duration::from_millis(50)).await;
+            alive.send(()).unwrap();
+            sends.await.unwrap();
+        }))],
+    )
     .unwrap();
     let mut peer = TcpStream::connect(address.recv().unwrap()).unwrap();
     let was_alive = seen.recv_timeout(Duration::from_secs(10));
@@ -155,8 +225,7 @@ fn a_core_lives_on_beside_a_peer_that_does_not_read() {
     cores.join().unwrap();
 }
 
-#[test]
-fn passing_lets_ready_tasks_run_first() {
+fn passing_lets_ready_tasks_run_first(mode: IoMode) {
     let order = main(|rt| async move {
         let order = std::rc::Rc::new(std::cell::RefCell::new(Vec::new()));
         let tasks: Vec<_> = (0..3)
@@ -174,11 +243,10 @@ fn passing_lets_ready_tasks_run_first() {
         }
         assert_eq!(*order.borrow(), [(0, 0), (0, 1), (0, 2), (1, 0), (1, 1), (1, 2)]);
     });
-    start(vec![unpinned(order)]).unwrap().join().unwrap();
+    start_on(mode, vec![unpinned(order)]).unwrap().join().unwrap();
 }
 
-#[test]
-fn a_core_waits_for_its_blocking_pool_before_it_ends() {
+fn a_core_waits_for_its_blocking_pool_before_it_ends(mode: IoMode) {
     let (done, finished) = mpsc::channel();
     let abandon = main(move |rt| async move {
         let work = rt.blocking(move || {
@@ -187,7 +255,7 @@ fn a_core_waits_for_its_blocking_pool_before_it_ends() {
         });
         assert!(futures_util::FutureExt::now_or_never(work).is_none());
     });
-    start(vec![unpinned(abandon)]).unwrap().join().unwrap();
+    start_on(mode, vec![unpinned(abandon)]).unwrap().join().unwrap();
     assert_eq!(finished.try_recv(), Ok(()));
 }
 
@@ -195,20 +263,22 @@ fn false_() -> bool {
     false
 }
 
-#[test]
-fn a_core_knows_the_processor_time_it_used() {
+fn a_core_knows_the_processor_time_it_used(mode: IoMode) {
     let (done, finished) = mpsc::channel();
-    let cores = start(vec![unpinned(main(move |rt| async move {
-        let began = Instant::now();
-        let before = rt.busy();
-        // The thread gets some CPU time eventually, however busy the machine is.
-        while rt.busy() < before + Duration::from_millis(5) {
-            assert!(began.elapsed() < Duration::from_secs(60), "{:?}", rt.busy());
-        }
-        // Allow some slack, because the two clocks may not agree exactly.
-        let used = rt.busy() - before;
-        done.send(used <= began.elapsed() + Duration::from_millis(5)).unwrap();
-    }))])
+    let cores = start_on(
+        mode,
+        vec![unpinned(main(move |rt| async move {
+            let began = Instant::now();
+            let before = rt.busy();
+            // The thread gets some CPU time eventually, however busy the machine is.
+            while rt.busy() < before + Duration::from_millis(5) {
+                assert!(began.elapsed() < Duration::from_secs(60), "{:?}", rt.busy());
+            }
+            // Allow some slack, because the two clocks may not agree exactly.
+            let used = rt.busy() - before;
+            done.send(used <= began.elapsed() + Duration::from_millis(5)).unwrap();
+        }))],
+    )
     .unwrap();
     assert!(finished.recv().unwrap(), "more than there was");
     assert!(cores.join().is_ok());

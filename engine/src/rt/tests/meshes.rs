@@ -12,11 +12,13 @@ use std::{
     time::Duration,
 };
 
+use config::IoMode;
+
 use crate::{
     ids::CoreId,
     rt::{
         MeshClosed, MeshPort, Rt, TrySendError, mesh,
-        real::{CoreSpec, start},
+        real::{CoreSpec, Executors},
         sim::{SimOptions, World},
     },
 };
@@ -45,13 +47,16 @@ fn on_cores<M: Send + 'static>(
         assert_eq!((world.tasks(), world.panics()), (0, Vec::new()), "seed {seed}");
         reported.push(std::mem::take(&mut *shared.lock().unwrap()));
     }
-    let shared = Shared::default();
-    let mains = mesh(cores, capacity).into_iter().map(|port| {
-        let shared = Arc::clone(&shared);
-        (CoreSpec::default(), move |rt| main(rt, port, shared))
-    });
-    start(mains.collect()).unwrap().join().unwrap();
-    reported.push(std::mem::take(&mut *shared.lock().unwrap()));
+    for mode in [IoMode::IoUring, IoMode::Epoll] {
+        let shared = Shared::default();
+        let mains = mesh(cores, capacity).into_iter().map(|port| {
+            let shared = Arc::clone(&shared);
+            move |rt| main(rt, port, shared)
+        });
+        let executors = Executors::start(mode, &vec![CoreSpec::default(); cores]).unwrap();
+        executors.run(mains).join().unwrap();
+        reported.push(std::mem::take(&mut *shared.lock().unwrap()));
+    }
     reported
 }
 

@@ -1,10 +1,12 @@
-//! Tests that run against both the real and the simulated runtime.
+//! Tests that run against both backends of the real runtime, and the simulated one.
 
 use std::{future::Future, path::PathBuf};
 
+use config::IoMode;
+
 use super::{
     Rt,
-    real::{CoreSpec, start},
+    real::{CoreSpec, Executors},
     sim,
 };
 
@@ -20,8 +22,13 @@ macro_rules! behaviours {
             use super::*;
             $($(#[$doc])* pub(super) async fn $name($rt: Rt, $dir: PathBuf) $body)+
         }
-        mod real {
-            $(#[test] fn $name() { crate::rt::tests::real(super::behaviour::$name); })+
+        mod io_uring {
+            use config::IoMode::IoUring;
+            $(#[test] fn $name() { crate::rt::tests::real(IoUring, super::behaviour::$name); })+
+        }
+        mod epoll {
+            use config::IoMode::Epoll;
+            $(#[test] fn $name() { crate::rt::tests::real(Epoll, super::behaviour::$name); })+
         }
         mod simulated {
             $(#[test] fn $name() { crate::rt::tests::simulated(super::behaviour::$name); })+
@@ -44,15 +51,15 @@ where
     }
 }
 
-fn real<F, Fut>(behaviour: F)
+fn real<F, Fut>(mode: IoMode, behaviour: F)
 where
     F: Fn(Rt, PathBuf) -> Fut + Send + 'static,
     Fut: Future<Output = ()> + 'static,
 {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().to_owned();
-    let core = (CoreSpec::default(), move |rt| behaviour(rt, path));
-    let cores = start(vec![core]).unwrap();
+    let executors = Executors::start(mode, &[CoreSpec::default()]).unwrap();
+    let cores = executors.run([move |rt| behaviour(rt, path)]);
     if let Err(failed) = cores.join() {
         panic!("{failed:?}");
     }

@@ -227,6 +227,15 @@ behaviours! {
         }
     }
 
+    async fn an_end_that_arrived_with_the_last_bytes_is_seen(rt: Rt, _dir: PathBuf) {
+        let (client, server) = pair(&rt).await;
+        client.send(&[b"x"]).await.unwrap();
+        drop(client);
+        rt.sleep(Duration::from_millis(5)).await;
+        assert_eq!(server.recv(&mut [0; 64]).await.unwrap(), 1);
+        assert_eq!(server.recv(&mut [0; 64]).await.unwrap(), 0);
+    }
+
     async fn a_dropped_stream_closes(rt: Rt, _dir: PathBuf) {
         let (client, server) = pair(&rt).await;
         server.send(&[b"last words"]).await.unwrap();

@@ -87,6 +87,7 @@ async fn report(core: &Rc<ApiCore>, counts: bool, serving: bool) -> Report {
         quorum: core.quorum.replica.get().and_then(|replica| replica.describe().ok()),
         node: core.node.id,
         certificates: core.node.certificate_expiries(),
+        backend: core.rt.backend(),
         standing: core.quorum.replica.get().map(|replica| replica.standing()).unwrap_or_default(),
         disks: Vec::new(),
         lags: Vec::new(),

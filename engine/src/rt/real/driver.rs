@@ -1,0 +1,86 @@
+//! A core's executor on either backend: tasks, timers and blocking calls.
+
+use std::{fmt, rc::Rc, time::Duration};
+
+use glommio::TaskQueueHandle;
+
+use super::epoll;
+use crate::rt::Timer;
+
+/// The kernel interface through which the cores do their I/O.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Backend {
+    /// io_uring, through glommio.
+    IoUring,
+    /// epoll for sockets, and threads for files.
+    Epoll,
+}
+
+#[derive(Clone)]
+pub(super) enum Driver {
+    /// glommio finds its executor through the thread.
+    IoUring,
+    Epoll(Rc<epoll::Executor>),
+}
+
+impl Backend {
+    /// The backend's value of `odradek.io`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::IoUring => config::IoMode::IoUring.name(),
+            Self::Epoll => config::IoMode::Epoll.name(),
+        }
+    }
+}
+
+impl fmt::Display for Backend {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl Driver {
+    pub(super) fn backend(&self) -> Backend {
+        match self {
+            Self::IoUring => Backend::IoUring,
+            Self::Epoll(_) => Backend::Epoll,
+        }
+    }
+
+    /// Spawns a task that starts once the current one waits. glommio's plain spawn polls the new task
+    /// immediately, inside the spawner, which could hit borrows that a simulated run would not.
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + 'static) {
+        match self {
+            Self::IoUring => {
+                glommio::spawn_local_into(task, TaskQueueHandle::default())
+                    .expect("the default queue exists as long as its executor")
+                    // Always detach, because glommio leaks a cancelled task.
+                    .detach();
+            }
+            Self::Epoll(executor) => executor.spawn(task),
+        }
+    }
+
+    pub(super) fn sleep(&self, duration: Duration) -> Timer {
+        match self {
+            Self::IoUring => Timer::io_uring(glommio::timer::Timer::new(duration)),
+            Self::Epoll(executor) => Timer::epoll(executor.sleep(duration)),
+        }
+    }
+
+    /// Suspends this task until the executor has polled sockets and disks. A yield is not enough, because
+    /// they are polled when no task is runnable. The shortest possible sleep makes this task non-runnable, so
+    /// the poll happens once all tasks do the same.
+    pub(super) fn end_run(&self) -> Timer {
+        self.sleep(Duration::from_micros(1))
+    }
+
+    /// Runs `work` on a thread where blocking is allowed. It must not panic.
+    pub(super) async fn blocking(self, work: Box<dyn FnOnce() + Send>) {
+        match self {
+            Self::IoUring => glommio::executor().spawn_blocking(work).await,
+            Self::Epoll(executor) => executor.blocking(work).await,
+        }
+    }
+}

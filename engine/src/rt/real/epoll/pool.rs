@@ -1,0 +1,165 @@
+//! The threads that make a core's blocking calls. They start on demand, and end when idle.
+
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, VecDeque},
+    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    thread,
+    time::Duration,
+};
+
+use async_task::{Runnable, Task};
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+
+/// One core's pools. They are separate so that a slow disk, or a sync of a whole file system, does not
+/// hold up the writes to another disk.
+pub(super) struct Pools {
+    /// For [`crate::rt::Rt::blocking`] and directories.
+    pub(super) blocking: Arc<Pool>,
+    /// For opening and closing files. In one queue, opens cannot overtake closes and use up the descriptors.
+    pub(super) descriptors: Arc<Pool>,
+    /// For reads, writes and syncs, by device.
+    devices: RefCell<BTreeMap<u64, Arc<Pool>>>,
+}
+
+pub(super) struct Pool {
+    threads_max: usize,
+    /// The CPUs of the process. A new thread would otherwise share the one CPU of its pinned core.
+    cpus: Option<CpuSet>,
+    state: Mutex<State>,
+    has_job: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    /// Each job belongs to a waiting task or an open file, so their limits bound this queue.
+    jobs: VecDeque<Runnable>,
+    threads: usize,
+    /// The threads that wait for a job.
+    idle: usize,
+}
+
+impl Pools {
+    pub(super) fn new() -> Self {
+        let cpus = sched_getaffinity(None).ok();
+        Self {
+            blocking: Pool::new(BLOCKING_THREADS, cpus),
+            descriptors: Pool::new(DESCRIPTOR_THREADS, cpus),
+            devices: RefCell::default(),
+        }
+    }
+
+    pub(super) fn of_device(&self, device: u64) -> Arc<Pool> {
+        let new = || Pool::new(DEVICE_THREADS, self.blocking.cpus);
+        Arc::clone(self.devices.borrow_mut().entry(device).or_insert_with(new))
+    }
+}
+
+impl Pool {
+    fn new(threads_max: usize, cpus: Option<CpuSet>) -> Arc<Self> {
+        Arc::new(Self { threads_max, cpus, state: Mutex::default(), has_job: Condvar::new() })
+    }
+
+    /// Starts `call`, which must not panic. Dropping the task cancels a call that has not begun.
+    pub(super) fn run<R: Send + 'static>(
+        self: &Arc<Self>,
+        call: impl FnOnce() -> R + Send + 'static,
+    ) -> Task<R> {
+        // The future ends at its first poll, so it is never scheduled again.
+        let (job, task) = async_task::spawn(async move { call() }, drop::<Runnable>);
+        self.submit(job);
+        task
+    }
+
+    fn submit(self: &Arc<Self>, job: Runnable) {
+        let mut state = self.state();
+        if state.jobs.len() >= state.idle && state.threads < self.threads_max {
+            let pool = Arc::clone(self);
+            let started = thread::Builder::new().name("file-io".into()).spawn(move || pool.work());
+            state.threads += usize::from(started.is_ok());
+        }
+        if state.threads == 0 {
+            // The limit on threads is reached. A blocked core is better than a failed write.
+            drop(state);
+            job.run();
+            return;
+        }
+        state.jobs.push_back(job);
+        let needs_wake_up = state.jobs.len() <= state.idle;
+        drop(state);
+        if needs_wake_up {
+            self.has_job.notify_one();
+        }
+    }
+
+    fn work(&self) {
+        if let Some(cpus) = &self.cpus {
+            // If those CPUs are gone, the thread stays on its core's CPU, which is only slower.
+            let _ = sched_setaffinity(None, cpus);
+        }
+        while let Some(job) = self.next() {
+            job.run();
+        }
+    }
+
+    /// Waits for a job. If none comes, the calling thread is counted as ended and must exit.
+    fn next(&self) -> Option<Runnable> {
+        let mut state = self.state();
+        state.idle += 1;
+        let waited = self.has_job.wait_timeout_while(state, IDLE_MAX, |it| it.jobs.is_empty());
+        let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        state.idle -= 1;
+        let job = state.jobs.pop_front();
+        state.threads -= usize::from(job.is_none());
+        job
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// As many as glommio's pool has.
+const BLOCKING_THREADS: usize = 2;
+
+const DESCRIPTOR_THREADS: usize = 4;
+
+/// The calls that a core can have in flight on one device. With too few, the journal's writes would wait
+/// behind those of segments.
+const DEVICE_THREADS: usize = 32;
+
+const IDLE_MAX: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{RwLock, mpsc};
+
+    use super::*;
+
+    #[test]
+    fn a_hung_device_takes_a_bounded_number_of_threads_and_holds_up_no_other() {
+        let (pools, disk) = (Pools::new(), Arc::new(RwLock::new(())));
+        let (hang, (report, reports)) = (disk.write(), mpsc::channel());
+        let next_report = || reports.recv_timeout(Duration::from_secs(60)).unwrap();
+        for _ in 0..2 * DEVICE_THREADS {
+            let (disk, report) = (Arc::clone(&disk), report.clone());
+            let call = move || {
+                report.send("begun").unwrap();
+                drop(disk.read());
+            };
+            pools.of_device(1).run(call).detach();
+        }
+        (0..DEVICE_THREADS).for_each(|_| assert_eq!(next_report(), "begun"));
+        assert_eq!(pools.of_device(1).state().threads, DEVICE_THREADS);
+        pools.of_device(2).run(move || report.send("other").unwrap()).detach();
+        assert_eq!(next_report(), "other");
+        drop(hang);
+        (0..DEVICE_THREADS).for_each(|_| assert_eq!(next_report(), "begun"));
+    }
+
+    #[test]
+    fn without_any_thread_the_caller_makes_the_call() {
+        let task = Pool::new(0, None).run(|| thread::current().id());
+        assert_eq!(futures_util::FutureExt::now_or_never(task), Some(thread::current().id()));
+    }
+}
