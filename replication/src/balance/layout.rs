@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use engine::ids::BrokerId;
+use smallvec::SmallVec;
 
 use super::even::{Bins, Item, Load, Rules, add, spread};
 use super::model::signed;
@@ -18,7 +19,8 @@ pub(super) struct Layout<'a> {
     pub(super) rooms: Vec<Room>,
     /// How full a disk may get, in percent.
     pub(super) percent: u64,
-    pub(super) now: Vec<Vec<usize>>,
+    /// The replicas of each partition. They are inline, because cache misses bound the speed of a large plan.
+    pub(super) now: Vec<SmallVec<[usize; 3]>>,
     /// The weightiest reason for which each partition has changed.
     pub(super) reasons: Vec<Option<Reason>>,
 }
@@ -67,7 +69,7 @@ impl<'a> Layout<'a> {
         };
         let mut indices: BTreeMap<_, _> = layout.ids.iter().copied().zip(0..).collect();
         for partition in &cluster.partitions {
-            let mut replicas = Vec::with_capacity(partition.replicas.len());
+            let mut replicas = SmallVec::new();
             for id in partition.target() {
                 let broker = *indices.entry(id).or_insert_with(|| layout.add_unregistered(id));
                 if partition.adding.contains(&id) {
@@ -133,8 +135,10 @@ impl<'a> Layout<'a> {
 
     /// Whether the broker lacks the partition, and has room for it.
     pub(super) fn fits(&self, item: &Item, to: usize) -> bool {
-        let needed = if self.is_new(item.partition, to) { item.bytes } else { 0 };
-        !self.now[item.partition].contains(&to) && needed <= self.rooms[to].left()
+        let left = self.rooms[to].left();
+        // A replica that returns needs no room. That is checked last, because it misses the CPU's cache.
+        !self.now[item.partition].contains(&to)
+            && (item.bytes <= left || left >= 0 && !self.is_new(item.partition, to))
     }
 
     /// Replaces the replica on `from` by one on `to`. Without `from` it adds one, and without `to`
