@@ -32,8 +32,7 @@ struct Background {
 impl Site {
     fn new() -> Self {
         // A node uses the next port too, so that must not be given to anything else.
-        let reserves_next = |port: &u16| broker::free_port() == port + 1;
-        let port = std::iter::repeat_with(broker::free_port).find(reserves_next).expect("endless");
+        let port = broker::free_port_pair();
         Self { home: broker::home(), port }
     }
 

@@ -197,7 +197,7 @@ impl Advice {
         }
         if release(&machine.kernel).is_some_and(|release| release < KERNEL_MIN) {
             let finding = format!(
-                "the kernel is {}; {}.{} is the oldest that a broker runs on",
+                "the kernel is {}; {}.{} is the oldest with which a broker uses io_uring",
                 machine.kernel, KERNEL_MIN.0, KERNEL_MIN.1
             );
             self.remedy(finding, &["apt-get full-upgrade && reboot    # on Debian and Ubuntu"]);
