@@ -394,7 +394,7 @@ impl Rt {
     /// As for [`File::sync`]. None of the files may then be considered durable.
     pub async fn sync_files(&self, dir: &Path, files: &[File]) -> io::Result<()> {
         match &self.0 {
-            RtForm::Real(core) => core.sync_file_system(dir).await,
+            RtForm::Real(core) => core.sync_files(dir, files).await,
             RtForm::Sim(core) => core.sync_files(dir, files).await,
         }
     }

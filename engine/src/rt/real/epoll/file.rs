@@ -28,6 +28,8 @@ pub(in crate::rt::real) struct PooledFile {
     file: Option<Arc<fs::File>>,
     device: Arc<Pool>,
     descriptors: Arc<Pool>,
+    /// Whether the file system lacks direct I/O, so that writes go to the page cache.
+    pub(in crate::rt::real) is_cached: bool,
 }
 
 /// Bytes of a buffer that stays on its core while a pool's thread uses them.
@@ -49,9 +51,9 @@ impl PooledFile {
         mode: OpenMode,
     ) -> io::Result<Self> {
         let (path, descriptors) = (path.to_owned(), Arc::clone(&executor.pools.descriptors));
-        let (file, device) = descriptors.run(move || open_direct(&path, mode)).await?;
+        let (file, device, is_cached) = descriptors.run(move || open_direct(&path, mode)).await?;
         let device = executor.pools.of_device(device);
-        Ok(Self { file: Some(Arc::new(file)), device, descriptors })
+        Ok(Self { file: Some(Arc::new(file)), device, descriptors, is_cached })
     }
 
     /// Makes one write of a part of `buf`, which may be short.
@@ -127,8 +129,8 @@ impl Drop for PooledFile {
     }
 }
 
-/// Opens a file for direct I/O, and returns it with its device.
-fn open_direct(path: &Path, mode: OpenMode) -> io::Result<(fs::File, u64)> {
+/// Opens a file for direct I/O, if possible. Returns it, its device, and whether it uses the page cache.
+fn open_direct(path: &Path, mode: OpenMode) -> io::Result<(fs::File, u64, bool)> {
     let file = fs::File::options()
         .read(true)
         .write(mode != OpenMode::Read)
@@ -137,11 +139,12 @@ fn open_direct(path: &Path, mode: OpenMode) -> io::Result<(fs::File, u64)> {
         .truncate(false)
         .custom_flags(if mode == OpenMode::WriteThrough { libc::O_DSYNC } else { 0 })
         .open(path)?;
-    match fcntl_setfl(&file, fcntl_getfl(&file)? | OFlags::DIRECT) {
+    let is_cached = match fcntl_setfl(&file, fcntl_getfl(&file)? | OFlags::DIRECT) {
+        Ok(()) => false,
         // A file system without direct I/O uses the page cache. Syncs and O_DSYNC promise the same there.
-        Ok(()) | Err(Errno::INVAL) => {}
+        Err(Errno::INVAL) => true,
         Err(error) => return Err(error.into()),
-    }
+    };
     let device = file.metadata()?.dev();
-    Ok((file, device))
+    Ok((file, device, is_cached))
 }
