@@ -23,7 +23,7 @@ pub struct Tls {
     pub trusted: Option<StoreAt>,
     /// `ssl.client.auth`: none, requested or required.
     pub client_auth: String,
-    /// `ssl.enabled.protocols`.
+    /// The supported versions among `ssl.enabled.protocols`.
     pub protocols: Vec<String>,
     /// `ssl.cipher.suites`.
     pub cipher_suites: Vec<String>,
@@ -79,6 +79,11 @@ fn read(
     let fail = |message: String| LoadError { origin: Origin::Default, message };
     let name = &listener.name;
     let identity = reader.identity().ok_or_else(|| {
+        if reader.text(CHAIN).is_some() {
+            return fail(format!(
+                "the listener {name} has {CHAIN}, but no private key: set ssl.keystore.key"
+            ));
+        }
         fail(format!(
             "the listener {name} needs a certificate: set ssl.keystore.location to a file with the \
              private key and its certificates, in PEM, PKCS12 or JKS"
@@ -102,12 +107,20 @@ fn read(
              signs them"
         )));
     }
+    let (protocols, obsolete) = reader.protocols();
+    if protocols.is_empty() {
+        return Err(fail(format!(
+            "the listener {name} has only obsolete TLS versions ({PROTOCOLS} = {}): add TLSv1.2 \
+             or TLSv1.3",
+            obsolete.join(",")
+        )));
+    }
     Ok(Some(Tls {
         identity,
         key_password: reader.text("ssl.key.password").map(Secret::from),
         trusted,
         client_auth,
-        protocols: reader.list("ssl.enabled.protocols"),
+        protocols,
         cipher_suites: reader.list("ssl.cipher.suites"),
         mapping_rules: reader.text("ssl.principal.mapping.rules").unwrap_or_default(),
     }))
@@ -151,6 +164,16 @@ impl Reader<'_> {
         self.store(&TRUSTSTORE, self.text(TRUSTSTORE.inline))
     }
 
+    /// The listed TLS versions: the supported ones, and the obsolete ones. As in Kafka, an empty
+    /// list means the default.
+    fn protocols(&self) -> (Vec<String>, Vec<String>) {
+        let supported = ["TLSv1.2", "TLSv1.3"].map(str::to_owned);
+        match self.list(PROTOCOLS) {
+            listed if listed.is_empty() => (supported.into(), listed),
+            listed => listed.into_iter().partition(|version| supported.contains(version)),
+        }
+    }
+
     /// Whether host names are verified. An empty algorithm disables the check.
     fn checks_names(&self) -> bool {
         let own = self.of_listeners.find(&self.listener.name, "", NAMES);
@@ -192,8 +215,8 @@ impl Reader<'_> {
     }
 }
 
-/// The inline PEM keys that this listener ignores because a file is set at the same level, each
-/// with the reason.
+/// The settings that this listener ignores, each with the reason: inline PEM where a file is set at
+/// the same level, and obsolete TLS versions.
 pub(crate) fn overridden(
     listener: &Listener,
     of_listeners: &PerListenerSettings,
@@ -210,10 +233,12 @@ pub(crate) fn overridden(
             None => reader.text(key).map(|_| key.to_owned()),
         }
     });
-    ignored.map(|key| (key, OVERRIDDEN)).collect()
+    let obsolete = reader.protocols().1.into_iter();
+    let obsolete = obsolete.map(|version| (format!("{version} in {PROTOCOLS}"), OBSOLETE));
+    ignored.map(|key| (key, OVERRIDDEN)).chain(obsolete).collect()
 }
 
-/// Why the keys of [`overridden`] have no effect.
+const OBSOLETE: &str = "versions before TLSv1.2 are insecure and stay disabled, as in Java";
 const OVERRIDDEN: &str =
     "the store also has a location, and that file is used; remove one of the two";
 
@@ -238,6 +263,7 @@ const CHAIN: &str = "ssl.keystore.certificate.chain";
 
 /// The name of the admin port in `listener.name.…` keys and in [`crate::Config::tls`].
 pub const ADMIN_LISTENER: &str = "ODRADEK_ADMIN";
+const PROTOCOLS: &str = "ssl.enabled.protocols";
 const NAMES: &str = "ssl.endpoint.identification.algorithm";
 /// Keys that can also be set for one listener.
 pub(crate) const KEYS: &[&str] = &[
@@ -252,7 +278,7 @@ pub(crate) const KEYS: &[&str] = &[
     "ssl.truststore.type",
     "ssl.truststore.certificates",
     "ssl.client.auth",
-    "ssl.enabled.protocols",
+    PROTOCOLS,
     "ssl.cipher.suites",
     NAMES,
     "ssl.principal.mapping.rules",
@@ -296,8 +322,22 @@ mod tests {
     #[test]
     fn a_listener_without_certificate_is_refused() {
         assert!(load(&[]).expect_err("refused").contains("SSL needs a certificate"));
+        let error = load(&["ssl.keystore.certificate.chain=C"]).expect_err("rejected");
+        assert!(error.contains("set ssl.keystore.key"), "{error}");
         let sets = ["ssl.keystore.location=/a", "ssl.client.auth=requested"];
         assert!(load(&sets).expect_err("refused").contains("set ssl.truststore.location"));
+    }
+
+    #[test]
+    fn obsolete_tls_versions_are_listed_and_enable_nothing() {
+        let with = |list| load(&["ssl.keystore.location=/a", &format!("{PROTOCOLS}={list}")]);
+        let enabled = |config: &Config| config.tls("SSL").expect("it has TLS").protocols.clone();
+        let config = with("TLSv1.2,TLSv1.1").expect("valid");
+        assert_eq!(enabled(&config), ["TLSv1.2"]);
+        assert_eq!(config.inert()[OBSOLETE], ["TLSv1.1 in ssl.enabled.protocols"]);
+        assert_eq!(enabled(&with("").expect("valid")), ["TLSv1.2", "TLSv1.3"]);
+        assert!(with("TLSv1.1,TLSv1").expect_err("rejected").contains("add TLSv1.2"));
+        assert!(with("TLSv1.2,TLS13").is_err());
     }
 
     #[test]

@@ -36,8 +36,9 @@ keys! {
             "Whether clients of SSL listeners need a certificate, which then determines their \
              principal. On a SASL_SSL listener this key applies only if it is set for that \
              listener.";
-        "ssl.enabled.protocols": List = "TLSv1.2,TLSv1.3", one_of(&["TLSv1.2", "TLSv1.3"]), fixed,
-            "TLS versions that clients may use.";
+        "ssl.enabled.protocols": List = "TLSv1.2,TLSv1.3", one_of(PROTOCOLS), fixed,
+            "TLS versions that clients may use. Versions before TLSv1.2 may be listed, but stay \
+             disabled, as in Java.";
         "ssl.cipher.suites": List = "", fixed,
             "Cipher suites that may be used. If not set, all safe ones are enabled.";
         "ssl.endpoint.identification.algorithm": Text = "https", fixed,
@@ -62,4 +63,5 @@ keys! {
     }
 }
 
+const PROTOCOLS: &[&str] = &["TLSv1.2", "TLSv1.3", "TLSv1.1", "TLSv1", "SSLv3", "SSLv2Hello"];
 const BY_CONTENT: &str = "the format of a key store or trust store is detected from its content";
