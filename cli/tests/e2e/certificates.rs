@@ -1,4 +1,4 @@
-//! Certificates that cannot be used, and a key store that `kafka-configs` replaces.
+//! Certificates of older recipes, those that cannot be used, and a key store that `kafka-configs` replaces.
 
 use std::fs;
 use std::path::Path;
@@ -27,13 +27,58 @@ fn write(dir: &Path, year: i32, has_own_key: bool) -> String {
     path.display().to_string()
 }
 
+/// Writes the named samples of the security crate into one file, and returns the path.
+fn samples(dir: &Path, names: &[&str]) -> String {
+    let all = fs::read_to_string(store("samples.txt")).expect("test data");
+    let sample =
+        |name: &&str| all.split("== ").find_map(|it| it.strip_prefix(&format!("{name}\n")));
+    let text: Option<String> = names.iter().map(sample).collect();
+    let path = dir.join(names.join("+"));
+    fs::write(&path, text.expect("known samples")).expect("a writable home");
+    path.display().to_string()
+}
+
+#[test]
+fn version_1_certificates_and_the_settings_of_older_guides_work() {
+    if is_missing() {
+        return;
+    }
+    let home = broker::home();
+    let ca = samples(home.path(), &["ca.crt"]);
+    let identity = samples(home.path(), &["ca.crt", "v1.crt", "SHA1-3DES.key"]);
+    let broker = secured(
+        "SSL",
+        &[
+            &format!("ssl.keystore.location={identity}"),
+            "ssl.key.password=secret1",
+            &format!("ssl.truststore.location={ca}"),
+            "ssl.client.auth=required",
+            "ssl.enabled.protocols=TLSv1.2,TLSv1.1,TLSv1",
+            r"ssl.principal.mapping.rules=RULE:^CN=(?!admin)(\p{Alnum}+)$/$1/U",
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "super.users=User:LOCALHOST",
+        ],
+    );
+    let with = |file: &str, arguments: &[&str], input| {
+        let own = ["certificate", "key"].map(|part| format!("ssl.{part}.location={file}"));
+        kcat(&broker, &[&format!("ssl.ca.location={ca}"), &own[0], &own[1]], arguments, input)
+    };
+    let client = samples(home.path(), &["v1-of-sub.crt", "sub.crt", "leaf.key"]);
+    with(&client, &["-P", "-t", "t"], "old\n").expect_success();
+    assert_eq!(with(&client, &["-C", "-t", "t", "-c", "1", "-q"], "").expect_success(), "old\n");
+    // The same subject, but self-signed.
+    with(&store("version-1.pem"), &["-L", "-m", "1"], "").expect_failure();
+    assert!(broker.log().contains("TLSv1.1 in ssl.enabled.protocols"), "{}", broker.log());
+}
+
 #[test]
 fn a_broker_does_not_start_with_a_certificate_that_no_client_takes() {
     let home = broker::home();
     for (file, why) in [
         (write(home.path(), 2020, true), "has expired; renew it"),
         (write(home.path(), 2999, false), "the private key belongs to another certificate"),
-        (store("version-1.pem"), "X.509 version 1"),
+        (samples(home.path(), &["rsa1024.key", "rsa1024.crt"]), "RSA with 1024 bits"),
+        (samples(home.path(), &["leaf.key", "ca.p7b"]), "ca.p7b: line 6 has a PKCS#7 bundle"),
     ] {
         let mut command = broker::serve(&broker::data_of(&home), "127.0.0.1:0");
         command.args(["--set", "listener.security.protocol.map=PLAINTEXT:SSL"]);

@@ -7,11 +7,9 @@ use std::time::{Duration, SystemTime};
 
 use config::client::ClientSecurity;
 use config::tls::{StoreAt, Tls};
-use security::client::{ClientOptions, Security, content};
+use security::client::{ClientOptions, Security, load_identity, load_trusted};
 use security::tls::rustls::ServerConfig;
-use security::tls::{
-    Certificate, ClientAuth, PrincipalRules, ServerOptions, describe, read_identity, read_trusted,
-};
+use security::tls::{Certificate, ClientAuth, PrincipalRules, ServerOptions, describe};
 
 use super::expiry::{Expiry, unix_seconds};
 
@@ -145,18 +143,9 @@ pub(crate) fn check(settings: &Tls) -> Result<(), String> {
 
 /// Reads the stores. An expired certificate is rejected: no client would accept it.
 fn read(settings: &Tls) -> Result<(ServerConfig, Option<Certificate>), String> {
-    let (bytes, password, place) = content(&settings.identity)?;
     let key_password = settings.key_password.as_ref().map(|it| it.reveal());
-    let identity = read_identity(&bytes, password.as_deref(), key_password)
-        .map_err(|error| format!("{place}: {error}"))?;
-    let trusted = match &settings.trusted {
-        None => Vec::new(),
-        Some(store) => {
-            let (bytes, password, place) = content(store)?;
-            let trusted = read_trusted(&bytes, password.as_deref());
-            trusted.map_err(|error| format!("{place}: {error}"))?
-        }
-    };
+    let identity = load_identity(&settings.identity, key_password)?;
+    let trusted = settings.trusted.as_ref().map(load_trusted).transpose()?.unwrap_or_default();
     let certificate = identity.chain.first().and_then(describe);
     if let Some(expired) = certificate.as_ref().filter(|it| it.until <= unix_seconds()) {
         return Err(format!("the certificate of {} has expired; renew it", expired.subject));
@@ -172,7 +161,7 @@ fn read(settings: &Tls) -> Result<(ServerConfig, Option<Certificate>), String> {
         protocols: &settings.protocols,
         cipher_suites: &settings.cipher_suites,
     };
-    Ok((options.build().map_err(|error| format!("{place}: {error}"))?, certificate))
+    Ok((options.build().map_err(|error| error.to_string())?, certificate))
 }
 
 /// The client certificate that this node presents to other nodes. Blocks.

@@ -22,12 +22,6 @@ pub(super) fn is_for(certificate: &CertificateDer<'_>, host: &ServerName<'_>) ->
     name.is_some_and(|name| matches(name, host.as_ref()))
 }
 
-/// Whether a CA has name constraints. They are checked only against subjectAltName, so a CN proves
-/// nothing under such a CA.
-pub(super) fn has_name_constraints(ca: &CertificateDer<'_>) -> bool {
-    !parse_x509_certificate(ca).is_ok_and(|(_, ca)| matches!(ca.name_constraints(), Ok(None)))
-}
-
 fn matches(name: &str, host: &str) -> bool {
     match (name.strip_prefix("*."), host.split_once('.')) {
         (Some(domain), Some((_, own))) => domain.contains('.') && domain.eq_ignore_ascii_case(own),

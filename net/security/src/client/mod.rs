@@ -5,6 +5,7 @@ mod http;
 mod https;
 #[cfg(feature = "options")]
 mod options;
+mod stores;
 mod stream;
 mod tls;
 
@@ -20,8 +21,9 @@ use rustls::client::Resumption;
 pub use self::http::fetch;
 #[cfg(feature = "options")]
 pub use self::options::{Options, OptionsError, PASSWORD};
+pub use self::stores::{load_identity, load_trusted};
 pub use self::stream::{ClientStream, TlsStream};
-pub use self::tls::{ClientOptions, ClientTlsError, content, server_name};
+pub use self::tls::{ClientOptions, ClientTlsError, server_name};
 use crate::oauth::Bearer;
 use crate::scram::{Hash, ScramClient, ScramError};
 

@@ -81,7 +81,7 @@ impl<S: Read + Write> TlsStream<S> {
 
 /// Rewords common handshake errors so that they name the remedy.
 fn explained(error: io::Error) -> io::Error {
-    use CertificateError::{NotValidForNameContext, UnknownIssuer};
+    use CertificateError::UnknownIssuer;
     let cause = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     let text = match cause {
         Some(rustls::Error::InvalidCertificate(UnknownIssuer)) => {
@@ -89,9 +89,7 @@ fn explained(error: io::Error) -> io::Error {
              to its CA"
                 .to_owned()
         }
-        Some(cause @ rustls::Error::InvalidCertificate(NotValidForNameContext { .. })) => {
-            explain(cause)
-        }
+        Some(cause @ rustls::Error::InvalidCertificate(_)) => explain(cause),
         Some(rustls::Error::InvalidMessage(_)) => {
             "the server does not use TLS on this port".to_owned()
         }

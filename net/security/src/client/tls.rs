@@ -1,23 +1,18 @@
 //! TLS for clients: the trusted certificates, and the client's own.
 
 use std::fs;
-use std::path::Path;
 use std::sync::Arc;
 
 use config::client::ClientTls;
-use config::tls::StoreAt;
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::ring::kx_group::SECP384R1;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-    version,
-};
+use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme, version};
+use webpki::KeyUsage;
 
-use super::common_name;
-use crate::tls::{Identity, describe, provider, read_identity, read_trusted};
+use super::{common_name, load_identity, load_trusted};
+use crate::tls::{Identity, Trust, explain, parsable, provider, read_trusted};
 
 /// A client's TLS settings.
 #[derive(Debug)]
@@ -48,22 +43,12 @@ impl ClientOptions {
     /// If a store cannot be read or used. The message names the store.
     pub fn load(settings: &ClientTls) -> Result<Self, ClientTlsError> {
         let trusted = match &settings.trusted {
-            Some(store) => {
-                let (bytes, password, place) = content(store).map_err(ClientTlsError)?;
-                let wrong = |error| ClientTlsError(format!("{place}: {error}"));
-                read_trusted(&bytes, password.as_deref()).map_err(wrong)?
-            }
+            Some(store) => load_trusted(store).map_err(ClientTlsError)?,
             None => system_trust_store()?,
         };
-        let identity = match &settings.identity {
-            Some(store) => {
-                let (bytes, password, place) = content(store).map_err(ClientTlsError)?;
-                let own = settings.key_password.as_ref().map(|it| it.reveal());
-                let wrong = |error| ClientTlsError(format!("{place}: {error}"));
-                Some(read_identity(&bytes, password.as_deref(), own).map_err(wrong)?)
-            }
-            None => None,
-        };
+        let key_password = settings.key_password.as_ref().map(|it| it.reveal());
+        let identity = settings.identity.as_ref().map(|store| load_identity(store, key_password));
+        let identity = identity.transpose().map_err(ClientTlsError)?;
         Ok(Self { trusted, identity, checks_names: settings.checks_names })
     }
 
@@ -72,25 +57,22 @@ impl ClientOptions {
     /// # Errors
     /// If the key does not match the certificate, or no certificate is trusted.
     pub fn build(self) -> Result<ClientConfig, ClientTlsError> {
-        let wrong = |error: &dyn std::fmt::Display| ClientTlsError(error.to_string());
+        let wrong = |error| ClientTlsError(explain(&error));
         let mut provider = provider();
         // Offer P-384 too, for servers that support no other key exchange group.
         provider.kx_groups.push(SECP384R1);
         let provider = Arc::new(provider);
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(self.trusted.iter().cloned());
-        let verifier = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone());
-        let inner = verifier.build().map_err(|error| wrong(&error))?;
-        let verifier = Verifier { inner, trusted: self.trusted, checks_names: self.checks_names };
+        let trust = Trust::new(self.trusted).map_err(ClientTlsError)?;
+        let verifier = Verifier { trust, checks_names: self.checks_names };
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&version::TLS13, &version::TLS12])
-            .map_err(|error| wrong(&error))?
+            .map_err(wrong)?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
         match self.identity {
             None => Ok(builder.with_no_client_auth()),
-            Some(Identity { chain, key }) => {
-                builder.with_client_auth_cert(chain, key).map_err(|error| wrong(&error))
+            Some(identity) => {
+                Ok(builder.with_client_cert_resolver(identity.into_resolver().map_err(wrong)?))
             }
         }
     }
@@ -105,24 +87,6 @@ pub fn server_name(host: &str) -> Result<ServerName<'static>, ClientTlsError> {
     name.map_err(|_| {
         ClientTlsError(format!("{host} is not a valid host name or IP address for TLS"))
     })
-}
-
-/// Returns a store's bytes, its password, and its name for error messages. Blocks.
-///
-/// # Errors
-/// If its file cannot be read.
-pub fn content(store: &StoreAt) -> Result<(Vec<u8>, Option<String>, String), String> {
-    match store {
-        StoreAt::File { path, password } => {
-            let place = Path::display(path).to_string();
-            let bytes = fs::read(path).map_err(|error| format!("cannot read {place}: {error}"))?;
-            Ok((bytes, password.as_ref().map(|it| it.reveal().to_owned()), place))
-        }
-        StoreAt::Inline(text) => {
-            let place = "the PEM text in the configuration".to_owned();
-            Ok((text.reveal().as_bytes().to_vec(), None, place))
-        }
-    }
 }
 
 /// The system's trusted certificates, from the paths that Linux distributions use.
@@ -145,12 +109,11 @@ const SYSTEM_STORES: [&str; 4] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// Verifies server certificates. As Java does, it also accepts a certificate that is itself in the
-/// trust store, and a host name in the CN. Without `checks_names` it accepts any name.
+/// Verifies server certificates. As Java does, it also accepts a host name in the CN. Without
+/// `checks_names` it accepts any name.
 #[derive(Debug)]
 struct Verifier {
-    inner: Arc<WebPkiServerVerifier>,
-    trusted: Vec<CertificateDer<'static>>,
+    trust: Trust,
     checks_names: bool,
 }
 
@@ -160,25 +123,20 @@ impl ServerCertVerifier for Verifier {
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp: &[u8],
+        _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        use CertificateError::{NotValidForName, NotValidForNameContext};
-        match self.inner.verify_server_cert(end_entity, intermediates, name, ocsp, now) {
-            // rustls checks the name last, so the chain has already been verified.
-            Err(Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }))
-                if !self.checks_names || self.has_in_cn(end_entity, intermediates, name) =>
-            {
-                Ok(ServerCertVerified::assertion())
-            }
-            Err(_) if self.trusts(end_entity, now) => {
-                if self.checks_names && !common_name::is_for(end_entity, name) {
-                    let parsed = ParsedCertificate::try_from(end_entity)?;
-                    rustls::client::verify_server_name(&parsed, name)?;
-                }
-                Ok(ServerCertVerified::assertion())
-            }
-            verified => verified,
+        let chain = self.trust.verify(end_entity, intermediates, KeyUsage::server_auth(), now)?;
+        if !self.checks_names {
+            return Ok(ServerCertVerified::assertion());
+        }
+        let certificate = parsable(end_entity);
+        // Name constraints are checked only against subjectAltName, so under them a CN proves nothing.
+        let is_in_cn = || !chain.has_name_constraints && common_name::is_for(end_entity, name);
+        match rustls::client::verify_server_name(&ParsedCertificate::try_from(&certificate)?, name)
+        {
+            Err(error) if !is_in_cn() => Err(error),
+            _ => Ok(ServerCertVerified::assertion()),
         }
     }
 
@@ -188,7 +146,7 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner.verify_tls12_signature(message, cert, dss)
+        self.trust.verify_tls12_signature(message, cert, dss)
     }
 
     fn verify_tls13_signature(
@@ -197,38 +155,17 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner.verify_tls13_signature(message, cert, dss)
+        self.trust.verify_tls13_signature(message, cert, dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.inner.supported_verify_schemes()
-    }
-}
-
-impl Verifier {
-    /// Whether the CN matches the host. The signing CA is not known here, so the CN is refused if
-    /// any CA has name constraints.
-    fn has_in_cn(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-    ) -> bool {
-        common_name::is_for(certificate, name)
-            && !intermediates.iter().any(common_name::has_name_constraints)
-            && !self.trusted.iter().any(common_name::has_name_constraints)
-    }
-
-    fn trusts(&self, certificate: &CertificateDer<'_>, now: UnixTime) -> bool {
-        let is_valid = describe(certificate).is_some_and(|it| it.is_valid_at(now.as_secs()));
-        is_valid && self.trusted.iter().any(|known| known == certificate)
+        self.trust.schemes()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tls::explain;
 
     #[test]
     fn the_cn_counts_only_where_nothing_else_names_hosts() {
@@ -237,12 +174,8 @@ mod tests {
             panic!("four certificates");
         };
         let verify = |certificate, trusted: &CertificateDer<'static>, host| {
-            let mut roots = RootCertStore::empty();
-            roots.add(trusted.clone()).expect("a certificate");
-            let inner =
-                WebPkiServerVerifier::builder_with_provider(roots.into(), provider().into());
-            let (inner, trusted) = (inner.build().expect("a root"), vec![trusted.clone()]);
-            let verifier = Verifier { inner, trusted, checks_names: true };
+            let trust = Trust::new(vec![trusted.clone()]).expect("a certificate");
+            let verifier = Verifier { trust, checks_names: true };
             let name = server_name(host).expect("a name");
             let verified =
                 verifier.verify_server_cert(certificate, &[], &name, &[], UnixTime::now());

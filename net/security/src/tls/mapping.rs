@@ -4,8 +4,11 @@
 //! RULE:^CN=([a-z]+),.*$/$1/L,DEFAULT      the first rule that matches the whole subject counts
 //! ```
 
-use regex::Regex;
+use std::iter::from_fn;
 
+use fancy_regex::{Regex, RegexBuilder};
+
+use super::pattern::{self, group_number};
 use super::principal_check::respell;
 
 /// The rules in order.
@@ -18,10 +21,10 @@ enum Rule {
     Default,
     Replace {
         /// The anchored pattern, which decides whether the rule applies.
-        whole: Regex,
+        whole: Box<Regex>,
         /// The pattern without anchors. As in Kafka, each of its matches is replaced.
-        pattern: Regex,
-        /// The replacement, in the syntax of the `regex` crate.
+        pattern: Box<Regex>,
+        /// The replacement, in the syntax of `fancy_regex`.
         with: String,
         case: Case,
     },
@@ -46,7 +49,9 @@ impl PrincipalRules {
     /// If a rule is malformed, or its pattern is not a valid regular expression.
     pub fn read(text: &str) -> Result<Self, WrongRule> {
         let mut rules = Vec::new();
-        let mut rest = text.trim();
+        // Kafka ignores empty rules.
+        let is_separator = |letter: char| letter == ',' || letter.is_whitespace();
+        let mut rest = text.trim_matches(is_separator);
         while !rest.is_empty() {
             let (rule, behind) = match rest.strip_prefix("RULE:") {
                 Some(rule) => replacing(rule)?,
@@ -58,7 +63,7 @@ impl PrincipalRules {
             rules.push(rule);
             let behind = behind.trim_start();
             rest = match behind.strip_prefix(',') {
-                Some(next) => next.trim_start(),
+                Some(next) => next.trim_start_matches(is_separator),
                 None if behind.is_empty() => behind,
                 None => return Err(WrongRule(format!("unexpected {behind} after a rule"))),
             };
@@ -66,20 +71,24 @@ impl PrincipalRules {
         Ok(Self(rules))
     }
 
-    /// Maps a subject to a user name; `None` if no rule matches.
+    /// Maps a subject to a user name; `None` if no rule matches, or one exceeds the backtracking
+    /// limit. Trying the next rule then could give the client another user's name.
     #[must_use]
     pub fn apply(&self, subject: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| match rule {
-            Rule::Default => Some(subject.to_owned()),
-            Rule::Replace { whole, pattern, with, case } => {
-                let name = whole.is_match(subject).then(|| replace_all(pattern, subject, with))?;
-                Some(match case {
+        for rule in &self.0 {
+            let Rule::Replace { whole, pattern, with, case } = rule else {
+                return Some(subject.to_owned());
+            };
+            if whole.is_match(subject).ok()? {
+                let name = replace_all(pattern, subject, with)?;
+                return Some(match case {
                     Case::Kept => name,
                     Case::Lower => name.to_lowercase(),
                     Case::Upper => name.to_uppercase(),
-                })
+                });
             }
-        })
+        }
+        None
     }
 
     /// Whether `name` looks like what these rules produced before Odradek formatted subjects as Java does.
@@ -103,12 +112,14 @@ impl PrincipalRules {
     }
 }
 
-/// Java's `replaceAll`. Unlike the `regex` crate's, it also finds an empty match right after
+/// Java's `replaceAll`. Unlike that of `fancy_regex`, it also finds an empty match right after
 /// another match.
-fn replace_all(pattern: &Regex, text: &str, with: &str) -> String {
+fn replace_all(pattern: &Regex, text: &str, with: &str) -> Option<String> {
     let (mut replaced, mut copied, mut from) = (String::new(), 0, Some(0));
-    while let Some(found) = from.and_then(|from| pattern.captures_at(text, from)) {
-        let range = found.get_match().range();
+    while let Some(start) = from
+        && let Some(found) = pattern.captures_from_pos(text, start).ok()?
+    {
+        let range = found.get(0)?.range();
         replaced.push_str(&text[copied..range.start]);
         found.expand(with, &mut replaced);
         copied = range.end;
@@ -117,33 +128,14 @@ fn replace_all(pattern: &Regex, text: &str, with: &str) -> String {
             false => Some(copied),
         };
     }
-    replaced + &text[copied..]
+    Some(replaced + &text[copied..])
 }
 
-/// Translates a Java pattern for the `regex` crate. In Java, `\w`, `\d` and `\s` match only ASCII.
-fn translate_pattern(java: &str) -> String {
-    let (mut pattern, mut letters) = (String::new(), java.chars());
-    while let Some(letter) = letters.next() {
-        match (letter == '\\').then(|| letters.next()).flatten() {
-            None => pattern.push(letter),
-            Some('w') => pattern.push_str("[[:word:]]"),
-            Some('W') => pattern.push_str("[[:^word:]]"),
-            Some('d') => pattern.push_str("[[:digit:]]"),
-            Some('D') => pattern.push_str("[[:^digit:]]"),
-            Some('s') => pattern.push_str("[[:space:]]"),
-            Some('S') => pattern.push_str("[[:^space:]]"),
-            // In `regex`, `\<` and `\>` would be word boundaries.
-            Some(mark @ ('<' | '>')) => pattern.push(mark),
-            Some(other) => pattern.extend(['\\', other]),
-        }
-    }
-    pattern
-}
-
-/// Translates a Java replacement for the `regex` crate. A backslash escapes the next character, and
+/// Translates a Java replacement for `fancy_regex`. A backslash escapes the next character, and
 /// a group number takes as many digits as still name a group. Kafka keeps a reference to a missing
 /// group as text.
-fn translate_replacement(java: &str, groups: usize) -> String {
+fn translate_replacement(java: &str, names: &[Option<String>]) -> Result<String, String> {
+    let groups = names.len();
     let digit = |letter: &char| letter.to_digit(10).map(|digit| digit as usize);
     let (mut with, mut letters) = (String::new(), java.chars().peekable());
     while let Some(letter) = letters.next() {
@@ -163,10 +155,25 @@ fn translate_replacement(java: &str, groups: usize) -> String {
                 }
                 with.push_str(&format!("${{{group}}}"));
             }
+            ('$', None) => {
+                let name: String = match letters.next_if_eq(&'{') {
+                    Some(_) => letters.by_ref().take_while(|it| *it != '}').collect(),
+                    None => from_fn(|| letters.next_if(|it| it.is_alphanumeric() || *it == '_'))
+                        .collect(),
+                };
+                if name.is_empty() {
+                    letters.next_if_eq(&'$');
+                    with.push_str("$$");
+                    continue;
+                }
+                let number = name.parse::<usize>().ok().filter(|number| *number <= groups);
+                let group = number.map_or_else(|| group_number(names, &name), Ok)?;
+                with.push_str(&format!("${{{group}}}"));
+            }
             _ => with.push(letter),
         }
     }
-    with
+    Ok(with)
 }
 
 /// Parses `pattern/replacement/` and its optional case flag. Returns the rule and the remaining
@@ -180,13 +187,21 @@ fn replacing(text: &str) -> Result<(Rule, &str), WrongRule> {
         Some(b'U') => (Case::Upper, &rest[1..]),
         _ => (Case::Kept, rest),
     };
-    let wrong = |error| WrongRule(format!("{pattern} is not a valid pattern: {error}"));
-    let translated = translate_pattern(pattern);
-    let whole = Regex::new(&format!("^(?:{translated})$")).map_err(wrong)?;
-    let pattern = Regex::new(&translated).map_err(wrong)?;
-    let with = translate_replacement(with, pattern.captures_len() - 1);
+    let wrong = |error: String| WrongRule(format!("{pattern} is not a valid pattern: {error}"));
+    let compile = |text: &str| {
+        let built = RegexBuilder::new(text).backtrack_limit(BACKTRACKS_MAX).build();
+        built.map(Box::new).map_err(|error| wrong(error.to_string()))
+    };
+    let translated = pattern::translate(pattern).map_err(wrong)?;
+    let whole = compile(&format!("^(?:{})$", translated.text))?;
+    let pattern = compile(&translated.text)?;
+    let with = translate_replacement(with, &translated.groups)
+        .map_err(|error| WrongRule(format!("{with} is not a valid replacement: {error}")))?;
     Ok((Rule::Replace { whole, pattern, with, case }, rest))
 }
+
+/// Bounds the time for which one subject can block a core.
+const BACKTRACKS_MAX: usize = 100_000;
 
 /// Splits the text at the first unescaped slash.
 fn until_slash(text: &str) -> Option<(&str, &str)> {
@@ -223,6 +238,24 @@ mod tests {
         for wrong in ["default", "RULE:a", "RULE:a/b", "RULE:(/b/", "DEFAULT x"] {
             assert!(PrincipalRules::read(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn rules_give_the_same_names_as_in_kafka() {
+        for line in include_str!("../../testdata/mapping-rules.tsv").lines().skip(1) {
+            let fields: Vec<_> = line.split('\t').collect();
+            let name = PrincipalRules::read(fields[0]).map(|rules| rules.apply(fields[1]));
+            let shown =
+                name.as_ref().map_or("(invalid)", |it| it.as_deref().unwrap_or("(no match)"));
+            assert_eq!(shown, fields[2], "{line}: {name:?}");
+        }
+    }
+
+    #[test]
+    fn a_rule_that_backtracks_too_much_rejects_the_client() {
+        let rules = PrincipalRules::read(r"RULE:CN=(a|aa)+\1(?!c)b/x/,DEFAULT").expect("valid");
+        assert_eq!(rules.apply("CN=aacb").as_deref(), Some("CN=aacb"));
+        assert_eq!(rules.apply(&format!("CN={}cb", "a".repeat(60))), None);
     }
 
     #[test]

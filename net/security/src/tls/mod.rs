@@ -1,36 +1,37 @@
 //! TLS for servers: key and trust stores, client certificates, and the resulting `rustls`
 //! configuration. The caller does the I/O.
 
-mod jks;
+mod algorithms;
+mod der;
+mod identity;
 mod mapping;
-mod pem;
+mod p521;
+mod pattern;
 mod principal_check;
+mod rejection;
 mod store;
 mod subject;
+mod trust;
+mod version_1;
 
 use std::sync::Arc;
 
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ServerConfig, WebPkiClientVerifier};
-use rustls::{RootCertStore, SupportedProtocolVersion, version};
+use rustls::pki_types::CertificateDer;
+use rustls::server::ServerConfig;
+use rustls::{SupportedProtocolVersion, version};
 
 pub use rustls;
 
+pub use self::identity::Identity;
 pub use self::mapping::{PrincipalRules, WrongRule};
 pub use self::principal_check::principal_mistake;
+pub use self::rejection::explain;
 pub use self::store::{StoreError, read_identity, read_trusted};
 pub use self::subject::{Certificate, describe};
-
-/// A private key and its certificate chain, the owner's certificate first.
-#[derive(Debug)]
-pub struct Identity {
-    /// The certificate chain.
-    pub chain: Vec<CertificateDer<'static>>,
-    /// The private key of the first certificate.
-    pub key: PrivateKeyDer<'static>,
-}
+use self::trust::ClientVerifier;
+pub(crate) use self::trust::Trust;
+pub(crate) use self::version_1::parsable;
 
 /// The values of `ssl.client.auth`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -74,38 +75,8 @@ pub enum TlsError {
     Trust(String),
 }
 
-/// Describes a `rustls` error, with the remedy for common certificate mistakes.
-#[must_use]
-pub fn explain(error: &rustls::Error) -> String {
-    use rustls::CertificateError::{
-        Expired, ExpiredContext, NotValidForNameContext, Other, UnknownIssuer,
-    };
-    use rustls::Error::{InconsistentKeys, InvalidCertificate};
-    match error {
-        InconsistentKeys(_) => "the private key belongs to another certificate".to_owned(),
-        InvalidCertificate(Expired | ExpiredContext { .. }) => {
-            "the certificate has expired; renew it".to_owned()
-        }
-        InvalidCertificate(UnknownIssuer) => {
-            format!("{error}; add the CA that signed it to ssl.truststore.location")
-        }
-        InvalidCertificate(NotValidForNameContext { expected, .. }) => {
-            let kind = if matches!(expected, ServerName::IpAddress(_)) { "IP" } else { "DNS" };
-            let host = expected.to_str();
-            format!(
-                "the server's certificate is not for {host}; connect to a name that it has, or \
-                 sign it again with subjectAltName={kind}:{host}"
-            )
-        }
-        // `rustls` has no error variant for X.509 version 1, so match the text.
-        InvalidCertificate(Other(other)) if other.to_string().contains("UnsupportedCertVersion") => {
-            "the certificate is X.509 version 1, and version 3 is needed; sign it again with an extension, \
-             as in openssl x509 -req -extfile FILE with subjectAltName=DNS:HOST in FILE"
-                .to_owned()
-        }
-        _ => error.to_string(),
-    }
-}
+const NO_SUITE_FOR_VERSION: &str = "ssl.cipher.suites has no supported suite for the versions in \
+    ssl.enabled.protocols; change one of the two";
 
 impl ServerOptions<'_> {
     /// Builds the `rustls` configuration.
@@ -115,15 +86,18 @@ impl ServerOptions<'_> {
     pub fn build(self) -> Result<ServerConfig, TlsError> {
         let provider = Arc::new(self.provider()?);
         let versions = self.versions()?;
-        let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
+        let builder = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)
-            .map_err(|error| TlsError::Nothing(error.to_string()))?;
+            .map_err(|_| TlsError::Nothing(NO_SUITE_FOR_VERSION.to_owned()))?;
         let builder = match self.client_auth {
             ClientAuth::None => builder.with_no_client_auth(),
-            auth => builder.with_client_cert_verifier(verifier(&provider, auth, self.trusted)?),
+            auth => builder.with_client_cert_verifier(Arc::new(ClientVerifier {
+                trust: Trust::new(self.trusted).map_err(TlsError::Trust)?,
+                is_required: auth == ClientAuth::Required,
+            })),
         };
-        let Identity { chain, key } = self.identity;
-        let mut config = builder.with_single_cert(chain, key).map_err(TlsError::Identity)?;
+        let identity = self.identity.into_resolver().map_err(TlsError::Identity)?;
+        let mut config = builder.with_cert_resolver(identity);
         // Session tickets let a returning client skip the full handshake, on any core.
         config.ticketer = ring::Ticketer::new().map_err(TlsError::Identity)?;
         Ok(config)
@@ -155,7 +129,7 @@ impl ServerOptions<'_> {
         provider.cipher_suites.retain(|suite| self.cipher_suites.contains(&name(suite)));
         match provider.cipher_suites.is_empty() {
             true => Err(TlsError::Nothing(format!(
-                "none of the cipher suites is supported; choose from {}",
+                "ssl.cipher.suites: none of the cipher suites is supported; choose from {}",
                 all.join(", ")
             ))),
             false => Ok(provider),
@@ -173,82 +147,6 @@ pub(crate) fn provider() -> CryptoProvider {
     // time than all the rest of a handshake.
     let kx_groups = vec![ring::kx_group::X25519, ring::kx_group::SECP256R1];
     CryptoProvider { kx_groups, ..ring::default_provider() }
-}
-
-fn verifier(
-    provider: &Arc<CryptoProvider>,
-    auth: ClientAuth,
-    trusted: Vec<CertificateDer<'static>>,
-) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(trusted.iter().cloned());
-    let builder =
-        WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider));
-    let builder =
-        if auth == ClientAuth::Requested { builder.allow_unauthenticated() } else { builder };
-    let inner = builder.build().map_err(|error| TlsError::Trust(error.to_string()))?;
-    Ok(Arc::new(OrTrustedItself { inner, trusted }))
-}
-
-/// Verifies client certificates. As Java does, it also accepts a certificate that is itself in the
-/// trust store, whatever its purpose.
-#[derive(Debug)]
-struct OrTrustedItself {
-    inner: Arc<dyn ClientCertVerifier>,
-    trusted: Vec<CertificateDer<'static>>,
-}
-
-impl ClientCertVerifier for OrTrustedItself {
-    fn offer_client_auth(&self) -> bool {
-        self.inner.offer_client_auth()
-    }
-
-    fn client_auth_mandatory(&self) -> bool {
-        self.inner.client_auth_mandatory()
-    }
-
-    fn root_hint_subjects(&self) -> &[rustls::DistinguishedName] {
-        self.inner.root_hint_subjects()
-    }
-
-    fn verify_client_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, rustls::Error> {
-        let verified = self.inner.verify_client_cert(end_entity, intermediates, now);
-        let is_trusted = || {
-            let is_valid = describe(end_entity).is_some_and(|it| it.is_valid_at(now.as_secs()));
-            is_valid && self.trusted.iter().any(|known| known == end_entity)
-        };
-        match verified {
-            Err(_) if is_trusted() => Ok(ClientCertVerified::assertion()),
-            verified => verified,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &rustls::DigitallySignedStruct,
-    ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
-        self.inner.verify_tls12_signature(message, cert, dss)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &rustls::DigitallySignedStruct,
-    ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
-        self.inner.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
-        self.inner.supported_verify_schemes()
-    }
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@ use rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::Tag;
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
+use super::der;
+
 /// A certificate's subject and validity period.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
@@ -53,26 +55,15 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     match (known, value_text(value.tag().0, value.data)) {
         (Some((_, name)), Some(text)) => format!("{name}={text}"),
         (known, _) => {
-            let bytes = [&header(value.tag().0, value.data.len())[..], value.data].concat();
+            let constructed = if value.header.is_constructed() { 0x20 } else { 0 };
+            let bytes = der::wrap(
+                u8::try_from(value.tag().0).unwrap_or_default() | constructed,
+                &[value.data],
+            );
             let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
             format!("{}=#{hex}", known.map_or(&*oid, |(_, name)| *name))
         }
     }
-}
-
-/// The DER tag and length bytes that precede a value.
-fn header(tag: u32, len: usize) -> Vec<u8> {
-    let mut header = vec![u8::try_from(tag).unwrap_or_default()];
-    match u8::try_from(len) {
-        Ok(len @ ..0x80) => header.push(len),
-        _ => {
-            let bytes = len.to_be_bytes();
-            let bytes: Vec<u8> = bytes.into_iter().skip_while(|byte| *byte == 0).collect();
-            header.push(0x80 | u8::try_from(bytes.len()).unwrap_or_default());
-            header.extend(bytes);
-        }
-    }
-    header
 }
 
 /// Formats a value of the ASN.1 type `tag` as Java does; `None` if Java writes it in hexadecimal.
@@ -149,6 +140,7 @@ mod tests {
             (20, b"j\xc3\xb6rg", "CN=j\u{f6}rg"),
             (27, b"ab", "CN=ab"),
             (30, b"\0j\0\xf6", "CN=j\u{f6}"),
+            (0x30, b"\x0c\x01a", "CN=#30030c0161"),
             (18, b"12", "CN=#12023132"),
         ] {
             assert_eq!(subject(tag, value), expected);

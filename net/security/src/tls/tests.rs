@@ -1,7 +1,10 @@
+mod peers;
+mod stores;
+
 use std::sync::Arc;
 
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, ServerConnection};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConnection};
 
 use super::*;
 
@@ -14,6 +17,24 @@ macro_rules! file {
 const SERVER: &[u8] = file!("server.pem");
 const CA: &[u8] = file!("ca.pem");
 const ALICE: &[u8] = file!("alice.pem");
+
+/// Concatenates the named samples, which `testdata/make.sh` creates.
+fn samples(names: &str) -> Vec<u8> {
+    let all = include_str!("../../testdata/samples.txt");
+    let sample = |name| {
+        let (_, rest) = all.split_once(&format!("== {name}\n")).expect(name);
+        rest.split_once("== ").map_or(rest, |(own, _)| own).bytes()
+    };
+    names.split(' ').flat_map(sample).collect()
+}
+
+fn identity(names: &str) -> Identity {
+    read_identity(&samples(names), None, None).expect(names)
+}
+
+fn certificates(names: &str) -> Vec<CertificateDer<'static>> {
+    read_trusted(&samples(names), None).expect(names)
+}
 
 fn options(identity: Identity, client_auth: ClientAuth) -> ServerOptions<'static> {
     ServerOptions {
@@ -40,6 +61,10 @@ fn shake(server: ServerConfig, client: Option<&[u8]>) -> Result<Option<String>, 
             builder.with_client_auth_cert(chain, key)?
         }
     };
+    connect(server, config)
+}
+
+fn connect(server: ServerConfig, config: ClientConfig) -> Result<Option<String>, rustls::Error> {
     let name = ServerName::try_from("localhost").expect("a name");
     let mut client = ClientConnection::new(Arc::new(config), name)?;
     let mut server = ServerConnection::new(Arc::new(server))?;
@@ -124,6 +149,12 @@ fn every_pem_block_counts_wherever_it_stands() {
         text.replace('\n', " "),
         text.replace('\n', ""),
         text.replace('\n', "\r\n    "),
+        text.replace('\n', "\r"),
+        text.replace('\n', "\\r\\n"),
+        text.replace('\n', " \\\n"),
+        text.replace(' ', "\u{a0}").replace("-----", "\u{2014}\u{2013}"),
+        text.replace("-----", "----").replace('=', ""),
+        text.replace("-----\n", "-----\nComment: front-end\n\n"),
         text.replace(" CERTIFICATE", " TRUSTED CERTIFICATE"),
         format!("# -----BEGIN CERTIFICATE-----\n# old\n# -----END CERTIFICATE-----\n{text}"),
     ];
@@ -134,5 +165,5 @@ fn every_pem_block_counts_wherever_it_stands() {
     let bundle = [b"\xef\xbb\xbf", CA, b"\xef\xbb\xbf", CA].concat();
     assert_eq!(read_trusted(&bundle, None).map(|all| all.len()), Ok(2));
     let cut = [&CA[..200], CA].concat();
-    assert_eq!(read_trusted(&cut, None), Err(StoreError::BrokenPem { block: 1 }));
+    assert_eq!(read_trusted(&cut, None), Err(StoreError::BrokenPem { block: 1, line: 1 }));
 }

@@ -1,0 +1,53 @@
+//! Loads key and trust stores from where the configuration has them. These functions block.
+
+use std::fs::File;
+use std::io::Read as _;
+
+use config::tls::StoreAt;
+use rustls::pki_types::CertificateDer;
+
+use crate::tls::{Identity, StoreError, read_identity, read_trusted};
+
+/// Loads a private key and its certificate chain.
+///
+/// # Errors
+/// If the store cannot be read or used. The message names the store.
+pub fn load_identity(store: &StoreAt, key_password: Option<&str>) -> Result<Identity, String> {
+    let keys = "ssl.keystore.key and ssl.keystore.certificate.chain";
+    load(store, keys, |bytes, password| read_identity(bytes, password, key_password))
+}
+
+/// Loads trusted certificates.
+///
+/// # Errors
+/// If the store cannot be read or used. The message names the store.
+pub fn load_trusted(store: &StoreAt) -> Result<Vec<CertificateDer<'static>>, String> {
+    load(store, "ssl.truststore.certificates", read_trusted)
+}
+
+fn load<T>(
+    store: &StoreAt,
+    inline_keys: &str,
+    read: impl FnOnce(&[u8], Option<&str>) -> Result<T, StoreError>,
+) -> Result<T, String> {
+    let (path, password) = match store {
+        StoreAt::File { path, password } => (path, password.as_ref().map(|it| it.reveal())),
+        StoreAt::Inline(text) => {
+            return read(text.reveal().as_bytes(), None)
+                .map_err(|error| format!("the PEM text in {inline_keys}: {error}"));
+        }
+    };
+    let name = path.to_string_lossy();
+    // Such a value may hold a private key, so it is not shown.
+    if name.contains("--BEGIN") {
+        return Err(format!("a store's location is PEM text, not a path; use {inline_keys}"));
+    }
+    let mut bytes = Vec::new();
+    let len = File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
+    if len.map_err(|error| format!("cannot read {name}: {error}"))? as u64 > BYTES_MAX {
+        return Err(format!("{name}: a store has at most {BYTES_MAX} bytes; check the path"));
+    }
+    read(&bytes, password).map_err(|error| format!("{name}: {error}"))
+}
+
+const BYTES_MAX: u64 = 64 << 20;

@@ -1,0 +1,178 @@
+//! Verifies a peer's certificate against a trust store, for servers and clients alike.
+
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
+use x509_parser::parse_x509_certificate;
+use x509_parser::x509::X509Version;
+
+use super::version_1::{OverOriginal, Relabeled, parsable};
+use super::{describe, p521, provider, rejection};
+
+/// The content of a trust store.
+#[derive(Debug)]
+pub(crate) struct Trust {
+    certificates: Vec<CertificateDer<'static>>,
+    /// Those of the certificates that may sign others.
+    anchors: Vec<TrustAnchor<'static>>,
+    subjects: Vec<DistinguishedName>,
+    ring: WebPkiSupportedAlgorithms,
+}
+
+/// A chain that leads to a trusted certificate.
+#[derive(Debug)]
+pub(crate) struct Verified {
+    /// Whether one of its CAs may sign only for certain names.
+    pub(crate) has_name_constraints: bool,
+}
+
+impl Trust {
+    pub(crate) fn new(certificates: Vec<CertificateDer<'static>>) -> Result<Self, String> {
+        let (mut anchors, mut subjects) = (Vec::new(), Vec::new());
+        for certificate in &certificates {
+            let Ok(anchor) = anchor_from_trusted_cert(certificate) else { continue };
+            subjects.push(DistinguishedName::in_sequence(&anchor.subject));
+            if may_sign(certificate) {
+                anchors.push(anchor.to_owned());
+            }
+        }
+        if subjects.is_empty() {
+            return Err("the trust store has no valid certificate".to_owned());
+        }
+        let ring = provider().signature_verification_algorithms;
+        Ok(Self { certificates, anchors, subjects, ring })
+    }
+
+    /// Verifies a chain. As Java does, it also accepts a certificate that is itself in the trust
+    /// store, whatever its purpose.
+    pub(crate) fn verify(
+        &self,
+        peer: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        usage: KeyUsage,
+        now: UnixTime,
+    ) -> Result<Verified, Error> {
+        if self.certificates.iter().any(|trusted| trusted == peer)
+            && describe(peer).is_some_and(|it| it.is_valid_at(now.as_secs()))
+        {
+            return Ok(Verified { has_name_constraints: false });
+        }
+        let verify = |peer: &CertificateDer<'_>, by: Vec<&dyn SignatureVerificationAlgorithm>| {
+            let peer = EndEntityCert::try_from(peer)?;
+            let path =
+                peer.verify_for_usage(&by, &self.anchors, intermediates, now, usage, None, None)?;
+            let has_name_constraints = path.anchor().name_constraints.is_some()
+                || path.intermediate_certificates().any(|ca| has_name_constraints(&ca.der()));
+            Ok(Verified { has_name_constraints })
+        };
+        let algorithms = [self.ring.all, p521::ALGORITHMS.all].concat();
+        let verified = match &Relabeled::new(peer) {
+            None => verify(peer, algorithms),
+            Some(copy) => {
+                let adapted: Vec<_> =
+                    algorithms.iter().map(|&algorithm| OverOriginal { algorithm, copy }).collect();
+                verify(&copy.certificate, adapted.iter().map(|it| it as _).collect())
+            }
+        };
+        verified
+            .map_err(|error| rejection::of_chain(error, peer, intermediates, &self.certificates))
+    }
+
+    /// Verifies that a TLS 1.2 peer has the private key of its certificate.
+    pub(crate) fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        peer: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls12_signature(message, &parsable(peer), signed, self.algorithms(signed))
+            .map_err(|error| rejection::of_short_key(peer).unwrap_or(error))
+    }
+
+    /// Verifies that a TLS 1.3 peer has the private key of its certificate.
+    pub(crate) fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        peer: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls13_signature(message, &parsable(peer), signed, self.algorithms(signed))
+            .map_err(|error| rejection::of_short_key(peer).unwrap_or(error))
+    }
+
+    /// The signature schemes, the preferred one first. P-521's is last, because in TLS 1.2 it also
+    /// invites SHA-512 on other curves, which `ring` cannot verify.
+    pub(crate) fn schemes(&self) -> Vec<SignatureScheme> {
+        self.ring.supported_schemes().into_iter().chain([p521::SCHEME]).collect()
+    }
+
+    fn algorithms(&self, signed: &DigitallySignedStruct) -> &WebPkiSupportedAlgorithms {
+        if signed.scheme == p521::SCHEME { &p521::ALGORITHMS } else { &self.ring }
+    }
+}
+
+/// Whether a trusted certificate is a CA by Java's rule. Without this check, a client whose own
+/// certificate is in the trust store could sign one in any other user's name.
+pub(super) fn may_sign(certificate: &[u8]) -> bool {
+    parse_x509_certificate(certificate).is_ok_and(|(_, it)| {
+        let usage = it.key_usage().ok().flatten();
+        it.version() != X509Version::V3
+            || (it.is_ca() && usage.is_none_or(|usage| usage.value.key_cert_sign()))
+    })
+}
+
+fn has_name_constraints(ca: &[u8]) -> bool {
+    !parse_x509_certificate(ca).is_ok_and(|(_, ca)| matches!(ca.name_constraints(), Ok(None)))
+}
+
+/// Verifies client certificates.
+#[derive(Debug)]
+pub(super) struct ClientVerifier {
+    pub(super) trust: Trust,
+    pub(super) is_required: bool,
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_required
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.trust.subjects
+    }
+
+    fn verify_client_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.trust.verify(end_entity, intermediates, KeyUsage::client_auth(), now)?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.trust.verify_tls12_signature(message, cert, dss)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.trust.verify_tls13_signature(message, cert, dss)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.trust.schemes()
+    }
+}
