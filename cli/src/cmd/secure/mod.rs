@@ -17,6 +17,7 @@ use rcgen::{
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
 use security::client::random_text;
+use security::tls::{StoreError, read_identity, read_trusted};
 
 use self::settings::{Files, Place};
 use crate::args::SecureCommand;
@@ -56,7 +57,7 @@ fn found(dir: &Path) -> Result<(PathBuf, String)> {
     // Every client needs it, and it holds no secret.
     fs::set_permissions(dir.join(CA), Permissions::from_mode(0o644))?;
     let password = random_text();
-    let (own_key, issuer) = (new_key()?, Issuer::from_ca_cert_pem(&authority.pem(), key)?);
+    let (own_key, issuer) = (new_key()?, Issuer::from_ca_cert_der(authority.der(), key)?);
     let own = admin_certificate()?.signed_by(&own_key, &issuer)?;
     let admin = settings::admin(&dir.join(CA), &password, &own_key.serialize_pem(), &own.pem());
     write(&dir.join(ADMIN), &admin, true)?;
@@ -168,14 +169,30 @@ fn add(dir: &Path, node: &str, port: u16, password: &str, place: &Place) -> Resu
     Ok(())
 }
 
+/// Reads the directory's CA.
+fn issuer(dir: &Path) -> Result<Issuer<'static, KeyPair>> {
+    let (ca_path, key_path) = (dir.join(CA), dir.join(CA_KEY));
+    let read =
+        |path: &Path| fs::read(path).with_context(|| format!("cannot read {}", path.display()));
+    let (ca, key) = (read(&ca_path)?, read(&key_path)?);
+    // Check the certificates alone first, so that an error names the right file and line.
+    read_trusted(&ca, None).with_context(|| ca_path.display().to_string())?;
+    let name = key_path.display();
+    let identity = match read_identity(&[key, ca].join(&b'\n'), None, None) {
+        Err(StoreError::NeedsPassword) => {
+            bail!("{name} is encrypted; decrypt it with openssl pkey -in {name}")
+        }
+        identity => identity.with_context(|| name.to_string())?,
+    };
+    let key = KeyPair::try_from(&identity.key).with_context(|| {
+        format!("{name}: only RSA, P-256, P-384 and Ed25519 keys can sign certificates")
+    })?;
+    Ok(Issuer::from_ca_cert_der(&identity.chain[0], key)?)
+}
+
 /// Writes or renews the certificate of one node.
 fn certify(dir: &Path, node: &str) -> Result<()> {
-    let read = |name: &str| {
-        let path = dir.join(name);
-        fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
-    };
-    let (ca, ca_key) = (read(CA)?, read(CA_KEY)?);
-    let issuer = Issuer::from_ca_cert_pem(&ca, KeyPair::from_pem(&ca_key)?)?;
+    let issuer = issuer(dir)?;
     let key = new_key()?;
     let certificate = certificate(node)?.signed_by(&key, &issuer)?;
     let pem = dir.join(format!("{node}.pem"));
@@ -246,9 +263,10 @@ fn for_days(params: &mut CertificateParams, days: u64) {
 /// Reads the admin's password, which the settings of a new node need.
 fn password(dir: &Path) -> Result<String> {
     let path = dir.join(ADMIN);
-    let text = fs::read_to_string(&path).with_context(|| {
+    let bytes = fs::read(&path).with_context(|| {
         format!("cannot read {}; `odradek secure init` makes it", path.display())
     })?;
+    let text = config::text::decode_or_latin1(&bytes);
     let found = text.split_once("password=\"").and_then(|(_, rest)| rest.split_once('"'));
     Ok(found.with_context(|| format!("{} has no password", path.display()))?.0.to_owned())
 }
@@ -290,10 +308,10 @@ mod tests {
         let nodes = vec!["broker1.example".to_owned(), "10.0.0.2".to_owned()];
         init(&dir, nodes.clone(), 9093).expect("made");
         let read = |name: &str| fs::read(dir.join(name)).expect(name);
-        let trusted = security::tls::read_trusted(&read("ca.pem"), None).expect("a CA");
+        let trusted = read_trusted(&read("ca.pem"), None).expect("a CA");
         assert_eq!(trusted.len(), 1);
         let first = read("broker1.example.pem");
-        assert!(security::tls::read_identity(&first, None, None).is_ok());
+        assert!(read_identity(&first, None, None).is_ok());
         for secret in ["ca-key.pem", "10.0.0.2.pem", "10.0.0.2.properties", "admin.properties"] {
             let mode = fs::metadata(dir.join(secret)).expect(secret).permissions().mode();
             assert_eq!(mode & 0o777, 0o600, "{secret}");
@@ -309,6 +327,26 @@ mod tests {
         for wrong in ["", "../x", "a b", "admin", "-x", "127.0.0.1:9093"] {
             assert!(check(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_directory_that_was_saved_on_windows_still_gets_new_nodes() {
+        let home = tempfile::tempdir().expect("a directory");
+        let dir = home.path();
+        init(dir, vec!["a".to_owned()], 9193).expect("made");
+        for name in [CA, CA_KEY, ADMIN, "a.properties"] {
+            let text = fs::read_to_string(dir.join(name)).expect(name).replace('\n', "\r\n");
+            let units = [0xfeff].into_iter().chain(text.encode_utf16());
+            fs::write(dir.join(name), units.flat_map(u16::to_le_bytes).collect::<Vec<_>>())
+                .expect(name);
+        }
+        let nodes = vec!["b".to_owned()];
+        run(SecureCommand::Node { dir: dir.to_owned(), nodes, port: None }).expect("added");
+        assert!(read_identity(&fs::read(dir.join("b.pem")).expect("made"), None, None).is_ok());
+
+        fs::write(dir.join(CA_KEY), new_key().expect("a key").serialize_pem()).expect("writable");
+        let error = format!("{:#}", certify(dir, "c").expect_err("another key"));
+        assert!(error.contains("ca-key.pem: the private key belongs to another"), "{error}");
     }
 
     #[test]

@@ -120,8 +120,8 @@ fn read_all(dir: &Path) -> Result<Vec<Values>> {
         if path.extension().is_none_or(|extension| extension != "properties") {
             continue;
         }
-        let text =
-            fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        let bytes = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        let text = config::text::decode_or_latin1(&bytes);
         let pairs = text.lines().filter_map(|line| line.split_once('='));
         let pairs = pairs.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()));
         files.insert(path, pairs.collect());
