@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::client::ClientSecurity;
@@ -286,6 +286,15 @@ impl Config {
     #[must_use]
     pub fn log_dirs(&self) -> &[PathBuf] {
         &self.inner.start.log_dirs
+    }
+
+    /// The directory of the metadata log: `metadata.log.dir`, or else the first of `log.dirs`.
+    #[must_use]
+    pub fn metadata_log_dir(&self) -> &Path {
+        match self.inner.settings.metadata_log_dir.as_deref() {
+            None | Some("") => &self.log_dirs()[0],
+            Some(dir) => Path::new(dir),
+        }
     }
 
     /// `cores.cpus`: the CPU of each core, in order. Empty if threads are not pinned.

@@ -45,7 +45,11 @@ keys! {
         "broker.rack" broker_rack: OptText, fixed, example("rack-1"),
             "Rack or availability zone of this node.";
         "log.dirs" log_dirs: List = "./data", checked(log_dirs, LOG_DIRS), fixed,
-            "Directories that hold the data; partitions are spread over them. The first also holds the cluster's metadata.";
+            "Directories that hold the data; partitions are spread over them.";
+        "metadata.log.dir" metadata_log_dir: OptText, checked(metadata_log_dir, "a directory"), fixed,
+            example("./data"),
+            "Directory that holds the cluster's metadata. If not set, the first of `log.dirs` \
+             holds it.";
         "cordoned.log.dirs" cordoned_log_dirs: List = "",
             checked(crate::cordon::check_value, "entries of `log.dirs`, or `*` for all"), per_broker,
             "Log directories that get no new replicas. A broker whose directories are all \
@@ -694,6 +698,14 @@ fn log_dirs(value: &Value) -> Result<(), Problem> {
              full path (./{dir} if that is its name)"
         ))),
         None => Ok(()),
+    }
+}
+
+/// An empty value is the same as none.
+fn metadata_log_dir(value: &Value) -> Result<(), Problem> {
+    match value {
+        Value::Text(dir) if !dir.is_empty() => log_dirs(&Value::List(vec![dir.clone()])),
+        _ => Ok(()),
     }
 }
 

@@ -226,5 +226,4 @@ pub(crate) const RULES: &[Rule] = &[
             "sasl.server.callback.handler.class",
         ],
     ),
-    refused("the first of log.dirs holds the metadata log", &["metadata.log.dir"]),
 ];

@@ -144,8 +144,8 @@ fn rows_agree_with_kafka() {
 
 #[test]
 fn what_a_refused_key_says_by_default_is_known() {
-    assert!(foreign::is_default("metadata.log.dir", " "));
-    assert!(!foreign::is_default("metadata.log.dir", "/a"));
+    assert!(foreign::is_default("security.providers", " "));
+    assert!(!foreign::is_default("security.providers", "a.B"));
     assert!(foreign::is_default("remote.log.storage.system.enable", "False"));
     assert!(foreign::is_default("alter.config.policy.class.name", ""));
     assert!(!foreign::is_default("zookeeper.connect", ""));
