@@ -216,15 +216,16 @@ fn is_own(
     let is_bound = |listener: &Listener| {
         listener.port == *port && (listener.is_wildcard() || may_be_same(&listener.host, host))
     };
-    let is_loopback = listener::is_loopback(host) && (own.is_empty() || own.iter().any(is_bound));
+    if listener::is_loopback(host) {
+        return own.is_empty() || own.iter().any(is_bound);
+    }
     let is_named = |address: &str| {
         let host_port = address.split_once("://").map_or(address, |(_, host_port)| host_port);
         listener::parse_host_port(host_port).is_ok_and(|(own, _)| own.eq_ignore_ascii_case(host))
     };
     let mut named = settings.listeners.iter().chain(&settings.advertised_listeners);
     port_is_own
-        && (is_loopback
-            || named.any(|address| is_named(address))
+        && (named.any(|address| is_named(address))
             || machine.get().is_some_and(|name| {
                 let short = name.split('.').next().unwrap_or(name);
                 name.eq_ignore_ascii_case(host) || short.eq_ignore_ascii_case(host)
@@ -318,6 +319,13 @@ mod tests {
         for other in ["127.0.0.12:9093", "127.0.0.11:9093,127.0.0.13:9093", "localhost:9093"] {
             assert!(!is_only(other), "{other}");
         }
+    }
+
+    #[test]
+    fn the_loopback_address_for_clients_is_not_the_controllers() {
+        let own = "listeners=PLAINTEXT://127.0.0.1:9192,CONTROLLER://127.0.0.2:9093";
+        let servers = "controller.quorum.bootstrap.servers=127.0.0.1:9093";
+        assert!(!load(&[own, BOTH[1], servers]).expect("valid").is_only_controller());
     }
 
     #[test]
