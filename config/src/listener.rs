@@ -439,6 +439,7 @@ fn read_advertised(
     }
     let advertise = |listener: &Listener| {
         let (host, port) = match addresses.iter().find(|address| address.name == listener.name) {
+            Some(address) if address.host.is_empty() => (machine.get().unwrap_or(""), address.port),
             Some(address) => (&*address.host, address.port),
             None if addresses.is_empty() => {
                 // As in Kafka, an empty host means this machine's name, and an explicit wildcard is
