@@ -85,7 +85,9 @@ fn holder(text: &str) -> Result<Holder> {
         match parts.last_mut() {
             // This part continues the previous one: a user name that is a certificate subject contains commas
             // itself.
-            Some(last) if head.contains('=') => *last = format!("{last},{part}"),
+            Some(last) if head.contains('=') || last.ends_with('\\') => {
+                *last = format!("{last},{part}")
+            }
             _ => parts.push(part.to_owned()),
         }
     }
@@ -98,7 +100,10 @@ fn holder(text: &str) -> Result<Holder> {
         };
         Ok((kind.to_owned(), (name != "*").then(|| name.to_owned())))
     });
-    parts.collect()
+    let count = parts.len();
+    let holder: Holder = parts.collect::<Result<_>>()?;
+    ensure!(holder.len() == count, "{text} names two of one kind; give each a command of its own");
+    Ok(holder)
 }
 
 fn told(holder: &Holder) -> String {
@@ -151,12 +156,14 @@ mod tests {
     fn users_are_taken_as_kafka_writes_them() {
         let read = |text| with_user(holder(text)?, principal::checked_user).map(|it| told(&it));
         for (text, expected) in [
+            (r"user:CN=anna,O=Shop\, Inc.", r"user:CN=anna,O=Shop\, Inc."),
             ("User:anna", "user:anna"),
             ("user:User:anna", "user:anna"),
             ("user:CN=anna,OU=Dev,client:shop", "user:CN=anna,OU=Dev,client:shop"),
         ] {
             assert_eq!(read(text).expect(text), expected);
         }
+        assert!(read("user:anna,user:ben").is_err());
         assert!(read("user:CN=anna, OU=Dev").is_err());
     }
 }
