@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::error::ConfigError;
-use crate::keys;
+use crate::keys::{self, foreign};
 use crate::table::{Key, Kind};
 
 /// `AlterConfigOp.OpType`.
@@ -117,14 +117,20 @@ fn list(
         // are a list.
         Resource::Group | Resource::Subscription => None,
     };
-    if key.is_none() && resource == Resource::Broker {
+    let foreign = foreign::type_of(name).filter(|_| resource == Resource::Broker);
+    let kind = key.map(|key| key.kind).or(foreign);
+    if kind.is_none() && resource == Resource::Broker {
         let hint = keys::hint(name, keys::broker_keys());
         return Err(ConfigError::UnknownBrokerKey { key: name.to_owned(), hint });
     }
-    let Some(key) = key.filter(|key| key.kind == Kind::List) else {
+    if kind != Some(Kind::List) {
         return Err(ConfigError::NotAList { key: name.to_owned(), op });
+    }
+    let default = || match key {
+        Some(key) => key.default_value().text(),
+        None => foreign::default_of(name).map(str::to_owned),
     };
-    let text = current.get(name).cloned().or_else(|| key.default_value().text());
+    let text = current.get(name).cloned().or_else(default);
     let parts = text.as_deref().map(split).into_iter().flatten();
     Ok(parts.filter(|part| !part.is_empty()).collect())
 }

@@ -1,11 +1,16 @@
 //! The security settings in Kafka's client properties, used to connect to brokers.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
+use crate::error::Origin;
+use crate::file::Entry;
 use crate::jaas::{self, Mistake};
+use crate::jaas_file::JaasFile;
 use crate::logins::{MechanismKind, Secret};
 use crate::oauth;
+use crate::providers::{Providers, Variables};
 use crate::secret::redact;
 use crate::tls::StoreAt;
 
@@ -44,6 +49,41 @@ pub struct ClientLogin {
     pub token: Option<PathBuf>,
     /// With SCRAM: `user` and `password` are those of a delegation token.
     pub is_delegated: bool,
+}
+
+/// Adds what a client's properties refer to: the values of config providers, and the section
+/// `KafkaClient` of the JAAS file in `KAFKA_OPTS`. The providers' own keys are removed.
+///
+/// # Errors
+/// A message that names the property or the file, and contains no secrets.
+pub fn resolve(properties: &mut BTreeMap<String, String>) -> Result<(), String> {
+    let variables = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    resolve_with(properties, &variables.collect())
+}
+
+fn resolve_with(
+    properties: &mut BTreeMap<String, String>,
+    variables: &Variables,
+) -> Result<(), String> {
+    let declared = properties.extract_if(.., |key, _| key.starts_with("config.providers"));
+    let declared: Vec<_> =
+        declared.map(|(key, it)| Ok(Entry::new(key, it, Origin::Default))).collect();
+    let providers = Providers::declared_in(&declared).map_err(|error| error.message)?;
+    for (key, value) in properties.iter_mut() {
+        *value =
+            providers.resolve(value, variables).map_err(|why| format!("{}: {why}", redact(key)))?;
+    }
+    let get = |key: &str| properties.get(key).map_or("", |value| value.trim());
+    if get("security.protocol").to_ascii_uppercase().starts_with("SASL_")
+        && get(JAAS).is_empty()
+        && let Ok(kind) = mechanism(get("sasl.mechanism"))
+        && kind != MechanismKind::OAuthBearer
+        && let Some(file) = JaasFile::named_in(variables)
+    {
+        properties.insert(JAAS.to_owned(), file.client_line(kind, variables)?);
+    }
+    Ok(())
 }
 
 /// Reads the security properties. `get` returns the trimmed value of a property.
@@ -151,7 +191,7 @@ pub fn mechanism(name: &str) -> Result<MechanismKind, String> {
 pub(crate) fn from_jaas(mechanism: MechanismKind, line: &str) -> Result<ClientLogin, Mistake> {
     let module = jaas::parse(line)?;
     let options = &module.of_class(module_of(mechanism))?.options;
-    let is_delegated = options.get("tokenauth").is_some_and(|it| it == "true");
+    let is_delegated = options.get("tokenauth").is_some_and(|it| it.eq_ignore_ascii_case("true"));
     let option = |key: &'static str| {
         let value = options.get(key).filter(|value| !value.is_empty());
         value.cloned().ok_or(Mistake::MissingOption(key))
@@ -238,5 +278,30 @@ mod tests {
             let error = of(&text).expect_err(&text);
             assert!(error.contains(why) && !error.contains("secret"), "{error}");
         }
+    }
+
+    #[test]
+    fn a_password_comes_from_a_provider_or_else_from_the_jaas_file() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let module = format!("{} required username=a password=", module_of(MechanismKind::Plain));
+        let options = format!("-Djava.security.auth.login.config={}", file.path().display());
+        let variables = [("KAFKA_OPTS".into(), options), ("WORD".into(), "provided".into())].into();
+        let password = |section: &str, more: &str| {
+            std::fs::write(&file, format!("{section} {{ {module}filed; }};")).expect("writable");
+            let text = format!("security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\n{more}");
+            let pairs = crate::properties::parse(text.as_bytes()).expect("properties");
+            let mut pairs = pairs.into_iter().map(|it| (it.key, it.value)).collect();
+            resolve_with(&mut pairs, &variables)?;
+            read(|key| pairs.remove(key))
+                .map(|it| it.login.expect("SASL").password.reveal().to_owned())
+        };
+        assert_eq!(password("KafkaClient", "").as_deref(), Ok("filed"));
+        let provided = format!(
+            "config.providers=env\n{JAAS}={module}${{env:WORD}};\n\
+             config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider"
+        );
+        assert_eq!(password("KafkaClient", &provided).as_deref(), Ok("provided"));
+        let error = password("KafkaServer", "").expect_err("no section");
+        assert!(error.contains("has no section KafkaClient"), "{error}");
     }
 }

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use crate::dynamic;
 use crate::group;
 use crate::keys;
 use crate::layer::{Found, Source};
@@ -63,7 +64,7 @@ impl Config {
             read_only: false,
             ..self.describe(key)
         });
-        all.chain(of_listeners).collect()
+        all.chain(of_listeners).chain(dynamic::describe(self.layers().inert.iter().rev())).collect()
     }
 
     /// The cluster-wide defaults, which DescribeConfigs returns for the broker with the empty name.
@@ -77,7 +78,9 @@ impl Config {
             described.value = described.synonyms.first().and_then(|set| set.value.clone());
             described
         };
-        keys::broker_keys().filter(set).map(cluster).collect()
+        let inert =
+            self.layers().inert.iter().filter(|it| it.source == Source::DynamicDefaultBroker);
+        keys::broker_keys().filter(set).map(cluster).chain(dynamic::describe(inert)).collect()
     }
 
     /// Every key of a topic with these overrides.
@@ -90,7 +93,8 @@ impl Config {
             }
             described
         };
-        keys::topic_keys().map(topic).collect()
+        let unlisted = keys::topic::UNLISTED.iter().filter(|key| overrides.contains_key(key.name));
+        keys::topic::TOPIC.iter().chain(unlisted).map(topic).collect()
     }
 
     /// Every key of a group with these overrides.

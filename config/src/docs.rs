@@ -265,11 +265,8 @@ from the following sources, where later ones override earlier ones:
 2. the file of `--config FILE`: TOML ([odradek.toml](../../../config/odradek.toml) holds every key) or, where its name
    ends in `.properties`, Kafka's `server.properties` as it is,
 3. environment variables, named as for Apache Kafka's container image: `KAFKA_LOG_RETENTION_HOURS=48`
-   is `log.retention.hours=48` (`_` for a dot, `__` for an underscore, `___` for a dash). Others, such
-   as `KAFKA_HEAP_OPTS`, change nothing and are listed in the log. If a variable sets a key, `CLUSTER_ID` is also read, as `cluster.id`. If
-   only `KAFKA_ADVERTISED_LISTENERS` is set, the broker listens on the advertised ports on all addresses. The names of Bitnami's
-   image also work, unless Apache Kafka's name sets the same key: `KAFKA_CFG_…`, `KAFKA_KRAFT_CLUSTER_ID`,
-   `KAFKA_TLS_CLIENT_AUTH` and `KAFKA_TLS_<LISTENER>_CLIENT_AUTH`,
+   is `log.retention.hours=48` (`_` for a dot, `__` for an underscore, `___` for a dash). The variables of
+   Confluent's and Bitnami's images [work too](../configure.md#variables-of-container-images),
 4. `--data`, `--listen` and `--set KEY=VALUE`,
 5. dynamic configs for all brokers
    (`kafka-configs --entity-type brokers --entity-default --alter …`),
@@ -314,7 +311,7 @@ const IDLE: &str = "
 ## Kafka keys that are accepted at startup
 
 These keys are accepted so that a `server.properties` works unchanged. Except for aliases, they have no effect. A `*`
-matches any suffix.
+matches any suffix. AlterConfigs accepts those that Kafka can update while it runs, except secrets.
 
 | keys | why |
 |---|---|
@@ -324,6 +321,7 @@ const REFUSED: &str = "
 ## Kafka keys that are rejected
 
 These keys request features that Odradek does not have. Kafka's default value is accepted, because it requests nothing.
+So are Kafka's standard security classes, and `zookeeper.connect` beside `process.roles`.
 
 | keys | why |
 |---|---|

@@ -1,4 +1,4 @@
-//! Environment variables as Apache Kafka's container image reads them.
+//! Environment variables as the container images of Apache, Confluent and Bitnami read them.
 //!
 //! ```text
 //! KAFKA_LOG_RETENTION_HOURS=48                log.retention.hours     _ is a dot
@@ -7,27 +7,138 @@
 //! KAFKA_CFG_NODE_ID=1                         node.id, as Bitnami's image names it
 //! ```
 //!
-//! Variables that match no key are ignored, such as `KAFKA_HEAP_OPTS`, or `KAFKA_PORT`, which
-//! Kubernetes sets in every container if a service is named `kafka`.
+//! The images write these values into a properties file, so they have that file's escapes. Other
+//! variables name secrets or users, which [`Target`] adds once the listeners are known.
 
-use crate::keys::foreign;
+mod bitnami;
+mod bitnami_users;
+#[cfg(test)]
+mod image_tests;
+pub(crate) mod jvm;
+mod secrets;
+mod target;
+
+use std::path::Path;
+
+pub(crate) use target::Target;
+
+use crate::choice::LogLevel;
+use crate::error::{LoadError, Origin};
+use crate::file::Entry;
+use crate::keys::foreign::{self, Effect};
+use crate::node::Notes;
+use crate::providers::Variables;
+use crate::{properties, text};
+
+/// Returns the entries that the variables set, and notes the variables that have no effect.
+pub(crate) fn read(variables: &mut Variables, notes: &mut Notes) -> Vec<Result<Entry, LoadError>> {
+    if let Err(error) = bitnami::prepare(variables) {
+        return vec![Err(error)];
+    }
+    let (settings, strangers) = settings(variables.clone());
+    // Translated variables come first, so that a variable with the key's own name wins.
+    let mut all = Vec::new();
+    for variable in strangers {
+        if let Some((key, value)) = translate(&variable, &variables[&variable]) {
+            all.push(Setting { variable, key: key.to_owned(), value });
+        } else {
+            let why = why_unused(&variable);
+            notes.idle.insert(variable, why);
+        }
+    }
+    let entry = |Setting { variable, key, value }| {
+        let entry = Entry::new(key, unescaped(&variable, &value)?, Origin::Environment(variable));
+        Ok(Entry { is_multibyte: !value.is_ascii(), ..entry })
+    };
+    all.into_iter().chain(settings).map(entry).collect()
+}
+
+/// The key and value for a variable whose value has another form here.
+fn translate(variable: &str, value: &str) -> Option<(&'static str, String)> {
+    match variable {
+        "KAFKA_LOG4J_ROOT_LOGLEVEL" => {
+            let level = value.trim().to_ascii_lowercase();
+            let level = if level == "fatal" || level == "off" { "error".to_owned() } else { level };
+            LogLevel::NAMES.contains(&&*level).then_some(("log.level", level))
+        }
+        // Each is `ID@HOST:PORT:DIRECTORY`.
+        "KAFKA_INITIAL_CONTROLLERS" if !value.is_empty() => {
+            let voters = value.split(',').map(|it| it.rsplit_once(':').map_or(it, |it| it.0));
+            Some(("controller.quorum.voters", voters.collect::<Vec<_>>().join(",")))
+        }
+        _ => None,
+    }
+}
+
+/// Why a variable that names no key has no effect. [`Target`] withdraws this for those that it uses.
+fn why_unused(variable: &str) -> &'static str {
+    let name = dotted_name(variable).unwrap_or_default();
+    let is_of_tls =
+        bitnami::OF_TLS.contains(&variable) || secrets::VARIABLES.iter().any(|it| it.0 == variable);
+    if is_of_tls || bitnami_users::VARIABLES.contains(&variable) {
+        "no listener of this node uses them"
+    } else if name.ends_with("opts") || name.contains("log4j") || name.starts_with("jmx.") {
+        "there is no JVM; see cores.memory.bytes, log.level and odradek.admin.listener"
+    } else if name.starts_with("zookeeper.") {
+        foreign::NO_ZOOKEEPER
+    } else {
+        let rule = foreign::rule(&name).filter(|rule| rule.effect == Effect::None);
+        rule.map_or("they match no Kafka config key", |rule| rule.why)
+    }
+}
+
+/// Whether Kubernetes has set this variable, as it does in every container for each service whose
+/// name begins with `kafka`.
+fn is_service_link(variable: &str, value: &str) -> bool {
+    let of_port = variable.rsplit_once("_PORT_").map_or("", |(_, rest)| rest);
+    variable.ends_with("_SERVICE_HOST")
+        || variable.contains("_SERVICE_PORT")
+        || variable.ends_with("_PORT") && value.contains("://")
+        || matches!(of_port.split('_').nth(1), Some("TCP" | "UDP" | "SCTP"))
+}
+
+fn unescaped(variable: &str, value: &str) -> Result<String, LoadError> {
+    properties::value(value).map_err(|why| error_of(variable, why.to_string()))
+}
+
+/// The content of a file that a variable names, without the line end.
+fn read_secret(variable: &str, path: &Path) -> Result<String, LoadError> {
+    let bytes = std::fs::read(path).map_err(|error| {
+        // People put the password itself into these variables.
+        let place = match variable.ends_with("_CREDENTIALS") {
+            true => "the file that it names in /etc/kafka/secrets".into(),
+            false => path.to_string_lossy(),
+        };
+        error_of(
+            variable,
+            format!("cannot read {place}: {error}; mount that file, readable by this user"),
+        )
+    })?;
+    Ok(text::decode_or_latin1(&bytes).trim_end_matches(['\r', '\n']).to_owned())
+}
+
+pub(crate) fn error_of(variable: &str, message: String) -> LoadError {
+    LoadError { origin: Origin::Environment(variable.to_owned()), message }
+}
 
 /// One key that a variable sets.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Setting {
-    pub(crate) variable: String,
-    pub(crate) key: String,
-    pub(crate) value: String,
+struct Setting {
+    variable: String,
+    key: String,
+    value: String,
 }
 
 /// Returns the settings from the variables, and the `KAFKA_` variables that match no key. Both are
 /// sorted by name, except that Bitnami's variables come first, so that the name from Kafka's own
 /// image wins if both are set.
-pub(crate) fn settings(
-    variables: impl IntoIterator<Item = (String, String)>,
-) -> (Vec<Setting>, Vec<String>) {
+fn settings(variables: impl IntoIterator<Item = (String, String)>) -> (Vec<Setting>, Vec<String>) {
     let (mut settings, mut strangers, mut cluster) = (Vec::new(), Vec::new(), None);
     for (variable, value) in variables {
+        if is_service_link(&variable, &value) || value.is_empty() && OPTIONAL.contains(&&*variable)
+        {
+            continue;
+        }
         match key(&variable) {
             Some(key) => settings.push(Setting { variable, key, value }),
             None if variable == "CLUSTER_ID" => {
@@ -48,15 +159,19 @@ pub(crate) fn settings(
 /// The key that a variable sets. Odradek's own keys match only if their names are unambiguous:
 /// `KAFKA_LOG_LEVEL`, for example, is often meant for a client.
 fn key(variable: &str) -> Option<String> {
-    let name =
-        bitnami_name(variable).or_else(|| variable.strip_prefix(PREFIX).map(str::to_owned))?;
-    let name = name.to_ascii_lowercase().replace('_', ".");
-    let name = name.replace("...", "-").replace("..", "_");
+    let name = dotted_name(variable)?;
     let is_ours =
         name == "cluster.id" || name.starts_with("odradek.") || name.starts_with("cores.");
     // These two keys belong to Kafka's authorizer, so they are not in Kafka's table of broker keys.
     let is_ours = is_ours || name == "super.users" || name == "allow.everyone.if.no.acl.found";
     (is_ours || foreign::is_kafkas(&name)).then_some(name)
+}
+
+fn dotted_name(variable: &str) -> Option<String> {
+    let name =
+        bitnami_name(variable).or_else(|| variable.strip_prefix(PREFIX).map(str::to_owned))?;
+    let name = name.to_ascii_lowercase().replace('_', ".");
+    Some(name.replace("...", "-").replace("..", "_"))
 }
 
 /// Translates a Bitnami variable to its name in Kafka's image, without the `KAFKA_` prefix.
@@ -73,6 +188,15 @@ fn bitnami_name(variable: &str) -> Option<String> {
 }
 
 const PREFIX: &str = "KAFKA_";
+/// The variables that the images treat as not set if they are empty.
+const OPTIONAL: [&str; 6] = [
+    "CLUSTER_ID",
+    "KAFKA_CLUSTER_ID",
+    "KAFKA_KRAFT_CLUSTER_ID",
+    "KAFKA_LISTENERS",
+    "KAFKA_LOG_DIRS",
+    "KAFKA_TLS_CLIENT_AUTH",
+];
 
 /// Derives `listeners` when only `advertised.listeners` is set. As in Kafka's image, the container
 /// listens on all its addresses, on the advertised ports.

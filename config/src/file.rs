@@ -10,7 +10,7 @@ use toml::de::{DeTable, DeValue};
 
 use crate::error::{LoadError, Origin};
 use crate::keys::foreign::{self, Effect};
-use crate::{properties, secret, text};
+use crate::{file_kind, properties, secret, text};
 
 /// One `key = value` of a file, the value as Kafka would write it.
 #[derive(Debug, PartialEq)]
@@ -20,13 +20,15 @@ pub(crate) struct Entry {
     pub(crate) origin: Origin,
     /// See [`properties::Property::may_continue_secret`].
     pub(crate) may_continue_secret: bool,
+    /// See [`properties::Property::is_multibyte`].
+    pub(crate) is_multibyte: bool,
 }
 
 impl Entry {
     /// Creates an entry from a source in which a value cannot spill into the next line, so the entry cannot
     /// be the rest of a secret.
     pub(crate) fn new(key: String, value: String, origin: Origin) -> Self {
-        Self { key, value, origin, may_continue_secret: false }
+        Self { key, value, origin, may_continue_secret: false, is_multibyte: false }
     }
 }
 
@@ -35,6 +37,7 @@ pub(crate) fn read(path: &Path, bytes: &[u8]) -> Result<Vec<Entry>, Vec<LoadErro
     let fail = |line: usize, message: String| {
         vec![LoadError { origin: Origin::File { path: path.to_owned(), line }, message }]
     };
+    file_kind::check_settings(path, bytes).map_err(|error| fail(error.line, error.to_string()))?;
     let entries = if is_properties(path) {
         let found =
             properties::parse(bytes).map_err(|error| fail(error.line, error.to_string()))?;
@@ -54,10 +57,14 @@ pub(crate) fn read(path: &Path, bytes: &[u8]) -> Result<Vec<Entry>, Vec<LoadErro
             value: it.value,
             origin: Origin::File { path: path.to_owned(), line: it.line },
             may_continue_secret: it.may_continue_secret,
+            is_multibyte: it.is_multibyte,
         };
         found.into_iter().map(entry).collect()
     } else {
-        let text = text::decode(bytes).map_err(|error| fail(error.line, error.to_string()))?;
+        let text = text::decode(bytes).map_err(|error| {
+            let command = format!("iconv -f WINDOWS-1252 -t UTF-8 {}", path.display());
+            fail(error.line, format!("{error}, or convert it with `{command}`"))
+        })?;
         toml(path, &text)?
     };
     match one_key_two_values(&entries) {
@@ -74,7 +81,8 @@ fn is_properties(path: &Path) -> bool {
 fn one_key_two_values(entries: &[Entry]) -> Option<LoadError> {
     entries.iter().find_map(|entry| {
         let Effect::StandsFor(key) = foreign::rule(&entry.key)?.effect else { return None };
-        let other = entries.iter().find(|it| it.key == key && it.value != entry.value)?;
+        let other =
+            entries.iter().find(|it| it.key == key && it.value.trim() != entry.value.trim())?;
         let message = format!(
             "{}: this is another name of {key}, which is {} in the same file; leave one out",
             secret::setting(&entry.key, &entry.value),
@@ -238,7 +246,11 @@ mod tests {
         let said = refused("kafka.conf", b"process.roles=broker,controller\n");
         assert!(said.starts_with("kafka.conf:1: ") && said.contains(".properties"), "{said}");
         let said = refused("o.toml", b"\n# f\xfcr\n");
-        assert_eq!(said, "o.toml:2: this is not UTF-8; save the file as UTF-8");
+        assert_eq!(
+            said,
+            "o.toml:2: this is not UTF-8; save the file as UTF-8, or convert it with \
+             `iconv -f WINDOWS-1252 -t UTF-8 o.toml`"
+        );
         let said = refused("a.properties", b"a=1\nlog.dirs=/data # disk 1\n");
         assert!(said.starts_with("a.properties:2: log.dirs = /data # disk 1: a comment"), "{said}");
         assert!(super::read(Path::new("a.properties"), b"log.dirs=/data \\# 1\n").is_ok());

@@ -4,9 +4,9 @@
 //! org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" user_alice='…';
 //! ```
 //!
-//! A line consists of a module, a flag, options and a semicolon. Values with characters other than
-//! letters, digits and `_-.$` are quoted. Inside quotes a backslash escapes the next character, and
-//! `\n` and the like have their usual meaning. `//`, `/*` and a lone `/` begin comments.
+//! A line consists of a module, a flag, options and a semicolon. Words, escapes and comments are those
+//! of Java's `StreamTokenizer`: values with ASCII punctuation other than `_-.$*` are quoted, quotes
+//! may hold C's escapes such as `\b` and `\101`, and `//`, `/*` and a lone `/` begin comments.
 //!
 //! After a typo any word could be a password, so a [`Mistake`] holds a position and no text from
 //! the line.
@@ -55,6 +55,10 @@ pub(crate) struct LoginModule {
 }
 
 impl LoginModule {
+    pub(crate) fn new(class: &str, options: BTreeMap<String, String>) -> Self {
+        Self { class: class.to_owned(), options }
+    }
+
     /// The module, if it is of this class.
     pub(crate) fn of_class(&self, expected: &'static str) -> Result<&Self, Mistake> {
         if self.class == expected { Ok(self) } else { Err(Mistake::OtherModule { expected }) }
@@ -74,7 +78,7 @@ impl LoginModule {
 /// Reads one module.
 pub(crate) fn parse(text: &str) -> Result<LoginModule, Mistake> {
     read(text, |tokens| {
-        let Some(Token::Word(class)) = tokens.next()? else {
+        let Some(Token::Word(class) | Token::Quoted(class)) = tokens.next()? else {
             return Err("a JAAS line begins with the name of a login module");
         };
         let module = module(class, tokens)?;
@@ -96,6 +100,9 @@ pub(crate) fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<LoginModule>
                 Some(Token::Word(name) | Token::Quoted(name)) => name,
                 Some(Token::Mark(_)) => return Err("the name of a section is expected"),
             };
+            if sections.contains_key(&name) {
+                return Err("an earlier section has the same name; merge the two");
+            }
             if tokens.next()? != Some(Token::Mark('{')) {
                 return Err("a section begins with its name and a brace, as in KafkaServer {");
             }
@@ -126,7 +133,7 @@ fn section(tokens: &mut Tokens<'_>) -> Result<Vec<LoginModule>, &'static str> {
     loop {
         match tokens.next()? {
             Some(Token::Mark('}')) => return Ok(modules),
-            Some(Token::Word(class)) => modules.push(module(class, tokens)?),
+            Some(Token::Word(class) | Token::Quoted(class)) => modules.push(module(class, tokens)?),
             _ => return Err("a login module or the closing brace is missing"),
         }
     }
@@ -179,7 +186,19 @@ impl Tokens<'_> {
             self.last = self.rest.clone();
             match self.rest.next() {
                 None => return Ok(None),
-                Some(letter) if letter.is_whitespace() => {}
+                Some(letter) if letter <= ' ' || letter.is_whitespace() => {}
+                // Java would make them part of the password.
+                Some('\u{2018}'..='\u{201f}') => {
+                    return Err("replace this typographic quote with \"");
+                }
+                Some('#') => {
+                    return Err("a comment begins with //, and a value with # needs quotes");
+                }
+                Some('\\') => {
+                    return Err(
+                        "only a properties file continues a line with a backslash; remove it",
+                    );
+                }
                 Some('/') => self.skip_comment(),
                 Some(quote @ ('"' | '\'')) => return self.quoted(quote).map(Some),
                 Some(letter) if is_word(letter) => {
@@ -207,6 +226,14 @@ impl Tokens<'_> {
         while self.rest.next_if(|letter| !matches!(letter, '\n' | '\r')).is_some() {}
     }
 
+    /// Reads the rest of an octal escape, which has as many digits as fit into a byte.
+    fn octal(&mut self, first: char) -> char {
+        let more = std::iter::from_fn(|| self.rest.next_if(|digit| digit.is_digit(8)));
+        let digits = std::iter::once(first).chain(more.take(if first <= '3' { 2 } else { 1 }));
+        let code = digits.filter_map(|digit| digit.to_digit(8)).fold(0, |code, it| code * 8 + it);
+        char::from_u32(code).expect("at most 255")
+    }
+
     fn quoted(&mut self, quote: char) -> Result<Token, &'static str> {
         let mut text = String::new();
         while let Some(letter) = self.rest.next() {
@@ -214,6 +241,11 @@ impl Tokens<'_> {
                 letter if letter == quote => return Ok(Token::Quoted(text)),
                 '\n' | '\r' => break,
                 '\\' => match self.rest.next() {
+                    Some(first @ '0'..='7') => self.octal(first),
+                    Some('a') => '\u{7}',
+                    Some('b') => '\u{8}',
+                    Some('f') => '\u{c}',
+                    Some('v') => '\u{b}',
                     Some('n') => '\n',
                     Some('t') => '\t',
                     Some('r') => '\r',
@@ -229,7 +261,9 @@ impl Tokens<'_> {
 }
 
 fn is_word(letter: char) -> bool {
-    letter.is_alphanumeric() || matches!(letter, '_' | '-' | '.' | '$')
+    letter.is_alphanumeric()
+        || matches!(letter, '_' | '-' | '.' | '$' | '*')
+        || letter > '\u{a0}' && !letter.is_whitespace()
 }
 
 #[cfg(test)]
@@ -250,6 +284,8 @@ mod tests {
             (r#"a="1" a="2""#, "a", "2"),
             (r#"a="\\ \" \n \w""#, "a", "\\ \" \n w"),
             ("a=b-c_d.e$ // \"\n", "a", "b-c_d.e$"),
+            (r#"a="\a\b\f\v\101\477\08\u0041""#, "a", "\x07\x08\x0c\x0bA'7\x008u0041"),
+            ("a=b*c\u{20ac}\u{1}", "a", "b*c\u{20ac}"),
             ("/* x=y; */ a=b", "a", "b"),
             ("a=\"//no\"", "a", "//no"),
         ] {
@@ -269,6 +305,8 @@ mod tests {
             ("a.B required a secret;", "at character 16: the option before this has no value"),
             ("a.B required password=0\"secret\";", "at character 32: the option before"),
             ("a.B required\n  a=b@secret;", "line 2, character 6: an option is expected"),
+            ("a.B required a=\u{201c}secret\u{201d};", "typographic quote"),
+            ("a.B required # secret\n;", "a comment begins with //"),
             ("secret;", "must follow the module"),
             ("a.B required a=;", "the value needs quotes"),
             ("a.B required a=b; c.D required;", "only one"),

@@ -3,69 +3,125 @@
 //! A listener uses the section `<listener>.KafkaServer`, or else `KafkaServer`. As in Kafka, a
 //! `sasl.jaas.config` for the listener and mechanism takes precedence over the file.
 
-use std::fs;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::{fmt, fs};
 
 use crate::client::module_of;
-use crate::error::{LoadError, Origin};
-use crate::listener::Listener;
-use crate::logins::{JAAS, MechanismKind, PerListenerSettings};
-use crate::{jaas, text};
+use crate::environment::{Target, error_of, jvm};
+use crate::error::LoadError;
+use crate::jaas::{self, LoginModule};
+use crate::logins::{JAAS, MechanismKind};
+use crate::providers::Variables;
+use crate::{file_kind, text};
 
-/// The environment variable with the JVM's options.
-pub(crate) const VARIABLE: &str = "KAFKA_OPTS";
-/// The reason logged for ignoring the variable when the node starts without the JAAS file.
-pub(crate) const UNREAD: &str = "the JAAS file that it names cannot be read";
+/// Where a JAAS file is.
+pub(crate) struct JaasFile {
+    /// The variable that names it.
+    pub(crate) variable: &'static str,
+    pub(crate) path: PathBuf,
+}
 
-/// The path of the JAAS file in the JVM options.
-pub(crate) fn path_in(options: &str) -> Option<String> {
-    let mut options = options.split_whitespace().rev();
-    let path = options.find_map(|it| it.strip_prefix("-Djava.security.auth.login.config="))?;
-    // Accept `==FILE` too: in Java, a second `=` means that no other JAAS file is read.
-    let path = path.trim_start_matches('=');
-    Some(path.strip_prefix("file:").unwrap_or(path).to_owned())
+impl fmt::Display for JaasFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "JAAS file {}", self.path.display())
+    }
+}
+
+impl JaasFile {
+    /// The file in the JVM's options.
+    pub(crate) fn named_in(variables: &Variables) -> Option<Self> {
+        let (variable, path) = jvm::property(variables, "java.security.auth.login.config")?;
+        // Accept `==FILE` too: in Java, a second `=` means that no other JAAS file is read.
+        let (path, _) = jvm::expand(path.trim_start_matches('='), variables);
+        Some(Self { variable, path: path.strip_prefix("file:").unwrap_or(&path).into() })
+    }
+
+    /// The value of `sasl.jaas.config` that the section `KafkaClient` gives.
+    pub(crate) fn client_line(
+        &self,
+        kind: MechanismKind,
+        variables: &Variables,
+    ) -> Result<String, String> {
+        let bytes = fs::read(&self.path).map_err(|error| format!("{self}: {error}"))?;
+        let sections = self.parse(&bytes)?;
+        match sections.get(CLIENT).and_then(|section| merged(section, kind, variables)) {
+            Some((module, true)) => Ok(module.line()),
+            Some((_, false)) => Err(format!("{self}: {UNSET}")),
+            None => Err(format!("{self} has no section {CLIENT} with {}", module_of(kind))),
+        }
+    }
+
+    fn parse(&self, bytes: &[u8]) -> Result<BTreeMap<String, Vec<LoginModule>>, String> {
+        let checked = file_kind::check_jaas(&self.path, bytes);
+        checked.map_err(|other| format!("{self}: line {}: {other}", other.line))?;
+        let sections = jaas::parse_file(&text::decode_or_latin1(bytes));
+        sections.map_err(|mistake| format!("{self}: {mistake}"))
+    }
+}
+
+/// All modules of a mechanism as one, and whether every `${name}` in it was replaced. As in Kafka,
+/// the first module that has an option decides.
+fn merged(
+    section: &[LoginModule],
+    kind: MechanismKind,
+    variables: &Variables,
+) -> Option<(LoginModule, bool)> {
+    let class = module_of(kind);
+    let modules: Vec<_> = section.iter().filter_map(|module| module.of_class(class).ok()).collect();
+    let (mut options, mut is_complete) = (BTreeMap::new(), true);
+    for (key, value) in modules.iter().rev().flat_map(|module| &module.options) {
+        let (value, is_expanded) = jvm::expand(value, variables);
+        is_complete &= is_expanded;
+        options.insert(key.clone(), value);
+    }
+    (!modules.is_empty()).then(|| (LoginModule::new(class, options), is_complete))
 }
 
 /// Gives each SASL listener the login modules of its section. Without a SASL listener the file is
-/// not read. If the file cannot be read, returns the reason instead of failing, because the node
-/// may not need the file.
-pub(crate) fn apply<'a>(
-    path: Option<&str>,
-    listeners: impl Iterator<Item = &'a Listener>,
-    of_listeners: &mut PerListenerSettings,
-) -> Result<Option<String>, LoadError> {
-    let Some(path) = path else { return Ok(None) };
-    let origin = Origin::Environment(VARIABLE.to_owned());
-    let fail = |why: String| LoadError {
-        origin: origin.clone(),
-        message: format!("JAAS file {path}: {why}"),
-    };
-    let names = listeners.filter(|it| it.security.is_sasl()).map(|it| &it.name);
-    let mut lacking: Vec<_> = names.flat_map(|name| MECHANISMS.map(|kind| (name, kind))).collect();
-    lacking.retain(|(name, kind)| of_listeners.find(name, kind.name(), JAAS).is_none());
+/// not read. A file that cannot be read is only noted, because the node may not need it.
+pub(crate) fn apply(file: &JaasFile, target: &mut Target<'_>) -> Result<(), LoadError> {
+    target.notes.idle.remove(file.variable);
+    let names = target.listeners.iter().filter(|it| it.security.is_sasl()).map(|it| &it.name);
+    let mut lacking: Vec<_> =
+        names.flat_map(|name| MechanismKind::ALL.map(|kind| (name, kind))).collect();
+    lacking.retain(|(name, kind)| target.of_listeners.find(name, kind.name(), JAAS).is_none());
     if lacking.is_empty() {
-        return Ok(None);
+        return Ok(());
     }
-    let bytes = match fs::read(path) {
+    let bytes = match fs::read(&file.path) {
         Ok(bytes) => bytes,
-        Err(error) => return Ok(Some(fail(error.to_string()).message)),
-    };
-    let sections = jaas::parse_file(&text::decode_or_latin1(&bytes));
-    let sections = sections.map_err(|mistake| fail(mistake.to_string()))?;
-    for (name, kind) in lacking {
-        let own = format!("{}.{SECTION}", name.to_ascii_lowercase());
-        let mut modules = sections.get(&own).or(sections.get(SECTION)).into_iter().flatten();
-        if let Some(module) = modules.find(|module| module.of_class(module_of(kind)).is_ok()) {
-            let key = format!("{name}.{}.{JAAS}", kind.name());
-            of_listeners.put(&key, &module.line(), origin.clone()).map_err(fail)?;
+        Err(error) => {
+            target.notes.idle.insert(file.variable.to_owned(), UNREAD);
+            target.notes.login_hints.insert(format!("{file}: {error}"));
+            return Ok(());
         }
+    };
+    let sections = file.parse(&bytes).map_err(|why| error_of(file.variable, why))?;
+    for (name, kind) in lacking {
+        let own = format!("{}.{SERVER}", name.to_ascii_lowercase());
+        let section = if sections.contains_key(&own) { &own } else { SERVER };
+        let found = sections.get(section).and_then(|it| merged(it, kind, target.variables));
+        let mut options = found.iter().flat_map(|(module, _)| module.options.keys());
+        if kind == MechanismKind::Plain && !options.any(|key| key.starts_with("user_")) {
+            let hint = format!("{file} has no PlainLoginModule with users in a section {section}");
+            target.notes.login_hints.insert(hint);
+        }
+        let Some((module, is_complete)) = found else { continue };
+        if !is_complete {
+            target.notes.warnings.insert(format!("{file}: {UNSET}; it is used as it is written"));
+        }
+        let key = format!("{name}.{}.{JAAS}", kind.name());
+        target.set_of_listener(file.variable, &key, &module.line())?;
     }
-    Ok(None)
+    Ok(())
 }
 
-const SECTION: &str = "KafkaServer";
-/// The mechanisms whose modules hold users.
-const MECHANISMS: [MechanismKind; 3] =
-    [MechanismKind::Plain, MechanismKind::ScramSha256, MechanismKind::ScramSha512];
+const SERVER: &str = "KafkaServer";
+const CLIENT: &str = "KafkaClient";
+const UNREAD: &str = "the JAAS file that it names cannot be read";
+const UNSET: &str = "a value has ${NAME}, which Java replaces with a system property, but \
+    KAFKA_OPTS has no -DNAME=VALUE";
 
 #[cfg(test)]
 mod tests {
@@ -76,7 +132,8 @@ mod tests {
     fn load(text: &str, sets: &[&str]) -> Result<Config, String> {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(&file, text).expect("a writable file");
-        let options = format!("-Xmx1g -Djava.security.auth.login.config={}", file.path().display());
+        let options =
+            format!("-Xmx1g -Dp=V -Djava.security.auth.login.config={}", file.path().display());
         let builder = Config::builder()
             .environment([("KAFKA_OPTS".to_owned(), options)])
             .set("listeners=A://h:1,B://h:2,C://h:3")
@@ -131,9 +188,37 @@ mod tests {
             (format!("KafkaServer {{ {PLAIN} user_a=secret;"), "closing brace"),
             (format!("{PLAIN} user_a=secret;"), "begins with its name"),
             (format!("KafkaClient {{ {PLAIN} user_a=secret; }};"), "nobody could log in"),
+            (
+                "kafkaserver { };".to_owned(),
+                "has no PlainLoginModule with users in a section KafkaServer",
+            ),
+            ("KafkaServer { };\nKafkaServer { };".to_owned(), "line 2, character 1: an earlier"),
         ] {
             let error = load(&text, &[]).expect_err(why);
             assert!(error.contains(why) && !error.contains("secret"), "{error}");
+        }
+    }
+
+    #[test]
+    fn all_modules_count_and_system_properties_are_replaced() {
+        let second = r#"user_a=second user_b="${p}${/}${{p}}${p""#;
+        let text = format!("KafkaServer {{ {PLAIN} user_a=first; {PLAIN} {second}; }};");
+        let config = load(&text, &[]).expect("valid");
+        let passwords = config.logins("A").expect("it has SASL").users.values();
+        assert_eq!(passwords.map(|it| it.reveal()).collect::<Vec<_>>(), ["first", "V/${{p}}${p"]);
+        assert_eq!(config.warnings().count(), 0);
+    }
+
+    #[test]
+    fn a_file_with_which_logins_would_fail_is_named_in_a_warning() {
+        for (options, why) in [
+            ("user_a=\"${secret}\"", "system property"),
+            ("username=a password=secret", "has no users"),
+        ] {
+            let config = load(&format!("KafkaServer {{ {PLAIN} {options}; }};"), &[]).expect(why);
+            let warning = config.warnings().next().expect(why);
+            assert!(warning.contains(why) && warning.contains("JAAS file /"), "{warning}");
+            assert!(!warning.contains("secret"), "{warning}");
         }
     }
 }

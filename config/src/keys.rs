@@ -10,13 +10,14 @@
 //! | table | rows become | |
 //! |---|---|---|
 //! | [`topic::TOPIC`] | fields of [`TopicConfig`] | set on a topic |
+//! | [`topic::UNLISTED`] | nothing | set on a topic, and described only there |
 //! | [`broker::BROKER`] | fields of [`Settings`] | set on a broker, read by its code |
 //! | [`defaults::DEFAULTS`] | nothing | set on a broker, read through the topic keys that name them as synonyms |
 //! | [`tls::TLS`] | nothing | set on a broker or on one listener, read by the module `tls` |
 //! | [`inert::INERT`] | nothing | set on a broker in Kafka, without effect here |
 //! | [`group::CONSUMER`] | fields of [`GroupConfig`] | set on a group |
 //! | [`group::OTHER`], [`group::SUBSCRIPTION`] | nothing | set on a group or a telemetry subscription in Kafka, without effect here |
-//! | [`foreign`] | refusals | keys of Kafka's that Odradek does not have, and why |
+//! | [`foreign`] | rules | keys of Kafka's that Odradek does not have, and why |
 //!
 //! Columns are the types in the module `value`. The words after the default are `const` methods of
 //! [`Key`].
@@ -33,7 +34,7 @@ pub use broker::Settings;
 pub use group::GroupConfig;
 pub use topic::TopicConfig;
 
-use crate::table::Key;
+use crate::table::{Key, Standing};
 
 /// Defines a table of keys and, if a struct name is given, a struct that holds their values.
 macro_rules! keys {
@@ -179,7 +180,7 @@ pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
 
 /// Every key of a topic.
 pub fn topic_keys() -> impl Iterator<Item = &'static Key> {
-    topic::TOPIC.iter()
+    topic::TOPIC.iter().chain(topic::UNLISTED)
 }
 
 /// Every key of a group.
@@ -216,6 +217,21 @@ pub fn topic_key(name: &str) -> Option<&'static Key> {
     topic_keys().find(|key| key.name == name)
 }
 
+/// Why a broker key with this value is accepted without any effect, if it is.
+pub(crate) fn why_inert(name: &str, text: &str) -> Option<&'static str> {
+    if let Some(key) = broker_key(name) {
+        return if let Standing::Inert(why) = key.standing { Some(why) } else { None };
+    }
+    let rule = foreign::rule(name)?;
+    match rule.effect {
+        foreign::Effect::None => Some(rule.why),
+        foreign::Effect::Refused if foreign::is_default(name, text) => {
+            Some("they have Kafka's default value")
+        }
+        _ => None,
+    }
+}
+
 /// A hint for a user who typed an unknown key: why Odradek does not have this Kafka key, or the
 /// most similar name in `keys`.
 pub(crate) fn hint(name: &str, keys: impl Iterator<Item = &'static Key>) -> Option<String> {
@@ -239,7 +255,7 @@ pub(crate) fn hint(name: &str, keys: impl Iterator<Item = &'static Key>) -> Opti
 const HINTED_LEN_MAX: usize = 128;
 
 /// Levenshtein distance.
-fn distance(a: &str, b: &str) -> usize {
+pub(crate) fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, from) in a.chars().enumerate() {

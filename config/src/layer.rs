@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::dynamic::Inert;
 use crate::error::Origin;
 use crate::keys;
 use crate::table::{Key, Scope, Synonym};
@@ -88,6 +89,8 @@ pub(crate) struct Layers {
     pub(crate) fixed: Arc<BTreeMap<&'static str, Static>>,
     pub(crate) cluster: BTreeMap<&'static str, Value>,
     pub(crate) broker: BTreeMap<&'static str, Value>,
+    /// The dynamic configs outside the table: the cluster's first, and then this broker's.
+    pub(crate) inert: Vec<Inert>,
     /// Defaults that were fitted to the machine. They replace those of the keys' rows.
     pub(crate) fitted: BTreeMap<&'static str, Value>,
 }

@@ -11,7 +11,7 @@ use crate::node::{Config, Start};
 use crate::providers::{self, Providers, Variables};
 use crate::table::Key;
 use crate::value::{self, Value};
-use crate::{environment, file, jaas_file, keys, secret};
+use crate::{environment, file, keys, per_listener, secret};
 
 /// Collects settings from the file, the environment and options. Later settings override earlier
 /// ones.
@@ -20,7 +20,6 @@ pub struct ConfigBuilder {
     /// The entries are validated only in `build`, because a value may refer to a config provider that is
     /// declared later.
     entries: Vec<Result<file::Entry, LoadError>>,
-    variables: Variables,
     start: Start,
 }
 
@@ -59,29 +58,24 @@ impl ConfigBuilder {
         self
     }
 
-    /// Reads environment variables as Apache Kafka's container image does, such as `KAFKA_NODE_ID`
+    /// Reads environment variables as Kafka's container images do, such as `KAFKA_NODE_ID`
     /// for `node.id`. Variables that match no key are skipped.
     #[must_use]
     pub fn environment(mut self, variables: impl IntoIterator<Item = (String, String)>) -> Self {
-        self.variables = variables.into_iter().collect();
-        let (settings, mut strangers) = environment::settings(self.variables.clone());
-        let options = self.variables.get(jaas_file::VARIABLE);
-        self.start.jaas_file = options.and_then(|options| jaas_file::path_in(options));
-        strangers.retain(|it| it != jaas_file::VARIABLE || self.start.jaas_file.is_none());
-        let nameless = "they match no Kafka config key";
-        self.start.idle.extend(strangers.into_iter().map(|variable| (variable, nameless)));
-        let advertised = settings.iter().rfind(|setting| setting.key == "advertised.listeners");
-        let listeners = advertised.and_then(|it| {
-            Some((Origin::Environment(it.variable.clone()), environment::listeners_for(&it.value)?))
-        });
-        let builder = settings.into_iter().fold(self, |builder, it| {
-            builder.put(&it.key, &it.value, Origin::Environment(it.variable))
-        });
-        match listeners.filter(|_| builder.entries.iter().flatten().all(|it| it.key != "listeners"))
-        {
-            Some((origin, listeners)) => builder.put("listeners", &listeners, origin),
-            None => builder,
+        self.start.variables = variables.into_iter().collect();
+        let entries = environment::read(&mut self.start.variables, &mut self.start.notes);
+        let advertised = entries.iter().flatten().rfind(|it| it.key == "advertised.listeners");
+        let listeners = advertised
+            .and_then(|it| Some((it.origin.clone(), environment::listeners_for(&it.value)?)));
+        self.entries.extend(entries);
+        match listeners.filter(|_| !self.has("listeners")) {
+            Some((origin, listeners)) => self.put("listeners", &listeners, origin),
+            None => self,
         }
+    }
+
+    fn has(&self, key: &str) -> bool {
+        self.entries.iter().flatten().any(|it| it.key == key)
     }
 
     /// Adds the argument of `--set`: `KEY=VALUE`.
@@ -115,9 +109,14 @@ impl ConfigBuilder {
     /// Builds the configuration, or returns all errors. Consistency between keys is checked last.
     pub fn build(mut self) -> Result<Config, LoadErrors> {
         let providers = Providers::declared_in(&self.entries).map_err(|it| LoadErrors(vec![it]))?;
+        // Beside `process.roles` the key is left over from a migration, and Kafka ignores it.
+        if self.has("process.roles") && self.has(ZOOKEEPER) {
+            self.entries.retain(|entry| !entry.as_ref().is_ok_and(|it| it.key == ZOOKEEPER));
+            self.start.notes.idle.insert(ZOOKEEPER.to_owned(), foreign::NO_ZOOKEEPER);
+        }
         let outcomes = self.entries.into_iter().map(|entry| {
             let entry = entry?;
-            let taken = resolve(&entry, &providers, &self.variables)
+            let taken = resolve(&entry, &providers, &self.start.variables)
                 .and_then(|text| take(&mut self.start, &entry, &text));
             taken.map_err(|message| LoadError { origin: entry.origin, message })
         });
@@ -128,6 +127,10 @@ impl ConfigBuilder {
         Config::from_start(self.start).map_err(|error| LoadErrors(vec![error]))
     }
 }
+
+const ZOOKEEPER: &str = "zookeeper.connect";
+const MULTIBYTE: &str = "the value has characters beyond ASCII, which are read as UTF-8 here and as \
+    ISO-8859-1 by Kafka and its tools, so a name or password differs; write them as \\uXXXX for both";
 
 /// The value of an entry with the references to providers replaced.
 fn resolve(
@@ -152,11 +155,19 @@ fn resolve(
 
 fn take(start: &mut Start, entry: &file::Entry, text: &str) -> Result<(), String> {
     let (name, origin) = (&*entry.key, entry.origin.clone());
-    let accepted = match name.strip_prefix("listener.name.") {
-        Some(of_listener) => match idle_of_listener(of_listener) {
-            Some(why) => Accepted::Idle(why),
-            None => return start.of_listeners.put(of_listener, text, origin),
-        },
+    if entry.is_multibyte {
+        start.notes.warnings.insert(format!("{origin}: {MULTIBYTE}"));
+    }
+    let accepted = match name.strip_prefix(per_listener::PREFIX) {
+        Some(_) => {
+            // Kafka trims these values like all others.
+            start.of_listeners.push(file::Entry::new(
+                name.to_owned(),
+                text.trim().to_owned(),
+                origin,
+            ));
+            return Ok(());
+        }
         None if providers::is_class(name) => Accepted::Idle(providers::UNNAMED),
         None if entry.may_continue_secret && foreign::rule(name).is_none() => {
             let hint = keys::hint(name, keys::broker_keys());
@@ -167,18 +178,10 @@ fn take(start: &mut Start, entry: &file::Entry, text: &str) -> Result<(), String
     };
     match accepted {
         Accepted::Value(key, value) => drop(start.fixed.insert(key.name, Static { value, origin })),
-        Accepted::Idle(why) => drop(start.idle.insert(secret::redact(name), why)),
+        Accepted::Idle(why) => drop(start.notes.idle.insert(secret::redact(name), why)),
         Accepted::Default => {}
     }
     Ok(())
-}
-
-/// If this is a per-listener TLS or SASL key whose unprefixed form has no effect in Odradek, returns the
-/// reason.
-fn idle_of_listener(name: &str) -> Option<&'static str> {
-    let key = &name[name.find(".ssl.").or_else(|| name.find(".sasl."))? + 1..];
-    let rule = foreign::rule(key).filter(|_| keys::broker_key(key).is_none())?;
-    (rule.effect == Effect::None).then_some(rule.why)
 }
 
 /// How a key that is set at startup is handled.

@@ -117,23 +117,13 @@ impl PerListenerSettings {
             name.strip_suffix(**key).is_some_and(|rest| rest.len() > 1 && rest.ends_with('.'))
         };
         let Some(key) = KEYS.iter().chain(tls::KEYS).chain(oauth::KEYS).find(named) else {
-            return Err(format!(
-                "listener.name.{} cannot be set: the supported per-listener keys are {}",
-                secret::redact(name),
-                [KEYS, tls::KEYS, oauth::KEYS].concat().join(", ")
-            ));
+            return Err(unsupported(name));
         };
         let place = name[..name.len() - key.len() - 1].to_ascii_lowercase();
         let mechanism = MECHANISMS.iter().find_map(|mechanism| {
             Some((place.strip_suffix(mechanism)?.strip_suffix('.')?.to_owned(), *mechanism))
         });
         let (listener, mechanism) = mechanism.unwrap_or((place, ""));
-        if *key == JAAS && mechanism.is_empty() {
-            return Err(format!(
-                "listener.name.{name}: the mechanism is missing, as in \
-                 listener.name.{listener}.plain.{JAAS}"
-            ));
-        }
         if *key == CALLBACK && !text.trim().ends_with(VALIDATOR) {
             return Err(format!(
                 "listener.name.{name}: Java classes cannot be loaded; only {VALIDATOR} is \
@@ -170,20 +160,6 @@ impl PerListenerSettings {
         settings: &Settings,
         listeners: &[Listener],
     ) -> Result<BTreeMap<String, Logins>, LoadError> {
-        let controllers = &settings.controller_listener_names;
-        let known = |name: &str| {
-            listeners.iter().any(|listener| listener.name == *name)
-                || controllers.iter().any(|controller| controller.eq_ignore_ascii_case(name))
-        };
-        if let Some((place, (_, origin))) = self.0.iter().find(|(at, _)| !known(&at.listener)) {
-            let (listener, key) = (place.listener.to_ascii_lowercase(), place.key);
-            let message = format!(
-                "listener.name.{listener}.…{key}: listeners has no {}; it has {}",
-                place.listener,
-                listeners.iter().map(|it| &*it.name).collect::<Vec<_>>().join(", ")
-            );
-            return Err(LoadError { origin: origin.clone(), message });
-        }
         let sasl = listeners.iter().filter(|listener| listener.security.is_sasl());
         sasl.map(|it| Ok((it.name.clone(), self.logins_of(settings, &it.name)?))).collect()
     }
@@ -273,6 +249,20 @@ impl PerListenerSettings {
     }
 }
 
+/// Whether a listener can have its own value of this key.
+pub(crate) fn is_supported(key: &str) -> bool {
+    [KEYS, tls::KEYS, oauth::KEYS].iter().any(|keys| keys.contains(&key))
+}
+
+/// The error for `listener.name.NAME` with any other key.
+pub(crate) fn unsupported(name: &str) -> String {
+    format!(
+        "listener.name.{} cannot be set: the supported per-listener keys are {}",
+        secret::redact(name),
+        [KEYS, tls::KEYS, oauth::KEYS].concat().join(", ")
+    )
+}
+
 fn users_in(line: &Secret) -> Result<BTreeMap<String, Secret>, Mistake> {
     let module = jaas::parse(line.reveal())?;
     let options = module.of_class(PLAIN_MODULE)?.options.iter();
@@ -285,7 +275,7 @@ fn users_in(line: &Secret) -> Result<BTreeMap<String, Secret>, Mistake> {
 }
 
 pub(crate) const JAAS: &str = "sasl.jaas.config";
-const ENABLED: &str = "sasl.enabled.mechanisms";
+pub(crate) const ENABLED: &str = "sasl.enabled.mechanisms";
 const REAUTH: &str = "connections.max.reauth.ms";
 /// Keys that can be set for one listener.
 const KEYS: &[&str] =
@@ -295,7 +285,8 @@ const CALLBACK: &str = "sasl.server.callback.handler.class";
 const VALIDATOR: &str = "OAuthBearerValidatorCallbackHandler";
 /// The mechanisms that a per-listener key may name. This includes unsupported ones, because many
 /// configurations have lines for them.
-const MECHANISMS: [&str; 5] = ["plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi"];
+pub(crate) const MECHANISMS: [&str; 5] =
+    ["plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi"];
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
 #[cfg(test)]
@@ -345,8 +336,7 @@ mod tests {
             (vec![plain.to_owned(), of("plain.sasl.jaas.config=a.B required;")], "must be org.a"),
             (vec![of("sasl.jaas.config=secret")], "the mechanism is missing"),
             (vec![of("connections.max.reauth.ms=-1")], "at least 0"),
-            (vec![of("num.network.threads=3")], "the supported per-listener keys are"),
-            (vec!["listener.name.other.sasl.enabled.mechanisms=PLAIN".to_owned()], "no OTHER"),
+            (vec![of("ssl.clientauth=required")], "the supported per-listener keys are"),
             (vec!["sasl.jaas.config=secret".to_owned()], "name the listener and the mechanism"),
         ] {
             let sets: Vec<&str> = sets.iter().map(String::as_str).collect();

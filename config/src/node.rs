@@ -1,26 +1,32 @@
 //! A broker's configuration, and how it changes while the broker runs.
 
+mod start;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::client::ClientSecurity;
+use start::AtStart;
+pub(crate) use start::{Notes, Start};
+
+use crate::client::{ClientLogin, ClientSecurity};
 use crate::connections::ListenerLimits;
-use crate::error::{ConfigError, LoadError, Origin, Problem};
+use crate::dynamic::Inert;
+use crate::error::{ConfigError, Origin, Problem};
+use crate::group;
 use crate::keys::{self, Settings};
 use crate::layer::{Layers, Static};
-use crate::listener::{self, Advertised, Fault, HostName, HostPort, Listener, Listeners};
+use crate::listener::{Advertised, HostPort, Listener};
 use crate::load::ConfigBuilder;
-use crate::logins::{Logins, PerListenerSettings, Secret};
+use crate::logins::{Logins, Secret};
 use crate::memory::CoreMemory;
-use crate::quorum::{self, Members, Roles, Voter};
+use crate::quorum::{Roles, Voter};
 use crate::stores::{self, Stores};
 use crate::table::{Key, Scope, Standing};
-use crate::tls::{self, Tls};
+use crate::tls::Tls;
 use crate::value::{self, Value};
-use crate::{group, jaas_file, join, providers};
 
 /// One broker's configuration at one moment. Cloning is cheap, and clones may go to any core.
 ///
@@ -47,41 +53,6 @@ impl fmt::Debug for Inner {
     }
 }
 
-/// Values derived from keys that are read only at startup.
-#[derive(Clone, Debug)]
-struct AtStart {
-    listeners: Vec<Listener>,
-    advertised: Vec<Advertised>,
-    controller_listeners: Vec<Listener>,
-    /// The SASL settings by listener name, for listeners with SASL.
-    logins: BTreeMap<String, Logins>,
-    controller_advertised: Vec<Advertised>,
-    members: Members,
-    stores: Stores,
-    limits: BTreeMap<String, ListenerLimits>,
-    token_secret: Option<Secret>,
-    admin_token: Option<Secret>,
-    log_dirs: Vec<PathBuf>,
-    cpus: Vec<usize>,
-    interrupt_cpus: Vec<usize>,
-    /// Kafka keys that were set but are not in the table, each with the reason why it has no
-    /// effect.
-    idle: BTreeMap<String, &'static str>,
-}
-
-/// The settings from the file, the environment and options.
-#[derive(Debug, Default)]
-pub(crate) struct Start {
-    pub(crate) fixed: BTreeMap<&'static str, Static>,
-    pub(crate) of_listeners: PerListenerSettings,
-    /// The path that `KAFKA_OPTS` names.
-    pub(crate) jaas_file: Option<String>,
-    /// See [`AtStart::idle`].
-    pub(crate) idle: BTreeMap<String, &'static str>,
-    /// See [`ConfigBuilder::host_name`].
-    pub(crate) host_name: Option<fn() -> Option<String>>,
-}
-
 /// Which brokers a dynamic key is set for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BrokerScope {
@@ -98,77 +69,6 @@ impl Config {
         ConfigBuilder::default()
     }
 
-    /// Builds the configuration and checks consistency between keys. Each value has already been
-    /// validated individually.
-    pub(crate) fn from_start(start: Start) -> Result<Self, LoadError> {
-        let Start { fixed, mut of_listeners, jaas_file, mut idle, host_name } = start;
-        let layers = join::with_controller_listener(fixed)?;
-        let settings = Settings::read(|key| layers.effective(key));
-        providers::note_used(&settings, &mut idle);
-        let fault = |(key, message): (&str, String)| {
-            let origin = layers.fixed.get(key).map(|fixed| fixed.origin.clone());
-            LoadError { origin: origin.unwrap_or(Origin::Default), message }
-        };
-        let host = HostName::new(host_name);
-        let Listeners { listeners, advertised, controllers, controllers_advertised } =
-            listener::read(&settings, &host).map_err(fault)?;
-        // A missing setting of a listener is reported at the place where `listeners` is set.
-        let of_listener = |error: LoadError| match (&error.origin, layers.fixed.get("listeners")) {
-            (Origin::Default, Some(set)) => LoadError { origin: set.origin.clone(), ..error },
-            _ => error,
-        };
-        let mut all = [&*listeners, &controllers].concat();
-        all.extend(settings.odradek_admin_tls.then(tls::admin_listener));
-        let of_controllers = listener::of_controllers(&settings, &controllers).map_err(fault)?;
-        let served = all.iter().chain([&of_controllers]);
-        let unread = jaas_file::apply(jaas_file.as_deref(), served, &mut of_listeners)?;
-        idle.extend(unread.as_ref().map(|_| (jaas_file::VARIABLE.to_owned(), jaas_file::UNREAD)));
-        let logins = of_listeners.logins(&settings, &all).map_err(|error| {
-            let because = unread.map(|why| format!("; {why}")).unwrap_or_default();
-            of_listener(LoadError { message: error.message + &because, ..error })
-        })?;
-        let served = all.iter().chain([&of_controllers]);
-        idle.extend(served.flat_map(|it| tls::overridden(it, &of_listeners, &layers)));
-        let secured = tls::read_all(&all, &of_listeners, &layers).map_err(of_listener)?;
-        let members = quorum::read(&settings, &controllers, &host).map_err(fault)?;
-        let mechanism = &settings.sasl_mechanism_inter_broker_protocol;
-        let outgoing = |to: &Listener, by: &str| {
-            tls::outgoing(to, by, &of_listeners, &layers).map(|how| (to.name.clone(), how))
-        };
-        let to_brokers = between(&settings, &listeners).map(|to| outgoing(to, mechanism));
-        let to_brokers = to_brokers.transpose()?.unwrap_or_default();
-        let mechanism = &settings.sasl_mechanism_controller_protocol;
-        let to_controllers = outgoing(&of_controllers, mechanism)?;
-        quorum::check_login(&settings, &members, &of_controllers, &to_controllers.1)
-            .map_err(fault)?;
-        let (cpus, interrupt_cpus) = cpus(&settings).map_err(fault)?;
-        group::check_defaults(&layers).map_err(fault)?;
-        let cordoned = settings.cordoned_log_dirs.iter().map(String::as_str);
-        settings.check_cordoned(cordoned).map_err(|why| fault((crate::cordon::KEY, why)))?;
-        let limits =
-            |it: &Listener| (it.name.clone(), ListenerLimits::read(&of_listeners, &it.name));
-        let stores = Stores { listeners: secured, to_brokers, to_controllers, dynamic: [].into() };
-        let start = AtStart {
-            listeners,
-            advertised,
-            controller_listeners: controllers,
-            logins,
-            controller_advertised: controllers_advertised,
-            members,
-            stores: stores.clone(),
-            limits: all.iter().map(limits).collect(),
-            token_secret: secret(&layers, "delegation.token.secret.key"),
-            admin_token: secret(&layers, "odradek.admin.token"),
-            log_dirs: settings.log_dirs.iter().map(PathBuf::from).collect(),
-            cpus,
-            interrupt_cpus,
-            idle,
-        };
-        let topic_defaults = topic_defaults(&layers);
-        let inner = Inner { settings, layers, topic_defaults, stores, start: Arc::new(start) };
-        Ok(Self { inner: Arc::new(inner) })
-    }
-
     /// Returns this configuration with the dynamic configs from the cluster metadata applied.
     ///
     /// An invalid key or value is reported and otherwise treated as not set, because the metadata
@@ -179,11 +79,15 @@ impl Config {
         cluster: &BTreeMap<String, String>,
         broker: &BTreeMap<String, String>,
     ) -> (Self, Vec<ConfigError>) {
-        let mut errors = Vec::new();
+        let (mut errors, mut inert) = (Vec::new(), Vec::new());
         let mut layer = |scope, entries: &BTreeMap<String, String>| {
             let mut values = BTreeMap::new();
             let is_store = |name| scope == BrokerScope::Broker && stores::key(name).is_some();
             for (name, text) in entries.iter().filter(|(name, _)| !is_store(name)) {
+                if let Ok(Some(config)) = Inert::read(scope, name, text) {
+                    inert.push(config);
+                    continue;
+                }
                 match dynamic_key(scope, name).and_then(|key| Ok((key, parse(key, text)?))) {
                     Ok((key, value)) => drop(values.insert(key.name, value)),
                     Err(error) => errors.push(error),
@@ -195,6 +99,7 @@ impl Config {
             fixed: Arc::clone(&self.inner.layers.fixed),
             cluster: layer(BrokerScope::ClusterDefault, cluster),
             broker: layer(BrokerScope::Broker, broker),
+            inert,
             fitted: self.inner.layers.fitted.clone(),
         };
         while let Err((key, fault)) = group::check_defaults(&layers) {
@@ -421,10 +326,23 @@ impl Config {
                 reasons.entry(why).or_default().push(key.name);
             }
         }
-        for (name, why) in &self.inner.start.idle {
+        let fixed = self.inner.start.notes.idle.iter().map(|(name, why)| (name, *why));
+        let dynamic = self.inner.layers.inert.iter().map(|it| (&it.name, it.why));
+        for (name, why) in fixed.chain(dynamic).collect::<BTreeMap<_, _>>() {
             reasons.entry(why).or_default().push(name);
         }
         reasons
+    }
+
+    /// Settings that take effect, but perhaps not the intended one, for logging.
+    pub fn warnings(&self) -> impl Iterator<Item = &str> {
+        self.inner.start.notes.warnings.iter().map(String::as_str)
+    }
+
+    /// The SCRAM users with which a new cluster begins, from the variables of Bitnami's image.
+    #[must_use]
+    pub fn initial_users(&self) -> &[ClientLogin] {
+        &self.inner.start.initial_users
     }
 
     /// Where a static value was set; `None` if it was not.
@@ -496,6 +414,9 @@ pub fn validate_broker_dynamic(
             check_store_key(scope, name, key)?;
             continue;
         }
+        if Inert::read(scope, name, text)?.is_some() {
+            continue;
+        }
         let key = dynamic_key(scope, name)?;
         let value = parse(key, text)?;
         supported(key, text, &value)?;
@@ -524,26 +445,6 @@ fn check_store_key(scope: BrokerScope, name: &str, key: &Key) -> Result<(), Conf
         ))),
         BrokerScope::Broker => Ok(()),
     }
-}
-
-fn secret(layers: &Layers, key: &str) -> Option<Secret> {
-    let row = keys::broker_key(key).expect("a key of the table");
-    layers.effective(row).text().filter(|text| !text.is_empty()).map(Secret::from)
-}
-
-/// The CPUs for the cores and the CPUs for interrupts.
-fn cpus(settings: &Settings) -> Result<(Vec<usize>, Vec<usize>), Fault> {
-    let list = |text: &str| crate::cpus::parse(text).expect("checked when it was set");
-    let cpus = list(&settings.cores_cpus);
-    if !cpus.is_empty() && settings.cores_count as usize > cpus.len() {
-        let message = format!(
-            "cores.count = {}: cores.cpus names only {} CPUs; leave one of the keys out",
-            settings.cores_count,
-            cpus.len()
-        );
-        return Err(("cores.count", message));
-    }
-    Ok((cpus, list(&settings.cores_interrupts_cpus)))
 }
 
 fn topic_defaults(layers: &Layers) -> Vec<Value> {
@@ -591,7 +492,7 @@ fn dynamic_key(scope: BrokerScope, name: &str) -> Result<&'static Key, ConfigErr
 }
 
 /// The inter-broker listener.
-fn between<'a>(settings: &Settings, listeners: &'a [Listener]) -> Option<&'a Listener> {
+pub(crate) fn between<'a>(settings: &Settings, listeners: &'a [Listener]) -> Option<&'a Listener> {
     let name = settings.inter_broker_listener_name.as_ref();
     let wanted = name.unwrap_or(&settings.security_inter_broker_protocol);
     let named = listeners.iter().find(|listener| listener.name.eq_ignore_ascii_case(wanted));

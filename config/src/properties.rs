@@ -28,6 +28,8 @@ pub struct Property {
     /// backslash. That is so if no known key lies between the two. Messages must then not show even this
     /// line's key.
     pub may_continue_secret: bool,
+    /// Whether a character is stored in several bytes, which Kafka reads as several characters.
+    pub is_multibyte: bool,
 }
 
 /// A malformed `\u` escape.
@@ -41,6 +43,7 @@ pub struct WrongEscape {
 /// Every property of a file, in its order.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, WrongEscape> {
     let text = text::decode_or_latin1(bytes).replace("\r\n", "\n").replace('\r', "\n");
+    let is_utf8 = std::str::from_utf8(bytes).is_ok();
     let mut properties = Vec::new();
     let mut is_after_secret = false;
     let mut lines = (1..).zip(text.split('\n').map(|line| line.trim_start_matches(is_blank)));
@@ -63,9 +66,34 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, WrongEscape> {
         let is_secret = secret::is_named_in(&key);
         let may_continue_secret = is_after_secret && !secret::is_known(&key);
         is_after_secret = is_secret || may_continue_secret || secret::is_swallowed(&key, &value);
-        properties.push(Property { key, value, line, like_comment, may_continue_secret });
+        let is_multibyte = is_utf8 && !whole.is_ascii();
+        properties.push(Property {
+            key,
+            value,
+            line,
+            like_comment,
+            may_continue_secret,
+            is_multibyte,
+        });
     }
     Ok(properties)
+}
+
+/// Reads a text as the value of a property. A line end without a backslash would end the value in a
+/// file; here it is kept, so that PEM can be given as it is.
+pub(crate) fn value(text: &str) -> Result<String, WrongEscape> {
+    let (mut whole, mut is_continued) = (String::new(), true);
+    for line in text.lines() {
+        if !is_continued {
+            whole.push('\n');
+        }
+        whole += if is_continued { line.trim_start_matches(is_blank) } else { line };
+        is_continued = goes_on(line);
+        if is_continued {
+            whole.pop();
+        }
+    }
+    unescape(&whole).ok_or(WrongEscape { line: 1 })
 }
 
 /// Whether the line continues on the next one, because it ends in an unescaped backslash.

@@ -84,7 +84,7 @@ fn end_of_name(text: &str) -> Option<usize> {
 }
 
 /// The suffixes of secret keys, for both brokers and clients.
-const NAMES: [&str; 11] = [
+const NAMES: [&str; 14] = [
     "password",
     "passphrase",
     "jaas.config",
@@ -92,7 +92,10 @@ const NAMES: [&str; 11] = [
     "certificate.chain",
     "truststore.certificates",
     "secret.key",
+    "master.key",
     "client.secret",
+    "encoder.secret",
+    "old.secret",
     "admin.token",
     "auth.token",
     "user.info",

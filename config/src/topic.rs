@@ -17,10 +17,16 @@ impl TopicConfig {
     #[must_use]
     pub fn effective(config: &Config, overrides: &BTreeMap<String, String>) -> Self {
         let mut defaults = config.topic_defaults().iter();
-        Self::read(|key| {
+        let mut topic = Self::read(|key| {
             let default = defaults.next().expect("a value for each row, in order");
             set(key, overrides).unwrap_or_else(|| default.clone())
-        })
+        });
+        let internal =
+            keys::topic_key("internal.segment.bytes").and_then(|key| set(key, overrides));
+        if let Some(Value::Int(bytes)) = internal {
+            topic.segment_bytes = bytes.unsigned_abs();
+        }
+        topic
     }
 
     /// The errors for the overrides that [`TopicConfig::effective`] ignores, for logging.

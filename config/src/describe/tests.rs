@@ -107,7 +107,7 @@ fn the_cluster_describes_what_is_set_for_it() {
 #[test]
 fn every_key_is_described() {
     let config = Config::default();
-    assert_eq!(config.describe_topic(&set(&[])).len(), keys::topic_keys().count());
+    assert_eq!(config.describe_topic(&set(&[])).len(), keys::topic::TOPIC.len());
     assert_eq!(config.describe_broker().len(), keys::broker_keys().count());
 }
 

@@ -6,7 +6,7 @@
 use crate::table::Kind;
 use crate::value;
 
-/// How such a key is handled at startup. As a dynamic config it is always rejected.
+/// How such a key is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// An alias of the given key.
@@ -50,12 +50,49 @@ pub(crate) fn is_kafkas(name: &str) -> bool {
 
 /// Whether `text` is Kafka's default value for the key.
 pub(crate) fn is_default(name: &str, text: &str) -> bool {
-    let Some((kind, default)) = kafkas(name) else { return false };
-    let default = if default == "null" { "" } else { default.trim_matches(['[', ']']) };
-    match kind {
-        Some(kind) => value::parse(kind, text) == value::parse(kind, default),
-        None => text.trim() == default,
+    if is_built_in(name, text) {
+        return true;
     }
+    let known = type_of(name).zip(default_of(name));
+    known.is_some_and(|(kind, default)| value::parse(kind, text) == value::parse(kind, default))
+}
+
+/// Kafka's default value for the key, as a user would write it.
+pub(crate) fn default_of(name: &str) -> Option<&'static str> {
+    let (_, default) = kafkas(name)?;
+    let default = default.trim_start_matches("class ").trim_matches(['[', ']']);
+    Some(if default == "null" { "" } else { default })
+}
+
+/// Whether the value selects what Odradek does anyway, such as one of Kafka's standard classes.
+pub(crate) fn is_built_in(name: &str, text: &str) -> bool {
+    let classes: &[&str] = match name {
+        "principal.builder.class" => &["authenticator.DefaultKafkaPrincipalBuilder"],
+        "sasl.client.callback.handler.class" => &["authenticator.SaslClientCallbackHandler"],
+        "sasl.login.class" => &["authenticator.DefaultLogin"],
+        // Only nodes that log in by OAUTHBEARER would use it, and that is rejected.
+        "sasl.login.callback.handler.class" => &[
+            "oauthbearer.OAuthBearerLoginCallbackHandler",
+            "oauthbearer.secured.OAuthBearerLoginCallbackHandler",
+        ],
+        "sasl.oauthbearer.jwt.validator.class" => {
+            &["oauthbearer.BrokerJwtValidator", "oauthbearer.DefaultJwtValidator"]
+        }
+        "sasl.server.callback.handler.class" => &[
+            "plain.internals.PlainServerCallbackHandler",
+            "scram.internals.ScramServerCallbackHandler",
+        ],
+        "ssl.engine.factory.class" => &["ssl.DefaultSslEngineFactory"],
+        "zookeeper.metadata.migration.enable" => return text.trim().eq_ignore_ascii_case("false"),
+        _ => &[],
+    };
+    let class = text.trim().strip_prefix("org.apache.kafka.common.security.");
+    class.is_some_and(|class| classes.contains(&class))
+}
+
+/// The name, if Kafka defines such a broker key.
+pub(crate) fn defined_name(name: &str) -> Option<&'static str> {
+    BROKER.lines().filter_map(|line| line.split('\t').next()).find(|it| *it == name)
 }
 
 /// Kafka's type for the key, if it is known.
@@ -67,7 +104,7 @@ pub(crate) fn type_of(name: &str) -> Option<Kind> {
 fn kafkas(name: &str) -> Option<(Option<Kind>, &'static str)> {
     let mut rows = BROKER.lines().map(|line| line.splitn(3, '\t'));
     let mut row = rows.find_map(|mut row| (row.next() == Some(name)).then_some(row))?;
-    let kind = row.next().unwrap_or_default();
+    let kind = row.next().filter(|kind| *kind != "CLASS").unwrap_or("STRING");
     Some((Kind::ALL.into_iter().find(|it| it.name() == kind), row.next().unwrap_or_default()))
 }
 
@@ -86,6 +123,9 @@ const fn refused(why: &'static str, names: &'static [&'static str]) -> Rule {
     Rule { effect: Effect::Refused, why, names }
 }
 
+pub(crate) const NO_ZOOKEEPER: &str = "there is no ZooKeeper; only process.roles and the keys \
+    under controller.quorum. make a node part of a cluster";
+
 pub(crate) const RULES: &[Rule] = &[
     other_name("node.id", "use node.id", &["broker.id"]),
     other_name("log.dirs", "use log.dirs", &["log.dir"]),
@@ -93,12 +133,33 @@ pub(crate) const RULES: &[Rule] = &[
         "removed in Kafka 4.0",
         &[
             "auto.include.jmx.reporter",
+            "broker.id.generation.enable",
+            "control.plane.listener.name",
+            "controlled.shutdown.max.retries",
+            "controlled.shutdown.retry.backoff.ms",
+            "delegation.token.master.key",
+            "eligible.leader.replicas.enable",
             "inter.broker.protocol.version",
             "log.message.downconversion.enable",
             "log.message.format.version",
+            "log.message.timestamp.difference.max.ms",
             "message.downconversion.enable",
+            "metadata.log.segment.min.bytes",
+            "offsets.commit.required.acks",
+            "password.encoder.",
+            "reserved.broker.max.id",
         ],
     ),
+    idle(
+        "removed in Kafka 3.0; use listeners and advertised.listeners",
+        &["advertised.host.name", "advertised.port", "host.name", "port"],
+    ),
+    idle(
+        "removed in Kafka 3.0; use `odradek quota set`",
+        &["quota.consumer.default", "quota.producer.default"],
+    ),
+    idle(NO_ZOOKEEPER, &["zookeeper."]),
+    idle("they belong to Confluent's own broker", &["confluent."]),
     idle("both group protocols are always served", &["group.coordinator.rebalance.protocols"]),
     idle(
         "group coordinators run on the cores and have no threads or buffers of their own",
@@ -112,7 +173,10 @@ pub(crate) const RULES: &[Rule] = &[
     ),
     idle("a request waits until the previous transaction has ended", &["add.partitions.to.txn."]),
     refused("two-phase commit is not built yet", &["transaction.two.phase.commit.enable"]),
-    idle("tiered storage is not built yet", &["remote."]),
+    idle(
+        "tiered storage is not built yet",
+        &["remote.", "rsm.", "rlmm.", "follower.fetch.last.tiered.offset.enable"],
+    ),
     idle(
         "communication between nodes uses fixed settings",
         &[
@@ -133,7 +197,7 @@ pub(crate) const RULES: &[Rule] = &[
     ),
     idle(
         "metrics are served for Prometheus, see odradek.admin.listener; client metrics are not collected",
-        &["kafka.metrics.", "metric.", "metrics.", "telemetry.", "confluent."],
+        &["kafka.metrics.", "metric.", "metrics.", "telemetry."],
     ),
     idle(
         "there is no such queue or checkpoint to tune",
@@ -151,7 +215,7 @@ pub(crate) const RULES: &[Rule] = &[
     ),
     refused(
         "Kafka has no ZooKeeper since 4.0; a node keeps the metadata itself: migrate a ZooKeeper cluster to KRaft with Kafka 3.9 first, and leave the key out",
-        &["zookeeper."],
+        &["zookeeper.connect", "zookeeper.metadata.migration.enable"],
     ),
     refused("dead letter queues are not built yet", &["errors."]),
     refused("there are no security providers to load", &["security.providers"]),
@@ -171,22 +235,23 @@ pub(crate) const RULES: &[Rule] = &[
         "a new certificate is accepted even if its DN or SANs have changed",
         &["ssl.allow.dn.changes", "ssl.allow.san.changes"],
     ),
-    refused(
+    idle(
         "name the listener and the mechanism, as in \
          listener.name.sasl_plaintext.plain.sasl.jaas.config",
         &["sasl.jaas.config"],
     ),
-    refused("Kerberos (GSSAPI) is not built yet; use SCRAM-SHA-512", &["sasl.kerberos."]),
+    idle("no listener offers Kerberos (GSSAPI), which is not built yet", &["sasl.kerberos."]),
     idle(
         "a failed JWKS fetch is retried every ten seconds",
         &["sasl.oauthbearer.jwks.endpoint.retry."],
     ),
-    refused(
+    idle(
         "nodes authenticate to each other with PLAIN or SCRAM, not with OAUTHBEARER",
         &[
             "sasl.oauthbearer.assertion.",
             "sasl.oauthbearer.client.credentials.",
-            "sasl.oauthbearer.jwt.",
+            "sasl.oauthbearer.header.urlencode",
+            "sasl.oauthbearer.jwt.retriever.class",
             "sasl.oauthbearer.scope",
             "sasl.oauthbearer.token.endpoint.url",
         ],
@@ -200,19 +265,11 @@ pub(crate) const RULES: &[Rule] = &[
          and trust stores",
         &["listener.name."],
     ),
-    refused(
+    idle(
         "the window of throttles for replication is not configurable",
         &["replication.quota.", "alter.log.dirs.replication.quota."],
     ),
-    refused(
-        "tiered storage is not built yet",
-        &[
-            "remote.log.storage.system.enable",
-            "rsm.",
-            "rlmm.",
-            "follower.fetch.last.tiered.offset.enable",
-        ],
-    ),
+    refused("tiered storage is not built yet", &["remote.log.storage.system.enable"]),
     refused(
         "Java classes cannot be loaded",
         &[
@@ -223,6 +280,7 @@ pub(crate) const RULES: &[Rule] = &[
             "sasl.client.callback.handler.class",
             "sasl.login.callback.handler.class",
             "sasl.login.class",
+            "sasl.oauthbearer.jwt.validator.class",
             "sasl.server.callback.handler.class",
         ],
     ),

@@ -116,7 +116,7 @@ fn every_key_of_kafkas_is_a_row_or_a_refusal() {
             "{name} must be a row or match one rule of keys::foreign, not both"
         );
     }
-    for (name, ..) in kafka(KAFKA_TOPIC).filter(|(name, ..)| !name.starts_with("internal.")) {
+    for (name, ..) in kafka(KAFKA_TOPIC) {
         assert!(topic_key(name).is_some(), "{name}");
     }
 }

@@ -158,10 +158,10 @@ keys! {
     "Tiered storage" {
         "remote.storage.enable" remote_storage_enable: Bool = false, default_only(NO_TIERS),
             "Whether closed segments are copied to object storage.";
-        "remote.log.copy.disable" remote_log_copy_disable: Bool = false, default_only(NO_TIERS),
+        "remote.log.copy.disable" remote_log_copy_disable: Bool = false, inert(NO_TIERS),
             "Whether a tiered topic stops copying.";
         "remote.log.delete.on.disable" remote_log_delete_on_disable: Bool = false,
-            default_only(NO_TIERS),
+            inert(NO_TIERS),
             "Whether the copied segments are deleted when tiering is disabled.";
         "local.retention.ms" local_retention_ms: Millis = -2, min(-2),
             from(&[Synonym::same("log.local.retention.ms")]), inert(NO_TIERS),
@@ -172,6 +172,25 @@ keys! {
     }
 }
 
+keys! {
+    /// Keys that DescribeConfigs lists only for a topic that sets them.
+    table UNLISTED;
+
+    "Internal and former keys" {
+        "internal.segment.bytes": IntBytes, min(1),
+            "Overrides `segment.bytes`, and may be below 1 MiB. It is meant for tests. A batch \
+             that is larger than a segment is rejected.";
+        "message.downconversion.enable": Bool = true, inert(REMOVED),
+            "Whether records are converted for consumers older than Kafka 0.11.";
+        "message.format.version": Text = "3.0-IV1", inert(REMOVED),
+            "Format in which records are stored.";
+        "message.timestamp.difference.max.ms": Millis = 9_223_372_036_854_775_807, min(0),
+            default_only("removed in Kafka 4.0; use message.timestamp.before.max.ms and message.timestamp.after.max.ms"),
+            "How far a producer's timestamp may differ from the broker's clock.";
+    }
+}
+
+const REMOVED: &str = "removed in Kafka 4.0";
 pub(super) const MINUTE_MS: i64 = 60_000;
 pub(super) const HOUR_MS: i64 = 3_600_000;
 

@@ -161,10 +161,10 @@ fn kafkas_own_file_is_taken_as_it_is() {
 #[test]
 fn what_is_not_built_is_refused_by_name() {
     for (line, said) in [
-        (
-            "replication.quota.window.num=12",
-            "replication.quota.window.num cannot be set: the window of throttles",
-        ),
+        ("principal.builder.class=a.B", "Java classes cannot be loaded"),
+        ("sasl.oauthbearer.jwt.validator.class=a.B", "Java classes cannot be loaded"),
+        ("security.inter.broker.protocol=SSL", "whose protocol is PLAINTEXT"),
+        ("zookeeper.metadata.migration.enable=true", "Kafka has no ZooKeeper"),
         ("process.roles=broker", "process.roles = broker: a controller is missing"),
         ("process.roles=controller", "is for clients"),
         ("zookeeper.connect=localhost:2181", "zookeeper.connect cannot be set: Kafka has no Zoo"),
@@ -250,4 +250,41 @@ fn a_container_of_kafkas_starts_as_it_is() {
     assert_eq!(config.cluster_id.as_deref(), Some("4L6g3nShT-eMCtK--X86sw"));
     let advertised: Vec<_> = config.advertised().iter().map(ToString::to_string).collect();
     assert_eq!(advertised, ["HOST://localhost:9092", "INSIDE://broker:19092"]);
+}
+
+#[test]
+fn settings_that_need_no_missing_feature_are_listed() {
+    for line in [
+        "sasl.kerberos.service.name=kafka",
+        "broker.id.generation.enable=false",
+        "offsets.commit.required.acks=-1",
+        "replication.quota.window.num=12",
+        "rsm.config.chunk.size=1",
+        "zookeeper.connection.timeout.ms=18000",
+        "zookeeper.connect=old:2181\nprocess.roles=broker,controller",
+    ] {
+        let config = properties(line).expect(line);
+        let key = line.split('=').next().expect("a key");
+        assert_eq!(config.inert().into_values().collect::<Vec<_>>(), [[key]]);
+    }
+}
+
+#[test]
+fn every_default_of_kafkas_is_accepted() {
+    let rows = foreign::BROKER.lines().filter(|row| !row.ends_with("null") && !row.ends_with('>'));
+    for name in rows.filter_map(|row| row.split('\t').next()).filter(|name| *name != "broker.id") {
+        let default = foreign::default_of(name).expect("a row");
+        assert_eq!(accept(name, default).err(), None, "{name}");
+    }
+}
+
+#[test]
+fn a_value_that_kafka_decodes_otherwise_gets_a_warning() {
+    let config =
+        properties("# \u{e4}\nbroker.rack=\\u00e4\nssl.key.password=zebr\u{e4}").expect("valid");
+    let warnings: Vec<_> = config.warnings().collect();
+    assert!(
+        matches!(warnings[..], [one] if one.contains(":3: ") && !one.contains("zebr")),
+        "{warnings:?}"
+    );
 }

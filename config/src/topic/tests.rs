@@ -125,8 +125,8 @@ fn refusals_are_in_kafkas_words() {
     );
     assert_eq!(refusal("foo.bar", "1"), "Unknown topic config name: foo.bar");
     assert_eq!(
-        refusal("message.downconversion.enable", "false"),
-        "Unknown topic config name: message.downconversion.enable (removed in Kafka 4.0)"
+        refusal("log.message.downconversion.enable", "false"),
+        "Unknown topic config name: log.message.downconversion.enable (removed in Kafka 4.0)"
     );
 }
 
@@ -222,4 +222,21 @@ fn inert_overrides_are_told() {
     let overrides = set(&[("preallocate", "true"), ("retention.ms", "1")]);
     let names: Vec<_> = inert_topic_overrides(&overrides).map(|(key, _)| key.name).collect();
     assert_eq!(names, ["preallocate"]);
+}
+
+#[test]
+fn internal_and_former_keys_are_described_only_where_they_are_set() {
+    let config = Config::default();
+    let overrides = [
+        ("internal.segment.bytes", "10000"),
+        ("message.downconversion.enable", "false"),
+        ("segment.bytes", "2000000"),
+    ];
+    let overrides = overrides.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    assert_eq!(validate_topic_overrides(&config, &overrides), Ok(()));
+    assert_eq!(TopicConfig::effective(&config, &overrides).segment_bytes, 10_000);
+    assert_eq!(
+        config.describe_topic(&overrides).len(),
+        config.describe_topic(&[].into()).len() + 2
+    );
 }

@@ -148,3 +148,27 @@ fn records_are_deleted_up_to_an_offset() {
     assert_eq!(delete(Offset::End), Ok(Offset::Offset(20)));
     assert_eq!(ends(), (20, 20));
 }
+
+/// librdkafka's own tests set these two keys.
+#[test]
+fn keys_for_kerberos_and_for_tiny_segments_are_accepted() {
+    let broker = Broker::own(&[]);
+    let admin = admin(broker.address());
+    let key = "sasl.kerberos.min.time.before.relogin";
+    let request = AlterConfig::new(ResourceSpecifier::Broker(1)).set(key, "58000");
+    block_on(admin.alter_configs([&request], &options())).expect("a response");
+    let value = eventually("the key is described", LIMIT, || {
+        let described =
+            block_on(admin.describe_configs([&ResourceSpecifier::Broker(1)], &options()));
+        described.expect("a response").remove(0).expect("a broker").get(key)?.value.clone()
+    });
+    assert_eq!(value, "58000");
+
+    create_topic(broker.address(), "tiny", 1, &[("internal.segment.bytes", "1000")]);
+    let records = vec![Record::of([b'x'; 600]).to(0); 3];
+    produce(broker.address(), &[("batch.num.messages", "1")], "tiny", &records);
+    for offset in 0..3 {
+        let segment = broker.data().join(format!("tiny-0/{offset:020}.log"));
+        eventually("each batch has its own segment", LIMIT, || segment.exists().then_some(()));
+    }
+}

@@ -1,0 +1,212 @@
+//! Builds a node's configuration from its static settings, and checks consistency between keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::{Config, Inner, between, topic_defaults};
+use crate::client::ClientLogin;
+use crate::connections::ListenerLimits;
+use crate::environment::Target;
+use crate::error::{LoadError, Origin};
+use crate::file::Entry;
+use crate::keys::{self, Settings};
+use crate::layer::{Layers, Static};
+use crate::listener::{self, Advertised, Fault, HostName, Listener, Listeners};
+use crate::logins::{JAAS, Logins, MechanismKind, PerListenerSettings, Secret};
+use crate::providers::{self, Variables};
+use crate::quorum::{self, Members};
+use crate::stores::Stores;
+use crate::{group, join, per_listener, tls};
+
+/// Values derived from keys that are read only at startup.
+#[derive(Clone, Debug)]
+pub(super) struct AtStart {
+    pub(super) listeners: Vec<Listener>,
+    pub(super) advertised: Vec<Advertised>,
+    pub(super) controller_listeners: Vec<Listener>,
+    /// The SASL settings by listener name, for listeners with SASL.
+    pub(super) logins: BTreeMap<String, Logins>,
+    pub(super) controller_advertised: Vec<Advertised>,
+    pub(super) members: Members,
+    pub(super) stores: Stores,
+    pub(super) limits: BTreeMap<String, ListenerLimits>,
+    pub(super) token_secret: Option<Secret>,
+    pub(super) admin_token: Option<Secret>,
+    pub(super) log_dirs: Vec<PathBuf>,
+    pub(super) cpus: Vec<usize>,
+    pub(super) interrupt_cpus: Vec<usize>,
+    pub(super) initial_users: Vec<ClientLogin>,
+    pub(super) notes: Notes,
+}
+
+/// The settings from the file, the environment and options.
+#[derive(Default)]
+pub(crate) struct Start {
+    pub(crate) fixed: BTreeMap<&'static str, Static>,
+    /// The keys `listener.name.…`, in their order.
+    pub(crate) of_listeners: Vec<Entry>,
+    pub(crate) variables: Variables,
+    pub(crate) notes: Notes,
+    /// See [`crate::ConfigBuilder::host_name`].
+    pub(crate) host_name: Option<fn() -> Option<String>>,
+}
+
+/// What the operator should know about the settings. It holds no secrets.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Notes {
+    /// Variables, and keys outside the table, each with the reason why it has no effect.
+    pub(crate) idle: BTreeMap<String, &'static str>,
+    /// See [`Config::warnings`].
+    pub(crate) warnings: BTreeSet<String>,
+    /// Possible causes, to be shown if the SASL settings turn out to be incomplete.
+    pub(crate) login_hints: BTreeSet<String>,
+}
+
+impl Config {
+    /// Builds the configuration and checks consistency between keys. Each value has already been
+    /// validated individually.
+    pub(crate) fn from_start(start: Start) -> Result<Self, LoadError> {
+        let Start { fixed, of_listeners, variables, mut notes, host_name } = start;
+        let mut layers = join::with_controller_listener(fixed)?;
+        let settings = Settings::read(|key| layers.effective(key));
+        providers::note_used(&settings, &mut notes.idle);
+        let fault = |fault| located(&layers, fault);
+        let host = HostName::new(host_name);
+        let Listeners { listeners, advertised, controllers, controllers_advertised } =
+            listener::read(&settings, &host).map_err(fault)?;
+        check_between(&settings, &listeners).map_err(fault)?;
+        let mut all = [&*listeners, &controllers].concat();
+        all.extend(settings.odradek_admin_tls.then(tls::admin_listener));
+        let of_controllers = listener::of_controllers(&settings, &controllers).map_err(fault)?;
+        let used: Vec<_> = all.iter().chain([&of_controllers]).cloned().collect();
+        let mut of_listeners = per_listener::assign(&of_listeners, &settings, &used, &mut notes)?;
+        let target = Target {
+            variables: &variables,
+            settings: &settings,
+            listeners: &used,
+            layers: &mut layers,
+            of_listeners: &mut of_listeners,
+            notes: &mut notes,
+        };
+        let initial_users = target.derive()?;
+        let (fault, of_listener) = (|it| located(&layers, it), |it| at_listeners(&layers, it));
+        let logins = logins(&settings, &all, &of_listeners, &mut notes).map_err(of_listener)?;
+        notes.idle.extend(used.iter().flat_map(|it| tls::overridden(it, &of_listeners, &layers)));
+        let secured = tls::read_all(&all, &of_listeners, &layers).map_err(of_listener)?;
+        let members = quorum::read(&settings, &controllers, &host).map_err(fault)?;
+        let mechanism = &settings.sasl_mechanism_inter_broker_protocol;
+        let outgoing = |to: &Listener, by: &str| {
+            tls::outgoing(to, by, &of_listeners, &layers).map(|how| (to.name.clone(), how))
+        };
+        let to_brokers = between(&settings, &listeners).map(|to| outgoing(to, mechanism));
+        let to_brokers = to_brokers.transpose()?.unwrap_or_default();
+        let mechanism = &settings.sasl_mechanism_controller_protocol;
+        let to_controllers = outgoing(&of_controllers, mechanism)?;
+        quorum::check_login(&settings, &members, &of_controllers, &to_controllers.1)
+            .map_err(fault)?;
+        let (cpus, interrupt_cpus) = cpus(&settings).map_err(fault)?;
+        group::check_defaults(&layers).map_err(fault)?;
+        let cordoned = settings.cordoned_log_dirs.iter().map(String::as_str);
+        settings.check_cordoned(cordoned).map_err(|why| fault((crate::cordon::KEY, why)))?;
+        let limits =
+            |it: &Listener| (it.name.clone(), ListenerLimits::read(&of_listeners, &it.name));
+        let stores = Stores { listeners: secured, to_brokers, to_controllers, dynamic: [].into() };
+        let start = AtStart {
+            listeners,
+            advertised,
+            controller_listeners: controllers,
+            logins,
+            controller_advertised: controllers_advertised,
+            members,
+            stores: stores.clone(),
+            limits: all.iter().map(limits).collect(),
+            token_secret: secret(&layers, "delegation.token.secret.key"),
+            admin_token: secret(&layers, "odradek.admin.token"),
+            log_dirs: settings.log_dirs.iter().map(PathBuf::from).collect(),
+            cpus,
+            interrupt_cpus,
+            initial_users,
+            notes,
+        };
+        let topic_defaults = topic_defaults(&layers);
+        let inner = Inner { settings, layers, topic_defaults, stores, start: Arc::new(start) };
+        Ok(Self { inner: Arc::new(inner) })
+    }
+}
+
+/// An error at the place where its key is set.
+fn located(layers: &Layers, (key, message): Fault) -> LoadError {
+    let origin = layers.fixed.get(key).map(|fixed| fixed.origin.clone());
+    LoadError { origin: origin.unwrap_or(Origin::Default), message }
+}
+
+/// Reports a missing setting of a listener at the place where `listeners` is set.
+fn at_listeners(layers: &Layers, error: LoadError) -> LoadError {
+    match error.origin {
+        Origin::Default => located(layers, ("listeners", error.message)),
+        _ => error,
+    }
+}
+
+/// The SASL settings by listener. An error also names the sources that gave no users.
+fn logins(
+    settings: &Settings,
+    listeners: &[Listener],
+    of_listeners: &PerListenerSettings,
+    notes: &mut Notes,
+) -> Result<BTreeMap<String, Logins>, LoadError> {
+    let ignored = notes.idle.iter().filter(|(key, _)| key.ends_with(JAAS));
+    let ignored = ignored.map(|(key, why)| format!("{key} is ignored: {why}"));
+    let hints: Vec<_> = notes.login_hints.iter().cloned().chain(ignored).collect();
+    let explained = |message: String| [&[message], &hints[..]].concat().join("; ");
+    let logins = of_listeners.logins(settings, listeners);
+    let logins =
+        logins.map_err(|error| LoadError { message: explained(error.message), ..error })?;
+    for (name, it) in &logins {
+        if it.users.is_empty() && it.mechanisms.iter().any(|it| it.kind == MechanismKind::Plain) {
+            notes.warnings.insert(explained(format!(
+                "the listener {name} offers PLAIN, but has no users: add user_NAME=\"PASSWORD\" to \
+                 its login module"
+            )));
+        }
+    }
+    Ok(logins)
+}
+
+/// Checks that brokers do not connect to each other with less security than is requested.
+fn check_between(settings: &Settings, listeners: &[Listener]) -> Result<(), Fault> {
+    let (key, wanted) =
+        ("security.inter.broker.protocol", &settings.security_inter_broker_protocol);
+    let is_weaker = |it: &&Listener| {
+        wanted.ends_with("SSL") && !it.security.is_tls()
+            || wanted.starts_with("SASL") && !it.security.is_sasl()
+    };
+    let Some(used) = between(settings, listeners).filter(is_weaker) else { return Ok(()) };
+    let message = format!(
+        "{key} = {wanted}: brokers would connect to {used}, whose protocol is {}; name a listener \
+         with {wanted} in inter.broker.listener.name, or remove this key",
+        used.security.name()
+    );
+    Err((key, message))
+}
+
+fn secret(layers: &Layers, key: &str) -> Option<Secret> {
+    let row = keys::broker_key(key).expect("a key of the table");
+    layers.effective(row).text().filter(|text| !text.is_empty()).map(Secret::from)
+}
+
+/// The CPUs for the cores and the CPUs for interrupts.
+fn cpus(settings: &Settings) -> Result<(Vec<usize>, Vec<usize>), Fault> {
+    let list = |text: &str| crate::cpus::parse(text).expect("checked when it was set");
+    let cpus = list(&settings.cores_cpus);
+    if !cpus.is_empty() && settings.cores_count as usize > cpus.len() {
+        let message = format!(
+            "cores.count = {}: cores.cpus names only {} CPUs; leave one of the keys out",
+            settings.cores_count,
+            cpus.len()
+        );
+        return Err(("cores.count", message));
+    }
+    Ok((cpus, list(&settings.cores_interrupts_cpus)))
+}

@@ -1,0 +1,155 @@
+//! Assigns the keys `listener.name.…` to this node's listeners. Controllers and brokers often share
+//! one file, so a key may be meant for a listener that only other nodes have.
+
+use crate::error::LoadError;
+use crate::file::Entry;
+use crate::keys::{self, Settings, foreign};
+use crate::listener::{self, Listener};
+use crate::logins::{self, JAAS, PerListenerSettings};
+use crate::node::Notes;
+use crate::secret::{self, redact};
+use crate::tls::ADMIN_LISTENER;
+
+pub(crate) const PREFIX: &str = "listener.name.";
+
+/// The broker key at the end of `LISTENER.KEY` or `LISTENER.MECHANISM.KEY`.
+pub(crate) fn key_in(name: &str) -> Option<&str> {
+    let ends = || name.match_indices('.').take(DOTS_MAX).map(|(at, _)| &name[at + 1..]);
+    let is_of_security = |key: &str| key.starts_with("sasl.") || key.starts_with("ssl.");
+    let by_rule = |key: &&str| is_of_security(key) && foreign::rule(key).is_some();
+    ends().find(|key| secret::is_known(key)).or_else(|| ends().find(by_rule))
+}
+
+/// The most dots before the key. Clients send such names too, and each dot costs a search.
+const DOTS_MAX: usize = 16;
+
+/// Reads the entries for `listeners`, and notes those that have no effect.
+pub(crate) fn assign(
+    entries: &[Entry],
+    settings: &Settings,
+    listeners: &[Listener],
+    notes: &mut Notes,
+) -> Result<PerListenerSettings, LoadError> {
+    let names = listeners.iter().map(|it| &it.name).chain(&settings.controller_listener_names);
+    let names: Vec<_> = names.map(|name| name.to_ascii_lowercase()).collect();
+    let mut assigned = PerListenerSettings::default();
+    for entry in entries {
+        let inert = assign_one(entry, settings, &names, &mut assigned);
+        let inert = inert.map_err(|message| LoadError { origin: entry.origin.clone(), message })?;
+        notes.idle.extend(inert.map(|why| (redact(&entry.key), why)));
+    }
+    Ok(assigned)
+}
+
+/// Returns the reason if the entry has no effect.
+fn assign_one(
+    entry: &Entry,
+    settings: &Settings,
+    names: &[String],
+    assigned: &mut PerListenerSettings,
+) -> Result<Option<&'static str>, String> {
+    let name = &entry.key[PREFIX.len()..];
+    let key = key_in(name).ok_or_else(|| logins::unsupported(name))?;
+    let rejected = |why: &str| format!("{} cannot be set: {why}", redact(&entry.key));
+    let place = name[..name.len() - key.len() - 1].to_ascii_lowercase();
+    let mut mechanisms = logins::MECHANISMS.iter().map(|it| format!(".{it}"));
+    let mechanism = mechanisms.find(|it| dotted(&place).ends_with(&dotted(it))).unwrap_or_default();
+    let written = &place[..place.len() - mechanism.len()];
+    let exact = names.iter().find(|it| *it == written);
+    let Some(listener) = exact.or_else(|| names.iter().find(|it| dotted(it) == dotted(written)))
+    else {
+        return match misspelling(written, settings, names) {
+            Some(why) => Err(rejected(&why)),
+            None => Ok(Some("this node has no listener of that name")),
+        };
+    };
+    if key == JAAS && mechanism.is_empty() {
+        return Ok(Some(NO_MECHANISM));
+    }
+    if foreign::is_built_in(key, &entry.value) {
+        return Ok(None);
+    }
+    if logins::is_supported(key) {
+        let name = format!("{listener}{mechanism}.{key}");
+        return assigned.put(&name, &entry.value, entry.origin.clone()).map(|()| None);
+    }
+    match (keys::why_inert(key, &entry.value), foreign::why(key)) {
+        (Some(why), _) => Ok(Some(why)),
+        (None, Some(why)) => Err(rejected(why)),
+        _ if OF_SECURITY.iter().any(|it| key.starts_with(it)) => Err(logins::unsupported(name)),
+        _ => Ok(Some("as in Kafka, they can be set only for all listeners together")),
+    }
+}
+
+/// In the name of a variable, people write `_` for each of these marks.
+fn dotted(name: &str) -> String {
+    name.replace(['_', '-'], ".")
+}
+
+/// Why a key seems to be meant for this node, although the node has no such listener. Ignoring it
+/// could leave a listener less secure than intended.
+fn misspelling(written: &str, settings: &Settings, names: &[String]) -> Option<String> {
+    if dotted(written).eq_ignore_ascii_case(&dotted(ADMIN_LISTENER)) {
+        return Some("the admin port has no TLS; set odradek.admin.tls=true".to_owned());
+    }
+    let map = listener::parse_protocol_map(&settings.listener_security_protocol_map).ok()?;
+    if map.iter().any(|(name, _)| dotted(name).eq_ignore_ascii_case(&dotted(written))) {
+        return None;
+    }
+    let meant = names.iter().find(|name| keys::distance(name, written) == 1)?;
+    Some(format!(
+        "did you mean the listener {meant}? If it is another node's listener, add it to \
+         listener.security.protocol.map"
+    ))
+}
+
+const NO_MECHANISM: &str =
+    "the mechanism is missing, as in listener.name.sasl_ssl.plain.sasl.jaas.config";
+/// The prefixes of keys that restrict clients.
+const OF_SECURITY: [&str; 5] = ["allow.", "authorizer.", "sasl.", "security.", "ssl."];
+
+#[cfg(test)]
+mod tests {
+    use crate::Config;
+
+    fn load(line: &str) -> Result<Config, String> {
+        let builder = Config::builder().set("listeners=SASL_PLAINTEXT://h:1");
+        let builder = builder.set("sasl.enabled.mechanisms=SCRAM-SHA-256");
+        builder.set(&format!("listener.name.{line}")).build().map_err(|it| it.to_string())
+    }
+
+    #[test]
+    fn keys_of_other_nodes_and_keys_without_effect_are_listed() {
+        for (line, why) in [
+            ("outside.ssl.client.auth=required", "no listener of that name"),
+            ("outside.plain.sasl.server.callback.handler.class=a.B", "no listener of that name"),
+            ("sasl_plaintext.num.network.threads=3", "no thread pools"),
+            ("sasl_plaintext.gssapi.sasl.kerberos.service.name=kafka", "Kerberos"),
+            ("sasl_plaintext.connections.max.idle.ms=1000", "for all listeners"),
+        ] {
+            let reasons: Vec<_> = load(line).expect(line).inert().into_keys().collect();
+            assert!(matches!(reasons[..], [one] if one.contains(why)), "{line}: {reasons:?}");
+        }
+    }
+
+    #[test]
+    fn security_that_would_be_ignored_stops_the_start() {
+        for (line, why) in [
+            ("sasl_plaintex.sasl.enabled.mechanisms=PLAIN", "mean the listener sasl_plaintext?"),
+            ("sasl_plaintext.principal.builder.class=a.B", "Java classes"),
+            ("sasl_plaintext.plain.sasl.server.callback.handler.class=a.B", "Java classes"),
+            ("sasl_plaintext.authorizer.class.name=a.B", "the supported per-listener keys"),
+            ("odradek_admin.ssl.client.auth=required", "set odradek.admin.tls=true"),
+        ] {
+            let error = load(line).expect_err(line);
+            assert!(error.contains(why), "{line}: {error}");
+        }
+    }
+
+    #[test]
+    fn dots_may_stand_for_underscores_and_dashes() {
+        let config =
+            load("sasl.plaintext.scram.sha.256.connections.max.reauth.ms=9").expect("valid");
+        assert_eq!(config.logins("SASL_PLAINTEXT").expect("SASL").mechanisms[0].session_max_ms, 9);
+    }
+}
