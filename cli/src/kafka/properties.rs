@@ -1,6 +1,6 @@
 //! Kafka client properties, from files and from `KEY=VALUE` options. Each script consumes the ones
 //! that it understands. The rest are rejected, except those that cannot affect the result, because
-//! people use one file for all of Kafka's scripts.
+//! people use one file for all of Kafka's scripts and for their own applications.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,11 +21,13 @@ pub(super) struct Properties {
     /// How error messages show each key. Values from files are left out, because the value of an
     /// unknown key may be a secret.
     shown: BTreeMap<String, String>,
+    /// The keys from files that may be meant for other programs, and how a warning shows each.
+    shared: BTreeMap<String, String>,
 }
 
 impl Properties {
     pub(super) fn new(option: &'static str) -> Self {
-        Self { option, left: BTreeMap::new(), shown: BTreeMap::new() }
+        Self { option, left: BTreeMap::new(), shown: BTreeMap::new(), shared: BTreeMap::new() }
     }
 
     /// Reads properties from a file and from `KEY=VALUE` options, which override the file.
@@ -39,6 +41,7 @@ impl Properties {
             properties.read_file(path)?;
         }
         properties.add(options)?;
+        config::client::resolve(&mut properties.left)?;
         Ok(properties)
     }
 
@@ -46,11 +49,18 @@ impl Properties {
     pub(super) fn read_file(&mut self, path: &Path) -> Result<(), Failed> {
         let bytes = std::fs::read(path)
             .map_err(|error| format!("can't read {}: {error}", path.display()))?;
+        config::file_kind::check_settings(path, &bytes)
+            .map_err(|error| format!("{}, line {}: {error}", path.display(), error.line))?;
         let properties = config::properties::parse(&bytes)
             .map_err(|error| format!("{}, line {}: {error}", path.display(), error.line))?;
         for it in &properties {
             let key = if it.may_continue_secret { secret::AFTER_SECRET } else { &redact(&it.key) };
             self.shown.insert(it.key.clone(), format!("{}:{}: {key}", path.display(), it.line));
+            if !it.may_continue_secret {
+                self.shared.insert(it.key.clone(), key.to_owned());
+            } else if it.key.contains('.') && !it.key.ends_with("LoginModule") {
+                self.shared.insert(it.key.clone(), format!("line {}", it.line));
+            }
         }
         self.left.extend(properties.into_iter().map(|it| (it.key, it.value)));
         Ok(())
@@ -97,6 +107,7 @@ impl Properties {
 
     /// Consumes the properties that every client has: the client id and the security settings.
     pub(super) fn access(&mut self, servers: &str, client_id: &str) -> Result<Access, Failed> {
+        config::client::resolve(&mut self.left)?;
         let settings = config::client::read(|key| self.text(key))?;
         let security = Security::load(&settings)?;
         // `--bootstrap-server` overrides this property, as in Kafka.
@@ -113,17 +124,32 @@ impl Properties {
     /// Warns about remaining properties that have no effect here, as Kafka's clients do for unknown
     /// ones, and rejects the others.
     pub(super) fn warn_or_reject_rest(mut self) -> Result<(), Failed> {
-        let unused: Vec<_> = self
-            .left
-            .extract_if(.., |key, _| is_indifferent(key))
-            .map(|(key, _)| redact(&key))
-            .collect();
+        let unused = self.take_unused();
         self.refuse_rest()?;
         if !unused.is_empty() {
             let unused = unused.join(", ");
             eprintln!("These configurations '[{unused}]' were supplied but are not used.");
         }
         Ok(())
+    }
+
+    /// Consumes the properties that cannot change the result, and returns how to show them.
+    fn take_unused(&mut self) -> Vec<String> {
+        // Only the scripts that produce and consume have another option.
+        let is_admin = self.option == "--command-config";
+        let mut unused = Vec::new();
+        self.left.retain(|key, value| {
+            let has_effect =
+                !is_admin && OF_RECORDS.contains(&&**key) || UNSUPPORTED.contains(&&**key);
+            let shown = match is_indifferent(key) {
+                true => Some(redact(key)),
+                false => self.shared.get(key).filter(|_| !has_effect || value.is_empty()).cloned(),
+            };
+            let stays = shown.is_none();
+            unused.extend(shown);
+            stays
+        });
+        unused
     }
 
     /// Fails if any property was not consumed.
@@ -142,12 +168,25 @@ impl Properties {
 fn is_indifferent(key: &str) -> bool {
     // Remaining security keys are unused by this `security.protocol`, or only tune Java's TLS.
     let of_security = key.starts_with("sasl.") || key.starts_with("ssl.");
-    of_security || INDIFFERENT.contains(&key)
+    let of_registry = ["basic.auth.", "bearer.auth.", "schema.registry."];
+    of_security || of_registry.iter().any(|it| key.starts_with(it)) || INDIFFERENT.contains(&key)
 }
 
 fn wrong(key: &str, value: &str) -> Failed {
     format!("Invalid value {} for configuration {key}", redact(value)).into()
 }
+
+/// Properties that would change what a script produces or consumes.
+const OF_RECORDS: [&str; 6] = [
+    "exclude.internal.topics",
+    "interceptor.classes",
+    "partitioner.class",
+    "partitioner.ignore.keys",
+    "transaction.two.phase.commit.enable",
+    "transactional.id",
+];
+/// Properties that would change how any script connects.
+const UNSUPPORTED: [&str; 2] = ["bootstrap.controllers", "security.providers"];
 
 /// Properties of Kafka 4.3's producers, consumers and admin clients that only affect speed,
 /// timeouts, memory and metrics, or another kind of client. Properties that would change the
@@ -265,7 +304,7 @@ mod tests {
     fn errors_do_not_show_secrets() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         for (text, why) in [
-            ("basic.auth.user.info=anna:zebra7", "basic.auth.user.info has no meaning"),
+            ("security.providers=zebra7", "security.providers has no meaning"),
             ("sasl.jaas.config=a.B required\npassword=\"zebra7\";", ":2: this line"),
             ("ssl.key.password=\nzebra7", ":2: this line"),
         ] {
@@ -276,5 +315,18 @@ mod tests {
         }
         let error = Properties::new("").add(&["ssl.key.password zebra7".into()]).expect_err("no =");
         assert!(!error.0.contains("zebra7"), "{}", error.0);
+    }
+
+    #[test]
+    fn a_file_may_have_keys_of_other_programs() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let text =
+            "application.id=a\ntransactional.id=t\nbasic.auth.user.info=anna:zebra7\nzebra7.x";
+        std::fs::write(&file, text).expect("writable");
+        let of = |option| Properties::of(option, Some(file.path()), &[]).expect("a file");
+        let unused = ["application.id", "basic.auth.user.info", "transactional.id", "line 4"];
+        assert_eq!(of("--command-config").take_unused(), unused);
+        let error = of("--command-property").warn_or_reject_rest().expect_err("it has an effect").0;
+        assert!(error.contains(":2: transactional.id"), "{error}");
     }
 }

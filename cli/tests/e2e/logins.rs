@@ -1,12 +1,13 @@
 //! SASL authentication with kcat, which uses librdkafka, and with Kafka's tools.
 
 use std::fs;
-use std::process::Command;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crate::support::broker::{self, Broker};
 use crate::support::java::Java;
-use crate::support::process::{self, Finished};
+use crate::support::process::{self, Finished, Running};
 use crate::support::raw::{self, Bytes, Met};
 use crate::support::{eventually, skip, unique};
 
@@ -166,4 +167,33 @@ fn a_mechanism_that_is_not_offered_is_answered_with_those_that_are() {
     eventually("the log has a hint", raw::LIMIT, || {
         broker.log().contains("Kerberos").then_some(())
     });
+}
+
+#[test]
+fn a_user_from_bitnamis_variables_logs_in_with_a_jaas_file() {
+    let home = broker::home();
+    let mut serve = broker::serve(&broker::data_of(&home), "127.0.0.1:0");
+    serve.stdout(Stdio::piped()).stderr(Stdio::null()).envs([
+        ("KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP", "PLAINTEXT:SASL_PLAINTEXT"),
+        ("KAFKA_CLIENT_USERS", "anna"),
+        ("KAFKA_CLIENT_PASSWORDS", "hers"),
+    ]);
+    let mut node = Running::start(serve);
+    let mut lines = BufReader::new(node.0.stdout.take().expect("piped")).lines();
+    let ready = lines.next().expect("it starts").expect("text");
+    let address = ready.rsplit(' ').next().expect("odradek ready on ADDRESS");
+    let list = |arguments: &[&str], password: &str| {
+        let jaas =
+            format!("KafkaClient {{ {PLAIN} required username=anna password={password}; }};");
+        fs::write(home.path().join("jaas"), jaas).expect("a writable home");
+        let client = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\napplication.id=shop";
+        fs::write(home.path().join("client"), client).expect("a writable home");
+        let mut command = Command::new(broker::binary());
+        command.args(arguments).args(["--bootstrap-server", address, "--command-config", "client"]);
+        command.current_dir(&home).env("KAFKA_OPTS", "-Djava.security.auth.login.config=jaas");
+        process::run(command, b"", Duration::from_secs(60))
+    };
+    list(&["kafka-topics", "--list"], "hers").expect_success();
+    let error = list(&["kafka-topics", "--list"], "bitnami").expect_failure();
+    assert!(error.contains("Invalid username or password"), "{error}");
 }
