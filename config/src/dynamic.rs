@@ -52,8 +52,9 @@ impl Inert {
                 return Err(ConfigError::Invalid { key, value: text.to_owned(), problem });
             }
         }
-        // The metadata log would hold it in clear text.
-        if secret::is_named_in(key) {
+        // The metadata log would hold a secret in clear text, and any key of a plugin may be one.
+        let is_listed = foreign::rule(key).is_some_and(|rule| rule.names.contains(&key));
+        if secret::is_named_in(key) || kind.is_none() && !is_listed {
             return Ok(None);
         }
         let source = match scope {
@@ -155,6 +156,7 @@ mod tests {
             (Broker, "principal.builder.class=a.B", "Java classes cannot be loaded"),
             (Broker, "listener.name.a.ssl.client.auth=required", "the only per-listener keys"),
             (Broker, "listener.name.a.plain.sasl.jaas.config=x", "the only per-listener keys"),
+            (Broker, "rsm.config.azure.account.key=x", "tiered storage"),
             (Broker, "password.encoder.secret=x", "removed in Kafka 4.0"),
         ] {
             let error = check(scope, line).expect_err(line).to_string();

@@ -36,11 +36,14 @@ pub(crate) fn read(variables: &mut Variables, notes: &mut Notes) -> Vec<Result<E
         return vec![Err(error)];
     }
     let (settings, strangers) = settings(variables.clone());
-    // Translated variables come first, so that a variable with the key's own name wins.
+    for Setting { variable, .. } in settings.iter().filter(|it| loses_backslash(&it.value)) {
+        let why = r"a single backslash is dropped, as in Kafka's images; write \\ to keep it";
+        notes.warnings.insert(format!("{variable}: {why}"));
+    }
     let mut all = Vec::new();
     for variable in strangers {
-        if let Some((key, value)) = translate(&variable, &variables[&variable]) {
-            all.push(Setting { variable, key: key.to_owned(), value });
+        if let Some(value) = log_level(&variable, &variables[&variable]) {
+            all.push(Setting { variable, key: "log.level".to_owned(), value });
         } else {
             let why = why_unused(&variable);
             notes.idle.insert(variable, why);
@@ -53,21 +56,17 @@ pub(crate) fn read(variables: &mut Variables, notes: &mut Notes) -> Vec<Result<E
     all.into_iter().chain(settings).map(entry).collect()
 }
 
-/// The key and value for a variable whose value has another form here.
-fn translate(variable: &str, value: &str) -> Option<(&'static str, String)> {
-    match variable {
-        "KAFKA_LOG4J_ROOT_LOGLEVEL" => {
-            let level = value.trim().to_ascii_lowercase();
-            let level = if level == "fatal" || level == "off" { "error".to_owned() } else { level };
-            LogLevel::NAMES.contains(&&*level).then_some(("log.level", level))
-        }
-        // Each is `ID@HOST:PORT:DIRECTORY`.
-        "KAFKA_INITIAL_CONTROLLERS" if !value.is_empty() => {
-            let voters = value.split(',').map(|it| it.rsplit_once(':').map_or(it, |it| it.0));
-            Some(("controller.quorum.voters", voters.collect::<Vec<_>>().join(",")))
-        }
-        _ => None,
-    }
+/// The value of `log.level` that a variable gives.
+fn log_level(variable: &str, value: &str) -> Option<String> {
+    let level = value.trim().to_ascii_lowercase();
+    let level = if level == "fatal" || level == "off" { "error".to_owned() } else { level };
+    (variable == "KAFKA_LOG4J_ROOT_LOGLEVEL" && LogLevel::NAMES.contains(&&*level)).then_some(level)
+}
+
+/// Whether a backslash is dropped that was probably meant to stay, as in the pattern `\w`.
+fn loses_backslash(value: &str) -> bool {
+    let is_ordinary = |letter: char| !letter.is_whitespace() && !"tnrfu=:#!\"".contains(letter);
+    value.replace(r"\\", "").split('\\').skip(1).any(|rest| rest.starts_with(is_ordinary))
 }
 
 /// Why a variable that names no key has no effect. [`Target`] withdraws this for those that it uses.
@@ -79,6 +78,8 @@ fn why_unused(variable: &str) -> &'static str {
         "no listener of this node uses them"
     } else if name.ends_with("opts") || name.contains("log4j") || name.starts_with("jmx.") {
         "there is no JVM; see cores.memory.bytes, log.level and odradek.admin.listener"
+    } else if name == "initial.controllers" {
+        "to begin a cluster, name its controllers in KAFKA_CFG_CONTROLLER_QUORUM_VOTERS"
     } else if name.starts_with("zookeeper.") {
         foreign::NO_ZOOKEEPER
     } else {
@@ -107,6 +108,9 @@ fn read_secret(variable: &str, path: &Path) -> Result<String, LoadError> {
         // People put the password itself into these variables.
         let place = match variable.ends_with("_CREDENTIALS") {
             true => "the file that it names in /etc/kafka/secrets".into(),
+            false if variable.contains("PASSWORD") && path.is_relative() => {
+                "the file that it names".into()
+            }
             false => path.to_string_lossy(),
         };
         error_of(

@@ -108,6 +108,11 @@ pub(crate) fn apply(file: &JaasFile, target: &mut Target<'_>) -> Result<(), Load
             target.notes.login_hints.insert(hint);
         }
         let Some((module, is_complete)) = found else { continue };
+        // The placeholder of a template would be a password that anyone can guess.
+        let is_placeholder = |value: &String| value.starts_with("${") && value.ends_with('}');
+        if !is_complete && module.options.values().any(is_placeholder) {
+            return Err(error_of(file.variable, format!("{file}: {UNSET}")));
+        }
         if !is_complete {
             target.notes.warnings.insert(format!("{file}: {UNSET}; it is used as it is written"));
         }
@@ -186,6 +191,7 @@ mod tests {
         for (text, why) in [
             (format!("KafkaServer {{ {PLAIN} user_a=secret }};"), "character 94: the semicolon"),
             (format!("KafkaServer {{ {PLAIN} user_a=secret;"), "closing brace"),
+            (format!("KafkaServer {{ {PLAIN} user_a=\"${{secret}}\"; }};"), "no -DNAME"),
             (format!("{PLAIN} user_a=secret;"), "begins with its name"),
             (format!("KafkaClient {{ {PLAIN} user_a=secret; }};"), "nobody could log in"),
             (
@@ -212,7 +218,7 @@ mod tests {
     #[test]
     fn a_file_with_which_logins_would_fail_is_named_in_a_warning() {
         for (options, why) in [
-            ("user_a=\"${secret}\"", "system property"),
+            ("user_a=\"x${secret}\"", "system property"),
             ("username=a password=secret", "has no users"),
         ] {
             let config = load(&format!("KafkaServer {{ {PLAIN} {options}; }};"), &[]).expect(why);

@@ -254,8 +254,17 @@ pub(crate) fn hint(name: &str, keys: impl Iterator<Item = &'static Key>) -> Opti
 /// The longest name for which a similar key is suggested. It is longer than any key.
 const HINTED_LEN_MAX: usize = 128;
 
+/// Whether `typed` is `name` but for its case, its separators, and one wrong or misplaced letter.
+#[must_use]
+pub fn is_typo_of(name: &str, typed: &str) -> bool {
+    let [name, typed] = [name, typed].map(|it| it.to_ascii_lowercase().replace(['_', '-'], "."));
+    let is_reordered = name.chars().all(|it| name.matches(it).count() == typed.matches(it).count())
+        && name.len() == typed.len();
+    distance(&name, &typed) <= 1 + usize::from(is_reordered)
+}
+
 /// Levenshtein distance.
-pub(crate) fn distance(a: &str, b: &str) -> usize {
+fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, from) in a.chars().enumerate() {

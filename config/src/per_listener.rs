@@ -96,7 +96,15 @@ fn misspelling(written: &str, settings: &Settings, names: &[String]) -> Option<S
     if map.iter().any(|(name, _)| dotted(name).eq_ignore_ascii_case(&dotted(written))) {
         return None;
     }
-    let meant = names.iter().find(|name| keys::distance(name, written) == 1)?;
+    let is_protocol_of = |name: &str| {
+        let mapped = map.iter().find(|(it, _)| it.eq_ignore_ascii_case(name));
+        matches!(mapped, Some((_, Ok(it))) if dotted(it.name()).eq_ignore_ascii_case(&dotted(written)))
+    };
+    let meant = names.iter().find(|name| {
+        keys::is_typo_of(name, written)
+            || written.starts_with(&format!("{name}."))
+            || is_protocol_of(name)
+    })?;
     Some(format!(
         "did you mean the listener {meant}? If it is another node's listener, add it to \
          listener.security.protocol.map"
@@ -136,6 +144,8 @@ mod tests {
     fn security_that_would_be_ignored_stops_the_start() {
         for (line, why) in [
             ("sasl_plaintex.sasl.enabled.mechanisms=PLAIN", "mean the listener sasl_plaintext?"),
+            ("sasl_plainetxt.ssl.client.auth=required", "did you mean"),
+            ("sasl_plaintext.oauth.sasl.oauthbearer.expected.audience=a", "did you mean"),
             ("sasl_plaintext.principal.builder.class=a.B", "Java classes"),
             ("sasl_plaintext.plain.sasl.server.callback.handler.class=a.B", "Java classes"),
             ("sasl_plaintext.authorizer.class.name=a.B", "the supported per-listener keys"),
@@ -144,6 +154,16 @@ mod tests {
             let error = load(line).expect_err(line);
             assert!(error.contains(why), "{line}: {error}");
         }
+    }
+
+    #[test]
+    fn a_protocol_is_not_mistaken_for_another_nodes_listener() {
+        let builder = Config::builder()
+            .set("listeners=OUT://h:1")
+            .set("listener.security.protocol.map=OUT:SSL");
+        let error =
+            builder.set("listener.name.ssl.ssl.client.auth=required").build().expect_err("OUT");
+        assert!(error.to_string().contains("did you mean the listener out?"), "{error}");
     }
 
     #[test]

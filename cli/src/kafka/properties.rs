@@ -56,6 +56,9 @@ impl Properties {
         for it in &properties {
             let key = if it.may_continue_secret { secret::AFTER_SECRET } else { &redact(&it.key) };
             self.shown.insert(it.key.clone(), format!("{}:{}: {key}", path.display(), it.line));
+            if CRITICAL.iter().any(|name| config::keys::is_typo_of(name, &it.key)) {
+                continue;
+            }
             if !it.may_continue_secret {
                 self.shared.insert(it.key.clone(), key.to_owned());
             } else if it.key.contains('.') && !it.key.ends_with("LoginModule") {
@@ -176,6 +179,9 @@ fn wrong(key: &str, value: &str) -> Failed {
     format!("Invalid value {} for configuration {key}", redact(value)).into()
 }
 
+/// Properties whose misspelling is rejected, because their defaults would go unnoticed.
+const CRITICAL: [&str; 5] =
+    ["auto.offset.reset", "enable.auto.commit", "group.id", "isolation.level", "security.protocol"];
 /// Properties that would change what a script produces or consumes.
 const OF_RECORDS: [&str; 6] = [
     "exclude.internal.topics",
@@ -304,6 +310,7 @@ mod tests {
     fn errors_do_not_show_secrets() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         for (text, why) in [
+            ("security_protocl=SSL", "security_protocl has no meaning"),
             ("security.providers=zebra7", "security.providers has no meaning"),
             ("sasl.jaas.config=a.B required\npassword=\"zebra7\";", ":2: this line"),
             ("ssl.key.password=\nzebra7", ":2: this line"),

@@ -6,12 +6,15 @@ use super::{Target, bitnami_users, error_of, read_secret};
 use crate::client::ClientLogin;
 use crate::error::{LoadError, Origin};
 use crate::jaas_file::JaasFile;
+use crate::listener;
 use crate::providers::Variables;
 
 const MOUNTED: &str = "KAFKA_MOUNTED_CONF_DIR";
 const PASSWORD: &str = "KAFKA_CERTIFICATE_PASSWORD";
 const TRUSTSTORE: &str = "KAFKA_TLS_TRUSTSTORE_FILE";
 const TYPE: &str = "KAFKA_TLS_TYPE";
+const IDENTITY: [&str; 2] = ["ssl.keystore.location", "ssl.keystore.key"];
+const TRUSTED: [&str; 2] = ["ssl.truststore.location", "ssl.truststore.certificates"];
 const VOLUME: &str = "/bitnami/kafka";
 
 /// The variables that only a listener with TLS uses.
@@ -30,7 +33,6 @@ pub(super) fn prepare(variables: &mut Variables) -> Result<(), LoadError> {
     let others = [
         "KAFKA_CFG_SASL_ENABLED_MECHANISMS",
         "KAFKA_CLUSTER_ID",
-        "KAFKA_INITIAL_CONTROLLERS",
         "KAFKA_KRAFT_CLUSTER_ID",
         "KAFKA_OPTS",
         "KAFKA_TLS_CLIENT_AUTH",
@@ -111,16 +113,22 @@ fn stores(target: &mut Target<'_>) -> Result<(), LoadError> {
     }
     let variables = target.variables;
     let file = |name: &str| mounted(variables, &format!("certs/kafka.{name}"));
+    // A broker may connect to the controllers without a certificate of its own.
+    let own = listener::parse_addresses(&target.settings.listeners).unwrap_or_default();
+    let opened: Vec<_> =
+        secured.iter().filter(|it| own.iter().any(|own| own.name == it.name)).collect();
     let is_given = |keys: [&'static str; 2]| {
         let has = |name: &str, key| {
             target.is_set(key) || target.of_listeners.find(name, "", key).is_some()
         };
-        secured.iter().all(|listener| keys.into_iter().any(|key| has(&listener.name, key)))
+        opened.iter().all(|listener| keys.into_iter().any(|key| has(&listener.name, key)))
     };
-    let has_identity = is_given(["ssl.keystore.location", "ssl.keystore.key"]);
-    let has_trusted = is_given(["ssl.truststore.location", "ssl.truststore.certificates"]);
+    let has_identity = is_given(IDENTITY);
     let keystore = file(&format!("keystore.{kind}"));
-    if !has_identity {
+    let is_mounted = keystore.exists();
+    let lacks = |keys: [&str; 2]| !keys.iter().any(|key| target.is_set(key));
+    let needs_trusted = lacks(TRUSTED) && (is_mounted || variables.contains_key(TRUSTSTORE));
+    if !has_identity || is_mounted && lacks(IDENTITY) {
         let content = read_secret(MOUNTED, &keystore)?;
         if kind == "pem" {
             target.fill(MOUNTED, "ssl.keystore.certificate.chain", &content)?;
@@ -132,11 +140,8 @@ fn stores(target: &mut Target<'_>) -> Result<(), LoadError> {
         } else {
             target.fill(MOUNTED, "ssl.keystore.location", &keystore.to_string_lossy())?;
         }
-    } else if !keystore.exists() {
-        // The image does not start without this file, so these settings do not rely on its defaults.
-        return Ok(());
     }
-    if !has_trusted {
+    if needs_trusted {
         let named = target.variable(TRUSTSTORE).map(|path| (TRUSTSTORE, PathBuf::from(path)));
         let (variable, path) =
             named.unwrap_or_else(|| (MOUNTED, file(&format!("truststore.{kind}"))));
@@ -152,5 +157,12 @@ fn stores(target: &mut Target<'_>) -> Result<(), LoadError> {
         }
     }
     // Unlike Kafka, the image requires client certificates by default.
-    target.fill("KAFKA_TLS_CLIENT_AUTH", "ssl.client.auth", "required")
+    if is_mounted {
+        target.fill("KAFKA_TLS_CLIENT_AUTH", "ssl.client.auth", "required")?;
+    } else if !target.is_set("ssl.client.auth") {
+        let warning = "ssl.client.auth is none, while Bitnami's image requires client \
+                       certificates by default; set KAFKA_TLS_CLIENT_AUTH to required or none";
+        target.notes.warnings.insert(warning.to_owned());
+    }
+    Ok(())
 }

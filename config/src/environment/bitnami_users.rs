@@ -72,7 +72,9 @@ pub(super) fn apply(target: &mut Target<'_>) -> Result<Vec<ClientLogin>, LoadErr
         if let Some((set, _)) = target.of_listeners.find(&listener.name, "", ENABLED) {
             offered = format!("{offered},{}", set.reveal());
         } else {
-            let is_single = has_users && is_of_controllers(listener) && own.is_some();
+            let is_single = (has_users || !target.is_set(ENABLED))
+                && is_of_controllers(listener)
+                && own.is_some();
             let names = if is_single { to_controllers } else { &common };
             let key = format!("{}.{ENABLED}", listener.name);
             target.set_of_listener("KAFKA_CFG_SASL_ENABLED_MECHANISMS", &key, names)?;

@@ -34,7 +34,10 @@ fn values_have_the_escapes_of_a_properties_file() {
     {
         let config = load(&[&[&format!("BROKER_RACK={value}")]], &[]).expect(value);
         assert_eq!(config.broker_rack.as_deref(), Some(expected));
+        assert_eq!(config.warnings().count(), 0);
     }
+    let config = load(&[&[r"BROKER_RACK=\w"]], &[]).expect("valid");
+    assert!(config.warnings().any(|it| it.starts_with("KAFKA_BROKER_RACK: a single backslash")));
     let error = load(&[&[r"BROKER_RACK=C:\users"]], &[]).expect_err("no escape");
     assert!(error.starts_with("KAFKA_BROKER_RACK: \\u is not followed"), "{error}");
 }
@@ -125,7 +128,7 @@ const BITNAMI: &[&str] = &[
     "CFG_INTER_BROKER_LISTENER_NAME=INTERNAL",
     "CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-512",
     "CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL=PLAIN",
-    "INITIAL_CONTROLLERS=1@box:9093:JEXY6aqzQY-32P5TStzaFg,2@other:9093:MvDxzVmcRsaTz33bUuRU6A",
+    "CFG_CONTROLLER_QUORUM_VOTERS=1@box:9093,2@other:9093",
 ];
 const USERS: &[&str] = &[
     "CLIENT_USERS=anna,ben",
@@ -164,6 +167,7 @@ fn what_bitnami_would_do_and_is_not_done_stops_the_start() {
         ),
         ("INTER_BROKER_PASSWORD=", "KAFKA_INTER_BROKER_PASSWORD: set it"),
         ("CLIENT_PASSWORDS_FILE=DIR/none", "KAFKA_CLIENT_PASSWORDS_FILE: cannot read /"),
+        ("CLIENT_PASSWORDS_FILE=zebra7", "cannot read the file"),
         ("NODE_ID_COMMAND=echo 2", "set KAFKA_CFG_NODE_ID"),
     ] {
         let error = load(&[BITNAMI, USERS, &[variable]], &["word"]).expect_err(why);
