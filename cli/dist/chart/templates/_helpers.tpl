@@ -1,0 +1,41 @@
+{{/* Kubernetes appends 11 characters for a label, whose limit is 63. */}}
+{{- define "odradek.name" -}}
+{{- ternary .Release.Name (printf "%s-odradek" .Release.Name) (contains "odradek" .Release.Name) | trunc 52 | trimSuffix "-" -}}
+{{- end }}
+
+{{- define "odradek.selector" -}}
+app.kubernetes.io/name: odradek
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "odradek.metadata" -}}
+name: {{ include "odradek.name" . }}
+namespace: {{ .Release.Namespace | quote }}
+labels:
+  {{- include "odradek.selector" . | nindent 2 }}
+  app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end }}
+
+{{- define "odradek.domain" -}}
+{{ include "odradek.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{/* Only the first three pods, so that adding more restarts none. */}}
+{{- define "odradek.servers" -}}
+{{- range $pod := until (min 3 .Values.replicas | int) -}}
+{{ if $pod }},{{ end }}{{ include "odradek.name" $ }}-{{ $pod }}.{{ include "odradek.domain" $ }}:9092
+{{- end -}}
+{{- end }}
+
+{{/* Pod 0 begins a cluster only if all join addresses are empty nodes, so a lost volume begins no second one. */}}
+{{- define "odradek.defaults" -}}
+odradek.cluster: true
+odradek.join: {{ include "odradek.servers" . }}
+listeners: {{ .Values.securityProtocol }}://:9092
+advertised.listeners: {{ .Values.securityProtocol }}://$(POD_NAME).{{ include "odradek.domain" . }}:9092
+inter.broker.listener.name: {{ .Values.securityProtocol }}
+odradek.admin.listener: ":9644"
+log.dirs: /var/lib/kafka/data
+cores.count: $(POD_CPUS)
+default.replication.factor: {{ min 3 .Values.replicas }}
+{{- end }}

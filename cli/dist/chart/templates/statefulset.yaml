@@ -1,0 +1,121 @@
+{{- if eq (int .Values.replicas) 2 }}
+{{- fail "replicas is 2, but two nodes do not survive the loss of one; set it to 1, or to 3 or more" }}
+{{- end }}
+{{- $config := mergeOverwrite (include "odradek.defaults" . | fromYaml) .Values.config }}
+{{- $scheme := get $config "odradek.admin.tls" | toString | lower | eq "true" | ternary "HTTPS" "HTTP" -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "odradek.metadata" . | nindent 2 }}
+spec:
+  serviceName: {{ include "odradek.name" . }}
+  replicas: {{ .Values.replicas }}
+  # No pod is ready without the others, so an ordered start would never get past the first.
+  podManagementPolicy: Parallel
+  updateStrategy:
+    type: RollingUpdate
+  minReadySeconds: {{ .Values.minReadySeconds }}
+  selector:
+    matchLabels:
+      {{- include "odradek.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "odradek.selector" . | nindent 8 }}
+      annotations: {{ toJson .Values.podAnnotations }}
+    spec:
+      automountServiceAccountToken: false
+      # A service called kafka would add KAFKA_* variables.
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      securityContext: {{ toJson .Values.podSecurityContext }}
+      imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+      nodeSelector: {{ toJson .Values.nodeSelector }}
+      tolerations: {{ toJson .Values.tolerations }}
+      topologySpreadConstraints: {{ toJson .Values.topologySpreadConstraints }}
+      affinity:
+        {{- with .Values.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    {{- include "odradek.selector" . | nindent 20 }}
+        {{- end }}
+      containers:
+        - name: odradek
+          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [odradek, serve]
+          args:
+            {{- range $key, $value := $config }}
+            {{- /* Without toJson, Helm writes 604800000 as 6.048e+08. */}}
+            - {{ printf "--set=%s=%s" $key (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
+            {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - name: POD_CPUS
+              valueFrom:
+                resourceFieldRef: {resource: requests.cpu, divisor: "1"}
+            {{- with .Values.env }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          envFrom: {{ toJson .Values.envFrom }}
+          ports:
+            - {name: kafka, containerPort: 9092}
+            - {name: controller, containerPort: 9093}
+            - {name: admin, containerPort: 9644}
+          # An hour, for the recovery of large logs and the wait for the other pods.
+          startupProbe:
+            httpGet: {path: /healthz, port: admin, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 1800
+          livenessProbe:
+            httpGet: {path: /healthz, port: admin, scheme: {{ $scheme }}}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # Not /readyz: rolling restarts and the disruption budget must wait until the replicas are in the ISR.
+          readinessProbe:
+            httpGet: {path: /caughtupz, port: admin, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 5
+          resources: {{ toJson .Values.resources }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/kafka/data}
+            - {name: tmp, mountPath: /tmp}
+            {{- if .Values.secretName }}
+            - {name: secrets, mountPath: /etc/kafka/secrets, readOnly: true}
+            {{- end }}
+      volumes:
+        - name: tmp
+          emptyDir: {}
+        {{- with .Values.secretName }}
+        - name: secrets
+          secret:
+            secretName: {{ quote . }}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.storage.size }}

@@ -1,0 +1,57 @@
+image:
+  # Where you have pushed the image.
+  repository: odradek
+  # Empty means the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# 1, or 3 and more. Run `odradek node remove` for the last pod before you lower it.
+replicas: 3
+
+# Broker settings, such as `log.retention.hours: 48`. They override the chart's own, and `env`.
+# $(POD_NAME) stands for the pod's name. Keep passwords in `secretName` or `envFrom`.
+config: {}
+# Of the listener for clients and nodes: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
+securityProtocol: PLAINTEXT
+# An existing Secret, whose files appear in /etc/kafka/secrets.
+secretName: ""
+env: []
+envFrom: []
+
+# Kubernetes allows no change of these after the installation.
+storage:
+  size: 20Gi
+  # Empty means the default class.
+  className: ""
+
+# A node sizes its memory budget from the memory limit. Unless `config` has cores.count, it runs one
+# core for each requested CPU.
+resources:
+  requests:
+    cpu: 1
+    memory: 2Gi
+  limits:
+    memory: 2Gi
+
+# How long a restarted node must stay caught up before the next one stops.
+minReadySeconds: 10
+terminationGracePeriodSeconds: 120
+clusterDomain: cluster.local
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  # This profile usually blocks io_uring, and the nodes then use epoll.
+  seccompProfile:
+    type: RuntimeDefault
+
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+topologySpreadConstraints: []
+# Empty means that the pods prefer different machines.
+affinity: {}
