@@ -1,0 +1,158 @@
+"""The nodes that the compose file and the chart describe."""
+
+import json
+import re
+import signal
+
+import yaml
+from container import DATA, SECRETS, USER, Container, image_name
+from support import Case, Client, archive, attempt, certificate, directory, http_get, run, until
+
+
+def isr(client):
+    """The ids of the in-sync replicas of the client's partition."""
+    (topic,) = json.loads(run(*client.kcat, "-L", "-J", "-t", "events"))["topics"]
+    return sorted(replica["id"] for replica in topic["partitions"][0]["isrs"])
+
+
+class Compose(Case):
+    def test_three_nodes_survive_the_loss_of_one(self):
+        services = yaml.safe_load((archive() / "share/odradek/compose.yaml").read_text())["services"]
+        checks, servers = {}, []
+        for name, service in services.items():
+            self.assertEqual(service["image"], f"${{ODRADEK_IMAGE:-{image_name()}}}")
+            volumes = {volume.split(":")[1]: directory(USER) for volume in service["volumes"]}
+            node = Container(self, service["environment"], name=name, volumes=volumes, read_only=["/"])
+            host, outside, inside = service["ports"][0].split(":")
+            node.publish(outside, inside)
+            node.start()
+            checks[node] = service["healthcheck"]["test"][1:]
+            servers.append(f"{host}:{outside}")
+        until("all are healthy", lambda: all(node.succeeds(*check) for node, check in checks.items()))
+        client, first = Client(",".join(servers)), next(iter(checks))
+        client.write_and_read()
+        self.assertEqual(isr(client), [1, 2, 3])
+        first.execute("odradek", "node", "may-stop", "1", "--wait", "60", "--bootstrap-server", "odradek-1:19092")
+        first.stop(signal.SIGKILL)
+        client.write_and_read()
+
+    def test_static_voters_need_no_cluster_id(self):
+        env = {
+            "KAFKA_LISTENERS": "PLAINTEXT://:9092,CONTROLLER://:9093",
+            "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER",
+            "KAFKA_CONTROLLER_QUORUM_VOTERS": ",".join(f"{n}@kafka-{n}:9093" for n in "123"),
+            "KAFKA_DEFAULT_REPLICATION_FACTOR": "3",
+        }
+        for process in [Container(self, env | {"KAFKA_NODE_ID": n}, name=f"kafka-{n}").start() for n in "123"]:
+            process.wait_for("Kafka Server started")
+        Client("kafka-1:9092").write_and_read()
+
+
+class Chart(Case):
+    def setUp(self):
+        self.chart = archive() / "share/odradek/chart"
+        self.secrets = None
+
+    def render(self, namespace, **values):
+        text = run("helm", "template", "shop", self.chart, "-n", namespace, "-f", "-", input=json.dumps(values))
+        self.specs = {it["kind"]: it["spec"] for it in yaml.safe_load_all(text)}
+        self.domain = f"{self.specs['StatefulSet']['serviceName']}.{namespace}.svc.cluster.local"
+        (self.spec,) = self.specs["StatefulSet"]["template"]["spec"]["containers"]
+
+    def pod(self, ordinal, data=None):
+        """Starts a pod as the kubelet would, at a new address."""
+        name = f"shop-odradek-{ordinal}"
+        fields = {"metadata.name": name, "requests.cpu": str(self.spec["resources"]["requests"]["cpu"])}
+        env = {}
+        for variable in self.spec["env"]:
+            (source,) = variable["valueFrom"].values()
+            env[variable["name"]] = fields[source.get("fieldPath") or source["resource"]]
+        sources = {"data": data or directory(USER), "tmp": directory(USER), "secrets": self.secrets}
+        (sources["data"] / "lost+found").mkdir(mode=0o700, exist_ok=True)
+        volumes = {mount["mountPath"]: sources[mount["name"]] for mount in self.spec["volumeMounts"]}
+        pod = Container(self, env, name=f"{name}.{self.domain}", volumes=volumes, read_only=["/", SECRETS])
+        pod.data = volumes[DATA]
+        arguments = [re.sub(r"\$\((\w+)\)", lambda match: env[match[1]], it) for it in self.spec["args"]]
+        pod.start(*self.spec["command"], *arguments)
+        return pod
+
+    def delete(self, pod):
+        self.assertEqual(pod.stop(), 0)
+        pod.disconnect()
+
+    def passes(self, pod, probe):
+        self.assertIsNone(pod.process.child.poll(), f"{pod.name} has exited")
+        request = self.spec[probe + "Probe"]["httpGet"]
+        (port,) = [it["containerPort"] for it in self.spec["ports"] if it["name"] == request["port"]]
+        return http_get(f"{request['scheme']}://{pod.address}:{port}{request['path']}") is not None
+
+    def ready(self, *pods):
+        probes = ["startup", "liveness", "readiness"]
+        until("the pods are ready", lambda: all(self.passes(pod, probe) for pod in pods for probe in probes))
+        return list(pods)
+
+    def test_helm_accepts_it_and_rejects_wrong_values(self):
+        run("helm", "lint", "--strict", self.chart)
+        for value, error in [
+            ("replicas=2", "3 or more"),
+            ("replicaCount=3", "replicaCount"),
+            ("config.a.b=1", "config"),
+        ]:
+            self.assertIn(error, attempt("helm", "template", self.chart, "--set", value).stderr)
+
+    def test_what_only_kubernetes_reads(self):
+        self.render("rules", config={"log.retention.ms": 604800000, "cores.count": 0})
+        stateful, service, budget = (self.specs[it] for it in ["StatefulSet", "Service", "PodDisruptionBudget"])
+        self.assertEqual(self.spec["image"], image_name())
+        self.assertLess({"--set=log.retention.ms=604800000", "--set=cores.count=0"}, set(self.spec["args"]))
+        self.assertEqual(self.spec["readinessProbe"]["httpGet"]["path"], "/caughtupz")
+        self.assertEqual(stateful["podManagementPolicy"], "Parallel")
+        self.assertTrue(service["publishNotReadyAddresses"])
+        for selector in [service["selector"], budget["selector"]["matchLabels"], stateful["selector"]["matchLabels"]]:
+            self.assertEqual(selector, stateful["template"]["metadata"]["labels"])
+
+    def test_a_late_start_a_rolling_restart_a_lost_volume_and_a_full_restart(self):
+        self.render("life")
+        first = self.pod(0)
+        # The other pods' names do not resolve yet.
+        first.process.wait_for("waiting to join")
+        # The kubelet checks liveness only once the startup probe has passed.
+        self.assertEqual(self.passes(first, "startup"), self.passes(first, "liveness"))
+        self.assertFalse(self.passes(first, "readiness"))
+        pods = self.ready(first, self.pod(1), self.pod(2))
+        client = Client(",".join(f"{pod.name}:9092" for pod in pods))
+        client.write_and_read()
+        for ordinal, data in [(2, pods[2].data), (1, pods[1].data), (0, pods[0].data), (0, None)]:
+            self.delete(pods[ordinal])
+            client.write_and_read()
+            (pods[ordinal],) = self.ready(self.pod(ordinal, data))
+            self.assertEqual(isr(Client(f"{pods[ordinal].name}:9092")), [1, 2, 3])
+        for pod in pods:
+            pod.stop(signal.SIGKILL)
+            pod.disconnect()
+        self.ready(*(self.pod(ordinal, pod.data) for ordinal, pod in enumerate(pods)))
+        client.write_and_read()
+
+    def test_one_pod_grows_to_four(self):
+        self.render("grow", replicas=1)
+        (first,) = self.ready(self.pod(0))
+        client = Client(f"{first.name}:9092")
+        client.write_and_read()
+        self.render("grow", replicas=4)
+        self.ready(*map(self.pod, [1, 2, 3]))
+        until("all are brokers", lambda: "4 brokers" in run(*client.kcat, "-L"))
+        client.write_and_read()
+
+    def test_tls(self):
+        config = {
+            "ssl.keystore.location": f"{SECRETS}/node.pem",
+            "ssl.truststore.location": f"{SECRETS}/ca.pem",
+            "ssl.client.auth": "required",
+        }
+        self.render("tls", securityProtocol="SSL", secretName="tls", config=config)
+        self.secrets = certificate(f"*.{self.domain}")
+        pem = self.secrets / "node.pem"
+        pem.write_text(pem.read_text() + (self.secrets / "key").read_text())
+        pods = self.ready(*map(self.pod, range(3)))
+        files = [f"ssl.ca.location={self.secrets}/ca.pem", f"ssl.certificate.location={pem}", f"ssl.key.location={pem}"]
+        Client(f"{pods[0].name}:9092", "security.protocol=ssl", *files).write_and_read()
