@@ -148,6 +148,9 @@ macro_rules! default {
     (BatchValidation, $value:literal) => {
         $crate::table::DefaultValue::Text($value)
     };
+    (IoMode, $value:literal) => {
+        $crate::table::DefaultValue::Text($value)
+    };
     (LogFormat, $value:literal) => {
         $crate::table::DefaultValue::Text($value)
     };
@@ -163,7 +166,7 @@ use default;
 /// The column types that a row can use.
 mod columns {
     pub(super) use crate::choice::{
-        BatchValidation, CleanupPolicy, CompressionType, Durability, LogFormat, LogLevel,
+        BatchValidation, CleanupPolicy, CompressionType, Durability, IoMode, LogFormat, LogLevel,
         TimestampType,
     };
     pub(super) use crate::value::{

@@ -101,6 +101,7 @@ impl Rt {
         files: Vec<(PathBuf, Vec<u8>)>,
     ) -> io::Result<()> {
         if let RtForm::Real(core) = &self.0
+            && core.trusts_syncfs
             && files.len() >= MANY
         {
             return core.replace_files(root, files).await;

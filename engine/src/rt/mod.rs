@@ -15,6 +15,7 @@
 
 use std::{future::Future, io, net::SocketAddr, path::Path, rc::Rc, time::Duration};
 
+use futures_util::future::try_join_all;
 use wire::plant::Plant;
 
 use crate::ids::CoreId;
@@ -394,7 +395,8 @@ impl Rt {
     /// As for [`File::sync`]. None of the files may then be considered durable.
     pub async fn sync_files(&self, dir: &Path, files: &[File]) -> io::Result<()> {
         match &self.0 {
-            RtForm::Real(core) => core.sync_files(dir, files).await,
+            RtForm::Real(core) if core.trusts_syncfs => core.sync_file_system(dir).await,
+            RtForm::Real(_) => try_join_all(files.iter().map(File::sync)).await.map(drop),
             RtForm::Sim(core) => core.sync_files(dir, files).await,
         }
     }

@@ -29,6 +29,8 @@ use crate::{
 pub(in crate::rt) struct Core {
     id: CoreId,
     pub(super) driver: Driver,
+    /// Whether one syncfs may replace the syncs of many files. Before Linux 5.8, it hides write errors.
+    pub(in crate::rt) trusts_syncfs: bool,
     /// The start of the process's monotonic clock, the same on all cores.
     epoch: std::time::Instant,
     /// The same moment on the kernel's monotonic clock.
@@ -75,6 +77,8 @@ impl Core {
         let pool = DmaPool::device(idle_bytes_max);
         let core = Rc::new(Self {
             id,
+            trusts_syncfs: driver.backend() == Backend::IoUring
+                || super::check::kernel_at_least(5, 8),
             driver,
             epoch: common.epoch,
             kernel_epoch: clock(ClockId::Monotonic).saturating_sub(common.epoch.elapsed()),

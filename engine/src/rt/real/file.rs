@@ -25,9 +25,7 @@ use glommio::{
 
 use super::{Core, driver::Driver, epoll::PooledFile};
 use crate::rt::{
-    DMA_ALIGN, DirEntry, DmaBuf, File, OpenMode, Space,
-    file::{FileForm, too_large},
-    task::panic_message,
+    DMA_ALIGN, DirEntry, DmaBuf, OpenMode, Space, file::too_large, task::panic_message,
 };
 
 /// An open file.
@@ -152,23 +150,6 @@ impl Core {
         let dir = dir.to_owned();
         // Open a new descriptor, so that syncfs reports the errors from now on.
         self.in_pool(move || Ok(rustix::fs::syncfs(fs::File::open(dir)?)?)).await
-    }
-
-    pub(in crate::rt) async fn sync_files(
-        self: &Rc<Self>,
-        dir: &Path,
-        files: &[File],
-    ) -> io::Result<()> {
-        self.sync_file_system(dir).await?;
-        // Before Linux 5.8, syncfs does not report that it failed to write cached pages.
-        for file in files {
-            if let FileForm::Real(file) = &file.0
-                && matches!(&file.handle, Handle::Epoll(it) if it.is_cached)
-            {
-                file.sync().await?;
-            }
-        }
-        Ok(())
     }
 
     pub(in crate::rt) async fn exists(self: &Rc<Self>, path: &Path) -> io::Result<bool> {

@@ -49,7 +49,7 @@ impl Core {
         root: &Path,
         dirs: Vec<PathBuf>,
     ) -> io::Result<()> {
-        if dirs.len() >= MANY {
+        if dirs.len() >= MANY && self.trusts_syncfs {
             return self.sync_file_system(root).await;
         }
         let root = root.to_owned();

@@ -20,16 +20,18 @@ use rustix::{
     io::{Errno, retry_on_intr},
 };
 
-use super::{Executor, pool::Pool};
+use super::{
+    Executor,
+    pool::{Calls, Pool},
+};
 use crate::rt::{DmaBuf, OpenMode};
 
 pub(in crate::rt::real) struct PooledFile {
     /// `None` only while the file is being closed.
     file: Option<Arc<fs::File>>,
-    device: Arc<Pool>,
+    reads: Arc<Pool>,
+    writes: Arc<Pool>,
     descriptors: Arc<Pool>,
-    /// Whether the file system lacks direct I/O, so that writes go to the page cache.
-    pub(in crate::rt::real) is_cached: bool,
 }
 
 /// Bytes of a buffer that stays on its core while a pool's thread uses them.
@@ -51,9 +53,11 @@ impl PooledFile {
         mode: OpenMode,
     ) -> io::Result<Self> {
         let (path, descriptors) = (path.to_owned(), Arc::clone(&executor.pools.descriptors));
-        let (file, device, is_cached) = descriptors.run(move || open_direct(&path, mode)).await?;
-        let device = executor.pools.of_device(device);
-        Ok(Self { file: Some(Arc::new(file)), device, descriptors, is_cached })
+        let (file, device) = descriptors.run(move || open_direct(&path, mode)).await?;
+        let writes =
+            if mode == OpenMode::WriteThrough { Calls::DurableWrites } else { Calls::Writes };
+        let [reads, writes] = [Calls::Reads, writes].map(|it| executor.pools.of_device(device, it));
+        Ok(Self { file: Some(Arc::new(file)), reads, writes, descriptors })
     }
 
     /// Makes one write of a part of `buf`, which may be short.
@@ -67,8 +71,9 @@ impl PooledFile {
         let held = ManuallyDrop::new(Rc::clone(buf));
         // SAFETY: `held` keeps the buffer alive and shared until the call has returned, and for ever if
         // this future is dropped before.
-        let write =
-            self.call(move |file| file.write_at(unsafe { bytes.into_inner().as_ref() }, pos));
+        let write = self.call(&self.writes, move |file| {
+            file.write_at(unsafe { bytes.into_inner().as_ref() }, pos)
+        });
         let written = write.await;
         drop(ManuallyDrop::into_inner(held));
         written
@@ -80,7 +85,9 @@ impl PooledFile {
         let bytes = Bytes(NonNull::from(&mut held[..]));
         // SAFETY: nothing else uses or frees the buffer until the call has returned. It is leaked if this
         // future is dropped before.
-        let read = self.call(move |file| file.read_at(unsafe { bytes.into_inner().as_mut() }, pos));
+        let read = self.call(&self.reads, move |file| {
+            file.read_at(unsafe { bytes.into_inner().as_mut() }, pos)
+        });
         let len = read.await;
         let mut buf = ManuallyDrop::into_inner(held);
         buf.truncate(len?);
@@ -88,12 +95,14 @@ impl PooledFile {
     }
 
     pub(in crate::rt::real) async fn sync(&self) -> io::Result<()> {
-        self.call(fs::File::sync_data).await
+        self.call(&self.writes, fs::File::sync_data).await
     }
 
     pub(in crate::rt::real) async fn allocate(&self, len: u64) -> io::Result<()> {
         let flags = FallocateFlags::empty();
-        Ok(self.call(move |file| retry_on_intr(|| fallocate(file, flags, 0, len))).await?)
+        Ok(self
+            .call(&self.writes, move |file| retry_on_intr(|| fallocate(file, flags, 0, len)))
+            .await?)
     }
 
     /// Closes the file on this thread, which is quick while the caller holds a duplicate.
@@ -103,10 +112,11 @@ impl PooledFile {
 
     fn call<R: Send + 'static>(
         &self,
+        pool: &Arc<Pool>,
         call: impl FnOnce(&fs::File) -> R + Send + 'static,
     ) -> Task<R> {
         let file = Arc::clone(self.file());
-        self.device.run(move || call(&file))
+        pool.run(move || call(&file))
     }
 
     fn file(&self) -> &Arc<fs::File> {
@@ -129,8 +139,8 @@ impl Drop for PooledFile {
     }
 }
 
-/// Opens a file for direct I/O, if possible. Returns it, its device, and whether it uses the page cache.
-fn open_direct(path: &Path, mode: OpenMode) -> io::Result<(fs::File, u64, bool)> {
+/// Opens a file for direct I/O, and returns it with its device.
+fn open_direct(path: &Path, mode: OpenMode) -> io::Result<(fs::File, u64)> {
     let file = fs::File::options()
         .read(true)
         .write(mode != OpenMode::Read)
@@ -139,12 +149,11 @@ fn open_direct(path: &Path, mode: OpenMode) -> io::Result<(fs::File, u64, bool)>
         .truncate(false)
         .custom_flags(if mode == OpenMode::WriteThrough { libc::O_DSYNC } else { 0 })
         .open(path)?;
-    let is_cached = match fcntl_setfl(&file, fcntl_getfl(&file)? | OFlags::DIRECT) {
-        Ok(()) => false,
+    match fcntl_setfl(&file, fcntl_getfl(&file)? | OFlags::DIRECT) {
         // A file system without direct I/O uses the page cache. Syncs and O_DSYNC promise the same there.
-        Err(Errno::INVAL) => true,
+        Ok(()) | Err(Errno::INVAL) => {}
         Err(error) => return Err(error.into()),
-    };
+    }
     let device = file.metadata()?.dev();
-    Ok((file, device, is_cached))
+    Ok((file, device))
 }

@@ -1,4 +1,5 @@
-//! The threads that make a core's blocking calls. They start on demand, and end when idle.
+//! The threads that make a core's blocking calls. They start on demand, and all but one of a pool end
+//! when idle.
 
 use std::{
     cell::RefCell,
@@ -18,8 +19,16 @@ pub(super) struct Pools {
     pub(super) blocking: Arc<Pool>,
     /// For opening and closing files. In one queue, opens cannot overtake closes and use up the descriptors.
     pub(super) descriptors: Arc<Pool>,
-    /// For reads, writes and syncs, by device.
-    devices: RefCell<BTreeMap<u64, Arc<Pool>>>,
+    devices: RefCell<BTreeMap<(u64, Calls), Arc<Pool>>>,
+}
+
+/// The kinds of calls to a device. Each has a pool, so that acknowledgements do not queue behind bulk I/O.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Calls {
+    Reads,
+    Writes,
+    /// Writes with `O_DSYNC`, such as the journal's.
+    DurableWrites,
 }
 
 pub(super) struct Pool {
@@ -49,15 +58,27 @@ impl Pools {
         }
     }
 
-    pub(super) fn of_device(&self, device: u64) -> Arc<Pool> {
+    pub(super) fn of_device(&self, device: u64, calls: Calls) -> Arc<Pool> {
         let new = || Pool::new(DEVICE_THREADS, self.blocking.cpus);
-        Arc::clone(self.devices.borrow_mut().entry(device).or_insert_with(new))
+        Arc::clone(self.devices.borrow_mut().entry((device, calls)).or_insert_with(new))
     }
 }
 
 impl Pool {
     fn new(threads_max: usize, cpus: Option<CpuSet>) -> Arc<Self> {
-        Arc::new(Self { threads_max, cpus, state: Mutex::default(), has_job: Condvar::new() })
+        let pool =
+            Arc::new(Self { threads_max, cpus, state: Mutex::default(), has_job: Condvar::new() });
+        // Start one thread now, before a burst in another pool can use up a container's limit.
+        pool.grow(&mut pool.state());
+        pool
+    }
+
+    fn grow(self: &Arc<Self>, state: &mut State) {
+        if state.threads < self.threads_max {
+            let pool = Arc::clone(self);
+            let started = thread::Builder::new().name("file-io".into()).spawn(move || pool.work());
+            state.threads += usize::from(started.is_ok());
+        }
     }
 
     /// Starts `call`, which must not panic. Dropping the task cancels a call that has not begun.
@@ -73,10 +94,8 @@ impl Pool {
 
     fn submit(self: &Arc<Self>, job: Runnable) {
         let mut state = self.state();
-        if state.jobs.len() >= state.idle && state.threads < self.threads_max {
-            let pool = Arc::clone(self);
-            let started = thread::Builder::new().name("file-io".into()).spawn(move || pool.work());
-            state.threads += usize::from(started.is_ok());
+        if state.jobs.len() >= state.idle {
+            self.grow(&mut state);
         }
         if state.threads == 0 {
             // The limit on threads is reached. A blocked core is better than a failed write.
@@ -106,8 +125,13 @@ impl Pool {
     fn next(&self) -> Option<Runnable> {
         let mut state = self.state();
         state.idle += 1;
-        let waited = self.has_job.wait_timeout_while(state, IDLE_MAX, |it| it.jobs.is_empty());
-        let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        loop {
+            let waited = self.has_job.wait_timeout_while(state, IDLE_MAX, |it| it.jobs.is_empty());
+            (state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+            if !state.jobs.is_empty() || state.threads > 1 {
+                break;
+            }
+        }
         state.idle -= 1;
         let job = state.jobs.pop_front();
         state.threads -= usize::from(job.is_none());
@@ -122,11 +146,10 @@ impl Pool {
 /// As many as glommio's pool has.
 const BLOCKING_THREADS: usize = 2;
 
-const DESCRIPTOR_THREADS: usize = 4;
+const DESCRIPTOR_THREADS: usize = 16;
 
-/// The calls that a core can have in flight on one device. With too few, the journal's writes would wait
-/// behind those of segments.
-const DEVICE_THREADS: usize = 32;
+/// The calls of one kind that a core can have in flight on one device.
+const DEVICE_THREADS: usize = 16;
 
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
@@ -147,11 +170,11 @@ mod tests {
                 report.send("begun").unwrap();
                 drop(disk.read());
             };
-            pools.of_device(1).run(call).detach();
+            pools.of_device(1, Calls::Writes).run(call).detach();
         }
         (0..DEVICE_THREADS).for_each(|_| assert_eq!(next_report(), "begun"));
-        assert_eq!(pools.of_device(1).state().threads, DEVICE_THREADS);
-        pools.of_device(2).run(move || report.send("other").unwrap()).detach();
+        assert_eq!(pools.of_device(1, Calls::Writes).state().threads, DEVICE_THREADS);
+        pools.of_device(2, Calls::Writes).run(move || report.send("other").unwrap()).detach();
         assert_eq!(next_report(), "other");
         drop(hang);
         (0..DEVICE_THREADS).for_each(|_| assert_eq!(next_report(), "begun"));
