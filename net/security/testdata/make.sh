@@ -62,6 +62,7 @@ done
 openssl ec -in s/p384.key -no_public -out s/p384-bare.key
 openssl ec -in s/leaf.key -param_enc explicit -out s/explicit.key
 openssl req -new -key s/leaf.key -subj /CN=localhost -out s/request.csr
+openssl x509 -in s/ca.crt -addtrust emailProtection -addreject clientAuth -out s/distrusted.crt
 openssl crl2pkcs7 -nocrl -certfile s/ca.crt -out s/ca.p7b
 
 export=(pkcs12 -export -inkey s/leaf.key -in s/v1.crt -passout pass:secret1)

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use config::client::ClientSecurity;
 use config::tls::{StoreAt, Tls};
-use security::client::{ClientOptions, Security, load_identity, load_trusted};
+use security::client::{ClientOptions, Security, load_identity, load_trusted, trust_warnings};
 use security::tls::rustls::ServerConfig;
 use security::tls::{Certificate, ClientAuth, PrincipalRules, ServerOptions, describe};
 
@@ -35,6 +35,7 @@ impl Certificates {
         let expiry = Expiry::default();
         expiry.set(certificate);
         expiry.log(listener);
+        warn_of_trust(listener, settings);
         let listener = listener.to_owned();
         Ok(Self { listener, rules, current: Mutex::new(Arc::new(config)), expiry, seen })
     }
@@ -57,6 +58,7 @@ impl Certificates {
         let listener = &self.listener;
         match read(settings) {
             Ok((config, certificate)) => {
+                warn_of_trust(listener, settings);
                 self.expiry.set(certificate);
                 *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
             }
@@ -65,6 +67,12 @@ impl Certificates {
                 "failed to load the changed certificates, keeping the old ones: {error}"
             ),
         }
+    }
+}
+
+fn warn_of_trust(listener: &str, settings: &Tls) {
+    for warning in settings.trusted.iter().flat_map(trust_warnings) {
+        tracing::warn!(listener, "in the trust store, {warning}");
     }
 }
 

@@ -21,7 +21,7 @@ use rustls::client::Resumption;
 pub use self::http::fetch;
 #[cfg(feature = "options")]
 pub use self::options::{Options, OptionsError, PASSWORD};
-pub use self::stores::{load_identity, load_trusted};
+pub use self::stores::{load_identity, load_trusted, trust_warnings};
 pub use self::stream::{ClientStream, TlsStream};
 pub use self::tls::{ClientOptions, ClientTlsError, server_name};
 use crate::oauth::Bearer;

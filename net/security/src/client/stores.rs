@@ -25,6 +25,12 @@ pub fn load_trusted(store: &StoreAt) -> Result<Vec<CertificateDer<'static>>, Str
     load(store, "ssl.truststore.certificates", read_trusted)
 }
 
+/// Warnings about certificates in a trust store that allow more, or less, than expected.
+#[must_use]
+pub fn trust_warnings(store: &StoreAt) -> Vec<String> {
+    load(store, "ssl.truststore.certificates", crate::tls::trust_warnings).unwrap_or_default()
+}
+
 fn load<T>(
     store: &StoreAt,
     inline_keys: &str,

@@ -68,11 +68,13 @@ fn public_key_info(certificate: &[u8]) -> Option<&[u8]> {
     Some(parse_x509_certificate(certificate).ok()?.1.tbs_certificate.subject_pki.raw)
 }
 
+/// Names are compared as text, because their ASN.1 string types may differ.
 fn issuer_of(certificate: &[u8], pool: &[CertificateDer<'_>]) -> Option<usize> {
     let (_, parsed) = parse_x509_certificate(certificate).ok()?;
-    let issuer = Some(parsed.issuer().as_raw()).filter(|it| *it != parsed.subject().as_raw())?;
+    let issuer =
+        Some(parsed.issuer().to_string()).filter(|it| *it != parsed.subject().to_string())?;
     pool.iter().position(|other| {
-        parse_x509_certificate(other).is_ok_and(|(_, other)| other.subject().as_raw() == issuer)
+        parse_x509_certificate(other).is_ok_and(|(_, other)| other.subject().to_string() == issuer)
     })
 }
 

@@ -235,7 +235,9 @@ mod tests {
             let rules = PrincipalRules::read(rules).expect(rules);
             assert_eq!(rules.apply(subject).as_deref(), name);
         }
-        for wrong in ["default", "RULE:a", "RULE:a/b", "RULE:(/b/", "DEFAULT x"] {
+        for wrong in
+            ["default", "RULE:a", "RULE:a/b", "RULE:(/b/", "DEFAULT x", "RULE:[[:alpha:]]/b/"]
+        {
             assert!(PrincipalRules::read(wrong).is_err(), "{wrong}");
         }
     }

@@ -27,6 +27,7 @@ pub use self::identity::Identity;
 pub use self::mapping::{PrincipalRules, WrongRule};
 pub use self::principal_check::principal_mistake;
 pub use self::rejection::explain;
+pub(crate) use self::store::trust_warnings;
 pub use self::store::{StoreError, read_identity, read_trusted};
 pub use self::subject::{Certificate, describe};
 use self::trust::ClientVerifier;

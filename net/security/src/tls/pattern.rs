@@ -183,6 +183,11 @@ impl<'a> Reader<'a> {
         if depth == DEPTH_MAX {
             return Err(format!("classes are nested more than {DEPTH_MAX} deep"));
         }
+        // Java reads `[[:alpha:]]` as a list of letters, and most other tools as a POSIX class.
+        let name = self.rest.strip_prefix(':').and_then(|rest| rest.split_once(":]"));
+        if depth > 0 && name.is_some_and(|(name, _)| !name.contains(']')) {
+            return Err("Java has no classes like [:alpha:], so use \\p{Alpha}".to_owned());
+        }
         let negation = if self.skip("^") { "^" } else { "" };
         let mut items = String::new();
         loop {

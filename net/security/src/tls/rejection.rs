@@ -92,8 +92,8 @@ pub(super) fn of_chain(
     }
 }
 
-const NO_CA: &str = "its issuer is not marked as a CA; add the certificate itself to \
-    ssl.truststore.location, or use a CA with basicConstraints=CA:TRUE and keyUsage=keyCertSign";
+const NO_CA: &str = "its issuer is not marked as a CA; use a CA with \
+    basicConstraints=CA:TRUE and keyUsage=keyCertSign";
 
 /// The error for a certificate whose RSA key is too short. `ring` reports only a bad signature.
 pub(super) fn of_short_key(certificate: &[u8]) -> Option<Error> {

@@ -1,6 +1,3 @@
-mod peers;
-mod stores;
-
 use std::sync::Arc;
 
 use rustls::pki_types::ServerName;
@@ -13,6 +10,9 @@ macro_rules! file {
         include_bytes!(concat!("../../testdata/", $name))
     };
 }
+
+mod peers;
+mod stores;
 
 const SERVER: &[u8] = file!("server.pem");
 const CA: &[u8] = file!("ca.pem");

@@ -1,15 +1,20 @@
 //! Verifies a peer's certificate against a trust store, for servers and clients alike.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{self, WebPkiSupportedAlgorithms};
-use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
+use rustls::pki_types::{
+    AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm,
+    TrustAnchor, UnixTime, alg_id,
+};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 use x509_parser::parse_x509_certificate;
 use x509_parser::x509::X509Version;
 
-use super::version_1::{OverOriginal, Relabeled, parsable};
+use super::version_1::{Relabeled, parsable};
 use super::{describe, p521, provider, rejection};
 
 /// The content of a trust store.
@@ -60,25 +65,23 @@ impl Trust {
         {
             return Ok(Verified { has_name_constraints: false });
         }
-        let verify = |peer: &CertificateDer<'_>, by: Vec<&dyn SignatureVerificationAlgorithm>| {
-            let peer = EndEntityCert::try_from(peer)?;
-            let path =
-                peer.verify_for_usage(&by, &self.anchors, intermediates, now, usage, None, None)?;
-            let has_name_constraints = path.anchor().name_constraints.is_some()
-                || path.intermediate_certificates().any(|ca| has_name_constraints(&ca.der()));
-            Ok(Verified { has_name_constraints })
-        };
-        let algorithms = [self.ring.all, p521::ALGORITHMS.all].concat();
-        let verified = match &Relabeled::new(peer) {
-            None => verify(peer, algorithms),
-            Some(copy) => {
-                let adapted: Vec<_> =
-                    algorithms.iter().map(|&algorithm| OverOriginal { algorithm, copy }).collect();
-                verify(&copy.certificate, adapted.iter().map(|it| it as _).collect())
-            }
-        };
-        verified
-            .map_err(|error| rejection::of_chain(error, peer, intermediates, &self.certificates))
+        let intermediates = &intermediates[..intermediates.len().min(INTERMEDIATES_MAX)];
+        let rejected = |error| rejection::of_chain(error, peer, intermediates, &self.certificates);
+        let (copy, count) = (Relabeled::new(peer), &AtomicUsize::new(0));
+        let copy = copy.as_ref();
+        let algorithms = self.ring.all.iter().chain(p521::ALGORITHMS.all);
+        let checks: Vec<_> =
+            algorithms.map(|&algorithm| ChainCheck { algorithm, copy, count }).collect();
+        let checks: Vec<_> =
+            checks.iter().map(|it| it as &dyn SignatureVerificationAlgorithm).collect();
+        let parsed =
+            EndEntityCert::try_from(copy.map_or(peer, |it| &it.certificate)).map_err(rejected)?;
+        let path = parsed
+            .verify_for_usage(&checks, &self.anchors, intermediates, now, usage, None, None)
+            .map_err(rejected)?;
+        let has_name_constraints = path.anchor().name_constraints.is_some()
+            || path.intermediate_certificates().any(|ca| has_name_constraints(&ca.der()));
+        Ok(Verified { has_name_constraints })
     }
 
     /// Verifies that a TLS 1.2 peer has the private key of its certificate.
@@ -114,8 +117,49 @@ impl Trust {
     }
 }
 
+/// Limits on the work for a peer that is not yet authenticated. Java allows ten certificates too.
+/// `webpki` would check 100 signatures, which blocks a core for too long if they are on P-521.
+const INTERMEDIATES_MAX: usize = 9;
+const P521_SIGNATURES_MAX: usize = 8;
+
+/// A signature algorithm for the certificates of one chain.
+#[derive(Debug)]
+struct ChainCheck<'a> {
+    algorithm: &'a dyn SignatureVerificationAlgorithm,
+    /// The peer's certificate, if it has version 1.
+    copy: Option<&'a Relabeled>,
+    /// How many P-521 signatures have been checked.
+    count: &'a AtomicUsize,
+}
+
+impl SignatureVerificationAlgorithm for ChainCheck<'_> {
+    fn verify_signature(
+        &self,
+        public_key: &[u8],
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), InvalidSignature> {
+        if self.public_key_alg_id() == alg_id::ECDSA_P521
+            && self.count.fetch_add(1, Ordering::Relaxed) >= P521_SIGNATURES_MAX
+        {
+            return Err(InvalidSignature);
+        }
+        let signed = self.copy.map_or(message, |copy| copy.signed(message));
+        self.algorithm.verify_signature(public_key, signed, signature)
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.public_key_alg_id()
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.signature_alg_id()
+    }
+}
+
 /// Whether a trusted certificate is a CA by Java's rule. Without this check, a client whose own
-/// certificate is in the trust store could sign one in any other user's name.
+/// certificate is in the trust store could sign one in any other user's name. Version 1 cannot
+/// mark a CA, so it always counts as one, and the node warns of it.
 pub(super) fn may_sign(certificate: &[u8]) -> bool {
     parse_x509_certificate(certificate).is_ok_and(|(_, it)| {
         let usage = it.key_usage().ok().flatten();

@@ -5,9 +5,7 @@
 //! copy that is labeled version 3, and runs all its checks on that. Only the issuer's signature
 //! must be verified over the original bytes. The copy has no extensions, so it cannot act as a CA.
 
-use rustls::pki_types::{
-    AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm,
-};
+use rustls::pki_types::CertificateDer;
 
 use super::der::{self, INTEGER, SEQUENCE};
 
@@ -38,6 +36,11 @@ impl Relabeled {
             signed_body: der::wrap(SEQUENCE, &[fields]),
         })
     }
+
+    /// The bytes that a signature must cover: the original's for this copy, otherwise `body`.
+    pub(super) fn signed<'a>(&'a self, body: &'a [u8]) -> &'a [u8] {
+        if body == self.body { &self.signed_body } else { body }
+    }
 }
 
 const VERSION_3: &[u8] = &[0xa0, 3, INTEGER, 1, 2];
@@ -45,31 +48,4 @@ const VERSION_3: &[u8] = &[0xa0, 3, INTEGER, 1, 2];
 /// The certificate in a form from which `webpki` can read the public key and the names.
 pub(crate) fn parsable<'a>(certificate: &'a CertificateDer<'_>) -> CertificateDer<'a> {
     Relabeled::new(certificate).map_or_else(|| certificate[..].into(), |copy| copy.certificate)
-}
-
-/// An algorithm that verifies the copy's signature over the original, and all others as usual.
-#[derive(Debug)]
-pub(super) struct OverOriginal<'a> {
-    pub(super) algorithm: &'a dyn SignatureVerificationAlgorithm,
-    pub(super) copy: &'a Relabeled,
-}
-
-impl SignatureVerificationAlgorithm for OverOriginal<'_> {
-    fn verify_signature(
-        &self,
-        public_key: &[u8],
-        message: &[u8],
-        signature: &[u8],
-    ) -> Result<(), InvalidSignature> {
-        let signed = if message == self.copy.body { &self.copy.signed_body } else { message };
-        self.algorithm.verify_signature(public_key, signed, signature)
-    }
-
-    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
-        self.algorithm.public_key_alg_id()
-    }
-
-    fn signature_alg_id(&self) -> AlgorithmIdentifier {
-        self.algorithm.signature_alg_id()
-    }
 }

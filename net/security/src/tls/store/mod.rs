@@ -7,12 +7,14 @@ mod jks;
 mod kind;
 mod pem;
 mod pkcs12;
+mod warnings;
 
 use rustls::pki_types::CertificateDer;
 
 pub use self::error::StoreError;
 use self::kind::Kind;
 use self::pem::Block;
+pub(crate) use self::warnings::trust_warnings;
 use super::Identity;
 
 /// Reads a store's private key and its certificate chain. `password` is the store's; `key_password`
@@ -56,7 +58,10 @@ pub fn read_trusted(
     password: Option<&str>,
 ) -> Result<Vec<CertificateDer<'static>>, StoreError> {
     let trusted = match kind::detect(bytes)? {
-        Kind::Pem(blocks) => pem_certificates(&blocks)?,
+        Kind::Pem(mut blocks) => {
+            blocks.retain(|block| !block.is_distrusted());
+            pem_certificates(&blocks)?
+        }
         Kind::Pkcs12 => pkcs12::trusted(bytes, password)?,
         // Java trusts a key entry's own certificate too, but not the rest of its chain.
         Kind::Jks => {
@@ -64,7 +69,7 @@ pub fn read_trusted(
             entries.filter_map(|entry| entry.chain.into_iter().next()).collect()
         }
     };
-    match trusted.is_empty() {
+    match trusted.iter().all(|it| webpki::anchor_from_trusted_cert(it).is_err()) {
         true => Err(StoreError::NoCertificate),
         false => Ok(trusted),
     }

@@ -56,12 +56,25 @@ impl Block {
 
     /// The body's first DER element. OpenSSL appends trust settings to a TRUSTED CERTIFICATE.
     fn decode(&self) -> Result<Vec<u8>, StoreError> {
-        let decoded = self.body.as_deref().and_then(|body| {
-            let data = body.lines().skip_while(|it| it.contains(':') || it.trim().is_empty());
-            let bytes = base64(&data.collect::<String>())?;
-            Some(der::wrap(der::SEQUENCE, &[der::sequence(&bytes)?]))
-        });
-        decoded.ok_or_else(|| self.broken())
+        let bytes = self.bytes().unwrap_or_default();
+        Ok(der::wrap(der::SEQUENCE, &[der::sequence(&bytes).ok_or_else(|| self.broken())?]))
+    }
+
+    fn bytes(&self) -> Option<Vec<u8>> {
+        let lines = self.body.as_deref()?.lines();
+        base64(&lines.skip_while(|it| it.contains(':') || it.trim().is_empty()).collect::<String>())
+    }
+
+    /// Whether OpenSSL's trust settings reject the certificate for servers, clients or any use.
+    pub(super) fn is_distrusted(&self) -> bool {
+        let bytes = self.bytes().unwrap_or_default();
+        let mut rest = &bytes[..];
+        let _certificate = der::take(&mut rest, der::SEQUENCE);
+        let mut settings = der::sequence(rest).unwrap_or_default();
+        let _trusted_uses = der::take(&mut settings, der::SEQUENCE);
+        let mut rejected_uses = der::take(&mut settings, 0xa0).unwrap_or_default();
+        std::iter::from_fn(|| der::take_oid(&mut rejected_uses))
+            .any(|oid| matches!(&*oid, "1.3.6.1.5.5.7.3.1" | "1.3.6.1.5.5.7.3.2" | "2.5.29.37.0"))
     }
 
     fn broken(&self) -> StoreError {

@@ -28,9 +28,24 @@ pub(super) fn trusted(
 ) -> Result<Vec<CertificateDer<'static>>, StoreError> {
     let mut bags = read(bytes, password)?.certs;
     if bags.iter().any(|bag| bag.trusted) {
-        bags.retain(|bag| bag.trusted || bag.local_key_id.is_some());
+        bags.retain(is_marked);
     }
     Ok(bags.iter().map(certificate).collect())
+}
+
+/// The certificates that Java does not trust.
+pub(super) fn unmarked(
+    bytes: &[u8],
+    password: Option<&str>,
+) -> Result<Vec<CertificateDer<'static>>, StoreError> {
+    let (marked, mut others): (Vec<_>, _) =
+        read(bytes, password)?.certs.into_iter().partition(is_marked);
+    others.retain(|bag| marked.iter().all(|it| it.cert != bag.cert));
+    Ok(others.iter().map(certificate).collect())
+}
+
+fn is_marked(bag: &CertificateBag) -> bool {
+    bag.trusted || bag.local_key_id.is_some()
 }
 
 fn certificate(bag: &CertificateBag) -> CertificateDer<'static> {

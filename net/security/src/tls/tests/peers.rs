@@ -119,3 +119,11 @@ fn a_changed_certificate_is_rejected() {
     }
     assert!(verify(&[parsable(&certificates("v1.crt")[0])], "ca.crt", UnixTime::now()).is_err());
 }
+
+#[test]
+fn only_ten_certificates_of_a_chain_count() {
+    for (unrelated, is_valid) in [(8, true), (9, false)] {
+        let chain = certificates(&format!("leaf.crt {}sub.crt", "rsa-ca.crt ".repeat(unrelated)));
+        assert_eq!(verify(&chain, "ca.crt", UnixTime::now()).is_ok(), is_valid);
+    }
+}

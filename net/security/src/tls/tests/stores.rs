@@ -35,6 +35,22 @@ fn the_ca_in_a_keys_chain_is_not_trusted_where_java_does_not_trust_it() {
 }
 
 #[test]
+fn surprising_trust_is_reported() {
+    assert_eq!(certificates("distrusted.crt rsa-ca.crt"), certificates("rsa-ca.crt"));
+    assert_eq!(trust_warnings(file!("trust.p12"), PASSWORD), Ok(Vec::new()));
+    for (store, why) in [
+        (samples("distrusted.crt rsa-ca.crt"), "CN=ca is ignored"),
+        (samples("ca.crt sub-no-ca.crt leaf.crt"), "CN=sub (and 1 more) is not marked as a CA"),
+        (samples("v1.crt"), "can sign certificates for any user"),
+        (binary("mixed.pkcs12"), "CN=ca is ignored, as in Java"),
+        (file!("server.p12").to_vec(), "although Java would ignore it"),
+    ] {
+        let warnings = trust_warnings(&store, PASSWORD).expect(why).join("\n");
+        assert!(warnings.contains(why), "{why}: {warnings}");
+    }
+}
+
+#[test]
 fn every_encryption_gives_the_same_key() {
     let plain = identity("leaf.key leaf.crt").key;
     let names = "SHA1-3DES SHA1-2DES SHA1-RC2-40 SHA1-RC2-128 MD5-DES pbes2-des3 pbes2-aes128 \
