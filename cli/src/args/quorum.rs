@@ -41,7 +41,7 @@ them (odradek quorum add).
 If the lost nodes were brokers too, partitions whose last in-sync replica they held stay offline. To go on
 with the records that are left: odradek topic elect TOPIC --unclean.")]
     Recover {
-        /// The node's log directory; if it has several, the one that contains __cluster_metadata-0.
+        /// The directory that contains __cluster_metadata-0: metadata.log.dir, or one of log.dirs.
         #[arg(long, value_name = "DIR", default_value = "./data")]
         data: PathBuf,
         /// Confirm that the other controllers are permanently lost.

@@ -14,6 +14,7 @@ use engine::batch::header::{BatchView, Batches, is_zero_header};
 use engine::ids::{BrokerId, Offset};
 use engine::log::dir::MetaProperties;
 use engine::rt::FileLock;
+use net::boot::MetadataPointer;
 use replication::image::{LevelRange, Loader};
 use replication::quorum::{SnapshotId, Voter, VoterSet, snapshot};
 use replication::record::{self, Content};
@@ -34,6 +35,10 @@ pub(crate) struct Recovered {
 pub(crate) fn run(root: &Path) -> Result<Recovered> {
     let holds_log = root.join(LOG).is_dir();
     let (shown, strays) = (root.display(), stray_advice(root));
+    let pointer = fs::read(root.join(MetadataPointer::FILE)).ok().filter(|_| !holds_log);
+    if let Some(pointer) = pointer.as_deref().and_then(MetadataPointer::decode) {
+        bail!("{shown} has no {LOG}: name the node's metadata.log.dir, {}", pointer.path.display());
+    }
     ensure!(holds_log, "{shown} has no {LOG}: name the log directory that does{strays}");
     let _lock = match FileLock::take(&root.join(".lock")) {
         Err(error) if error.kind() == ErrorKind::WouldBlock => {

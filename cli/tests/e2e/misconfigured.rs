@@ -7,11 +7,14 @@ use std::process::Command;
 use std::time::Duration;
 
 use rdkafka::admin::{NewTopic, TopicReplication};
+use tempfile::TempDir;
 
 use crate::join_cluster::refusal;
+use crate::quorum::Voters;
 use crate::replicas::{create, in_sync, join};
-use crate::support::broker::{Broker, data_of, free_port, home};
+use crate::support::broker::{Broker, data_of, free_port, home, serve};
 use crate::support::client::{self, LIMIT, Record};
+use crate::support::process::Running;
 use crate::support::raw::{self, Bytes, Met};
 use crate::support::{eventually, process};
 
@@ -105,4 +108,66 @@ fn clients_that_use_up_max_connections_do_not_keep_a_broker_out() {
     let more = raw::meet(first.socket_address(), &versions, Duration::from_millis(500));
     assert!(!matches!(more, Met::Answered(_)), "a second client is served");
     assert!(join(&first, &controller, 2).is_running());
+}
+
+/// One of three new controllers, which may never become ready.
+struct Waiting(Running, TempDir);
+
+impl Waiting {
+    fn start(voters: &Voters, place: usize, more: &[&str]) -> Self {
+        let home = home();
+        let mut command = serve(&data_of(&home), "127.0.0.1:0");
+        for setting in voters.settings(place).iter().map(String::as_str).chain(more.iter().copied())
+        {
+            command.args(["--set", setting]);
+        }
+        command.stderr(fs::File::create(home.path().join("log")).expect("a writable home"));
+        Self(Running::start(command), home)
+    }
+
+    fn logs(&self, words: &str) {
+        let log = || fs::read_to_string(self.1.path().join("log")).expect("it was created");
+        eventually(words, LIMIT, || log().contains(words).then_some(()));
+    }
+}
+
+#[test]
+fn a_cluster_that_cannot_form_names_the_cause() {
+    let voters = Voters::new();
+    let [(a, _), (b, _), (_, other)] = voters.ports;
+    let client_ports = format!("controller.quorum.voters=1@127.0.0.1:{a},2@127.0.0.1:{b}");
+    let first = Waiting::start(&voters, 0, &["cluster.id=shop", &client_ports]);
+    let servers = format!("controller.quorum.bootstrap.servers=127.0.0.1:{other}");
+    let second =
+        Waiting::start(&voters, 1, &["cluster.id=shop", "controller.quorum.voters=", &servers]);
+    second.logs("no controller is set up to begin it");
+    first.logs("which is not its controller listener");
+    first.logs("the first election waits for all 2");
+}
+
+#[test]
+fn only_the_new_voter_with_the_wrong_cluster_id_ends() {
+    let voters = Voters::new();
+    let start = |place, id: &str| Waiting::start(&voters, place, &[&format!("cluster.id={id}")]);
+    let (mut wrong, first) = (start(2, "typo"), start(0, "shop"));
+    first.logs("belongs to another cluster");
+    let _second = start(1, "shop");
+    assert_eq!(process::wait(&mut wrong.0.0, LIMIT).expect("it ends").code(), Some(3));
+    let settings = [voters.settings(2), vec!["cluster.id=shop".to_owned()]].concat();
+    // The first election needs all three.
+    assert!(Broker::own(&settings.iter().map(String::as_str).collect::<Vec<_>>()).is_running());
+}
+
+#[test]
+fn brokers_that_advertise_one_address_name_the_key() {
+    let (first, controller) = Broker::with_controller(&[]);
+    let second = Broker::own(&[
+        "node.id=2",
+        "process.roles=broker",
+        &format!("controller.quorum.bootstrap.servers={controller}"),
+        &format!("advertised.listeners=PLAINTEXT://{}", first.address()),
+    ]);
+    let (log, shared) =
+        (second.log(), format!("broker 1 advertises PLAINTEXT://{}", first.address()));
+    assert!(log.contains(&shared) && log.contains("advertised.listeners"), "{log}");
 }

@@ -1,6 +1,8 @@
 //! Startup and shutdown: the ready line, startup time, idle cost, and failed starts that change
 //! nothing.
 
+mod service;
+
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;

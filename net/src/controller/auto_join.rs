@@ -5,6 +5,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use replication::controller::leave::is_removed;
 use replication::quorum::{Place, ReplicaKey, Voter};
 use wire::error_code::ErrorCode;
 use wire::msg::add_raft_voter::{self as add, AddRaftVoterRequest, AddRaftVoterResponse};
@@ -93,8 +94,17 @@ pub(super) async fn run(core: Rc<ControllerCore>, replica: Rc<MetadataReplica>) 
 /// enabled.
 fn is_to_vote(replica: &MetadataReplica) -> bool {
     let config = &replica.core.node.config;
-    config.controller_quorum_auto_join_enable
-        || config.voters().iter().any(|voter| voter.id == config.node_id)
+    let is_wanted = config.controller_quorum_auto_join_enable
+        || config.voters().iter().any(|voter| voter.id == config.node_id);
+    is_wanted && !was_removed(replica)
+}
+
+/// The leader knows a removed node by its log directories, so it cannot recognize one that votes with a
+/// separate metadata directory.
+fn was_removed(replica: &MetadataReplica) -> bool {
+    let node = &replica.core.node;
+    let dirs: Vec<_> = node.dirs.iter().filter_map(|dir| dir.meta.directory_id).collect();
+    replica.committed(|loader| is_removed(loader.image(), node.id, &dirs))
 }
 
 /// Whether joining now would leave exactly two voters. That is worse than one, because the quorum stops when

@@ -10,7 +10,7 @@ use engine::rt::Rt;
 use replication::controller::brokers::RegisterBroker;
 use replication::controller::{Controller, ControllerOptions, Random, Turn};
 use replication::image::Loader;
-use replication::quorum::Quorum;
+use replication::quorum::{ElectionState, Quorum};
 use wire::primitives::Uuid;
 
 use super::session_timeout;
@@ -41,7 +41,10 @@ pub(crate) async fn check(
     let recorded = synced_end.newest().map(|recorded| recorded.has_other_voters);
     let has_others = has_lost || recorded.unwrap_or(!config.is_only_controller());
     let scan = if has_others { Scan::Everything } else { Scan::Needed };
-    let replayed = match replay(&files, synced, scan).await {
+    // A separate directory has no recovery point, but no journal either, so its files must hold all
+    // that was synced. Other nodes than the only voter check that when they open the log.
+    let recorded_end = synced_end.newest().filter(|_| found.has_separate_metadata() && !has_others);
+    let replayed = match replay(&files, recorded_end.map_or(synced, |it| it.end), scan).await {
         Ok(Some(replayed)) => replayed,
         // The log can be fetched from the other voters. It is checked again when it is opened, after the
         // journal is replayed, and damaged data is set aside then.
@@ -152,9 +155,17 @@ async fn check_alone(
     let mut kraft_version = NEW_KRAFT_VERSION;
     if let Some(replayed) = &replayed {
         loader = replayed.loader.clone();
+        let mut recovered = replayed.quorum.clone();
+        if replayed.is_only_formatted() {
+            // This start begins a cluster.
+            found.reject_orphans()?;
+            let voters = config.voters().iter().map(|voter| BrokerId(voter.id)).collect();
+            recovered.election =
+                Some(ElectionState { epoch: 0, leader: None, voted: None, voters });
+        }
         let directory = found.metadata_directory();
         let config = quorum_config(config, directory, listeners, &[]);
-        let (quorum, _) = Quorum::start(now, config, replayed.quorum.clone())?;
+        let (quorum, _) = Quorum::start(now, config, recovered)?;
         kraft_version = quorum.kraft_version();
     }
     let bootstrap = format::bootstrap(rt, root).await?;

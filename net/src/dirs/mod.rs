@@ -11,6 +11,7 @@
 //! Log lines name a `target`, because users set their level by the loggers `net.node` and `net.boot`.
 
 pub(crate) mod controllers;
+pub(crate) mod metadata;
 mod offline;
 mod replay;
 pub(crate) mod reserve;
@@ -21,12 +22,13 @@ use std::sync::Arc;
 use config::Config;
 use engine::error::DirError;
 use engine::ids::{Offset, PartitionId};
-use engine::log::dir::{DirContents, DirState, MetaProperties};
+use engine::log::dir::{DirContents, DirState, DirUse, MetaProperties};
 use engine::log::journal::{Leftover, OnDamage, Replayed};
 use engine::rt::{FileLock, Rt};
 use futures_util::future::join_all;
 use wire::primitives::Uuid;
 
+use self::metadata::MetadataPointer;
 use self::offline::Offline;
 use self::replay::Journals;
 pub(crate) use self::replay::{Worker, Workers};
@@ -37,8 +39,8 @@ pub(crate) struct Dirs {
     pub(crate) cluster_id: String,
     /// The contents of each directory, in the order of `log.dirs`, without those that are offline.
     pub(crate) contents: Vec<Arc<DirContents>>,
-    /// Index of the directory that holds the metadata log, or will.
-    pub(crate) metadata: usize,
+    /// The directory that holds the metadata log, or will. It is one of `contents`, unless it is separate.
+    metadata: Arc<DirContents>,
     /// Whether a directory of `log.dirs` is offline. Partitions that are in none of the others may be there.
     pub(crate) has_offline: bool,
     _locks: Vec<FileLock>,
@@ -47,14 +49,24 @@ pub(crate) struct Dirs {
 impl Dirs {
     /// Where the metadata log is.
     pub(crate) fn metadata_dir(&self) -> &Arc<DirContents> {
-        &self.contents[self.metadata]
+        &self.metadata
+    }
+
+    /// The index of the metadata log's directory in `contents`; `None` if it is separate.
+    pub(crate) fn metadata_index(&self) -> Option<usize> {
+        self.contents.iter().position(|dir| Arc::ptr_eq(dir, &self.metadata))
+    }
+
+    /// The log directories, and then a separate metadata directory.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<DirContents>> {
+        self.contents.iter().chain(self.metadata_index().is_none().then_some(&self.metadata))
     }
 }
 
 /// The directories as they were found, without any change yet.
 pub(crate) struct Found {
     cluster_id: Option<String>,
-    /// The directories, in the order of `log.dirs`.
+    /// The directories, in the order of `log.dirs`, and then a separate metadata directory.
     roots: Vec<Root>,
     metadata: usize,
     offline: Offline,
@@ -66,7 +78,9 @@ struct Root {
     number: usize,
     on_journal_damage: OnDamage,
     path: PathBuf,
+    usage: DirUse,
     state: DirState,
+    pointer: Option<MetadataPointer>,
     /// The directory's contents, if it is formatted and has not changed since its journals were checked.
     contents: Option<DirContents>,
     /// A lock file that existed before.
@@ -85,12 +99,22 @@ impl Found {
         // Only a node with peers can refetch the records of a damaged journal.
         let on_journal_damage =
             if config.is_only_controller() { OnDamage::Fail } else { OnDamage::Salvage };
-        for path in config.log_dirs() {
-            let path = absolute(path);
-            let state = DirContents::inspect(rt, &path).await.map_err(BootError::from);
+        for (index, path) in metadata::all_dirs(config).into_iter().enumerate() {
+            let is_log_dir = index < config.log_dirs().len();
+            let usage = if is_log_dir { DirUse::Partitions } else { DirUse::MetadataOnly };
+            let state = DirContents::inspect_for(rt, &path, usage).await.map_err(BootError::from);
             if let Some(state) = offline.unless_failed(&path, state)? {
-                let (number, contents, lock) = (0, None, None);
-                inspected.push(Root { number, path, state, contents, lock, on_journal_damage });
+                let (number, contents, lock, pointer) = (0, None, None, None);
+                inspected.push(Root {
+                    number,
+                    path,
+                    usage,
+                    state,
+                    pointer,
+                    contents,
+                    lock,
+                    on_journal_damage,
+                });
             }
         }
         let cluster_id = agree(config, &inspected)?;
@@ -112,13 +136,28 @@ impl Found {
             let checked = error.map_or(Ok(()), |(_, error)| Err(error.clone().into()));
             roots.extend(offline.unless_failed(&root.path, checked)?.map(|()| root));
         }
-        let metadata = metadata_root(&roots)?;
+        let holder = metadata_root(&roots)?;
+        let named = metadata::named_dir(config);
+        named.iter().try_for_each(|path| offline.require(path))?;
         // Do not create a metadata log while a directory is offline. That directory may hold the real one,
         // and a new log would lose this node's votes or the whole cluster's metadata.
-        if metadata.is_none() {
+        if holder.is_none() || roots.iter().all(Root::is_separate) {
             offline.reject()?;
         }
-        Ok(Self { cluster_id, roots, metadata: metadata.unwrap_or(0), offline, journals })
+        let named = roots.iter().position(|root| Some(&root.path) == named.as_ref());
+        let metadata = named.or(holder).unwrap_or(0);
+        metadata::check(config, &roots, &roots[metadata], holder.map(|index| &roots[index]))
+            .map_err(BootError::Mismatch)?;
+        Ok(Self { cluster_id, roots, metadata, offline, journals })
+    }
+
+    /// Whether the metadata log has a directory outside of `log.dirs`.
+    pub(crate) fn has_separate_metadata(&self) -> bool {
+        self.roots[self.metadata].is_separate()
+    }
+
+    fn log_dirs(&self) -> impl Iterator<Item = &Root> {
+        self.roots.iter().filter(|root| !root.is_separate())
     }
 
     /// Whether no directory belongs to a cluster yet.
@@ -155,9 +194,9 @@ impl Found {
         self.roots[self.metadata].id().unwrap_or(Uuid::ZERO)
     }
 
-    /// Ids of all directories, with random ones for new directories.
+    /// Ids of the log directories, with random ones for new directories.
     pub(crate) fn directories(&self, rt: &Rt) -> Vec<Uuid> {
-        self.roots.iter().map(|root| root.id().unwrap_or_else(|| random_id(rt))).collect()
+        self.log_dirs().map(|root| root.id().unwrap_or_else(|| random_id(rt))).collect()
     }
 
     /// The offset below which a log in the metadata directory is known to be synced. After a clean
@@ -176,11 +215,11 @@ impl Found {
     /// data.
     pub(crate) fn reject_orphans(&self) -> Result<(), BootError> {
         let is_data = |(topic, _): &(String, i32)| topic != METADATA_TOPIC;
-        let with_data = self.roots.iter().find(|root| root.partitions().any(is_data));
+        let with_data = self.log_dirs().find(|root| root.partitions().any(is_data));
         with_data.map_or(Ok(()), |root| {
             Err(BootError::Mismatch(format!(
                 "{} holds partitions, but no log directory holds {METADATA_TOPIC}-0: restore it, \
-                 or add the directory that has it to log.dirs",
+                 or add the directory that has it to log.dirs, or set metadata.log.dir to it",
                 root.path.display()
             )))
         })
@@ -210,9 +249,18 @@ impl Found {
         }
         reserve::Reserve::of(rt, &metadata_path).release_for_start().await;
         let cluster_id = self.cluster_id.unwrap_or_else(|| random_id(rt).to_string());
+        // Format a separate metadata directory first, because the others record its id.
+        let mut pointer = None;
+        if let Some(root) = locked.iter_mut().find(|root| root.is_separate()) {
+            root.format(rt, &cluster_id, config.node_id).await?;
+            pointer = root.id().map(|id| MetadataPointer { id, path: root.path.clone() });
+        }
         let mut formatted = Vec::new();
         for mut root in locked {
-            let outcome = root.format(rt, &cluster_id, config.node_id).await;
+            let outcome = match root.format(rt, &cluster_id, config.node_id).await {
+                Ok(()) => metadata::point(rt, &root, pointer.as_ref()).await,
+                failed => failed,
+            };
             formatted.extend(is_usable(&root.path, outcome)?.then_some(root));
         }
         let is_checked =
@@ -227,11 +275,16 @@ impl Found {
             }
             locks.extend(root.lock);
         }
+        let separate = contents.pop_if(|_| pointer.is_some()).map(Arc::new);
+        if contents.is_empty() {
+            offline.reject()?;
+        }
         DirContents::finish_moves(rt, &mut contents).await?;
-        let metadata = contents.iter().position(|dir| dir.path == metadata_path);
+        let contents: Vec<_> = contents.into_iter().map(Arc::new).collect();
+        let metadata = contents.iter().find(|dir| dir.path == metadata_path).cloned().or(separate);
         Ok(Dirs {
             cluster_id,
-            contents: contents.into_iter().map(Arc::new).collect(),
+            contents,
             metadata: metadata.expect("its errors end the start"),
             has_offline: offline.report(),
             _locks: locks,
@@ -240,6 +293,10 @@ impl Found {
 }
 
 impl Root {
+    fn is_separate(&self) -> bool {
+        self.usage == DirUse::MetadataOnly
+    }
+
     fn id(&self) -> Option<Uuid> {
         match &self.state {
             DirState::Formatted(meta) => meta.directory_id,
@@ -257,12 +314,13 @@ impl Root {
         if self.state == DirState::Empty {
             return Ok(Vec::new());
         }
+        self.pointer = MetadataPointer::read(rt, &self.path).await?;
         let contents = self.contents.insert(self.read_contents(rt).await?);
         Ok(Leftover::list(rt, contents).await?)
     }
 
     async fn read_contents(&self, rt: &Rt) -> Result<DirContents, DirError> {
-        let mut contents = DirContents::read(rt, &self.path).await?;
+        let mut contents = DirContents::read_for(rt, &self.path, self.usage).await?;
         contents.on_journal_damage = self.on_journal_damage;
         Ok(contents)
     }
@@ -292,7 +350,12 @@ impl Root {
             }
         };
         if dir.clean.is_none() {
-            sync_name(rt, &dir.path).await?;
+            // An interrupted first start may not have done this.
+            DirContents::sync_name(rt, &dir.path).await.map_err(|error| DirError::Io {
+                action: "sync the parent of",
+                path: dir.path.clone(),
+                message: error.to_string(),
+            })?;
         }
         dir.begin(rt).await?;
         self.contents = Some(dir);
@@ -312,7 +375,7 @@ impl Root {
             message: error.to_string(),
         })?;
         self.lock = Some(DirContents::lock(rt, path)?);
-        if DirContents::inspect(rt, path).await? != self.state {
+        if DirContents::inspect_for(rt, path, self.usage).await? != self.state {
             let path = path.display();
             return Err(BootError::Mismatch(format!(
                 "{path} was changed by another process just now; start again"
@@ -335,6 +398,7 @@ impl Root {
         let directory_id = Some(random_id(rt));
         let meta = MetaProperties { cluster_id: cluster_id.to_owned(), node_id, directory_id };
         DirContents::format(rt, &self.path, &meta).await?;
+        self.state = DirState::Formatted(meta);
         self.contents = None;
         Ok(())
     }
@@ -345,23 +409,6 @@ fn absolute(path: &Path) -> PathBuf {
     // This fails if the working directory was deleted; then keep the path as it is.
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     path.components().collect()
-}
-
-/// Syncs the parent directory. An interrupted first start may not have done so, and a power loss
-/// could then lose the whole log directory.
-async fn sync_name(rt: &Rt, path: &Path) -> Result<(), BootError> {
-    let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) else {
-        return Ok(());
-    };
-    match rt.sync_dir(parent).await {
-        // Without permission to read the parent directory, this process cannot have created the
-        // directory.
-        Err(error) if error.kind() != std::io::ErrorKind::PermissionDenied => {
-            let (path, message) = (parent.to_owned(), error.to_string());
-            Err(DirError::Io { action: "sync", path, message }.into())
-        }
-        _ => Ok(()),
-    }
 }
 
 /// The cluster that formatted directories and configuration agree on, if any names one.
@@ -409,12 +456,20 @@ fn metadata_root(roots: &[Root]) -> Result<Option<usize>, BootError> {
     }
 }
 
-/// A random id that Kafka accepts: not a reserved one, and without a leading dash, which its
-/// command line tools would mistake for an option.
+/// A random id for a cluster, a directory or a process.
 pub(crate) fn random_id(rt: &Rt) -> Uuid {
-    loop {
+    id_from(|| {
         let mut bytes = [0; 16];
         rt.fill_random(&mut bytes);
+        bytes
+    })
+}
+
+/// A random id that Kafka accepts: not a reserved one, and without a leading dash, which its
+/// command line tools would mistake for an option.
+pub fn id_from(random: impl Fn() -> [u8; 16]) -> Uuid {
+    loop {
+        let mut bytes = random();
         // Set the bits of UUID version 4, variant 1, as Java does.
         bytes[6] = bytes[6] & 0x0f | 0x40;
         bytes[8] = bytes[8] & 0x3f | 0x80;

@@ -36,6 +36,11 @@ impl Offline {
         self.0.drain(..).next().map_or(Ok(()), |(_, error)| Err(error))
     }
 
+    /// Fails with this directory's error, if it is offline.
+    pub(super) fn require(&self, path: &Path) -> Result<(), DirError> {
+        self.0.iter().find(|(failed, _)| failed == path).map_or(Ok(()), |(_, it)| Err(it.clone()))
+    }
+
     /// Logs each directory, and returns whether there is any.
     pub(super) fn report(&self) -> bool {
         for (path, error) in &self.0 {

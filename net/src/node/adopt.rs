@@ -167,7 +167,7 @@ fn place(dirs: &Dirs, adoption: &Adoption) -> AdoptTopics {
 
 fn root_of(dirs: &Dirs, id: Uuid) -> &Path {
     let holder = dirs.contents.iter().find(|dir| dir.meta.directory_id == Some(id));
-    &holder.unwrap_or(dirs.metadata_dir()).path
+    &holder.unwrap_or(&dirs.contents[0]).path
 }
 
 /// Copies a partition's directory under a `-stray` name, which no broker opens, and returns that path.

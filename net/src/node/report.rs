@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use config::Config;
 use config::listener::{Listener, ListenerSecurity};
+use engine::ids::BrokerId;
 use replication::image::Image;
 
 use crate::core::node::Node;
@@ -85,6 +86,41 @@ pub(crate) fn unapplied(config: &Config, image: &Image) {
         );
     }
     super::principals::warn_of_mistakes(config, image);
+}
+
+/// Warns if the other voters would not find this controller. That is no error, because the port may be
+/// forwarded.
+pub(crate) fn own_voter_entry(config: &Config) {
+    let own = config.voters().iter().find(|voter| voter.id == config.node_id);
+    let (Some(own), Some(listener)) = (own, config.controller_listeners().first()) else { return };
+    let bound = config.controller_listeners().iter().map(|it| it.port);
+    let mut ports = bound.chain(config.controller_advertised().iter().map(|it| it.port));
+    if !config.is_only_controller() && !ports.any(|port| port == own.address.port) {
+        tracing::warn!(
+            "controller.quorum.voters lists this node as {}@{}, which is not its controller \
+             listener {listener}; unless that port is forwarded, the other voters cannot reach \
+             it. List the ports of the controller listeners, not those for clients",
+            own.id,
+            own.address
+        );
+    }
+}
+
+/// Warns if another live broker advertises one of this broker's addresses.
+pub(crate) fn shared_addresses(id: BrokerId, image: &Image) {
+    for own in image.brokers().get(id).iter().flat_map(|broker| &broker.endpoints) {
+        let mut others = image.brokers().iter().filter(|it| it.id != id && !it.fenced);
+        if let Some(other) = others.find(|it| it.endpoints.contains(own)) {
+            tracing::warn!(
+                "broker {} advertises {}://{} too, so clients and followers reach the wrong broker \
+                 and get NOT_LEADER_OR_FOLLOWER; give each broker its own address in \
+                 advertised.listeners",
+                other.id,
+                own.name,
+                config::listener::host_port(&own.host, own.port)
+            );
+        }
+    }
 }
 
 fn kernel() -> String {

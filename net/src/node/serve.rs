@@ -13,9 +13,10 @@ use crate::loggers::Loggers;
 use crate::node::adopt::Adoption;
 use crate::node::boot;
 use crate::node::boot::{BootError, CoreStart, ExitCode, Ready};
+use crate::node::notify::{self, Notifier, Stage};
 use crate::node::placement;
 pub use crate::node::placement::PlacementError;
-use crate::node::{limits, monitor, report, side};
+use crate::node::{limits, monitor, report, side, volume};
 
 /// Why a node did not start, or did not stop cleanly.
 #[derive(Debug, thiserror::Error)]
@@ -70,6 +71,7 @@ pub fn serve(
     loggers: Arc<dyn Loggers>,
     ready: impl FnOnce(Ready) + Send + 'static,
 ) -> Result<(), ServeError> {
+    volume::check(config)?;
     let available = thread::available_parallelism().map_or(1, usize::from);
     let cpus = placement::cpus_of_cores(config, Path::new("/"))?;
     let cores = if cpus.is_empty() { config.core_count(available) } else { pinned(config, &cpus) };
@@ -80,13 +82,22 @@ pub fn serve(
     placement::send_interrupts(config, Path::new("/"));
     let address = admin.as_ref().and_then(Port::address);
     let small_pages = SmallPages::for_start_of(cores);
+    let (notifier, stages) = Notifier::new();
+    let on_ready = notifier.clone();
     let ready = move |node| {
         drop(small_pages);
         ready(Ready { admin: address, ..node });
+        on_ready.enter(Stage::Ready);
     };
     let (starts, handle) = boot::core_starts_with(config.clone(), cores, Some(loggers), ready);
-    side::start(handle, admin).map_err(ServeError::Side)?;
-    run_cores(config, starts, &cpus)
+    let reports = handle.admin.clone();
+    side::start(handle, admin, notifier.clone()).map_err(ServeError::Side)?;
+    let notifying = notify::start(stages, reports);
+    let outcome = run_cores(config, starts, &cpus);
+    notifier.enter(Stage::Ended);
+    // A quick shutdown must not overtake its own notification.
+    drop(notifying.map(thread::JoinHandle::join));
+    outcome
 }
 
 /// How many cores run on CPUs of their own.
@@ -99,6 +110,7 @@ fn pinned(config: &Config, cpus: &[usize]) -> usize {
 
 /// Starts a node to adopt partitions, and runs it until that is done.
 pub(crate) fn run_adoption(config: &Config, adoption: Adoption) -> Result<(), ServeError> {
+    volume::check(config)?;
     let available = thread::available_parallelism().map_or(1, usize::from);
     let cores = config.core_count(available);
     run_cores(config, boot::core_starts_to_adopt(config.clone(), cores, adoption), config.cpus())
@@ -130,7 +142,7 @@ fn run_cores(config: &Config, starts: Vec<CoreStart>, cpus: &[usize]) -> Result<
     {
         return Err(ServeError::Core { core, message });
     }
-    outcomes.into_iter().collect::<Result<(), _>>().map_err(ServeError::from)
+    outcomes.into_iter().collect::<Result<(), _>>().map_err(|it| volume::explain(config, it).into())
 }
 
 fn spec(config: &Config, cores: usize, cpu: Option<usize>) -> CoreSpec {

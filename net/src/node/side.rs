@@ -1,4 +1,4 @@
-//! The node's one thread outside the cores, which handles signals and the admin port. It talks to
+//! The thread outside the cores that handles signals and the admin port. It talks to
 //! core 0 through inboxes and touches nothing else.
 
 use std::io;
@@ -10,10 +10,11 @@ use tokio::runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::node::boot::Handle;
+use crate::node::notify::{Notifier, Stage};
 
 /// Starts the thread. The first SIGTERM, SIGINT or SIGHUP starts a clean shutdown. A later one
 /// exits at once with 128 plus the signal's number, as a shell reports a killed process.
-pub(crate) fn start(handle: Handle, admin: Option<Port>) -> io::Result<()> {
+pub(super) fn start(handle: Handle, admin: Option<Port>, notifier: Notifier) -> io::Result<()> {
     let runtime = runtime::Builder::new_current_thread().enable_io().enable_time().build()?;
     let signals = {
         let _inside = runtime.enter();
@@ -23,18 +24,19 @@ pub(crate) fn start(handle: Handle, admin: Option<Port>) -> io::Result<()> {
         if let Some(port) = admin {
             port.spawn(&runtime, handle.admin.clone());
         }
-        runtime.block_on(watch(handle, signals));
+        runtime.block_on(watch(handle, signals, notifier));
     };
     thread::Builder::new().name("side".to_owned()).spawn(watch).map(drop)
 }
 
-async fn watch(handle: Handle, mut signals: Signals) {
+async fn watch(handle: Handle, mut signals: Signals, notifier: Notifier) {
     let mut stopping = Stopping::default();
     loop {
         let received = signals.next().await;
         match stopping.on_signal(Instant::now()) {
             Step::CleanShutdown => {
                 tracing::info!(signal = received.name(), "stopping; a second signal stops at once");
+                notifier.enter(Stage::Stopping);
                 handle.stop();
             }
             Step::Nothing => {}

@@ -109,6 +109,26 @@ impl MetadataReplica {
         millis(self.core.node.config.controller_quorum_fetch_timeout_ms)
     }
 
+    /// Adapts the warning to a controller without metadata, whose cluster may not have begun yet.
+    fn explain_if_new(&self, warning: String, reach: &Reach) -> String {
+        if self.has_history() || !self.core.node.config.roles().controller {
+            return warning;
+        }
+        if reach.voters == 0 {
+            return format!("{warning}. {NO_FIRST_VOTERS}");
+        }
+        if !self.quorum.borrow().is_blank() || reach.unreachable.is_empty() {
+            return warning;
+        }
+        let missing = reach.unreachable.iter().map(|(id, why)| format!("voter {id}: {why}"));
+        format!(
+            "no active controller: this voter has no metadata yet, and the first election waits \
+             for all {} of controller.quorum.voters; start the others ({})",
+            reach.voters,
+            missing.collect::<Vec<_>>().join("; ")
+        )
+    }
+
     /// Logs when this node has no active controller for longer than a failover, and when it has one again.
     pub(super) async fn watch_contact(self: Rc<Self>) {
         let (rt, mut outage) = (&self.core.rt, Outage::default());
@@ -134,7 +154,7 @@ impl MetadataReplica {
                 if !self.has_controller()
                     && let Some(warning) = outage.probed(rt.now(), &reach, error)
                 {
-                    tracing::warn!("{warning}");
+                    tracing::warn!("{}", self.explain_if_new(warning, &reach));
                 }
                 self.contact.0.replace(Some(reach));
             }
@@ -142,6 +162,9 @@ impl MetadataReplica {
     }
 }
 
+/// Advice for controllers that may all be waiting to join each other.
+pub(crate) const NO_FIRST_VOTERS: &str = "If the cluster is new, no controller is set up to begin it: \
+    set controller.quorum.voters on all of them, or prepare one with `kafka-storage format --standalone`";
 const INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Every node is behind for a moment after each commit. That counts only if its newest record is this old.

@@ -82,12 +82,12 @@ impl MetadataReplica {
     }
 
     /// Whether this node's start goes on although a controller belongs to another cluster. One
-    /// node with a new disk must not keep an intact majority from starting.
+    /// node with a new disk or a wrong `cluster.id` must not keep the others from starting.
     pub(super) fn outlasts_foreign_controller(&self) -> bool {
         let (known, foreign) = (self.controllers(), &self.follower_state.foreign.controllers);
-        let has_metadata = self.end().0 > 0;
+        let may_be_needed = self.end().0 > 0 || self.is_voter();
         self.core.node.config.is_joinable() && known.len() > 1
-            || has_metadata && known.iter().any(|it| !foreign.borrow().contains(it))
+            || may_be_needed && known.iter().any(|it| !foreign.borrow().contains(it))
     }
 }
 

@@ -26,7 +26,7 @@ pub(crate) async fn write(
         Some(found) => found,
         None => format::bootstrap_checkpoint(now_ms).map_err(encoded)?,
     };
-    for home in &dirs.contents {
+    for home in dirs.all() {
         let path = home.path.join(BOOTSTRAP);
         if !rt.exists(&path).await.map_err(|error| failed(&path, &error))? {
             rt.replace_file(&path, &bootstrap).await.map_err(|error| failed(&path, &error))?;

@@ -1,6 +1,6 @@
 //! The metadata log on disk: appended to, synced, and trimmed.
 //!
-//! It is an ordinary partition on core 0, in the first directory of `log.dirs` or the one that
+//! It is an ordinary partition on core 0, in `metadata.log.dir` or the log directory that
 //! already holds it. Kafka's other files lie beside its segments: see [`MetaFiles`].
 
 use std::cell::Cell;

@@ -56,6 +56,7 @@ use self::applied::EffectWaiters;
 pub(crate) use self::applied::Finish;
 use self::clock::Clock;
 use self::contact::Contact;
+pub(crate) use self::contact::NO_FIRST_VOTERS;
 pub(crate) use self::files::{BlankMark, MetaFiles};
 use self::follow::FollowerState;
 use self::log::MetaLog;

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use engine::error::OpenError;
 use engine::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+use engine::log::dir::LogDir;
 use engine::partition::{Partition, PartitionSpec};
 use replication::quorum::{Loss, QuorumConfig};
 use wire::plant::Plant;
@@ -31,7 +32,12 @@ pub(super) async fn open(
     let files = MetaFiles::below(&core.rt, &dirs.metadata_dir().path);
     let synced_end = SyncedEndFile::read(&files).await?;
     let is_controller = core.node.config.roles().controller;
-    let mut opening = Opening { core, dirs, files, synced_end, is_controller };
+    let log_dir = match dirs.metadata_index() {
+        Some(index) => Rc::clone(&core.dirs[index]),
+        // Without a journal, which pays off only for several logs.
+        None => LogDir::attach(&core.rt, dirs.metadata_dir()),
+    };
+    let mut opening = Opening { core, dirs, log_dir, files, synced_end, is_controller };
     let is_alone = checked.is_alone;
     let (partition, mut replayed) = match is_alone {
         true => opening.alone(quorum, checked.replayed).await?,
@@ -62,6 +68,7 @@ pub(super) async fn open(
 struct Opening<'a> {
     core: &'a Core,
     dirs: &'a Dirs,
+    log_dir: Rc<LogDir>,
     files: MetaFiles,
     synced_end: SyncedEndFile,
     is_controller: bool,
@@ -131,8 +138,11 @@ impl Opening<'_> {
 
     /// Fails if a controller's directory has partitions but no metadata log: it must have had one.
     async fn check_presence(&self) -> Result<(), BootError> {
-        let home = self.dirs.metadata_dir();
-        let is_used = home.partitions.iter().any(|(topic, _)| topic != METADATA_TOPIC);
+        let dirs = &self.dirs.contents[..];
+        // A separate metadata directory has no partitions, so the log directories stand in for it.
+        let dirs = self.dirs.metadata_index().map_or(dirs, |index| &dirs[index..=index]);
+        let is_used =
+            dirs.iter().flat_map(|it| &it.partitions).any(|(topic, _)| topic != METADATA_TOPIC);
         if self.files.is_new().await? && self.is_controller && is_used {
             let dir = self.files.dir.display();
             return Err(BootError::DamagedMetadata(format!("{dir} holds no log")));
@@ -209,7 +219,7 @@ impl Opening<'_> {
             topic: METADATA_TOPIC.to_owned(),
             topic_id: TOPIC_ID,
             partition: PARTITION,
-            log_dir: Rc::clone(&self.core.dirs[self.dirs.metadata]),
+            log_dir: Rc::clone(&self.log_dir),
             config: Rc::new(topic_config(&self.core.node.config)),
         };
         Partition::open(&self.core.engine, spec).await

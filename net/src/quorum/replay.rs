@@ -73,6 +73,11 @@ pub(crate) struct Replayed {
 }
 
 impl Replayed {
+    /// Whether no node has run on this log since it was formatted.
+    pub(crate) fn is_only_formatted(&self) -> bool {
+        self.quorum.election.is_none() && self.end() == Offset::ZERO
+    }
+
     /// Replays the files without changing them. The log ends at the first batch that is invalid or
     /// does not continue from the previous one, as it will in recovery. Such a batch below `synced`
     /// is damage.

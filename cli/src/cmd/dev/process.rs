@@ -34,6 +34,8 @@ pub(super) fn start(
     for setting in shared.into_iter().chain(settings.iter().map(String::as_str)) {
         command.args(["--set", setting]);
     }
+    // A service manager must not take one node's state for that of the whole command.
+    command.env_remove("NOTIFY_SOCKET").env_remove("WATCHDOG_USEC").env_remove("WATCHDOG_PID");
     let path = layout.log(node);
     let log = File::options().append(true).create(true).open(&path);
     let log = log.with_context(|| format!("cannot write {}", path.display()))?;

@@ -109,7 +109,7 @@ fn refuse_unfinished(root: &Path) -> Result<()> {
 fn survey(args: &AdoptArgs) -> Result<Adoption> {
     let mut topics: BTreeMap<String, Found> = BTreeMap::new();
     let mut internal: BTreeMap<String, usize> = BTreeMap::new();
-    let mut roots = Roots::default();
+    let mut roots = Roots::new(&args.paths)?;
     let mut producer_id_end = None;
     for path in &args.paths {
         let alone = is_partition(path);

@@ -17,15 +17,19 @@ use super::segment::{SegmentReader, base_offset, extension};
 use crate::client::batches::open;
 
 /// The source log directories by path. Each is read only once.
-#[derive(Default)]
-pub(super) struct Roots(BTreeMap<PathBuf, Root>);
+pub(super) struct Roots {
+    read: BTreeMap<PathBuf, Root>,
+    /// The tiered topics in the metadata logs of all named directories, because a broker's metadata
+    /// may be on another disk than a partition.
+    tiered: BTreeSet<String>,
+}
 
 /// One log directory.
 #[derive(Default)]
 pub(super) struct Root {
     /// The log start offsets from the checkpoint file.
     pub(super) log_starts: BTreeMap<TopicPartition, i64>,
-    /// The topics with remote storage enabled, if this directory has the metadata log.
+    /// The topics with remote storage enabled, as far as a metadata log is at hand.
     pub(super) tiered: BTreeSet<String>,
     /// Whether this directory lacks the metadata log. Without it, only a partition's log start offset can
     /// show whether the partition is tiered.
@@ -36,25 +40,39 @@ pub(super) struct Root {
 }
 
 impl Roots {
+    /// Reads the metadata logs in `paths`.
+    pub(super) fn new(paths: &[PathBuf]) -> Result<Self> {
+        let mut roots = Self { read: BTreeMap::new(), tiered: BTreeSet::new() };
+        for log in paths.iter().map(|path| path.join(METADATA_LOG)).filter(|log| log.is_dir()) {
+            let tiered = roots.of(&log)?.tiered.clone();
+            roots.tiered.extend(tiered);
+        }
+        Ok(roots)
+    }
+
     /// The log directory that contains the partition directory `dir`.
     pub(super) fn of(&mut self, dir: &Path) -> Result<&Root> {
         let whole = dir.canonicalize()?;
         let root = whole.parent().unwrap_or(&whole).to_owned();
-        if !self.0.contains_key(&root) {
-            self.0.insert(root.clone(), Root::read(&root)?);
+        if !self.read.contains_key(&root) {
+            let mut read = Root::read(&root)?;
+            if read.knows_no_metadata {
+                read.tiered.clone_from(&self.tiered);
+            }
+            self.read.insert(root.clone(), read);
         }
-        Ok(&self.0[&root])
+        Ok(&self.read[&root])
     }
 
     /// The transaction state from all log directories.
     pub(super) fn into_transactions(self) -> Vec<Logged> {
-        self.0.into_values().flat_map(|root| root.transactions).collect()
+        self.read.into_values().flat_map(|root| root.transactions).collect()
     }
 }
 
 impl Root {
     fn read(root: &Path) -> Result<Self> {
-        let metadata = root.join("__cluster_metadata-0");
+        let metadata = root.join(METADATA_LOG);
         Ok(Self {
             log_starts: log_starts(root)?,
             tiered: tiered(&metadata)?,
@@ -162,5 +180,6 @@ pub(super) fn read(file: &Path) -> Result<Option<String>> {
     }
 }
 
+const METADATA_LOG: &str = "__cluster_metadata-0";
 /// The resource type of a topic in a config record.
 const TOPIC: i8 = 2;

@@ -52,7 +52,8 @@ pub(super) fn partition_dirs(path: &Path) -> Result<Vec<PathBuf>> {
     let mut dirs = Vec::new();
     for entry in fs::read_dir(path)? {
         let dir = entry?.path();
-        if dir.is_dir() && !segments(&dir)?.is_empty() {
+        // Only root may read `lost+found`.
+        if dir.is_dir() && !dir.ends_with("lost+found") && !segments(&dir)?.is_empty() {
             dirs.push(dir);
         }
     }

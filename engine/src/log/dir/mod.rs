@@ -48,6 +48,16 @@ pub enum DirState {
     Formatted(MetaProperties),
 }
 
+/// What a node keeps in a directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DirUse {
+    /// One of `log.dirs`. It may hold the metadata log too.
+    Partitions,
+    /// A `metadata.log.dir` outside of `log.dirs`. Kafka allows unrelated files there. It also leaves no
+    /// sign of having run there, so no marker or checkpoint of an earlier run is trusted.
+    MetadataOnly,
+}
+
 /// Everything that is known about a directory before its partitions are opened.
 #[derive(Debug)]
 pub struct DirContents {
@@ -124,6 +134,14 @@ impl DirContents {
     /// # Errors
     /// Fails if the path cannot be read, or holds something other than a data directory.
     pub async fn inspect(rt: &Rt, path: &Path) -> Result<DirState, DirError> {
+        Self::inspect_for(rt, path, DirUse::Partitions).await
+    }
+
+    /// Like [`DirContents::inspect`], for either kind of directory.
+    ///
+    /// # Errors
+    /// Those of [`DirContents::inspect`].
+    pub async fn inspect_for(rt: &Rt, path: &Path, usage: DirUse) -> Result<DirState, DirError> {
         let file = path.join(MetaProperties::FILE);
         match rt.read_file(&file, META_MAX).await {
             Ok(bytes) => return Ok(DirState::Formatted(MetaProperties::decode(&file, &bytes)?)),
@@ -135,7 +153,10 @@ impl DirContents {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(DirState::Empty),
             Err(error) => return Err(DirError::io("list", path, &error)),
         };
-        let foreign = entries.iter().find(|entry| !harmless(&entry.name.to_string_lossy()));
+        let foreign = entries.iter().find(|entry| match usage {
+            DirUse::Partitions => !harmless(&entry.name.to_string_lossy()),
+            DirUse::MetadataOnly => entry.name == "__cluster_metadata-0",
+        });
         match foreign {
             Some(entry) => Err(DirError::Foreign {
                 path: path.to_owned(),
@@ -179,13 +200,26 @@ impl DirContents {
         let made: io::Result<()> = async {
             rt.create_dir_all(path).await?;
             rt.replace_file(&file, meta.encode().as_bytes()).await?;
-            match path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-                Some(parent) => rt.sync_dir(parent).await,
-                None => Ok(()),
-            }
+            Self::sync_name(rt, path).await
         }
         .await;
         made.map_err(|error| DirError::io("format", path, &error))
+    }
+
+    /// Syncs the parent directory, so that a power loss cannot lose the whole log directory.
+    ///
+    /// # Errors
+    /// Any file system error, unless it shows that this process cannot have created the directory: the
+    /// parent of a mounted volume may be unreadable, or part of a read-only image.
+    pub async fn sync_name(rt: &Rt, path: &Path) -> io::Result<()> {
+        use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
+        let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) else {
+            return Ok(());
+        };
+        rt.sync_dir(parent).await.or_else(|error| match error.kind() {
+            PermissionDenied | ReadOnlyFilesystem | InvalidInput => Ok(()),
+            _ => Err(error),
+        })
     }
 
     /// Reads a formatted directory's root, changing nothing.
@@ -193,7 +227,16 @@ impl DirContents {
     /// # Errors
     /// Fails if the directory has unrecognized content.
     pub async fn read(rt: &Rt, path: &Path) -> Result<Self, DirError> {
-        let DirState::Formatted(meta) = Self::inspect(rt, path).await? else {
+        Self::read_for(rt, path, DirUse::Partitions).await
+    }
+
+    /// Like [`DirContents::read`], for either kind of directory.
+    ///
+    /// # Errors
+    /// Those of [`DirContents::read`].
+    pub async fn read_for(rt: &Rt, path: &Path, usage: DirUse) -> Result<Self, DirError> {
+        let is_log_dir = usage == DirUse::Partitions;
+        let DirState::Formatted(meta) = Self::inspect_for(rt, path, usage).await? else {
             let reason = "missing; the directory is not formatted";
             return Err(DirError::unreadable(&path.join(MetaProperties::FILE), reason));
         };
@@ -212,7 +255,7 @@ impl DirContents {
                 Some(DirKind::Parked) => {
                     tracing::warn!(path = %path.join(&entry.name).display(), "ignoring a stray partition directory");
                 }
-                None if harmless(&name) => {}
+                None if !is_log_dir || harmless(&name) => {}
                 None => {
                     let name = name.into_owned();
                     return Err(DirError::StrangeDirectory { path: path.to_owned(), name });
@@ -220,8 +263,8 @@ impl DirContents {
             }
         }
         partitions.sort_unstable();
-        let clean = CleanShutdown::read(rt, path).await?;
-        let own = OwnState::read(rt, path).await?.filter(|own| own.continues(clean));
+        let clean = CleanShutdown::read(rt, path).await?.filter(|_| is_log_dir);
+        let own = OwnState::read(rt, path).await?.filter(|own| is_log_dir && own.continues(clean));
         let mut checkpoints = BTreeMap::new();
         for core in entries.iter().filter_map(|e| Checkpoint::parse_name(&e.name.to_string_lossy()))
         {
@@ -230,6 +273,7 @@ impl DirContents {
             }
         }
         let offsets = async |file: OffsetFile| match file.read(rt, path).await {
+            _ if !is_log_dir => Ok(BTreeMap::new()),
             // Odradek wrote this file last, so an unknown version means damage and not a newer Kafka.
             Err(error @ DirError::Unreadable { .. }) if own.is_some() => {
                 tracing::warn!(%error, "ignoring a damaged offset checkpoint file");

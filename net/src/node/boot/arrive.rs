@@ -10,13 +10,13 @@ use std::pin::pin;
 use std::time::Duration;
 
 use config::Config;
-use engine::log::dir::{DirContents, DirState, MetaProperties};
+use engine::log::dir::{DirContents, DirState, DirUse, MetaProperties};
 use engine::rt::{Listener, Rt};
 use futures_util::future::{Either, select};
 
 use super::apply::{self, Application};
 use super::{BootError, Purpose};
-use crate::dirs::{METADATA_TOPIC, controllers};
+use crate::dirs::{METADATA_TOPIC, controllers, metadata};
 use crate::peer::Endpoint;
 
 /// Returns the configuration with what the log directories or the cluster add to it.
@@ -69,8 +69,10 @@ async fn find_cluster(
 /// The identity in the first formatted directory. [`Found`](crate::dirs::Found) checks the others.
 async fn meta_properties(rt: &Rt, config: &Config) -> Result<Option<MetaProperties>, BootError> {
     let mut failure = None;
-    for path in config.log_dirs() {
-        match DirContents::inspect(rt, path).await {
+    let log_dirs = config.log_dirs().iter().map(|path| (path.clone(), DirUse::Partitions));
+    let separate = metadata::separate_dir(config).map(|path| (path, DirUse::MetadataOnly));
+    for (path, usage) in log_dirs.chain(separate) {
+        match DirContents::inspect_for(rt, &path, usage).await {
             Ok(DirState::Formatted(meta)) => return Ok(Some(meta)),
             Ok(DirState::Empty) => {}
             Err(error) => failure = failure.or(Some(error)),
@@ -80,7 +82,7 @@ async fn meta_properties(rt: &Rt, config: &Config) -> Result<Option<MetaProperti
 }
 
 async fn has_metadata_log(rt: &Rt, config: &Config) -> bool {
-    for path in config.log_dirs() {
+    for path in metadata::all_dirs(config) {
         if rt.exists(&path.join(format!("{METADATA_TOPIC}-0"))).await.unwrap_or(false) {
             return true;
         }

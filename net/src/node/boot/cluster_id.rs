@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use config::Config;
 use engine::rt::Rt;
+use futures_util::future::join_all;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 
@@ -12,6 +13,7 @@ use crate::boot_error::BootError;
 use crate::core::certificates::Outgoing;
 use crate::core::deadlines::millis;
 use crate::peer::{Endpoint, Peers};
+use crate::quorum::NO_FIRST_VOTERS;
 
 /// Requests the cluster id from any of the configured controllers. A voter tries only briefly,
 /// because the cluster may not exist until it starts.
@@ -24,7 +26,8 @@ pub(super) async fn cluster_id(
     let timeout = if is_voter { VOTER_MS } else { config.initial_broker_registration_timeout_ms };
     let deadline = rt.now() + millis(timeout);
     let peers = Peers::new(rt, config.node_id.to_string(), way);
-    let mut logged = None;
+    let mut logged = Vec::new();
+    let remedy = remedy(config);
     let is_own = |server: &Endpoint| {
         let voters = config.voters().iter();
         voters.filter(|voter| voter.id == config.node_id).any(|own| own.address == *server)
@@ -44,18 +47,52 @@ pub(super) async fn cluster_id(
         }
         if rt.now() >= deadline {
             return Err(BootError::Cluster(format!(
-                "no controller has reported the cluster id within {timeout} ms: {why}; correct \
-                 controller.quorum.voters or controller.quorum.bootstrap.servers, or set \
-                 cluster.id"
+                "no controller has reported the cluster id within {timeout} ms: {why}; {remedy}"
             )));
         }
-        if logged.as_ref() != Some(&why) {
-            tracing::warn!("waiting for a controller to report the cluster id: {why}");
-            logged = Some(why);
+        if !logged.contains(&why) && logged.len() < LOGGED_MAX {
+            tracing::warn!("waiting for a controller to report the cluster id: {why}; {remedy}");
+            logged.push(why);
         }
         rt.sleep(AGAIN).await;
     }
     Err(BootError::Cluster("no controller is configured".to_owned()))
+}
+
+/// Fails if a node that was formatted as the only voter finds its cluster running. A start script that
+/// formats with `--standalone` does that again after the disk was lost.
+pub(super) async fn reject_running_cluster(
+    rt: &Rt,
+    config: &Config,
+    way: &Arc<Outgoing>,
+    cluster_id: Option<&str>,
+) -> Result<(), BootError> {
+    if config.is_only_controller() {
+        return Ok(());
+    }
+    let peers = Peers::new(rt, config.node_id.to_string(), way);
+    let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
+    let probes = config.bootstrap_servers().iter().map(async |server| {
+        let frame = peers.ask(server, &request, TIMEOUT).await.ok()?;
+        let response = frame.read::<DescribeClusterResponse<'_>>().ok()?;
+        (response.controller_id >= 0 && Some(response.cluster_id) == cluster_id).then_some(server)
+    });
+    join_all(probes).await.into_iter().flatten().next().map_or(Ok(()), |server| {
+        Err(BootError::Mismatch(format!(
+            "this node was formatted to begin a cluster, but that cluster already runs at \
+             {server}; empty its directories, and format them with --no-initial-controllers"
+        )))
+    })
+}
+
+fn remedy(config: &Config) -> String {
+    match (config.voters().is_empty(), config.roles().controller) {
+        (false, _) => "start the controllers, or correct controller.quorum.voters".to_owned(),
+        (true, false) => {
+            "start the controllers, or correct controller.quorum.bootstrap.servers".to_owned()
+        }
+        (true, true) => format!("check controller.quorum.bootstrap.servers. {NO_FIRST_VOTERS}"),
+    }
 }
 
 async fn request_cluster_id(peers: &Peers, server: &Endpoint) -> Result<String, String> {
@@ -79,5 +116,7 @@ async fn request_cluster_id(peers: &Peers, server: &Endpoint) -> Result<String, 
 const CONTROLLERS: i8 = 2;
 /// How long a voter without a cluster id tries to get it from the others.
 const VOTER_MS: i64 = 3000;
+/// How many different errors are logged.
+const LOGGED_MAX: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(2);
 const AGAIN: Duration = Duration::from_millis(200);

@@ -205,7 +205,8 @@ fn core_starts_for(
 
 /// Capacity of the control channel. Further shutdown requests can be dropped: one is enough.
 const CONTROL_CAPACITY: usize = 4;
-/// The admin port sends one request at a time, but may abandon one after a timeout.
-const ADMIN_REQUESTS_CAPACITY: usize = 2;
+/// The admin port sends one request at a time, but may abandon one after a timeout. The thread that
+/// notifies the service manager sends another.
+const ADMIN_REQUESTS_CAPACITY: usize = 3;
 /// Capacity of the channel between two cores: enough for the messages between two polls of a busy core.
 const MESH_CAPACITY: usize = 1024;

@@ -50,6 +50,10 @@ use crate::controller::member;
 use crate::core::node::{Listening, Node};
 use crate::core::{Core, Notice, certificates};
 pub use crate::dirs::controllers::{CONTROLLERS_FILE, decode as decode_controllers};
+pub use crate::dirs::id_from;
+pub use crate::dirs::metadata::{
+    MetadataPointer, all_dirs, check_nesting, named_dir as named_metadata_dir,
+};
 use crate::dirs::{Dirs, Workers};
 use crate::mesh::Msg;
 use crate::node::{adopt, dispatch, monitor};
@@ -130,6 +134,7 @@ async fn lead(
     acls::mark_when_loaded(&roles.replica);
     open(&core.node.config, &listeners)?;
     crate::node::report::unapplied(&core.config(), &core.image());
+    crate::node::report::shared_addresses(core.node.id, &core.image());
     let done = match purpose {
         Purpose::Serve {
             control,

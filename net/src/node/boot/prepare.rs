@@ -16,8 +16,8 @@ use crate::controller::check;
 use crate::core::busyness::Busyness;
 use crate::core::certificates::Outgoing;
 use crate::core::node::{Listening, Node};
-use crate::dirs::{Dirs, Found, Workers, controllers};
-use crate::quorum::replay::Checked;
+use crate::dirs::{Dirs, Found, Workers, controllers, metadata};
+use crate::quorum::replay::{Checked, Replayed};
 
 /// Locks the log directories, and builds the state that all cores share.
 pub(super) async fn prepare(
@@ -27,7 +27,9 @@ pub(super) async fn prepare(
     listeners: &[Listener],
     workers: Workers,
 ) -> Result<(Arc<Node>, Dirs, Checked), BootError> {
+    metadata::check_nesting(&config).map_err(BootError::Mismatch)?;
     let config = arrive::arrive(rt, config, purpose, listeners).await?;
+    crate::node::report::own_voter_entry(&config);
     let (clients, controllers) = listeners.split_at(listeners.len().min(config.listeners().len()));
     let listening =
         listening(rt, &config, config.listeners(), config.advertised(), clients).await?;
@@ -50,7 +52,8 @@ pub(super) async fn prepare(
         controller_listeners,
         loggers: purpose.loggers(),
         dirs: dirs.contents.clone(),
-        metadata_dir: dirs.metadata,
+        // One log directory must stay online for new partitions.
+        metadata_dir: dirs.metadata_index().unwrap_or(0),
         to_brokers,
         to_controllers,
         accounts: Default::default(),
@@ -78,6 +81,9 @@ async fn take_directories(
             Either::Left((cluster_id, _)) => found.join(cluster_id?)?,
             Either::Right(_) => return Err(BootError::Stopped),
         }
+    }
+    if checked.is_alone && checked.replayed.as_ref().is_some_and(Replayed::is_only_formatted) {
+        cluster_id::reject_running_cluster(rt, config, to_controllers, found.cluster_id()).await?;
     }
     // All checks have passed, and nothing on disk has been changed yet.
     let dirs = found.take(rt, config, workers).await?;

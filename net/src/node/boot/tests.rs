@@ -1,5 +1,6 @@
 //! Tests of interrupted first starts, directories formatted by others, and rejected starts.
 
+mod metadata_dir;
 mod rejected_dirs;
 
 use std::path::Path;
@@ -39,6 +40,7 @@ fn a_first_start_may_be_cut_short_anywhere() {
         (Crash::Kill, "log.dirs=/data"),
         (Crash::PowerLoss, "log.dirs=/data"),
         (Crash::PowerLoss, "log.dirs=/more,/data"),
+        (Crash::PowerLoss, "metadata.log.dir=/meta"),
     ] {
         let mut served = false;
         let mut polls = 0;

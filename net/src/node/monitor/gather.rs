@@ -26,6 +26,7 @@ use crate::coordinator::NoHost;
 use crate::core::Floor;
 use crate::core::partitions::Owned;
 use crate::core::{Core, Serve};
+use crate::dirs::metadata;
 use crate::error_codes::name_of;
 
 /// Serves the admin port's report requests on core 0, forever.
@@ -58,9 +59,11 @@ pub(crate) async fn serve_reports(
 async fn survey(core: &Rc<ApiCore>, report: &mut Report, kept: &lag::Kept) {
     let replica = core.quorum.replica.get();
     let reach = OptionFuture::from(replica.as_ref().map(|replica| replica.reach_voters()));
-    let disks = core.dirs.iter().map(async |dir| {
-        let space = within(core, SURVEY_TIMEOUT, core.rt.space(dir.path())).await?.ok()?;
-        Some(Disk { path: dir.path().display().to_string(), space })
+    let separate = metadata::separate_dir(&core.node.config);
+    let paths = core.dirs.iter().map(|dir| dir.path()).chain(separate.as_deref());
+    let disks = paths.map(async |path| {
+        let space = within(core, SURVEY_TIMEOUT, core.rt.space(path)).await?.ok()?;
+        Some(Disk { path: path.display().to_string(), space })
     });
     let (reach, disks, lags) =
         join3(reach, join_all(disks), lag::measure(core, report, kept)).await;

@@ -17,7 +17,7 @@ use wire::record::metadata::{FeatureLevelRecord, MetadataRecord, RegisterBrokerR
 use crate::testing::Whole;
 
 /// All files and directories of the node, files with their bytes.
-fn tree(node: &Whole) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
+pub(super) fn tree(node: &Whole) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     node.on_node(|rt| async move {
         let mut found = BTreeMap::new();
         let mut todo = vec![PathBuf::from("/")];
@@ -134,6 +134,12 @@ rejected! {
         put(&rt, "/data/t-0/00000000000000000000.log", b"").await;
         rt.remove_dir_all(Path::new("/data/__cluster_metadata-0")).await.expect("removed");
     } &["no log directory holds __cluster_metadata-0"];
+    partitions_with_a_newly_formatted_metadata_log: TWO, USED, |rt| {
+        let first = read(&rt, FIRST).await;
+        put(&rt, "/data/t-0/00000000000000000000.log", b"").await;
+        rt.remove_dir_all(Path::new("/data/__cluster_metadata-0")).await.expect("removed");
+        put(&rt, FIRST, &first).await;
+    } &["holds partitions", "metadata.log.dir"];
     a_lost_metadata_log: TWO, USED, |rt| {
         remove(&rt, LOG).await;
         remove(&rt, FIRST).await;
