@@ -5,6 +5,8 @@
 //! error is reported on standard error and exits with 1. An unsupported option is rejected by name,
 //! never ignored. The same holds for a client property, unless it cannot affect the result.
 
+mod broker_api_versions;
+mod cluster;
 mod configs;
 mod configs_change;
 mod configs_users;
@@ -19,6 +21,8 @@ mod dump_log;
 mod get_offsets;
 mod log_dirs;
 mod properties;
+mod server_start;
+mod storage;
 mod topics;
 
 use std::ffi::OsString;
@@ -37,7 +41,7 @@ use properties::Properties;
 type Tool = fn(&[OsString]) -> Result<ExitCode, Failed>;
 
 /// All supported scripts, by name.
-const TOOLS: [(&str, Tool); 9] = [
+const TOOLS: [(&str, Tool); 13] = [
     ("kafka-topics", topics::run),
     ("kafka-console-producer", console_producer::run),
     ("kafka-console-consumer", console_consumer::run),
@@ -47,6 +51,10 @@ const TOOLS: [(&str, Tool); 9] = [
     ("kafka-delete-records", delete_records::run),
     ("kafka-log-dirs", log_dirs::run),
     ("kafka-dump-log", dump_log::run),
+    ("kafka-storage", storage::run),
+    ("kafka-cluster", cluster::run),
+    ("kafka-broker-api-versions", broker_api_versions::run),
+    (server_start::NAME, server_start::run),
 ];
 
 /// The part of `odradek --help` that lists the scripts.
@@ -54,16 +62,20 @@ pub(crate) const HELP: &str =
     "Kafka's scripts run as subcommands, or as links named with or without
 `.sh`, and take Kafka's options: kafka-topics, kafka-console-producer, kafka-console-consumer,
 kafka-consumer-groups, kafka-configs, kafka-get-offsets, kafka-delete-records, kafka-log-dirs,
-kafka-dump-log.";
+kafka-dump-log, kafka-storage, kafka-cluster, kafka-broker-api-versions, kafka-server-start.";
 
 /// Runs the script named by the program name or by the first argument. Returns `None` if neither
 /// names one.
 pub(crate) fn run(args: &[OsString]) -> Option<ExitCode> {
     let program = args.first().and_then(|name| tool(Path::new(name)));
-    let (tool, args) = match program {
+    let ((name, tool), args) = match program {
         Some(tool) => (tool, &args[1..]),
         None => (tool(Path::new(args.get(1)?))?, &args[2..]),
     };
+    // The guard would let SIGPIPE end the node.
+    if name == server_start::NAME {
+        return Some(run_tool(tool, args));
+    }
     Some(crate::output::guard(|| run_tool(tool, args)))
 }
 
@@ -80,10 +92,10 @@ fn run_tool(tool: Tool, args: &[OsString]) -> ExitCode {
     })
 }
 
-fn tool(path: &Path) -> Option<Tool> {
+fn tool(path: &Path) -> Option<(&'static str, Tool)> {
     let name = path.file_name()?.to_str()?;
     let name = name.strip_suffix(".sh").unwrap_or(name);
-    TOOLS.iter().find(|(known, _)| *known == name).map(|(_, tool)| *tool)
+    TOOLS.into_iter().find(|(known, _)| *known == name)
 }
 
 /// The error message of a script, for standard error; empty if it was already printed.
@@ -115,6 +127,29 @@ fn parse<T: Parser>(name: &'static str, args: &[OsString]) -> Result<T, Failed> 
         }
         _ => Failed(error.render().to_string()),
     })
+}
+
+/// Like [`parse`], for the scripts with subcommands, whose help is no failure. `None` if it was printed.
+fn parse_or_help<T: Parser>(name: &'static str, args: &[OsString]) -> Result<Option<T>, Failed> {
+    match T::try_parse_from([OsString::from(name)].into_iter().chain(args.iter().cloned())) {
+        Ok(parsed) => Ok(Some(parsed)),
+        Err(help) if help.kind() == ErrorKind::DisplayHelp => {
+            print!("{}", help.render());
+            Ok(None)
+        }
+        Err(error) => Err(error.render().into()),
+    }
+}
+
+/// Rejects a node's configuration file that Kafka would read as properties, and Odradek as TOML.
+fn check_server_file(file: &Path) -> Result<(), Failed> {
+    let has = |suffix| file.extension().is_some_and(|it| it.eq_ignore_ascii_case(suffix));
+    if has("properties") || has("toml") {
+        return Ok(());
+    }
+    let file = file.display();
+    Err(format!("{file}: the name must end in .properties or .toml; rename it, or use a link")
+        .into())
 }
 
 /// Prints Kafka's warning for each deprecated option that was given.

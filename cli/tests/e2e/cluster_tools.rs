@@ -1,5 +1,7 @@
 //! Kafka's tools inspect an Odradek cluster, both healthy and with a broker down.
 
+mod built_in;
+
 use std::fs::{self, File};
 
 use crate::support::broker::home;
