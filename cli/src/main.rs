@@ -72,6 +72,7 @@ fn run(command: Command) -> ExitCode {
         Command::Sim(args) => cmd::sim::run(&args),
         Command::Tune(args) => cmd::tune::run(&args),
         Command::Perf(command) => perf::execute(command),
+        Command::Manpages { dir } => cmd::manpages::run(&dir),
         Command::Completions { shell } => {
             clap_complete::generate(shell, &mut Cli::command(), "odradek", &mut std::io::stdout());
             Ok(())

@@ -43,7 +43,7 @@ use crate::client::times;
 #[derive(Debug, Parser)]
 #[command(
     name = "odradek",
-    version,
+    version = env!("ODRADEK_VERSION"),
     max_term_width = 100,
     arg_required_else_help = true,
     after_help = crate::kafka::HELP
@@ -126,6 +126,11 @@ pub(crate) enum Command {
     Completions {
         /// The shell to complete for.
         shell: clap_complete::Shell,
+    },
+    /// Write a manual page for each command.
+    Manpages {
+        /// The directory for the pages; it is created if it is missing.
+        dir: PathBuf,
     },
 }
 

@@ -9,6 +9,7 @@ mod elect;
 pub(crate) mod feature;
 pub(crate) mod group;
 pub(crate) mod log;
+pub(crate) mod manpages;
 pub(crate) mod metrics;
 pub(crate) mod moves;
 pub(crate) mod node;

@@ -82,7 +82,7 @@ fn machine() -> Vec<String> {
     };
     let cpus = std::thread::available_parallelism().map_or(0, usize::from);
     vec![
-        format!("odradek {} on {}", env!("CARGO_PKG_VERSION"), std::env::consts::ARCH),
+        format!("odradek {} on {}", env!("ODRADEK_VERSION"), std::env::consts::ARCH),
         format!("time: {} ms since 1970", now_ms()),
         format!("kernel: {}", first_line("/proc/sys/kernel/osrelease")),
         format!("CPUs: {cpus}, load: {}", first_line("/proc/loadavg")),
