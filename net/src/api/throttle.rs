@@ -1,5 +1,8 @@
 //! Applies quotas to a request. Its usage is charged when the response is built. The response gives
 //! the client its throttle time, and the connection reads no further request for that long.
+//!
+//! The bytes of a Produce are charged when it starts. Otherwise a client could send many more requests while
+//! the first waits for its sync.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,9 +27,17 @@ pub(crate) struct Meter {
 
 impl Meter {
     pub(crate) fn new(cx: &Cx, frame: &Frame) -> Self {
-        let turn = Turn { request_bytes: frame.bytes.len(), ..Turn::default() };
-        let is_timed = !cx.is_exempt() && cx.limits().of(Quota::Time).is_some();
-        Self { cx: cx.duplicate(), turn, is_timed }
+        let limits = (!cx.is_exempt()).then(|| cx.limits());
+        let limit = |quota| limits.as_ref()?.of(quota);
+        if let (ApiKey::Produce, Some(limit)) = (cx.row.key, limit(Quota::Produce)) {
+            let now = cx.core.rt.coarse_now();
+            let owed = limit.account.charge(now, limit.cost(frame.bytes.len() as f64));
+            if let Some(late) = owed.checked_sub(cx.burst()) {
+                cx.conn.mute(now + late.min(WAIT_MAX));
+            }
+        }
+        let is_timed = limit(Quota::Time).is_some();
+        Self { cx: cx.duplicate(), turn: Turn::default(), is_timed }
     }
 
     /// Called before each poll of the request's handler.
@@ -141,7 +152,8 @@ impl Cx {
             None => Duration::ZERO,
         };
         let bytes = match self.row.key {
-            ApiKey::Produce => late(Quota::Produce, turn.request_bytes as f64),
+            // Its bytes are charged already.
+            ApiKey::Produce => late(Quota::Produce, 0.0),
             ApiKey::Fetch => late(Quota::Fetch, response_bytes as f64),
             _ => Duration::ZERO,
         };

@@ -62,7 +62,6 @@ pub(crate) struct Quotas {
 /// What one request has used so far.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Turn {
-    pub(crate) request_bytes: usize,
     /// Time that the request used before its current poll.
     pub(crate) spent: Duration,
     /// When the current poll began; `None` if the client has no request time quota.

@@ -123,6 +123,29 @@ fn a_producer_waits_for_its_throttle_time_and_others_do_not() {
 }
 
 #[test]
+fn requests_in_flight_do_not_get_past_a_quota() {
+    let node = Whole::start(56, 2, &["quota.window.num=1"]);
+    node.run(|rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
+        limit(&mut client, &[("client-id", None)], "producer_byte_rate", 10_000.0).await;
+        let records = batch(&[&"x".repeat(100_000)]);
+        let data = PartitionProduceData { index: 0, records: Some(Records::Inline(&records)) };
+        let topic =
+            TopicProduceData { name: "t", partition_data: vec![data].into(), ..Default::default() };
+        let topic_data = vec![topic].into();
+        let request =
+            ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, transactional_id: None };
+        let frames = frame(ApiKey::Produce, 9, 0, &request).repeat(20);
+        let producer = Client::connect(&rt, addr).await;
+        let _sending =
+            rt.spawn("producer", async move { (producer.send(&frames).await, producer) });
+        rt.sleep(Duration::from_secs(5)).await;
+        assert_eq!(read(&mut client).await.0 / records.len(), 1);
+    });
+}
+
+#[test]
 fn what_a_wait_does_not_make_good_stays_owed() {
     let node = Whole::start(52, 1, &["quota.window.num=1"]);
     node.run(|rt, addr| async move {
