@@ -106,7 +106,7 @@ fn metadata(survey: &Survey) -> Vec<String> {
 
 fn node(facts: &Facts) -> Vec<String> {
     let mut lines = vec![format!("{:?}", facts.node), format!("{:?}", facts.quorum)];
-    lines.extend(facts.dirs.iter().map(|it| format!("{it:?}")));
+    lines.extend(facts.dirs.iter().chain(&facts.metadata_dirs).map(|it| format!("{it:?}")));
     lines.extend(facts.replicas.iter().map(|it| format!("{it:?}")));
     lines.extend(facts.groups.iter().map(|it| format!("{it:?}")));
     lines

@@ -43,7 +43,7 @@ pub(crate) async fn check(core: &Rc<BrokerCore>, seen: &mut u64) {
         }
     }
     for (dir, log_dir) in core.dirs.iter().enumerate() {
-        let known = log_dir.failure().is_some() || dir == core.node.metadata_dir;
+        let known = log_dir.failure().is_some() || Some(dir) == core.node.metadata_dir;
         if !suspects[dir] || known {
             continue;
         }
@@ -101,6 +101,12 @@ impl Serve<BrokerCore> for FailDirectory {
         if let Some(broker) = core.broker.get() {
             broker.homes.borrow_mut().fail(dir);
             broker.heartbeat_soon();
+            // That is possible only with a separate metadata directory. Kafka stops then too.
+            if core.dirs.iter().all(|dir| dir.failure().is_some()) {
+                let why =
+                    format!("{reason}; no log directory is left, so repair or replace the disk");
+                broker.replica.stop_node(BootError::Unclean(why));
+            }
             core.rt.spawn("directory timeout", stop_unless_replaced(broker, dir)).detach();
         }
         for (key, partition) in core.partitions.all_open() {

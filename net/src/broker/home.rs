@@ -41,6 +41,8 @@ pub(crate) struct Homes {
     /// The directory index of each partition that was found on disk at startup and is not yet matched to a
     /// topic in the metadata.
     found: BTreeMap<(String, i32), usize>,
+    /// True until the partitions on disk have been matched to the metadata.
+    is_starting: bool,
     /// The log directory of every partition that has been placed.
     settled: BTreeMap<PartitionKey, Holder>,
     /// Directories that a client requested for partitions that this node does not have yet.
@@ -98,7 +100,19 @@ impl Homes {
         let dirs = ids.map(|id| (id, 0)).collect();
         let settled = BTreeMap::new();
         let (failed, cordoned, preferred) = Default::default();
-        Self { broker, map, file, dirs, failed, cordoned, contents, found, settled, preferred }
+        Self {
+            broker,
+            map,
+            file,
+            dirs,
+            failed,
+            cordoned,
+            contents,
+            found,
+            is_starting: true,
+            settled,
+            preferred,
+        }
     }
 
     /// Places every partition that `delta` adds to this node, and releases those that it removes.
@@ -212,6 +226,7 @@ impl Homes {
     /// Drops the state of partitions that were deleted while this node was down, and returns the partition
     /// directories that belong to no topic: `(index in log.dirs, topic, partition)`.
     pub(crate) fn forget(&mut self) -> Vec<(usize, String, i32)> {
+        self.is_starting = false;
         let settled = &self.settled;
         self.map.retain(|key| settled.contains_key(&key));
         let found = std::mem::take(&mut self.found);
@@ -284,11 +299,9 @@ impl Homes {
     /// Whether the partition's only copy may be in a directory that was offline at startup,
     /// although the controller has no directory assignment for it.
     fn may_be_offline(&self, topic: &Topic, partition: PartitionId) -> bool {
-        // `found` is non-empty exactly during startup, because the metadata log stays in it until then.
-        // Partitions that appear later are new, so they cannot be in an offline directory.
-        let is_starting = !self.found.is_empty();
+        // Partitions that appear after startup are new, so they cannot be in an offline directory.
         let can_refill = topic.partition(partition).is_some_and(|it| it.can_refill(self.broker));
-        is_starting && self.failed.contains(&self.dirs.len()) && !can_refill
+        self.is_starting && self.failed.contains(&self.dirs.len()) && !can_refill
     }
 
     /// The directory that holds or held the partition: if it is lost, the partition must not be
@@ -305,7 +318,10 @@ impl Homes {
         let (indices, counts): (Vec<_>, Vec<_>) = well.map(|(at, (_, count))| (at, *count)).unzip();
         let first = first_owner(self.map.cores());
         let core = self.map.core_of(key).map_or(0, |core| core.index().saturating_sub(first));
-        // The directory of the metadata log never goes offline, so there is one to choose.
+        if indices.is_empty() {
+            // All have failed, so the node is stopping, and the partition stays offline.
+            return 0;
+        }
         indices[pairing::choose(core, self.map.cores() - first, &counts)]
     }
 }

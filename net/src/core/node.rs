@@ -50,8 +50,10 @@ pub(crate) struct Node {
     pub(crate) loggers: Option<Arc<dyn Loggers>>,
     /// The contents of each log directory, in the order of `log.dirs`.
     pub(crate) dirs: Vec<Arc<DirContents>>,
-    /// Index of the directory with the metadata log.
-    pub(crate) metadata_dir: usize,
+    /// Index of the directory with the metadata log; `None` if that is not one of `log.dirs`.
+    pub(crate) metadata_dir: Option<usize>,
+    /// The metadata log's directory, if it is not one of `log.dirs`.
+    pub(crate) separate_metadata_dir: Option<Arc<DirContents>>,
     /// The security settings for connections to other brokers, and to controllers.
     pub(crate) to_brokers: Arc<Outgoing>,
     pub(crate) to_controllers: Arc<Outgoing>,

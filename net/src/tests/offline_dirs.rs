@@ -88,4 +88,24 @@ fn a_node_does_not_start_without_the_directory_of_its_metadata_log() {
     assert!(node.why().contains("/a/meta.properties"), "{}", node.why());
 }
 
+#[test]
+fn with_a_separate_metadata_directory_a_node_runs_until_its_last_log_directory_fails() {
+    let mut node = Whole::new(1, 2, &["log.dirs=/a,/b", "metadata.log.dir=/meta"]);
+    for disk in ["/a", "/b"] {
+        node.world.add_disk(node.node, Path::new(disk), DiskOptions::default());
+    }
+    node.boot();
+    for (topic, disk, is_last) in [("t", "/a", false), ("u", "/b", true)] {
+        node.run(async move |rt, addr| {
+            Client::connect(&rt, addr).await.create(topic, 4, &[]).await
+        });
+        assert_eq!(append(&node, topic), [Some(0); 4]);
+        node.world.kill_disk(node.node, Path::new(disk));
+        assert!(append(&node, topic).contains(&None));
+        node.world.run_for(std::time::Duration::from_secs(20));
+        assert_eq!(node.has_ended(), is_last);
+    }
+    assert!(node.why().contains("no log directory is left"), "{}", node.why());
+}
+
 const EROFS: i32 = 30;

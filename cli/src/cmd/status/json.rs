@@ -60,7 +60,7 @@ pub(crate) fn nodes(survey: &Survey, status: &Status) -> Value {
 
 fn node(survey: &Survey, (node, registered): (&Node, &RegisteredNode)) -> Value {
     let facts = survey.facts(node.id);
-    let dirs = facts.iter().flat_map(|it| &it.dirs).map(|it| {
+    let dirs = facts.iter().flat_map(|it| it.dirs.iter().chain(&it.metadata_dirs)).map(|it| {
         json!({
             "path": it.path, "error": it.error, "total_bytes": known(it.total_bytes),
             "free_bytes": known(it.free_bytes), "replica_bytes": it.replica_bytes,

@@ -25,7 +25,7 @@ pub(crate) fn of(survey: &Survey, status: &Status) -> String {
 
 /// The directory whose volume is fullest.
 pub(super) fn fullest(facts: &Facts) -> Option<&DirFacts> {
-    facts.dirs.iter().max_by_key(|dir| percent_used(dir))
+    facts.dirs.iter().chain(&facts.metadata_dirs).max_by_key(|dir| percent_used(dir))
 }
 
 /// The bytes per second from producers, and to consumers and followers.

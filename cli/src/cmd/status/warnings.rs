@@ -13,7 +13,10 @@ use crate::client::facts::{Facts, Missing, Survey};
 pub(super) fn of(survey: &Survey, nodes: &[Node], counts: &Counts, now_ms: i64) -> Vec<Problem> {
     let mut problems = Vec::new();
     for facts in survey.nodes.values().flatten() {
-        problems.extend(facts.dirs.iter().filter_map(|dir| disk(facts.node_id, dir)));
+        problems.extend(facts.dirs.iter().filter_map(|dir| disk(facts.node_id, dir, MOVE_DATA)));
+        problems.extend(
+            facts.metadata_dirs.iter().filter_map(|dir| disk(facts.node_id, dir, MAKE_ROOM)),
+        );
         problems.extend(failed_replicas(survey, facts));
         problems.extend(certificate(facts, now_ms));
     }
@@ -62,7 +65,11 @@ pub(super) fn percent_used(dir: &DirFacts) -> Option<i64> {
     is_known.then(|| 100 - (dir.free_bytes as f64 * 100.0 / dir.total_bytes as f64).ceil() as i64)
 }
 
-fn disk(node: i32, dir: &DirFacts) -> Option<Problem> {
+const MOVE_DATA: &str =
+    "odradek balance --execute, or odradek topic alter TOPIC --config retention.bytes=N";
+const MAKE_ROOM: &str = "enlarge the volume of metadata.log.dir, or remove other files from it";
+
+fn disk(node: i32, dir: &DirFacts, fix: &str) -> Option<Problem> {
     let name = format!("log directory {} of node {node}", dir.path);
     if let Some(error) = &dir.error {
         let fix = format!("repair or replace the disk, and restart node {node}");
@@ -85,7 +92,6 @@ fn disk(node: i32, dir: &DirFacts) -> Option<Problem> {
     };
     let when = full_in.map(|ms| format!(", and is full in {}", span(ms))).unwrap_or_default();
     let text = format!("{name} has {} free ({used}% used){when}", size(dir.free_bytes));
-    let fix = "odradek balance --execute, or odradek topic alter TOPIC --config retention.bytes=N";
     Some(level.problem("disk-filling", text, fix))
 }
 

@@ -101,6 +101,7 @@ fn a_node_starts_with_the_users_and_levels_that_were_formatted() {
     assert!(node.query("odradek user list").contains("anna"));
     let levels = ["metadata.version", "group.version", "kraft.version"].map(|it| node.level(it));
     assert_eq!(levels, ["25", "0", "1"]);
+    assert!(node.query("odradek status --json").contains("/meta\""));
     drop(running);
 
     // Start scripts format at every start, also when the metadata disk is not mounted.

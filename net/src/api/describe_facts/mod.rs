@@ -52,7 +52,7 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
     let viewer = Viewer { cx, is_node: cx.is_node() };
     let positions = &request.positions[..request.positions.len().min(POSITIONS_MAX)];
     let cores = cx.core.between_moves(until, async || gather(cx, sections, &topics, until).await);
-    let ((cores, dirs), quorum, ages_ms) = join3(
+    let ((cores, mut dirs), quorum, ages_ms) = join3(
         join(cores, volumes(cx, wants(section::DIRS), until)),
         quorum(cx, wants(section::QUORUM), until),
         replicas::ages(&viewer, positions, until),
@@ -62,6 +62,7 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
         node_id: cx.core.node.id.0,
         sections: sections & !if quorum.is_none() { section::QUORUM } else { 0 },
         quorum: quorum.unwrap_or_default(),
+        metadata_dirs: dirs.split_off(dirs.len().min(cx.core.dirs.len())),
         dirs,
         ages_ms,
         ..DescribeFactsResponse::default()
@@ -176,11 +177,12 @@ async fn gather(
     join_all(calls.collect::<Vec<_>>()).await
 }
 
-/// The log directories, without what the cores know of them.
+/// The log directories and then a separate metadata directory, without what the cores know of them.
 async fn volumes(cx: &Cx, is_wanted: bool, until: Instant) -> Vec<DirFacts> {
     let image = cx.image();
     let cordoned = image.brokers().get(cx.core.node.id).and_then(|it| it.cordoned.as_deref());
-    let dirs = cx.core.node.dirs.iter().filter(|_| is_wanted).map(async |dir| {
+    let dirs = cx.core.node.dirs.iter().chain(&cx.core.node.separate_metadata_dir);
+    let dirs = dirs.filter(|_| is_wanted).map(async |dir| {
         let space = by(cx, until, cx.core.rt.space(&dir.path)).await.and_then(Result::ok);
         let id = dir.meta.directory_id.unwrap_or_default();
         DirFacts {

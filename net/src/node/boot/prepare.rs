@@ -52,8 +52,8 @@ pub(super) async fn prepare(
         controller_listeners,
         loggers: purpose.loggers(),
         dirs: dirs.contents.clone(),
-        // One log directory must stay online for new partitions.
-        metadata_dir: dirs.metadata_index().unwrap_or(0),
+        metadata_dir: dirs.metadata_index(),
+        separate_metadata_dir: dirs.all().nth(dirs.contents.len()).cloned(),
         to_brokers,
         to_controllers,
         accounts: Default::default(),

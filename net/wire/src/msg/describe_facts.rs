@@ -89,6 +89,8 @@ wire! {
         /// For each of `positions`, how long ago the first record from there on was written, by its
         /// batch's timestamp, in milliseconds; 0 if there is no record.
         ages_ms: Vec<i64>,
+        /// A `metadata.log.dir` that is not among `dirs`: at most one.
+        metadata_dirs: Vec<DirFacts> [0.., tag 0],
     }
 
     /// The process.
