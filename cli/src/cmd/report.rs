@@ -82,7 +82,7 @@ fn machine() -> Vec<String> {
     };
     let cpus = std::thread::available_parallelism().map_or(0, usize::from);
     vec![
-        format!("odradek {} on {}", env!("CARGO_PKG_VERSION"), std::env::consts::ARCH),
+        format!("odradek {} on {}", env!("ODRADEK_VERSION"), std::env::consts::ARCH),
         format!("time: {} ms since 1970", now_ms()),
         format!("kernel: {}", first_line("/proc/sys/kernel/osrelease")),
         format!("CPUs: {cpus}, load: {}", first_line("/proc/loadavg")),
@@ -106,7 +106,7 @@ fn metadata(survey: &Survey) -> Vec<String> {
 
 fn node(facts: &Facts) -> Vec<String> {
     let mut lines = vec![format!("{:?}", facts.node), format!("{:?}", facts.quorum)];
-    lines.extend(facts.dirs.iter().map(|it| format!("{it:?}")));
+    lines.extend(facts.dirs.iter().chain(&facts.metadata_dirs).map(|it| format!("{it:?}")));
     lines.extend(facts.replicas.iter().map(|it| format!("{it:?}")));
     lines.extend(facts.groups.iter().map(|it| format!("{it:?}")));
     lines
