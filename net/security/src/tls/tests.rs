@@ -5,18 +5,18 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConnection};
 
 use super::*;
 
-macro_rules! file {
+macro_rules! testdata {
     ($name:literal) => {
-        include_bytes!(concat!("../../testdata/", $name))
+        include_bytes!(concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/", $name))
     };
 }
 
 mod peers;
 mod stores;
 
-const SERVER: &[u8] = file!("server.pem");
-const CA: &[u8] = file!("ca.pem");
-const ALICE: &[u8] = file!("alice.pem");
+const SERVER: &[u8] = testdata!("server.pem");
+const CA: &[u8] = testdata!("ca.pem");
+const ALICE: &[u8] = testdata!("alice.pem");
 
 /// Concatenates the named samples, which `testdata/make.sh` creates.
 fn samples(names: &str) -> Vec<u8> {
@@ -86,34 +86,36 @@ fn connect(server: ServerConfig, config: ClientConfig) -> Result<Option<String>,
 fn stores_of_every_kind_hold_the_same() {
     let plain = read_identity(SERVER, None, None).expect("a store");
     for (bytes, password, key_password) in [
-        (&file!("server.p12")[..], Some("secret1"), None),
-        (file!("server.jks"), Some("secret1"), None),
-        (file!("server-encrypted.pem"), None, Some("secret1")),
-        (file!("server-sec1.pem"), None, None),
+        (&testdata!("server.p12")[..], Some("secret1"), None),
+        (testdata!("server.jks"), Some("secret1"), None),
+        (testdata!("server-encrypted.pem"), None, Some("secret1")),
+        (testdata!("server-sec1.pem"), None, None),
     ] {
         let identity = read_identity(bytes, password, key_password).expect("a store");
         assert_eq!(identity.chain[0], plain.chain[0]);
         let built = options(identity, ClientAuth::None).build().expect("key and certificate fit");
         assert_eq!(shake(built, None), Ok(None));
     }
-    for trusted in [&file!("trust.jks")[..], file!("trust.p12")] {
+    for trusted in [&testdata!("trust.jks")[..], testdata!("trust.p12")] {
         assert_eq!(read_trusted(trusted, Some("secret1")), read_trusted(CA, None));
     }
 }
 
 #[test]
 fn stores_that_cannot_be_used_say_why() {
-    for store in [&file!("server.p12")[..], file!("server.jks"), file!("server-encrypted.pem")] {
+    for store in
+        [&testdata!("server.p12")[..], testdata!("server.jks"), testdata!("server-encrypted.pem")]
+    {
         let error = read_identity(store, Some("guess"), None).expect_err("another password");
         assert!(matches!(error, StoreError::Locked(_)), "{error:?}");
     }
     let of = |bytes: &[u8]| read_identity(bytes, None, None).expect_err("nothing to use");
-    assert_eq!(of(file!("server-encrypted.pem")), StoreError::NeedsPassword);
+    assert_eq!(of(testdata!("server-encrypted.pem")), StoreError::NeedsPassword);
     assert_eq!(of(CA), StoreError::NoKey);
     assert_eq!(of(b"hello"), StoreError::Unknown);
     for len in [0, 4, 20, 100, 500] {
-        assert!(read_identity(&file!("server.jks")[..len], None, None).is_err());
-        assert!(read_identity(&file!("server.p12")[..len], None, None).is_err());
+        assert!(read_identity(&testdata!("server.jks")[..len], None, None).is_err());
+        assert!(read_identity(&testdata!("server.p12")[..len], None, None).is_err());
     }
     let mut mixed = read_identity(SERVER, None, None).expect("a store");
     mixed.chain = read_identity(ALICE, None, None).expect("a store").chain;

@@ -69,9 +69,9 @@ impl PooledFile {
     ) -> io::Result<usize> {
         let bytes = Bytes(NonNull::from(&buf[part]));
         let held = ManuallyDrop::new(Rc::clone(buf));
-        // SAFETY: `held` keeps the buffer alive and shared until the call has returned, and for ever if
-        // this future is dropped before.
         let write = self.call(&self.writes, move |file| {
+            // SAFETY: `held` keeps the buffer alive and shared until the call has returned, and for ever if
+            // this future is dropped before.
             file.write_at(unsafe { bytes.into_inner().as_ref() }, pos)
         });
         let written = write.await;
@@ -83,9 +83,9 @@ impl PooledFile {
     pub(in crate::rt::real) async fn read_at(&self, buf: DmaBuf, pos: u64) -> io::Result<DmaBuf> {
         let mut held = ManuallyDrop::new(buf);
         let bytes = Bytes(NonNull::from(&mut held[..]));
-        // SAFETY: nothing else uses or frees the buffer until the call has returned. It is leaked if this
-        // future is dropped before.
         let read = self.call(&self.reads, move |file| {
+            // SAFETY: nothing else uses or frees the buffer until the call has returned. It is leaked if this
+            // future is dropped before.
             file.read_at(unsafe { bytes.into_inner().as_mut() }, pos)
         });
         let len = read.await;

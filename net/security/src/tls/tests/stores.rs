@@ -37,13 +37,13 @@ fn the_ca_in_a_keys_chain_is_not_trusted_where_java_does_not_trust_it() {
 #[test]
 fn surprising_trust_is_reported() {
     assert_eq!(certificates("distrusted.crt rsa-ca.crt"), certificates("rsa-ca.crt"));
-    assert_eq!(trust_warnings(file!("trust.p12"), PASSWORD), Ok(Vec::new()));
+    assert_eq!(trust_warnings(testdata!("trust.p12"), PASSWORD), Ok(Vec::new()));
     for (store, why) in [
         (samples("distrusted.crt rsa-ca.crt"), "CN=ca is ignored"),
         (samples("ca.crt sub-no-ca.crt leaf.crt"), "CN=sub (and 1 more) is not marked as a CA"),
         (samples("v1.crt"), "can sign certificates for any user"),
         (binary("mixed.pkcs12"), "CN=ca is ignored, as in Java"),
-        (file!("server.p12").to_vec(), "although Java would ignore it"),
+        (testdata!("server.p12").to_vec(), "although Java would ignore it"),
     ] {
         let warnings = trust_warnings(&store, PASSWORD).expect(why).join("\n");
         assert!(warnings.contains(why), "{why}: {warnings}");
