@@ -59,13 +59,18 @@ fn version_1_certificates_and_the_settings_of_older_guides_work() {
             "super.users=User:LOCALHOST",
         ],
     );
+    // The certificate names the host only in its CN.
+    let server = broker.address().replace("127.0.0.1", "localhost");
     let with = |file: &str, arguments: &[&str], input| {
         let own = ["certificate", "key"].map(|part| format!("ssl.{part}.location={file}"));
-        kcat(&broker, &[&format!("ssl.ca.location={ca}"), &own[0], &own[1]], arguments, input)
+        let arguments = [&["-b", server.as_str()][..], arguments].concat();
+        kcat(&broker, &[&format!("ssl.ca.location={ca}"), &own[0], &own[1]], &arguments, input)
     };
     let client = samples(home.path(), &["v1-of-sub.crt", "sub.crt", "leaf.key"]);
     with(&client, &["-P", "-t", "t"], "old\n").expect_success();
     assert_eq!(with(&client, &["-C", "-t", "t", "-c", "1", "-q"], "").expect_success(), "old\n");
+    // In TLS 1.2, OpenSSL signs with SHA-384 on this curve.
+    with(&samples(home.path(), &["p521.crt", "p521.key"]), &["-L"], "").expect_success();
     // The same subject, but self-signed.
     with(&store("version-1.pem"), &["-L", "-m", "1"], "").expect_failure();
     assert!(broker.log().contains("TLSv1.1 in ssl.enabled.protocols"), "{}", broker.log());

@@ -54,7 +54,7 @@ pub(crate) enum NoTls {
          ssl.truststore.location or ssl.ca.location, and connect to a name that the certificate has"
     )]
     Untrusted(AlertDescription),
-    #[error("{}", security::tls::explain(.0))]
+    #[error("failed the TLS handshake: {}", security::tls::explain(.0))]
     Refused(Error),
     #[error("had an I/O error during the TLS handshake: {0}")]
     Broken(#[from] io::Error),

@@ -16,7 +16,12 @@ pub(super) const SCHEME: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA51
 
 pub(super) const ALGORITHMS: WebPkiSupportedAlgorithms = WebPkiSupportedAlgorithms {
     all: &[&Verifier::Sha256, &Verifier::Sha384, &Verifier::Sha512],
-    mapping: &[(SCHEME, &[&Verifier::Sha512])],
+    mapping: &[
+        (SCHEME, &[&Verifier::Sha512]),
+        // Only for TLS 1.2, where a scheme does not fix the curve.
+        (SignatureScheme::ECDSA_NISTP384_SHA384, &[&Verifier::Sha384]),
+        (SignatureScheme::ECDSA_NISTP256_SHA256, &[&Verifier::Sha256]),
+    ],
 };
 
 #[derive(Debug)]

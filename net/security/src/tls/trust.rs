@@ -92,6 +92,11 @@ impl Trust {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         crypto::verify_tls12_signature(message, &parsable(peer), signed, self.algorithms(signed))
+            // In TLS 1.2, a P-521 key may also sign with the scheme of another curve.
+            .or_else(|error| {
+                crypto::verify_tls12_signature(message, &parsable(peer), signed, &p521::ALGORITHMS)
+                    .map_err(|_| error)
+            })
             .map_err(|error| rejection::of_short_key(peer).unwrap_or(error))
     }
 
