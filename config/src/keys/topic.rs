@@ -158,10 +158,10 @@ keys! {
     "Tiered storage" {
         "remote.storage.enable" remote_storage_enable: Bool = false, default_only(NO_TIERS),
             "Whether closed segments are copied to object storage.";
-        "remote.log.copy.disable" remote_log_copy_disable: Bool = false, inert(NO_TIERS),
+        "remote.log.copy.disable" remote_log_copy_disable: Bool = false, default_only(NO_TIERS),
             "Whether a tiered topic stops copying.";
         "remote.log.delete.on.disable" remote_log_delete_on_disable: Bool = false,
-            inert(NO_TIERS),
+            default_only(NO_TIERS),
             "Whether the copied segments are deleted when tiering is disabled.";
         "local.retention.ms" local_retention_ms: Millis = -2, min(-2),
             from(&[Synonym::same("log.local.retention.ms")]), inert(NO_TIERS),
