@@ -159,7 +159,8 @@ fn logins(
     let ignored = notes.idle.iter().filter(|(key, _)| key.ends_with(JAAS));
     let ignored = ignored.map(|(key, why)| format!("{key} is ignored: {why}"));
     let hints: Vec<_> = notes.login_hints.iter().cloned().chain(ignored).collect();
-    let explained = |message: String| [&[message], &hints[..]].concat().join("; ");
+    let explained =
+        |message: String| hints.iter().fold(message, |all, hint| format!("{all} ({hint})"));
     let logins = of_listeners.logins(settings, listeners);
     let logins =
         logins.map_err(|error| LoadError { message: explained(error.message), ..error })?;
