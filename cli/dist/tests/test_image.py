@@ -142,7 +142,10 @@ class Mistakes(Case):
 
     def test_a_missing_password_file(self):
         env = TLS | {"KAFKA_SSL_KEY_CREDENTIALS": "absent"}
-        self.rejects(Container(self, env, volumes={SECRETS: certificate("broker")}), 2, f"{SECRETS}/absent")
+        container = Container(self, env, volumes={SECRETS: certificate("broker")})
+        self.rejects(container, 2, f"KAFKA_SSL_KEY_CREDENTIALS.*{SECRETS}: No such file")
+        # The value may be the password itself, by mistake.
+        self.assertNotIn("absent", container.process.log())
 
     def test_an_unreadable_configuration(self):
         volume = directory()
