@@ -194,6 +194,11 @@ fn a_user_from_bitnamis_variables_logs_in_with_a_jaas_file() {
         process::run(command, b"", Duration::from_secs(60))
     };
     list(&["kafka-topics", "--list"], "hers").expect_success();
+    list(&["topic", "list"], "hers").expect_success();
+    let mut by_scram = Command::new(broker::binary());
+    by_scram.args(["topic", "list", "--bootstrap-server", address, "--user", "anna"]);
+    by_scram.env("ODRADEK_PASSWORD", "hers");
+    process::run(by_scram, b"", Duration::from_secs(60)).expect_success();
     let error = list(&["kafka-topics", "--list"], "bitnami").expect_failure();
     assert!(error.contains("Invalid username or password"), "{error}");
 }

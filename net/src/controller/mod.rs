@@ -19,6 +19,7 @@ mod balance;
 pub(crate) mod check;
 mod fast_fencing;
 mod incidents;
+mod initial_users;
 pub(crate) mod link;
 pub(crate) mod member;
 mod producer_ids;

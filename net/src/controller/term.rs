@@ -11,7 +11,7 @@ use wire::primitives::Uuid;
 
 use super::ControllerCore;
 use super::fast_fencing::{self, FastFencing};
-use super::{ActiveController, BootError, auto_join, registration, strays};
+use super::{ActiveController, BootError, auto_join, initial_users, registration, strays};
 use crate::core::node::{endpoints, supported_features};
 use crate::dirs::Dirs;
 use crate::quorum::{MetadataReplica, format};
@@ -42,6 +42,9 @@ impl Terms {
             }
             read => read?,
         };
+        let users = replica.core.node.config.initial_users().iter();
+        let users = users.map(|login| initial_users::record(&replica.core.rt, login));
+        let bootstrap = bootstrap.into_iter().chain(users).collect();
         let lost = Rc::<FastFencing>::default();
         let reach = fast_fencing::reach(Rc::clone(replica), Rc::clone(&lost));
         replica.core.rt.spawn("broker-addresses", reach).detach();

@@ -65,6 +65,9 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
             );
         }
     }
+    for warning in config.warnings() {
+        tracing::warn!("{warning}");
+    }
     for (why, keys) in config.inert() {
         tracing::warn!(keys = keys.join(" "), "these settings change nothing here: {why}");
     }

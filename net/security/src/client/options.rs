@@ -94,12 +94,13 @@ impl Options {
 fn read(path: &Path) -> Result<ClientSecurity, String> {
     let place = path.display();
     let bytes = fs::read(path).map_err(|error| format!("cannot read {place}: {error}"))?;
+    config::file_kind::check_settings(path, &bytes)
+        .map_err(|error| format!("{place}, line {}: {error}", error.line))?;
     let pairs = config::properties::parse(&bytes)
         .map_err(|error| format!("{place}, line {}: {error}", error.line))?;
-    let value = |key: &str| {
-        let pair = pairs.iter().rev().find(|pair| pair.key == key)?;
-        Some(pair.value.trim().to_owned())
-    };
+    let mut pairs = pairs.into_iter().map(|pair| (pair.key, pair.value)).collect();
+    config::client::resolve(&mut pairs).map_err(|why| format!("{place}: {why}"))?;
+    let value = |key: &str| Some(pairs.get(key)?.trim().to_owned());
     config::client::read(value).map_err(|why| format!("{place}: {why}"))
 }
 
