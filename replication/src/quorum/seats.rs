@@ -10,7 +10,7 @@ use engine::ids::BrokerId;
 
 use super::{QuorumDescription, ReplicaDescription, ReplicaKey};
 use crate::controller::notes::Note;
-use crate::image::Image;
+use crate::image::{Broker, Image};
 
 /// Changes of the voter set, to make in direct succession.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub struct Seating {
 /// The next changes of the voter set. `now_ms` is the time at which the quorum was described.
 #[must_use]
 pub fn plan(quorum: &QuorumDescription, image: &Image, now_ms: i64) -> Seating {
-    let is_ready = |it: &&ReplicaDescription| is_ready(it, image, now_ms);
+    let is_ready = |it: &&ReplicaDescription| is_ready(it, quorum, image, now_ms);
     let mut replaced = lost_votes(quorum, now_ms).filter(|(_, new)| is_ready(new));
     if let Some((old, new)) = replaced.next() {
         return Seating { remove: Some(key(old)), add: vec![key(new)] };
@@ -98,17 +98,35 @@ pub fn absent(quorum: &QuorumDescription, image: &Image, now_ms: i64) -> Vec<Bro
 }
 
 /// Whether an observer is a member's controller that has caught up, and whose broker serves.
-fn is_ready(observer: &ReplicaDescription, image: &Image, now_ms: i64) -> bool {
+fn is_ready(
+    observer: &ReplicaDescription,
+    quorum: &QuorumDescription,
+    image: &Image,
+    now_ms: i64,
+) -> bool {
     let id = observer.id;
     let serves = match image.brokers().get(id) {
-        // The directory tells the registered process from another one with the same id.
-        Some(broker) => broker.is_active() && broker.has_online(observer.directory),
+        Some(broker) => broker.is_active() && is_process_of(broker, observer, quorum, now_ms),
         None => !Note::AwaitsShare(id).is_set(image),
     };
     serves
         && Note::Member(id).is_set(image)
         && image.controllers().get(id).is_some()
         && is_recent(observer.last_caught_up_ms, now_ms)
+}
+
+/// Tells the registered process from another one with the same id, by its directory. A separate metadata
+/// directory is not registered, so it counts if no other replica with that id can be the broker's.
+fn is_process_of(
+    broker: &Broker,
+    observer: &ReplicaDescription,
+    quorum: &QuorumDescription,
+    now_ms: i64,
+) -> bool {
+    let all = quorum.voters.iter().chain(&quorum.observers);
+    let mut rivals = all.filter(|it| it.id == observer.id && it.directory != observer.directory);
+    broker.has_online(observer.directory)
+        || !rivals.any(|it| broker.has_online(it.directory) || is_recent(it.last_fetch_ms, now_ms))
 }
 
 fn is_recent(at_ms: Option<i64>, now_ms: i64) -> bool {

@@ -147,6 +147,21 @@ fn a_new_disk_replaces_only_a_silent_voter() {
 }
 
 #[test]
+fn a_separate_metadata_directory_votes_unless_another_replica_may_be_the_brokers() {
+    let world = World::of_members(3, &[]);
+    let on = |disk: u8, silent_ms: i64| ReplicaDescription {
+        directory: Uuid([disk; 16]),
+        ..replica(3, silent_ms)
+    };
+    let voters = [replica(1, 0), replica(2, 0)];
+    let added = |observers: &[ReplicaDescription]| world.seating(&voters, observers).add.len();
+    assert_eq!(added(&[on(8, 0)]), 1);
+    assert_eq!(added(&[on(8, 0), on(9, 5000)]), 1);
+    assert_eq!(added(&[on(8, 0), on(9, 0)]), 0);
+    assert_eq!(added(&[on(8, 0), replica(3, 5000)]), 0);
+}
+
+#[test]
 fn a_replacement_that_was_cut_short_restores_five_voters() {
     let mut world = World::of_members(6, &[]);
     assert_eq!(world.added(&[1, 2, 3, 4], &[5, 6]), [0; 0]);
