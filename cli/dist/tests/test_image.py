@@ -82,6 +82,11 @@ class Image(Case):
         self.serve(Container(self, volumes={"/tmp/kraft-combined-logs": volume}))
         self.assertTrue((volume / "events-0").is_dir())
 
+    def test_a_new_volume_for_bitnamis_image_gets_the_data(self):
+        volume = directory(USER)
+        self.serve(Container(self, volumes={"/bitnami/kafka": volume}))
+        self.assertTrue((volume / "data" / "events-0").is_dir())
+
     def test_variables_override_a_mounted_file_and_defaults_do_not(self):
         container = Container(self, {"CLUSTER_ID": "bW91bnRlZC1maWxlLXRlcw", "KAFKA_ADVERTISED_LISTENERS": ""})
         settings = "node.id=5\r\n log.dir : /tmp/mine\r\nlisteners=PLAINTEXT://:7000"
