@@ -52,12 +52,16 @@ fn assign_one(
     let key = key_in(name).ok_or_else(|| logins::unsupported(name))?;
     let rejected = |why: &str| format!("{} cannot be set: {why}", redact(&entry.key));
     let place = name[..name.len() - key.len() - 1].to_ascii_lowercase();
-    let mut mechanisms = logins::MECHANISMS.iter().map(|it| format!(".{it}"));
-    let mechanism = mechanisms.find(|it| dotted(&place).ends_with(&dotted(it))).unwrap_or_default();
-    let written = &place[..place.len() - mechanism.len()];
-    let exact = names.iter().find(|it| *it == written);
-    let Some(listener) = exact.or_else(|| names.iter().find(|it| dotted(it) == dotted(written)))
-    else {
+    let (written, mechanism) = without_mechanism(&place);
+    // A listener's own name may end like a mechanism, as SASL_PLAIN does.
+    let readings = [(written, &*mechanism), (&*place, "")];
+    let find = |is_same: fn(&str, &str) -> bool| {
+        readings.into_iter().find_map(|(written, mechanism)| {
+            Some((names.iter().find(|name| is_same(name, written))?, mechanism))
+        })
+    };
+    let found = find(|a, b| a == b).or_else(|| find(|a, b| dotted(a) == dotted(b)));
+    let Some((listener, mechanism)) = found else {
         return match misspelling(written, settings, names) {
             Some(why) => Err(rejected(&why)),
             None => Ok(Some("this node has no listener of that name")),
@@ -79,6 +83,16 @@ fn assign_one(
         _ if OF_SECURITY.iter().any(|it| key.starts_with(it)) => Err(logins::unsupported(name)),
         _ => Ok(Some("as in Kafka, they can be set only for all listeners together")),
     }
+}
+
+/// Splits `LISTENER.MECHANISM` before the dot. The second part is empty if there is no mechanism.
+fn without_mechanism(place: &str) -> (&str, String) {
+    let split = logins::MECHANISMS.iter().find_map(|mechanism| {
+        let (listener, end) = place.split_at_checked(place.len().checked_sub(mechanism.len())?)?;
+        let listener = listener.strip_suffix('.').filter(|_| dotted(end) == dotted(mechanism))?;
+        Some((listener, format!(".{mechanism}")))
+    });
+    split.unwrap_or((place, String::new()))
 }
 
 /// In the name of a variable, people write `_` for each of these marks.
@@ -164,6 +178,31 @@ mod tests {
         let error =
             builder.set("listener.name.ssl.ssl.client.auth=required").build().expect_err("OUT");
         assert!(error.to_string().contains("did you mean the listener out?"), "{error}");
+    }
+
+    #[test]
+    fn a_listeners_name_may_end_like_a_mechanism() {
+        let requires = |names: &[&str], written: &str| {
+            let list = |item: fn((usize, &&str)) -> String| {
+                names.iter().enumerate().map(item).collect::<Vec<_>>().join(",")
+            };
+            let builder = Config::builder()
+                .set(&format!("listeners={}", list(|(at, name)| format!("{name}://h:1{at}"))))
+                .set(&format!(
+                    "listener.security.protocol.map={}",
+                    list(|it| format!("{}:SSL", it.1))
+                ))
+                .set("ssl.keystore.location=/a")
+                .set("ssl.truststore.location=/b")
+                .set(&format!("listener.name.{written}.ssl.client.auth=required"));
+            let config = builder.build().expect(written);
+            let is_required = |name| config.tls(name).expect("TLS").client_auth == "required";
+            names.iter().map(|name| is_required(name)).collect::<Vec<_>>()
+        };
+        assert_eq!(requires(&["OUT_PLAIN"], "out_plain"), [true]);
+        assert_eq!(requires(&["OUT_PLAIN"], "out.plain"), [true]);
+        assert_eq!(requires(&["OUT-SCRAM-SHA-512"], "out-scram-sha-512"), [true]);
+        assert_eq!(requires(&["OUT", "OUT_OAUTHBEARER"], "out_oauthbearer"), [false, true]);
     }
 
     #[test]
