@@ -530,6 +530,10 @@ async fn housekeep(replica: Rc<MetadataReplica>) {
                 "failed to roll or index segments of the metadata log, will retry: {error}"
             );
         }
+        // The broker's housekeeping removes deleted segments only from `log.dirs`.
+        if replica.core.node.separate_metadata_dir.is_some() {
+            replica.log.partition().log_dir().remove_due().await;
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests of a `metadata.log.dir` outside of `log.dirs`.
 
 use std::path::Path;
+use std::time::Duration;
 
 use engine::rt::sim::Crash;
 use wire::error_code::ErrorCode;
@@ -113,6 +114,27 @@ fn damage_is_not_taken_for_a_torn_write() {
         put(&rt, SEGMENT, &bytes).await;
     });
     assert_rejected(&mut node, SEPARATE, "damaged at offset");
+}
+
+#[test]
+fn the_files_of_deleted_segments_are_removed() {
+    let settings = [
+        SEPARATE,
+        "metadata.max.idle.interval.ms=2000",
+        "metadata.log.segment.ms=5000",
+        "metadata.log.max.snapshot.interval.ms=5000",
+        "metadata.max.retention.ms=1",
+    ];
+    let mut node = Whole::start(1, 1, &settings);
+    for (seconds, is_kept) in [(50, true), (300, false)] {
+        node.world.run_for(Duration::from_secs(seconds));
+        let exists = node.on_node(async |rt| {
+            rt.exists(Path::new(&format!("{SEGMENT}.deleted"))).await.expect("readable")
+        });
+        assert_eq!(exists, is_kept, "{seconds} seconds later");
+    }
+    node.crash(Crash::PowerLoss);
+    assert!(node.try_boot(), "{}", node.why());
 }
 
 #[test]
