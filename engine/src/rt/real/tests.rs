@@ -249,11 +249,14 @@ fn passing_lets_ready_tasks_run_first(mode: IoMode) {
 fn a_core_waits_for_its_blocking_pool_before_it_ends(mode: IoMode) {
     let (done, finished) = mpsc::channel();
     let abandon = main(move |rt| async move {
+        let (abandoned, is_abandoned) = mpsc::channel();
         let work = rt.blocking(move || {
+            is_abandoned.recv().unwrap();
             std::thread::sleep(Duration::from_millis(50));
             done.send(()).unwrap();
         });
         assert!(futures_util::FutureExt::now_or_never(work).is_none());
+        abandoned.send(()).unwrap();
     });
     start_on(mode, vec![unpinned(abandon)]).unwrap().join().unwrap();
     assert_eq!(finished.try_recv(), Ok(()));
