@@ -74,9 +74,16 @@ impl History {
         log.len() - total
     }
 
-    /// The p99 of the time from sending until `ends`, over the records sent in `period`.
-    pub(super) fn p99(&self, ends: &BTreeMap<usize, Instant>, period: &Range<Instant>) -> Duration {
-        let sent = self.sent.iter().enumerate().filter(|(_, at)| period.contains(*at));
+    /// The p99 of the time from sending until `ends`, over the records that were sent in `period`
+    /// and whose number is wanted.
+    pub(super) fn p99(
+        &self,
+        ends: &BTreeMap<usize, Instant>,
+        period: &Range<Instant>,
+        is_wanted: impl Fn(usize) -> bool,
+    ) -> Duration {
+        let sent = self.sent.iter().enumerate();
+        let sent = sent.filter(|(number, at)| period.contains(*at) && is_wanted(*number));
         let mut times: Vec<_> = sent.map(|(number, at)| ends[&number] - *at).collect();
         times.sort();
         times[(times.len() * 99).div_ceil(100) - 1]

@@ -81,7 +81,7 @@ fn a_fourth_node_takes_its_share_and_is_removed() {
     let mut application = Application::start(CLIENT, &servers, LOAD);
     let probe = client::consumer(&servers, &[]);
     let mut admins: Vec<_> = cluster.nodes.iter().map(Broker::admin).collect();
-    at_rest(&probe, |_| true);
+    let (mut placement, _) = at_rest(&probe, |_| true);
 
     let changes = [join(&mut cluster, &probe, &mut admins), remove(&mut cluster, &probe, &admins)];
     application.finish(&servers);
@@ -90,15 +90,27 @@ fn a_fourth_node_takes_its_share_and_is_removed() {
         misses.extend(change.report());
         let history = application.history.lock();
         let baseline = change.period.start - BASELINE..change.period.start;
+        let kept = keeps_leader(&placement, &change.placement);
         for (what, ends) in [("acknowledged", &history.acked), ("read", &history.read)] {
-            let [before, during] = [&baseline, &change.period].map(|it| history.p99(ends, it));
+            let [before, during] =
+                [&baseline, &change.period].map(|it| history.p99(ends, it, |_| true));
             let ratio = during.as_secs_f64() / before.as_secs_f64();
+            let steady = history.p99(ends, &change.period, |it| kept[it % LOAD.partitions]);
             println!(
-                "    p99 until {what}: {before:.1?} before, {during:.1?} meanwhile: {ratio:.2}"
+                "    p99 until {what}: {before:.1?} before, {during:.1?} meanwhile: {ratio:.2}; \
+                 {steady:.1?} where the leader stayed"
             );
         }
+        placement.clone_from(&change.placement);
     }
     assert!(misses.is_empty(), "{misses:#?}");
+}
+
+/// For each partition of the load, whether it has the same leader in both placements.
+fn keeps_leader(before: &Placement, after: &Placement) -> Vec<bool> {
+    let [before, after] =
+        [before, after].map(|all| all.iter().filter(|it| it.0 == CLIENT.name()).map(|it| it.2));
+    before.zip(after).map(|(before, after)| before == after).collect()
 }
 
 /// Writes 0.2 to 4 MB to each partition, so that equal numbers of replicas are not yet equal bytes.
