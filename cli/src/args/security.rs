@@ -110,9 +110,15 @@ impl FromStr for Actions {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let one = |name| <AclAction as ValueEnum>::from_str(name, true);
-        let all: Result<_, _> = text.split(',').map(one).collect();
-        all.map(Self).map_err(|_| {
+        // Kafka writes ALTER_CONFIGS in its protocol, and AlterConfigs in its tools.
+        let plain = |name: &str| name.trim().replace(['-', '_'], "").to_ascii_lowercase();
+        let one = |name| {
+            AclAction::value_variants().iter().copied().find(|action| {
+                action.to_possible_value().is_some_and(|it| plain(it.get_name()) == plain(name))
+            })
+        };
+        let all: Option<_> = text.split(',').map(one).collect();
+        all.map(Self).ok_or_else(|| {
             let known = AclAction::value_variants().iter().filter_map(ValueEnum::to_possible_value);
             let known: Vec<_> = known.map(|value| value.get_name().to_owned()).collect();
             format!("the actions are: {}", known.join(", "))
@@ -173,4 +179,16 @@ odradek quota set ip:10.0.0.7 connections=20")]
         #[arg(value_name = "LIMIT")]
         limits: Vec<String>,
     },
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn actions_are_accepted_in_kafkas_spellings() {
+        let actions: Actions = "alter-configs,ALTER_CONFIGS, AlterConfigs".parse().expect("known");
+        assert_eq!(actions.0, [AclAction::AlterConfigs; 3]);
+        assert!("read,configs".parse::<Actions>().is_err());
+    }
 }
