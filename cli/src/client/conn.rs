@@ -33,6 +33,8 @@ pub(crate) struct Conn {
     /// When to re-authenticate and with which credentials, if the broker limits session lifetimes
     /// (KIP-368).
     renewal: Option<(Instant, ClientLogin)>,
+    /// Whether the client logs in, or has received a response that shows that it need not.
+    is_admitted: bool,
 }
 
 impl Conn {
@@ -72,7 +74,8 @@ impl Conn {
         let stream = ClientStream::open(stream, host, tls.as_ref())
             .with_context(|| format!("TLS handshake with {host_port} failed"))?;
         let client = Client::new(&*access.client_id);
-        let mut conn = Self { stream, client, response: Vec::new(), renewal: None };
+        let is_admitted = login.is_some();
+        let mut conn = Self { stream, client, response: Vec::new(), renewal: None, is_admitted };
         let (greeting, sent) = conn.client.greet("odradek-cli", env!("CARGO_PKG_VERSION"))?;
         let strange = || match tls {
             Some(_) => format!("{host_port} does not answer as a Kafka broker does"),
@@ -146,7 +149,7 @@ impl Conn {
         self.renew_login()?;
         let version = self.version::<Q>()?.min(version);
         let (frame, sent) = self.client.request_in(version, request)?;
-        self.exchange(&frame).with_context(|| format!("no response to {}", Q::NAME))?;
+        self.request(&frame, Q::NAME)?;
         Ok(sent.read(&self.response)?)
     }
 
@@ -159,7 +162,7 @@ impl Conn {
         self.renew_login()?;
         let (frame, sent) = self.client.request(request)?;
         self.stream.socket().set_read_timeout(Some(limit + ANSWER_TIMEOUT))?;
-        self.exchange(&frame).with_context(|| format!("no response to {}", Q::NAME))?;
+        self.request(&frame, Q::NAME)?;
         self.stream.socket().set_read_timeout(Some(ANSWER_TIMEOUT))?;
         Ok(sent.read(&self.response)?)
     }
@@ -175,6 +178,20 @@ impl Conn {
         let (frame, _) = self.client.request(request)?;
         self.stream.write_all(&frame)?;
         Ok(self.stream.flush()?)
+    }
+
+    /// Sends the frame of the request `name`, and receives its response. A listener with logins
+    /// closes the connection at the first request of a client without one, and gives no reason.
+    fn request(&mut self, frame: &[u8], name: &str) -> Result<()> {
+        let (result, was_admitted) = (self.exchange(frame), self.is_admitted);
+        self.is_admitted |= result.is_ok();
+        result.map_err(|error| {
+            let hint = match !was_admitted && error.to_string() == CLOSED {
+                true => " (if the listener requires a login, give one in --command-config)",
+                false => "",
+            };
+            error.context(format!("no response to {name}{hint}"))
+        })
     }
 
     /// Sends a frame and receives the next one.
@@ -196,7 +213,7 @@ impl Conn {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 return Err(io::Error::new(error.kind(), closed_after(sent_at.elapsed())).into());
             }
-            read => read.context("the broker closed the connection")?,
+            read => read.context(CLOSED)?,
         }
         if prefix == *b"HTTP" {
             bail!(SpeaksHttp);
@@ -219,7 +236,7 @@ impl Conn {
 /// controller tries for a while, and then closes the connection without an error code, as Kafka's do.
 fn closed_after(waited: Duration) -> String {
     match waited.as_secs() {
-        ..10 => "the broker closed the connection".to_owned(),
+        ..10 => CLOSED.to_owned(),
         seconds => format!(
             "the broker closed the connection after {seconds} s, as it does if the cluster has no \
              active controller; see odradek status"
@@ -306,6 +323,8 @@ pub(crate) fn refused(code: i16, message: Option<&str>) -> Result<(), Refusal> {
 /// Brokers reject a second login on a connection within one second.
 const LOGIN_INTERVAL_MIN: Duration = Duration::from_millis(1100);
 
+const CLOSED: &str = "the broker closed the connection";
+
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The response timeout. It is longer than any wait time that our requests specify.
@@ -332,6 +351,23 @@ mod tests {
             io::copy(&mut stream, &mut io::sink())
         });
         Conn::open_within(&address, &Access::default(), ANSWER_TIMEOUT).expect_err("no broker")
+    }
+
+    #[test]
+    fn a_connection_that_closes_at_the_first_request_points_to_a_login() {
+        for is_admitted in [false, true] {
+            let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+            let stream = TcpStream::connect(listener.local_addr().expect("bound")).expect("open");
+            let (peer, _) = listener.accept().expect("connected");
+            peer.shutdown(Shutdown::Write).expect("closed");
+            let stream = ClientStream::open(stream, "localhost", None).expect("plain");
+            let client = Client::new("test");
+            let mut conn =
+                Conn { stream, client, response: Vec::new(), renewal: None, is_admitted };
+            let error = conn.request(&[0; 4], "MetadataRequest").expect_err("closed");
+            assert!(is_broken(&error));
+            assert_eq!(error.to_string().contains("requires a login"), !is_admitted, "{error:#}");
+        }
     }
 
     #[test]
