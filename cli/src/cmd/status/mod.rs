@@ -38,6 +38,8 @@ pub(crate) struct Status {
     pub(crate) nodes: Vec<Node>,
     pub(crate) quorum: Quorum,
     counts: Counts,
+    /// Whether the user may not describe some topics, which are then not judged.
+    has_hidden_topics: bool,
     /// The largest first.
     transfers: Vec<Transfer>,
     /// The furthest behind first.
@@ -92,7 +94,8 @@ impl Status {
         groups.truncate(groups::SHOWN_MAX);
         problems.sort_by_key(|problem| problem.level);
         let transfers = partitions::transfers(survey);
-        Self { problems, nodes, quorum, counts, transfers, groups }
+        let has_hidden_topics = survey.cluster.hidden_topics != 0;
+        Self { problems, nodes, quorum, counts, has_hidden_topics, transfers, groups }
     }
 
     fn worst(&self) -> Option<&Problem> {
@@ -111,6 +114,9 @@ impl Status {
     fn reason(&self) -> String {
         match self.worst() {
             Some(problem) => problem.text.clone(),
+            None if self.has_hidden_topics => {
+                "there is an active controller, but not all topics could be checked".into()
+            }
             None if self.counts.all == 0 => "there is an active controller, and no topic".into(),
             None => "every partition has a leader, and all its replicas are in sync".into(),
         }

@@ -88,6 +88,24 @@ fn may_stop(status: &Status) -> Vec<i32> {
 }
 
 #[test]
+fn the_verdict_claims_nothing_about_hidden_topics() {
+    let mut survey = healthy();
+    survey.cluster.hidden_topics = 1;
+    let status = judge(&survey);
+    assert!(status.is_well() && status.reason().ends_with("not all topics could be checked"));
+}
+
+#[test]
+fn nodes_that_ignore_the_same_settings_share_a_warning() {
+    let mut survey = healthy();
+    for (id, expected) in [(1, "node 1 ignores port: old"), (2, "nodes 1, 2 ignore port: old")] {
+        let ignored = IgnoredSettings { keys: vec!["port".into()], reason: "old".into() };
+        facts_of(&mut survey, id).node.ignored_settings.push(ignored);
+        assert_eq!(judge(&survey).problems[0].text, expected);
+    }
+}
+
+#[test]
 fn a_healthy_cluster_is_well_and_any_node_may_stop() {
     let status = judge(&healthy());
     assert_eq!((status.verdict(), kinds(&status)), ("well", vec![]));

@@ -155,7 +155,8 @@ fn ignored_settings(survey: &Survey) -> Vec<Problem> {
         }
     }
     let problems = nodes.into_iter().map(|((keys, reason), ids)| {
-        let text = format!("node {} ignores {}: {reason}", some(ids), some(keys));
+        let (noun, verb) = if ids.len() == 1 { ("node", "ignores") } else { ("nodes", "ignore") };
+        let text = format!("{noun} {} {verb} {}: {reason}", some(ids), some(keys));
         let fix = "remove the keys from the configuration; see odradek config describe --broker ID";
         Level::Warning.problem("ignored-settings", text, fix)
     });
