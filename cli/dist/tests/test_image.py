@@ -87,6 +87,27 @@ class Image(Case):
         self.serve(Container(self, volumes={"/bitnami/kafka": volume}))
         self.assertTrue((volume / "data" / "events-0").is_dir())
 
+    def test_a_file_that_is_mounted_for_bitnamis_image_is_read(self):
+        for path, env in [("/bitnami/kafka/config", {}), ("/opt/bitnami/kafka/config", {"KAFKA_CFG_NODE_ID": "0"})]:
+            volume = directory()
+            (volume / "server.properties").write_text("listeners=PLAINTEXT://:7000\n")
+            Container(self, env, volumes={path: volume}).start().wait_for("odradek ready on 0.0.0.0:7000")
+
+    def test_a_formatted_volume_keeps_its_cluster_id_however_it_is_named(self):
+        volume = directory(USER)
+        for env, settings in [
+            ({"CLUSTER_ID": "bW91bnRlZC1maWxlLXRlcw"}, ""),
+            ({"KAFKA_LOG_DIRS": ""}, ""),
+            ({"KAFKA_LOG_DIR": DATA}, ""),
+            ({}, f"log.dir={DATA}\r\n"),
+            ({}, f"log.dirs=/tmp/replaced\r\nlog.dirs = {DATA}\r\n"),
+        ]:
+            container = Container(self, env, volumes={DATA: volume})
+            container.copy_in(f"{CONFIG}/server.properties", settings, 0o644)
+            container.start().wait_for(READY)
+            self.assertIn("bW91bnRlZC1maWxlLXRlcw", container.process.log())
+            self.assertEqual(container.stop(), 0)
+
     def test_variables_override_a_mounted_file_and_defaults_do_not(self):
         container = Container(self, {"CLUSTER_ID": "bW91bnRlZC1maWxlLXRlcw", "KAFKA_ADVERTISED_LISTENERS": ""})
         settings = "node.id=5\r\n log.dir : /tmp/mine\r\nlisteners=PLAINTEXT://:7000"
