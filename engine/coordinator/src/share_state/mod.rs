@@ -1,0 +1,5 @@
+//! The share coordinator: it stores the state of share partitions in `__share_group_state`.
+
+mod types;
+
+pub use types::{DeliveryState, Initialize, StateRange, Stored, TopicPartition, Write};
