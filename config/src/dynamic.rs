@@ -94,8 +94,6 @@ pub(crate) fn describe<'a>(set: impl Iterator<Item = &'a Inert>) -> Vec<Describe
 const CLUSTER_WIDE: &[&str] = &[
     "follower.fetch.last.tiered.offset.enable",
     "group.coordinator.cached.buffer.max.bytes",
-    "group.share.assignment.interval.ms",
-    "group.streams.assignment.interval.ms",
     "metric.reporters",
     "num.replica.fetchers",
     "remote.fetch.max.wait.ms",

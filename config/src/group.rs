@@ -4,20 +4,28 @@
 use std::collections::BTreeMap;
 
 use crate::error::ConfigError;
-use crate::keys::{self, GroupConfig};
+use crate::keys::{self, GroupConfig, ShareGroupConfig, StreamsGroupConfig};
 use crate::layer::Layers;
 use crate::node::{self, Config};
 use crate::table::Key;
 use crate::value::Value;
 
-impl GroupConfig {
-    /// The effective configuration of a group with these overrides. An override that cannot be
-    /// parsed is ignored.
-    #[must_use]
-    pub fn effective(config: &Config, overrides: &BTreeMap<String, String>) -> Self {
-        Self::read(|key| set(key, overrides).unwrap_or_else(|| config.layers().effective(key)))
-    }
+macro_rules! effective {
+    ($($config:ident),+) => {$(
+        impl $config {
+            /// The effective configuration of a group with these overrides. An override that cannot
+            /// be parsed is ignored.
+            #[must_use]
+            pub fn effective(config: &Config, overrides: &BTreeMap<String, String>) -> Self {
+                Self::read(|key| {
+                    set(key, overrides).unwrap_or_else(|| config.layers().effective(key))
+                })
+            }
+        }
+    )+};
 }
+
+effective!(GroupConfig, ShareGroupConfig, StreamsGroupConfig);
 
 /// Validates a change of a group's overrides. `before` and `after` are the complete sets. The
 /// `group.*.min.*` and `group.*.max.*` keys of `config` are the limits for every group.
@@ -70,9 +78,9 @@ pub fn validate_group_change(
 /// offending key and a message.
 pub(crate) fn check_defaults(layers: &Layers) -> Result<(), (&'static str, String)> {
     let value = |key: &'static Key| layers.effective(key).number();
-    for key in keys::group::CONSUMER {
+    for key in keys::group_keys() {
         let default = key.synonyms.first().and_then(|synonym| keys::broker_key(synonym.name));
-        let default = default.expect("a consumer group's keys have one");
+        let Some(default) = default else { continue };
         let limits = LIMITS.iter().filter(|limit| limit.key == key.name);
         let mut faults =
             limits.filter_map(|limit| limit.fault(default.name, value(default), layers));
@@ -170,13 +178,13 @@ const LIMITS: &[Limit] = &[
     Limit::between("consumer.assignment.interval.ms", 0, 15_000),
     Limit::between("share.heartbeat.interval.ms", 5_000, 15_000),
     Limit::between("share.session.timeout.ms", 45_000, 60_000),
-    Limit::most("share.assignment.interval.ms", 15_000),
+    Limit::between("share.assignment.interval.ms", 0, 15_000),
     Limit::between("share.record.lock.duration.ms", 15_000, 60_000),
-    Limit::most("share.delivery.count.limit", 10),
-    Limit::most("share.partition.max.record.locks", 4_000),
+    Limit::between("share.delivery.count.limit", 2, 10),
+    Limit::between("share.partition.max.record.locks", 100, 4_000),
     Limit::between("streams.heartbeat.interval.ms", 5_000, 15_000),
     Limit::between("streams.session.timeout.ms", 45_000, 60_000),
-    Limit::most("streams.assignment.interval.ms", 15_000),
+    Limit::between("streams.assignment.interval.ms", 0, 15_000),
     Limit::most("streams.num.standby.replicas", 2),
 ];
 

@@ -16,7 +16,8 @@
 //! | [`tls::TLS`] | nothing | set on a broker or on one listener, read by the module `tls` |
 //! | [`inert::INERT`] | nothing | set on a broker in Kafka, without effect here |
 //! | [`group::CONSUMER`] | fields of [`GroupConfig`] | set on a group |
-//! | [`group::OTHER`], [`group::SUBSCRIPTION`] | nothing | set on a group or a telemetry subscription in Kafka, without effect here |
+//! | [`share`], [`streams`] | fields of a struct for the broker and of one for a group | set on a broker, or on such a group |
+//! | [`group::SUBSCRIPTION`] | nothing | set on a telemetry subscription |
 //! | [`foreign`] | rules | keys of Kafka's that Odradek does not have, and why |
 //!
 //! Columns are the types in the module `value`. The words after the default are `const` methods of
@@ -27,11 +28,15 @@ pub mod defaults;
 pub mod foreign;
 pub mod group;
 pub mod inert;
+pub mod share;
+pub mod streams;
 pub mod tls;
 pub mod topic;
 
 pub use broker::Settings;
 pub use group::GroupConfig;
+pub use share::{ShareBrokerConfig, ShareGroupConfig};
+pub use streams::{StreamsBrokerConfig, StreamsGroupConfig};
 pub use topic::TopicConfig;
 
 use crate::table::{Key, Standing};
@@ -178,7 +183,17 @@ mod columns {
 /// All broker keys: those that its code reads, those that topics inherit, and those without effect
 /// here.
 pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
-    broker::BROKER.iter().chain(defaults::DEFAULTS).chain(tls::TLS).chain(inert::INERT)
+    const TABLES: &[&[Key]] = &[
+        broker::BROKER,
+        share::DEFAULTS,
+        share::BROKER,
+        streams::DEFAULTS,
+        streams::BROKER,
+        defaults::DEFAULTS,
+        tls::TLS,
+        inert::INERT,
+    ];
+    TABLES.iter().copied().flatten()
 }
 
 /// Every key of a topic.
@@ -188,7 +203,7 @@ pub fn topic_keys() -> impl Iterator<Item = &'static Key> {
 
 /// Every key of a group.
 pub fn group_keys() -> impl Iterator<Item = &'static Key> {
-    group::CONSUMER.iter().chain(group::OTHER)
+    group::CONSUMER.iter().chain(share::GROUP).chain(streams::GROUP)
 }
 
 /// The group key of that name.

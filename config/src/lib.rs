@@ -60,7 +60,10 @@ pub use connections::ListenerLimits;
 pub use describe::{Described, DescribedSynonym};
 pub use error::{ConfigError, LoadError, LoadErrors, Origin, Problem};
 pub use group::{validate_group_change, validate_subscription};
-pub use keys::{GroupConfig, Settings, TopicConfig};
+pub use keys::{
+    GroupConfig, Settings, ShareBrokerConfig, ShareGroupConfig, StreamsBrokerConfig,
+    StreamsGroupConfig, TopicConfig,
+};
 pub use layer::Source;
 pub use load::ConfigBuilder;
 pub use memory::CoreMemory;

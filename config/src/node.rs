@@ -16,7 +16,7 @@ use crate::connections::ListenerLimits;
 use crate::dynamic::Inert;
 use crate::error::{ConfigError, Origin, Problem};
 use crate::group;
-use crate::keys::{self, Settings};
+use crate::keys::{self, Settings, ShareBrokerConfig, StreamsBrokerConfig};
 use crate::layer::{Layers, Static};
 use crate::listener::{Advertised, HostPort, Listener};
 use crate::load::ConfigBuilder;
@@ -38,6 +38,8 @@ pub struct Config {
 
 struct Inner {
     settings: Settings,
+    share: ShareBrokerConfig,
+    streams: StreamsBrokerConfig,
     layers: Layers,
     /// The value of each topic key, in the table's order, for a topic that does not set it.
     topic_defaults: Vec<Value>,
@@ -112,6 +114,8 @@ impl Config {
         }
         let inner = Inner {
             settings: Settings::read(|key| layers.effective(key)),
+            share: ShareBrokerConfig::read(|key| layers.effective(key)),
+            streams: StreamsBrokerConfig::read(|key| layers.effective(key)),
             topic_defaults: topic_defaults(&layers),
             stores: self.inner.start.stores.with_dynamic(broker),
             layers,
@@ -127,6 +131,8 @@ impl Config {
         let layers = Layers { fitted, ..self.inner.layers.clone() };
         let inner = Inner {
             settings: Settings::read(|key| layers.effective(key)),
+            share: ShareBrokerConfig::read(|key| layers.effective(key)),
+            streams: StreamsBrokerConfig::read(|key| layers.effective(key)),
             topic_defaults: self.inner.topic_defaults.clone(),
             stores: self.inner.stores.clone(),
             start: Arc::clone(&self.inner.start),
@@ -149,12 +155,26 @@ impl Config {
         start.members.add_servers(controllers);
         let inner = Inner {
             settings: Settings::read(|key| layers.effective(key)),
+            share: ShareBrokerConfig::read(|key| layers.effective(key)),
+            streams: StreamsBrokerConfig::read(|key| layers.effective(key)),
             topic_defaults: self.inner.topic_defaults.clone(),
             stores: self.inner.stores.clone(),
             start: Arc::new(start),
             layers,
         };
         Self { inner: Arc::new(inner) }
+    }
+
+    /// The broker's keys for share groups and the share coordinator.
+    #[must_use]
+    pub fn share(&self) -> &ShareBrokerConfig {
+        &self.inner.share
+    }
+
+    /// The broker's keys for streams groups.
+    #[must_use]
+    pub fn streams(&self) -> &StreamsBrokerConfig {
+        &self.inner.streams
     }
 
     /// The listeners for clients. A broker has at least one.

@@ -239,16 +239,6 @@ impl Key {
         self
     }
 
-    /// Marks a share group key. `default` is the Kafka broker key that provides its default.
-    pub(crate) const fn of_share_group(self, default: &'static str) -> Self {
-        self.of_group().stands_for(default).inert("share groups are not built yet")
-    }
-
-    /// Marks a streams group key. `default` is the Kafka broker key that provides its default.
-    pub(crate) const fn of_streams_group(self, default: &'static str) -> Self {
-        self.of_group().stands_for(default).inert("streams groups are not built yet")
-    }
-
     pub(crate) const fn of_subscription(mut self) -> Self {
         self.scope = Scope::Subscription;
         self

@@ -133,7 +133,11 @@ impl Quorum {
 
 /// Registers a broker that supports the controller's own feature levels; returns its epoch.
 fn register(control: &mut Control, id: u8, port: u16) -> Result<i64> {
-    let hello = ApiVersionsRequest { client_software_name: "perf", client_software_version: "1" };
+    let hello = ApiVersionsRequest {
+        client_software_name: "perf",
+        client_software_version: "1",
+        ..Default::default()
+    };
     let (versions, _) = control.call(&hello)?;
     let features = versions.supported_features.iter();
     let features: Vec<_> =

@@ -38,6 +38,7 @@ fn describe(cluster: &mut Cluster) -> Result<Vec<Feature>> {
     let request = ApiVersionsRequest {
         client_software_name: "odradek-cli",
         client_software_version: env!("CARGO_PKG_VERSION"),
+        ..Default::default()
     };
     let response: ApiVersionsResponse<'_> = cluster.any().call(&request)?;
     check(response.error_code, "the feature levels")?;

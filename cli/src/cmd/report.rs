@@ -137,7 +137,8 @@ fn settings(
 fn features(conn: &mut Conn) -> Result<Vec<String>> {
     let (client_software_name, client_software_version) =
         ("odradek-cli", env!("CARGO_PKG_VERSION"));
-    let request = ApiVersionsRequest { client_software_name, client_software_version };
+    let request =
+        ApiVersionsRequest { client_software_name, client_software_version, ..Default::default() };
     let response: ApiVersionsResponse<'_> = conn.call(&request)?;
     let features = response.finalized_features.iter();
     Ok(features.map(|it| format!("feature {} = {}", it.name, it.max_version_level)).collect())

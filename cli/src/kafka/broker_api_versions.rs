@@ -66,6 +66,7 @@ fn versions(address: &str, access: &Access) -> Result<Vec<ApiVersion>> {
     let response: ApiVersionsResponse<'_> = conn.call(&ApiVersionsRequest {
         client_software_name: "odradek-cli",
         client_software_version: env!("CARGO_PKG_VERSION"),
+        ..Default::default()
     })?;
     refused(response.error_code, None)?;
     Ok(response.api_keys.to_vec())

@@ -165,8 +165,34 @@ pub(crate) const RULES: &[Rule] = &[
         "group coordinators run on the cores and have no threads or buffers of their own",
         &["group.coordinator."],
     ),
-    idle("share groups are not built yet", &["share.", "group.share."]),
-    idle("streams groups are not built yet", &["streams.", "group.streams."]),
+    idle(
+        "share coordinators run on the cores and have no threads or buffers of their own",
+        &[
+            "share.coordinator.append.linger.ms",
+            "share.coordinator.cached.buffer.max.bytes",
+            "share.coordinator.threads",
+            "share.fetch.purgatory.purge.interval.requests",
+        ],
+    ),
+    idle(
+        "share groups always use the built-in assignor, state store and dead-letter queue",
+        &[
+            "group.share.assignor.offload.enable",
+            "group.share.assignors",
+            "group.share.dlq.manager.class.name",
+            "group.share.enable",
+            "group.share.persister.class.name",
+        ],
+    ),
+    idle(
+        "streams groups always use the sticky assignor, and no topology descriptions are stored",
+        &[
+            "group.streams.assignor.offload.enable",
+            "group.streams.assignors",
+            "group.streams.rack.aware.assignment.tags",
+            "group.streams.topology.description.plugin.class",
+        ],
+    ),
     idle(
         "transactions are aborted as soon as they time out",
         &["transaction.abort.timed.out.transaction.cleanup.interval.ms"],

@@ -10,7 +10,7 @@ use crate::connections::ListenerLimits;
 use crate::environment::Target;
 use crate::error::{LoadError, Origin};
 use crate::file::Entry;
-use crate::keys::{self, Settings};
+use crate::keys::{self, Settings, ShareBrokerConfig, StreamsBrokerConfig};
 use crate::layer::{Layers, Static};
 use crate::listener::{self, Advertised, Fault, HostName, Listener, Listeners};
 use crate::logins::{JAAS, Logins, MechanismKind, PerListenerSettings, Secret};
@@ -130,7 +130,15 @@ impl Config {
             notes,
         };
         let topic_defaults = topic_defaults(&layers);
-        let inner = Inner { settings, layers, topic_defaults, stores, start: Arc::new(start) };
+        let inner = Inner {
+            settings,
+            share: ShareBrokerConfig::read(|key| layers.effective(key)),
+            streams: StreamsBrokerConfig::read(|key| layers.effective(key)),
+            layers,
+            topic_defaults,
+            stores,
+            start: Arc::new(start),
+        };
         Ok(Self { inner: Arc::new(inner) })
     }
 }

@@ -1,4 +1,4 @@
-//! ApiVersions (18), v0–4: lists the APIs and versions that this listener serves, from the API
+//! ApiVersions (18), v0–5: lists the APIs and versions that this listener serves, from the API
 //! table.
 //!
 //! Every request version gets a response: an unknown one gets UNSUPPORTED_VERSION and the list, in
@@ -32,7 +32,28 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         }
         cx.conn.identity.borrow_mut().software = Some((name.to_owned(), version.to_owned()));
     }
+    if let Err(error) = check_destination(cx, &request) {
+        let response = ApiVersionsResponse {
+            error_code: error.into(),
+            throttle_time_ms: cx.throttle_ms(),
+            ..ApiVersionsResponse::default()
+        };
+        return cx.reply(&response);
+    }
     build_response(cx, cx.version, ErrorCode::NONE)
+}
+
+/// Checks that the client has reached the broker that it expects (KIP-1242). If the address now
+/// belongs to another one, the client must bootstrap again. Controllers do not compare, as in Kafka.
+fn check_destination(cx: &Cx, request: &ApiVersionsRequest<'_>) -> Result<(), ErrorCode> {
+    let node = &cx.core.node;
+    match (request.cluster_id, request.node_id) {
+        (None, -1) => Ok(()),
+        (None, _) | (_, -1) => Err(ErrorCode::INVALID_REQUEST),
+        (Some(cluster), id) if cluster == &*node.cluster_id && id == node.id.0 => Ok(()),
+        _ if cx.conn.for_controllers => Ok(()),
+        _ => Err(ErrorCode::REBOOTSTRAP_REQUIRED),
+    }
 }
 
 fn build_response(cx: &Cx, version: i16, error: ErrorCode) -> Reply {

@@ -24,6 +24,7 @@ pub(super) async fn handle(cx: &Cx, request: DeleteGroupsRequest<'_>) -> Reply {
     let results = names.iter().zip(outcomes).map(|(group_id, outcome)| DeletableGroupResult {
         group_id,
         error_code: outcome.err().unwrap_or(ErrorCode::NONE).into(),
+        error_message: None,
     });
     let results = results.collect();
     cx.reply(&DeleteGroupsResponse { throttle_time_ms: cx.throttle_ms(), results })

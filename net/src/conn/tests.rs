@@ -17,7 +17,11 @@ use crate::testing::{Client, Shell, frame};
 const MINUTE: Duration = Duration::from_secs(60);
 
 fn hello(correlation_id: i32) -> Vec<u8> {
-    let request = ApiVersionsRequest { client_software_name: "test", client_software_version: "1" };
+    let request = ApiVersionsRequest {
+        client_software_name: "test",
+        client_software_version: "1",
+        ..Default::default()
+    };
     frame(ApiKey::ApiVersions, 3, correlation_id, &request)
 }
 

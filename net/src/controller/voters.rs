@@ -143,6 +143,7 @@ impl ActiveController {
         let request = ApiVersionsRequest {
             client_software_name: "odradek",
             client_software_version: env!("CARGO_PKG_VERSION"),
+            ..Default::default()
         };
         let response = self.core.peers.controllers.ask(endpoint, &request, TIMEOUT).await?;
         let response = response.read::<ApiVersionsResponse<'_>>()?;

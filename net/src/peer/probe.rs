@@ -74,6 +74,7 @@ impl PeerCore {
         let request = ApiVersionsRequest {
             client_software_name: "odradek",
             client_software_version: env!("CARGO_PKG_VERSION"),
+            ..Default::default()
         };
         self.brokers.ask(&endpoint, &request, RESPONSE_TIMEOUT).await.map(drop)
     }

@@ -14,8 +14,12 @@ use super::{Endpoint, PeerError, Peers};
 use crate::core::certificates::Outgoing;
 use crate::testing::Shell;
 
-const GREETING: ApiVersionsRequest<'_> =
-    ApiVersionsRequest { client_software_name: "odradek", client_software_version: "1" };
+const GREETING: ApiVersionsRequest<'_> = ApiVersionsRequest {
+    client_software_name: "odradek",
+    client_software_version: "1",
+    cluster_id: None,
+    node_id: -1,
+};
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 fn endpoint(addr: SocketAddr) -> Endpoint {

@@ -99,6 +99,7 @@ impl MetadataReplica {
         let request = ApiVersionsRequest {
             client_software_name: "odradek",
             client_software_version: env!("CARGO_PKG_VERSION"),
+            ..Default::default()
         };
         let response = peers.ask(&endpoint, &request, PROBE_TIMEOUT).await;
         response.map(drop).map_err(|error| error.to_string())

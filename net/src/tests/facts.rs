@@ -20,8 +20,11 @@ async fn facts(client: &mut Client, request: &DescribeFactsRequest) -> DescribeF
 #[test]
 fn the_request_is_announced_by_a_capability_and_not_by_its_key() {
     Whole::start(71, 1, &[]).run(|rt, addr| async move {
-        let request =
-            ApiVersionsRequest { client_software_name: "a", client_software_version: "1" };
+        let request = ApiVersionsRequest {
+            client_software_name: "a",
+            client_software_version: "1",
+            ..Default::default()
+        };
         let mut client = Client::connect(&rt, addr).await;
         let checked = client.ask(ApiKey::ApiVersions, 4, &request, |cur| {
             let response = ApiVersionsResponse::decode(cur, 4).expect("valid");

@@ -104,8 +104,11 @@ fn a_producer_that_goes_on_names_its_id_and_its_epoch() {
 fn kraft_version_is_reported_with_the_other_features() {
     Whole::start(1, 1, &[]).run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
-        let request =
-            ApiVersionsRequest { client_software_name: "test", client_software_version: "1" };
+        let request = ApiVersionsRequest {
+            client_software_name: "test",
+            client_software_version: "1",
+            ..Default::default()
+        };
         let level = client.ask(ApiKey::ApiVersions, 4, &request, |cur| {
             let response = ApiVersionsResponse::decode(cur, 4).expect("a response");
             let mut levels = response.finalized_features.iter();

@@ -1,8 +1,7 @@
 //! Kafka's APIs: key, name and versions, as the protocol defines them. How this broker serves each
 //! API (permission, memory budget, listeners) is in `net::api`.
 //!
-//! The versions are the stable ones of Kafka 4.3, plus UnregisterController of 4.4. Irregularities
-//! that clients depend on:
+//! The versions are the stable ones of Kafka 4.4. Irregularities that clients depend on:
 //!
 //! - **Produce** is *advertised* from 0 although 0–2 are rejected: [`ApiKey::advertised`]
 //!   (KAFKA-18659: librdkafka gives up otherwise).
@@ -11,7 +10,7 @@
 //!   that guessed the version wrong must still be able to read it.
 //! - **Request header** v2 (flexible requests) keeps the client id a plain nullable string.
 //! - **SaslHandshake** and **OffsetDelete** were never made flexible.
-//! - **InitProducerId** 6 is unstable in 4.3 and not offered.
+//! - **InitProducerId** 6 is unstable in 4.4 and not offered.
 //! - Keys 4–7 (LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown) were removed and are
 //!   reserved.
 //! - **DescribeFacts** and **JoinCluster** are Odradek's own. Each is announced by a
@@ -184,7 +183,7 @@ api_keys! {
     15 DescribeGroups 0..=6 flexible 5;
     16 ListGroups 0..=5 flexible 3;
     17 SaslHandshake 0..=1 flexible never;
-    18 ApiVersions 0..=4 flexible 3;
+    18 ApiVersions 0..=5 flexible 3;
     19 CreateTopics 2..=7 flexible 5;
     20 DeleteTopics 1..=6 flexible 4;
     21 DeleteRecords 0..=2 flexible 2;
@@ -208,7 +207,7 @@ api_keys! {
     39 RenewDelegationToken 1..=2 flexible 2;
     40 ExpireDelegationToken 1..=2 flexible 2;
     41 DescribeDelegationToken 1..=3 flexible 2;
-    42 DeleteGroups 0..=2 flexible 2;
+    42 DeleteGroups 0..=3 flexible 2;
     43 ElectLeaders 0..=2 flexible 2;
     44 IncrementalAlterConfigs 0..=1 flexible 1;
     45 AlterPartitionReassignments 0..=1 flexible 0;
@@ -254,11 +253,12 @@ api_keys! {
     85 WriteShareGroupState 0..=1 flexible 0;
     86 DeleteShareGroupState 0..=0 flexible 0;
     87 ReadShareGroupStateSummary 0..=1 flexible 0;
-    88 StreamsGroupHeartbeat 0..=0 flexible 0;
-    89 StreamsGroupDescribe 0..=0 flexible 0;
+    88 StreamsGroupHeartbeat 0..=1 flexible 0;
+    89 StreamsGroupDescribe 0..=1 flexible 0;
     90 DescribeShareGroupOffsets 0..=1 flexible 0;
     91 AlterShareGroupOffsets 0..=0 flexible 0;
     92 DeleteShareGroupOffsets 0..=0 flexible 0;
+    93 StreamsGroupTopologyDescriptionUpdate 0..=0 flexible 0;
     94 UnregisterController 0..=0 flexible 0;
     21000 DescribeFacts 0..=0 flexible 0;
     21001 JoinCluster 0..=0 flexible 0;
@@ -270,12 +270,12 @@ mod tests {
 
     #[test]
     fn keys_come_back() {
-        assert_eq!(ApiKey::ALL.len(), 92);
+        assert_eq!(ApiKey::ALL.len(), 93);
         for api in ApiKey::ALL {
             assert_eq!(ApiKey::from_key(api.key()), Some(*api));
             assert!(api.min_version() <= api.max_version(), "{api}");
         }
-        for gone in [-1, 4, 5, 6, 7, 93] {
+        for gone in [-1, 4, 5, 6, 7, 95] {
             assert_eq!(ApiKey::from_key(gone), None);
         }
     }

@@ -115,8 +115,11 @@ impl Client {
     /// Builds the first request, ApiVersions. It uses version 3, the newest that all brokers of
     /// recent years support.
     pub fn greet(&mut self, software: &str, version: &str) -> Result<(Vec<u8>, Sent), ClientError> {
-        let request =
-            ApiVersionsRequest { client_software_name: software, client_software_version: version };
+        let request = ApiVersionsRequest {
+            client_software_name: software,
+            client_software_version: version,
+            ..Default::default()
+        };
         self.request_in(GREETING_VERSION, &request)
     }
 

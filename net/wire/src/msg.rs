@@ -249,15 +249,49 @@ apis! {
         ConsumerGroupDescribeRequest<'a> => ConsumerGroupDescribeResponse<'b>;
     controller_registration ControllerRegistration
         ControllerRegistrationRequest<'a> => ControllerRegistrationResponse<'b>;
+    get_telemetry_subscriptions GetTelemetrySubscriptions
+        GetTelemetrySubscriptionsRequest => GetTelemetrySubscriptionsResponse<'b>;
+    push_telemetry PushTelemetry
+        PushTelemetryRequest<'a> => PushTelemetryResponse;
     assign_replicas_to_dirs AssignReplicasToDirs
         AssignReplicasToDirsRequest<'a> => AssignReplicasToDirsResponse<'b>;
     list_config_resources ListConfigResources
         ListConfigResourcesRequest<'a> => ListConfigResourcesResponse<'b>;
     describe_topic_partitions DescribeTopicPartitions
         DescribeTopicPartitionsRequest<'a> => DescribeTopicPartitionsResponse<'b>;
+    share_group_heartbeat ShareGroupHeartbeat
+        ShareGroupHeartbeatRequest<'a> => ShareGroupHeartbeatResponse<'b>;
+    share_group_describe ShareGroupDescribe
+        ShareGroupDescribeRequest<'a> => ShareGroupDescribeResponse<'b>;
+    share_fetch ShareFetch
+        ShareFetchRequest<'a> => ShareFetchResponse<'b>;
+    share_acknowledge ShareAcknowledge
+        ShareAcknowledgeRequest<'a> => ShareAcknowledgeResponse<'b>;
     add_raft_voter AddRaftVoter AddRaftVoterRequest<'a> => AddRaftVoterResponse<'b>;
     remove_raft_voter RemoveRaftVoter RemoveRaftVoterRequest<'a> => RemoveRaftVoterResponse<'b>;
     update_raft_voter UpdateRaftVoter UpdateRaftVoterRequest<'a> => UpdateRaftVoterResponse<'b>;
+    initialize_share_group_state InitializeShareGroupState
+        InitializeShareGroupStateRequest<'a> => InitializeShareGroupStateResponse<'b>;
+    read_share_group_state ReadShareGroupState
+        ReadShareGroupStateRequest<'a> => ReadShareGroupStateResponse<'b>;
+    write_share_group_state WriteShareGroupState
+        WriteShareGroupStateRequest<'a> => WriteShareGroupStateResponse<'b>;
+    delete_share_group_state DeleteShareGroupState
+        DeleteShareGroupStateRequest<'a> => DeleteShareGroupStateResponse<'b>;
+    read_share_group_state_summary ReadShareGroupStateSummary
+        ReadShareGroupStateSummaryRequest<'a> => ReadShareGroupStateSummaryResponse<'b>;
+    streams_group_heartbeat StreamsGroupHeartbeat
+        StreamsGroupHeartbeatRequest<'a> => StreamsGroupHeartbeatResponse<'b>;
+    streams_group_describe StreamsGroupDescribe
+        StreamsGroupDescribeRequest<'a> => StreamsGroupDescribeResponse<'b>;
+    describe_share_group_offsets DescribeShareGroupOffsets
+        DescribeShareGroupOffsetsRequest<'a> => DescribeShareGroupOffsetsResponse<'b>;
+    alter_share_group_offsets AlterShareGroupOffsets
+        AlterShareGroupOffsetsRequest<'a> => AlterShareGroupOffsetsResponse<'b>;
+    delete_share_group_offsets DeleteShareGroupOffsets
+        DeleteShareGroupOffsetsRequest<'a> => DeleteShareGroupOffsetsResponse<'b>;
+    streams_group_topology_description_update StreamsGroupTopologyDescriptionUpdate
+        StreamsGroupTopologyDescriptionUpdateRequest<'a> => StreamsGroupTopologyDescriptionUpdateResponse<'b>;
     unregister_controller UnregisterController
         UnregisterControllerRequest => UnregisterControllerResponse<'b>;
     describe_facts DescribeFacts DescribeFactsRequest => DescribeFactsResponse;

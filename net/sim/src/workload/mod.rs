@@ -266,8 +266,11 @@ impl Client {
         if !self.connections.contains_key(&to) {
             self.scene.attempts.set(self.scene.attempts.get() + 1);
             let mut new = Connection::open(&self.scene.rt, self.scene.addrs[to]).await?;
-            let hello =
-                ApiVersionsRequest { client_software_name: "sim", client_software_version: "1" };
+            let hello = ApiVersionsRequest {
+                client_software_name: "sim",
+                client_software_version: "1",
+                ..Default::default()
+            };
             let offers = new.ask(3, &hello, |cur, version| {
                 let response = ApiVersionsResponse::decode(cur, version)?;
                 let keys = response.api_keys.iter().filter_map(|row| ApiKey::from_key(row.api_key));

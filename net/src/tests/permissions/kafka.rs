@@ -140,7 +140,17 @@ fn needs(api: Api, version: i16, route: Route) -> Vec<Need> {
         Api::JoinGroup | Api::Heartbeat | Api::LeaveGroup | Api::SyncGroup => {
             vec![need(Read, Group)]
         }
-        Api::ConsumerGroupHeartbeat => vec![need(Read, Group), need(Describe, Topic)],
+        Api::ConsumerGroupHeartbeat | Api::ShareGroupHeartbeat | Api::StreamsGroupHeartbeat => {
+            vec![need(Read, Group), need(Describe, Topic)]
+        }
+        Api::ShareGroupDescribe | Api::StreamsGroupDescribe => vec![need(Describe, Group)],
+        Api::ShareFetch | Api::ShareAcknowledge | Api::AlterShareGroupOffsets => {
+            vec![need(Read, Group), need(Read, Topic)]
+        }
+        Api::DescribeShareGroupOffsets => vec![need(Describe, Group), need(Describe, Topic)],
+        Api::DeleteShareGroupOffsets => vec![need(Delete, Group), need(Read, Topic)],
+        Api::StreamsGroupTopologyDescriptionUpdate => vec![need(Read, Group)],
+        Api::GetTelemetrySubscriptions | Api::PushTelemetry => Vec::new(),
         Api::FindCoordinator | Api::DescribeGroups | Api::ConsumerGroupDescribe => {
             vec![need(Describe, Group)]
         }

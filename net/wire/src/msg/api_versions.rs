@@ -1,8 +1,9 @@
-//! ApiVersions (18), v0–4: the APIs and versions that a broker supports. It is the first request on
+//! ApiVersions (18), v0–5: the APIs and versions that a broker supports. It is the first request on
 //! a connection.
 //!
 //! v1 throttle time · v3 flexible, client software name and version; response: features (KIP-584) ·
-//! v4 features whose lowest level is 0 are listed too (KAFKA-17011: older clients fail on them)
+//! v4 features whose lowest level is 0 are listed too (KAFKA-17011: older clients fail on them) ·
+//! v5 the cluster and node that the client expects (KIP-1242)
 //!
 //! v2 changes only when throttling happens. An unknown version gets UNSUPPORTED_VERSION and the key
 //! list, in v0. The response header is v0 in every version.
@@ -12,15 +13,19 @@ use crate::schema::wire;
 
 wire! {
     /// The client's software name and version.
-    request ApiVersionsRequest<'a> 18, 0..=4, flexible 3 {
+    request ApiVersionsRequest<'a> 18, 0..=5, flexible 3 {
         /// Letters, digits, `-` and `.`; anything else is INVALID_REQUEST.
         client_software_name: &'a str [3.., ignorable],
         /// The same characters are allowed as in the name.
         client_software_version: &'a str [3.., ignorable],
+        /// The cluster that the client expects; null if it does not know. Set both or neither.
+        cluster_id: Option<&'a str> [5.., ignorable] = None,
+        /// The node that the client expects; −1 if it does not know.
+        node_id: i32 [5.., ignorable] = -1,
     }
 
     /// APIs, their versions, and feature levels.
-    response ApiVersionsResponse<'a> 18, 0..=4, flexible 3 {
+    response ApiVersionsResponse<'a> 18, 0..=5, flexible 3 {
         error_code: i16,
         /// The supported APIs. Kafka's clients expect at least one.
         api_keys: List<'a, ApiVersion>,

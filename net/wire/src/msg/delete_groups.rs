@@ -1,6 +1,6 @@
-//! DeleteGroups (42), v0–2: deletes groups that have no members, and their offsets.
+//! DeleteGroups (42), v0–3: deletes groups that have no members, and their offsets.
 //!
-//! v2 flexible
+//! v2 flexible · v3 error message
 //!
 //! v1 changes only when throttling happens.
 
@@ -9,12 +9,12 @@ use crate::schema::wire;
 
 wire! {
     /// The groups to delete.
-    request DeleteGroupsRequest<'a> 42, 0..=2, flexible 2 {
+    request DeleteGroupsRequest<'a> 42, 0..=3, flexible 2 {
         groups_names: List<'a, &'a str>,
     }
 
     /// The result for each group.
-    response DeleteGroupsResponse<'a> 42, 0..=2, flexible 2 {
+    response DeleteGroupsResponse<'a> 42, 0..=3, flexible 2 {
         throttle_time_ms: i32,
         results: List<'a, DeletableGroupResult<'a>>,
     }
@@ -23,5 +23,6 @@ wire! {
     struct DeletableGroupResult<'a> {
         group_id: &'a str,
         error_code: i16,
+        error_message: Option<&'a str> [3.., ignorable] = None,
     }
 }
