@@ -100,7 +100,10 @@ impl Config {
     /// Every key of a group with these overrides.
     #[must_use]
     pub fn describe_group(&self, overrides: &BTreeMap<String, String>) -> Vec<Described> {
-        self.describe_with(keys::group_keys(), overrides, Source::DynamicGroup)
+        let is_listed = |key: &&Key| {
+            !keys::streams::UNLISTED.contains(&key.name) || overrides.contains_key(key.name)
+        };
+        self.describe_with(keys::group_keys().filter(is_listed), overrides, Source::DynamicGroup)
     }
 
     /// Every key of a telemetry subscription with these overrides.

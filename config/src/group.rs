@@ -186,6 +186,8 @@ const LIMITS: &[Limit] = &[
     Limit::between("streams.session.timeout.ms", 45_000, 60_000),
     Limit::between("streams.assignment.interval.ms", 0, 15_000),
     Limit::most("streams.num.standby.replicas", 2),
+    Limit { key: "streams.task.offset.interval.ms", least: Some(15_000), most: None },
+    Limit::most("streams.num.warmup.replicas", 20),
 ];
 
 const INTERVAL_MS: std::ops::RangeInclusive<i64> = 100..=3_600_000;

@@ -67,6 +67,9 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// Name of the feature for share groups (KIP-932).
 pub const SHARE_VERSION: &str = "share.version";
 
+/// Name of the feature for streams groups (KIP-1071).
+pub const STREAMS_VERSION: &str = "streams.version";
+
 /// All features that a Kafka 4.4 node advertises: `metadata.version` first, then by name.
 pub const SUPPORTED: [Feature; 7] = [
     Feature { name: METADATA_VERSION, min: 7, max: 33, default: 30 },
@@ -74,7 +77,7 @@ pub const SUPPORTED: [Feature; 7] = [
     Feature { name: GROUP_VERSION, min: 0, max: 1, default: 1 },
     Feature { name: KRAFT_VERSION, min: 0, max: 1, default: 1 },
     Feature { name: SHARE_VERSION, min: 0, max: 2, default: 1 },
-    Feature { name: "streams.version", min: 0, max: 1, default: 1 },
+    Feature { name: STREAMS_VERSION, min: 0, max: 1, default: 1 },
     Feature { name: TRANSACTION_VERSION, min: 0, max: 2, default: 2 },
 ];
 

@@ -160,7 +160,7 @@ pub(crate) const RULES: &[Rule] = &[
     ),
     idle(NO_ZOOKEEPER, &["zookeeper."]),
     idle("they belong to Confluent's own broker", &["confluent."]),
-    idle("both group protocols are always served", &["group.coordinator.rebalance.protocols"]),
+    idle("all group protocols are always served", &["group.coordinator.rebalance.protocols"]),
     idle(
         "group coordinators run on the cores and have no threads or buffers of their own",
         &["group.coordinator."],
@@ -189,7 +189,6 @@ pub(crate) const RULES: &[Rule] = &[
         &[
             "group.streams.assignor.offload.enable",
             "group.streams.assignors",
-            "group.streams.rack.aware.assignment.tags",
             "group.streams.topology.description.plugin.class",
         ],
     ),

@@ -45,6 +45,18 @@ keys! {
             "Default of the group key `streams.num.standby.replicas`.";
         "group.streams.max.standby.replicas": Int = 2, min(0), fixed,
             "Highest value of `streams.num.standby.replicas` that a group may have.";
+        "group.streams.rack.aware.assignment.tags": List = "", fixed,
+            "Default of the group key `streams.rack.aware.assignment.tags`.";
+        "group.streams.task.offset.interval.ms": IntMillis = 60_000, min(1), fixed,
+            "Default of the group key `streams.task.offset.interval.ms`.";
+        "group.streams.min.task.offset.interval.ms": IntMillis = 15_000, min(1), fixed,
+            "Lowest value of `streams.task.offset.interval.ms` that a group may have.";
+        "group.streams.acceptable.recovery.lag": Long = 10_000, min(0), fixed,
+            "Default of the group key `streams.acceptable.recovery.lag`.";
+        "group.streams.num.warmup.replicas": Int = 2, min(0), fixed, inert(NO_WARMUPS),
+            "Default of the group key `streams.num.warmup.replicas`.";
+        "group.streams.max.warmup.replicas": Int = 20, min(0), fixed,
+            "Highest value of `streams.num.warmup.replicas` that a group may have.";
     }
 }
 
@@ -73,5 +85,29 @@ keys! {
         "streams.num.standby.replicas" num_standby_replicas: Int = 0, min(0), of_group,
             from(&[Synonym::same("group.streams.num.standby.replicas")]),
             "Standby replicas of each task of a streams group.";
+        "streams.assignor.name" assignor_name: Text = "sticky", one_of(&["sticky"]), of_group,
+            "The assignor of a streams group.";
+        "streams.rack.aware.assignment.tags" rack_aware_assignment_tags: List = "", of_group,
+            from(&[Synonym::same("group.streams.rack.aware.assignment.tags")]),
+            "Client tags that every member should have. A member that lacks one logs a warning. As \
+             in Kafka, the assignor `sticky` does not use them.";
+        "streams.task.offset.interval.ms" task_offset_interval_ms: IntMillis = 60_000, min(1), of_group,
+            from(&[Synonym::same("group.streams.task.offset.interval.ms")]),
+            "How often members report how far they have restored the state of their tasks.";
+        "streams.acceptable.recovery.lag" acceptable_recovery_lag: Long = 10_000, min(0), of_group,
+            from(&[Synonym::same("group.streams.acceptable.recovery.lag")]),
+            "The lag, in records, up to which members treat a warm-up task as caught up.";
+        "streams.num.warmup.replicas" num_warmup_replicas: Int = 2, min(0), of_group, inert(NO_WARMUPS),
+            from(&[Synonym::same("group.streams.num.warmup.replicas")]),
+            "Maximum number of warm-up tasks in a streams group.";
     }
 }
+
+/// Keys of [`GROUP`] that Kafka describes only for a group that sets them.
+pub const UNLISTED: &[&str] = &[
+    "streams.task.offset.interval.ms",
+    "streams.acceptable.recovery.lag",
+    "streams.num.warmup.replicas",
+];
+
+const NO_WARMUPS: &str = "the assignor makes no warm-up tasks, as in Kafka 4.4";
