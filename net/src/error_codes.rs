@@ -134,9 +134,12 @@ impl Coded for GroupError {
             Self::NameTooLong { .. } => ErrorCode::INVALID_REQUEST,
             Self::Full { .. } => ErrorCode::GROUP_MAX_SIZE_REACHED,
             Self::OutOfMemory | Self::Unwritten => ErrorCode::COORDINATOR_NOT_AVAILABLE,
-            Self::NotFound | Self::NotConsumer | Self::NotUpgraded(_) => {
+            Self::NotFound | Self::NotConsumer | Self::NotShare | Self::NotUpgraded(_) => {
                 ErrorCode::GROUP_ID_NOT_FOUND
             }
+            Self::Busy => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+            Self::UnknownPartition | Self::NoShareState => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            Self::ShareState(code) => *code,
             Self::NotEmpty => ErrorCode::NON_EMPTY_GROUP,
             Self::MemberIdRequired => ErrorCode::MEMBER_ID_REQUIRED,
             Self::UnknownMember => ErrorCode::UNKNOWN_MEMBER_ID,

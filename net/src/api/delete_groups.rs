@@ -1,4 +1,5 @@
-//! DeleteGroups (42), v0–2: deletes groups that have no members, and their offsets.
+//! DeleteGroups (42), v0–3: deletes groups that have no members, with their offsets or the state of
+//! their share partitions.
 //!
 //! Runs on the cores that own the groups' partitions of `__consumer_offsets`: one call per core.
 
@@ -15,16 +16,18 @@ use super::{Cx, groups};
 use crate::calls::groups::{DeleteGroups, GroupsDeleted};
 use crate::conn::reply::Reply;
 use crate::core::Serve;
-use crate::error_codes::Coded;
+use crate::error_codes::{Coded, Failure};
 
 pub(super) async fn handle(cx: &Cx, request: DeleteGroupsRequest<'_>) -> Reply {
     let mut seen = BTreeSet::new();
     let names: Vec<&str> = request.groups_names.iter().filter(|name| seen.insert(*name)).collect();
     let outcomes = groups::ask(cx, &names, DeleteGroups).await;
-    let results = names.iter().zip(outcomes).map(|(group_id, outcome)| DeletableGroupResult {
+    let failures = outcomes.into_iter().map(|it| it.map_err(Failure::bare).flatten().err());
+    let failures: Vec<_> = failures.collect();
+    let results = names.iter().zip(&failures).map(|(group_id, failure)| DeletableGroupResult {
         group_id,
-        error_code: outcome.err().unwrap_or(ErrorCode::NONE).into(),
-        error_message: None,
+        error_code: Failure::code_of(failure.as_ref()),
+        error_message: Failure::message_of(failure.as_ref()),
     });
     let results = results.collect();
     cx.reply(&DeleteGroupsResponse { throttle_time_ms: cx.throttle_ms(), results })
@@ -37,10 +40,16 @@ impl Serve<ApiCore> for DeleteGroups {
     }
 }
 
-async fn delete(core: &ApiCore, shard: i32, group: String) -> Result<(), ErrorCode> {
+async fn delete(
+    core: &ApiCore,
+    shard: i32,
+    group: String,
+) -> Result<Result<(), Failure>, ErrorCode> {
     let host = core.coordinator.groups.host(shard)?;
-    match host.ask(|shard, _, ticket| shard.delete_group(ticket, &group)).await? {
-        Answer::Parts(outcome) => outcome.map(drop).map_err(|error| error.code()),
+    match host.ask(|shard, now, ticket| shard.delete_group(now, ticket, &group)).await? {
+        Answer::Parts(outcome) => {
+            Ok(outcome.map(drop).map_err(|error| Failure::new(error.code(), error.message(&group))))
+        }
         _ => unreachable!("a group deletion gets a deletion response"),
     }
 }

@@ -127,4 +127,4 @@ pub(crate) type GroupListing = Result<Vec<Listing>, ErrorCode>;
 pub(crate) struct DeleteGroups(pub(crate) Vec<(i32, String)>);
 
 /// The result of deleting each group.
-pub(crate) type GroupsDeleted = Vec<Result<(), ErrorCode>>;
+pub(crate) type GroupsDeleted = Vec<Result<Result<(), Failure>, ErrorCode>>;

@@ -1,21 +1,28 @@
-//! Connects the group coordinator to its host: loading, offset expiry, and resolving regular
-//! expressions.
+//! Connects the group coordinator to its host: loading, offset expiry, resolving regular
+//! expressions, and the state of share partitions.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
-use coordinator::group::{Pattern, Resolve, Shard};
+use coordinator::group::{Ask, ChangeShareState, Pattern, Resolve, Shard, StateChange};
 use coordinator::host::Now;
+use wire::error_code::ErrorCode;
 
 use super::host::{Host, Hosted};
-use super::load;
 use super::topics::Topics;
+use super::{CoordinatorCore, load};
 use crate::calls::connections::Principal;
 use crate::core::authorizer::{Operation, Requester, ResourceKind};
 
+/// What the host of a shard needs to serve its requests.
+pub(crate) struct Outside {
+    pub(super) topics: Rc<Topics>,
+    pub(super) core: Weak<CoordinatorCore>,
+}
+
 impl Hosted for Shard {
     const WHAT: &'static str = "groups";
-    type Outside = Rc<Topics>;
+    type Outside = Outside;
 
     async fn load(host: &Host<Self>) -> Result<(), String> {
         load::load(host).await
@@ -25,48 +32,67 @@ impl Hosted for Shard {
         self.expire_offsets(now);
     }
 
-    /// Resolves a group's regular expressions to topics, yielding to other tasks as it goes.
-    ///
-    /// Topics that the member may not describe are left out, as in Kafka: a client that is assigned one
-    /// cannot look up its name, and then consumes nothing at all.
-    async fn fulfill(host: Rc<Host<Self>>, query: Resolve) {
-        let Resolve { group, patterns, user, client_host } = query;
-        let image = host.outside.image();
-        let (authorizer, principal) = (host.outside.authorizer(), Principal::user(&user));
-        let ip = client_host.trim_start_matches('/').parse();
-        let may_describe = |topic: &str| {
-            ip.as_ref().is_ok_and(|ip| {
-                let requester = Requester { principal: &principal, host: *ip };
-                authorizer.allows(
-                    image.acls(),
-                    requester,
-                    Operation::Describe,
-                    ResourceKind::Topic,
-                    topic,
-                )
-            })
-        };
-        let version = Topics::version_of(&image);
-        let mut found = Vec::with_capacity(patterns.len());
-        for pattern in patterns {
-            let mut topics = BTreeSet::new();
-            // An expression loaded from the log may be valid only in Kafka's syntax; it then
-            // matches nothing.
-            if let Ok(matcher) = Pattern::new(&pattern) {
-                for (at, topic) in image.topics().iter().enumerate() {
-                    if matcher.matches(&topic.name) && may_describe(&topic.name) {
-                        topics.insert(topic.name.to_string());
-                    }
-                    if at % TOPICS_A_TURN == TOPICS_A_TURN - 1 {
-                        host.rt.yield_now().await;
-                    }
+    async fn fulfill(host: Rc<Host<Self>>, query: Ask) {
+        match query {
+            Ask::Resolve(query) => resolve(&host, query).await,
+            Ask::ShareState(query) => change_share_state(&host, query).await,
+        }
+    }
+}
+
+/// Has the share coordinators create or delete state.
+async fn change_share_state(host: &Host, ChangeShareState { group, change }: ChangeShareState) {
+    let Some(core) = host.outside.core.upgrade() else { return };
+    core.rt.yield_now().await;
+    let count = match change {
+        StateChange::Initialize(parts) => parts.len(),
+        StateChange::Delete(parts) => parts.len(),
+    };
+    let results = vec![Err(ErrorCode::COORDINATOR_NOT_AVAILABLE); count];
+    host.with(|shard, now| shard.share_state_changed(now, &group, &results));
+}
+
+/// Resolves a group's regular expressions to topics, yielding to other tasks as it goes.
+///
+/// Topics that the member may not describe are left out, as in Kafka: a client that is assigned one
+/// cannot look up its name, and then consumes nothing at all.
+async fn resolve(host: &Host, query: Resolve) {
+    let Resolve { group, patterns, user, client_host } = query;
+    let image = host.outside.topics.image();
+    let (authorizer, principal) = (host.outside.topics.authorizer(), Principal::user(&user));
+    let ip = client_host.trim_start_matches('/').parse();
+    let may_describe = |topic: &str| {
+        ip.as_ref().is_ok_and(|ip| {
+            let requester = Requester { principal: &principal, host: *ip };
+            authorizer.allows(
+                image.acls(),
+                requester,
+                Operation::Describe,
+                ResourceKind::Topic,
+                topic,
+            )
+        })
+    };
+    let version = Topics::version_of(&image);
+    let mut found = Vec::with_capacity(patterns.len());
+    for pattern in patterns {
+        let mut topics = BTreeSet::new();
+        // An expression loaded from the log may be valid only in Kafka's syntax; it then
+        // matches nothing.
+        if let Ok(matcher) = Pattern::new(&pattern) {
+            for (at, topic) in image.topics().iter().enumerate() {
+                if matcher.matches(&topic.name) && may_describe(&topic.name) {
+                    topics.insert(topic.name.to_string());
+                }
+                if at % TOPICS_A_TURN == TOPICS_A_TURN - 1 {
+                    host.rt.yield_now().await;
                 }
             }
-            found.push((pattern, topics));
-            host.rt.yield_now().await;
         }
-        host.with(|shard, now| shard.resolved(now, &group, version, found));
+        found.push((pattern, topics));
+        host.rt.yield_now().await;
     }
+    host.with(|shard, now| shard.resolved(now, &group, version, found));
 }
 
 /// Topics to match before yielding to other tasks; this takes microseconds.

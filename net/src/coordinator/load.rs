@@ -34,7 +34,7 @@ pub(super) async fn load(host: &Host<Shard>) -> Result<(), String> {
         tracing::warn!(
             partition,
             groups = unserved,
-            "share groups and streams groups are not served: their ids stay reserved and their \
+            "streams groups are not served: their ids stay reserved and their \
              records are kept, so that Apache Kafka can serve them again"
         );
     }

@@ -105,7 +105,9 @@ impl Groups {
                 Rc::clone(&self.topics) as Rc<_>,
             );
             let settings = host_settings(core, partition);
-            Host::start(&core.rt, partition, settings, shard, Rc::clone(&self.topics))
+            let outside =
+                groups::Outside { topics: Rc::clone(&self.topics), core: Rc::downgrade(core) };
+            Host::start(&core.rt, partition, settings, shard, outside)
         });
         self.count_ended(ended);
     }
@@ -125,7 +127,10 @@ impl Groups {
         for host in self.all() {
             match name == CONSUMER_OFFSETS && host.is_in(id) {
                 true => self.count_ended(self.hosts.end(host.id())),
-                false => host.with(|shard, _| shard.topic_deleted(name, id)),
+                false => host.with(|shard, now| {
+                    shard.topic_deleted(name, id);
+                    shard.share_topic_deleted(now, id);
+                }),
             }
         }
     }

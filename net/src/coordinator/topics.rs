@@ -1,10 +1,11 @@
 //! The metadata as groups see it: the existing topics, and configurations of single groups.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use config::{Config, GroupConfig};
-use coordinator::group::{GroupTimings, TopicSource};
+use config::{Config, GroupConfig, ShareGroupConfig};
+use coordinator::group::{GroupTimings, ShareSettings, TopicSource};
 use engine::ids::{PartitionId, TopicId};
 use replication::image::{ConfigResource, Image, ResourceKind};
 use wire::primitives::Uuid;
@@ -21,6 +22,8 @@ pub(crate) struct Topics {
     /// The session timeout, heartbeat interval and assignment interval of groups without their own
     /// configuration; `None` until the first metadata arrives.
     timings: Cell<Option<GroupTimings>>,
+    /// The settings of share groups without their own configuration, once one has needed them.
+    share: Cell<Option<ShareSettings>>,
 }
 
 impl Topics {
@@ -29,6 +32,7 @@ impl Topics {
         drop(self.image.replace(Arc::new(Image::clone(&published.image))));
         drop(self.config.replace(published.config.clone()));
         self.timings.set(Some(timings_of(&published.config)));
+        self.share.set(None);
     }
 
     pub(super) fn image(&self) -> Arc<Image> {
@@ -77,6 +81,26 @@ impl TopicSource for Topics {
         let own = GroupConfig::effective(&self.config.borrow(), own);
         let (session_ms, heartbeat_ms) = (own.session_timeout_ms, own.heartbeat_interval_ms);
         Some(timings(session_ms, heartbeat_ms, own.assignment_interval_ms))
+    }
+
+    fn share_settings(&self, group: &str) -> ShareSettings {
+        let (image, config) = (self.image.borrow(), self.config.borrow());
+        if let Some(own) = image.configs().get(&ConfigResource::new(ResourceKind::Group, group)) {
+            return share_settings(&config, own);
+        }
+        let usual = self.share.get().unwrap_or_else(|| share_settings(&config, &BTreeMap::new()));
+        self.share.set(Some(usual));
+        usual
+    }
+}
+
+fn share_settings(config: &Config, overrides: &BTreeMap<String, String>) -> ShareSettings {
+    let (own, broker) = (ShareGroupConfig::effective(config, overrides), config.share());
+    let (session_ms, heartbeat_ms) = (own.session_timeout_ms, own.heartbeat_interval_ms);
+    ShareSettings {
+        timings: timings(session_ms, heartbeat_ms, own.assignment_interval_ms),
+        members_max: broker.max_size as usize,
+        retry_max: millis(broker.initialize_retry_interval_ms),
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::subscription::read_assignment;
 use super::{Now, Shard};
 
-/// A member of a group of either protocol.
+/// A member of a group of any type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberActivity {
     pub id: String,
@@ -23,6 +23,9 @@ impl Shard {
     #[must_use]
     pub fn activity(&self, now: Now, name: &str) -> Vec<MemberActivity> {
         let Some(group) = self.groups.get(name) else { return Vec::new() };
+        if let Some(kind) = &group.kind {
+            return kind.activity(now, name, &*self.topics);
+        }
         let silent_for = |renewed: Option<Duration>| renewed.map(|at| now.at.saturating_sub(at));
         let mut members = Vec::new();
         if let Some(classic) = &group.classic {

@@ -66,9 +66,12 @@ impl Shard {
         txn: Option<TxnCommit>,
     ) -> Result<(), GroupError> {
         check_name(&request.group)?;
-        self.check_commits_to(&request.group)?;
         let caller = Caller { member: &request.member, instance: request.instance.as_deref() };
         let checked = self.with_group(now, &request.group, |group, cx| {
+            if let Some(kind) = &group.kind {
+                let is_exempt = txn.is_some() && request.names_no_member() && kind.has_offsets();
+                return if is_exempt { Ok(()) } else { kind.check_commit(request) };
+            }
             match (&mut group.classic, &group.consumer) {
                 // Transactional commits of old clients do not name a member.
                 _ if txn.is_some() && request.names_no_member() => Ok(()),
@@ -181,8 +184,11 @@ impl Shard {
         member: Option<&str>,
         epoch: i32,
     ) -> Result<(), GroupError> {
-        let consumer = self.groups.get(group).and_then(|group| group.consumer.as_ref());
-        consumer.map_or(Ok(()), |consumer| consumer.check_fetch(member, epoch))
+        match self.groups.get(group).map(|group| (&group.consumer, &group.kind)) {
+            Some((Some(consumer), _)) => consumer.check_fetch(member, epoch),
+            Some((_, Some(kind))) => kind.check_fetch(member, epoch),
+            _ => Ok(()),
+        }
     }
 
     /// The group's committed offset for a partition. An offset of an earlier topic with the same

@@ -5,18 +5,22 @@ use std::rc::Rc;
 use super::consumer::Key;
 use super::offsets::{self, Change};
 use super::out::{AfterAppend, Answer, entries};
-use super::{GroupError, Shard, Ticket};
+use super::share::Share;
+use super::{GroupError, Now, Shard, Ticket};
 use crate::host::Entry;
 use wire::primitives::Uuid;
 
 impl Shard {
     /// Deletes an empty group and its offsets. Success is reported as an empty list of results.
-    pub fn delete_group(&mut self, ticket: Ticket, group: &str) {
+    pub fn delete_group(&mut self, now: Now, ticket: Ticket, group: &str) {
+        if self.find_kind::<Share>(group).is_some() {
+            return self.delete_share_group(now, ticket, group);
+        }
         let outcome = match self.groups.get(group) {
             _ if self.is_unserved(group) => Err(GroupError::NotFound),
             None => Err(GroupError::NotFound),
             Some(found) if found.has_members() => Err(GroupError::NotEmpty),
-            Some(_) => Ok(()),
+            Some(_) => self.check_not_deleting(group),
         };
         match outcome {
             Err(error) => self.out.answer(ticket, Answer::Parts(Err(error))),
@@ -28,11 +32,12 @@ impl Shard {
     /// group's own tombstone comes last, so that an interrupted deletion can be repeated.
     pub(super) fn append_group_tombstones(&mut self, group: &str, ticket: Option<Ticket>) {
         let Some(found) = self.groups.get_mut(group) else { return };
-        let own = match &found.consumer {
-            Some(consumer) => consumer.all_keys(),
-            None => vec![Key::Classic],
+        let own = match (&found.kind, &found.consumer) {
+            (Some(kind), _) => kind.tombstones(group),
+            (_, Some(it)) => it.all_keys().iter().map(|key| key.tombstone(group)).collect(),
+            (None, None) => vec![Key::Classic.tombstone(group)],
         };
-        let own: Vec<_> = own.iter().map(|key| key.tombstone(group)).collect();
+        found.is_deleting = found.kind.is_some();
         let places = found.offsets.places();
         let gone = places.map(|(topic, partition)| forgotten(topic, partition)).collect();
         let (mut records, changes) = self.tombstones(group, gone);
@@ -46,10 +51,19 @@ impl Shard {
     /// failed or a member has joined meanwhile.
     pub(super) fn group_deleted(
         &mut self,
+        now: Now,
         group: &str,
         changes: Vec<Change>,
         outcome: Result<(), GroupError>,
     ) {
+        self.with_group(now, group, |group, cx| {
+            let was_deleting = std::mem::take(&mut group.is_deleting);
+            group.kind.take_if(|_| was_deleting && outcome.is_ok());
+            // Its deadlines were suspended meanwhile.
+            if let Some(next) = group.kind.as_ref().and_then(|kind| kind.next_deadline()) {
+                cx.arm_at(next);
+            }
+        });
         if let Some(found) = self.groups.get_mut(group)
             && outcome.is_ok()
             && !found.has_members()
@@ -106,6 +120,9 @@ impl Shard {
         places: &[(String, i32)],
     ) -> Result<(), GroupError> {
         let found = self.groups.get(group).ok_or(GroupError::NotFound)?;
+        if !found.has_offsets() {
+            return Err(GroupError::NotConsumer);
+        }
         let classic = found.classic.as_ref();
         if classic.is_some_and(|classic| !classic.is_empty() && !classic.is_consumer()) {
             return Err(GroupError::NotEmpty);

@@ -10,7 +10,7 @@ pub struct Listing {
     pub protocol_type: String,
     /// The group state, as Kafka names it.
     pub state: &'static str,
-    /// The group type: `classic` or `consumer`.
+    /// The group type, as Kafka names it.
     pub kind: &'static str,
 }
 
@@ -87,10 +87,12 @@ pub struct ConsumerMemberDescription {
 pub enum Absent {
     /// The group does not exist.
     Unknown,
-    /// The group is a consumer group.
+    /// The group is not a classic group.
     NotClassic,
-    /// The group is a classic group.
+    /// The group is not a consumer group.
     NotConsumer,
+    /// The group is not a share group.
+    NotShare,
 }
 
 impl Absent {
@@ -101,6 +103,7 @@ impl Absent {
             Self::Unknown => format!("Group {group} not found."),
             Self::NotClassic => format!("Group {group} is not a classic group."),
             Self::NotConsumer => format!("Group {group} is not a consumer group."),
+            Self::NotShare => format!("Group {group} is not a share group."),
         }
     }
 }
@@ -141,11 +144,11 @@ impl Shard {
     /// Describes a classic group, or a group that only has offsets.
     ///
     /// # Errors
-    /// There is no such group, or it is a consumer group.
+    /// There is no such group, or it is of another type.
     pub fn describe(&self, group: &str) -> Result<Description, Absent> {
         let served = self.groups.get(group).filter(|_| !self.is_unserved(group));
         let group = served.ok_or(Absent::Unknown)?;
-        if group.consumer.is_some() {
+        if group.consumer.is_some() || group.kind.is_some() {
             return Err(Absent::NotClassic);
         }
         let (protocol, members) = match &group.classic {
@@ -159,14 +162,18 @@ impl Shard {
 
 impl Group {
     fn kind(&self) -> &'static str {
-        if self.consumer.is_some() { "consumer" } else { "classic" }
+        if self.consumer.is_some() {
+            "consumer"
+        } else {
+            self.kind.as_ref().map_or("classic", |kind| kind.type_name())
+        }
     }
 
     fn state(&self) -> &'static str {
         match (&self.classic, &self.consumer) {
             (Some(classic), _) => classic.state_name(),
             (None, Some(consumer)) => consumer.state_name(),
-            (None, None) => "Empty",
+            (None, None) => self.kind.as_ref().map_or("Empty", |kind| kind.state_name()),
         }
     }
 
@@ -174,13 +181,14 @@ impl Group {
         match (&self.classic, &self.consumer) {
             (Some(classic), _) => classic.protocol_type(),
             (None, Some(_)) => super::subscription::CONSUMER,
-            (None, None) => "",
+            (None, None) => self.kind.as_ref().map_or("", |kind| kind.type_name()),
         }
     }
 
     pub(super) fn has_members(&self) -> bool {
         self.classic.as_ref().is_some_and(|classic| !classic.is_empty())
             || self.consumer.as_ref().is_some_and(|consumer| !consumer.is_empty())
+            || self.kind.as_ref().is_some_and(|kind| kind.has_members())
     }
 
     /// Returns a predicate: whether the members subscribe to a topic. True if their subscriptions
@@ -190,6 +198,7 @@ impl Group {
         move |topic| {
             classic.as_ref().is_some_and(|read| read.covers(topic))
                 || self.consumer.as_ref().is_some_and(|consumer| consumer.reads(topic))
+                || self.kind.as_ref().is_some_and(|kind| kind.reads(topic))
         }
     }
 }

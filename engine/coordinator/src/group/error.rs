@@ -1,5 +1,7 @@
 //! Errors of the group coordinator.
 
+use wire::error_code::ErrorCode;
+
 use crate::memory::OutOfMemory;
 
 /// Why a group request was rejected or failed.
@@ -44,9 +46,24 @@ pub enum GroupError {
     /// No such group.
     #[error("no such group")]
     NotFound,
-    /// The group is a classic group and is not converted.
+    /// The group is of another type and is not converted.
     #[error("the group is not a consumer group")]
     NotConsumer,
+    /// The group is of another type.
+    #[error("the group is not a share group")]
+    NotShare,
+    /// An earlier request is still changing the group; try again.
+    #[error("the group's state is being created, reset or deleted: try again")]
+    Busy,
+    /// The topic or the partition does not exist.
+    #[error("This server does not host this topic-partition.")]
+    UnknownPartition,
+    /// The share group has no state for the topic.
+    #[error("There is no offset information to delete.")]
+    NoShareState,
+    /// A share coordinator has failed to change the state of a partition.
+    #[error("the share coordinator failed: {}", .0.message())]
+    ShareState(ErrorCode),
     /// The classic group cannot be upgraded to a consumer group, for the given reason.
     #[error("the group is not upgraded because {0}")]
     NotUpgraded(&'static str),
@@ -154,6 +171,7 @@ impl GroupError {
     pub fn message(self, group: &str) -> String {
         match self {
             Self::NotConsumer => format!("Group {group} is not a consumer group."),
+            Self::NotShare => format!("Group {group} is not a share group."),
             Self::NotUpgraded(why) => {
                 format!("Cannot upgrade classic group {group} to consumer group because {why}.")
             }

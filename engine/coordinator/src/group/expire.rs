@@ -7,10 +7,14 @@ impl Shard {
     /// Removes expired offsets (older than `offsets.retention.minutes`, of topics that the group no
     /// longer subscribes to) and groups without members and offsets.
     pub fn expire_offsets(&mut self, now: Now) {
+        self.forget_unknown_share_topics(now);
         let served = self.groups.keys().filter(|name| !self.is_unserved(name));
         let names: Vec<_> = served.cloned().collect();
         for name in names {
             let Some(group) = self.groups.get(&name) else { continue };
+            if !group.has_offsets() || group.is_deleting {
+                continue;
+            }
             let expired = group.expired(now, &self.settings);
             let all = expired.len() == group.offsets.places().count();
             if all && !group.has_members() && !group.is_young(now) {

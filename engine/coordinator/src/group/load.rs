@@ -32,7 +32,7 @@ impl Shard {
                 let memory = Rc::clone(&self.memory);
                 let group = self.obtain(&key.group);
                 group.classic = Some(Classic::restored(value, &memory));
-                group.consumer = None;
+                (group.consumer, group.kind) = (None, None);
             }
             GroupRecord::GroupMetadata(key, None) => {
                 if let Some(group) = self.groups.get_mut(&*key.group) {
@@ -56,6 +56,7 @@ impl Shard {
             | GroupRecord::CurrentAssignment(ref key, _) => {
                 self.replay_consumer(&key.group.clone(), record);
             }
+            GroupRecord::Share(record) => self.replay_share(record),
             GroupRecord::RegularExpression(ref key, _) => {
                 self.replay_consumer(&key.group.clone(), record);
             }
@@ -71,7 +72,7 @@ impl Shard {
             return;
         }
         let group = self.obtain(group);
-        group.classic = None;
+        (group.classic, group.kind) = (None, None);
         group.consumer.get_or_insert_with(|| Box::new(Consumer::new())).replay(record, &memory);
     }
 
@@ -85,6 +86,9 @@ impl Shard {
                 }
                 if let Some(consumer) = &mut group.consumer {
                     consumer.resume(cx);
+                }
+                if let Some(kind) = &mut group.kind {
+                    kind.resume(cx);
                 }
             });
         }

@@ -20,11 +20,14 @@ mod delete;
 mod describe;
 mod error;
 mod expire;
+mod kind;
 mod load;
 mod migration;
 mod offsets;
 mod out;
 mod pattern;
+mod share;
+mod store;
 mod subscription;
 #[cfg(test)]
 mod tests;
@@ -51,12 +54,17 @@ pub use self::describe::{
 pub use self::error::GroupError;
 pub use self::migration::MigrationPolicy;
 pub use self::offsets::CommittedOffset;
-pub use self::out::{Answer, Resolve};
+pub use self::out::{Answer, Ask, Resolve};
 pub use self::pattern::{Pattern, PatternError};
+pub use self::share::{
+    ChangeShareState, ShareDescription, ShareHeartbeat, ShareMemberDescription, ShareSettings,
+    StateChange,
+};
 pub use self::txn::TxnCommit;
 
 use self::classic::Classic;
 use self::consumer::Consumer;
+use self::kind::Kind;
 use self::migration::PendingTombstones;
 use self::offsets::Offsets;
 use self::out::Out;
@@ -101,7 +109,7 @@ pub struct Shard {
     memory: Rc<Memory>,
     topics: Rc<dyn TopicSource>,
     groups: BTreeMap<Rc<str>, Group>,
-    /// Ids of share and streams groups, which are not served. A streams group's offsets are in
+    /// Ids of streams groups, which are not served. A streams group's offsets are in
     /// `groups`.
     unserved: BTreeMap<Rc<str>, Unserved>,
     /// When to check each group's deadlines next. At most one entry per group.
@@ -114,11 +122,15 @@ pub struct Shard {
 /// A group: members, offsets, or both.
 #[derive(Debug)]
 struct Group {
-    /// The state of a classic group. `None` for a consumer group, and for a *simple* group, which
+    /// The state of a classic group. `None` for a group of another type, and for a *simple* group, which
     /// only has offsets.
     classic: Option<Classic>,
-    /// The state of a consumer group (KIP-848). At most one of `classic` and `consumer` is set.
+    /// The state of a consumer group (KIP-848).
     consumer: Option<Box<Consumer>>,
+    /// The state of a group of another type. At most one of `classic`, `consumer` and `kind` is set.
+    kind: Option<Box<dyn Kind>>,
+    /// The tombstones of `kind` are in flight.
+    is_deleting: bool,
     offsets: Offsets,
     pending_tombstones: PendingTombstones,
     /// The time of this group's entry in [`Shard::wakes`].
@@ -178,7 +190,7 @@ impl Shard {
     }
 
     /// The number of rebalances started so far: a classic group entering `PreparingRebalance`, or a
-    /// consumer group bumping its epoch.
+    /// group of another type bumping its epoch.
     #[must_use]
     pub fn rebalances(&self) -> u64 {
         self.out.rebalances
@@ -237,6 +249,8 @@ impl Shard {
             let group = Group {
                 classic: None,
                 consumer: None,
+                kind: None,
+                is_deleting: false,
                 offsets: Offsets::new(&self.memory),
                 pending_tombstones: PendingTombstones::default(),
                 wake: None,
@@ -256,9 +270,9 @@ impl Shard {
 
 impl Coordinator for Shard {
     type Answer = Answer;
-    type Ask = Resolve;
+    type Ask = Ask;
 
-    fn poll_effect(&mut self) -> Option<Effect<Answer, Resolve>> {
+    fn poll_effect(&mut self) -> Option<Effect<Answer, Ask>> {
         self.out.poll()
     }
 
@@ -283,6 +297,10 @@ impl Coordinator for Shard {
                     && consumer.expire(cx)
                 {
                     group.finish(cx, None);
+                }
+                if let Some(kind) = group.kind.as_mut().filter(|_| !group.is_deleting) {
+                    kind.expire(cx);
+                    kind.next_deadline().into_iter().for_each(|next| cx.arm_at(next));
                 }
                 group.write_tombstones_again(cx);
                 let classic = group.classic.as_ref().and_then(Classic::next_deadline);
@@ -345,8 +363,16 @@ impl Coordinator for Shard {
                 }
                 self.with_group(now, &group, |group, cx| group.written(cx, keys, outcome));
             }
+            out::AfterAppend::Kind { group, answers } => {
+                for (ticket, answer) in answers {
+                    self.out.answer(ticket, answer.after(outcome));
+                }
+                self.with_group(now, &group, |group, cx| {
+                    group.kind.iter_mut().for_each(|kind| kind.written(cx, id, outcome));
+                });
+            }
             out::AfterAppend::GroupDeleted { group, changes, answer } => {
-                self.group_deleted(&group, changes, outcome);
+                self.group_deleted(now, &group, changes, outcome);
                 if let Some((ticket, answer)) = answer {
                     self.out.answer(ticket, answer.after(outcome));
                 }
@@ -384,8 +410,8 @@ impl Group {
     /// Whether the group has no members, offsets, generation or pending tombstones left, and can be
     /// removed.
     fn is_vacant(&self) -> bool {
-        let known = self.classic.is_some() || self.consumer.is_some() || !self.offsets.is_empty();
-        !known && self.pending_tombstones.is_empty()
+        let known = self.classic.is_some() || self.consumer.is_some() || self.kind.is_some();
+        !known && self.offsets.is_empty() && self.pending_tombstones.is_empty()
     }
 }
 

@@ -9,7 +9,15 @@ use super::GroupError;
 use super::classic::{self, Joined, Synced};
 use super::consumer::{self, HeartbeatOutcome};
 use super::offsets::Change;
+use super::share::ChangeShareState;
 use crate::host::{AppendId, Effect, Entry, InTxn, Outbox, Ticket, TxnEnd};
+
+/// A request of a shard to its host.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Ask {
+    Resolve(Resolve),
+    ShareState(ChangeShareState),
+}
 
 /// A request to the host: find the topics that match a group's regular expressions, and pass them
 /// to [`Shard::resolved`](super::Shard::resolved).
@@ -31,7 +39,7 @@ pub enum Answer {
     Joined(Result<Joined, (GroupError, String)>),
     /// SyncGroup: the member's assignment.
     Synced(Result<Synced, GroupError>),
-    /// ConsumerGroupHeartbeat: the member's epoch and assignment.
+    /// ConsumerGroupHeartbeat and ShareGroupHeartbeat: the member's epoch and assignment.
     Heartbeat(Result<HeartbeatOutcome, GroupError>),
     /// Requests with several parts: a result for each part, or one error for the whole request.
     Parts(Result<Vec<Result<(), GroupError>>, GroupError>),
@@ -76,13 +84,17 @@ pub(super) enum AfterAppend {
     Classic { group: Rc<str>, then: classic::AfterStore },
     /// Report the outcome of these records to a consumer group, and send the responses.
     Consumer { group: Rc<str>, keys: Vec<consumer::Key>, answers: Vec<(Ticket, Answer)> },
+    /// Report the outcome to the [`Kind`](super::kind::Kind) of a group, and send the responses.
+    Kind { group: Rc<str>, answers: Vec<(Ticket, Answer)> },
 }
 
 impl AfterAppend {
     /// Fails the waiting requests, because the outcome of the append will never be known.
     pub(super) fn abandon(self, out: &mut Out, error: GroupError) {
         match self {
-            Self::Answers(answers) | Self::Consumer { answers, .. } => {
+            Self::Answers(answers)
+            | Self::Consumer { answers, .. }
+            | Self::Kind { answers, .. } => {
                 for (ticket, answer) in answers {
                     out.answer(ticket, answer.failed(error));
                 }
@@ -104,13 +116,13 @@ impl AfterAppend {
 /// The effects that the host has not polled yet, and the actions that wait for appends.
 #[derive(Debug, Default)]
 pub(super) struct Out {
-    outbox: Outbox<Answer, Resolve, AfterAppend>,
+    outbox: Outbox<Answer, Ask, AfterAppend>,
     /// The number of rebalances started so far.
     pub(super) rebalances: u64,
 }
 
 impl Out {
-    pub(super) fn poll(&mut self) -> Option<Effect<Answer, Resolve>> {
+    pub(super) fn poll(&mut self) -> Option<Effect<Answer, Ask>> {
         self.outbox.poll()
     }
 
@@ -118,7 +130,7 @@ impl Out {
         self.outbox.answer(ticket, answer);
     }
 
-    pub(super) fn ask(&mut self, request: Resolve) {
+    pub(super) fn ask(&mut self, request: Ask) {
         self.outbox.ask(request);
     }
 

@@ -1,4 +1,4 @@
-//! Groups of types that are not served: share groups and streams groups, which Apache Kafka wrote.
+//! Groups of types that are not served: streams groups, which Apache Kafka wrote.
 //!
 //! Their group ids stay reserved. Kafka could not load a consumer group's records after those of
 //! another group type, and would fail to load all groups of the partition. A streams group's
@@ -6,12 +6,11 @@
 
 use wire::record::group::{GroupRecord, UnservedGroup};
 
-use super::{GroupError, Shard};
+use super::Shard;
 
 /// The type of a group that is not served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unserved {
-    Share,
     Streams,
 }
 
@@ -19,7 +18,6 @@ impl Shard {
     /// Applies a log record of a group that is not served.
     pub fn replay_unserved(&mut self, group: UnservedGroup) {
         let (group, kind) = match group {
-            UnservedGroup::Share(group) => (group, Unserved::Share),
             UnservedGroup::Streams(group) => (group, Unserved::Streams),
             UnservedGroup::Deleted(group) => {
                 self.unserved.remove(&*group);
@@ -45,17 +43,5 @@ impl Shard {
     /// Whether a group of another type has the id.
     pub(super) fn is_unserved(&self, group: &str) -> bool {
         self.unserved.contains_key(group)
-    }
-
-    /// Checks that offsets may be committed for this group id. A streams group accepts commits from
-    /// clients that are not members.
-    ///
-    /// # Errors
-    /// The id belongs to a share group.
-    pub(super) fn check_commits_to(&self, group: &str) -> Result<(), GroupError> {
-        match self.unserved.get(group) {
-            Some(Unserved::Share) => Err(GroupError::NotConsumer),
-            Some(Unserved::Streams) | None => Ok(()),
-        }
     }
 }

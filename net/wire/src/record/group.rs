@@ -1,11 +1,12 @@
 //! The records of `__consumer_offsets`: the state that a group coordinator persists.
 //!
 //! A record's key starts with its type (i16), and its value with its version (i16). A null value is
-//! a tombstone, which deletes the key. A type that is not listed here belongs to a share or streams
+//! a tombstone, which deletes the key. A type that is not listed here belongs to a streams
 //! group ([`UnservedGroup`]), or to a newer release, whose types are skipped as in Kafka. An
 //! unknown value version fails the load, since skipping it would lose acknowledged state.
 
 mod consumer;
+mod share;
 mod unserved;
 
 pub use self::consumer::{
@@ -16,6 +17,10 @@ pub use self::consumer::{
     TargetAssignmentMetadataValue, TopicMetadata,
 };
 
+pub use self::share::{
+    ShareCurrentAssignmentValue, ShareGroupMetadataValue, ShareMemberMetadataValue, ShareRecord,
+    ShareStatePartitionsValue, ShareTopic, ShareTopicPartitions,
+};
 pub use self::unserved::UnservedGroup;
 use crate::cursor::Cursor;
 use crate::error::{DecodeError, EncodeError};
@@ -43,6 +48,8 @@ pub enum GroupRecord {
     TargetAssignmentMember(ConsumerMemberKey, Option<TargetAssignmentMemberValue>),
     /// 8: the current assignment of a consumer group member.
     CurrentAssignment(ConsumerMemberKey, Option<CurrentMemberAssignmentValue>),
+    /// 10 to 15: a share group.
+    Share(ShareRecord),
     /// 16: the topics that a consumer group's regular expression matches.
     RegularExpression(RegularExpressionKey, Option<RegularExpressionValue>),
 }
@@ -78,6 +85,7 @@ impl GroupRecord {
             6 => Ok(Self::TargetAssignment(decode_key(&mut cur)?, decode_value(value)?)),
             7 => Ok(Self::TargetAssignmentMember(decode_key(&mut cur)?, decode_value(value)?)),
             8 => Ok(Self::CurrentAssignment(decode_key(&mut cur)?, decode_value(value)?)),
+            share @ 10..=15 => ShareRecord::decode(share, &mut cur, value).map(Self::Share),
             16 => Ok(Self::RegularExpression(decode_key(&mut cur)?, decode_value(value)?)),
             unknown => Err(GroupRecordError::UnknownType(unknown)),
         }
@@ -94,6 +102,7 @@ impl GroupRecord {
             Self::TargetAssignment(key, _) => encode(key, 6, 0),
             Self::TargetAssignmentMember(key, _) => encode(key, 7, 0),
             Self::CurrentAssignment(key, _) => encode(key, 8, 0),
+            Self::Share(record) => record.key(),
             Self::RegularExpression(key, _) => encode(key, 16, 0),
         }
     }
@@ -117,6 +126,7 @@ impl GroupRecord {
             Self::TargetAssignment(_, value) => value.as_ref().map(|_| 0),
             Self::TargetAssignmentMember(_, value) => value.as_ref().map(|_| 0),
             Self::CurrentAssignment(_, value) => value.as_ref().map(|_| 0),
+            Self::Share(record) => (!record.is_tombstone()).then_some(0),
             Self::RegularExpression(_, value) => value.as_ref().map(|_| 0),
         }
     }
@@ -132,6 +142,7 @@ impl GroupRecord {
             Self::TargetAssignment(_, Some(value)) => encode(value, version, version),
             Self::TargetAssignmentMember(_, Some(value)) => encode(value, version, version),
             Self::CurrentAssignment(_, Some(value)) => encode(value, version, version),
+            Self::Share(record) => record.value_in(version),
             Self::RegularExpression(_, Some(value)) => encode(value, version, version),
             _ => Ok(Vec::new()),
         }

@@ -86,6 +86,9 @@ impl Shard {
             return Err(GroupError::InconsistentProtocol);
         }
         let found = self.groups.get(&*request.group);
+        if found.is_some_and(|group| group.rejects_classic()) {
+            return Err(GroupError::InconsistentProtocol);
+        }
         let known = found.is_some_and(|group| group.classic.is_some());
         if !known {
             // A consumer group admits the client as a classic member, unless protocol migration is
@@ -109,6 +112,7 @@ impl Shard {
         self.obtain(&group).classic.get_or_insert_with(|| Classic::new(now.wall_ms));
         let joined = self.with_group(now, &group, |group, cx| {
             group.end_consumer(cx);
+            group.end_kind(cx);
             let classic = group.classic.as_mut().expect("there is one now");
             classic.join(cx, ticket, request, !known)
         });

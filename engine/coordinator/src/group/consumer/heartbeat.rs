@@ -105,6 +105,9 @@ impl Shard {
         let name = heartbeat.group.clone();
         let joins = heartbeat.epoch == 0;
         let found = self.groups.get(&*name);
+        if found.is_some_and(|group| group.kind.is_some()) {
+            return Err(GroupError::NotConsumer);
+        }
         let known = found.is_some_and(|group| group.consumer.is_some());
         if !known {
             match found {

@@ -34,6 +34,7 @@ use self::heartbeat::MemberUpdate;
 pub use self::heartbeat::{ConsumerHeartbeat, HeartbeatOutcome, OwnedPartitions};
 pub(super) use self::store::Key;
 pub use self::topics::TopicSource;
+pub(super) use self::topics::metadata_hash;
 
 use self::member::Member;
 use self::store::ChangedKeys;

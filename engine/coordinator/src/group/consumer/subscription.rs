@@ -8,7 +8,7 @@ use wire::primitives::Uuid;
 use super::member::{NAME_BYTES, Profile};
 use super::target::RECORD_BYTES;
 use super::{Consumer, ConsumerHeartbeat, GroupCx, Key, TopicSource};
-use crate::group::out::Resolve;
+use crate::group::out::{Ask, Resolve};
 use crate::group::pattern::Pattern;
 use crate::group::{GroupError, Memory, Now, Shard};
 use crate::memory::Charge;
@@ -119,7 +119,7 @@ impl Consumer {
             let patterns = self.patterns.keys().cloned().collect();
             let group = Rc::clone(cx.name);
             let (user, client_host) = (heartbeat.user.clone(), heartbeat.client_host.clone());
-            cx.out.ask(Resolve { group, patterns, user, client_host });
+            cx.out.ask(Ask::Resolve(Resolve { group, patterns, user, client_host }));
         }
     }
 

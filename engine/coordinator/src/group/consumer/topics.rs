@@ -8,6 +8,7 @@ use twox_hash::XxHash3_64;
 use wire::primitives::Uuid;
 
 use super::GroupTimings;
+use crate::group::ShareSettings;
 
 /// The current topics and group configurations, from the metadata image.
 pub trait TopicSource: fmt::Debug {
@@ -25,11 +26,14 @@ pub trait TopicSource: fmt::Debug {
 
     /// The timeouts configured for this group; `None` if it has no configuration of its own.
     fn timings(&self, group: &str) -> Option<GroupTimings>;
+
+    /// The configuration of the share group with this id.
+    fn share_settings(&self, group: &str) -> ShareSettings;
 }
 
 /// Kafka's hash of topics with their partitions and racks. A change triggers a new assignment. It
 /// must equal Kafka's value, or Kafka would reassign once more after reading our records.
-pub(super) fn metadata_hash<'a>(
+pub(in crate::group) fn metadata_hash<'a>(
     topics: &dyn TopicSource,
     names: impl Iterator<Item = &'a str>,
 ) -> i64 {
@@ -102,6 +106,10 @@ mod tests {
 
         fn timings(&self, _: &str) -> Option<GroupTimings> {
             None
+        }
+
+        fn share_settings(&self, _: &str) -> ShareSettings {
+            unreachable!("the hash needs no settings")
         }
     }
 

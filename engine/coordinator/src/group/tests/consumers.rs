@@ -348,7 +348,7 @@ fn an_empty_group_is_deleted_with_all_that_was_remembered() {
     world.beat(first("a")).expect("it may join");
     let delete = |world: &mut World| {
         let ticket = world.ticket();
-        world.shard.delete_group(ticket, "g");
+        world.shard.delete_group(world.now, ticket, "g");
         world.pump();
         world.parts(ticket).map(drop)
     };

@@ -99,7 +99,7 @@ fn ten_thousand_groups_survive_a_restart_and_end() {
     assert_eq!(world.shard.next_deadline(), None, "nothing is left to be looked at");
     for at in 0..GROUPS {
         let ticket = world.ticket();
-        world.shard.delete_group(ticket, &id(at));
+        world.shard.delete_group(world.now, ticket, &id(at));
         world.pump();
         assert_eq!(world.parts(ticket), Ok(vec![]));
     }
@@ -155,7 +155,7 @@ fn groups_over_the_memory_limit_are_rejected_and_the_others_continue() {
     // Deleting groups frees memory.
     for at in (2..300).step_by(3) {
         let ticket = world.ticket();
-        world.shard.delete_group(ticket, &id(at));
+        world.shard.delete_group(world.now, ticket, &id(at));
         world.pump();
         assert_eq!(world.parts(ticket), Ok(vec![]));
     }

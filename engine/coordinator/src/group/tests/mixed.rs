@@ -423,7 +423,7 @@ fn what_could_not_be_written_of_a_change_is_written_later() {
     world.synced(ticket).expect("its assignment");
     assert_eq!(world.leave("a", None), Ok(()));
     let ticket = world.ticket();
-    world.shard.delete_group(ticket, "g");
+    world.shard.delete_group(world.now, ticket, "g");
     world.pump();
     assert_eq!(world.parts(ticket), Ok(vec![]));
     world.crash();
@@ -445,7 +445,7 @@ fn a_group_whose_deletion_is_not_written_is_still_there() {
         let listing = world.shard.list().next();
         world.writes = false;
         let ticket = world.ticket();
-        world.shard.delete_group(ticket, "g");
+        world.shard.delete_group(world.now, ticket, "g");
         world.pump();
         assert!(world.waits(ticket));
         world.write(Err(AppendFailure::Unwritten));
@@ -455,7 +455,7 @@ fn a_group_whose_deletion_is_not_written_is_still_there() {
         world.writes = true;
         assert_eq!(world.kind(), kind);
         let ticket = world.ticket();
-        world.shard.delete_group(ticket, "g");
+        world.shard.delete_group(world.now, ticket, "g");
         world.pump();
         assert_eq!(world.parts(ticket), Ok(vec![]));
         assert!(world.shard.is_empty());

@@ -10,6 +10,7 @@ mod mixed;
 mod mixed_model;
 mod model;
 mod offsets;
+mod shares;
 mod unserved;
 
 use std::cell::{Cell, RefCell};
@@ -32,6 +33,8 @@ struct World {
     topics: Rc<Topics>,
     /// The regular expressions that the shard wants resolved.
     to_resolve: VecDeque<(Rc<str>, Vec<Rc<str>>)>,
+    /// The changes that the shard wants from the share coordinators.
+    to_change: VecDeque<StateChange>,
     now: Now,
     /// The durable records.
     log: Vec<Entry>,
@@ -111,6 +114,12 @@ impl TopicSource for Topics {
     fn timings(&self, group: &str) -> Option<GroupTimings> {
         self.timings.borrow().get(group).copied()
     }
+
+    fn share_settings(&self, group: &str) -> ShareSettings {
+        let usual = GroupTimings { assignment_interval_ms: 1_000, ..settings().consumer.timings };
+        let timings = self.timings(group).unwrap_or(usual);
+        ShareSettings { timings, members_max: 10_000, retry_max: Duration::from_secs(30) }
+    }
 }
 
 impl World {
@@ -125,6 +134,7 @@ impl World {
             shard: Shard::new(Rc::clone(&settings), &memory, Rc::clone(&topics) as Rc<_>),
             topics,
             to_resolve: VecDeque::new(),
+            to_change: VecDeque::new(),
             memory,
             settings,
             now: Now { at: Duration::ZERO, wall_ms: 1_700_000_000_000 },
@@ -144,7 +154,7 @@ impl World {
     /// Deletes the empty group, and checks that nothing of it stays in memory or in the log.
     fn delete(&mut self) {
         let ticket = self.ticket();
-        self.shard.delete_group(ticket, "g");
+        self.shard.delete_group(self.now, ticket, "g");
         self.pump();
         assert_eq!(self.parts(ticket), Ok(vec![]));
         assert_eq!(self.memory.used(), 0);
@@ -160,9 +170,10 @@ impl World {
                     assert!(self.answers.insert(ticket, answer).is_none(), "answered twice");
                 }
                 Some(Effect::Append(append)) => self.under_way.push_back(append),
-                Some(Effect::Ask(Resolve { group, patterns, .. })) => {
+                Some(Effect::Ask(Ask::Resolve(Resolve { group, patterns, .. }))) => {
                     self.to_resolve.push_back((group, patterns));
                 }
+                Some(Effect::Ask(Ask::ShareState(it))) => self.to_change.push_back(it.change),
                 None if self.writes && !self.under_way.is_empty() => self.write(Ok(())),
                 None => return,
             }
@@ -198,6 +209,7 @@ impl World {
     fn crash(&mut self) {
         self.under_way.clear();
         self.to_resolve.clear();
+        self.to_change.clear();
         let topics = Rc::clone(&self.topics) as Rc<_>;
         let mut shard = Shard::new(Rc::clone(&self.settings), &self.memory, topics);
         for entry in &self.log {

@@ -147,12 +147,12 @@ fn a_group_in_use_keeps_what_it_reads() {
 fn a_group_is_deleted_with_what_is_on_its_way() {
     let mut world = World::new();
     let ticket = world.ticket();
-    world.shard.delete_group(ticket, "g");
+    world.shard.delete_group(world.now, ticket, "g");
     world.pump();
     assert_eq!(world.parts(ticket), Err(GroupError::NotFound));
     world.alone();
     let ticket = world.ticket();
-    world.shard.delete_group(ticket, "g");
+    world.shard.delete_group(world.now, ticket, "g");
     world.pump();
     assert_eq!(world.parts(ticket), Err(GroupError::NotEmpty));
     world.leave("a", None).expect("it was one");
@@ -161,7 +161,7 @@ fn a_group_is_deleted_with_what_is_on_its_way() {
     world.writes = false;
     let late = commit(&mut world, -1, "", &[("u", 2)]);
     let ticket = world.ticket();
-    world.shard.delete_group(ticket, "g");
+    world.shard.delete_group(world.now, ticket, "g");
     world.pump();
     assert!(world.waits(late) && world.waits(ticket));
     world.writes = true;

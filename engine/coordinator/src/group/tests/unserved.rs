@@ -1,4 +1,4 @@
-//! Tests of group ids that belong to share groups and streams groups.
+//! Tests of group ids that belong to streams groups.
 
 use wire::record::group::UnservedGroup;
 
@@ -32,10 +32,10 @@ fn commits(world: &mut World, group: &str) -> Result<Vec<Result<(), GroupError>>
 #[test]
 fn groups_of_other_types_keep_their_ids_and_nothing_is_written_for_them() {
     let mut world = World::new();
-    world.shard.replay_unserved(UnservedGroup::Share("share".into()));
+    world.shard.replay_unserved(UnservedGroup::Streams("other".into()));
     world.shard.replay_unserved(UnservedGroup::Streams("streams".into()));
     assert_eq!(world.shard.unserved(), 2);
-    for group in ["share", "streams"] {
+    for group in ["other", "streams"] {
         let ticket = world.ticket();
         world.shard.consumer_heartbeat(world.now, ticket, joins(group));
         world.pump();
@@ -45,14 +45,13 @@ fn groups_of_other_types_keep_their_ids_and_nothing_is_written_for_them() {
             "{response:?}"
         );
         let ticket = world.ticket();
-        world.shard.delete_group(ticket, group);
+        world.shard.delete_group(world.now, ticket, group);
         world.pump();
         assert_eq!(world.parts(ticket), Err(GroupError::NotFound));
     }
-    assert_eq!(commits(&mut world, "share"), Err(GroupError::NotConsumer));
     assert!(world.log.is_empty(), "{:?}", world.log);
-    world.shard.replay_unserved(UnservedGroup::Deleted("share".into()));
-    assert_eq!(commits(&mut world, "share"), Ok(vec![Ok(())]));
+    world.shard.replay_unserved(UnservedGroup::Deleted("other".into()));
+    assert_eq!(world.shard.unserved(), 1);
 }
 
 #[test]

@@ -1,13 +1,11 @@
-//! Share groups (KIP-932) and streams groups (KIP-1071) are not served. Only the group id is read
+//! Streams groups (KIP-1071) are not served. Only the group id is read
 //! from their records.
 
 use crate::cursor::Cursor;
 
-/// What a record of a share or streams group implies about its group id.
+/// What a record of a streams group implies about its group id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UnservedGroup {
-    /// A share group uses the id.
-    Share(String),
     /// A streams group uses the id.
     Streams(String),
     /// The group was deleted, and its id is free.
@@ -27,17 +25,13 @@ impl UnservedGroup {
             String::from_utf8(cur.take(len).ok()?.to_vec()).ok()
         };
         match (record_type, value) {
-            (SHARE_METADATA | STREAMS_METADATA, None) => group().map(Self::Deleted),
-            (SHARE_FIRST..=SHARE_LAST, Some(_)) => group().map(Self::Share),
+            (STREAMS_METADATA, None) => group().map(Self::Deleted),
             (STREAMS_FIRST..=STREAMS_LAST, Some(_)) => group().map(Self::Streams),
             _ => None,
         }
     }
 }
 
-const SHARE_FIRST: i16 = 10;
-const SHARE_METADATA: i16 = 11;
-const SHARE_LAST: i16 = 15;
 const STREAMS_FIRST: i16 = 17;
 const STREAMS_METADATA: i16 = 17;
 const STREAMS_LAST: i16 = 23;
@@ -52,13 +46,11 @@ mod tests {
             UnservedGroup::of_record(&[0, record_type, 0, 1, b'g', 0, 1, b'm'], value)
         };
         let (some, none) = (Some(&[0, 0][..]), None);
-        assert_eq!(read(10, some), Some(UnservedGroup::Share("g".into())));
         assert_eq!(read(19, some), Some(UnservedGroup::Streams("g".into())));
-        assert_eq!(read(11, none), Some(UnservedGroup::Deleted("g".into())));
         assert_eq!(read(17, none), Some(UnservedGroup::Deleted("g".into())));
-        for other in [read(10, none), read(8, some), read(16, some), read(24, some)] {
+        for other in [read(19, none), read(8, some), read(16, some), read(24, some)] {
             assert_eq!(other, None);
         }
-        assert_eq!(UnservedGroup::of_record(&[0, 10, 0, 9, b'g'], some), None);
+        assert_eq!(UnservedGroup::of_record(&[0, 19, 0, 9, b'g'], some), None);
     }
 }
