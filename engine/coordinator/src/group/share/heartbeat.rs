@@ -36,7 +36,9 @@ impl Shard {
                 _ => {
                     let settings = cx.topics.share_settings(cx.name);
                     let id = share.admit(cx, &settings, heartbeat)?;
-                    share.advance(cx, &settings, &id, heartbeat.topics.is_some())
+                    // An old epoch means that a response was lost, perhaps with an assignment.
+                    let is_behind = share.members[&id].epoch != heartbeat.epoch;
+                    share.advance(cx, &settings, &id, is_behind || heartbeat.topics.is_some())
                 }
             };
             share.flush(cx, Some((ticket, Answer::Heartbeat(outcome))));
@@ -144,7 +146,7 @@ impl Share {
         cx: &mut GroupCx<'_>,
         settings: &ShareSettings,
         id: &Rc<str>,
-        is_full_request: bool,
+        needs_assignment: bool,
     ) -> Result<HeartbeatOutcome, GroupError> {
         let version = cx.topics.version();
         let is_stale = self.seen_version != Some(version);
@@ -168,7 +170,7 @@ impl Share {
             member: id.to_string(),
             epoch: member.epoch,
             interval_ms,
-            assignment: (is_full_request || has_changed).then(|| owned(&member.assigned)),
+            assignment: (needs_assignment || has_changed).then(|| owned(&member.assigned)),
         })
     }
 
