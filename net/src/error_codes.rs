@@ -1,6 +1,7 @@
 //! Maps internal errors to Kafka's error codes. This is the only place that knows both.
 
 use coordinator::group::GroupError;
+use coordinator::share_state::StateError;
 use coordinator::txn::TxnError;
 use engine::batch::BatchHeader;
 use engine::batch::validate::ValidateError;
@@ -184,6 +185,19 @@ impl Coded for TxnError {
             Self::NotCoordinator => ErrorCode::NOT_COORDINATOR,
             // Kafka returns this code for a record that is too large.
             _ => ErrorCode::UNKNOWN_SERVER_ERROR,
+        }
+    }
+}
+
+impl Coded for StateError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::Invalid(_) | Self::Uninitialized => ErrorCode::INVALID_REQUEST,
+            Self::FencedLeader { .. } => ErrorCode::FENCED_LEADER_EPOCH,
+            Self::FencedState { .. } => ErrorCode::FENCED_STATE_EPOCH,
+            Self::TooLarge { .. } => ErrorCode::UNKNOWN_SERVER_ERROR,
+            Self::OutOfMemory | Self::Unwritten(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+            Self::Unloaded => ErrorCode::NOT_COORDINATOR,
         }
     }
 }

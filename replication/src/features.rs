@@ -70,6 +70,10 @@ pub const SHARE_VERSION: &str = "share.version";
 /// Name of the feature for streams groups (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
 
+/// A name that Odradek's brokers add to the features in their registration if they serve share groups
+/// and streams groups. It is never finalized, so Kafka's controllers only store it.
+pub const SERVES_ALL_GROUPS: &str = "odradek.groups";
+
 /// All features that a Kafka 4.4 node advertises: `metadata.version` first, then by name.
 pub const SUPPORTED: [Feature; 7] = [
     Feature { name: METADATA_VERSION, min: 7, max: 33, default: 30 },

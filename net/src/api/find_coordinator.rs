@@ -1,10 +1,9 @@
-//! FindCoordinator (10), v0–6: which broker coordinates a group or a transactional id.
+//! FindCoordinator (10), v0–6: which broker coordinates a group, a transactional id or a share
+//! partition.
 //!
-//! The first lookup creates `__consumer_offsets` or `__transaction_state`. The response waits for
-//! that, whereas Kafka makes the client retry. Share groups are not implemented, so their lookups
-//! are rejected with INVALID_REQUEST.
+//! The first lookup creates `__consumer_offsets`, `__transaction_state` or `__share_group_state`.
+//! The response waits for that, whereas Kafka makes the client retry.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use engine::ids::PartitionId;
@@ -13,11 +12,14 @@ use replication::controller::create::CreateTopics;
 use replication::image::Image;
 use wire::error_code::ErrorCode;
 use wire::msg::find_coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
+use wire::primitives::Uuid;
 
 use super::Cx;
-use super::authz::{Operation, ResourceKind};
+use super::authz::{CLUSTER, Operation, ResourceKind};
 use crate::conn::reply::Reply;
-use crate::coordinator::{CONSUMER_OFFSETS, TRANSACTION_STATE, new_topic, partition_of};
+use crate::coordinator::{
+    CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE, new_topic, partition_of, share_state,
+};
 use crate::error_codes::{Coded, Failure};
 
 /// A coordinator's broker: id, host and port.
@@ -34,11 +36,13 @@ pub(super) async fn handle(cx: &Cx, request: FindCoordinatorRequest<'_>) -> Repl
             true => Ok(()),
             false => Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
         },
+        SHARE => permits_share_partition(cx, key),
         _ => cx.permits_group(key),
     };
     let topic = match request.key_type {
         GROUP => Ok(CONSUMER_OFFSETS),
         TRANSACTION => Ok(TRANSACTION_STATE),
+        SHARE if cx.version >= 6 => Ok(SHARE_GROUP_STATE),
         other => Err(unsupported(other)),
     };
     let image = match topic {
@@ -100,10 +104,23 @@ fn coordinator<'a>(key: &'a str, place: &'a Result<NodeAddress, Failure>) -> Coo
     }
 }
 
+/// Only brokers look up share coordinators. The key is `group:topicId:partition`, and the group may
+/// contain colons.
+fn permits_share_partition(cx: &Cx, key: &str) -> Result<(), ErrorCode> {
+    if !cx.allows(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER) {
+        return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+    }
+    let mut parts = key.rsplitn(3, ':');
+    let is_valid = parts.next().is_some_and(|partition| partition.parse::<i32>().is_ok())
+        && parts.next().is_some_and(|topic| topic.parse::<Uuid>().is_ok())
+        && parts.next().is_some_and(|group| !group.trim().is_empty());
+    if is_valid { Ok(()) } else { Err(ErrorCode::INVALID_REQUEST) }
+}
+
 fn unsupported(kind: i8) -> Failure {
     let message = match kind {
-        SHARE => Cow::from("share groups are not supported yet"),
-        other => format!("there is no coordinator of type {other}").into(),
+        SHARE => "a share coordinator can be found only with version 6 or later".to_owned(),
+        other => format!("there is no coordinator of type {other}"),
     };
     Failure::new(ErrorCode::INVALID_REQUEST, message)
 }
@@ -132,6 +149,9 @@ pub(super) async fn image_with_topic(cx: &Cx, topic: &str) -> Result<Arc<Image>,
     let image = cx.image();
     if image.topics().named(topic).is_some() {
         return Ok(image);
+    }
+    if topic == SHARE_GROUP_STATE {
+        return share_state::create_topic(&cx.core.coordinator).await.map(|()| cx.image());
     }
     let topics =
         new_topic(topic, &cx.core.config(), &image, cx.core.broker.uptime()).into_iter().collect();

@@ -56,6 +56,7 @@ mod request;
 pub(crate) mod resources;
 mod scatter;
 mod scrub;
+mod share_state;
 mod state;
 #[cfg(test)]
 mod tests;

@@ -9,7 +9,11 @@ use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 use wire::msg;
 
-use super::Cx;
+use super::{
+    Cx, delete_share_group_state, initialize_share_group_state, read_share_group_state,
+    read_share_group_state_summary, write_share_group_state,
+};
+use crate::calls::Failure;
 use crate::conn::read::Frame;
 use crate::conn::reply::{Reply, RequestError};
 
@@ -40,6 +44,7 @@ pub(super) async fn reject(cx: &Cx, frame: &Frame, code: ErrorCode) -> Result<Re
         error_message: Some(code.message()),
         throttle_time_ms: cx.throttle_ms(),
     };
+    let all = [Err(Failure::new(code, code.message()))];
     Ok(match cx.row.key {
         ApiKey::Fetch => rejection.fetch(&cx.decode(frame).await?),
         ApiKey::CreateTopics => rejection.create_topics(&cx.decode(frame).await?),
@@ -56,6 +61,21 @@ pub(super) async fn reject(cx: &Cx, frame: &Frame, code: ErrorCode) -> Result<Re
         ApiKey::AlterPartitionReassignments => rejection.reassignments(&cx.decode(frame).await?),
         ApiKey::AlterClientQuotas => rejection.alter_quotas(&cx.decode(frame).await?),
         ApiKey::AlterUserScramCredentials => rejection.alter_credentials(&cx.decode(frame).await?),
+        ApiKey::InitializeShareGroupState => {
+            initialize_share_group_state::respond(cx, &cx.decode(frame).await?, &all)
+        }
+        ApiKey::ReadShareGroupState => {
+            read_share_group_state::respond(cx, &cx.decode(frame).await?, &all)
+        }
+        ApiKey::WriteShareGroupState => {
+            write_share_group_state::respond(cx, &cx.decode(frame).await?, &all)
+        }
+        ApiKey::DeleteShareGroupState => {
+            delete_share_group_state::respond(cx, &cx.decode(frame).await?, &all)
+        }
+        ApiKey::ReadShareGroupStateSummary => {
+            read_share_group_state_summary::respond(cx, &cx.decode(frame).await?, &all)
+        }
         key => unreachable!("{} needs a rejection here, as its row can deny it", key.name()),
     })
 }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use config::Durability;
 use replication::controller::brokers::RegisterBroker;
 use replication::fact::Fact;
+use replication::features::SERVES_ALL_GROUPS;
 use replication::image::{self, Image};
 use wire::plant::Plant;
 
@@ -93,19 +94,18 @@ impl Broker {
         let image = self.replica.image();
         let registered = self.own(&image).map(|broker| broker.epoch);
         let noted = epoch_file::read(&self.core.rt, dirs, self.own(&image)).await;
-        // Skip these checks on a normal restart, so that it never waits for another broker that hangs.
-        if noted.is_none() || noted != registered {
-            unsupported::check_groups(&self.core, &image).await?;
-            if registered.is_some_and(|epoch| epoch != clean_shutdown_epoch(stops(dirs), noted)) {
-                self.is_old_copy.set(noted.is_some());
-                tracing::warn!(
-                    registered,
-                    on_disk = noted,
-                    "the log directories are not those of this broker's last registration: they are empty, \
-                     an older copy, or left by a crash. The broker fetches from the leaders before it is in \
-                     sync again; if that is unexpected, check log.dirs and its mounts"
-                );
-            }
+        let is_restart = noted.is_some() && noted == registered;
+        if !is_restart
+            && registered.is_some_and(|epoch| epoch != clean_shutdown_epoch(stops(dirs), noted))
+        {
+            self.is_old_copy.set(noted.is_some());
+            tracing::warn!(
+                registered,
+                on_disk = noted,
+                "the log directories are not those of this broker's last registration: they are empty, \
+                 an older copy, or left by a crash. The broker fetches from the leaders before it is in \
+                 sync again; if that is unexpected, check log.dirs and its mounts"
+            );
         }
         unsupported::check_metadata(&image)
     }
@@ -156,12 +156,14 @@ impl Broker {
 
     fn registration(&self, dirs: &Dirs, previous_epoch: i64) -> RegisterBroker {
         let node = &self.core.node;
+        let serves_all_groups =
+            (SERVES_ALL_GROUPS.to_owned(), image::LevelRange { min: 0, max: 1 });
         RegisterBroker {
             id: node.id,
             cluster_id: node.cluster_id.clone(),
             incarnation: self.incarnation.get(),
             endpoints: endpoints(&self.core.node.listeners),
-            features: supported_features(),
+            features: supported_features().into_iter().chain([serves_all_groups]).collect(),
             rack: node.config.broker_rack.clone(),
             directories: dirs.contents.iter().filter_map(|dir| dir.meta.directory_id).collect(),
             previous_epoch,

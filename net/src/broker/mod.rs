@@ -29,6 +29,7 @@ mod register;
 mod reopen;
 pub(crate) mod repair;
 pub(crate) mod replicas;
+mod requests;
 mod state;
 mod unsupported;
 

@@ -22,6 +22,7 @@ pub(crate) mod node;
 pub(crate) mod produce;
 pub(crate) mod quorum;
 pub(crate) mod sessions;
+pub(crate) mod share_state;
 pub(crate) mod transactions;
 
 use replication::controller::acls::{CreateAcls, DeleteAcls};
@@ -73,6 +74,7 @@ use self::quorum::{
     ListControllers, ReadMetadataLog, ReadSnapshot, VoterRequest,
 };
 use self::sessions::SessionCall;
+use self::share_state::ShareStateCall;
 use self::transactions::{
     AddToTxn, CommitTxnOffsets, DescribeTxns, EndTransactions, EndTxn, FindOpenTransactions,
     InitTxnProducer, ListTxns, MarkPartitions,
@@ -185,6 +187,7 @@ macro_rules! every_call {
             DescribeGroups -> groups::GroupDescriptions;
             ListGroups -> groups::GroupListing;
             DeleteGroups -> groups::GroupsDeleted;
+            ShareStateCall -> share_state::StateOutcomes;
             InitTxnProducer -> transactions::TxnProducer;
             AddToTxn -> transactions::AddedToTxn;
             EndTxn -> transactions::TxnProducer;

@@ -1,5 +1,5 @@
-//! Coordinators on one core: a [`Host`] for each partition of `__consumer_offsets` and of
-//! `__transaction_state` that the core owns and this node leads.
+//! Coordinators on one core: a [`Host`] for each partition of `__consumer_offsets`,
+//! `__transaction_state` and `__share_group_state` that the core owns and this node leads.
 //!
 //! ```text
 //!             lead                 log read to its end            lost, failed, deleted, stopped
@@ -10,14 +10,18 @@
 //!
 //! The logic is in the state machines of the crate `coordinator`. A host gives each one its timers
 //! and its log, and tracks the requests that wait for it. Groups are hosted here, transactions in
-//! [`txns`].
+//! [`txns`], and the state of share partitions in [`share_state`].
 
+#[allow(dead_code)]
+pub(crate) mod features;
 mod groups;
 mod host;
 mod hosts;
 mod load;
 pub mod open_txns;
 mod records;
+#[allow(dead_code, unused_imports)]
+pub(crate) mod share_state;
 mod state;
 mod topic;
 mod topics;
@@ -41,7 +45,9 @@ pub(crate) use self::host::Host;
 use self::host::HostSettings;
 use self::hosts::Hosts;
 pub(crate) use self::state::CoordinatorCore;
-pub(crate) use self::topic::{CONSUMER_OFFSETS, TRANSACTION_STATE, new_topic, partition_of};
+pub(crate) use self::topic::{
+    CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE, new_topic, partition_of,
+};
 use self::topics::Topics;
 pub(crate) use self::txns::{Transactions, add_partitions_remotely};
 use crate::calls::broker::Published;

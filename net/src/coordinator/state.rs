@@ -6,12 +6,14 @@ use std::rc::Rc;
 use engine::partition::Partition;
 use replication::image::Topic;
 
+use super::features::Releases;
+use super::share_state::ShareStates;
 use super::{Groups, Transactions};
 use crate::broker::{BrokerCore, Coordinators};
 use crate::calls::broker::Published;
 use crate::core::{Core, Floor};
 
-/// A core with its group and transaction coordinators.
+/// A core with its group, transaction and share coordinators.
 pub(crate) struct CoordinatorCore {
     base: Rc<Core>,
     pub(super) broker: Rc<BrokerCore>,
@@ -19,6 +21,9 @@ pub(crate) struct CoordinatorCore {
     pub(crate) groups: Groups,
     /// The transactional ids that this core coordinates.
     pub(crate) transactions: Transactions,
+    /// The share partitions whose state this core stores.
+    pub(crate) share_states: ShareStates,
+    pub(super) releases: Releases,
 }
 
 impl CoordinatorCore {
@@ -29,6 +34,8 @@ impl CoordinatorCore {
             broker: Rc::clone(broker),
             groups: Groups::new(&node.config, node.cores),
             transactions: Transactions::new(&node.config, node.cores),
+            share_states: ShareStates::default(),
+            releases: Releases::default(),
         });
         broker.set_coordinators(Rc::<Self>::downgrade(&core));
         core
@@ -43,15 +50,18 @@ impl Coordinators for CoordinatorCore {
     fn role_changed(self: Rc<Self>, partition: &Rc<Partition>) {
         self.groups.follow(&self, partition);
         self.transactions.follow(&self, partition);
+        self.share_states.follow(&self, partition);
     }
 
     fn directory_failed(self: Rc<Self>, partition: &Rc<Partition>) {
         self.groups.follow(&self, partition);
+        self.share_states.follow(&self, partition);
     }
 
     fn topic_deleted(&self, topic: &Topic) {
         self.groups.topic_deleted(&topic.name, topic.id.0);
         self.transactions.topic_deleted(&topic.name);
+        self.share_states.topic_deleted(topic.id.0);
     }
 }
 

@@ -13,6 +13,9 @@ pub(crate) const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 /// The internal topic that stores the state of transactions.
 pub(crate) const TRANSACTION_STATE: &str = "__transaction_state";
 
+/// The internal topic that stores the state of share partitions.
+pub(crate) const SHARE_GROUP_STATE: &str = "__share_group_state";
+
 /// How long the first broker of a new cluster waits for the others, if no replication factor is
 /// set.
 const WAIT_FOR_BROKERS: Duration = Duration::from_secs(10);
@@ -25,14 +28,7 @@ pub(crate) fn new_topic(
     image: &Image,
     uptime: Duration,
 ) -> Option<NewTopic> {
-    // The topic keeps its replication factor for good, so wait for enough brokers rather than lower it. While
-    // the factor exceeds the number of brokers, the controller rejects the topic and the client retries.
-    let replicas = |key: &str, wanted: i16| {
-        // In a cluster that nodes join, it gains replicas when they come.
-        let waits =
-            config.origin(key).is_some() || uptime < WAIT_FOR_BROKERS && !config.is_joinable();
-        if waits && !config.is_only_controller() { wanted } else { wanted.min(brokers(image)) }
-    };
+    let replicas = |key, wanted| replicas(key, wanted, config, image, uptime);
     match name {
         CONSUMER_OFFSETS => {
             let wanted = config.offsets_topic_replication_factor;
@@ -45,6 +41,38 @@ pub(crate) fn new_topic(
         }
         _ => None,
     }
+}
+
+/// The definition of `__share_group_state`. [`new_topic`] leaves it out, because it may be created
+/// only while share groups are on.
+pub(super) fn share_group_state(config: &Config, image: &Image, uptime: Duration) -> NewTopic {
+    let (share, key) = (config.share(), "share.coordinator.state.topic.replication.factor");
+    let replicas = replicas(key, share.state_topic_replication_factor, config, image, uptime);
+    NewTopic {
+        name: SHARE_GROUP_STATE.to_owned(),
+        partitions: i32::try_from(share.state_topic_num_partitions).unwrap_or(i32::MAX),
+        replication_factor: replicas,
+        configs: vec![
+            // Updates are differences, which compaction and retention would destroy.
+            set("cleanup.policy", &"delete"),
+            set("retention.ms", &-1),
+            set("retention.bytes", &-1),
+            set("compression.type", &"producer"),
+            set("min.insync.replicas", &share.state_topic_min_isr.min(replicas)),
+            set("segment.bytes", &share.state_topic_segment_bytes),
+        ],
+        internal: true,
+        ..NewTopic::default()
+    }
+}
+
+/// The replication factor of a new internal topic, for which `key` has the value `wanted`.
+fn replicas(key: &str, wanted: i16, config: &Config, image: &Image, uptime: Duration) -> i16 {
+    // The topic keeps its replication factor for good, so wait for enough brokers rather than lower it. While
+    // the factor exceeds the number of brokers, the controller rejects the topic and the client retries.
+    // In a cluster that nodes join, it gains replicas when they come.
+    let waits = config.origin(key).is_some() || uptime < WAIT_FOR_BROKERS && !config.is_joinable();
+    if waits && !config.is_only_controller() { wanted } else { wanted.min(brokers(image)) }
 }
 
 /// The number of registered brokers, including fenced ones: they get replicas too, and catch up
@@ -125,6 +153,9 @@ mod tests {
             image.replay(&record.into()).expect("a new broker");
             assert_eq!(replicas(&image, CONSUMER_OFFSETS), expected);
             assert_eq!(replicas(&image, TRANSACTION_STATE), expected);
+            let share = share_group_state(&Config::default(), &image, Duration::ZERO);
+            assert_eq!(share.replication_factor, expected);
+            assert!(share.configs.contains(&set("min.insync.replicas", &expected.min(2))));
         }
     }
 

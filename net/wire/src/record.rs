@@ -6,4 +6,5 @@
 pub mod control;
 pub mod group;
 pub mod metadata;
+pub mod share_state;
 pub mod transaction;

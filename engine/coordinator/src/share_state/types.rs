@@ -112,3 +112,68 @@ impl Default for Stored {
         }
     }
 }
+
+/// A request about one share partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Operation {
+    /// InitializeShareGroupState.
+    Initialize(Initialize),
+    /// ReadShareGroupState: returns the state, and fences older leaders.
+    Read {
+        /// The leader's epoch in the data partition.
+        leader_epoch: i32,
+    },
+    /// WriteShareGroupState.
+    Write(Write),
+    /// DeleteShareGroupState.
+    Delete,
+    /// ReadShareGroupStateSummary: returns the state without its ranges, and fences no leader.
+    Summary,
+}
+
+/// Why an [`Operation`] failed. It has changed nothing, unless the error is `Unloaded`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StateError {
+    /// A field has a value that is never valid.
+    #[error("{0}")]
+    Invalid(&'static str),
+    /// The share partition has no state.
+    #[error("the share partition was never initialized, or its state was deleted")]
+    Uninitialized,
+    /// A newer leader has read the state.
+    #[error("leader epoch {sent} is older than the stored one, {stored}")]
+    FencedLeader {
+        /// The request's epoch.
+        sent: i32,
+        /// The newest epoch.
+        stored: i32,
+    },
+    /// The state was initialized again.
+    #[error("state epoch {sent} is older than the stored one, {stored}")]
+    FencedState {
+        /// The request's epoch.
+        sent: i32,
+        /// The newest epoch.
+        stored: i32,
+    },
+    /// A snapshot of the state would not fit into a batch.
+    #[error(
+        "the share partition would have {ranges} ranges, and only {max} fit into a batch; raise \
+         max.message.bytes of __share_group_state"
+    )]
+    TooLarge {
+        /// The number of ranges after the write.
+        ranges: usize,
+        /// The limit.
+        max: usize,
+    },
+    /// The core's memory for groups is used up.
+    #[error("the memory for groups is used up; raise odradek.group.memory.bytes, or delete groups")]
+    OutOfMemory,
+    /// The log rejected the record.
+    #[error("__share_group_state rejected the write: {0}")]
+    Unwritten(crate::host::AppendFailure),
+    /// The coordinator has moved before the outcome was known.
+    #[error("this broker no longer coordinates the share partition")]
+    Unloaded,
+}

@@ -113,6 +113,7 @@ impl Serve<ApiCore> for ClosePartitions {
         core.partitions.are_closed.set(true);
         core.coordinator.groups.close();
         core.coordinator.transactions.close();
+        core.coordinator.share_states.close();
         // Close the journals first: that syncs many logs together instead of one by one. A failure
         // is reported later, when the clean shutdown markers are written.
         drop(join_all(core.dirs.iter().map(|dir| dir.close_journal())).await);

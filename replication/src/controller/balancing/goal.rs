@@ -16,7 +16,7 @@ use crate::image::{ConfigResource, Image};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Goal {
     /// In a cluster that grows by `--join`, the internal topics get these numbers of replicas.
-    InternalTopics { offsets: usize, transactions: usize },
+    InternalTopics { offsets: usize, transactions: usize, share_state: usize },
     /// These brokers have joined, and get their share.
     Share(Vec<BrokerId>),
     /// Continuous balancing is switched on.
@@ -53,13 +53,16 @@ impl Goal {
         let wanted = |factor: i16| usable.min(factor.unsigned_abs().into());
         let offsets = wanted(config.offsets_topic_replication_factor);
         let transactions = wanted(config.transaction_state_log_replication_factor);
+        let share_state = wanted(config.share().state_topic_replication_factor);
         let lacks = |name: &str, wanted: usize| {
             let mut partitions =
                 image.topics().named(name).into_iter().flat_map(|it| it.partitions());
             partitions.any(|(_, it)| it.leader.is_some() && it.replicas.len() < wanted)
         };
-        (lacks(OFFSETS, offsets) || lacks(TRANSACTIONS, transactions))
-            .then_some(Self::InternalTopics { offsets, transactions })
+        (lacks(OFFSETS, offsets)
+            || lacks(TRANSACTIONS, transactions)
+            || lacks(SHARE_STATE, share_state))
+        .then_some(Self::InternalTopics { offsets, transactions, share_state })
     }
 
     /// The goal for the brokers that await their share and can take it.
@@ -84,10 +87,11 @@ impl Goal {
     #[must_use]
     pub fn plan(&self, cluster: &Cluster) -> Planned {
         let plan = match self {
-            &Self::InternalTopics { offsets, transactions } => {
+            &Self::InternalTopics { offsets, transactions, share_state } => {
                 let wanted = |partition: &Partition| match &*partition.topic {
                     OFFSETS => offsets,
                     TRANSACTIONS => transactions,
+                    SHARE_STATE => share_state,
                     _ => 0,
                 };
                 Ok(balance::add_replicas(cluster, wanted))
@@ -137,31 +141,38 @@ impl fmt::Display for Goal {
 }
 
 impl Controller {
-    /// Whether the transactions' topic has a replica to spare for a higher `min.insync.replicas` than
-    /// its own. A topic that was created on one broker has 1.
-    pub(super) fn is_transactions_min_isr_due(&self) -> bool {
-        let wanted = self.config.transaction_state_log_min_isr;
-        let topic = self.image.topics().named(TRANSACTIONS);
-        topic.filter(|_| Note::Joinable.is_set(&self.image)).is_some_and(|topic| {
-            self.image.configs().of_topic(&self.config, TRANSACTIONS).min_insync_replicas < wanted
-                && topic
-                    .partitions()
-                    .all(|(_, it)| !it.is_reassigning() && it.isr.len() > wanted as usize)
+    /// An internal topic that has a replica to spare for a higher `min.insync.replicas` than its own,
+    /// with the key that configures the minimum and its value. A topic that was created on one broker
+    /// has 1.
+    pub(super) fn due_min_isr(&self) -> Option<(&'static str, &'static str, u32)> {
+        let share_state = self.config.share().state_topic_min_isr.unsigned_abs().into();
+        let all = [
+            (
+                TRANSACTIONS,
+                "transaction.state.log.min.isr",
+                self.config.transaction_state_log_min_isr,
+            ),
+            (SHARE_STATE, "share.coordinator.state.topic.min.isr", share_state),
+        ];
+        all.into_iter().find(|&(name, _, wanted)| {
+            let topic = self.image.topics().named(name);
+            topic.filter(|_| Note::Joinable.is_set(&self.image)).is_some_and(|topic| {
+                self.image.configs().of_topic(&self.config, name).min_insync_replicas < wanted
+                    && topic
+                        .partitions()
+                        .all(|(_, it)| !it.is_reassigning() && it.isr.len() > wanted as usize)
+            })
         })
     }
 
-    /// Raises that minimum to the configured value, if it is due.
-    pub(super) fn raise_transactions_min_isr(&mut self) -> Decision<()> {
-        if !self.is_transactions_min_isr_due() {
+    /// Raises one such minimum to the configured value.
+    pub(super) fn raise_min_isr(&mut self) -> Decision<()> {
+        let Some((topic, key, wanted)) = self.due_min_isr() else {
             return Decision::unchanged(());
-        }
-        let wanted = self.config.transaction_state_log_min_isr;
-        tracing::info!(
-            "the controller raises min.insync.replicas of {TRANSACTIONS} to \
-             transaction.state.log.min.isr={wanted}"
-        );
+        };
+        tracing::info!("the controller raises min.insync.replicas of {topic} to {key}={wanted}");
         let set = vec![(activate::MIN_ISR.to_owned(), 0, Some(wanted.to_string()))];
-        let resource = ConfigResource::topic(TRANSACTIONS);
+        let resource = ConfigResource::topic(topic);
         let resources = vec![AlterResource { resource, change: ConfigsChange::Incremental(set) }];
         self.alter_configs(&AlterConfigs { resources, validate_only: false }).map(drop)
     }
@@ -174,3 +185,4 @@ pub(super) fn is_usable(image: &Image, broker: BrokerId) -> bool {
 
 const OFFSETS: &str = "__consumer_offsets";
 const TRANSACTIONS: &str = "__transaction_state";
+const SHARE_STATE: &str = "__share_group_state";

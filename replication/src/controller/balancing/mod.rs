@@ -105,7 +105,7 @@ impl Driver {
             return self.watch.due(now, controller.image()).map_or(Next::Step, Next::Measure);
         }
         self.watch = Watch::default();
-        if self.job.is_some() || controller.is_transactions_min_isr_due() {
+        if self.job.is_some() || controller.due_min_isr().is_some() {
             return Next::Step;
         }
         if !controller.config().odradek_balance_enable {
@@ -178,7 +178,7 @@ impl Driver {
         }
         self.down_since.retain(|id, _| running.iter().any(|it| it.added.contains(&id.0)));
         self.offline_since.retain(|key, _| running.iter().any(|it| it.key() == *key));
-        decision = decision.then(controller.raise_transactions_min_isr());
+        decision = decision.then(controller.raise_min_isr());
         decision = decision.then(self.start(now, controller, &mut running));
         if running.is_empty() {
             decision = decision.then(self.end_job(now, controller));
