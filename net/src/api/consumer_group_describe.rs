@@ -128,5 +128,5 @@ impl Serve<ApiCore> for DescribeConsumerGroups {
 const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
 /// Kafka's error message, verbatim.
-const HIDDEN: &str =
+pub(super) const HIDDEN: &str =
     "The group has described topic(s) that the client is not authorized to describe.";

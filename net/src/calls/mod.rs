@@ -23,6 +23,7 @@ pub(crate) mod produce;
 pub(crate) mod quorum;
 pub(crate) mod sessions;
 pub(crate) mod share_state;
+pub(crate) mod share_groups;
 pub(crate) mod transactions;
 
 use replication::controller::acls::{CreateAcls, DeleteAcls};
@@ -75,6 +76,9 @@ use self::quorum::{
 };
 use self::sessions::SessionCall;
 use self::share_state::ShareStateCall;
+use self::share_groups::{
+    ChangeShareOffsets, DescribeShareGroups, ListSharePartitions, ShareGroupBeat,
+};
 use self::transactions::{
     AddToTxn, CommitTxnOffsets, DescribeTxns, EndTransactions, EndTxn, FindOpenTransactions,
     InitTxnProducer, ListTxns, MarkPartitions,
@@ -188,6 +192,10 @@ macro_rules! every_call {
             ListGroups -> groups::GroupListing;
             DeleteGroups -> groups::GroupsDeleted;
             ShareStateCall -> share_state::StateOutcomes;
+            ShareGroupBeat -> groups::ConsumerGroupBeatOutcome;
+            DescribeShareGroups -> share_groups::ShareGroupDescriptions;
+            ListSharePartitions -> share_groups::SharePartitionLists;
+            ChangeShareOffsets -> share_groups::ShareOffsetsChanged;
             InitTxnProducer -> transactions::TxnProducer;
             AddToTxn -> transactions::AddedToTxn;
             EndTxn -> transactions::TxnProducer;

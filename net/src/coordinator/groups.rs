@@ -6,11 +6,10 @@ use std::rc::{Rc, Weak};
 
 use coordinator::group::{Ask, ChangeShareState, Pattern, Resolve, Shard, StateChange};
 use coordinator::host::Now;
-use wire::error_code::ErrorCode;
 
 use super::host::{Host, Hosted};
 use super::topics::Topics;
-use super::{CoordinatorCore, load};
+use super::{CoordinatorCore, load, share_state};
 use crate::calls::connections::Principal;
 use crate::core::authorizer::{Operation, Requester, ResourceKind};
 
@@ -43,12 +42,12 @@ impl Hosted for Shard {
 /// Has the share coordinators create or delete state.
 async fn change_share_state(host: &Host, ChangeShareState { group, change }: ChangeShareState) {
     let Some(core) = host.outside.core.upgrade() else { return };
-    core.rt.yield_now().await;
-    let count = match change {
-        StateChange::Initialize(parts) => parts.len(),
-        StateChange::Delete(parts) => parts.len(),
+    let results = match change {
+        StateChange::Initialize(parts) => share_state::initialize(&core, &group, parts).await,
+        StateChange::Delete(parts) => share_state::delete(&core, &group, parts).await,
     };
-    let results = vec![Err(ErrorCode::COORDINATOR_NOT_AVAILABLE); count];
+    let results: Vec<_> =
+        results.into_iter().map(|it| it.map_err(|failure| failure.code)).collect();
     host.with(|shard, now| shard.share_state_changed(now, &group, &results));
 }
 
