@@ -266,7 +266,8 @@ pub(crate) fn assert_here(java: &Java, broker: &Broker) {
     let log = broker.log();
     let line = log.lines().find(|line| line.contains("offline: ") && line.contains("tiered"));
     assert!(line.is_some_and(|line| line.contains("remote.storage.enable=true")), "{log}");
-    assert!(log.contains("share groups and streams groups are not served"), "{log}");
+    let groups = "org.apache.kafka.tools.consumer.group.ShareGroupCommand";
+    assert_eq!(java.run(groups, &["--bootstrap-server", broker.address(), "--list"]), "sharers\n");
     // No warning about the empty log cleaner checkpoint of a new Kafka broker.
     assert!(!log.contains("ignoring a damaged offset checkpoint file"), "{log}");
     // A consumer group must not reuse the share group's id: Kafka could not load its records.

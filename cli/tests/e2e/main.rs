@@ -52,6 +52,7 @@ mod replicas;
 mod restart_time;
 mod secure;
 mod secure_nodes;
+mod share_consumers;
 mod start_up;
 mod status;
 mod support;

@@ -77,12 +77,12 @@ fn kafka_streams_counts_right_though_it_and_the_broker_are_killed() {
     }
 }
 
-/// The commands that build a Go program that copies records with franz-go's transactions.
-fn copier(folder: &Path) -> Vec<Command> {
-    std::fs::write(folder.join("main.go"), include_str!("copier.go")).expect("a writable folder");
-    let module = "module copier\n\ngo 1.24.0\n\nrequire github.com/twmb/franz-go v1.22.3\n";
+/// The commands that build a Go program that uses franz-go.
+pub(crate) fn go_program(folder: &Path, name: &str, source: &str) -> Vec<Command> {
+    std::fs::write(folder.join("main.go"), source).expect("a writable folder");
+    let module = "module program\n\ngo 1.24.0\n\nrequire github.com/twmb/franz-go v1.22.3\n";
     std::fs::write(folder.join("go.mod"), module).expect("a writable folder");
-    let steps = [&["mod", "tidy"][..], &["build", "-o", "copier", "."]];
+    let steps = [&["mod", "tidy"][..], &["build", "-o", name, "."]];
     let go = |arguments: &&[&str]| {
         let mut command = Command::new("go");
         command.args(*arguments).current_dir(folder);
@@ -98,7 +98,8 @@ fn franz_go_copies_exactly_once() {
     if !process::available("go", "version") {
         return skip("go is needed for franz-go");
     }
-    let folder = fetched("franz-go", copier);
+    let folder =
+        fetched("franz-go", |folder| go_program(folder, "copier", include_str!("copier.go")));
     let broker = Broker::own(&["group.initial.rebalance.delay.ms=0"]);
     for topic in ["from", "to"] {
         create_topic(broker.address(), topic, PARTITIONS, &[]);

@@ -30,17 +30,7 @@ impl Client {
     }
 
     fn python_with(script: &'static str) -> Option<Self> {
-        if !process::available("python3", "--version") {
-            skip("python3 is needed for confluent-kafka");
-            return None;
-        }
-        let home = fetched("confluent-kafka", |home| {
-            let mut venv = Command::new("python3");
-            venv.args(["-m", "venv"]).arg(home);
-            let mut pip = Command::new(home.join("bin/pip"));
-            pip.args(["install", "--quiet", "--disable-pip-version-check", CONFLUENT_KAFKA]);
-            vec![venv, pip]
-        });
+        let home = confluent_kafka()?;
         Some(Self { program: home.join("bin/python"), home, script })
     }
 
@@ -86,6 +76,22 @@ impl Client {
         let child = command.stdin(Stdio::piped()).stdout(file).spawn().expect("a program");
         Member { child, script, out }
     }
+}
+
+/// The virtual environment that has confluent-kafka.
+pub(crate) fn confluent_kafka() -> Option<PathBuf> {
+    if !process::available("python3", "--version") {
+        skip("python3 is needed for confluent-kafka");
+        return None;
+    }
+    let home = fetched("confluent-kafka", |home| {
+        let mut venv = Command::new("python3");
+        venv.args(["-m", "venv"]).arg(home);
+        let mut pip = Command::new(home.join("bin/pip"));
+        pip.args(["install", "--quiet", "--disable-pip-version-check", CONFLUENT_KAFKA]);
+        vec![venv, pip]
+    });
+    Some(home)
 }
 
 /// The directory that has kafkajs in its `node_modules`.
