@@ -60,6 +60,7 @@ pub use connections::ListenerLimits;
 pub use describe::{Described, DescribedSynonym};
 pub use error::{ConfigError, LoadError, LoadErrors, Origin, Problem};
 pub use group::{validate_group_change, validate_subscription};
+pub use keys::share::FirstStart;
 pub use keys::{
     GroupConfig, Settings, ShareBrokerConfig, ShareGroupConfig, StreamsBrokerConfig,
     StreamsGroupConfig, TopicConfig,

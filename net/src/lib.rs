@@ -12,6 +12,7 @@
 //!   partitions. It also gathers the reports that the crate [`admin`] serves over HTTP.
 //! - `conn`: accepts connections, and runs one task for each, from requests to responses.
 //! - `api`: the table of Kafka APIs, one handler file each.
+//! - `share`: share partitions, each on the core that owns its partition.
 //! - `coordinator`: hosts the coordinators of groups, each on the core that owns its partition.
 //! - `quorum`: this node's replica of the metadata log.
 //! - `controller`: decides changes of the metadata while this node leads the quorum.
@@ -38,6 +39,7 @@ mod mesh;
 pub mod node;
 mod peer;
 mod quorum;
+mod share;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]

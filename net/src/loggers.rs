@@ -83,6 +83,7 @@ const LOGGERS: &[&str] = &[
     "net.mesh",
     "net.node",
     "net.quorum",
+    "net.share",
     "replication",
     "replication.controller",
     "root",

@@ -30,6 +30,7 @@ mod replicas;
 mod responses;
 mod secured;
 mod sequences;
+mod share_partitions;
 mod spawn_counts;
 mod start;
 mod sync_counts;

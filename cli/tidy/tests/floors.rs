@@ -30,6 +30,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &["boot_error", "dirs", "calls", "core", "error_codes", "peer", "quorum", "controller"],
     ),
     ("coordinator", &["calls", "core", "error_codes", "peer", "broker"]),
+    ("share", &["calls", "core", "error_codes", "broker", "coordinator"]),
     (
         "api",
         &[
@@ -44,6 +45,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "controller",
             "broker",
             "coordinator",
+            "share",
         ],
     ),
     (
@@ -62,6 +64,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "controller",
             "broker",
             "coordinator",
+            "share",
             "api",
         ],
     ),

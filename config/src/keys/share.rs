@@ -133,15 +133,49 @@ keys! {
         "share.renew.acknowledge.enable" renew_acknowledge_enable: Bool = true, of_group,
             stands_for("share.renew.acknowledge.enable"),
             "Whether members of a share group may renew their lock on a record.";
+        "odradek.share.retry.backoff.ms" retry_backoff_ms: IntMillis = 0, min(0), of_group,
+            "How long a record of a share group waits for its second delivery, after it was \
+             released or its lock was lost. The wait doubles for each later delivery. With 0 it \
+             returns at once, as in Kafka.";
+        "odradek.share.retry.backoff.max.ms" retry_backoff_max_ms: IntMillis = 300_000, min(0), of_group,
+            "The limit up to which `odradek.share.retry.backoff.ms` doubles.";
     }
 }
 
 const RESET: &str = "earliest, latest or by_duration:<PnDTnHnMn.nS>";
 
+/// Where a share group begins to read a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FirstStart {
+    /// At the log start offset.
+    Earliest,
+    /// At the high watermark.
+    Latest,
+    /// At the first record that is at most this many milliseconds old.
+    YoungerThan(i64),
+}
+
+impl FirstStart {
+    fn parse(text: &str) -> Option<Self> {
+        match text {
+            "earliest" => Some(Self::Earliest),
+            "latest" => Some(Self::Latest),
+            _ => duration_ms(text.strip_prefix("by_duration:")?).map(Self::YoungerThan),
+        }
+    }
+}
+
+impl ShareGroupConfig {
+    /// The meaning of `share.auto.offset.reset`.
+    #[must_use]
+    pub fn first_start(&self) -> FirstStart {
+        FirstStart::parse(&self.auto_offset_reset).unwrap_or(FirstStart::Latest)
+    }
+}
+
 fn reset(value: &Value) -> Result<(), Problem> {
     let Value::Text(text) = value else { return Ok(()) };
-    let by_duration = || text.strip_prefix("by_duration:").is_some_and(is_duration);
-    if text == "earliest" || text == "latest" || by_duration() {
+    if FirstStart::parse(text).is_some() {
         return Ok(());
     }
     Err(Problem::Text(format!(
@@ -150,34 +184,35 @@ fn reset(value: &Value) -> Result<(), Problem> {
     )))
 }
 
-/// Whether the text is a non-negative ISO 8601 duration such as `P1DT2H3M4.5S`. Each part is
+/// The milliseconds of a non-negative ISO 8601 duration such as `P1DT2H3M4.5S`. Each part is
 /// optional, but at least one is required.
-fn is_duration(text: &str) -> bool {
+fn duration_ms(text: &str) -> Option<i64> {
     let upper = text.to_ascii_uppercase();
-    let Some(rest) = upper.strip_prefix('P') else { return false };
-    let (days, time) = match rest.split_once('T') {
-        Some((_, "")) => return false,
+    let rest = upper.strip_prefix('P').filter(|rest| !rest.is_empty())?;
+    let (days, mut time) = match rest.split_once('T') {
+        Some((_, "")) => return None,
         Some((days, time)) => (days, time),
         None => (rest, ""),
     };
-    let whole = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    if !days.is_empty() && !days.strip_suffix('D').is_some_and(whole) {
-        return false;
-    }
-    let mut time = time;
-    for unit in ['H', 'M'] {
+    let whole = |text: &str, unit_ms: i64| {
+        let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+        is_number.then(|| text.parse().unwrap_or(i64::MAX).saturating_mul(unit_ms))
+    };
+    let mut ms = if days.is_empty() { 0 } else { whole(days.strip_suffix('D')?, 86_400_000)? };
+    for (unit, unit_ms) in [('H', 3_600_000), ('M', 60_000)] {
         if let Some((number, later)) = time.split_once(unit) {
-            if !whole(number) {
-                return false;
-            }
+            ms = ms.saturating_add(whole(number, unit_ms)?);
             time = later;
         }
     }
-    let seconds = |text: &str| match text.split_once('.') {
-        Some((before, after)) => whole(before) && (after.is_empty() || whole(after)),
-        None => whole(text),
-    };
-    (time.is_empty() || time.strip_suffix('S').is_some_and(seconds)) && !rest.is_empty()
+    if time.is_empty() {
+        return Some(ms);
+    }
+    let seconds = time.strip_suffix('S')?;
+    let (seconds, fraction) = seconds.split_once('.').unwrap_or((seconds, ""));
+    let fraction = format!("{fraction}000");
+    whole(&fraction, 0)?;
+    Some(ms.saturating_add(whole(seconds, 1_000)?).saturating_add(whole(&fraction[..3], 1)?))
 }
 
 #[cfg(test)]
@@ -187,11 +222,12 @@ mod tests {
     #[test]
     fn durations_are_javas() {
         for text in ["PT1H", "P1D", "P1DT2H3M4.5S", "pt5s", "PT0.5S", "P2DT1M"] {
-            assert!(is_duration(text), "{text}");
+            assert!(duration_ms(text).is_some(), "{text}");
         }
+        assert_eq!(duration_ms("P1DT2H3M4.5S"), Some(93_784_500));
         for text in ["", "P", "PT", "1H", "PT1", "P1H", "PT1D", "PT-1S", "-PT1S", "PT1S1M", "P1DT"]
         {
-            assert!(!is_duration(text), "{text}");
+            assert_eq!(duration_ms(text), None, "{text}");
         }
     }
 }

@@ -6,12 +6,14 @@
 //! | module | coordinates | remembers it in |
 //! |---|---|---|
 //! | [`group`] | members of consumer groups, and committed offsets | `__consumer_offsets` |
+//! | [`share_partition`] | locks and delivery counts of one share group in one partition | the share coordinator |
 //! | [`share_state`] | the delivery state of share partitions | `__share_group_state` |
 //! | [`txn`] | transactions | `__transaction_state` |
 
 pub mod group;
 pub mod host;
 mod memory;
+pub mod share_partition;
 pub mod share_state;
 #[cfg(test)]
 mod testing;

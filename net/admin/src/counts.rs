@@ -31,6 +31,9 @@ pub struct Counts {
     pub mesh: Snapshot,
     pub group: Snapshot,
     pub transactions: Snapshot,
+    pub share: Snapshot,
+    /// The metrics of share groups, by group and topic.
+    pub share_groups: Vec<(ShareGroupKey, Snapshot)>,
     /// Request metrics, by API name.
     pub apis: Vec<(&'static str, Snapshot)>,
     /// Error counts, by API name and error name.
@@ -51,6 +54,9 @@ pub struct Counts {
     /// The number of (group, topic) pairs left out of `committed` because of the limits.
     pub committed_omitted: usize,
 }
+
+/// A group id and a topic's name.
+pub type ShareGroupKey = (Arc<str>, Arc<str>);
 
 /// The metrics of one open partition.
 #[derive(Clone, Copy, Debug)]

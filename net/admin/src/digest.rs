@@ -101,6 +101,10 @@ fn page(
     groups(&mut page, all());
     one(&mut page, all().map(|counts| &counts.group));
     lags(&mut page, report, all(), limits.lags);
+    one(&mut page, all().map(|counts| &counts.share));
+    let shared = merged(all().flat_map(|counts| &counts.share_groups));
+    let shared = shared.iter().map(|((group, topic), it)| (vec![&**group, &**topic], it));
+    page.table(&shared.take(limits.lags).collect::<Vec<_>>());
     one(&mut page, all().map(|counts| &counts.transactions));
     page.one(&controller(report).snapshot());
     page.one(&quorum(report).snapshot());
@@ -164,14 +168,14 @@ fn io_backend(page: &mut Page, report: &Report) {
 }
 
 /// Merges the snapshots of all cores into one per key.
-fn merged<'a, K: Ord + Copy + 'a>(
+fn merged<'a, K: Ord + Clone + 'a>(
     rows: impl Iterator<Item = &'a (K, Snapshot)>,
 ) -> BTreeMap<K, Snapshot> {
     let mut merged: BTreeMap<K, Snapshot> = BTreeMap::new();
     for (key, snapshot) in rows {
         match merged.get_mut(key) {
             Some(sum) => sum.merge(snapshot),
-            None => drop(merged.insert(*key, snapshot.clone())),
+            None => drop(merged.insert(key.clone(), snapshot.clone())),
         }
     }
     merged

@@ -162,6 +162,28 @@ engine::metrics! {
 }
 
 engine::metrics! {
+    /// The share partitions that this broker leads.
+    pub ShareMetrics {
+        sessions: Gauge "Share sessions now, at most group.share.max.share.sessions",
+        partitions: Gauge "Share partitions in use now: pairs of a share group and a partition led here",
+        writes: Counter "Writes to share coordinators; each holds the acknowledgements that arrived during the one before",
+        state_errors: Counter "Failures to load or store the state of a share partition",
+    }
+}
+
+engine::metrics! {
+    /// A share group in the partitions of a topic that this broker leads.
+    pub ShareGroupMetrics by [group, topic] {
+        records_in_flight: Gauge "Records that members have locked",
+        records_delayed: Gauge "Records that wait for the end of their backoff",
+        records_archiving: Gauge "Records whose dead letters have yet to be written",
+        deliveries: Counter "Records that members have acquired, including redeliveries",
+        redeliveries: Counter "Records that members have acquired for the second time or later",
+        lock_timeouts: Counter "Records whose lock has timed out",
+    }
+}
+
+engine::metrics! {
     /// Transactions that this broker coordinates.
     pub TransactionMetrics {
         ids: Gauge "Transactional ids known",
@@ -266,6 +288,8 @@ const FAMILIES: &[(&str, &[Description])] = &[
     ("Work and memory of groups", GroupMetrics::DESCRIPTIONS),
     ("Lag of groups", LagMetrics::DESCRIPTIONS),
     ("Offsets of groups", OffsetsMetrics::DESCRIPTIONS),
+    ("Share partitions", ShareMetrics::DESCRIPTIONS),
+    ("Deliveries of share groups", ShareGroupMetrics::DESCRIPTIONS),
     ("Transactions", TransactionMetrics::DESCRIPTIONS),
     ("Metadata and controller", ControllerMetrics::DESCRIPTIONS),
     ("Quorum", QuorumMetrics::DESCRIPTIONS),
@@ -319,6 +343,6 @@ metrics' declarations by `odradek metrics reference`.
 Metrics without a label `core` are sums over the cores of the node. Counters begin at 0 with the
 process, those of a topic when its partitions are opened. Histograms have a bucket for each doubling
 from 16 µs to 34 s. How many series there are is bounded: APIs and errors by what the broker knows,
-topics by `odradek.metrics.topics.max` (the rest is `topic=\"other\"`), groups' lags by
+topics by `odradek.metrics.topics.max` (the rest is `topic=\"other\"`), groups' lags and deliveries by
 `odradek.metrics.lags.max`.
 ";

@@ -56,6 +56,8 @@ mod request;
 pub(crate) mod resources;
 mod scatter;
 mod scrub;
+mod share_plan;
+mod share_sessions;
 mod share_state;
 mod state;
 #[cfg(test)]
@@ -380,8 +382,8 @@ apis! {
     DescribeTopicPartitions: describe_topic_partitions(DescribeTopicPartitionsRequest) ordered, needs(each(Describe, Topic)), budget(256 KiB);
     ShareGroupHeartbeat: share_group_heartbeat(ShareGroupHeartbeatRequest) ordered, needs(each(Read, Group)), budget(4 KiB);
     ShareGroupDescribe: share_group_describe(ShareGroupDescribeRequest) ordered, needs(each(Describe, Group)), budget(64 KiB);
-    ShareFetch: share_fetch(ShareFetchRequest) serial, needs(each(Read, Group)), budget(4 KiB);
-    ShareAcknowledge: share_acknowledge(ShareAcknowledgeRequest) serial, needs(each(Read, Group)), budget(4 KiB);
+    ShareFetch: share_fetch(whole) serial, needs(each(Read, Group)), budget(4 KiB);
+    ShareAcknowledge: share_acknowledge(ShareAcknowledgeRequest) ordered, needs(each(Read, Group)), budget(4 KiB);
     AddRaftVoter: add_raft_voter(AddRaftVoterRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(8 KiB);
     RemoveRaftVoter: remove_raft_voter(RemoveRaftVoterRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(4 KiB);
     UpdateRaftVoter: update_raft_voter(UpdateRaftVoterRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(8 KiB);

@@ -43,6 +43,10 @@ impl Service for ApiCore {
     fn read(self: &Rc<Self>, conn: &Rc<Conn>, frame: Frame) -> Result<ApiRequest, RequestError> {
         ApiRequest::read(self, conn, frame)
     }
+
+    fn closed(&self, conn: &Conn) {
+        super::share_sessions::connection_closed(self, conn);
+    }
 }
 
 impl ApiRequest {

@@ -15,6 +15,7 @@ use crate::coordinator::CoordinatorCore;
 use crate::core::{Core, Floor};
 use crate::peer::PeerCore;
 use crate::quorum::QuorumCore;
+use crate::share::ShareCore;
 
 /// The state of one core with all its layers: connections, peers, quorum, controller, broker, coordinators.
 pub(crate) struct ApiCore {
@@ -25,6 +26,7 @@ pub(crate) struct ApiCore {
     pub(crate) controller: Rc<ControllerCore>,
     pub(crate) broker: Rc<BrokerCore>,
     pub(crate) coordinator: Rc<CoordinatorCore>,
+    pub(crate) share: Rc<ShareCore>,
     /// The fetch sessions that this core holds.
     pub(crate) sessions: RefCell<Sessions>,
     /// The watches that connections keep on this core's partitions.
@@ -42,6 +44,7 @@ impl ApiCore {
         let controller = ControllerCore::new(&quorum);
         let broker = BrokerCore::new(&peers, &controller);
         let coordinator = CoordinatorCore::new(&broker);
+        let share = ShareCore::new(&broker, &coordinator);
         let slots = base.node.config.max_incremental_fetch_session_cache_slots as usize;
         let sessions = RefCell::new(Sessions::new(base.id(), base.cores(), slots));
         Rc::new(Self {
@@ -53,6 +56,7 @@ impl ApiCore {
             controller,
             broker,
             coordinator,
+            share,
             sessions,
             fetch_watches: Watches::default(),
         })
@@ -96,6 +100,12 @@ impl ServingFloor for BrokerCore {
 impl ServingFloor for CoordinatorCore {
     fn of(core: &Rc<ApiCore>) -> &Rc<Self> {
         &core.coordinator
+    }
+}
+
+impl ServingFloor for ShareCore {
+    fn of(core: &Rc<ApiCore>) -> &Rc<Self> {
+        &core.share
     }
 }
 

@@ -154,7 +154,7 @@ impl Cx {
         let bytes = match self.row.key {
             // Its bytes are charged already.
             ApiKey::Produce => late(Quota::Produce, 0.0),
-            ApiKey::Fetch => late(Quota::Fetch, response_bytes as f64),
+            ApiKey::Fetch | ApiKey::ShareFetch => late(Quota::Fetch, response_bytes as f64),
             _ => Duration::ZERO,
         };
         let time = turn.since.map_or(Duration::ZERO, |since| {

@@ -41,7 +41,7 @@ use wire::primitives::Uuid;
 
 use self::home::Homes;
 use self::queues::{Assignments, Leaderless};
-pub(crate) use self::state::{BrokerCore, Coordinators};
+pub(crate) use self::state::{BrokerCore, Coordinators, SharePartitions};
 use crate::boot_error::BootError;
 use crate::dirs::Dirs;
 use crate::quorum::MetadataReplica;

@@ -21,6 +21,7 @@ use super::repair::state::Repairs;
 use super::replicas::follow::Followed;
 use super::replicas::in_sync::IsrTable;
 use crate::calls::broker::Published;
+use crate::calls::share_partitions::MovedSharePartition;
 use crate::controller::ControllerCore;
 use crate::core::{Core, Floor, Role};
 use crate::peer::PeerCore;
@@ -52,6 +53,7 @@ pub(crate) struct BrokerCore {
     pub(crate) departed: Departed,
     /// Weak, because the coordinators hold this struct.
     coordinators: OnceCell<Weak<dyn Coordinators>>,
+    share_partitions: OnceCell<Weak<dyn SharePartitions>>,
 }
 
 /// How the broker notifies a core's coordinators of changes. A trait, because they are in a higher layer,
@@ -65,6 +67,16 @@ pub(crate) trait Coordinators {
     fn directory_failed(self: Rc<Self>, partition: &Rc<Partition>);
     /// The topic's partitions are about to be deleted.
     fn topic_deleted(&self, topic: &Topic);
+}
+
+/// How a partition that moves to another core takes its share partitions along. They are in a higher layer.
+pub(crate) trait SharePartitions {
+    /// Whether they have no changes to store, and no request to the share coordinator under way.
+    fn are_stored(&self, key: PartitionKey) -> bool;
+    /// Removes them from this core.
+    fn hand_over(&self, key: PartitionKey) -> Vec<MovedSharePartition>;
+    /// Continues them on this core.
+    fn take_over(self: Rc<Self>, key: PartitionKey, moved: Vec<MovedSharePartition>);
 }
 
 impl BrokerCore {
@@ -85,12 +97,23 @@ impl BrokerCore {
             replication: ReplicationMetrics::default(),
             departed: Departed::default(),
             coordinators: OnceCell::new(),
+            share_partitions: OnceCell::new(),
         })
     }
 
     /// Registers the coordinators, before any metadata is published.
     pub(crate) fn set_coordinators(&self, coordinators: Weak<dyn Coordinators>) {
         assert!(self.coordinators.set(coordinators).is_ok(), "a core has one set of coordinators");
+    }
+
+    /// Registers the share partitions, before any partition moves.
+    pub(crate) fn set_share_partitions(&self, layer: Weak<dyn SharePartitions>) {
+        assert!(self.share_partitions.set(layer).is_ok(), "a core has one layer of them");
+    }
+
+    /// The share partitions, unless the core has ended and dropped them.
+    pub(super) fn share_partitions(&self) -> Option<Rc<dyn SharePartitions>> {
+        self.share_partitions.get()?.upgrade()
     }
 
     /// Calls the coordinators, unless the core has ended and dropped them.

@@ -8,6 +8,7 @@ use engine::rt::StreamHandoff;
 use security::tls::rustls::Connection;
 
 use super::login::Login;
+use super::share_partitions::ShareSession;
 
 /// A connection that moves to another core: its socket, received bytes beyond the last request, and
 /// the state that later requests depend on.
@@ -17,6 +18,7 @@ pub(crate) struct Handover {
     pub(crate) tls: Option<Box<TlsSession>>,
     pub(crate) unread: Vec<u8>,
     pub(crate) identity: Identity,
+    pub(crate) share_sessions: Vec<ShareSession>,
 }
 
 /// The keys and buffers of a connection with TLS.

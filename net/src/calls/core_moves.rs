@@ -25,6 +25,7 @@ pub(crate) struct Released {
     pub(crate) isr: Option<Isr>,
     /// Whether the old core has a scrub of the directory to finish, which will miss this partition.
     pub(crate) needs_scrub: bool,
+    pub(crate) share_partitions: Vec<super::share_partitions::MovedSharePartition>,
 }
 
 /// Why a partition stays on its core for now.

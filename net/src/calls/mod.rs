@@ -22,6 +22,7 @@ pub(crate) mod node;
 pub(crate) mod produce;
 pub(crate) mod quorum;
 pub(crate) mod sessions;
+pub(crate) mod share_partitions;
 pub(crate) mod share_state;
 pub(crate) mod share_groups;
 pub(crate) mod transactions;
@@ -75,6 +76,7 @@ use self::quorum::{
     ListControllers, ReadMetadataLog, ReadSnapshot, VoterRequest,
 };
 use self::sessions::SessionCall;
+use self::share_partitions::{InspectSharePartition, ShareCall, ShareWait};
 use self::share_state::ShareStateCall;
 use self::share_groups::{
     ChangeShareOffsets, DescribeShareGroups, ListSharePartitions, ShareGroupBeat,
@@ -135,6 +137,9 @@ macro_rules! every_call {
             FetchWait -> (), cancellable;
             WatchedFetch -> fetch_watch::FetchedAndWatched;
             SessionCall -> sessions::SessionOutcome;
+            ShareCall -> Vec<share_partitions::ShareOutcome>;
+            ShareWait -> (), cancellable;
+            InspectSharePartition -> share_partitions::Inspected;
             ListOffsets -> logs::FoundOffsets;
             FindEpochEnds -> logs::EpochEnds;
             ListProducers -> logs::Producers;

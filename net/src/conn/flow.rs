@@ -78,7 +78,7 @@ fn hand_over(conn: &Conn, reader: Reader) -> Result<Handover, CloseReason> {
     let (stream, tls) = stream.into_handoff().map_err(CloseReason::Adoption)?;
     let mut identity = conn.identity.borrow().clone();
     identity.moves += 1;
-    Ok(Handover { stream, tls, unread, identity })
+    Ok(Handover { stream, tls, unread, identity, share_sessions: conn.share_sessions.take() })
 }
 
 struct Flow<'a, S: Service, F> {

@@ -49,6 +49,7 @@ use self::traffic::Traffic;
 use self::watch::Watch;
 use crate::calls::connections::{BrokerHungUp, ConnectionClosed, ConnectionMoved, ConnectionSlot};
 pub(crate) use crate::calls::connections::{Handover, Identity};
+use crate::calls::share_partitions::ShareSession;
 use crate::core::authorizer::LastGrant;
 use crate::core::quotas::Limits;
 use crate::core::{Core, Notice};
@@ -72,6 +73,8 @@ pub(crate) struct Conn {
     pub(crate) fetch_watches: Cell<Option<Box<FetchWatches>>>,
     /// A fetch session for which this core had no room, and the core that holds it.
     pub(crate) session_holder: Cell<Option<(i32, CoreId)>>,
+    /// The share sessions that were opened on it, except one that a running request has taken out.
+    pub(crate) share_sessions: RefCell<Vec<ShareSession>>,
     /// When the client's throttle ends. No further request is served until then.
     muted: Cell<Option<Instant>>,
     pub(crate) last_grant: RefCell<LastGrant>,
@@ -100,6 +103,7 @@ impl Conn {
             of_replica: Cell::new(false),
             fetch_watches: Cell::new(None),
             session_holder: Cell::new(None),
+            share_sessions: RefCell::default(),
             host: host_of(identity.peer.ip()).into(),
             identity: RefCell::new(identity),
             watch: Rc::new(Watch::new()),
@@ -146,7 +150,7 @@ fn host_of(ip: IpAddr) -> String {
 /// Serves the connection on this core from here on.
 pub(crate) fn adopt<S: Service>(service: &Rc<S>, handover: Handover) {
     let core = service.conns();
-    let Handover { stream, tls, unread, identity } = handover;
+    let Handover { stream, tls, unread, identity, share_sessions } = handover;
     let stream = match Stream::adopt(&core.rt, stream) {
         Ok(stream) => stream,
         Err(error) => {
@@ -155,6 +159,7 @@ pub(crate) fn adopt<S: Service>(service: &Rc<S>, handover: Handover) {
         }
     };
     let conn = Conn::new(core, identity);
+    conn.share_sessions.replace(share_sessions);
     let entry = core.watches.borrow_mut().insert(Rc::clone(&conn.watch));
     core.metrics.connections.inc();
     let task = serve(
@@ -202,6 +207,7 @@ async fn serve<S: Service>(
     let _deadline = secure::limit_login(core, &conn);
     match flow::run(&service, &conn, socket, reader).await {
         Ending::Closed(reason) => {
+            service.closed(&conn);
             let identity = conn.identity.borrow();
             report(core, &identity, &reason);
             if let Some(broker) = identity.broker {

@@ -17,6 +17,9 @@ pub(crate) trait Service: 'static {
 
     /// Reads the header of a request. An error closes the connection.
     fn read(self: &Rc<Self>, conn: &Rc<Conn>, frame: Frame) -> Result<Self::Request, RequestError>;
+
+    /// Releases what belongs to a connection that has closed. Its last requests may still be running.
+    fn closed(&self, conn: &Conn);
 }
 
 /// A request that has arrived and has not started.

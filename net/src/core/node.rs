@@ -13,6 +13,7 @@ use replication::features::SUPPORTED;
 use replication::image::{Endpoint, LevelRange};
 use wire::api_key::ApiKey;
 
+use crate::calls::share_partitions::SessionCount;
 use crate::core::busyness::Busyness;
 use crate::core::certificates::{Certificates, Outgoing};
 use crate::core::probes::Probes;
@@ -59,6 +60,7 @@ pub(crate) struct Node {
     pub(crate) to_controllers: Arc<Outgoing>,
     /// What clients have used of their quotas.
     pub(crate) accounts: Accounts,
+    pub(crate) share_sessions: SessionCount,
     /// Which other brokers are known to be alive.
     pub(crate) probes: Probes,
 }

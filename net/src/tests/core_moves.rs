@@ -55,7 +55,7 @@ async fn amid_moves<T>(rt: &Rt, nodes: &[Handle], work: impl Future<Output = T>)
 }
 
 /// Runs a client amid moves, and checks that there were at least so many and that no error was logged.
-fn run_amid_moves(
+pub(super) fn run_amid_moves(
     node: &Whole,
     moves_min: usize,
     client: impl AsyncFnOnce(&Rt, SocketAddr) + 'static,

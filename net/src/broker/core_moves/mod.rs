@@ -13,8 +13,9 @@
 //!
 //! A core responds to a pause behind all its earlier calls to the old core. So those are served there before
 //! any later one is served anywhere, and no client sees an error or another order. Fetches continue at first,
-//! because `acks=all` needs those of the followers. The role, the ISR and the producers move as they are, so no
-//! other node notices. If the old core does not come to rest in time, it keeps the partition.
+//! because `acks=all` needs those of the followers. The role, the ISR, the producers and the share partitions
+//! move as they are, so no other node notices. If the old core does not come to rest in time, it keeps the
+//! partition.
 //!
 //! The state passes through core 0, which also publishes the metadata. So the new core has every image that the
 //! old core had. Partitions of the internal topics do not move: their coordinators live on the owner core.

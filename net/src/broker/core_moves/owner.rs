@@ -112,11 +112,13 @@ impl Leaving<'_> {
         }
     }
 
-    /// Whether no append and no ISR change is under way. Also stops a follower, which new metadata restarts.
+    /// Whether no append, no ISR change and no write of a share partition is under way. Also stops a
+    /// follower, which new metadata restarts.
     fn is_at_rest(&self) -> Result<bool, Postponed> {
         self.check()?;
         self.core.followed.forget(self.core, self.key);
-        Ok(self.partition.is_at_rest() && !self.core.isr.is_changing(self.key))
+        let is_stored = self.core.share_partitions().is_none_or(|it| it.are_stored(self.key));
+        Ok(is_stored && self.partition.is_at_rest() && !self.core.isr.is_changing(self.key))
     }
 
     fn take(&self, flushed: Flushed) -> Option<Box<Released>> {
@@ -131,13 +133,14 @@ impl Leaving<'_> {
         core.partitions.remove(key);
         availability::forget(core, key);
         let (isr, needs_scrub) = (core.isr.take(key), core.repairs.is_scrub_due(&log_dir));
-        Some(Box::new(Released { key, dir, partition, isr, needs_scrub }))
+        let share_partitions = core.share_partitions().map_or_else(Vec::new, |it| it.hand_over(key));
+        Some(Box::new(Released { key, dir, partition, isr, needs_scrub, share_partitions }))
     }
 }
 
 impl Serve<BrokerCore> for AdoptPartition {
     async fn serve(core: Rc<BrokerCore>, Self(released): Self) {
-        let Released { key, dir, partition, isr, needs_scrub } = *released;
+        let Released { key, dir, partition, isr, needs_scrub, share_partitions } = *released;
         let partition = Partition::take_over(&core.engine, &core.dirs[dir], partition);
         core.partitions.settle(key, Home { core: core.id(), holder: Holder::Dir(dir) });
         core.partitions.moved_here.update(|count| count + 1);
@@ -152,6 +155,9 @@ impl Serve<BrokerCore> for AdoptPartition {
             core.isr.put(key, isr);
         }
         publish::catch_up(&core, key);
+        if let Some(layer) = core.share_partitions() {
+            layer.take_over(key, share_partitions);
+        }
         if needs_scrub {
             core.repairs.request_scrub(key);
         }

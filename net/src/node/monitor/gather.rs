@@ -141,6 +141,8 @@ async fn count(core: &ApiCore, lags_max: usize) -> Counts {
         mesh: mesh(core).snapshot(),
         group: groups(core).snapshot(),
         transactions: transactions(core).snapshot(),
+        share: core.share.snapshot(),
+        share_groups: core.share.group_snapshots(),
         apis: core.requests.snapshots(),
         errors: errors(core),
         partitions: held,

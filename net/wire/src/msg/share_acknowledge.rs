@@ -33,7 +33,8 @@ wire! {
     struct AcknowledgementBatch<'a> {
         first_offset: i64,
         last_offset: i64,
-        acknowledge_types: List<'a, i8>,
+        // An array of int8 has the encoding of bytes, which do not count as array elements.
+        acknowledge_types: &'a [u8],
     }
 
     /// The result for each partition.

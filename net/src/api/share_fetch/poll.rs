@@ -1,0 +1,143 @@
+//! The long poll of a share fetch.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::ids::CoreId;
+use engine::rt::Instant;
+use futures_util::future::{Either, select};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use wire::error_code::ErrorCode;
+
+use super::Fetch;
+use crate::api::Cx;
+use crate::api::share_plan::Slot;
+use crate::calls::share_partitions::{ShareLimits, ShareWait};
+use crate::conn::budget::{PRESSED_BYTES, Ticket};
+use crate::mesh::held::HELD;
+
+impl Fetch {
+    /// Applies the acknowledgements, and acquires records as soon as there are some. Returns the reservation
+    /// for the cache memory that they pin.
+    pub(super) async fn poll(&mut self, cx: &Cx) -> Option<Ticket> {
+        let deadline = cx.core.rt.now() + self.max_wait;
+        let may_wait = self.limits.acquire.records > 0 && self.limits.min_bytes > 0;
+        let mut only = None;
+        loop {
+            let is_over = !may_wait || cx.core.rt.now() >= deadline || cx.is_hurried();
+            if is_over {
+                self.limits.min_bytes = 0;
+            }
+            let pinned = self.round(cx, only).await;
+            if is_over || self.is_done() {
+                return pinned;
+            }
+            drop(pinned);
+            let withheld: usize = self.slots().map(|slot| slot.outcome.withheld_bytes).sum();
+            if withheld > 0 {
+                // The queues know nothing of `min_bytes`, and would wake this fetch at once.
+                match withheld >= self.limits.min_bytes {
+                    true => self.limits.min_bytes = 0,
+                    false => cx.core.rt.sleep(MIN_BYTES_INTERVAL).await,
+                }
+                only = None;
+                continue;
+            }
+            if only.is_some() {
+                // Calls to this core need not yield, and aborted records can take many.
+                cx.core.rt.yield_now().await;
+            }
+            only = self.wait(cx, deadline).await?;
+        }
+    }
+
+    /// Calls the owner cores once.
+    async fn round(&mut self, cx: &Cx, only: Option<CoreId>) -> Option<Ticket> {
+        let wants = self.limits.acquire.records > 0 && self.slots().any(Slot::fetches);
+        let pinned = if wants { self.reserve(cx).await } else { None };
+        let limits = match &pinned {
+            Some(pinned) => ShareLimits { max_bytes: pinned.bytes(), ..self.limits },
+            None => ShareLimits::default(),
+        };
+        let turn = self.session.epoch.unsigned_abs() as usize;
+        self.plan.send(cx, &self.session.member, (limits, turn), only).await;
+        let bytes = self.slots().flat_map(|slot| &slot.outcome.slices).map(|it| it.len()).sum();
+        if bytes > 0 {
+            self.session.response_bytes = bytes;
+        }
+        pinned
+    }
+
+    /// Reserves cache memory for the response; `None` if the client has disconnected. The reservation lasts
+    /// through the commit, so it follows the session's responses instead of the client's generous limit.
+    async fn reserve(&self, cx: &Cx) -> Option<Ticket> {
+        let budget = &cx.core.conns.pinned;
+        let most = self.limits.max_bytes.min(budget.by_connection()).min(cx.fetch_bytes_max());
+        let most = most.min(cx.core.node.config.fetch_max_bytes as usize);
+        let bytes = most.min(PRESSED_BYTES.max(2 * self.session.response_bytes));
+        if let Some(ticket) = budget.try_acquire(bytes) {
+            return Some(ticket);
+        }
+        match select(pin!(cx.lost()), budget.acquire(bytes.min(PRESSED_BYTES))).await {
+            Either::Left(_) => None,
+            Either::Right((ticket, _)) => Some(ticket),
+        }
+    }
+
+    fn slots(&self) -> impl Iterator<Item = &Slot> {
+        self.plan.slots.values()
+    }
+
+    /// Whether there are records, or an error on which the client can act. Other errors wait for the
+    /// deadline, because the client would only repeat its request.
+    fn is_done(&self) -> bool {
+        let is_urgent = |slot: &Slot| {
+            let code = slot.outcome.fetch_error.as_ref().map(|it| it.code);
+            !slot.outcome.acquired.is_empty()
+                || slot.outcome.acknowledge_error.is_some()
+                || code == Some(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+        };
+        self.slots().any(is_urgent) || !self.slots().any(Slot::fetches)
+    }
+
+    /// Waits for records. Returns `None` at the end of the long poll, and otherwise the core to call, if
+    /// it is known.
+    async fn wait(&self, cx: &Cx, deadline: Instant) -> Option<Option<CoreId>> {
+        let mut by_core: BTreeMap<CoreId, Vec<_>> = BTreeMap::new();
+        let mut until = deadline;
+        for (key, slot) in self.plan.slots.iter().filter(|(_, slot)| slot.fetches()) {
+            match cx.core.partitions.home(*key).filter(|_| slot.outcome.fetch_error.is_none()) {
+                // The call waits for the move.
+                Some(home) if home.core == HELD => return Some(None),
+                Some(home) => by_core.entry(home.core).or_default().push(*key),
+                None => until = deadline.min(cx.core.rt.now() + ERROR_INTERVAL),
+            }
+        }
+        let waits = by_core.into_iter().map(|(core, keys)| {
+            let wait = ShareWait { group: Arc::clone(&self.session.member.group), keys };
+            cx.call(core, wait).map(move |_| core)
+        });
+        let mut waits: FuturesUnordered<_> = waits.collect();
+        let woken = async {
+            match waits.next().await {
+                Some(core) => core,
+                None => std::future::pending().await,
+            }
+        };
+        let (hurried, woken) = (pin!(cx.hurried()), pin!(woken));
+        let over = select(hurried, cx.core.rt.sleep_until(until));
+        match select(over, woken).await {
+            Either::Left((Either::Right(_), _)) if until < deadline => Some(None),
+            Either::Left(_) => None,
+            Either::Right((core, _)) => Some(Some(core)),
+        }
+    }
+}
+
+/// How often a fetch checks whether `min_bytes` are available, once some are.
+const MIN_BYTES_INTERVAL: Duration = Duration::from_millis(10);
+/// How often a fetch tries a partition again that has an error.
+const ERROR_INTERVAL: Duration = Duration::from_millis(250);

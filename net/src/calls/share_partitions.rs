@@ -1,0 +1,168 @@
+//! The calls to the cores that own share partitions, and the share sessions that connections keep.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use coordinator::share_partition::{
+    Acknowledgement, AcquireLimits, Acquired, Intervention, Members, OpenRange, SharePartition,
+};
+use engine::buf::Slice;
+use engine::ids::LeaderEpoch;
+use replication::cores::PartitionKey;
+use wire::error_code::ErrorCode;
+
+use super::Failure;
+
+/// A member of a share group in one of its sessions.
+#[derive(Debug)]
+pub(crate) struct ShareMember {
+    pub(crate) group: Arc<str>,
+    pub(crate) id: Arc<str>,
+    /// Later sessions on this node have higher numbers.
+    pub(crate) session: u64,
+}
+
+/// A share session. It lives in its connection, and ends with it.
+#[derive(Debug)]
+pub(crate) struct ShareSession {
+    pub(crate) member: Arc<ShareMember>,
+    /// The epoch that the next request must have.
+    pub(crate) epoch: i32,
+    pub(crate) partitions: BTreeSet<PartitionKey>,
+    /// Partitions that have left the session. The member may still hold locks in them.
+    pub(crate) forgotten: BTreeSet<PartitionKey>,
+    /// The record bytes of the last response that had any.
+    pub(crate) response_bytes: usize,
+    /// The group's lock duration in milliseconds, and the metadata offset at which it was looked up.
+    pub(crate) lock_timeout: Option<(i32, i64)>,
+    pub(crate) _slot: SessionSlot,
+}
+
+/// The number of share sessions on all cores of a node.
+#[derive(Debug, Default)]
+pub(crate) struct SessionCount(Arc<AtomicUsize>);
+
+/// One session's part of the [`SessionCount`].
+#[derive(Debug)]
+pub(crate) struct SessionSlot(Arc<AtomicUsize>);
+
+impl SessionCount {
+    pub(crate) fn get(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Counts another session, unless there are `max` already.
+    pub(crate) fn admit(&self, max: usize) -> Option<SessionSlot> {
+        let one_more = |count| (count < max).then_some(count + 1);
+        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
+        Some(SessionSlot(Arc::clone(&self.0)))
+    }
+}
+
+impl Drop for SessionSlot {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// One core's part of a ShareFetch or ShareAcknowledge request. It applies the acknowledgements, acquires
+/// records, and responds once the acknowledgements are committed.
+pub(crate) struct ShareCall {
+    pub(crate) member: Arc<ShareMember>,
+    /// Records are acquired in this order.
+    pub(crate) parts: Vec<SharePart>,
+    pub(crate) limits: ShareLimits,
+}
+
+/// What a [`ShareCall`] does in one partition.
+pub(crate) struct SharePart {
+    pub(crate) key: PartitionKey,
+    pub(crate) acknowledgements: Vec<Acknowledgement>,
+    pub(crate) then: ShareStep,
+}
+
+/// What follows a partition's acknowledgements.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum ShareStep {
+    #[default]
+    Nothing,
+    Acquire,
+    /// The partition leaves the session. The member keeps its locks.
+    Forget,
+    /// The session ends, which releases the member's locks. These records were acquired but never sent.
+    Release(Vec<Acquired>),
+}
+
+/// The limits of a [`ShareCall`] over all its partitions.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ShareLimits {
+    pub(crate) acquire: AcquireLimits,
+    /// Nothing is acquired while fewer bytes are available.
+    pub(crate) min_bytes: usize,
+    /// The first batch may exceed this.
+    pub(crate) max_bytes: usize,
+}
+
+/// The result of a [`SharePart`].
+#[derive(Debug, Default)]
+pub(crate) struct ShareOutcome {
+    pub(crate) acknowledge_error: Option<Failure>,
+    pub(crate) fetch_error: Option<Failure>,
+    /// Whole batches, which contain all of `acquired`.
+    pub(crate) slices: Vec<Slice>,
+    pub(crate) acquired: Vec<Acquired>,
+    /// The bytes that were available, if `min_bytes` has kept them from being acquired.
+    pub(crate) withheld_bytes: usize,
+}
+
+/// Waits until a record of these partitions may be acquired, or the state of one has changed. It acquires
+/// nothing.
+pub(crate) struct ShareWait {
+    pub(crate) group: Arc<str>,
+    pub(crate) keys: Vec<PartitionKey>,
+}
+
+/// Lists the unfinished records of a share partition, after an optional change.
+pub(crate) struct InspectSharePartition {
+    pub(crate) group: Arc<str>,
+    pub(crate) key: PartitionKey,
+    pub(crate) change: Option<RangeChange>,
+}
+
+/// An operator's decision on the offsets `first..=last`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RangeChange {
+    pub(crate) first: i64,
+    pub(crate) last: i64,
+    pub(crate) action: Intervention,
+}
+
+/// `None` if the share partition is not loaded, because no session uses it.
+pub(crate) type Inspected = Result<Option<SharePartitionView>, ErrorCode>;
+
+/// A share partition as its leader has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct SharePartitionView {
+    /// The lowest unfinished offset.
+    pub(crate) start: i64,
+    /// From this offset on no record has been delivered.
+    pub(crate) end: i64,
+    pub(crate) high_watermark: i64,
+    /// The number of unfinished offsets below the high watermark.
+    pub(crate) backlog: i64,
+    /// The number of records that the [`RangeChange`] has changed.
+    pub(crate) changed: i64,
+    /// Whether there are more ranges than those listed.
+    pub(crate) is_truncated: bool,
+    pub(crate) ranges: Vec<OpenRange>,
+}
+
+/// A share partition that moves to another core with its partition. All its changes are stored.
+pub(crate) struct MovedSharePartition {
+    pub(crate) group: Arc<str>,
+    pub(crate) leader_epoch: LeaderEpoch,
+    pub(crate) state_epoch: i32,
+    pub(crate) state: SharePartition,
+    pub(crate) members: Members,
+}

@@ -1,0 +1,163 @@
+//! One share partition on its owner core: the state machine, its members, and what waits for it.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::families::ShareGroupMetrics;
+use coordinator::share_partition::{Holder, Members, SharePartition};
+use engine::ids::LeaderEpoch;
+use engine::partition::{Partition, ReadBound};
+use engine::rt::Instant;
+use replication::cores::PartitionKey;
+use wire::error_code::ErrorCode;
+
+use super::ShareCore;
+use super::settings::{self, settings_of};
+use super::signal::Signal;
+use super::store::Writes;
+use super::wait::Waiter;
+use crate::broker::leadership::{self, Access};
+use crate::calls::share_partitions::ShareMember;
+
+/// A share partition in one leader epoch.
+pub(super) struct Owner {
+    pub(super) core: Rc<ShareCore>,
+    pub(super) group: Arc<str>,
+    pub(super) key: PartitionKey,
+    pub(super) leader_epoch: LeaderEpoch,
+    /// `None` until it is loaded.
+    pub(super) state: RefCell<Option<SharePartition>>,
+    pub(super) members: RefCell<Members>,
+    pub(super) phase: Cell<Phase>,
+    pub(super) writes: Writes,
+    pub(super) reads: Reads,
+    /// The fetches that wait for records, oldest first.
+    pub(super) waiters: RefCell<VecDeque<Rc<Waiter>>>,
+    /// Until then no second waiter is woken, unless a fetch comes.
+    pub(super) promised_until: Cell<Instant>,
+    /// Wakes the share partition's task.
+    pub(super) task: Signal,
+    pub(super) metrics: Rc<ShareGroupMetrics>,
+    /// The [`settings::version`] of the settings in effect.
+    settings_version: Cell<Option<i64>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Open,
+    /// The last member has left. The group may have been reset since, so a new member waits until this state
+    /// is stored and closed, and then loads it again.
+    Retiring {
+        is_wanted: bool,
+    },
+    /// Nothing changes any more. A last write may still be under way.
+    Closed,
+}
+
+/// How the share partition reads its log.
+pub(super) struct Reads {
+    pub(super) bound: Cell<ReadBound>,
+    /// The recent size of a record, to read no more than a fetch needs.
+    pub(super) record_bytes: Cell<usize>,
+    /// An offset at which a read found nothing, and the end of the log at that time.
+    pub(super) exhausted: Cell<Option<(i64, i64)>>,
+}
+
+impl Owner {
+    pub(super) fn new(
+        core: &Rc<ShareCore>,
+        group: &Arc<str>,
+        key: PartitionKey,
+        leader_epoch: LeaderEpoch,
+    ) -> Self {
+        Self {
+            core: Rc::clone(core),
+            group: Arc::clone(group),
+            key,
+            leader_epoch,
+            state: RefCell::default(),
+            members: RefCell::default(),
+            phase: Cell::new(Phase::Open),
+            writes: Writes::default(),
+            reads: Reads {
+                bound: Cell::new(ReadBound::HighWatermark),
+                record_bytes: Cell::new(0),
+                exhausted: Cell::new(None),
+            },
+            waiters: RefCell::default(),
+            promised_until: Cell::new(Instant::ZERO),
+            task: Signal::default(),
+            metrics: core.group_metrics(group, key.topic),
+            settings_version: Cell::new(None),
+        }
+    }
+
+    /// The partition, while this core leads it in the share partition's epoch. It cannot move to another core
+    /// while it is held.
+    pub(super) fn log(&self) -> Result<Rc<Partition>, ErrorCode> {
+        let log = leadership::open(&self.core.broker, self.key, Access::LEADER)?;
+        match log.leader_epoch() == self.leader_epoch {
+            true => Ok(log),
+            false => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+        }
+    }
+
+    /// The time on the state machine's clock.
+    pub(super) fn now(&self) -> Duration {
+        self.core.rt.now().since(Instant::ZERO)
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.phase.get() == Phase::Closed
+    }
+
+    /// Runs `change` on the state machine, unless it is not loaded yet or is closed. The caller must
+    /// notify [`Self::task`] of a change.
+    pub(super) fn with<T>(&self, change: impl FnOnce(&mut SharePartition) -> T) -> Option<T> {
+        self.state.borrow_mut().as_mut().filter(|_| !self.is_closed()).map(change)
+    }
+
+    /// Applies the group's current configuration.
+    pub(super) fn reconfigure(&self) {
+        let version = Some(settings::version(&self.core));
+        self.with(|state| {
+            if self.settings_version.replace(version) != version {
+                let (settings, bound) = settings_of(&self.core, &self.group);
+                state.set_settings(settings);
+                self.reads.bound.set(bound);
+            }
+        });
+    }
+
+    /// Notes that a member fetches. `None` if it must wait for this share partition to end.
+    pub(super) fn attach(&self, member: &ShareMember) -> Option<Holder> {
+        match self.phase.get() {
+            Phase::Open => {
+                return Some(self.members.borrow_mut().attach(self.now(), &member.id, member.session));
+            }
+            Phase::Retiring { .. } => self.phase.set(Phase::Retiring { is_wanted: true }),
+            Phase::Closed => {}
+        }
+        None
+    }
+
+    /// Removes the members without locks that have forgotten the partition or were not seen since `since`.
+    pub(super) fn evict(&self, since: Duration) {
+        let mut members = self.members.borrow_mut();
+        members.evict(since, |holder| self.with(|it| it.has_locks_of(holder)).unwrap_or(false));
+        if members.is_empty() && self.phase.get() == Phase::Open {
+            self.phase.set(Phase::Retiring { is_wanted: false });
+        }
+    }
+
+    /// Ends the share partition. Its locks and its unconfirmed acknowledgements are lost.
+    pub(super) fn close(&self) {
+        self.phase.set(Phase::Closed);
+        self.writes.ended.notify();
+        self.wake_all();
+        self.task.notify();
+    }
+}

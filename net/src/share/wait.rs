@@ -1,0 +1,93 @@
+//! Fetches that wait for records. They queue at each of their share partitions, and a record wakes only the
+//! first. Its fetch then wakes the next one, if records are left.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use engine::partition::Partition;
+
+use super::ShareCore;
+use super::owner::{Owner, Phase};
+use super::signal::Signal;
+use crate::calls::fetch::end_of;
+use crate::calls::share_partitions::ShareWait;
+use crate::core::Serve;
+
+/// One waiting fetch.
+#[derive(Default)]
+pub(super) struct Waiter {
+    is_woken: Cell<bool>,
+    signal: Signal,
+}
+
+impl Waiter {
+    /// Returns false if another share partition has woken it already.
+    fn wake(&self) -> bool {
+        self.signal.notify();
+        !self.is_woken.replace(true)
+    }
+}
+
+impl Owner {
+    pub(super) fn wake_first(&self) {
+        let mut waiters = self.waiters.borrow_mut();
+        while waiters.pop_front().is_some_and(|waiter| !waiter.wake()) {}
+    }
+
+    pub(super) fn wake_all(&self) {
+        for waiter in self.waiters.take() {
+            waiter.wake();
+        }
+    }
+
+    /// The end of the records that the group may read.
+    pub(super) fn visible_end(&self, log: &Partition) -> i64 {
+        end_of(&log.offsets(), self.reads.bound.get()).0
+    }
+
+    /// A record can be acquired once the visible end is above this offset.
+    pub(super) fn awaited_offset(&self) -> i64 {
+        let next = self.with(|state| state.next_available(0)).flatten();
+        match (next.filter(|_| self.phase.get() == Phase::Open), self.reads.exhausted.get()) {
+            (None, _) => i64::MAX,
+            (Some(next), Some((from, end))) if next == from => end,
+            (Some(next), _) => next,
+        }
+    }
+}
+
+/// A waiter's places in the queues, which it leaves when it is dropped.
+#[derive(Default)]
+struct Queued {
+    waiter: Rc<Waiter>,
+    owners: Vec<Rc<Owner>>,
+}
+
+impl Drop for Queued {
+    fn drop(&mut self) {
+        for owner in &self.owners {
+            owner.waiters.borrow_mut().retain(|waiter| !Rc::ptr_eq(waiter, &self.waiter));
+        }
+    }
+}
+
+impl Serve<ShareCore> for ShareWait {
+    async fn serve(core: Rc<ShareCore>, call: Self) {
+        let mut queued = Queued::default();
+        for key in call.keys {
+            let Some(owner) = core.owner(&call.group, key) else { return };
+            let Ok(log) = owner.log() else { return };
+            let is_first = owner.waiters.borrow().is_empty();
+            if is_first && owner.visible_end(&log) > owner.awaited_offset() {
+                return;
+            }
+            owner.waiters.borrow_mut().push_back(Rc::clone(&queued.waiter));
+            if is_first {
+                owner.task.notify();
+            }
+            queued.owners.push(owner);
+        }
+        let waiter = &queued.waiter;
+        waiter.signal.until(|| waiter.is_woken.get().then_some(())).await;
+    }
+}

@@ -1,0 +1,222 @@
+//! Which records a share fetch gets, and when.
+
+use std::cell::Cell;
+
+use futures_util::future::{join, join_all};
+use wire::error_code::ErrorCode;
+
+use super::member::{ACCEPT, Member, REJECT, RELEASE, RENEW, accepting, configure, initialize};
+use super::{SECOND, metric, queue, run};
+use crate::tests::{batch, produce_batch, quotas, replicas, transactions};
+
+#[test]
+fn the_limits_on_records_hold_over_all_cores() {
+    run(&queue(3, 6, &[], &[]), async |site| {
+        for partition in 0..6 {
+            site.produce(partition, 2, 5).await;
+        }
+        let mut member = Member::connect(&site.rt, site.addr, "a", 6).await;
+        member.limits.share_acquire_mode = 1;
+        let (mut held, mut total) = (Vec::new(), 0);
+        for limit in [1, 2, 7].into_iter().cycle() {
+            member.limits.max_records = limit;
+            held = member.poll(&accepting(&held)).await;
+            let count: i64 = held.iter().map(|it| it.2 - it.1 + 1).sum();
+            assert!(count <= i64::from(limit), "{held:?}");
+            if count == 0 {
+                break;
+            }
+            total += count;
+        }
+        assert_eq!(total, 60);
+    });
+}
+
+#[test]
+fn only_batches_with_acquired_records_are_sent() {
+    run(&queue(1, 1, &[], &[]), async |site| {
+        site.produce(0, 5, 2).await;
+        let mut member = site.member("a").await;
+        (member.version, member.limits.max_records) = (1, 5);
+        assert_eq!(member.poll(&[]).await, [(0, 0, 5, 1)]);
+        let acks = [(0, 0, 0, RELEASE), (0, 1, 3, ACCEPT), (0, 4, 4, REJECT), (0, 5, 5, RELEASE)];
+        member.limits.max_records = 3;
+        let fetched = member.fetch(&acks).await;
+        assert_eq!(fetched.held, [(0, 0, 0, 2), (0, 5, 5, 2), (0, 6, 7, 1)]);
+        assert_eq!(fetched.batches, [0, 4, 6]);
+        site.produce(0, 2, 2).await;
+        (member.limits.max_records, member.limits.max_bytes) = (500, 1);
+        assert_eq!(member.poll(&[]).await, [(0, 8, 9, 1)]);
+    });
+}
+
+#[test]
+fn a_record_wakes_one_of_many_waiting_members() {
+    const MEMBERS: i64 = 12;
+    let messages = |records: i64| {
+        let node = queue(2, 1, &["metadata.max.idle.interval.ms=0"], &[]);
+        run(&node, async move |site| {
+            let mut members = join_all((0..MEMBERS).map(async |id| site.member(&format!("m{id}")).await)).await;
+            let polls = members.iter_mut().map(async |member| {
+                member.limits.max_wait_ms = 60_000;
+                member.poll(&[]).await
+            });
+            let producing = async {
+                for _ in 0..records {
+                    site.rt.sleep(SECOND).await;
+                    site.produce(0, 1, 1).await;
+                }
+                site.rt.sleep(SECOND).await;
+            };
+            let (held, ()) = join(join_all(polls), producing).await;
+            let mut offsets: Vec<_> = held.concat().iter().map(|it| it.1).collect();
+            offsets.sort_unstable();
+            assert_eq!(offsets, (0..records).collect::<Vec<_>>());
+        });
+        metric(&node, "odradek_mesh_messages_total")
+    };
+    // A record's Produce, its connection, and the call of one member.
+    let each = (messages(MEMBERS) - messages(2)) / (MEMBERS - 2);
+    assert!(each <= 8, "{each} messages between cores for each record");
+}
+
+#[test]
+fn concurrent_acknowledgements_share_their_writes() {
+    let node = queue(1, 1, &[], &[]);
+    run(&node, async |site| {
+        site.produce(0, 4, 50).await;
+        let accepted = Cell::new(0);
+        let work = async |id: i32| {
+            let mut member = site.member(&format!("m{id}")).await;
+            (member.limits.share_acquire_mode, member.limits.max_records) = (1, 1);
+            let mut held = member.poll(&[]).await;
+            while !held.is_empty() {
+                accepted.set(accepted.get() + 1);
+                held = member.poll(&accepting(&held)).await;
+            }
+        };
+        join_all((0..20).map(work)).await;
+        assert_eq!(accepted.get(), 200);
+    });
+    let writes = metric(&node, "odradek_share_writes_total");
+    assert!(writes <= 50, "{writes} writes for 200 acknowledgements");
+}
+
+#[test]
+fn locks_time_out_unless_renewed_and_retries_back_off() {
+    const KEYS: &[(&str, &str)] =
+        &[("share.record.lock.duration.ms", "15000"), ("odradek.share.retry.backoff.ms", "4000")];
+    let node = queue(1, 1, &[], KEYS);
+    let members = run(&node, async |site| {
+        site.produce(0, 1, 2).await;
+        let (mut a, mut b) = (site.member("a").await, site.member("b").await);
+        assert_eq!(a.fetch(&[]).await.lock_timeout_ms, 15_000);
+        let began = site.rt.now();
+        site.rt.sleep(10 * SECOND).await;
+        assert_eq!(a.acknowledge(&[(0, 0, 0, RENEW)]).await, ErrorCode::NONE);
+        b.limits.max_wait_ms = 60_000;
+        assert_eq!(b.poll(&[]).await, [(0, 1, 1, 2)]);
+        assert_eq!(site.rt.now().since(began).as_secs_f64().round(), 19.0);
+        assert_eq!(a.acknowledge(&[(0, 0, 0, ACCEPT)]).await, ErrorCode::NONE);
+        assert_eq!(b.poll(&[(0, 1, 1, RELEASE)]).await, [(0, 1, 1, 3)]);
+        assert_eq!(site.rt.now().since(began).as_secs_f64().round(), 27.0);
+        (a, b)
+    });
+    let names = ["records_in_flight", "redeliveries_total", "lock_timeouts_total"];
+    assert_eq!(names.map(|name| metric(&node, &format!("odradek_share_group_{name}"))), [1, 2, 1]);
+    drop(members);
+}
+
+#[test]
+fn a_full_partition_continues_when_locks_are_freed_behind_a_slow_record() {
+    run(&queue(1, 1, &[], &[("share.partition.max.record.locks", "100")]), async |site| {
+        site.produce(0, 3, 100).await;
+        let (mut a, mut b) = (site.member("a").await, site.member("b").await);
+        assert_eq!(a.poll(&[]).await, [(0, 0, 99, 1)]);
+        b.limits.max_wait_ms = 10_000;
+        let finishing = async {
+            site.rt.sleep(SECOND).await;
+            a.acknowledge(&[(0, 1, 99, ACCEPT)]).await
+        };
+        assert_eq!(join(b.poll(&[]), finishing).await, (vec![(0, 100, 199, 1)], ErrorCode::NONE));
+    });
+}
+
+#[test]
+fn a_fetch_waits_for_its_minimum_of_bytes_until_the_deadline() {
+    run(&queue(2, 2, &[], &[]), async |site| {
+        let mut member = Member::connect(&site.rt, site.addr, "a", 2).await;
+        (member.limits.min_bytes, member.limits.max_wait_ms) = (100, 3_000);
+        let producing = async {
+            site.produce(0, 1, 1).await;
+            site.rt.sleep(SECOND).await;
+            site.produce(1, 1, 1).await;
+        };
+        let began = site.rt.now();
+        assert_eq!(join(member.poll(&[]), producing).await.0, [(0, 0, 0, 1), (1, 0, 0, 1)]);
+        assert_eq!(site.rt.now().since(began).as_secs(), 1);
+        site.produce(0, 1, 1).await;
+        assert_eq!(member.poll(&[]).await, [(0, 1, 1, 1)]);
+        assert_eq!(site.rt.now().since(began).as_secs(), 4);
+    });
+}
+
+#[test]
+fn the_first_start_is_kept_although_nothing_was_acknowledged() {
+    run(&queue(1, 1, &[], &[]), async |site| {
+        site.produce(0, 1, 2).await;
+        // The records are years old, so the duration finds none.
+        for (epoch, reset) in [(2, "latest"), (3, "by_duration:PT1S")] {
+            configure(&mut site.client().await, &[("share.auto.offset.reset", reset)]).await;
+            initialize(&site.rt, &[site.addr], 1, (epoch, -1)).await;
+            let mut member = site.member("a").await;
+            assert_eq!(member.poll(&[]).await, []);
+            member.close(&[]).await;
+            site.produce(0, 1, 1).await;
+            assert_eq!(member.poll(&[]).await, [(0, i64::from(epoch), i64::from(epoch), 1)]);
+            member.close(&[]).await;
+        }
+    });
+}
+
+#[test]
+fn deleted_records_are_not_delivered_even_within_a_batch() {
+    run(&queue(1, 1, &[], &[]), async |site| {
+        site.produce(0, 2, 4).await;
+        let mut member = site.member("a").await;
+        member.limits.max_records = 4;
+        assert_eq!(member.poll(&[]).await, [(0, 0, 3, 1)]);
+        let deleted = replicas::delete_before(&mut site.client().await, 6, 30_000).await;
+        assert_eq!(deleted, ErrorCode::NONE);
+        assert_eq!(member.poll(&[(0, 0, 3, RELEASE)]).await, [(0, 6, 7, 1)]);
+    });
+}
+
+#[test]
+fn read_committed_gets_neither_open_nor_aborted_transactions() {
+    run(&queue(1, 1, &[], &[("share.isolation.level", "read_committed")]), async |site| {
+        let (mut client, mut member) = (site.client().await, site.member("a").await);
+        let mut producer = transactions::init(&mut client, "x").await;
+        for commits in [false, true] {
+            let written = transactions::write(&mut client, 12, "x", producer, 0, &[0]).await;
+            assert_eq!(written, [ErrorCode::NONE]);
+            assert_eq!(member.poll(&[]).await, []);
+            producer = transactions::end(&mut client, 5, "x", producer, commits).await.1;
+            site.rt.sleep(SECOND).await;
+        }
+        let fetched = member.fetch(&[]).await;
+        assert_eq!((fetched.held, fetched.batches), (vec![(0, 2, 2, 1)], vec![2]));
+    });
+}
+
+#[test]
+fn a_throttled_member_gets_the_records_that_it_locks() {
+    run(&queue(1, 1, &[], &[]), async |site| {
+        let mut client = site.client().await;
+        produce_batch(&mut client, "t", 0, &batch(&[&"x".repeat(50_000)])).await;
+        quotas::limit(&mut client, &[("client-id", Some("test"))], "consumer_byte_rate", 2_000.0).await;
+        let fetched = site.member("a").await.fetch(&[]).await;
+        assert!(fetched.throttle_time_ms > 0, "{fetched:?}");
+        assert_eq!(fetched.held, [(0, 0, 0, 1)]);
+    });
+}
