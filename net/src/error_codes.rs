@@ -138,6 +138,8 @@ impl Coded for GroupError {
             Self::NotFound | Self::NotConsumer | Self::NotShare | Self::NotUpgraded(_) => {
                 ErrorCode::GROUP_ID_NOT_FOUND
             }
+            Self::NotStreams => ErrorCode::GROUP_ID_NOT_FOUND,
+            Self::InvalidTopology => ErrorCode::STREAMS_INVALID_TOPOLOGY,
             Self::Busy => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
             Self::UnknownPartition | Self::NoShareState => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             Self::ShareState(code) => *code,

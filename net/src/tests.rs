@@ -33,6 +33,7 @@ mod sequences;
 mod share_partitions;
 mod spawn_counts;
 mod start;
+mod streams_groups;
 mod sync_counts;
 mod transactions;
 

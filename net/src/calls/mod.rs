@@ -25,6 +25,7 @@ pub(crate) mod sessions;
 pub(crate) mod share_partitions;
 pub(crate) mod share_state;
 pub(crate) mod share_groups;
+pub(crate) mod streams;
 pub(crate) mod transactions;
 
 use replication::controller::acls::{CreateAcls, DeleteAcls};
@@ -80,6 +81,9 @@ use self::share_partitions::{InspectSharePartition, ShareCall, ShareWait};
 use self::share_state::ShareStateCall;
 use self::share_groups::{
     ChangeShareOffsets, DescribeShareGroups, ListSharePartitions, ShareGroupBeat,
+};
+use self::streams::{
+    BeginTopicCreation, DescribeStreamsGroups, EndTopicCreation, StreamsGroupBeat,
 };
 use self::transactions::{
     AddToTxn, CommitTxnOffsets, DescribeTxns, EndTransactions, EndTxn, FindOpenTransactions,
@@ -189,6 +193,10 @@ macro_rules! every_call {
             GroupHeartbeat -> groups::ClassicHeartbeatOutcome;
             LeaveGroup -> groups::PartOutcomes;
             ConsumerGroupBeat -> groups::ConsumerGroupBeatOutcome;
+            StreamsGroupBeat -> streams::StreamsGroupBeatOutcome;
+            BeginTopicCreation -> streams::TopicCreationBegun;
+            EndTopicCreation -> ();
+            DescribeStreamsGroups -> streams::StreamsGroupDescriptions;
             CommitOffsets -> groups::PartOutcomes;
             FetchOffsets -> groups::OffsetsOfGroups;
             DeleteOffsets -> groups::PartOutcomes;

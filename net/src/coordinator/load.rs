@@ -5,7 +5,7 @@ use engine::batch::control::EndTxnMarker;
 use engine::batch::header::BatchView;
 use engine::batch::records::Records;
 use engine::compress::Codecs;
-use wire::record::group::{GroupRecord, GroupRecordError, UnservedGroup};
+use wire::record::group::{GroupRecord, GroupRecordError};
 
 use super::host::Host;
 use super::records;
@@ -25,18 +25,10 @@ pub(super) async fn load(host: &Host<Shard>) -> Result<(), String> {
     // committed offsets move backwards.
     committed(&host.partition, end).await?;
     let partition = &*host.partition.name();
-    let (groups, unserved) = host.with(|shard, _| (shard.len(), shard.unserved()));
+    let groups = host.with(|shard, _| shard.len());
     if groups > 0 {
         let ms = u64::try_from(host.rt.now().since(started).as_millis()).unwrap_or(u64::MAX);
         tracing::info!(partition, groups, ms, "groups loaded");
-    }
-    if unserved > 0 {
-        tracing::warn!(
-            partition,
-            groups = unserved,
-            "streams groups are not served: their ids stay reserved and their \
-             records are kept, so that Apache Kafka can serve them again"
-        );
     }
     Ok(())
 }
@@ -61,11 +53,7 @@ fn replay(host: &Host<Shard>, batch: &BatchView<'_>, codecs: &mut Codecs) -> Res
                 host.with(|shard, _| shard.replay_in_txn(producer, record));
             }
             Ok(record) => host.with(|shard, _| shard.replay(record)),
-            Err(GroupRecordError::UnknownType(_)) => {
-                if let Some(group) = UnservedGroup::of_record(key, record.value) {
-                    host.with(|shard, _| shard.replay_unserved(group));
-                }
-            }
+            Err(GroupRecordError::UnknownType(_)) => {}
             Err(error) => return Err(error.to_string()),
         }
     }

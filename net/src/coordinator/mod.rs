@@ -176,7 +176,12 @@ fn cut_off_check(core: &Rc<CoordinatorCore>, partition: &Partition) -> Box<dyn F
 
 /// The deliberate bug that a simulation test has switched on in the group coordinator, if any.
 fn planted(rt: &Rt) -> Option<Plant> {
-    let all = [Plant::StaleCommits, Plant::EarlyHandover, Plant::ForgottenGenerations];
+    let all = [
+        Plant::StaleCommits,
+        Plant::EarlyHandover,
+        Plant::EarlyTaskHandover,
+        Plant::ForgottenGenerations,
+    ];
     all.into_iter().find(|plant| rt.planted(*plant))
 }
 

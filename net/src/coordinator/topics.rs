@@ -4,7 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use config::{Config, GroupConfig, ShareGroupConfig};
+use config::{Config, GroupConfig, ShareGroupConfig, StreamsGroupConfig};
+use coordinator::group::streams::StreamsSettings;
 use coordinator::group::{GroupTimings, ShareSettings, TopicSource};
 use engine::ids::{PartitionId, TopicId};
 use replication::image::{ConfigResource, Image, ResourceKind};
@@ -24,6 +25,8 @@ pub(crate) struct Topics {
     timings: Cell<Option<GroupTimings>>,
     /// The settings of share groups without their own configuration, once one has needed them.
     share: Cell<Option<ShareSettings>>,
+    /// The same for streams groups.
+    streams: RefCell<Option<StreamsSettings>>,
 }
 
 impl Topics {
@@ -33,6 +36,7 @@ impl Topics {
         drop(self.config.replace(published.config.clone()));
         self.timings.set(Some(timings_of(&published.config)));
         self.share.set(None);
+        self.streams.take();
     }
 
     pub(super) fn image(&self) -> Arc<Image> {
@@ -91,6 +95,31 @@ impl TopicSource for Topics {
         let usual = self.share.get().unwrap_or_else(|| share_settings(&config, &BTreeMap::new()));
         self.share.set(Some(usual));
         usual
+    }
+
+    fn streams_settings(&self, group: &str) -> StreamsSettings {
+        let (image, config) = (self.image.borrow(), self.config.borrow());
+        if let Some(own) = image.configs().get(&ConfigResource::new(ResourceKind::Group, group)) {
+            return streams_settings(&config, own);
+        }
+        let mut usual = self.streams.borrow_mut();
+        usual.get_or_insert_with(|| streams_settings(&config, &BTreeMap::new())).clone()
+    }
+}
+
+fn streams_settings(config: &Config, overrides: &BTreeMap<String, String>) -> StreamsSettings {
+    let own = StreamsGroupConfig::effective(config, overrides);
+    let short = |ms: i64| i32::try_from(ms).unwrap_or(i32::MAX);
+    StreamsSettings {
+        session_timeout: millis(own.session_timeout_ms),
+        heartbeat_interval_ms: short(own.heartbeat_interval_ms),
+        assignment_interval_ms: own.assignment_interval_ms,
+        initial_delay: millis(own.initial_rebalance_delay_ms),
+        standbys: usize::try_from(own.num_standby_replicas).unwrap_or(0),
+        rack_tags: own.rack_aware_assignment_tags,
+        task_offset_interval_ms: short(own.task_offset_interval_ms),
+        acceptable_recovery_lag: own.acceptable_recovery_lag,
+        members_max: config.streams().max_size as usize,
     }
 }
 

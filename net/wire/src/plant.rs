@@ -42,6 +42,8 @@ pub enum Plant {
     StaleCommits,
     /// A group assigns a partition to a member before the previous owner has revoked it.
     EarlyHandover,
+    /// A streams group makes a task active on a member before the previous owner has revoked it.
+    EarlyTaskHandover,
     /// A group loses its generation when it is loaded.
     ForgottenGenerations,
     /// One of the markers that end a transaction is not written.
@@ -145,6 +147,7 @@ impl fmt::Display for Plant {
             Self::OldEpochsTaken => "old-epochs-taken",
             Self::StaleCommits => "stale-commits",
             Self::EarlyHandover => "early-handover",
+            Self::EarlyTaskHandover => "early-task-handover",
             Self::ForgottenGenerations => "forgotten-generations",
             Self::LostMarkers => "lost-markers",
             Self::UnguardedTransactions => "unguarded-transactions",

@@ -17,7 +17,6 @@ impl Shard {
             return self.delete_share_group(now, ticket, group);
         }
         let outcome = match self.groups.get(group) {
-            _ if self.is_unserved(group) => Err(GroupError::NotFound),
             None => Err(GroupError::NotFound),
             Some(found) if found.has_members() => Err(GroupError::NotEmpty),
             Some(_) => self.check_not_deleting(group),

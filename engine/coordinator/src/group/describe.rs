@@ -93,6 +93,8 @@ pub enum Absent {
     NotConsumer,
     /// The group is not a share group.
     NotShare,
+    /// The group is not a streams group.
+    NotStreams,
 }
 
 impl Absent {
@@ -104,6 +106,7 @@ impl Absent {
             Self::NotClassic => format!("Group {group} is not a classic group."),
             Self::NotConsumer => format!("Group {group} is not a consumer group."),
             Self::NotShare => format!("Group {group} is not a share group."),
+            Self::NotStreams => format!("Group {group} is not a streams group."),
         }
     }
 }
@@ -111,8 +114,7 @@ impl Absent {
 impl Shard {
     /// All groups, in order of their ids.
     pub fn list(&self) -> impl Iterator<Item = Listing> {
-        let served = self.groups.iter().filter(|(name, _)| !self.is_unserved(name));
-        served.map(|(name, group)| Listing {
+        self.groups.iter().map(|(name, group)| Listing {
             group: name.to_string(),
             protocol_type: group.protocol_type().to_owned(),
             state: group.state(),
@@ -146,8 +148,7 @@ impl Shard {
     /// # Errors
     /// There is no such group, or it is of another type.
     pub fn describe(&self, group: &str) -> Result<Description, Absent> {
-        let served = self.groups.get(group).filter(|_| !self.is_unserved(group));
-        let group = served.ok_or(Absent::Unknown)?;
+        let group = self.groups.get(group).ok_or(Absent::Unknown)?;
         if group.consumer.is_some() || group.kind.is_some() {
             return Err(Absent::NotClassic);
         }

@@ -52,6 +52,12 @@ pub enum GroupError {
     /// The group is of another type.
     #[error("the group is not a share group")]
     NotShare,
+    /// The group is of another type.
+    #[error("the group is not a streams group")]
+    NotStreams,
+    /// The topology of a streams group cannot work, whatever the cluster's topics are.
+    #[error("the topology is not valid")]
+    InvalidTopology,
     /// An earlier request is still changing the group; try again.
     #[error("the group's state is being created, reset or deleted: try again")]
     Busy,
@@ -119,7 +125,7 @@ pub enum GroupError {
     #[error("the instance id belongs to a member that has not left")]
     UnreleasedInstance,
     /// The request version is too old for a member of a consumer group.
-    #[error("members of consumer groups need a newer version of the request")]
+    #[error("members of consumer groups and streams groups need a newer version of the request")]
     UnsupportedVersion,
     /// The group is rebalancing, so the caller must rejoin.
     #[error("the group is rebalancing")]
@@ -172,6 +178,7 @@ impl GroupError {
         match self {
             Self::NotConsumer => format!("Group {group} is not a consumer group."),
             Self::NotShare => format!("Group {group} is not a share group."),
+            Self::NotStreams => format!("Group {group} is not a streams group."),
             Self::NotUpgraded(why) => {
                 format!("Cannot upgrade classic group {group} to consumer group because {why}.")
             }

@@ -8,8 +8,7 @@ impl Shard {
     /// longer subscribes to) and groups without members and offsets.
     pub fn expire_offsets(&mut self, now: Now) {
         self.forget_unknown_share_topics(now);
-        let served = self.groups.keys().filter(|name| !self.is_unserved(name));
-        let names: Vec<_> = served.cloned().collect();
+        let names: Vec<_> = self.groups.keys().cloned().collect();
         for name in names {
             let Some(group) = self.groups.get(&name) else { continue };
             if !group.has_offsets() || group.is_deleting {

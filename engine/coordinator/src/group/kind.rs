@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use wire::record::group::GroupRecord;
 
-use super::out::{AfterAppend, entries};
+use super::out::{AfterAppend, Answer, entries};
 use super::{AppendId, CommitRequest, Group, GroupCx, GroupError, MemberActivity};
-use super::{Now, Shard, TopicSource};
+use super::{JoinRequest, Now, Shard, Ticket, TopicSource};
 
 /// The membership of a group of one type.
 pub(super) trait Kind: Any + Debug {
@@ -76,16 +76,37 @@ impl Group {
     pub(super) fn rejects_classic(&self) -> bool {
         self.kind.as_ref().is_some_and(|kind| kind.has_members() || !kind.yields_to_classic())
     }
-
-    /// Deletes the empty group that a classic group replaces. The offsets stay.
-    pub(super) fn end_kind(&mut self, cx: &mut GroupCx<'_>) {
-        let Some(kind) = self.kind.take() else { return };
-        let records = entries(&kind.tombstones(cx.name), usize::MAX).expect("names were checked");
-        cx.out.append(records, AfterAppend::Answers(Vec::new()));
-    }
 }
 
 impl Shard {
+    /// Deletes the empty group that a classic member wants to take over. The offsets stay. The join
+    /// is repeated once the tombstones are durable, because Kafka cannot load them after the record
+    /// of a classic group.
+    pub(super) fn end_kind(&mut self, ticket: Ticket, join: JoinRequest) -> Result<(), GroupError> {
+        self.check_not_deleting(&join.group)?;
+        let group = self.obtain(&join.group);
+        let tombstones = group.kind.as_ref().expect("the caller found it").tombstones(&join.group);
+        let records = entries(&tombstones, usize::MAX).expect("names were checked");
+        group.is_deleting = true;
+        self.out.append(records, AfterAppend::KindEnded { ticket, join: Box::new(join) });
+        Ok(())
+    }
+
+    /// Continues the join that waited for [`Shard::end_kind`].
+    pub(super) fn kind_ended(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        join: JoinRequest,
+        outcome: Result<(), GroupError>,
+    ) {
+        self.group_deleted(now, &join.group, Vec::new(), outcome);
+        match outcome {
+            Ok(()) => self.join(now, ticket, join),
+            Err(error) => self.out.answer(ticket, Answer::Joined(Err((error, join.member)))),
+        }
+    }
+
     /// The group with this id, if it is of type `K`.
     pub(super) fn find_kind<K: Kind>(&self, name: &str) -> Option<&K> {
         self.groups.get(name)?.kind_as()

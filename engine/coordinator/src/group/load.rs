@@ -14,7 +14,6 @@ impl Shard {
     /// Applies one record. Loaded state is never rejected for lack of memory, because it was
     /// already acknowledged.
     pub fn replay(&mut self, record: GroupRecord) {
-        self.free_id(&record);
         match record {
             GroupRecord::OffsetCommit(key, value) => {
                 let known = self.groups.contains_key(&*key.group);
@@ -57,6 +56,7 @@ impl Shard {
                 self.replay_consumer(&key.group.clone(), record);
             }
             GroupRecord::Share(record) => self.replay_share(record),
+            GroupRecord::Streams(record) => self.replay_streams(record),
             GroupRecord::RegularExpression(ref key, _) => {
                 self.replay_consumer(&key.group.clone(), record);
             }

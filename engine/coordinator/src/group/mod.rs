@@ -28,11 +28,11 @@ mod out;
 mod pattern;
 mod share;
 mod store;
+pub mod streams;
 mod subscription;
 #[cfg(test)]
 mod tests;
 mod txn;
-mod unserved;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -69,7 +69,6 @@ use self::migration::PendingTombstones;
 use self::offsets::Offsets;
 use self::out::Out;
 use self::txn::Txns;
-use self::unserved::Unserved;
 use crate::host::{AppendFailure, AppendId, Coordinator, Effect, Now, Ticket};
 use crate::memory::{Charge, Memory};
 
@@ -109,9 +108,6 @@ pub struct Shard {
     memory: Rc<Memory>,
     topics: Rc<dyn TopicSource>,
     groups: BTreeMap<Rc<str>, Group>,
-    /// Ids of streams groups, which are not served. A streams group's offsets are in
-    /// `groups`.
-    unserved: BTreeMap<Rc<str>, Unserved>,
     /// When to check each group's deadlines next. At most one entry per group.
     wakes: BTreeSet<(Duration, Rc<str>)>,
     out: Out,
@@ -182,7 +178,6 @@ impl Shard {
             memory: Rc::clone(memory),
             topics,
             groups: BTreeMap::new(),
-            unserved: BTreeMap::new(),
             wakes: BTreeSet::new(),
             out: Out::default(),
             txns: Txns::default(),
@@ -371,6 +366,9 @@ impl Coordinator for Shard {
                     group.kind.iter_mut().for_each(|kind| kind.written(cx, id, outcome));
                 });
             }
+            out::AfterAppend::KindEnded { ticket, join } => {
+                self.kind_ended(now, ticket, *join, outcome)
+            }
             out::AfterAppend::GroupDeleted { group, changes, answer } => {
                 self.group_deleted(now, &group, changes, outcome);
                 if let Some((ticket, answer)) = answer {
@@ -400,7 +398,6 @@ impl Coordinator for Shard {
         }
         self.out.abandon_all(gone);
         self.groups.clear();
-        self.unserved.clear();
         self.wakes.clear();
         self.txns.clear();
     }

@@ -6,10 +6,11 @@ use wire::error::EncodeError;
 use wire::record::group::GroupRecord;
 
 use super::GroupError;
-use super::classic::{self, Joined, Synced};
+use super::classic::{self, JoinRequest, Joined, Synced};
 use super::consumer::{self, HeartbeatOutcome};
 use super::offsets::Change;
 use super::share::ChangeShareState;
+use super::streams::{Rejection, StreamsOutcome};
 use crate::host::{AppendId, Effect, Entry, InTxn, Outbox, Ticket, TxnEnd};
 
 /// A request of a shard to its host.
@@ -41,6 +42,8 @@ pub enum Answer {
     Synced(Result<Synced, GroupError>),
     /// ConsumerGroupHeartbeat and ShareGroupHeartbeat: the member's epoch and assignment.
     Heartbeat(Result<HeartbeatOutcome, GroupError>),
+    /// StreamsGroupHeartbeat: the member's epoch and tasks.
+    Streams(Result<Box<StreamsOutcome>, Rejection>),
     /// Requests with several parts: a result for each part, or one error for the whole request.
     Parts(Result<Vec<Result<(), GroupError>>, GroupError>),
 }
@@ -62,6 +65,7 @@ impl Answer {
             Self::Joined(Err((_, member))) => Self::Joined(Err((error, member))),
             Self::Synced(_) => Self::Synced(Err(error)),
             Self::Heartbeat(_) => Self::Heartbeat(Err(error)),
+            Self::Streams(_) => Self::Streams(Err(error.into())),
             Self::Parts(_) => Self::Parts(Err(error)),
         }
     }
@@ -86,6 +90,8 @@ pub(super) enum AfterAppend {
     Consumer { group: Rc<str>, keys: Vec<consumer::Key>, answers: Vec<(Ticket, Answer)> },
     /// Report the outcome to the [`Kind`](super::kind::Kind) of a group, and send the responses.
     Kind { group: Rc<str>, answers: Vec<(Ticket, Answer)> },
+    /// Repeat the join of a classic member, for which an empty group of another type was deleted.
+    KindEnded { ticket: Ticket, join: Box<JoinRequest> },
 }
 
 impl AfterAppend {
@@ -108,6 +114,9 @@ impl AfterAppend {
                 out.answer(ticket, answer.failed(error));
             }
             Self::TxnEnd { ticket, .. } => out.answer(ticket, Answer::Parts(Err(error))),
+            Self::KindEnded { ticket, join } => {
+                out.answer(ticket, Answer::Joined(Err((error, join.member))))
+            }
             Self::Classic { then, .. } => then.abandon(out, error),
         }
     }

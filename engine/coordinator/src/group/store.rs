@@ -43,6 +43,11 @@ impl<K: Ord> Store<K> {
         self.changed.iter()
     }
 
+    /// The keys whose records are marked or in flight.
+    pub(super) fn unwritten(&self) -> impl Iterator<Item = &K> {
+        self.changed.iter().chain(self.in_flight.iter().flat_map(|(_, keys)| keys))
+    }
+
     /// Returns the marked keys, for [`Store::append`].
     pub(super) fn take_changed(&mut self) -> impl Iterator<Item = K> + use<K> {
         self.write_again = None;

@@ -1,13 +1,13 @@
 //! The records of `__consumer_offsets`: the state that a group coordinator persists.
 //!
 //! A record's key starts with its type (i16), and its value with its version (i16). A null value is
-//! a tombstone, which deletes the key. A type that is not listed here belongs to a streams
-//! group ([`UnservedGroup`]), or to a newer release, whose types are skipped as in Kafka. An
-//! unknown value version fails the load, since skipping it would lose acknowledged state.
+//! a tombstone, which deletes the key. A type that is not listed here belongs to a newer release,
+//! and is skipped as in Kafka. An unknown value version fails the load, since skipping it would
+//! lose acknowledged state.
 
 mod consumer;
 mod share;
-mod unserved;
+pub mod streams;
 
 pub use self::consumer::{
     AssignedPartitions, ClassicMemberMetadata, ClassicProtocol, ConsumerGroupKey,
@@ -21,7 +21,7 @@ pub use self::share::{
     ShareCurrentAssignmentValue, ShareGroupMetadataValue, ShareMemberMetadataValue, ShareRecord,
     ShareStatePartitionsValue, ShareTopic, ShareTopicPartitions,
 };
-pub use self::unserved::UnservedGroup;
+use self::streams::StreamsRecord;
 use crate::cursor::Cursor;
 use crate::error::{DecodeError, EncodeError};
 use crate::primitives::Uuid;
@@ -52,6 +52,8 @@ pub enum GroupRecord {
     Share(ShareRecord),
     /// 16: the topics that a consumer group's regular expression matches.
     RegularExpression(RegularExpressionKey, Option<RegularExpressionValue>),
+    /// 17 to 23: a streams group.
+    Streams(StreamsRecord),
 }
 
 /// Why a record of `__consumer_offsets` cannot be decoded.
@@ -87,6 +89,7 @@ impl GroupRecord {
             8 => Ok(Self::CurrentAssignment(decode_key(&mut cur)?, decode_value(value)?)),
             share @ 10..=15 => ShareRecord::decode(share, &mut cur, value).map(Self::Share),
             16 => Ok(Self::RegularExpression(decode_key(&mut cur)?, decode_value(value)?)),
+            streams @ 17..=23 => StreamsRecord::decode(streams, &mut cur, value).map(Self::Streams),
             unknown => Err(GroupRecordError::UnknownType(unknown)),
         }
     }
@@ -103,6 +106,7 @@ impl GroupRecord {
             Self::TargetAssignmentMember(key, _) => encode(key, 7, 0),
             Self::CurrentAssignment(key, _) => encode(key, 8, 0),
             Self::Share(record) => record.key(),
+            Self::Streams(record) => record.key(),
             Self::RegularExpression(key, _) => encode(key, 16, 0),
         }
     }
@@ -127,6 +131,7 @@ impl GroupRecord {
             Self::TargetAssignmentMember(_, value) => value.as_ref().map(|_| 0),
             Self::CurrentAssignment(_, value) => value.as_ref().map(|_| 0),
             Self::Share(record) => (!record.is_tombstone()).then_some(0),
+            Self::Streams(record) => (!record.is_tombstone()).then_some(0),
             Self::RegularExpression(_, value) => value.as_ref().map(|_| 0),
         }
     }
@@ -143,6 +148,7 @@ impl GroupRecord {
             Self::TargetAssignmentMember(_, Some(value)) => encode(value, version, version),
             Self::CurrentAssignment(_, Some(value)) => encode(value, version, version),
             Self::Share(record) => record.value_in(version),
+            Self::Streams(record) => record.value_in(version),
             Self::RegularExpression(_, Some(value)) => encode(value, version, version),
             _ => Ok(Vec::new()),
         }

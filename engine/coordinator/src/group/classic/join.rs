@@ -82,9 +82,6 @@ impl Shard {
         request: JoinRequest,
     ) -> Result<(), GroupError> {
         self.check_join(&request)?;
-        if self.is_unserved(&request.group) {
-            return Err(GroupError::InconsistentProtocol);
-        }
         let found = self.groups.get(&*request.group);
         if found.is_some_and(|group| group.rejects_classic()) {
             return Err(GroupError::InconsistentProtocol);
@@ -108,11 +105,13 @@ impl Shard {
             }
         }
         self.check_room(&request)?;
+        if found.is_some_and(|group| group.kind.is_some()) {
+            return self.end_kind(ticket, request);
+        }
         let group = request.group.clone();
         self.obtain(&group).classic.get_or_insert_with(|| Classic::new(now.wall_ms));
         let joined = self.with_group(now, &group, |group, cx| {
             group.end_consumer(cx);
-            group.end_kind(cx);
             let classic = group.classic.as_mut().expect("there is one now");
             classic.join(cx, ticket, request, !known)
         });

@@ -99,9 +99,6 @@ impl Shard {
         heartbeat: ConsumerHeartbeat,
     ) -> Result<(), GroupError> {
         check(&heartbeat, &self.settings)?;
-        if self.is_unserved(&heartbeat.group) {
-            return Err(GroupError::NotConsumer);
-        }
         let name = heartbeat.group.clone();
         let joins = heartbeat.epoch == 0;
         let found = self.groups.get(&*name);

@@ -9,6 +9,7 @@ use wire::primitives::Uuid;
 
 use super::GroupTimings;
 use crate::group::ShareSettings;
+use crate::group::streams::StreamsSettings;
 
 /// The current topics and group configurations, from the metadata image.
 pub trait TopicSource: fmt::Debug {
@@ -29,6 +30,9 @@ pub trait TopicSource: fmt::Debug {
 
     /// The configuration of the share group with this id.
     fn share_settings(&self, group: &str) -> ShareSettings;
+
+    /// The configuration of the streams group with this id.
+    fn streams_settings(&self, group: &str) -> StreamsSettings;
 }
 
 /// Kafka's hash of topics with their partitions and racks. A change triggers a new assignment. It
@@ -106,6 +110,10 @@ mod tests {
 
         fn timings(&self, _: &str) -> Option<GroupTimings> {
             None
+        }
+
+        fn streams_settings(&self, _: &str) -> StreamsSettings {
+            unreachable!("the hash needs no settings")
         }
 
         fn share_settings(&self, _: &str) -> ShareSettings {

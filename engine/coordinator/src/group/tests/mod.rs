@@ -11,7 +11,7 @@ mod mixed_model;
 mod model;
 mod offsets;
 mod shares;
-mod unserved;
+mod streams;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -23,6 +23,7 @@ use wire::primitives::Uuid;
 use wire::record::group::GroupRecord;
 
 use super::*;
+use crate::group::streams::StreamsSettings;
 use crate::host::{Append, Entry};
 
 /// A shard, its log, and the responses that it has sent.
@@ -77,6 +78,8 @@ struct Topics {
     version: Cell<i64>,
     /// Timeouts of groups that have their own configuration.
     timings: RefCell<BTreeMap<String, GroupTimings>>,
+    /// The configuration of all streams groups, if a test has changed it.
+    streams: RefCell<Option<StreamsSettings>>,
 }
 
 impl Topics {
@@ -113,6 +116,10 @@ impl TopicSource for Topics {
 
     fn timings(&self, group: &str) -> Option<GroupTimings> {
         self.timings.borrow().get(group).copied()
+    }
+
+    fn streams_settings(&self, _: &str) -> StreamsSettings {
+        self.streams.borrow().clone().unwrap_or_else(streams::default_settings)
     }
 
     fn share_settings(&self, group: &str) -> ShareSettings {

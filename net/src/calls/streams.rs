@@ -1,0 +1,40 @@
+//! Calls to the streams groups of one core. `shard` is a group's partition of `__consumer_offsets`.
+
+use coordinator::group::Absent;
+use coordinator::group::streams::{StreamsDescription, StreamsHeartbeat, StreamsOutcome};
+use wire::error_code::ErrorCode;
+
+use super::Failure;
+
+/// StreamsGroupHeartbeat: a member reports its topology and its current tasks.
+pub(crate) struct StreamsGroupBeat {
+    pub(crate) shard: i32,
+    /// Boxed, or every message between cores would be as large as this struct.
+    pub(crate) beat: Box<StreamsHeartbeat>,
+}
+
+/// The response to a StreamsGroupHeartbeat, with the member's tasks.
+pub(crate) type StreamsGroupBeatOutcome = Result<Box<StreamsOutcome>, Failure>;
+
+/// Begins an attempt to create a group's internal topics, unless it is too early for another.
+pub(crate) struct BeginTopicCreation {
+    pub(crate) shard: i32,
+    pub(crate) group: String,
+}
+
+/// Whether the attempt has begun.
+pub(crate) type TopicCreationBegun = bool;
+
+/// Ends that attempt.
+pub(crate) struct EndTopicCreation {
+    pub(crate) shard: i32,
+    pub(crate) group: String,
+    pub(crate) failure: Option<String>,
+}
+
+/// Describes streams groups, given as (shard, group id).
+pub(crate) struct DescribeStreamsGroups(pub(crate) Vec<(i32, String)>);
+
+/// The description of each requested streams group.
+pub(crate) type StreamsGroupDescriptions =
+    Vec<Result<Result<StreamsDescription, Absent>, ErrorCode>>;
