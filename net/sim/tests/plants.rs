@@ -64,6 +64,7 @@ fn needed_fault(plant: Plant) -> Option<Fault> {
 /// misses it.
 fn watcher(plant: Plant) -> Option<&'static str> {
     match plant {
+        Plant::EarlyTaskHandover => Some("owned"),
         Plant::EarlyStrays => Some("removals"),
         Plant::LateEpoch | Plant::CleanAfterLoss => Some("acked"),
         Plant::EndlessSessions => Some("bounded"),

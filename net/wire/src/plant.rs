@@ -106,7 +106,7 @@ impl Plant {
     ];
 
     /// All bugs that the simulator finds on a single node.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::SkippedSync,
         Self::EarlySync,
         Self::SkippedDirSync,
@@ -122,6 +122,7 @@ impl Plant {
         Self::OldEpochsTaken,
         Self::StaleCommits,
         Self::EarlyHandover,
+        Self::EarlyTaskHandover,
         Self::ForgottenGenerations,
         Self::LostMarkers,
         Self::UnguardedTransactions,

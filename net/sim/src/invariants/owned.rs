@@ -1,5 +1,5 @@
 //! No partition has two owners in one generation of a group. Generations, and the member epochs of
-//! KIP-848, only increase.
+//! KIP-848, only increase. In a streams group a partition stands for its active task.
 //!
 //! A member owns a partition from the response that assigns it until the member gives it up or is
 //! removed from the group. A member does not notice its removal at once. So two owners are a

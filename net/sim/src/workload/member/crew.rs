@@ -53,6 +53,8 @@ pub(super) enum Protocol {
     Classic,
     /// ConsumerGroupHeartbeat: KIP-848.
     Modern,
+    /// StreamsGroupHeartbeat: KIP-1071. It does not mix with the others.
+    Streams,
 }
 
 impl SimGroups {
@@ -68,10 +70,12 @@ impl SimGroups {
         };
         let partitions = i32::try_from(rng.between(3, 6)).expect("few");
         let count = if rng.one_in(RUNS_WITH_MEMBERS_ONE_IN) { rng.between(1, 2) } else { 0 };
+        let mut of_streams = Rng::new(seed ^ APART.reverse_bits());
         let crews = (0..count).map(|n| {
             let both =
                 [Mix::Both, Mix::Both, Mix::One(Protocol::Classic), Mix::One(Protocol::Modern)];
             let mix = *rng.pick(&both);
+            let mix = if of_streams.one_in(4) { Mix::One(Protocol::Streams) } else { mix };
             let size = rng.between(2, if count == 1 { 4 } else { 3 });
             (Crew { group: format!("crew{n}"), pace, partitions, mix }, size)
         });
@@ -86,15 +90,22 @@ impl SimGroups {
         }
         let millis = |time: Duration| time.as_millis();
         let delay = *self.rng.pick(&[0, 20, 100]);
-        vec![
+        let mut settings = vec![
             "group.min.session.timeout.ms=1".to_owned(),
-            "group.consumer.min.session.timeout.ms=1".to_owned(),
-            "group.consumer.min.heartbeat.interval.ms=1".to_owned(),
             format!("group.initial.rebalance.delay.ms={delay}"),
-            format!("group.consumer.session.timeout.ms={}", millis(self.pace.session)),
-            format!("group.consumer.heartbeat.interval.ms={}", millis(self.pace.beat)),
-            format!("group.consumer.assignment.interval.ms={}", millis(self.pace.assignment)),
-        ]
+            format!("group.streams.initial.rebalance.delay.ms={}", delay / 5),
+            "group.streams.num.standby.replicas=1".to_owned(),
+        ];
+        for kind in ["consumer", "streams"] {
+            settings.extend([
+                format!("group.{kind}.min.session.timeout.ms=1"),
+                format!("group.{kind}.min.heartbeat.interval.ms=1"),
+                format!("group.{kind}.session.timeout.ms={}", millis(self.pace.session)),
+                format!("group.{kind}.heartbeat.interval.ms={}", millis(self.pace.beat)),
+                format!("group.{kind}.assignment.interval.ms={}", millis(self.pace.assignment)),
+            ]);
+        }
+        settings
     }
 
     /// Starts the members.

@@ -1,5 +1,5 @@
-//! Simulated group members, on the classic protocol or that of KIP-848. They join, receive
-//! assignments, commit offsets, leave, die, miss their session timeout, and come back.
+//! Simulated group members, of classic groups, consumer groups (KIP-848) and streams groups. They
+//! join, receive assignments, commit offsets, leave, die, miss their session timeout, and come back.
 //!
 //! ```text
 //!            joined, and told what it has         a heartbeat when it is due; commits in between
@@ -18,6 +18,7 @@ mod crew;
 mod modern;
 mod offsets;
 mod settle;
+mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -109,7 +110,7 @@ impl Member {
         if !self.is_in {
             return match self.protocol {
                 Protocol::Classic => self.join(topic, partitions).await,
-                Protocol::Modern => self.beat_modern(topic).await,
+                Protocol::Modern | Protocol::Streams => self.beat_modern(topic).await,
             };
         }
         if self.client.scene.now() >= self.beat_at {
@@ -130,7 +131,7 @@ impl Member {
     async fn beat(&mut self, topic: Uuid) {
         match self.protocol {
             Protocol::Classic => self.beat_classic(topic).await,
-            Protocol::Modern => self.beat_modern(topic).await,
+            Protocol::Modern | Protocol::Streams => self.beat_modern(topic).await,
         }
     }
 
@@ -149,7 +150,7 @@ impl Member {
         self.give_up_all();
         match self.protocol {
             Protocol::Classic => self.leave_classic().await,
-            Protocol::Modern => self.leave_modern().await,
+            Protocol::Modern | Protocol::Streams => self.leave_modern().await,
         }
         self.return_later().await;
     }

@@ -10,7 +10,7 @@ use wire::msg::consumer_group_heartbeat::{
 };
 use wire::primitives::Uuid;
 
-use super::{Member, SHARED};
+use super::{Member, Protocol, SHARED};
 
 /// What the member still has to revoke and to report.
 #[derive(Debug, Default)]
@@ -23,14 +23,18 @@ pub(super) struct State {
     tells_owned: bool,
     /// Whether the next heartbeat must send all fields, because a response was lost.
     tells_all: bool,
+    /// The standby tasks of a member of a streams group, which it starts and stops at once.
+    pub(super) standbys: BTreeSet<i32>,
 }
 
 /// A heartbeat response.
-struct HeartbeatResult {
-    code: ErrorCode,
-    epoch: i32,
+pub(super) struct HeartbeatResult {
+    pub(super) code: ErrorCode,
+    pub(super) epoch: i32,
     /// The new assignment; `None` if it is unchanged.
-    assignment: Option<BTreeSet<i32>>,
+    pub(super) assignment: Option<BTreeSet<i32>>,
+    /// The standby tasks that come with a new assignment in a streams group.
+    pub(super) standbys: BTreeSet<i32>,
 }
 
 impl Member {
@@ -54,6 +58,8 @@ impl Member {
                 self.note_if_still_member(asked, Some(told.code));
                 if let Some(assignment) = told.assignment {
                     self.take(topic, asked, assignment);
+                    self.modern.tells_owned |= self.modern.standbys != told.standbys;
+                    self.modern.standbys = told.standbys;
                 }
             }
             ErrorCode::UNKNOWN_MEMBER_ID
@@ -73,6 +79,9 @@ impl Member {
     async fn say(&mut self, topic: Uuid) -> Option<HeartbeatResult> {
         let joins = self.epoch == 0;
         let all = joins || self.modern.tells_all;
+        if self.protocol == Protocol::Streams {
+            return self.send_streams_heartbeat(self.epoch, all || self.modern.tells_owned).await;
+        }
         let has: Vec<i32> = self.has.keys().copied().collect();
         let has = TopicPartitions { topic_id: topic, partitions: has.into() };
         let owned = if self.has.is_empty() { vec![] } else { vec![has] };
@@ -94,7 +103,7 @@ impl Member {
                 topics.flat_map(|topic| topic.partitions.iter().collect::<Vec<_>>()).collect()
             });
             let (code, epoch) = (ErrorCode(response.error_code), response.member_epoch);
-            Ok(HeartbeatResult { code, epoch, assignment })
+            Ok(HeartbeatResult { code, epoch, assignment, standbys: BTreeSet::new() })
         });
         answer.await
     }
@@ -144,6 +153,10 @@ impl Member {
 
     /// Sends a leave heartbeat. The member counts as gone whether or not a response arrives.
     pub(super) async fn leave_modern(&mut self) {
+        if self.protocol == Protocol::Streams {
+            self.send_streams_heartbeat(LEAVES, false).await;
+            return;
+        }
         let request = ConsumerGroupHeartbeatRequest {
             group_id: &self.crew.group,
             member_id: &self.id,

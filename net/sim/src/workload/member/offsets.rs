@@ -42,7 +42,7 @@ impl Member {
         // Classic members send no member id in OffsetFetch.
         let who = match self.protocol {
             Protocol::Classic => None,
-            Protocol::Modern => Some((&*self.id, self.epoch)),
+            Protocol::Modern | Protocol::Streams => Some((&*self.id, self.epoch)),
         };
         let told = self.client.fetch_offset(&self.crew.group, who, place).await;
         let (code, offset) = told.map_or((None, -1), |(code, offset)| (Some(code), offset));

@@ -100,7 +100,7 @@ impl Member {
             is_in: self.is_in,
             epoch: self.epoch,
             has: self.has.keys().copied().collect(),
-            gives_up: self.protocol == Protocol::Modern && self.is_giving_up(),
+            gives_up: self.protocol != Protocol::Classic && self.is_giving_up(),
         }
     }
 }
