@@ -55,6 +55,7 @@ mod secure_nodes;
 mod share_consumers;
 mod start_up;
 mod status;
+mod streams_groups;
 mod support;
 mod tokens;
 mod typed_input;

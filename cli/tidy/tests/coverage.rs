@@ -102,6 +102,18 @@ const REAL_CLIENTS: &[(&str, &str)] = &[
         "delete_share_group_offsets",
         "share_consumers::programs::a_share_group_is_read_described_reset_and_deleted",
     ),
+    (
+        "streams_group_describe",
+        "streams_groups::an_application_counts_exactly_once_though_it_and_the_broker_are_killed",
+    ),
+    (
+        "streams_group_heartbeat",
+        "streams_groups::an_application_counts_exactly_once_though_it_and_the_broker_are_killed",
+    ),
+    (
+        "streams_group_topology_description_update",
+        "streams_groups::an_application_counts_exactly_once_though_it_and_the_broker_are_killed",
+    ),
     ("sync_group", "librdkafka::groups::two_members_share_a_group"),
     ("txn_offset_commit", "librdkafka::transactions::offsets_take_effect_with_their_transaction"),
     ("unregister_broker", "kafka_programs::cluster::brokers_are_unregistered_but_not_this_one"),
