@@ -26,6 +26,7 @@ pub mod logins;
 pub mod oauth;
 pub mod properties;
 pub mod secret;
+pub mod subscription;
 pub mod text;
 pub mod tls;
 

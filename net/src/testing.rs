@@ -79,6 +79,7 @@ impl Shell {
             to_brokers: Arc::default(),
             to_controllers: Arc::default(),
             accounts: Default::default(),
+            telemetry: Default::default(),
  share_sessions: Default::default(),
             probes: Default::default(),
         });

@@ -35,6 +35,7 @@ mod spawn_counts;
 mod start;
 mod streams_groups;
 mod sync_counts;
+mod telemetry;
 mod transactions;
 
 use std::net::SocketAddr;

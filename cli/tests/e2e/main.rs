@@ -12,6 +12,7 @@ mod alarms;
 mod audit;
 mod balance;
 mod certificates;
+mod client_metrics;
 mod cluster_tools;
 mod commands;
 mod compaction;

@@ -60,6 +60,8 @@ const REAL_CLIENTS: &[(&str, &str)] = &[
     ("expire_delegation_token", "tokens::a_delegation_token_stands_for_its_owner"),
     ("fetch", "librdkafka::offsets::a_fetch_may_start_inside_a_batch"),
     ("find_coordinator", "librdkafka::groups::two_members_share_a_group"),
+    ("get_telemetry_subscriptions", "client_metrics::java_and_librdkafka_push_what_is_subscribed"),
+    ("push_telemetry", "client_metrics::java_and_librdkafka_push_what_is_subscribed"),
     ("heartbeat", "librdkafka::groups::two_members_share_a_group"),
     ("incremental_alter_configs", "kafka_programs::configs::a_topics_configs_change"),
     ("init_producer_id", "librdkafka::idempotence::records_keep_their_order_over_partitions"),

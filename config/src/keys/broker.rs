@@ -609,6 +609,12 @@ keys! {
         "odradek.metrics.lags.max" odradek_metrics_lags_max: Count = 1_000, range(0, 100_000), fixed,
             "Maximum number of group and topic pairs whose lag is reported. The remaining pairs \
              are only counted.";
+        "odradek.metrics.client.series.max" odradek_metrics_client_series_max: Count = 20_000,
+            range(0, 1_000_000), fixed,
+            "Maximum number of series that all clients together have on `/metrics`. Further series \
+             are dropped and counted.";
+        "telemetry.max.bytes" telemetry_max_bytes: Int = 1_048_576, min(1), fixed,
+            "Maximum size of the metrics that a client pushes at once, compressed and decompressed.";
     }
 }
 

@@ -221,8 +221,8 @@ pub(crate) const RULES: &[Rule] = &[
         ],
     ),
     idle(
-        "metrics are served for Prometheus, see odradek.admin.listener; client metrics are not collected",
-        &["kafka.metrics.", "metric.", "metrics.", "telemetry."],
+        "metrics are served for Prometheus, see odradek.admin.listener",
+        &["kafka.metrics.", "metric.", "metrics."],
     ),
     idle(
         "there is no such queue or checkpoint to tune",

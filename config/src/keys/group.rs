@@ -29,14 +29,12 @@ keys! {
     table SUBSCRIPTION;
 
     "Telemetry subscriptions" {
-        "interval.ms": IntMillis = 300_000, of_subscription, inert(NO_TELEMETRY),
+        "interval.ms": IntMillis = 300_000, of_subscription,
             "How often clients push their metrics: 100 to 3600000.";
-        "metrics": List = "", of_subscription, inert(NO_TELEMETRY),
+        "metrics": List = "", of_subscription,
             "Name prefixes of the metrics to push, or `*` for all.";
-        "match": List = "", of_subscription, inert(NO_TELEMETRY),
+        "match": List = "", of_subscription,
             "Selects the clients that push metrics, by patterns such as `client_id=REGEX`. Empty \
              selects all clients.";
     }
 }
-
-const NO_TELEMETRY: &str = "client metrics are not collected yet";

@@ -116,6 +116,7 @@ fn page(
     let build = BuildMetrics::default();
     build.info.set(1);
     page.table(&[(vec![env!("CARGO_PKG_VERSION")], &build.snapshot())]);
+    report.pushed.write(&mut page, form);
     page.finish()
 }
 

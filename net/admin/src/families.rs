@@ -271,6 +271,16 @@ engine::metrics! {
     }
 }
 
+engine::metrics! {
+    /// The metrics that clients push (KIP-714).
+    pub(crate) TelemetryMetrics {
+        clients: Gauge "Clients whose pushed metrics are on this page",
+        series: Gauge "Series of those clients, at most odradek.metrics.client.series.max",
+        pushes: Counter "Pushes accepted",
+        points_dropped: Counter "Requested data points that were left out, because of a limit or as histograms",
+    }
+}
+
 /// All metric families, grouped by source.
 const FAMILIES: &[(&str, &[Description])] = &[
     ("Requests by API", ApiMetrics::DESCRIPTIONS),
@@ -299,6 +309,7 @@ const FAMILIES: &[(&str, &[Description])] = &[
     ("Process", ProcessMetrics::DESCRIPTIONS),
     ("I/O backend", IoMetrics::DESCRIPTIONS),
     ("Program", BuildMetrics::DESCRIPTIONS),
+    ("Client metrics", TelemetryMetrics::DESCRIPTIONS),
 ];
 
 /// Every metric, in the order of the page.

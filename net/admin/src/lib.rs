@@ -11,6 +11,7 @@
 //! - `counts`: what each core reports; it copies its counters, and does no work on labels.
 //! - `digest`: aggregates the counters of all cores by topic, group and so on.
 //! - `families`: the list of all metrics; `text`: Prometheus' text format.
+//! - `pushed`: the metrics that clients push.
 //! - `health`: whether the node is alive, ready, and caught up.
 //!
 //! This crate knows the node only through a [`NodeChannel`]. `gather` runs on the cores, and is in
@@ -25,6 +26,7 @@ pub mod families;
 mod guard;
 pub mod health;
 mod http;
+pub mod pushed;
 mod reporter;
 mod text;
 
@@ -87,6 +89,8 @@ pub struct Report {
     pub disks: Vec<Disk>,
     /// The lags of the groups that this broker coordinates.
     pub lags: Vec<Lag>,
+    /// The metrics that clients have pushed. Only in a report with counters.
+    pub pushed: pushed::Pushed,
 }
 
 /// The phase of a node's life cycle.

@@ -199,6 +199,7 @@ mod tests {
             standing: Default::default(),
             disks: Vec::new(),
             lags: Vec::new(),
+            pushed: Default::default(),
         };
         let mut cached = Cached::new(Renderer::new(Limits { topics: 0, lags: 0 }, 0));
         let mut first = report(vec![shot("a"), None]);

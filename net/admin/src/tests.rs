@@ -108,6 +108,7 @@ fn bare(phase: Phase, shots: Vec<Option<CoreReport>>) -> Report {
         standing: Default::default(),
         disks: Vec::new(),
         lags: Vec::new(),
+        pushed: Default::default(),
     }
 }
 

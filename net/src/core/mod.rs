@@ -18,6 +18,7 @@ pub(crate) mod quotas;
 pub(crate) mod replica_throttle;
 mod role;
 mod serve;
+pub(crate) mod telemetry;
 pub(crate) mod token_keys;
 
 use std::cell::{Cell, RefCell};

@@ -18,6 +18,7 @@ use crate::core::busyness::Busyness;
 use crate::core::certificates::{Certificates, Outgoing};
 use crate::core::probes::Probes;
 use crate::core::quotas::Accounts;
+use crate::core::telemetry::Telemetry;
 use crate::core::token_keys::TokenKeys;
 use crate::loggers::Loggers;
 
@@ -60,6 +61,8 @@ pub(crate) struct Node {
     pub(crate) to_controllers: Arc<Outgoing>,
     /// What clients have used of their quotas.
     pub(crate) accounts: Accounts,
+    /// The metrics that clients push.
+    pub(crate) telemetry: Telemetry,
     pub(crate) share_sessions: SessionCount,
     /// Which other brokers are known to be alive.
     pub(crate) probes: Probes,

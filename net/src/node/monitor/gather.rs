@@ -70,6 +70,7 @@ async fn survey(core: &Rc<ApiCore>, report: &mut Report, kept: &lag::Kept) {
     report.standing.reach = reach;
     report.disks = disks.into_iter().flatten().collect();
     report.lags = lags;
+    report.pushed = core.node.telemetry.store().snapshot(core.rt.now());
 }
 
 async fn report(core: &Rc<ApiCore>, counts: bool, serving: bool) -> Report {
@@ -94,6 +95,7 @@ async fn report(core: &Rc<ApiCore>, counts: bool, serving: bool) -> Report {
         standing: core.quorum.replica.get().map(|replica| replica.standing()).unwrap_or_default(),
         disks: Vec::new(),
         lags: Vec::new(),
+        pushed: Default::default(),
     }
 }
 
