@@ -95,7 +95,7 @@ impl Format {
         record: &RecordView<'_>,
     ) -> io::Result<()> {
         match self {
-            Self::Json => write_json(out, record),
+            Self::Json => writeln!(out, "{}", record_json(record)),
             Self::Pieces(pieces) => {
                 for piece in pieces {
                     write_piece(out, piece, record)?;
@@ -132,15 +132,15 @@ fn write_piece(
     }
 }
 
-/// One line of JSON. Bytes that are not UTF-8 are given as `{"base16": "…"}`, so that nothing is
+/// A record as JSON. Bytes that are not UTF-8 are given as `{"base16": "…"}`, so that nothing is
 /// lost and text stays readable.
-fn write_json(out: &mut (impl Write + ?Sized), record: &RecordView<'_>) -> io::Result<()> {
+pub(crate) fn record_json(record: &RecordView<'_>) -> serde_json::Value {
     let headers: Vec<_> = record
         .headers
         .iter()
         .map(|(name, value)| json!({"key": name, "value": bytes_json(value.as_deref())}))
         .collect();
-    let line = json!({
+    json!({
         "topic": record.topic,
         "partition": record.partition,
         "offset": record.offset,
@@ -148,8 +148,7 @@ fn write_json(out: &mut (impl Write + ?Sized), record: &RecordView<'_>) -> io::R
         "key": bytes_json(record.key),
         "value": bytes_json(record.value),
         "headers": headers,
-    });
-    writeln!(out, "{line}")
+    })
 }
 
 fn bytes_json(bytes: Option<&[u8]>) -> serde_json::Value {

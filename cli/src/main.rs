@@ -49,6 +49,7 @@ fn run(command: Command) -> ExitCode {
             Err(error) => Err(error),
         },
         Command::Group(command) => cmd::group::run(command),
+        Command::Queue(command) => cmd::queue::run(command),
         Command::Txn(command) => cmd::txn::run(command),
         Command::Move(command) => cmd::moves::run(command),
         Command::Balance(args) => cmd::balance::run(&args),

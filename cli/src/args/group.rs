@@ -14,7 +14,7 @@ pub(crate) enum GroupCommand {
         /// Only groups in these states, such as stable,empty.
         #[arg(long, value_name = "STATES", value_delimiter = ',')]
         state: Vec<String>,
-        /// Only groups of these types: classic, consumer.
+        /// Only groups of these types: classic, consumer, share, streams.
         #[arg(long = "type", visible_alias = "kind", value_name = "KINDS", value_delimiter = ',')]
         kind: Vec<String>,
     },
@@ -81,7 +81,7 @@ pub(crate) struct ResetArgs {
     pub(crate) bootstrap: Bootstrap,
     /// Names of the groups.
     pub(crate) groups: Vec<String>,
-    /// Reset every group.
+    /// Reset every group but the share groups.
     #[arg(long)]
     pub(crate) all_groups: bool,
     /// A topic, or some of its partitions as TOPIC:0,1; may be repeated.

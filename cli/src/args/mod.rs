@@ -8,6 +8,7 @@ mod feature;
 mod group;
 mod moves;
 mod node;
+mod queue;
 mod quorum;
 mod reset;
 mod scrub;
@@ -28,6 +29,7 @@ pub(crate) use feature::{FeatureCommand, Levels};
 pub(crate) use group::{GroupCommand, ResetArgs};
 pub(crate) use moves::{DrainArgs, ElectArgs, MoveCommand, Pace};
 pub(crate) use node::NodeCommand;
+pub(crate) use queue::{Acknowledge, Queue, QueueCommand, ReleaseArgs, ReplayArgs};
 pub(crate) use quorum::QuorumCommand;
 pub(crate) use reset::ResetTo;
 pub(crate) use scrub::ScrubArgs;
@@ -70,9 +72,12 @@ pub(crate) enum Command {
     Produce(ProduceArgs),
     /// Print records of a topic.
     Consume(ConsumeArgs),
-    /// List, describe, reset and delete consumer groups.
+    /// List, describe, reset and delete groups of any type.
     #[command(subcommand)]
     Group(GroupCommand),
+    /// Show share groups as queues, release their records, and replay their dead letters.
+    #[command(subcommand)]
+    Queue(QueueCommand),
     /// List, describe and abort transactions.
     #[command(subcommand)]
     Txn(TxnCommand),
@@ -412,6 +417,13 @@ pub(crate) struct ConsumeArgs {
     /// Interval between offset commits; a last commit is made on exit.
     #[arg(long, value_name = "MS", default_value_t = 5_000, requires = "group")]
     pub(crate) commit_interval_ms: u64,
+    /// Consume the topic as a queue, as a member of this share group: each record goes to one
+    /// member, and is acknowledged once it is printed.
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "partition", "offset", "timestamp"])]
+    pub(crate) share_group: Option<String>,
+    /// How a member of a share group acknowledges the records that it prints.
+    #[arg(long, value_name = "TYPE", default_value = "accept", requires = "share_group")]
+    pub(crate) acknowledge: Acknowledge,
 }
 
 /// The consumer group protocols.

@@ -3,6 +3,7 @@
 //! `conn` is one connection, and `cluster` tracks the partition leaders. `producer` and `fetcher`
 //! write and read records, and `offsets` looks up offsets. `groups` administers consumer groups and
 //! `reset` plans offset resets; `member` is a group membership, and `reader` consumes as a member.
+//! `share` does that for share groups, and inspects their records.
 //! `transactions`, `users`, `acls` and `quotas` administer what their names say, and `facts` asks
 //! all nodes for their state. The client shares only the `wire` crate and the batch format with the broker.
 
@@ -29,6 +30,7 @@ pub(crate) mod quorum;
 pub(crate) mod quotas;
 pub(crate) mod reader;
 pub(crate) mod reset;
+pub(crate) mod share;
 pub(crate) mod subscription;
 pub(crate) mod throttles;
 pub(crate) mod times;

@@ -13,10 +13,11 @@ use crate::client::cluster::Cluster;
 use crate::client::conn::is_broken;
 use crate::client::fetcher::{Fetcher, NoPosition, OutputGone, Reset};
 use crate::client::interrupt::Interrupt;
-use crate::client::member::{MemberOptions, Strategy, Wanted};
+use crate::client::member::{MemberOptions, Protocol, Strategy, Wanted};
 use crate::client::offsets::{EARLIEST, LATEST, all_at};
 use crate::client::partitions::TopicPartition;
 use crate::client::reader::{GroupReader, ReadOptions};
+use crate::client::share::reader::{ShareOptions, ShareReader};
 use crate::format::{Format, RecordView};
 
 /// Prints records until the limit, the end (with `--exit-at-end`) or a signal.
@@ -29,14 +30,15 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<ExitCode> {
     let interrupt = Interrupt::watch();
     let reset = if args.from_beginning { Reset::Earliest } else { Reset::Latest };
     let mut limits = Limits { records: args.max_messages, idle: None, ends: None };
-    let source = match &args.group {
-        Some(group) => {
+    let source = match (&args.group, &args.share_group) {
+        (_, Some(group)) => Source::Share(Box::new(join_share_group(args, group)?)),
+        (Some(group), None) => {
             if args.exit_at_end {
                 limits.ends = Some(Ends::default());
             }
             Source::Group(Box::new(join(args, group, reset)?))
         }
-        None => {
+        (None, None) => {
             let mut fetcher = Fetcher::new(args.bootstrap.connect()?, reset);
             let ends = seek(args, &mut fetcher)?;
             limits.ends = args.exit_at_end.then_some(Ends { known: ends });
@@ -51,6 +53,7 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<ExitCode> {
 pub(crate) enum Source {
     Alone(Box<Fetcher>),
     Group(Box<GroupReader>),
+    Share(Box<ShareReader>),
 }
 
 /// The conditions that stop the consumer.
@@ -116,9 +119,9 @@ pub(crate) fn read(
         if limits.records.is_some_and(|most| records >= most) {
             break Ok(Stop::Done);
         }
-        match limits.ends.as_mut().map(|ends| ends.reached(&mut source)).transpose() {
-            Ok(Some(true)) => break Ok(Stop::Done),
-            Ok(_) => {}
+        match source.is_at_end(limits.ends.as_mut()) {
+            Ok(true) => break Ok(Stop::Done),
+            Ok(false) => {}
             Err(error) => break Err(error),
         }
         let left = limits.idle.map(|idle| idle.saturating_sub(last.elapsed()));
@@ -140,6 +143,9 @@ pub(crate) fn read(
         let flushed = out.flush().map_err(output_error);
         if let Err(error) = polled.map(|_| ()).and(flushed) {
             break Err(error);
+        }
+        if let Source::Share(reader) = &mut source {
+            reader.confirm();
         }
     };
     let stop = match stop {
@@ -167,13 +173,29 @@ impl Source {
         match self {
             Self::Alone(fetcher) => fetcher.poll(wait_ms, visit),
             Self::Group(reader) => reader.poll(wait_ms, visit),
+            Self::Share(reader) => reader.poll(wait_ms, visit),
         }
     }
 
-    fn positions(&self) -> &BTreeMap<TopicPartition, i64> {
-        match self {
-            Self::Alone(fetcher) => fetcher.positions(),
-            Self::Group(reader) => reader.positions(),
+    /// Whether every partition being read has reached its end offset.
+    fn is_at_end(&mut self, ends: Option<&mut Ends>) -> Result<bool> {
+        match (self, ends) {
+            (Self::Share(reader), _) => reader.is_at_end(),
+            (_, None) => Ok(false),
+            (Self::Alone(fetcher), Some(ends)) => Ok(ends.are_reached(fetcher.positions())),
+            (Self::Group(reader), Some(ends)) => {
+                if !reader.has_settled() {
+                    return Ok(false);
+                }
+                let new = reader.positions().keys().filter(|at| !ends.known.contains_key(at));
+                let new: Vec<_> = new.cloned().collect();
+                match all_at(reader.cluster(), &new, LATEST) {
+                    // Not fatal: the fetcher also waits for the broker to come back.
+                    Err(error) if is_broken(&error) => return Ok(false),
+                    found => ends.known.extend(found?),
+                }
+                Ok(ends.are_reached(reader.positions()))
+            }
         }
     }
 
@@ -181,27 +203,14 @@ impl Source {
         match self {
             Self::Alone(_) => Ok(()),
             Self::Group(reader) => reader.leave(commit),
+            Self::Share(reader) => reader.leave(),
         }
     }
 }
 
 impl Ends {
-    /// Whether every partition being read has reached its end offset.
-    fn reached(&mut self, source: &mut Source) -> Result<bool> {
-        let known = &self.known;
-        let new = source.positions().keys().filter(|at| !known.contains_key(at)).cloned();
-        let new: Vec<_> = new.collect();
-        if let Source::Group(reader) = source {
-            if !reader.has_settled() {
-                return Ok(false);
-            }
-            match all_at(reader.cluster(), &new, LATEST) {
-                // Not fatal: the fetcher also waits for the broker to come back.
-                Err(error) if is_broken(&error) => return Ok(false),
-                ends => self.known.extend(ends?),
-            }
-        }
-        Ok(source.positions().iter().all(|(at, position)| *position >= self.known[at]))
+    fn are_reached(&self, positions: &BTreeMap<TopicPartition, i64>) -> bool {
+        positions.iter().all(|(at, position)| *position >= self.known[at])
     }
 
     fn is_past(&self, record: &RecordView<'_>) -> bool {
@@ -219,14 +228,29 @@ fn join(args: &ConsumeArgs, group: &str, reset: Reset) -> Result<GroupReader> {
     if let Some((flag, _)) = alone.iter().find(|(_, given)| *given) {
         bail!("{flag} cannot be used with --group: the group decides the partitions and offsets");
     }
-    let access = args.bootstrap.access()?;
+    let member = member_options(args, group, args.group_protocol.into())?;
     // Check that the topic exists: a group member would wait silently for a misspelt topic.
-    Cluster::connect(access.clone())?.find(&args.topic)?;
+    Cluster::connect(member.access.clone())?.find(&args.topic)?;
+    let commit_every = Some(Duration::from_millis(args.commit_interval_ms));
+    GroupReader::join(member, ReadOptions { reset, commit_every, read_committed: false })
+}
+
+fn join_share_group(args: &ConsumeArgs, group: &str) -> Result<ShareReader> {
+    let options = ShareOptions {
+        acknowledge: args.acknowledge as i8,
+        records: args.max_messages,
+        from_beginning: args.from_beginning,
+        has_end: args.exit_at_end,
+    };
+    ShareReader::join(member_options(args, group, Protocol::Share)?, &args.topic, options)
+}
+
+fn member_options(args: &ConsumeArgs, group: &str, protocol: Protocol) -> Result<MemberOptions> {
     let session = Duration::from_millis(args.session_timeout_ms.into());
-    let member = MemberOptions {
-        access,
+    Ok(MemberOptions {
+        access: args.bootstrap.access()?,
         group: group.to_owned(),
-        protocol: args.group_protocol.into(),
+        protocol,
         wanted: Wanted::Topics(vec![args.topic.clone()]),
         instance_id: args.group_instance_id.clone(),
         session_timeout: session,
@@ -234,9 +258,7 @@ fn join(args: &ConsumeArgs, group: &str, reset: Reset) -> Result<GroupReader> {
         heartbeat_interval: (session / 3).min(HEARTBEAT_INTERVAL),
         strategies: Strategy::DEFAULT.to_vec(),
         assignor: None,
-    };
-    let commit_every = Some(Duration::from_millis(args.commit_interval_ms));
-    GroupReader::join(member, ReadOptions { reset, commit_every, read_committed: false })
+    })
 }
 
 /// Seeks each partition to its start offset, and returns the current end offsets.

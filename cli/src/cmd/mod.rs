@@ -16,6 +16,7 @@ pub(crate) mod node;
 pub(crate) mod password;
 mod principal;
 pub(crate) mod produce;
+pub(crate) mod queue;
 pub(crate) mod quorum;
 pub(crate) mod quota;
 mod recover;

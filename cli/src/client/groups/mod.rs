@@ -1,9 +1,10 @@
-//! Administers consumer groups: list, describe, change offsets, delete.
+//! Administers groups: list, describe, change offsets, delete.
 
 mod describe;
 mod offsets;
+mod share;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -12,6 +13,7 @@ use wire::msg::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use wire::msg::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use wire::msg::list_groups::{ListGroupsRequest, ListGroupsResponse};
 
+pub(crate) use self::share::Start;
 use super::cluster::{Cluster, host_port};
 use super::conn::{Conn, check_with, code_of, is_broken, refused};
 use super::gaps::Gaps;
@@ -28,14 +30,35 @@ pub(crate) struct Listed {
     pub(crate) state: String,
 }
 
+/// The type of a group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Classic,
+    Consumer,
+    Share,
+    Streams,
+}
+
+impl Kind {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Classic => "classic",
+            Self::Consumer => "consumer",
+            Self::Share => "share",
+            Self::Streams => "streams",
+        }
+    }
+}
+
 /// A group of consumers.
 #[derive(Debug, Clone)]
 pub(crate) struct Group {
+    pub(crate) kind: Kind,
     pub(crate) state: String,
     /// The name of the assignor; empty until one is chosen.
     pub(crate) assignor: String,
     pub(crate) coordinator: Coordinator,
-    /// The group epoch and the target assignment epoch; only for the consumer protocol (KIP-848).
+    /// The group epoch and the target assignment epoch; a classic group has neither.
     pub(crate) epochs: Option<(i32, i32)>,
     pub(crate) members: Vec<Member>,
 }
@@ -56,11 +79,11 @@ pub(crate) struct Member {
     pub(crate) host: String,
     /// The assigned partitions, sorted.
     pub(crate) has: Vec<TopicPartition>,
-    /// Set only for members of the consumer protocol (KIP-848).
+    /// Not set for members of a classic group.
     pub(crate) modern: Option<Modern>,
 }
 
-/// The additional state of a member of the consumer protocol (KIP-848).
+/// The additional state of a member whose coordinator computes the assignment.
 #[derive(Debug, Clone)]
 pub(crate) struct Modern {
     pub(crate) epoch: i32,
@@ -97,13 +120,15 @@ impl Committer<'_> {
 pub(crate) struct Groups {
     cluster: Cluster,
     coordinators: BTreeMap<String, Coordinator>,
+    /// Those that [`Groups::describe_any`] has found to be share groups.
+    share_groups: BTreeSet<String>,
     /// How long to wait for a coordinator to become available.
     patience: Duration,
 }
 
 impl Groups {
     pub(crate) fn of(cluster: Cluster) -> Self {
-        Self { cluster, coordinators: BTreeMap::new(), patience: PATIENCE }
+        Self { cluster, coordinators: BTreeMap::new(), share_groups: BTreeSet::new(), patience: PATIENCE }
     }
 
     /// Sets how long to wait for a coordinator to become available.
@@ -132,8 +157,31 @@ impl Groups {
         found.with_context(|| format!("group {group}"))
     }
 
+    /// Like [`Groups::describe`], for share and streams groups too. From then on, the start offsets
+    /// of a share group count as its committed offsets.
+    pub(crate) fn describe_any(&mut self, group: &str) -> Result<Group> {
+        let unknown = match self.describe(group) {
+            Err(error) if code_of(&error) == ErrorCode::GROUP_ID_NOT_FOUND => error,
+            found => return found,
+        };
+        let found = self.ask(group, |conn, coordinator| {
+            match describe::share(conn, coordinator, group)? {
+                None => describe::streams(conn, coordinator, group),
+                found => Ok(found),
+            }
+        });
+        let found = found.with_context(|| format!("group {group}"))?.ok_or(unknown)?;
+        self.share_groups.extend((found.kind == Kind::Share).then(|| group.to_owned()));
+        Ok(found)
+    }
+
     /// The committed offsets of a group.
     pub(crate) fn offsets(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Committed>> {
+        if self.share_groups.contains(group) {
+            let starts = self.starts(group)?.into_iter();
+            let known = starts.filter_map(|(at, start)| Some((at, start.offset?)));
+            return Ok(known.map(|(at, offset)| (at, Committed { offset, leader_epoch: -1 })).collect());
+        }
         let found = self.ask(group, |conn, _| offsets::fetch(conn, group, None));
         found.with_context(|| format!("group {group}"))
     }
@@ -157,6 +205,10 @@ impl Groups {
     ) -> Result<Outcomes> {
         if wanted.is_empty() {
             return Ok(Outcomes::new());
+        }
+        if self.share_groups.contains(group) {
+            self.set_starts(group, wanted)?;
+            return Ok(wanted.keys().map(|at| (at.clone(), ErrorCode::NONE)).collect());
         }
         self.ask(group, |conn, _| offsets::commit(conn, group, by, wanted))
     }

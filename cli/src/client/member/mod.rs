@@ -14,6 +14,7 @@
 mod assign;
 mod classic;
 mod consumer_protocol;
+mod share;
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, TryRecvError};
@@ -37,6 +38,8 @@ pub(crate) enum Protocol {
     Classic,
     /// The broker assigns (KIP-848).
     Consumer,
+    /// A share group (KIP-932).
+    Share,
 }
 
 /// The subscription of a group member.
@@ -147,6 +150,7 @@ impl Member {
             let outcome = match options.protocol {
                 Protocol::Classic => classic::run(&options, &line),
                 Protocol::Consumer => consumer_protocol::run(&options, &line),
+                Protocol::Share => share::run(&options, &line),
             };
             if let Err(error) = outcome {
                 // Sending fails if the reader is already gone.

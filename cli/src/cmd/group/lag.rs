@@ -27,7 +27,7 @@ pub(super) fn known_progress(
     name: &str,
     gaps: &mut Gaps,
 ) -> Option<(Group, Vec<Progress>)> {
-    let group = gaps.keep(groups.describe(name))?;
+    let group = gaps.keep(groups.describe_any(name))?;
     let rows = gaps.keep(progress(groups, name, &group)).unwrap_or_default();
     let unknown: Vec<_> = rows.iter().filter(|it| it.is_offline).map(|it| it.at.clone()).collect();
     if !unknown.is_empty() {

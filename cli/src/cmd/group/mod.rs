@@ -1,4 +1,4 @@
-//! `odradek group …`: lists, describes, resets and deletes consumer groups.
+//! `odradek group …`: lists, describes, resets and deletes groups of any type.
 
 mod lag;
 pub(crate) mod reset;
@@ -11,7 +11,7 @@ use wire::error_code::ErrorCode;
 use super::table::print;
 use crate::args::{Bootstrap, GroupCommand};
 use crate::client::gaps::Gaps;
-use crate::client::groups::{self, Group, Groups};
+use crate::client::groups::{self, Group, Groups, Kind};
 use crate::client::offsets::{LATEST, look_up};
 use crate::client::partitions::{TopicPartition, in_short};
 
@@ -52,6 +52,8 @@ pub(crate) struct Progress {
     pub(crate) committed: Option<(i64, i32)>,
     /// The end offset; `None` if the partition was deleted or has no leader.
     pub(crate) end: Option<i64>,
+    /// The unfinished records of a share group, which may have finished some above its start offset.
+    backlog: Option<i64>,
     /// The partition exists, but its leader gave no end offset.
     is_offline: bool,
     /// The assigned member, as an index into [`Group::members`].
@@ -61,13 +63,14 @@ pub(crate) struct Progress {
 impl Progress {
     /// The lag in records; `None` if the committed offset or the end offset is unknown.
     pub(crate) fn lag(&self) -> Option<i64> {
-        Some(self.end? - self.committed?.0)
+        self.backlog.or_else(|| Some(self.end? - self.committed?.0))
     }
 }
 
 /// The progress in every partition that is assigned or has a committed offset, sorted.
 pub(crate) fn progress(groups: &mut Groups, name: &str, group: &Group) -> Result<Vec<Progress>> {
     let committed = groups.offsets(name)?;
+    let starts = if group.kind == Kind::Share { groups.starts(name)? } else { BTreeMap::new() };
     let mut members = BTreeMap::new();
     for (index, member) in group.members.iter().enumerate() {
         members.extend(member.has.iter().map(|at| (at.clone(), index)));
@@ -77,6 +80,7 @@ pub(crate) fn progress(groups: &mut Groups, name: &str, group: &Group) -> Result
     let ends = look_up(groups.cluster(), &wanted)?.into_iter();
     let rows = ends.map(|(at, end)| Progress {
         committed: committed.get(&at).map(|it| (it.offset, it.leader_epoch)),
+        backlog: starts.get(&at).and_then(|start| start.backlog),
         is_offline: end.as_ref().is_err_and(|it| it.code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
         end: end.ok().map(|found| found.offset),
         member: members.get(&at).copied(),
@@ -118,7 +122,9 @@ fn describe(groups: &mut Groups, name: &str, with_seconds: bool, gaps: &mut Gaps
     let head = &head[..head.len() - usize::from(!with_seconds)];
     let rows = rows.into_iter().zip(ages).map(|(row, age)| {
         let member = row.member.and_then(|index| group.members.get(index));
+        let readers = group.members.iter().filter(|it| it.has.binary_search(&row.at).is_ok());
         let (reader, host) = match member {
+            Some(_) if group.kind == Kind::Share && readers.count() > 1 => ("several", "-"),
             Some(member) => (&*member.id, &*member.host),
             None => ("-", "-"),
         };
@@ -138,7 +144,7 @@ fn describe(groups: &mut Groups, name: &str, with_seconds: bool, gaps: &mut Gaps
 }
 
 fn members(groups: &mut Groups, name: &str) -> Result<()> {
-    let group = groups.describe(name)?;
+    let group = groups.describe_any(name)?;
     summarize(name, &group);
     let rows = group.members.into_iter().map(|member| {
         let epoch = or_dash(member.modern.as_ref().map(|modern| modern.epoch));
@@ -153,7 +159,7 @@ fn members(groups: &mut Groups, name: &str) -> Result<()> {
 
 /// Prints a one-line summary of a group.
 fn summarize(name: &str, group: &Group) {
-    let kind = if group.epochs.is_some() { "consumer" } else { "classic" };
+    let kind = group.kind.name();
     let assignor = if group.assignor.is_empty() { "none" } else { &group.assignor };
     println!(
         "{name} is {}: {kind} group of {} members, assignor {assignor}, coordinator {} ({})",

@@ -16,7 +16,11 @@ use crate::client::reset::{Note, Offsets, Plan, Scope, Target, is_inactive, plan
 /// Plans, shows and, with `--execute`, commits.
 pub(super) fn run(groups: &mut Groups, args: &ResetArgs) -> Result<()> {
     let names = match args.all_groups {
-        true => groups.list(&[], &[])?.into_iter().map(|it| it.group).collect(),
+        // A share group is reset only by name, because that also forgets its delivery counts.
+        true => {
+            let listed = groups.list(&[], &[])?.into_iter();
+            listed.filter(|it| it.kind != "share").map(|it| it.group).collect()
+        }
         false => args.groups.clone(),
     };
     let scope = match args.all_topics {
@@ -77,7 +81,7 @@ fn planned(path: &Path, all_groups: bool, names: &[String]) -> Result<BTreeMap<S
 
 /// Rejects a group with members, because they would not continue from the new offsets.
 fn refuse_active(groups: &mut Groups, name: &str) -> Result<()> {
-    let group = match groups.describe(name) {
+    let group = match groups.describe_any(name) {
         // The first commit creates the group.
         Err(error) if code_of(&error) == ErrorCode::GROUP_ID_NOT_FOUND => return Ok(()),
         found => found?,

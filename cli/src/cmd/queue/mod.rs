@@ -1,0 +1,129 @@
+//! `odradek queue …`: shows share groups as queues, releases their records, and replays dead letters.
+
+mod describe;
+mod peek;
+mod read;
+mod replay;
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::json;
+use wire::msg::share_inspect::action;
+
+use super::status::words::{count, printable};
+use super::table::print;
+use crate::args::{Bootstrap, Queue, QueueCommand, ReleaseArgs};
+use crate::client::gaps::Gaps;
+use crate::client::groups::{self, Group, Groups, Kind, Start};
+use crate::client::partitions::{TopicPartition, by_topic};
+use crate::client::share::inspect;
+
+/// Runs one of the queue commands.
+pub(crate) fn run(command: QueueCommand) -> Result<()> {
+    match command {
+        QueueCommand::List { bootstrap, json } => list(&bootstrap, json),
+        QueueCommand::Describe { queue, json } => describe::run(&queue, json),
+        QueueCommand::Peek { queue, max_messages, json } => peek::run(&queue, max_messages, json),
+        QueueCommand::Release(args) => release(&args),
+        QueueCommand::Replay(args) => replay::run(&args),
+    }
+}
+
+/// Describes a group, which must be a share group.
+fn share_group(groups: &mut Groups, name: &str) -> Result<Group> {
+    let group = groups.describe_any(name)?;
+    let kind = group.kind.name();
+    ensure!(
+        group.kind == Kind::Share,
+        "{name} is a {kind} group, not a share group; see odradek group"
+    );
+    Ok(group)
+}
+
+/// The partitions of a share group that the options select.
+fn selected(groups: &mut Groups, queue: &Queue) -> Result<BTreeMap<TopicPartition, Start>> {
+    let mut starts = groups.starts(&queue.group)?;
+    starts.retain(|at, _| {
+        queue.topic.as_ref().is_none_or(|topic| *topic == at.topic)
+            && queue.partition.is_none_or(|partition| partition == at.partition)
+    });
+    if starts.is_empty() && (queue.topic.is_some() || queue.partition.is_some()) {
+        bail!("group {} reads no such topic or partition; see odradek queue describe", queue.group);
+    }
+    Ok(starts)
+}
+
+fn list(bootstrap: &Bootstrap, as_json: bool) -> Result<()> {
+    let (mut groups, mut gaps) = (Groups::of(bootstrap.connect_briefly()?), Gaps::default());
+    let mut rows = Vec::new();
+    for listed in groups::list_known(groups.cluster(), &[], &["share"], &mut gaps)? {
+        let members = gaps.keep(groups.describe_any(&listed.group)).map(|it| it.members.len());
+        let starts = gaps.keep(groups.starts(&listed.group)).unwrap_or_default();
+        let row = |topic: Option<&str>, backlog: Option<i64>| {
+            let (group, state) = (&listed.group, &listed.state);
+            json!({"group": group, "state": state, "members": members, "topic": topic, "backlog": backlog})
+        };
+        for (topic, partitions) in by_topic(&starts) {
+            // A partition that was never read has no backlog yet.
+            let read = partitions.iter().filter(|(_, start)| start.offset.is_some());
+            rows.push(row(Some(topic), read.map(|(_, start)| start.backlog).sum()));
+        }
+        rows.extend(starts.is_empty().then(|| row(None, None)));
+    }
+    match as_json {
+        true => println!("{:#}", json!(rows)),
+        false => print_columns(&["group", "state", "members", "topic", "backlog"], &rows),
+    }
+    gaps.finish()
+}
+
+fn release(args: &ReleaseArgs) -> Result<()> {
+    let (mut groups, name) = (Groups::of(args.queue.bootstrap.connect()?), &args.queue.group);
+    share_group(&mut groups, name)?;
+    let partitions = selected(&mut groups, &args.queue)?;
+    if args.offset.is_some() && partitions.len() > 1 {
+        bail!(
+            "--offset needs one partition, not {}: add --topic and --partition",
+            partitions.len()
+        );
+    }
+    let (action, done) =
+        if args.reject { (action::ARCHIVE, "rejected") } else { (action::RELEASE, "released") };
+    let (cluster, mut gaps, mut changed) = (groups.cluster(), Gaps::default(), 0);
+    for at in partitions.keys() {
+        let ranges = match &args.member {
+            None => vec![args.offset.clone().unwrap_or(0..=i64::MAX)],
+            Some(_) => {
+                let listed = inspect::list(cluster, name, at);
+                let listed = listed.and_then(|it| it.with_context(|| inspect::unsupported(at)));
+                let ranges = gaps.keep(listed).into_iter().flat_map(|it| it.ranges);
+                let held = ranges.filter(|range| range.member_id == args.member);
+                held.map(|range| range.first_offset..=range.last_offset).collect()
+            }
+        };
+        for offsets in &ranges {
+            changed += gaps.keep(inspect::change(cluster, name, at, action, offsets)).unwrap_or(0);
+        }
+    }
+    match args.json {
+        true => println!("{}", json!({ done: changed })),
+        false => println!("{} {done}.", count(changed as usize, "record", "records")),
+    }
+    if changed == 0 && !args.all && gaps.list().is_empty() {
+        bail!("no such record is in flight; see odradek queue describe");
+    }
+    gaps.finish()
+}
+
+/// Prints these fields of JSON objects as a table, so that both forms of output say the same.
+fn print_columns(fields: &[&str], rows: &[serde_json::Value]) {
+    let head: Vec<_> = fields.iter().map(|it| it.to_uppercase().replace('_', "-")).collect();
+    let cell = |value: &serde_json::Value| match value {
+        serde_json::Value::Null => "-".to_owned(),
+        serde_json::Value::String(text) => printable(text),
+        other => other.to_string(),
+    };
+    let rows = rows.iter().map(|row| fields.iter().map(|field| cell(&row[field])).collect());
+    print(&head.iter().map(String::as_str).collect::<Vec<_>>(), rows.collect());
+}

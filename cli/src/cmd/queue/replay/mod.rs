@@ -1,0 +1,250 @@
+//! `odradek queue replay`: writes the records of dead letters to their topics again.
+//!
+//! Letters are replayed in chunks. The progress is stored only after all records of a chunk are
+//! acknowledged, so a crash loses none, and repeats at most one chunk. It is stored as the start
+//! offsets of a share group without members. Committed offsets would expire after a week, and the
+//! letters would then be replayed again.
+
+mod letter;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+use anyhow::{Context, Result, bail, ensure};
+use engine::batch::NewRecord;
+use serde_json::json;
+
+use self::letter::{Letter, Record};
+use super::{read, share_group};
+use crate::args::ReplayArgs;
+use crate::client::cluster::Cluster;
+use crate::client::configs::{self, Resource};
+use crate::client::fetcher::{Fetcher, Reset};
+use crate::client::gaps::Gaps;
+use crate::client::groups::Groups;
+use crate::client::interrupt::Interrupt;
+use crate::client::offsets::{LATEST, all_at};
+use crate::client::partitions::TopicPartition;
+use crate::client::producer::{Producer, ProducerOptions};
+use crate::client::times::now_ms;
+use crate::cmd::status::words::{count, printable};
+
+struct Replay<'a> {
+    args: &'a ReplayArgs,
+    interrupt: Interrupt,
+    groups: Groups,
+    /// The name of the group that keeps the progress.
+    progress: String,
+    /// The partitions that the group reads. A letter that names another may be forged, and must not
+    /// make this user read or write there.
+    sources: BTreeSet<TopicPartition>,
+    fetcher: Fetcher,
+    producers: BTreeMap<String, Producer>,
+    /// The origins of the records of this run. After a failover a leader may write a letter twice.
+    seen: BTreeSet<(TopicPartition, i64)>,
+    replayed: u64,
+    skipped: u64,
+}
+
+pub(super) fn run(args: &ReplayArgs) -> Result<()> {
+    let interrupt = Interrupt::watch();
+    let mut groups = Groups::of(args.bootstrap.connect()?);
+    share_group(&mut groups, &args.group)?;
+    let from = match &args.from {
+        Some(topic) => topic.clone(),
+        None => setting(groups.cluster(), &Resource::Group(args.group.clone()), TOPIC_KEY)?
+            .with_context(|| {
+                format!("group {} has no {TOPIC_KEY}; use --from TOPIC", args.group)
+            })?,
+    };
+    let partitions: Vec<_> = groups.cluster().find(&from)?.every().collect();
+    // Records that fail again during this run are left for the next.
+    let ends = all_at(groups.cluster(), &partitions, LATEST)?;
+    let mut replay = Replay {
+        args,
+        interrupt,
+        progress: format!("{}.replay", args.group),
+        sources: groups.starts(&args.group)?.into_keys().collect(),
+        groups,
+        fetcher: Fetcher::new(args.bootstrap.connect()?, Reset::Earliest),
+        producers: BTreeMap::new(),
+        seen: BTreeSet::new(),
+        replayed: 0,
+        skipped: 0,
+    };
+    let mut gaps = Gaps::default();
+    let outcome = ends.iter().try_for_each(|(at, end)| replay.partition(at, *end, &mut gaps));
+    let (replayed, skipped) = (replay.replayed, replay.skipped);
+    let records = count(replayed as usize, "record", "records");
+    match (args.json, args.execute) {
+        (true, _) => {
+            println!(
+                "{}",
+                json!({"records": replayed, "skipped": skipped, "executed": args.execute})
+            );
+        }
+        (false, true) => println!("Replayed {records} from {from}."),
+        (false, false) => println!("Would replay {records} from {from}."),
+    }
+    if !args.execute {
+        eprintln!("Nothing was changed: add --execute to replay them.");
+    }
+    gaps.keep(outcome);
+    gaps.finish()
+}
+
+impl Replay<'_> {
+    /// Replays the letters of one partition below `end`, or up to the first whose record is missing.
+    fn partition(&mut self, at: &TopicPartition, end: i64, gaps: &mut Gaps) -> Result<()> {
+        let mut position = self.stored(at)?;
+        while position < end && self.args.max_messages.is_none_or(|most| self.replayed < most) {
+            ensure!(self.interrupt.asked().is_none(), "interrupted; the next run continues here");
+            let (letters, mut next) = self.letters(at, position, end)?;
+            let mut originals = self.originals(&letters)?;
+            if self.args.execute && self.stored(at)? != position {
+                bail!("another replay of group {} is running", self.args.group);
+            }
+            let (mut pushed, mut is_stuck) = (0, false);
+            for letter in letters {
+                if self.seen.contains(&letter.origin) {
+                    continue;
+                }
+                match self.record(&letter, originals.remove(&letter.origin)) {
+                    Ok(record) => {
+                        self.push(&letter.origin.0, &record)?;
+                        self.seen.insert(letter.origin);
+                        pushed += 1;
+                    }
+                    Err(why) if self.args.skip_missing => {
+                        eprintln!("odradek: skipping letter {} of {at}: {why}", letter.offset);
+                        self.skipped += 1;
+                    }
+                    Err(why) => {
+                        (next, is_stuck) = (letter.offset, true);
+                        gaps.add(format!(
+                            "stopped at letter {next} of {at}: {why}; see --skip-missing"
+                        ));
+                        break;
+                    }
+                }
+            }
+            self.producers.values_mut().try_for_each(Producer::flush)?;
+            self.replayed += pushed;
+            if self.args.execute {
+                let stored = self.groups.set_starts(&self.progress, &[(at.clone(), next)].into());
+                stored
+                    .with_context(|| format!("the next run repeats the last {pushed} records"))?;
+            }
+            if self.seen.len() > SEEN_MAX {
+                self.seen.clear();
+            }
+            position = if is_stuck { end } else { next };
+        }
+        Ok(())
+    }
+
+    /// The offset up to which earlier runs have replayed a partition.
+    fn stored(&mut self, at: &TopicPartition) -> Result<i64> {
+        let stored = self.groups.starts(&self.progress)?.get(at).and_then(|it| it.offset);
+        if stored.is_none() && self.args.execute {
+            // If the progress cannot be stored, fail before any record is written.
+            self.groups.set_starts(&self.progress, &[(at.clone(), 0)].into())?;
+        }
+        Ok(stored.unwrap_or(0))
+    }
+
+    /// The next chunk of the group's letters, and the offset after it.
+    fn letters(&mut self, at: &TopicPartition, from: i64, end: i64) -> Result<(Vec<Letter>, i64)> {
+        let wanted = self.args.max_messages.map_or(CHUNK, |most| CHUNK.min(most - self.replayed));
+        let (mut letters, mut next) = (Vec::new(), end);
+        read::ranges(&mut self.fetcher, at, std::slice::from_ref(&(from..end)), |record| {
+            letters.extend(Letter::of(record, &self.args.group));
+            if letters.len() as u64 == wanted {
+                next = record.offset + 1;
+                return Ok(ControlFlow::Break(()));
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok((letters, next))
+    }
+
+    /// The records that the letters name, as far as they still exist.
+    fn originals(&mut self, letters: &[Letter]) -> Result<BTreeMap<(TopicPartition, i64), Record>> {
+        let mut wanted: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for (at, offset) in letters.iter().map(|letter| &letter.origin) {
+            wanted.entry(at).or_default().insert(*offset);
+        }
+        let mut found = BTreeMap::new();
+        for (at, offsets) in wanted.into_iter().filter(|(at, _)| self.sources.contains(at)) {
+            let ranges: Vec<_> = offsets.into_iter().map(|offset| offset..offset + 1).collect();
+            read::ranges(&mut self.fetcher, at, &ranges, |record| {
+                found.insert((at.clone(), record.offset), Record::of(record));
+                Ok(ControlFlow::Continue(()))
+            })?;
+        }
+        Ok(found)
+    }
+
+    /// The record to write for a letter, or why there is none.
+    fn record(&self, letter: &Letter, original: Option<Record>) -> Result<Record, String> {
+        let (at, offset) = &letter.origin;
+        let (is_source, at) = (self.sources.contains(at), printable(&at.to_string()));
+        let record = letter.record(original).filter(|_| is_source || self.args.to.is_some());
+        record.ok_or_else(|| match is_source {
+            true => format!("offset {offset} of {at} is deleted, and the letter has no copy"),
+            false => {
+                format!("the group does not read {at}, so only a copy can be replayed, with --to")
+            }
+        })
+    }
+
+    fn push(&mut self, origin: &TopicPartition, record: &Record) -> Result<()> {
+        let topic = self.args.to.as_ref().unwrap_or(&origin.topic);
+        if !self.producers.contains_key(topic) {
+            let mut cluster = self.args.bootstrap.connect()?;
+            // A producer would create a misspelt topic.
+            cluster.find(topic)?;
+            if self.args.to.is_none() {
+                reject_compacted(&mut cluster, topic)?;
+            }
+            let options = ProducerOptions { idempotent: self.args.execute, ..Default::default() };
+            self.producers.insert(topic.clone(), Producer::new(cluster, topic, options)?);
+        }
+        let Some(producer) = self.producers.get_mut(topic).filter(|_| self.args.execute) else {
+            return Ok(());
+        };
+        let own = record.headers.iter().filter(|(name, _)| name != MARK);
+        let own = own.map(|(name, value)| (name.as_bytes(), value.as_deref()));
+        let headers: Vec<_> =
+            own.chain([(MARK.as_bytes(), Some(self.args.group.as_bytes()))]).collect();
+        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        // With its old timestamp, retention might delete the record before it is delivered.
+        let record = NewRecord { timestamp: now_ms(), key, value, headers: &headers };
+        producer.push(self.args.to.is_none().then_some(origin.partition), &record)
+    }
+}
+
+fn reject_compacted(cluster: &mut Cluster, topic: &str) -> Result<()> {
+    let policy = setting(cluster, &Resource::Topic(topic.to_owned()), "cleanup.policy");
+    let policy = policy.context("cannot check whether the topic is compacted; --to skips that")?;
+    ensure!(
+        !policy.is_some_and(|policy| policy.contains("compact")),
+        "topic {topic} is compacted, so a replayed record would replace newer values of its key; \
+         use --to with another topic, or with this one if that is intended"
+    );
+    Ok(())
+}
+
+/// The value of a config key, unless it is empty.
+fn setting(cluster: &mut Cluster, resource: &Resource, key: &str) -> Result<Option<String>> {
+    let entry = configs::describe(cluster, resource)?.into_iter().find(|it| it.name == key);
+    Ok(entry.and_then(|it| it.value).filter(|value| !value.is_empty()))
+}
+
+const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
+/// The header of a replayed record. Its value is the group, so that other readers can skip it.
+const MARK: &str = "__dlq.replay.group";
+/// The letters that are in memory at once, and that a crash can repeat.
+const CHUNK: u64 = 200;
+/// Twin letters are close together, so forgetting old origins loses little.
+const SEEN_MAX: usize = 100_000;
