@@ -81,7 +81,8 @@ fn loads(workload: &Workload, second: i64, series: &[Series]) -> Vec<String> {
     let consume = workload.consume.iter().map(|load| &load.name);
     let groups = workload.group.iter().map(|load| &load.name);
     let transact = workload.transact.iter().map(|load| &load.name);
-    let names = produce.chain(consume).chain(groups).chain(transact);
+    let queues = workload.queue.iter().map(|load| &load.name);
+    let names = produce.chain(consume).chain(groups).chain(transact).chain(queues);
     let seen = names.zip(series).filter_map(|(name, s)| Some((name, s.second(second)?)));
     let text = |(name, s): (&String, Second)| {
         format!(

@@ -223,7 +223,7 @@ impl Session<'_> {
         let mut setup = self.setup(control, lanes_used);
         let parts = setup.loads(bounds)?;
         let opening = Opening::new(workload, setup.settling);
-        let shared = Shared::new(workload.consume.len());
+        let shared = Shared::new(workload.consume.len() + workload.queue.len());
         let producing = |part: &&Part| part.number < workload.produce.len();
         let count = parts.iter().flatten().filter(producing).count();
         shared.producing.store(count, std::sync::atomic::Ordering::Relaxed);
@@ -268,7 +268,9 @@ impl Session<'_> {
         let groups = groups.map(|load| (&load.name, Direction::Coordinate, false));
         let transact = self.workload.transact.iter();
         let transact = transact.map(|load| (&load.name, Direction::Produce, false));
-        let all = produce.chain(consume).chain(groups).chain(transact);
+        let queues = self.workload.queue.iter();
+        let queues = queues.map(|load| (&load.name, Direction::Consume, load.end_to_end));
+        let all = produce.chain(consume).chain(groups).chain(transact).chain(queues);
         for ((name, direction, end_to_end), series) in all.zip(&series) {
             let (counts, latency) = series.total()?;
             result.loads.push(LoadResult {

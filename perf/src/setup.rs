@@ -1,6 +1,7 @@
 //! Turns a workload into loads with open connections, distributed over threads.
 
 mod members;
+mod queue;
 mod transact;
 
 use std::net::SocketAddr;
@@ -56,6 +57,7 @@ impl Setup<'_> {
             name: "prefill".to_owned(),
             depth: Some(8),
             batch: self.workload.topic.prefill_batch,
+            record: self.workload.topic.prefill_record,
             ..Produce::default()
         };
         let batches = self.workload.topic.prefill.0.div_ceil(spec.batch.0.max(1));
@@ -83,6 +85,9 @@ impl Setup<'_> {
         }
         for number in 0..workload.transact.len() {
             self.transactions(number, &mut threads)?;
+        }
+        for number in 0..workload.queue.len() {
+            self.queue(number, first_lane, bounds, &mut threads)?;
         }
         Ok(threads)
     }

@@ -19,8 +19,8 @@ use self::node::{Node, Role};
 pub(crate) use self::tls::Tls;
 use crate::access::Access;
 
-/// A broker to start: `odradek`, `kafka`, or `NAME=PROGRAM` for another Odradek binary, with
-/// settings after a colon: `kafka:flush.messages=1,num.io.threads=4`.
+/// A broker to start: `odradek`, `kafka`, `kafka@RELEASE`, or `NAME=PROGRAM` for another Odradek
+/// binary, with settings after a colon: `kafka:flush.messages=1,num.io.threads=4`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StartSpec {
     /// The broker's label in reports.
@@ -36,8 +36,8 @@ pub struct StartSpec {
 pub enum Program {
     /// An Odradek binary. If no path is given, see [`own_program`].
     Odradek(Option<PathBuf>),
-    /// Apache Kafka, fetched by Maven.
-    Kafka,
+    /// This release of Apache Kafka, fetched by Maven.
+    Kafka(String),
 }
 
 /// The directory, binary and certificate for starting brokers.
@@ -85,13 +85,13 @@ impl Program {
     pub(crate) fn software(&self) -> &'static str {
         match self {
             Self::Odradek(_) => ODRADEK,
-            Self::Kafka => KAFKA,
+            Self::Kafka(_) => KAFKA,
         }
     }
 
     /// Whether the program is JIT-compiled, and so is slow at first.
     pub(crate) fn runs_on_a_jvm(&self) -> bool {
-        matches!(self, Self::Kafka)
+        matches!(self, Self::Kafka(_))
     }
 }
 
@@ -123,7 +123,8 @@ impl FromStr for StartSpec {
         let program = match name.split_once('=') {
             Some((_, path)) => Program::Odradek(Some(path.into())),
             None if name == ODRADEK => Program::Odradek(None),
-            None if name == KAFKA => Program::Kafka,
+            None if name == KAFKA => Program::Kafka(kafka::VERSION.to_owned()),
+            None if name.starts_with("kafka@") => Program::Kafka(kafka::release(name)?),
             None => bail!("{name} is neither odradek nor kafka nor NAME=PROGRAM"),
         };
         let name = name.split_once('=').map_or(name, |(name, _)| name);
@@ -336,7 +337,10 @@ mod tests {
     #[test]
     fn brokers_are_named_with_their_settings() {
         let spec: StartSpec = "kafka:flush.messages=1,num.io.threads=4".parse().expect("sound");
-        assert_eq!(spec.program, Program::Kafka);
+        assert_eq!(spec.program, Program::Kafka(kafka::VERSION.to_owned()));
+        let release = |text: &str| text.parse::<StartSpec>().ok().map(|spec| spec.program);
+        assert_eq!(release("kafka@4.4.0:a=b"), Some(Program::Kafka("4.4.0".to_owned())));
+        assert_eq!(release("kafka@../4"), None);
         assert_eq!(spec.settings, ["flush.messages=1", "num.io.threads=4"]);
         assert_eq!(spec.label, "kafka:flush.messages=1,num.io.threads=4");
         assert_eq!(spec.topic_settings().collect::<Vec<_>>(), [("flush.messages", "1")]);

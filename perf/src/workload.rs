@@ -5,6 +5,7 @@
 //! describes every key.
 
 mod group;
+mod queue;
 mod transact;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 pub use self::group::{Group, Measured, Protocol};
+pub use self::queue::{Acknowledge, Queue};
 pub use self::transact::Transact;
 use crate::batch::{BATCH_OVERHEAD, RECORD_OVERHEAD};
 use crate::stamp::STAMP_BYTES;
@@ -66,6 +68,9 @@ pub struct Workload {
     /// Transactional producers.
     #[serde(default)]
     pub transact: Vec<Transact>,
+    /// Share consumers.
+    #[serde(default)]
+    pub queue: Vec<Queue>,
 }
 
 /// The settings of the verification after the run.
@@ -96,6 +101,9 @@ pub struct Topic {
     /// The batch size of the prefill.
     #[serde(default = "prefill_batch")]
     pub prefill_batch: Bytes,
+    /// The length of a value in the prefill.
+    #[serde(default = "record_bytes")]
+    pub prefill_record: Bytes,
     /// Whether to drop written records from all caches before the loads start: the page cache is
     /// dropped (needs root), and a broker that this program started is restarted.
     #[serde(default)]
@@ -319,12 +327,19 @@ impl Workload {
         for load in &self.transact {
             load.check(&self.topic).with_context(|| format!("transact load {}", load.name))?;
         }
+        for load in &self.queue {
+            load.check().with_context(|| format!("queue load {}", load.name))?;
+        }
+        ensure!(
+            self.topic.prefill_record.len() >= STAMP_BYTES,
+            "prefill-record must be at least {STAMP_BYTES} bytes, the size of a stamp"
+        );
         Ok(())
     }
 
     /// The number of loads in the workload.
     pub(crate) fn loads(&self) -> usize {
-        self.produce.len() + self.consume.len() + self.group.len() + self.transact.len()
+        self.produce.len() + self.consume.len() + self.group.len() + self.transact.len() + self.queue.len()
     }
 
     /// The total number of connections, provided that no load has fewer connections than there are
@@ -335,7 +350,8 @@ impl Workload {
         let members =
             self.group.iter().map(|load| u64::from(load.groups) * u64::from(load.members));
         let transact = self.transact.iter().map(|load| u64::from(load.producers));
-        produce.chain(consume).chain(members).chain(transact).sum()
+        let queue = self.queue.iter().map(|load| u64::from(load.consumers));
+        produce.chain(consume).chain(members).chain(transact).chain(queue).sum()
     }
 }
 
@@ -390,6 +406,7 @@ impl Default for Topic {
             config: BTreeMap::new(),
             prefill: Bytes(0),
             prefill_batch: prefill_batch(),
+            prefill_record: record_bytes(),
             cold: false,
         }
     }
@@ -507,6 +524,7 @@ mod tests {
             ("`[[consume]]`", keys::<Consume>()),
             ("`[[group]]`", keys::<Group>()),
             ("`[[transact]]`", keys::<Transact>()),
+            ("`[[queue]]`", keys::<Queue>()),
         ];
         for (part, keys) in parts {
             assert!(!keys.is_empty(), "{part}");
@@ -518,7 +536,7 @@ mod tests {
             let names: Vec<&str> = names.split(|c| !is_key(c)).collect();
             // Skip the keys that name tables, which are checked separately.
             let own = |key: &&String| {
-                !["topic", "produce", "consume", "group", "transact"].contains(&key.as_str())
+                !["topic", "produce", "consume", "group", "transact", "queue"].contains(&key.as_str())
             };
             for key in keys.iter().filter(own) {
                 assert!(names.contains(&key.as_str()), "{part}: {key} is not in the README");

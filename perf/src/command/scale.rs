@@ -110,7 +110,7 @@ impl ScaleArgs {
     fn options(&self, cpus: Cpus) -> Result<ScaleOptions> {
         check_settings(&self.start)?;
         let odradek = match (&self.start.program, &self.odradek) {
-            (Program::Kafka, _) => bail!(
+            (Program::Kafka(_), _) => bail!(
                 "--start kafka has no cores to count: start odradek, or use `perf compare` for Kafka"
             ),
             (Program::Odradek(None), None) => Some(own_program()?),

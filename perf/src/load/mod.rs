@@ -3,7 +3,7 @@
 //! ```text
 //! worker (a thread): epoll ── links ── answers ─┐
 //!                      │                        ▼
-//!                      └── due times ──▶ a Load: produce | client | fetch | member | transact ── requests ─▶ links
+//!                      └── due times ──▶ a Load: produce | client | fetch | member | queue | transact ── requests ─▶ links
 //! ```
 //!
 //! A load never blocks and never reads the clock itself: the worker passes it the time.
@@ -14,6 +14,7 @@ pub(crate) mod fetch;
 pub(crate) mod link;
 pub(crate) mod member;
 pub(crate) mod produce;
+pub(crate) mod queue;
 pub(crate) mod session;
 pub(crate) mod template;
 pub(crate) mod threads;

@@ -14,9 +14,8 @@ pub(super) fn command(
     home: &Path,
     (protocol, address): (&str, &str),
     settings: &[String],
-    cache: &Path,
+    libs: &Path,
 ) -> Result<Command> {
-    let libs = libs(cache)?;
     let controller = format!("127.0.0.1:{}", free_port()?);
     let data = home.join("data");
     let properties = home.join("server.properties");
@@ -39,11 +38,11 @@ pub(super) fn command(
     lines.extend_from_slice(settings);
     fs::write(&properties, lines.join("\n") + "\n")?;
     if !data.join("meta.properties").exists() {
-        let id = tool(&libs, &["random-uuid"])?;
+        let id = tool(libs, &["random-uuid"])?;
         let file = properties.display().to_string();
-        tool(&libs, &["format", "-t", id.trim(), "--standalone", "-c", &file])?;
+        tool(libs, &["format", "-t", id.trim(), "--standalone", "-c", &file])?;
     }
-    Ok(server(&libs, &properties))
+    Ok(server(libs, &properties))
 }
 
 /// The command for a Kafka node of a cluster, whose role and id are in `settings`.
@@ -51,16 +50,15 @@ pub(super) fn command_of_cluster(
     home: &Path,
     settings: &[String],
     cluster_id: &str,
-    cache: &Path,
+    libs: &Path,
 ) -> Result<Command> {
-    let libs = libs(cache)?;
     let (data, properties) = (home.join("data"), home.join("server.properties"));
     let own = format!("log.dirs={}\ngroup.initial.rebalance.delay.ms=0\n", data.display());
     fs::write(&properties, own + &settings.join("\n") + "\n")?;
     if !data.join("meta.properties").exists() {
-        tool(&libs, &["format", "-t", cluster_id, "-c", &properties.display().to_string()])?;
+        tool(libs, &["format", "-t", cluster_id, "-c", &properties.display().to_string()])?;
     }
-    Ok(server(&libs, &properties))
+    Ok(server(libs, &properties))
 }
 
 fn server(libs: &Path, properties: &Path) -> Command {
@@ -90,8 +88,8 @@ fn java(libs: &Path) -> Command {
 }
 
 /// The directory of Kafka's jars, which are downloaded if missing. A lock serializes processes.
-fn libs(cache: &Path) -> Result<PathBuf> {
-    let folder = cache.join(format!("kafka-{VERSION}"));
+pub(super) fn libs(cache: &Path, release: &str) -> Result<PathBuf> {
+    let folder = cache.join(format!("kafka-{release}"));
     fs::create_dir_all(&folder)?;
     let lock = File::create(folder.join("lock"))?;
     lock.lock()?;
@@ -99,23 +97,23 @@ fn libs(cache: &Path) -> Result<PathBuf> {
     if !libs.exists() {
         let project = folder.join("fetch");
         fs::create_dir_all(&project)?;
-        fs::write(project.join("pom.xml"), pom())?;
+        fs::write(project.join("pom.xml"), pom(release))?;
         let mut maven = Command::new("mvn");
         maven.args(["-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=libs"]);
         let done = maven.current_dir(&project).stdin(Stdio::null()).output();
         let done = done.context("mvn is needed to fetch Kafka")?;
         let said = String::from_utf8_lossy(&done.stdout);
-        ensure!(done.status.success(), "mvn failed to fetch Kafka {VERSION}: {said}");
+        ensure!(done.status.success(), "mvn failed to fetch Kafka {release}: {said}");
         // Rename last, so that an interrupted download is repeated.
         fs::rename(project.join("libs"), &libs)?;
     }
     fs::canonicalize(libs).context("the jars just fetched")
 }
 
-fn pom() -> String {
+fn pom(release: &str) -> String {
     let artifacts = [
-        ("org.apache.kafka", "kafka_2.13", VERSION),
-        ("org.apache.kafka", "kafka-tools", VERSION),
+        ("org.apache.kafka", "kafka_2.13", release),
+        ("org.apache.kafka", "kafka-tools", release),
         ("org.slf4j", "slf4j-nop", "1.7.36"),
     ];
     let dependencies = artifacts.map(|(group, artifact, version)| {
@@ -132,5 +130,13 @@ fn pom() -> String {
     )
 }
 
-/// The Kafka release to compare with.
-const VERSION: &str = "4.3.1";
+/// The release in `kafka@RELEASE`.
+pub(super) fn release(name: &str) -> Result<String> {
+    let release = name.trim_start_matches("kafka@");
+    let is_number = |part: &str| !part.is_empty() && part.bytes().all(|it| it.is_ascii_digit());
+    ensure!(release.split('.').all(is_number), "{name} names no release; write it as kafka@4.4.0");
+    Ok(release.to_owned())
+}
+
+/// The Kafka release to compare with, unless another is named.
+pub(super) const VERSION: &str = "4.3.1";

@@ -167,12 +167,13 @@ fn launch(
     let protocol = places.protocol();
     let mut settings = role.settings(address, protocol);
     let mut command = match &spec.program {
-        Program::Kafka => {
+        Program::Kafka(release) => {
+            let libs = kafka::libs(&places.home, release)?;
             let is_alone = settings.is_empty();
             settings.extend_from_slice(&spec.settings);
             match is_alone {
-                true => kafka::command(home, (protocol, address), &settings, &places.home)?,
-                false => kafka::command_of_cluster(home, &settings, CLUSTER, &places.home)?,
+                true => kafka::command(home, (protocol, address), &settings, &libs)?,
+                false => kafka::command_of_cluster(home, &settings, CLUSTER, &libs)?,
             }
         }
         Program::Odradek(path) => {
