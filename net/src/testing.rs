@@ -80,7 +80,7 @@ impl Shell {
             to_controllers: Arc::default(),
             accounts: Default::default(),
             telemetry: Default::default(),
- share_sessions: Default::default(),
+            share_sessions: Default::default(),
             probes: Default::default(),
         });
         let cores: Vec<_> = mesh(cores, 64)

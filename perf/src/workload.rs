@@ -339,7 +339,11 @@ impl Workload {
 
     /// The number of loads in the workload.
     pub(crate) fn loads(&self) -> usize {
-        self.produce.len() + self.consume.len() + self.group.len() + self.transact.len() + self.queue.len()
+        self.produce.len()
+            + self.consume.len()
+            + self.group.len()
+            + self.transact.len()
+            + self.queue.len()
     }
 
     /// The total number of connections, provided that no load has fewer connections than there are
@@ -536,7 +540,8 @@ mod tests {
             let names: Vec<&str> = names.split(|c| !is_key(c)).collect();
             // Skip the keys that name tables, which are checked separately.
             let own = |key: &&String| {
-                !["topic", "produce", "consume", "group", "transact", "queue"].contains(&key.as_str())
+                !["topic", "produce", "consume", "group", "transact", "queue"]
+                    .contains(&key.as_str())
             };
             for key in keys.iter().filter(own) {
                 assert!(names.contains(&key.as_str()), "{part}: {key} is not in the README");

@@ -27,7 +27,10 @@ pub(super) async fn handle(cx: &Cx, request: ShareAcknowledgeRequest<'_>) -> Rep
     }
 }
 
-async fn acknowledge(cx: &Cx, request: &ShareAcknowledgeRequest<'_>) -> Result<(Plan, i32), Failure> {
+async fn acknowledge(
+    cx: &Cx,
+    request: &ShareAcknowledgeRequest<'_>,
+) -> Result<(Plan, i32), Failure> {
     let who = sessions::identify(cx, request.group_id, request.member_id)?;
     let epoch = request.share_session_epoch;
     if epoch == OPENS {
@@ -40,7 +43,11 @@ async fn acknowledge(cx: &Cx, request: &ShareAcknowledgeRequest<'_>) -> Result<(
         for partition in &topic.partitions {
             let batches = partition.acknowledgement_batches.iter();
             let batches = batches.map(|it| (it.first_offset, it.last_offset, it.acknowledge_types));
-            plan.name(key_of(topic.topic_id, partition.partition_index), batches, request.is_renew_ack);
+            plan.name(
+                key_of(topic.topic_id, partition.partition_index),
+                batches,
+                request.is_renew_ack,
+            );
         }
     }
     if epoch == CLOSES {
@@ -70,7 +77,10 @@ fn respond(cx: &Cx, plan: &Plan, acquisition_lock_timeout_ms: i32) -> Reply {
                 current_leader: LeaderIdAndEpoch { leader_id, leader_epoch },
             }
         });
-        ShareAcknowledgeTopicResponse { topic_id: slots[0].0.topic.0, partitions: partitions.collect() }
+        ShareAcknowledgeTopicResponse {
+            topic_id: slots[0].0.topic.0,
+            partitions: partitions.collect(),
+        }
     });
     let responses = topics.collect();
     let endpoints = leaders.endpoints().map(|(broker, endpoint)| NodeEndpoint {

@@ -77,7 +77,11 @@ fn prepare(cx: &Cx, request: &ShareFetchRequest<'_>) -> Result<Fetch, Failure> {
             has_batches |= !partition.acknowledgement_batches.is_empty();
             let batches = partition.acknowledgement_batches.iter();
             let batches = batches.map(|it| (it.first_offset, it.last_offset, it.acknowledge_types));
-            plan.name(key_of(topic.topic_id, partition.partition_index), batches, request.is_renew_ack);
+            plan.name(
+                key_of(topic.topic_id, partition.partition_index),
+                batches,
+                request.is_renew_ack,
+            );
         }
     }
     let mut session = match epoch {
@@ -107,7 +111,12 @@ fn prepare(cx: &Cx, request: &ShareFetchRequest<'_>) -> Result<Fetch, Failure> {
 }
 
 /// Adds the request's partitions to the session, and removes the forgotten ones.
-fn update(cx: &Cx, session: &mut ShareSession, plan: &mut Plan, forgotten: &BTreeSet<PartitionKey>) {
+fn update(
+    cx: &Cx,
+    session: &mut ShareSession,
+    plan: &mut Plan,
+    forgotten: &BTreeSet<PartitionKey>,
+) {
     let is_here = |key: &PartitionKey| cx.core.partitions.home(*key).is_some();
     let mut absent = None;
     for (key, slot) in &mut plan.slots {
@@ -140,12 +149,16 @@ fn update(cx: &Cx, session: &mut ShareSession, plan: &mut Plan, forgotten: &BTre
 fn limits(request: &ShareFetchRequest<'_>) -> Result<ShareLimits, Failure> {
     let ShareFetchRequest { max_wait_ms, min_bytes, max_bytes, max_records, .. } = *request;
     if request.is_renew_ack && [max_wait_ms, min_bytes, max_bytes, max_records] != [0; 4] {
-        return Err(invalid("with IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0"));
+        return Err(invalid(
+            "with IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0",
+        ));
     }
     let is_strict = match request.share_acquire_mode {
         0 => false,
         1 => true,
-        _ => return Err(invalid("ShareAcquireMode must be 0 (batch_optimized) or 1 (record_limit)")),
+        _ => {
+            return Err(invalid("ShareAcquireMode must be 0 (batch_optimized) or 1 (record_limit)"));
+        }
     };
     let (records, batch_size) = (i64::from(max_records.max(0)), i64::from(request.batch_size));
     let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);

@@ -146,7 +146,12 @@ impl Slot {
     }
 
     /// The current leader and its epoch, if an error says that the leader has changed; else −1 for both.
-    pub(super) fn leader(&self, key: PartitionKey, image: &Image, leaders: &mut Leaders<'_>) -> (i32, i32) {
+    pub(super) fn leader(
+        &self,
+        key: PartitionKey,
+        image: &Image,
+        leaders: &mut Leaders<'_>,
+    ) -> (i32, i32) {
         let mut errors = self.outcome.fetch_error.iter().chain(&self.outcome.acknowledge_error);
         let has_moved = errors.any(|it| it.code == ErrorCode::NOT_LEADER_OR_FOLLOWER);
         let partition = has_moved.then(|| image.topics().partition(key.topic, key.partition));

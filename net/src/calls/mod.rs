@@ -22,9 +22,9 @@ pub(crate) mod node;
 pub(crate) mod produce;
 pub(crate) mod quorum;
 pub(crate) mod sessions;
+pub(crate) mod share_groups;
 pub(crate) mod share_partitions;
 pub(crate) mod share_state;
-pub(crate) mod share_groups;
 pub(crate) mod streams;
 pub(crate) mod transactions;
 
@@ -77,11 +77,11 @@ use self::quorum::{
     ListControllers, ReadMetadataLog, ReadSnapshot, VoterRequest,
 };
 use self::sessions::SessionCall;
-use self::share_partitions::{InspectSharePartition, ShareCall, ShareWait};
-use self::share_state::ShareStateCall;
 use self::share_groups::{
     ChangeShareOffsets, DescribeShareGroups, ListSharePartitions, ShareGroupBeat,
 };
+use self::share_partitions::{InspectSharePartition, ShareCall, ShareWait};
+use self::share_state::ShareStateCall;
 use self::streams::{
     BeginTopicCreation, DescribeStreamsGroups, EndTopicCreation, StreamsGroupBeat,
 };

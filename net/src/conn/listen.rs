@@ -107,7 +107,8 @@ fn admit<S: Service>(service: &Rc<S>, listener: usize, stream: StreamHandoff, pe
         moves: 0,
         broker: None,
     };
-    let handover = Handover { stream, tls: None, unread: Vec::new(), identity, share_sessions: Vec::new() };
+    let handover =
+        Handover { stream, tls: None, unread: Vec::new(), identity, share_sessions: Vec::new() };
     if to == core.id() {
         super::adopt(service, handover);
     } else {

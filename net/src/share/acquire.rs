@@ -63,10 +63,17 @@ impl Owner {
         let Some(locks_max) = self.with(|state| state.settings().locks_max) else { return };
         // Each waiting member gets its part of the locks.
         let fair = (locks_max / (self.waiters.borrow().len() as i64 + 1)).max(1);
-        let limits = AcquireLimits { records: allowance.limits.records.min(fair), ..allowance.limits };
+        let limits =
+            AcquireLimits { records: allowance.limits.records.min(fair), ..allowance.limits };
         let acquisition = Acquisition::new(holder, limits);
-        let mut fetching =
-            Fetching { owner: self, allowance, acquisition, slices: Vec::new(), from: 0, is_full: false };
+        let mut fetching = Fetching {
+            owner: self,
+            allowance,
+            acquisition,
+            slices: Vec::new(),
+            from: 0,
+            is_full: false,
+        };
         let read = fetching.run(log).await;
         let Fetching { acquisition, slices, .. } = fetching;
         allowance.limits.records -= acquisition.records;
@@ -98,7 +105,10 @@ impl Fetching<'_> {
             let wanted = usize::try_from(self.acquisition.wanted()).unwrap_or(0);
             let max_bytes = self.allowance.bytes.min(wanted * reads.record_bytes.get());
             let up_to = reads.bound.get();
-            match log.read(ReadSpec { from: Offset(next), max_bytes, at_least_one: true, up_to }).await {
+            match log
+                .read(ReadSpec { from: Offset(next), max_bytes, at_least_one: true, up_to })
+                .await
+            {
                 Ok(read) if read.bytes == 0 => {
                     reads.exhausted.set(Some((next, end)));
                     break;
@@ -111,7 +121,9 @@ impl Fetching<'_> {
                 // The log start offset has moved during a disk read.
                 Err(ReadError::OutOfRange { .. }) => {}
                 Err(error) => {
-                    if let Some(suppressed) = owner.core.log_limits.storage.pass(owner.core.rt.now()) {
+                    if let Some(suppressed) =
+                        owner.core.log_limits.storage.pass(owner.core.rt.now())
+                    {
                         tracing::error!(
                             suppressed,
                             "failed to read a partition's log for a share fetch: {error}"
@@ -135,7 +147,8 @@ impl Fetching<'_> {
         let (now, mut headers) = (self.owner.now(), Headers::new(&read.slices));
         let (mut kept, mut at, mut records) = (Vec::<Range<usize>>::new(), 0, 0);
         while at < read.bytes && self.next(state).is_some() {
-            let Some((header, is_wrapper)) = headers.at(at).filter(|it| at + it.0.size() <= read.bytes)
+            let Some((header, is_wrapper)) =
+                headers.at(at).filter(|it| at + it.0.size() <= read.bytes)
             else {
                 self.is_full = true;
                 break;
@@ -175,7 +188,8 @@ impl Fetching<'_> {
 /// Whether a batch has no record for the group. Kafka delivers markers for the client to report as gaps.
 fn is_hidden(header: &BatchHeader, aborted: &[AbortedTxn]) -> bool {
     let has_aborted = |txn: &AbortedTxn| {
-        txn.producer_id == header.producer_id && (txn.first..=txn.last).contains(&header.base_offset)
+        txn.producer_id == header.producer_id
+            && (txn.first..=txn.last).contains(&header.base_offset)
     };
     header.attributes.is_control()
         || header.records_count == 0

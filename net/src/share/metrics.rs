@@ -23,7 +23,8 @@ impl ShareCore {
     pub(super) fn group_metrics(&self, group: &Arc<str>, topic: TopicId) -> Rc<ShareGroupMetrics> {
         let name = self.with_image(|image| Some(Arc::clone(&image.topics().get(topic)?.name)));
         let Some(key) = name.map(|name| (Arc::clone(group), name)) else { return Rc::default() };
-        let (mut all, max) = (self.by_group.0.borrow_mut(), self.node.config.odradek_metrics_lags_max);
+        let (mut all, max) =
+            (self.by_group.0.borrow_mut(), self.node.config.odradek_metrics_lags_max);
         if all.len() >= max as usize && !all.contains_key(&key) {
             all.retain(|_, metrics| Rc::strong_count(metrics) > 1);
             if all.len() >= max as usize {

@@ -136,7 +136,11 @@ impl Owner {
     pub(super) fn attach(&self, member: &ShareMember) -> Option<Holder> {
         match self.phase.get() {
             Phase::Open => {
-                return Some(self.members.borrow_mut().attach(self.now(), &member.id, member.session));
+                return Some(self.members.borrow_mut().attach(
+                    self.now(),
+                    &member.id,
+                    member.session,
+                ));
             }
             Phase::Retiring { .. } => self.phase.set(Phase::Retiring { is_wanted: true }),
             Phase::Closed => {}

@@ -83,7 +83,8 @@ fn visit(
         }
     };
     let Some(owner) = find(core, member, part, &log) else {
-        outcome.acknowledge_error = list.first().map(|it| failure(AcknowledgeError::NotHeld(it.first)));
+        outcome.acknowledge_error =
+            list.first().map(|it| failure(AcknowledgeError::NotHeld(it.first)));
         return None;
     };
     owner.reconfigure();
@@ -212,7 +213,11 @@ pub(crate) async fn end_session(
     for &key in session.partitions.union(&session.forgotten) {
         let Some(home) = core.partitions.home(key) else { continue };
         let then = ShareStep::Release(unsent.remove(&key).unwrap_or_default());
-        by_core.entry(home.core).or_default().push(SharePart { key, acknowledgements: Vec::new(), then });
+        by_core.entry(home.core).or_default().push(SharePart {
+            key,
+            acknowledgements: Vec::new(),
+            then,
+        });
     }
     let calls = by_core.into_iter().map(|(to, parts)| {
         let (member, limits) = (Arc::clone(&session.member), ShareLimits::default());

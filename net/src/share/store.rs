@@ -171,7 +171,8 @@ impl Owner {
         let verb = if is_loaded { "store" } else { "load" };
         self.core.metrics.state_errors.inc();
         if !is_fenced && let Some(suppressed) = self.core.log_limit.pass(self.core.rt.now()) {
-            let topic = self.log().map_or_else(|_| format!("{topic:?}"), |it| it.topic().to_owned());
+            let topic =
+                self.log().map_or_else(|_| format!("{topic:?}"), |it| it.topic().to_owned());
             tracing::warn!(
                 group,
                 topic,

@@ -86,7 +86,11 @@ pub(super) fn classic(conn: &mut Conn, coordinator: &Coordinator, group: &str) -
 }
 
 /// Describes a share group. Returns `None` for any other group.
-pub(super) fn share(conn: &mut Conn, coordinator: &Coordinator, group: &str) -> Result<Option<Group>> {
+pub(super) fn share(
+    conn: &mut Conn,
+    coordinator: &Coordinator,
+    group: &str,
+) -> Result<Option<Group>> {
     if conn.version::<ShareGroupDescribeRequest<'_>>().is_err() {
         return Ok(None);
     }
@@ -124,7 +128,11 @@ pub(super) fn share(conn: &mut Conn, coordinator: &Coordinator, group: &str) -> 
 }
 
 /// Describes a streams group. Returns `None` for any other group.
-pub(super) fn streams(conn: &mut Conn, coordinator: &Coordinator, group: &str) -> Result<Option<Group>> {
+pub(super) fn streams(
+    conn: &mut Conn,
+    coordinator: &Coordinator,
+    group: &str,
+) -> Result<Option<Group>> {
     if conn.version::<StreamsGroupDescribeRequest<'_>>().is_err() {
         return Ok(None);
     }

@@ -128,7 +128,12 @@ pub(crate) struct Groups {
 
 impl Groups {
     pub(crate) fn of(cluster: Cluster) -> Self {
-        Self { cluster, coordinators: BTreeMap::new(), share_groups: BTreeSet::new(), patience: PATIENCE }
+        Self {
+            cluster,
+            coordinators: BTreeMap::new(),
+            share_groups: BTreeSet::new(),
+            patience: PATIENCE,
+        }
     }
 
     /// Sets how long to wait for a coordinator to become available.
@@ -164,12 +169,11 @@ impl Groups {
             Err(error) if code_of(&error) == ErrorCode::GROUP_ID_NOT_FOUND => error,
             found => return found,
         };
-        let found = self.ask(group, |conn, coordinator| {
-            match describe::share(conn, coordinator, group)? {
+        let found =
+            self.ask(group, |conn, coordinator| match describe::share(conn, coordinator, group)? {
                 None => describe::streams(conn, coordinator, group),
                 found => Ok(found),
-            }
-        });
+            });
         let found = found.with_context(|| format!("group {group}"))?.ok_or(unknown)?;
         self.share_groups.extend((found.kind == Kind::Share).then(|| group.to_owned()));
         Ok(found)
@@ -180,7 +184,9 @@ impl Groups {
         if self.share_groups.contains(group) {
             let starts = self.starts(group)?.into_iter();
             let known = starts.filter_map(|(at, start)| Some((at, start.offset?)));
-            return Ok(known.map(|(at, offset)| (at, Committed { offset, leader_epoch: -1 })).collect());
+            return Ok(known
+                .map(|(at, offset)| (at, Committed { offset, leader_epoch: -1 }))
+                .collect());
         }
         let found = self.ask(group, |conn, _| offsets::fetch(conn, group, None));
         found.with_context(|| format!("group {group}"))

@@ -80,7 +80,13 @@ impl SharePartition {
 
     /// Acquires what is available in the batch with the offsets `first..=last`. Returns whether the response
     /// must contain the batch.
-    pub fn acquire(&mut self, now: Duration, fetch: &mut Acquisition, first: i64, last: i64) -> bool {
+    pub fn acquire(
+        &mut self,
+        now: Duration,
+        fetch: &mut Acquisition,
+        first: i64,
+        last: i64,
+    ) -> bool {
         let before = fetch.records;
         let mut from = first;
         while let Some((range, locks)) = self.next_range(from).filter(|(it, _)| it.first <= last) {

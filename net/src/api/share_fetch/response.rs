@@ -55,7 +55,8 @@ pub(super) fn build(
     let mut listed = listed.into_iter().peekable();
     while let Some(&(topic, _)) = listed.peek() {
         let own = std::iter::from_fn(|| listed.next_if(|it| it.0 == topic)).map(|it| it.1);
-        responses.push(ShareFetchableTopicResponse { topic_id: topic.0, partitions: own.collect() });
+        responses
+            .push(ShareFetchableTopicResponse { topic_id: topic.0, partitions: own.collect() });
     }
     let endpoints = leaders.endpoints().map(|(broker, endpoint)| NodeEndpoint {
         node_id: broker.id.0,

@@ -133,7 +133,8 @@ impl Leaving<'_> {
         core.partitions.remove(key);
         availability::forget(core, key);
         let (isr, needs_scrub) = (core.isr.take(key), core.repairs.is_scrub_due(&log_dir));
-        let share_partitions = core.share_partitions().map_or_else(Vec::new, |it| it.hand_over(key));
+        let share_partitions =
+            core.share_partitions().map_or_else(Vec::new, |it| it.hand_over(key));
         Some(Box::new(Released { key, dir, partition, isr, needs_scrub, share_partitions }))
     }
 }

@@ -58,7 +58,7 @@ pub(super) async fn prepare(
         to_controllers,
         accounts: Default::default(),
         telemetry: Default::default(),
- share_sessions: Default::default(),
+        share_sessions: Default::default(),
         probes: Default::default(),
         config,
     });

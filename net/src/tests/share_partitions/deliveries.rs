@@ -56,7 +56,8 @@ fn a_record_wakes_one_of_many_waiting_members() {
     let messages = |records: i64| {
         let node = queue(2, 1, &["metadata.max.idle.interval.ms=0"], &[]);
         run(&node, async move |site| {
-            let mut members = join_all((0..MEMBERS).map(async |id| site.member(&format!("m{id}")).await)).await;
+            let mut members =
+                join_all((0..MEMBERS).map(async |id| site.member(&format!("m{id}")).await)).await;
             let polls = members.iter_mut().map(async |member| {
                 member.limits.max_wait_ms = 60_000;
                 member.poll(&[]).await
@@ -214,7 +215,8 @@ fn a_throttled_member_gets_the_records_that_it_locks() {
     run(&queue(1, 1, &[], &[]), async |site| {
         let mut client = site.client().await;
         produce_batch(&mut client, "t", 0, &batch(&[&"x".repeat(50_000)])).await;
-        quotas::limit(&mut client, &[("client-id", Some("test"))], "consumer_byte_rate", 2_000.0).await;
+        quotas::limit(&mut client, &[("client-id", Some("test"))], "consumer_byte_rate", 2_000.0)
+            .await;
         let fetched = site.member("a").await.fetch(&[]).await;
         assert!(fetched.throttle_time_ms > 0, "{fetched:?}");
         assert_eq!(fetched.held, [(0, 0, 0, 1)]);

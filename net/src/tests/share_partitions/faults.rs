@@ -109,8 +109,10 @@ fn a_new_leader_continues_from_the_stored_state() {
         let mut old = site.member("a").await;
         assert_eq!(old.poll(&[]).await, [(0, 0, 3, 1)]);
         assert_eq!(old.acknowledge(&[(0, 1, 2, ACCEPT)]).await, ErrorCode::NONE);
-        let partition = ReassignablePartition { partition_index: 0, replicas: Some(vec![2].into()) };
-        let topics = vec![ReassignableTopic { name: "t", partitions: vec![partition].into() }].into();
+        let partition =
+            ReassignablePartition { partition_index: 0, replicas: Some(vec![2].into()) };
+        let topics =
+            vec![ReassignableTopic { name: "t", partitions: vec![partition].into() }].into();
         let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
         site.client().await.ask(ApiKey::AlterPartitionReassignments, 0, &request, |_| ()).await;
         rt.sleep(2 * SECOND).await;
@@ -138,7 +140,10 @@ fn an_acknowledgement_is_not_confirmed_without_its_commit_and_may_be_repeated() 
     // It leads or follows the share coordinator's partition.
     brokers.pause(1, 2 * SECOND);
     brokers.run(async move |rt, _| {
-        assert_eq!(member.acknowledge(&[(0, 1, 2, ACCEPT)]).await, ErrorCode::COORDINATOR_NOT_AVAILABLE);
+        assert_eq!(
+            member.acknowledge(&[(0, 1, 2, ACCEPT)]).await,
+            ErrorCode::COORDINATOR_NOT_AVAILABLE
+        );
         rt.sleep(3 * SECOND).await;
         assert_eq!(member.acknowledge(&[(0, 1, 2, ACCEPT)]).await, ErrorCode::NONE);
         member.close(&[]).await;

@@ -92,16 +92,20 @@ impl Member {
     /// Fetches with these acknowledgements.
     pub(super) async fn fetch(&mut self, acks: &[Ack]) -> Fetched {
         let added = self.partitions.iter().filter(|_| self.epoch == 0);
-        let added = added.map(|index| FetchPartition { partition_index: *index, ..Default::default() });
+        let added =
+            added.map(|index| FetchPartition { partition_index: *index, ..Default::default() });
         let acknowledged = acks.iter().map(|(index, first_offset, last_offset, kind)| {
             let (first_offset, last_offset) = (*first_offset, *last_offset);
             let acknowledge_types = std::slice::from_ref(kind);
             let batch = AcknowledgementBatch { first_offset, last_offset, acknowledge_types };
             FetchPartition { partition_index: *index, acknowledgement_batches: vec![batch].into() }
         });
-        let topic = FetchTopic { topic_id: self.topic, partitions: added.chain(acknowledged).collect() };
-        let forgotten =
-            ForgottenTopic { topic_id: self.topic, partitions: std::mem::take(&mut self.forgets).into() };
+        let topic =
+            FetchTopic { topic_id: self.topic, partitions: added.chain(acknowledged).collect() };
+        let forgotten = ForgottenTopic {
+            topic_id: self.topic,
+            partitions: std::mem::take(&mut self.forgets).into(),
+        };
         let request = ShareFetchRequest {
             group_id: Some(self.group),
             member_id: Some(&self.id),
@@ -135,7 +139,10 @@ impl Member {
                 last_offset: *last_offset,
                 acknowledge_types: std::slice::from_ref(kind),
             };
-            AcknowledgePartition { partition_index: *index, acknowledgement_batches: vec![batch].into() }
+            AcknowledgePartition {
+                partition_index: *index,
+                acknowledgement_batches: vec![batch].into(),
+            }
         });
         let topic = AcknowledgeTopic { topic_id: self.topic, partitions: partitions.collect() };
         let request = ShareAcknowledgeRequest {
@@ -190,7 +197,12 @@ fn summarize(response: &ShareFetchResponse<'_>) -> Fetched {
         for it in &data.acquired_records {
             let is_sent = |offset| sent.iter().any(|batch| batch.contains(&offset));
             assert!((it.first_offset..=it.last_offset).all(is_sent), "{it:?} lacks its bytes");
-            fetched.held.push((data.partition_index, it.first_offset, it.last_offset, it.delivery_count));
+            fetched.held.push((
+                data.partition_index,
+                it.first_offset,
+                it.last_offset,
+                it.delivery_count,
+            ));
         }
     }
     fetched
@@ -220,14 +232,20 @@ pub(super) async fn initialize(
             let topic_id = topic_id(&mut client).await;
             let key = format!("g:{topic_id}:{partition}");
             let coordinator_keys = vec![key.as_str()].into();
-            let find = FindCoordinatorRequest { key_type: 2, coordinator_keys, ..Default::default() };
+            let find =
+                FindCoordinatorRequest { key_type: 2, coordinator_keys, ..Default::default() };
             client.ask(ApiKey::FindCoordinator, 6, &find, |_| ()).await.expect("a response");
             let partitions = vec![PartitionData { partition, state_epoch, start_offset }].into();
             let topics = vec![InitializeStateData { topic_id, partitions }].into();
             let request = InitializeShareGroupStateRequest { group_id: "g", topics };
             let code = client.ask(ApiKey::InitializeShareGroupState, 0, &request, |cur| {
-                let response = InitializeShareGroupStateResponse::decode(cur, 0).expect("a response");
-                response.results.first().and_then(|it| it.partitions.first()).map(|it| it.error_code)
+                let response =
+                    InitializeShareGroupStateResponse::decode(cur, 0).expect("a response");
+                response
+                    .results
+                    .first()
+                    .and_then(|it| it.partitions.first())
+                    .map(|it| it.error_code)
             });
             match code.await.flatten().expect("one partition") {
                 0 => break,
@@ -245,8 +263,10 @@ pub(super) async fn configure(client: &mut Client, keys: &[(&str, &str)]) {
         config_operation: 0,
         value: Some(value),
     });
-    let group = AlterConfigsResource { resource_type: 32, resource_name: "g", configs: configs.collect() };
-    let request = IncrementalAlterConfigsRequest { resources: vec![group].into(), validate_only: false };
+    let group =
+        AlterConfigsResource { resource_type: 32, resource_name: "g", configs: configs.collect() };
+    let request =
+        IncrementalAlterConfigsRequest { resources: vec![group].into(), validate_only: false };
     let code = client.ask(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
         let response = IncrementalAlterConfigsResponse::decode(cur, 1).expect("a response");
         response.responses.first().expect("one resource").error_code

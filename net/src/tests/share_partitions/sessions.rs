@@ -32,7 +32,8 @@ fn requests_outside_the_session_are_rejected() {
 fn sessions_are_limited_over_all_cores() {
     let node = queue(2, 1, &["group.share.max.share.sessions=2"], &[]);
     run(&node, async |site| {
-        let (mut a, mut b, mut c) = (site.member("a").await, site.member("b").await, site.member("c").await);
+        let (mut a, mut b, mut c) =
+            (site.member("a").await, site.member("b").await, site.member("c").await);
         a.poll(&[]).await;
         b.poll(&[]).await;
         assert_eq!(c.fetch(&[]).await.code, 133);
@@ -51,7 +52,8 @@ fn sessions_are_limited_over_all_cores() {
 fn locks_end_with_the_session_even_in_a_forgotten_partition() {
     run(&queue(2, 1, &[], &[]), async |site| {
         site.produce(0, 1, 4).await;
-        let (mut a, mut b, mut c) = (site.member("a").await, site.member("b").await, site.member("c").await);
+        let (mut a, mut b, mut c) =
+            (site.member("a").await, site.member("b").await, site.member("c").await);
         assert_eq!(a.poll(&[]).await, [(0, 0, 3, 1)]);
         a.close(&[(0, 0, 0, ACCEPT)]).await;
         assert_eq!(b.poll(&[]).await, [(0, 1, 3, 2)]);
@@ -92,7 +94,8 @@ fn a_client_that_disconnects_while_it_waits_costs_no_delivery() {
 fn a_reset_takes_effect_after_the_last_session_or_a_long_silence() {
     run(&queue(1, 1, &[], &[]), async |site| {
         site.produce(0, 2, 2).await;
-        let (mut a, mut b, mut c) = (site.member("a").await, site.member("b").await, site.member("c").await);
+        let (mut a, mut b, mut c) =
+            (site.member("a").await, site.member("b").await, site.member("c").await);
         assert_eq!(a.poll(&[]).await, [(0, 0, 3, 1)]);
         a.close(&[(0, 0, 3, ACCEPT)]).await;
         initialize(&site.rt, &[site.addr], 1, (2, 2)).await;
@@ -111,7 +114,10 @@ fn a_reset_under_a_session_fences_its_acknowledgements() {
         let mut member = site.member("a").await;
         assert_eq!(member.poll(&[]).await, [(0, 0, 1, 1)]);
         initialize(&site.rt, &[site.addr], 1, (2, 0)).await;
-        assert_eq!(member.acknowledge(&[(0, 0, 1, ACCEPT)]).await, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        assert_eq!(
+            member.acknowledge(&[(0, 0, 1, ACCEPT)]).await,
+            ErrorCode::NOT_LEADER_OR_FOLLOWER
+        );
         assert_eq!(member.poll(&[]).await, [(0, 0, 1, 1)]);
     });
 }
@@ -128,7 +134,10 @@ fn wrong_acknowledgements_get_kafkas_codes() {
         assert_eq!(a.acknowledge(&[(0, 2, 2, ACCEPT), (0, 0, 0, ACCEPT)]).await, invalid);
         assert_eq!(a.acknowledge(&[(0, 0, 4, ACCEPT)]).await, invalid);
         assert_eq!(a.acknowledge(&[(0, 0, 0, RENEW)]).await, state);
-        assert_eq!(a.acknowledge(&[(1, 0, 0, ACCEPT)]).await, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        assert_eq!(
+            a.acknowledge(&[(1, 0, 0, ACCEPT)]).await,
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        );
         a.version = 1;
         assert_eq!(a.acknowledge(&[(0, 0, 0, RENEW)]).await, invalid);
         assert_eq!(a.poll(&[(0, 2, 2, ACCEPT)]).await, []);

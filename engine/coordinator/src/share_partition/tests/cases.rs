@@ -220,7 +220,8 @@ fn a_dead_letter_is_due_once_its_state_is_written() {
     queue.take(A, 2, false);
     queue.ack(A, &[(0, 0, Reject), (1, 1, Gap)]).expect("held");
     assert_eq!(queue.partition.dead_letters().count(), 0);
-    let stored = [range(0, 0, DeliveryState::Archiving, 1), range(1, 1, DeliveryState::Archived, 1)];
+    let stored =
+        [range(0, 0, DeliveryState::Archiving, 1), range(1, 1, DeliveryState::Archived, 1)];
     assert_eq!(queue.partition.take_changes().ranges, stored);
     assert_eq!(queue.partition.dead_letters().next().map(|it| it.cause), Some(Cause::Rejected));
     queue.partition.archive_dead_letters(0, 0);

@@ -79,7 +79,8 @@ impl World {
 
     fn fetch(&mut self, holder: Holder) -> Vec<Acquired> {
         let (records, is_strict) = (1 + self.choices.below(60) as i64, self.choices.one_in(2));
-        let fetching = Acquisition::new(holder, AcquireLimits { records, is_strict, batch_size: 9 });
+        let fetching =
+            Acquisition::new(holder, AcquireLimits { records, is_strict, batch_size: 9 });
         let ranges = fetch(&mut self.partition, self.now, fetching, (self.batch_len, LOG_END));
         let settings = *self.partition.settings();
         for range in &ranges {
@@ -104,7 +105,9 @@ impl World {
             Acknowledgement::parse(&mut list, (offset, offset), &[kind], true).expect("in order");
         }
         self.partition.acknowledge(self.now, holder, &list).expect("all are held");
-        for (offset, kind) in list.iter().flat_map(|it| (it.first..=it.last).map(|at| (at, it.kind))) {
+        for (offset, kind) in
+            list.iter().flat_map(|it| (it.first..=it.last).map(|at| (at, it.kind)))
+        {
             match kind {
                 AcknowledgeType::Renew => {
                     let until = self.now + SETTINGS.lock_duration;
