@@ -84,6 +84,12 @@ pub enum Plant {
     CleanAfterLoss,
     /// A broker does not report a failed replica to the controller.
     UnreportedFailure,
+    /// A share partition confirms acknowledgements without storing them.
+    UnstoredAcknowledgements,
+    /// A share partition delivers records that another member holds.
+    IgnoredLocks,
+    /// A share partition archives the records that a member holds when its session ends.
+    ArchivedOnClose,
 }
 
 impl Plant {
@@ -105,7 +111,11 @@ impl Plant {
         Self::UnreportedFailure,
     ];
 
-    /// All bugs that the simulator finds on a single node.
+    /// Bugs that only share consumers show.
+    pub const OF_QUEUES: [Self; 3] =
+        [Self::UnstoredAcknowledgements, Self::IgnoredLocks, Self::ArchivedOnClose];
+
+    /// The other bugs that the simulator finds on a single node.
     pub const ALL: [Self; 20] = [
         Self::SkippedSync,
         Self::EarlySync,
@@ -168,6 +178,9 @@ impl fmt::Display for Plant {
             Self::LateEpoch => "late-epoch",
             Self::CleanAfterLoss => "clean-after-loss",
             Self::UnreportedFailure => "unreported-failure",
+            Self::UnstoredAcknowledgements => "unstored-acknowledgements",
+            Self::IgnoredLocks => "ignored-locks",
+            Self::ArchivedOnClose => "archived-on-close",
         })
     }
 }
