@@ -157,7 +157,9 @@ fn limits(request: &ShareFetchRequest<'_>) -> Result<ShareLimits, Failure> {
         0 => false,
         1 => true,
         _ => {
-            return Err(invalid("ShareAcquireMode must be 0 (batch_optimized) or 1 (record_limit)"));
+            return Err(invalid(
+                "ShareAcquireMode must be 0 (batch_optimized) or 1 (record_limit)",
+            ));
         }
     };
     let (records, batch_size) = (i64::from(max_records.max(0)), i64::from(request.batch_size));

@@ -13,7 +13,7 @@
 //! - **InitProducerId** 6 is unstable in 4.4 and not offered.
 //! - Keys 4–7 (LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown) were removed and are
 //!   reserved.
-//! - **DescribeFacts** and **JoinCluster** are Odradek's own. Each is announced by a
+//! - **DescribeFacts**, **JoinCluster** and **ShareInspect** are Odradek's own. Each is announced by a
 //!   [capability](ApiKey::capability), so Kafka's clients never see its key.
 
 use std::fmt;
@@ -122,6 +122,7 @@ impl ApiKey {
         match self {
             Self::DescribeFacts => Some(crate::msg::describe_facts::CAPABILITY),
             Self::JoinCluster => Some(crate::msg::join_cluster::CAPABILITY),
+            Self::ShareInspect => Some(crate::msg::share_inspect::CAPABILITY),
             _ => None,
         }
     }
@@ -262,6 +263,7 @@ api_keys! {
     94 UnregisterController 0..=0 flexible 0;
     21000 DescribeFacts 0..=0 flexible 0;
     21001 JoinCluster 0..=0 flexible 0;
+    21002 ShareInspect 0..=0 flexible 0;
 }
 
 #[cfg(test)]
@@ -270,7 +272,7 @@ mod tests {
 
     #[test]
     fn keys_come_back() {
-        assert_eq!(ApiKey::ALL.len(), 93);
+        assert_eq!(ApiKey::ALL.len(), 94);
         for api in ApiKey::ALL {
             assert_eq!(ApiKey::from_key(api.key()), Some(*api));
             assert!(api.min_version() <= api.max_version(), "{api}");

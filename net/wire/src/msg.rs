@@ -296,4 +296,5 @@ apis! {
         UnregisterControllerRequest => UnregisterControllerResponse<'b>;
     describe_facts DescribeFacts DescribeFactsRequest => DescribeFactsResponse;
     join_cluster JoinCluster JoinClusterRequest<'a> => JoinClusterResponse<'b>;
+    share_inspect ShareInspect ShareInspectRequest<'a> => ShareInspectResponse;
 }

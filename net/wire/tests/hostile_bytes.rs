@@ -170,9 +170,9 @@ fn record_budget(len: usize) -> usize {
     2 * 16 * 1024 + 64 * len
 }
 
-/// Messages borrow from their frame. Only DescribeFacts owns its data, because it travels between cores.
+/// Messages borrow from their frame. Only two of Odradek's own hold their data, because callers keep it.
 fn message_budget(api: ApiKey, len: usize) -> usize {
-    if api == ApiKey::DescribeFacts { record_budget(len) } else { 0 }
+    if matches!(api, ApiKey::DescribeFacts | ApiKey::ShareInspect) { record_budget(len) } else { 0 }
 }
 
 fn request(bytes: &[u8], api: ApiKey, version: i16) -> bool {

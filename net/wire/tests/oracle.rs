@@ -31,6 +31,7 @@ const AHEAD: &[(ApiKey, i16)] = &[
     (ApiKey::UnregisterController, 0),
     (ApiKey::DescribeFacts, 0),
     (ApiKey::JoinCluster, 0),
+    (ApiKey::ShareInspect, 0),
 ];
 
 /// The versions of [`AHEAD`] that the reference crate claims to have, although they were unstable in Kafka
