@@ -12,10 +12,15 @@ use wire::msg::get_telemetry_subscriptions::{
 use wire::primitives::Uuid;
 
 use super::Cx;
+use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
 use crate::core::telemetry::Subscribed;
 
-pub(super) async fn handle(cx: &Cx, request: GetTelemetrySubscriptionsRequest) -> Reply {
+pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
+    let request: GetTelemetrySubscriptionsRequest = match cx.decode(&frame).await {
+        Ok(request) => request,
+        Err(error) => return Reply::Close(error),
+    };
     let given = Some(request.client_instance_id).filter(|id| !id.is_zero());
     let subscribed = subscribed(cx, given.unwrap_or_else(|| new_instance_id(cx)));
     let now = cx.core.rt.now();

@@ -375,7 +375,7 @@ apis! {
     ConsumerGroupHeartbeat: consumer_group_heartbeat(ConsumerGroupHeartbeatRequest) ordered, needs(each(Read, Group)), budget(4 KiB);
     ConsumerGroupDescribe: consumer_group_describe(ConsumerGroupDescribeRequest) ordered, needs(each(Describe, Group)), budget(64 KiB);
     ControllerRegistration: controller_registration(ControllerRegistrationRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(8 KiB);
-    GetTelemetrySubscriptions: get_telemetry_subscriptions(GetTelemetrySubscriptionsRequest) ordered, needs(NOTHING), budget(8 KiB);
+    GetTelemetrySubscriptions: get_telemetry_subscriptions(whole) ordered, needs(NOTHING), budget(8 KiB);
     PushTelemetry: push_telemetry(PushTelemetryRequest) ordered, needs(NOTHING), budget(8 KiB);
     AssignReplicasToDirs: assign_replicas_to_dirs(AssignReplicasToDirsRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(64 KiB);
     ListConfigResources: list_config_resources(ListConfigResourcesRequest) ordered, needs(cluster(DescribeConfigs)), budget(64 KiB);

@@ -47,7 +47,7 @@
 
 use crate::api_key::ApiKey;
 use crate::cursor::Cursor;
-use crate::error::{DecodeError, DecodeFault, EncodeError};
+use crate::error::{DecodeError, EncodeError};
 use crate::schema::{self, Message, Shape, Value};
 use crate::writer::Writer;
 
@@ -103,26 +103,15 @@ macro_rules! any {
 
         // Only tests call these large functions. With `inline`, they are compiled only where they are used.
         impl<$lt> $name<$lt> {
-            /// The APIs that have a schema, by ascending key.
+            /// All APIs, by ascending key.
             pub const APIS: &'static [ApiKey] = &[$( ApiKey::$api ),+];
-
-            /// The default message of an API; `None` if it has no schema here.
-            #[must_use]
-            #[inline]
-            pub fn default_of(api: ApiKey) -> Option<Self> {
-                match api {
-                    $( ApiKey::$api => Some(Self::$api(Default::default())), )+
-                    _ => None,
-                }
-            }
 
             /// The declaration of an API's message, as data.
             #[must_use]
             #[inline]
-            pub fn shape(api: ApiKey) -> Option<Shape> {
+            pub fn shape(api: ApiKey) -> Shape {
                 match api {
-                    $( ApiKey::$api => Some(<$message as Value<'_>>::SHAPE), )+
-                    _ => None,
+                    $( ApiKey::$api => <$message as Value<'_>>::SHAPE, )+
                 }
             }
 
@@ -135,7 +124,6 @@ macro_rules! any {
             ) -> Result<Self, DecodeError> {
                 match api {
                     $( ApiKey::$api => schema::decode(cur, version).map(Self::$api), )+
-                    _ => Err(DecodeFault::UnknownApiKey(api.key()).into()),
                 }
             }
 

@@ -106,7 +106,7 @@ fn request(api: ApiKey) -> (&'static str, Vec<u8>) {
     let header =
         RequestHeader { api, api_version: at.version, correlation_id: 1, client_id: Some("fuzz") };
     header.encode(&mut w).unwrap();
-    w.bytes(&support::message(&AnyRequest::shape(api).unwrap(), at, 1));
+    w.bytes(&support::message(&AnyRequest::shape(api), at, 1));
     (api.name(), w.into_bytes())
 }
 
@@ -115,7 +115,7 @@ fn response(api: ApiKey) -> (&'static str, Vec<u8>) {
     let mut w = Writer::new();
     w.i16(api.key());
     w.i16(at.version);
-    w.bytes(&support::message(&AnyResponse::shape(api).unwrap(), at, 1));
+    w.bytes(&support::message(&AnyResponse::shape(api), at, 1));
     (api.name(), w.into_bytes())
 }
 

@@ -78,12 +78,12 @@ fn targets() -> Vec<Target> {
             let at = At { version, flexible: api.is_flexible(version) };
             targets.push(Target {
                 name: format!("{api} request v{version}"),
-                valid: support::message(&AnyRequest::shape(api).unwrap(), at, 7),
+                valid: support::message(&AnyRequest::shape(api), at, 7),
                 decode: Box::new(move |bytes| request(bytes, api, version)),
             });
             targets.push(Target {
                 name: format!("{api} response v{version}"),
-                valid: support::message(&AnyResponse::shape(api).unwrap(), at, 7),
+                valid: support::message(&AnyResponse::shape(api), at, 7),
                 decode: Box::new(move |bytes| response(bytes, api, version)),
             });
         }

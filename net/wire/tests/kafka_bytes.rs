@@ -1,7 +1,6 @@
-//! Compares with bytes that Kafka 4.3.1's own codec accepted and reproduced: all metadata, control
+//! Compares with bytes that Kafka's own codec accepted and reproduced: all metadata, control
 //! and group records in all versions, and the request and response versions that `oracle.rs` cannot
-//! check. TxnOffsetCommit 6 and UnregisterController were checked with Kafka 4.4.0, the first to
-//! have them.
+//! check. Those that Kafka 4.3.1 lacks, and all of share and streams groups, were checked with 4.4.0.
 //!
 //! To make the fixture, print candidates and keep those that Kafka agrees with. The completeness
 //! test prints the missing ones, so empty the fixture to get all:
@@ -141,21 +140,12 @@ fn declared() -> impl Iterator<Item = (&'static str, i16, At, Shape)> {
         control::<VotersRecord>(),
     ];
     let at = |version| At { version, flexible: true };
-    let newest = [
-        (ApiKey::ListOffsets, 11),
-        (ApiKey::OffsetCommit, 10),
-        (ApiKey::OffsetFetch, 10),
-        (ApiKey::WriteTxnMarkers, 2),
-        (ApiKey::TxnOffsetCommit, 6),
-        (ApiKey::DescribeLogDirs, 5),
-        (ApiKey::BrokerHeartbeat, 2),
-        (ApiKey::AddRaftVoter, 1),
-        (ApiKey::UnregisterController, 0),
-    ];
-    let newest = newest.into_iter().flat_map(move |(api, version)| {
+    let is_kafkas = |api: ApiKey| api.key() < ApiKey::DescribeFacts.key();
+    let newest = support::AHEAD.iter().copied().filter(move |(api, _)| is_kafkas(*api));
+    let newest = newest.flat_map(move |(api, version)| {
         [
-            ("request", api.key(), at(version), AnyRequest::shape(api).unwrap()),
-            ("response", api.key(), at(version), AnyResponse::shape(api).unwrap()),
+            ("request", api.key(), at(version), AnyRequest::shape(api)),
+            ("response", api.key(), at(version), AnyResponse::shape(api)),
         ]
     });
     let group = support::group_records().flat_map(|form| {

@@ -12,27 +12,12 @@ mod support;
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey as OracleKey, RequestKind, ResponseKind};
+use support::AHEAD;
 use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
 use wire::msg::{AnyRequest, AnyResponse};
 use wire::schema::At;
 use wire::writer::Writer;
-
-/// Versions of Kafka 4.2 to 4.4, and Odradek's own API, which the reference crate (`kafka-protocol`) lacks.
-const AHEAD: &[(ApiKey, i16)] = &[
-    (ApiKey::ListOffsets, 11),
-    (ApiKey::OffsetCommit, 10),
-    (ApiKey::OffsetFetch, 10),
-    (ApiKey::WriteTxnMarkers, 2),
-    (ApiKey::TxnOffsetCommit, 6),
-    (ApiKey::DescribeLogDirs, 5),
-    (ApiKey::BrokerHeartbeat, 2),
-    (ApiKey::AddRaftVoter, 1),
-    (ApiKey::UnregisterController, 0),
-    (ApiKey::DescribeFacts, 0),
-    (ApiKey::JoinCluster, 0),
-    (ApiKey::ShareInspect, 0),
-];
 
 /// The versions of [`AHEAD`] that the reference crate claims to have, although they were unstable in Kafka
 /// 4.1.
@@ -57,6 +42,13 @@ const ONE_SIDED: &[&str] = &[
     ",has_damage_reports:false,damage_reports:[]",
     ",capabilities:[]",
     ",scrub:[],discard_damaged:[]",
+    ",cluster_id:None,node_id:-1",
+    ",error_message:None",
+    ",share_acquire_mode:0",
+    ",is_renew_ack:false",
+    ",acquisition_lock_timeout_ms:0",
+    ",delivery_complete_count:-1",
+    ",lag:-1",
 ];
 
 const SEEDS: u64 = 60;
@@ -89,7 +81,7 @@ fn the_oracle_judges_all_but_the_newest_versions() {
 macro_rules! agree {
     ($what:literal, $ours:ident, $theirs:ident) => {
         for (api, at, judged) in cases() {
-            let shape = $ours::shape(api).unwrap();
+            let shape = $ours::shape(api);
             for seed in 0..SEEDS {
                 let bytes = support::message(&shape, at, seed);
                 let context = format!("{api} {} v{} seed {seed}", $what, at.version);

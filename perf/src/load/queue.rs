@@ -85,7 +85,7 @@ impl Consumer {
     fn fetch(&self, plan: &QueuePlan, correlation: i32) -> Result<Vec<u8>> {
         let partitions = self.partitions.iter().map(|index| {
             let batches = self.sent_in(*index as i32).map(|(first_offset, last_offset)| {
-                let acknowledge_types = ACCEPT.into();
+                let acknowledge_types = ACCEPT;
                 share_fetch::AcknowledgementBatch { first_offset, last_offset, acknowledge_types }
             });
             FetchPartition {
@@ -114,7 +114,7 @@ impl Consumer {
     fn acknowledge(&self, plan: &QueuePlan, correlation: i32) -> Result<Vec<u8>> {
         let partitions = self.partitions.iter().map(|index| {
             let batches = self.sent_in(*index as i32).map(|(first_offset, last_offset)| {
-                let acknowledge_types = ACCEPT.into();
+                let acknowledge_types = ACCEPT;
                 share_acknowledge::AcknowledgementBatch {
                     first_offset,
                     last_offset,
@@ -333,7 +333,7 @@ fn gaps_and_overlaps(mut ranges: Vec<Range>, starts: &[i64]) -> (u64, u64) {
     (gaps as u64, overlaps as u64)
 }
 
-const ACCEPT: &[i8] = &[1];
+const ACCEPT: &[u8] = &[1];
 /// The session epoch of a consumer's last request.
 const CLOSES: i32 = -1;
 const RESPONSE_BYTES_MAX: i32 = 50 << 20;

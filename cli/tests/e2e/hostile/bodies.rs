@@ -21,7 +21,7 @@ const SAMPLE: u64 = 12;
 
 /// A valid body, some truncations of it, and some copies with one bit flipped.
 fn damaged(api: ApiKey, version: i16) -> Vec<Vec<u8>> {
-    let shape = AnyRequest::shape(api).expect("what is advertised has a schema");
+    let shape = AnyRequest::shape(api);
     let at = At { version, flexible: api.is_flexible(version) };
     let whole = well_formed::message(&shape, at, 1);
     let mut rng = Rng(1);

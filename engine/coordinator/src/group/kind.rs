@@ -141,7 +141,8 @@ impl Shard {
     ) -> Option<&mut K> {
         if creates && self.find_kind::<K>(name).is_none() {
             let group = self.obtain(name);
-            (group.classic, group.consumer, group.kind) = (None, None, Some(Box::new(new())));
+            (group.classic, group.consumer) = (None, None);
+            group.kind = Some(Box::new(new()));
         }
         self.groups.get_mut(name)?.kind_as_mut()
     }

@@ -21,7 +21,7 @@ mod well_formed;
 
 /// Well-formed bodies, their truncations, and copies with one or two bits flipped.
 fn damaged(row: &Row, version: i16) -> Vec<Vec<u8>> {
-    let shape = AnyRequest::shape(row.key).expect("what is served has a schema");
+    let shape = AnyRequest::shape(row.key);
     let at = At { version, flexible: row.key.is_flexible(version) };
     let mut bodies = Vec::new();
     for seed in 0..2 {

@@ -158,7 +158,7 @@ impl<'a> Request<'a> {
     }
 
     /// Groups the operations by topic. Kafka needs each topic to appear once.
-    fn topics<T, P>(
+    fn topics<T, P: 'a>(
         &self,
         topic: impl Fn(Uuid, List<'a, P>) -> T,
         partition: impl Fn(i32, &'a Operation) -> Option<P>,

@@ -99,7 +99,7 @@ impl Request {
         let mut w = Writer::new();
         let header = RequestHeader { api, api_version, correlation_id: 7, client_id: Some("test") };
         header.encode(&mut w).expect("a header");
-        self.write(&mut w, "", &AnyRequest::shape(api).expect("what is served has a schema"));
+        self.write(&mut w, "", &AnyRequest::shape(api));
         w.into_bytes()
     }
 

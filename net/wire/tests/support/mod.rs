@@ -7,14 +7,49 @@
 // Each test file uses only a part of this module, and none exports it.
 #![allow(dead_code, unreachable_pub)]
 
+use wire::api_key::ApiKey;
+use wire::record::group::streams::{
+    StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataValue,
+    StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMemberValue, StreamsGroupTopologyValue,
+};
 use wire::record::group::{
     ConsumerGroupKey, ConsumerGroupMetadataValue, ConsumerGroupPartitionMetadataValue,
     ConsumerMemberKey, ConsumerMemberMetadataValue, CurrentMemberAssignmentValue, GroupMetadataKey,
     GroupMetadataValue, OffsetCommitKey, OffsetCommitValue, RegularExpressionKey,
-    RegularExpressionValue, TargetAssignmentMemberValue, TargetAssignmentMetadataValue,
+    RegularExpressionValue, ShareCurrentAssignmentValue, ShareGroupMetadataValue,
+    ShareMemberMetadataValue, ShareStatePartitionsValue, TargetAssignmentMemberValue,
+    TargetAssignmentMetadataValue,
 };
 use wire::schema::{At, Shape, Spec, StructShape, Value};
 use wire::writer::Writer;
+
+/// Versions of Kafka 4.2 to 4.4, and Odradek's own APIs, which the reference crate (`kafka-protocol`) lacks.
+pub const AHEAD: &[(ApiKey, i16)] = &[
+    (ApiKey::ListOffsets, 11),
+    (ApiKey::OffsetCommit, 10),
+    (ApiKey::OffsetFetch, 10),
+    (ApiKey::ApiVersions, 5),
+    (ApiKey::WriteTxnMarkers, 2),
+    (ApiKey::TxnOffsetCommit, 6),
+    (ApiKey::DescribeLogDirs, 5),
+    (ApiKey::DeleteGroups, 3),
+    (ApiKey::BrokerHeartbeat, 2),
+    (ApiKey::ShareFetch, 2),
+    (ApiKey::ShareAcknowledge, 2),
+    (ApiKey::AddRaftVoter, 1),
+    (ApiKey::WriteShareGroupState, 1),
+    (ApiKey::ReadShareGroupStateSummary, 1),
+    (ApiKey::StreamsGroupHeartbeat, 0),
+    (ApiKey::StreamsGroupHeartbeat, 1),
+    (ApiKey::StreamsGroupDescribe, 0),
+    (ApiKey::StreamsGroupDescribe, 1),
+    (ApiKey::DescribeShareGroupOffsets, 1),
+    (ApiKey::StreamsGroupTopologyDescriptionUpdate, 0),
+    (ApiKey::UnregisterController, 0),
+    (ApiKey::DescribeFacts, 0),
+    (ApiKey::JoinCluster, 0),
+    (ApiKey::ShareInspect, 0),
+];
 
 /// A SplitMix64 generator. A failing test prints the seed, which is enough to reproduce it.
 pub struct Rng(pub u64);
@@ -105,6 +140,18 @@ pub fn group_records() -> impl Iterator<Item = GroupRecordForm> {
             RegularExpressionValue::SHAPE,
             0,
         ),
+        form("ShareMember", 10, member, ShareMemberMetadataValue::SHAPE, 0),
+        form("ShareGroup", 11, group, ShareGroupMetadataValue::SHAPE, 0),
+        form("ShareTarget", 12, group, TargetAssignmentMetadataValue::SHAPE, 0),
+        form("ShareTargetMember", 13, member, TargetAssignmentMemberValue::SHAPE, 0),
+        form("ShareCurrent", 14, member, ShareCurrentAssignmentValue::SHAPE, 0),
+        form("SharePartitions", 15, group, ShareStatePartitionsValue::SHAPE, 0),
+        form("StreamsGroup", 17, group, StreamsGroupMetadataValue::SHAPE, 0),
+        form("StreamsMember", 19, member, StreamsGroupMemberMetadataValue::SHAPE, 0),
+        form("StreamsTarget", 20, group, TargetAssignmentMetadataValue::SHAPE, 0),
+        form("StreamsTargetMember", 21, member, StreamsGroupTargetAssignmentMemberValue::SHAPE, 0),
+        form("StreamsCurrent", 22, member, StreamsGroupCurrentMemberAssignmentValue::SHAPE, 0),
+        form("StreamsTopology", 23, group, StreamsGroupTopologyValue::SHAPE, 0),
     ];
     forms.into_iter()
 }

@@ -74,7 +74,7 @@ fn check(heartbeat: &ShareHeartbeat) -> Result<(), GroupError> {
         JOINS if heartbeat.topics.as_ref().is_none_or(Vec::is_empty) => {
             return invalid("SubscribedTopicNames must be set in first request.");
         }
-        ..LEAVES => return invalid("MemberEpoch is invalid."),
+        epoch if epoch < LEAVES => return invalid("MemberEpoch is invalid."),
         _ => {}
     }
     let names = [&heartbeat.group, &heartbeat.client_id].into_iter().chain(&heartbeat.rack);

@@ -268,7 +268,7 @@ impl Run {
                 Answer::Joined(joined) => client.take_join(joined),
                 Answer::Synced(synced) => client.take_sync(synced),
                 Answer::Heartbeat(response) => client.take_beat(response),
-                Answer::Parts(_) => panic!("not asked for"),
+                Answer::Parts(_) | Answer::Streams(_) => panic!("not asked for"),
             }
         }
         self.commits.check(&self.world);

@@ -176,7 +176,9 @@ impl Run {
             match answer {
                 Answer::Joined(joined) => self.take_join(which, joined),
                 Answer::Synced(synced) => self.take_sync(which, synced),
-                Answer::Parts(_) | Answer::Heartbeat(_) => panic!("not asked for"),
+                Answer::Parts(_) | Answer::Heartbeat(_) | Answer::Streams(_) => {
+                    panic!("not asked for")
+                }
             }
         }
         self.commits.check(&self.world);

@@ -40,10 +40,10 @@ pub(super) fn assert_kafka_loads(log: &[Entry]) {
                 note(&mut members, key.member, value.is_some());
             }
             StreamsRecord::TargetOf(key, value) => {
-                drop(note(&mut targets, key.member, value.is_some()))
+                note(&mut targets, key.member, value.is_some());
             }
             StreamsRecord::Current(key, value) => {
-                drop(note(&mut currents, key.member, value.is_some()))
+                note(&mut currents, key.member, value.is_some());
             }
             StreamsRecord::Target(_, value) => {
                 has_target = value.is_some();
