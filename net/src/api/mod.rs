@@ -149,6 +149,7 @@ pub(crate) mod share_acknowledge;
 pub(crate) mod share_fetch;
 pub(crate) mod share_group_describe;
 pub(crate) mod share_group_heartbeat;
+mod share_inspect;
 pub(crate) mod streams_group_describe;
 pub(crate) mod streams_group_heartbeat;
 pub(crate) mod streams_group_topology_description_update;
@@ -401,4 +402,5 @@ apis! {
     UnregisterController: unregister_controller(whole) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(4 KiB);
     DescribeFacts: describe_facts(whole) ordered, on(Both), needs(either(Describe, ClusterAction)), budget(256 KiB);
     JoinCluster: join_cluster(JoinClusterRequest) ordered, on(Both), needs(cluster(ClusterAction)), budget(16 KiB);
+    ShareInspect: share_inspect(ShareInspectRequest) ordered, needs(each(Describe, Group)), budget(16 KiB);
 }

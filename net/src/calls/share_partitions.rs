@@ -10,7 +10,6 @@ use coordinator::share_partition::{
 use engine::buf::Slice;
 use engine::ids::LeaderEpoch;
 use replication::cores::PartitionKey;
-use wire::error_code::ErrorCode;
 
 use super::Failure;
 
@@ -138,8 +137,8 @@ pub(crate) struct RangeChange {
     pub(crate) action: Intervention,
 }
 
-/// `None` if the share partition is not loaded, because no session uses it.
-pub(crate) type Inspected = Result<Option<SharePartitionView>, ErrorCode>;
+/// `None` if the group has never fetched from the partition.
+pub(crate) type Inspected = Result<Option<SharePartitionView>, Failure>;
 
 /// A share partition as its leader has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -148,9 +147,6 @@ pub(crate) struct SharePartitionView {
     pub(crate) start: i64,
     /// From this offset on no record has been delivered.
     pub(crate) end: i64,
-    pub(crate) high_watermark: i64,
-    /// The number of unfinished offsets below the high watermark.
-    pub(crate) backlog: i64,
     /// The number of records that the [`RangeChange`] has changed.
     pub(crate) changed: i64,
     /// Whether there are more ranges than those listed.

@@ -127,6 +127,12 @@ pub(super) fn cases(api: Api, version: i16, route: Route) -> Vec<Case> {
             (&[("owner_principal_name", Null)], Vec::new()),
             one(&[("owner_principal_type", Text("User"))], need(CreateTokens, User)),
         ],
+        // Odradek's own. A change needs the permissions of AlterShareGroupOffsets.
+        Api::ShareInspect => vec![
+            (&[], vec![need(Describe, Group), need(Describe, Topic)]),
+            (&[("action", Number(1))], vec![need(Read, Group), need(Read, Topic)]),
+            (&[("action", Number(2))], vec![need(Read, Group), need(Read, Topic)]),
+        ],
         _ => vec![(&[], needs(api, version, route))],
     }
 }

@@ -181,5 +181,5 @@ fn an_operator_sees_the_holder_and_releases_a_record() {
     let view = node.taken(&seen);
     let ranges: Vec<_> = view.ranges.iter().map(|it| (it.state, it.holder.as_deref())).collect();
     assert_eq!(ranges, [(OpenState::Acquired, Some("a")), (OpenState::Available, None)]);
-    assert_eq!((view.start, view.end, view.high_watermark, view.backlog), (0, 2, 2, 2));
+    assert_eq!((view.start, view.end), (0, 2));
 }
