@@ -92,6 +92,8 @@ pub struct CommittedCounts {
     pub topic: String,
     /// Partition and offset.
     pub offsets: Vec<(i32, i64)>,
+    /// Whether it is a share group. Its offsets are −1 here, because the share coordinators have them.
+    pub is_shared: bool,
 }
 
 /// A node's place in its cluster.

@@ -146,9 +146,9 @@ engine::metrics! {
 engine::metrics! {
     /// How far a group is behind in a topic.
     pub(crate) LagMetrics by [group, topic] {
-        records: Gauge "Records between the group's committed offset and the high watermark, over all partitions; only the group's coordinator reports it",
-        seconds: Gauge "Age of the oldest record that the group has not committed, by the record's timestamp",
-        partitions_unknown: Gauge "Partitions that the lag leaves out, because they have no leader or it did not respond",
+        records: Gauge "Records between the group's committed offset and the high watermark, over all partitions, or the unfinished records of a share group; only the group's coordinator reports it",
+        seconds: Gauge "Age of the oldest record that the group has not committed or finished, by the record's timestamp",
+        partitions_unknown: Gauge "Partitions that the lag leaves out, because they have no leader, or it or their share coordinator did not respond",
     }
 }
 

@@ -13,6 +13,7 @@ mod connect;
 mod facts;
 mod login;
 pub(crate) mod measure;
+pub(crate) mod offsets;
 mod probe;
 mod state;
 

@@ -1,4 +1,4 @@
-//! The metrics of share groups on their leaders. Backlog and age are lags, which the share coordinators
+//! The metrics of share groups on their leaders. Backlog and age are lags, which the group coordinators
 //! report, because a share partition without consumers is not loaded.
 
 use std::cell::RefCell;

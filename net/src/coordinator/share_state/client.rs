@@ -81,6 +81,16 @@ pub(crate) async fn summaries(
     run(core, group, parts.into_iter().map(|of| (of, Operation::Summary)).collect()).await
 }
 
+/// Like [`summaries`] without retries, so that one missing coordinator does not hold up the other results.
+pub(crate) async fn summaries_at_once(
+    core: &Rc<CoordinatorCore>,
+    group: &str,
+    parts: Vec<TopicPartition>,
+) -> StateOutcomes {
+    let parts = parts.into_iter().map(|of| (of, Operation::Summary));
+    route::send(core, group, parts.collect(), Reach::Cluster).await
+}
+
 /// Creates `__share_group_state` if it is missing and share groups are on.
 pub(crate) async fn create_topic(core: &Rc<CoordinatorCore>) -> Result<(), Failure> {
     if has_topic(core) {

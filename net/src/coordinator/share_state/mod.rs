@@ -23,7 +23,9 @@ use futures_util::future::{Either, join_all, select};
 use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 
-pub(crate) use self::client::{create_topic, delete, initialize, read, summaries, write};
+pub(crate) use self::client::{
+    create_topic, delete, initialize, read, summaries, summaries_at_once, write,
+};
 pub(crate) use self::route::serve_here;
 use super::host::{Host, HostSettings};
 use super::hosts::Hosts;

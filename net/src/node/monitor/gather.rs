@@ -11,6 +11,7 @@ use admin::families::{
 };
 use admin::{Phase, RESPONSE_TIMEOUT, Report, ReportRequest, SURVEY_TIMEOUT};
 use coordinator::txn::TxnState;
+use engine::ids::TopicId;
 use engine::meter::{Metrics, Snapshot};
 use engine::partition::Partition;
 use engine::rt::Inbox;
@@ -192,6 +193,7 @@ fn partition_counts(image: &Image, key: PartitionKey, partition: &Partition) -> 
 }
 
 async fn count_groups(core: &ApiCore, lags_max: usize, counts: &mut Counts) {
+    let image = core.image();
     for host in core.coordinator.groups.all() {
         match host.check_serving() {
             Err(NoHost::Loading) => counts.groups_loading += 1,
@@ -199,7 +201,12 @@ async fn count_groups(core: &ApiCore, lags_max: usize, counts: &mut Counts) {
             Ok(()) | Err(NoHost::CutOff) => host.with(|shard, _| {
                 for (group, kind, state) in shard.states() {
                     *counts.groups.entry((kind, state)).or_default() += 1;
-                    add_committed(group, shard.committed(group), lags_max, counts);
+                    add_committed(group, false, shard.committed(group), lags_max, counts);
+                    for (id, partitions) in shard.share_partitions(group) {
+                        let Some(topic) = image.topics().get(TopicId(id)) else { continue };
+                        let offsets = partitions.into_iter().map(|it| (&*topic.name, it, -1));
+                        add_committed(group, true, offsets, lags_max, counts);
+                    }
                 }
             }),
         }
@@ -210,6 +217,7 @@ async fn count_groups(core: &ApiCore, lags_max: usize, counts: &mut Counts) {
 /// Adds a group's committed offsets, which must be grouped by topic.
 fn add_committed<'a>(
     group: &str,
+    is_shared: bool,
     offsets: impl Iterator<Item = (&'a str, i32, i64)>,
     lags_max: usize,
     counts: &mut Counts,
@@ -227,7 +235,7 @@ fn add_committed<'a>(
                 continue;
             }
             let (group, topic) = (group.to_owned(), topic.to_owned());
-            counts.committed.push(CommittedCounts { group, topic, offsets: Vec::new() });
+            counts.committed.push(CommittedCounts { group, topic, offsets: Vec::new(), is_shared });
         }
         included = Some(topic);
         let last = counts.committed.last_mut().expect("pushed for this topic");
