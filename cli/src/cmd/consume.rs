@@ -237,7 +237,7 @@ fn join(args: &ConsumeArgs, group: &str, reset: Reset) -> Result<GroupReader> {
 
 fn join_share_group(args: &ConsumeArgs, group: &str) -> Result<ShareReader> {
     let options = ShareOptions {
-        acknowledge: args.acknowledge as i8,
+        acknowledge: args.acknowledge as u8,
         records: args.max_messages,
         from_beginning: args.from_beginning,
         has_end: args.exit_at_end,

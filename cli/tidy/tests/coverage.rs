@@ -116,6 +116,14 @@ const REAL_CLIENTS: &[(&str, &str)] = &[
         "streams_group_topology_description_update",
         "streams_groups::an_application_counts_exactly_once_though_it_and_the_broker_are_killed",
     ),
+    ("initialize_share_group_state", "share_consumers::roles::kafka_uses_our_share_coordinator"),
+    ("read_share_group_state", "share_consumers::roles::kafka_uses_our_share_coordinator"),
+    ("write_share_group_state", "share_consumers::roles::kafka_uses_our_share_coordinator"),
+    ("delete_share_group_state", "share_consumers::roles::kafka_uses_our_share_coordinator"),
+    ("read_share_group_state_summary", "share_consumers::roles::kafka_uses_our_share_coordinator"),
+    ("share_fetch", "share_consumers::java_workers_share_a_queue"),
+    ("share_acknowledge", "share_consumers::java_workers_share_a_queue"),
+    ("share_inspect", "share_consumers::commands::a_stuck_record_is_shown_released_and_rejected"),
     ("sync_group", "librdkafka::groups::two_members_share_a_group"),
     ("txn_offset_commit", "librdkafka::transactions::offsets_take_effect_with_their_transaction"),
     ("unregister_broker", "kafka_programs::cluster::brokers_are_unregistered_but_not_this_one"),
@@ -178,7 +186,7 @@ pub(super) fn apis(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// A row of the table: `Key: module(Input) ordered|pipelined, ..`.
+/// A row of the table: `Key: module(Input) ordered|pipelined|serial, ..`.
 struct Row {
     key: String,
     module: String,
@@ -191,7 +199,7 @@ fn rows(table: &Source) -> Vec<Row> {
         let is_row = text(1) == ":"
             && text(3) == "("
             && text(5) == ")"
-            && matches!(text(6), "ordered" | "pipelined");
+            && matches!(text(6), "ordered" | "pipelined" | "serial");
         is_row.then(|| Row {
             key: text(0).to_owned(),
             module: text(2).to_owned(),
@@ -204,8 +212,9 @@ fn rows(table: &Source) -> Vec<Row> {
 /// Whether `module::path::function` is a function of the end-to-end tests.
 fn exists(tree: &Tree, test: &str) -> bool {
     let (modules, function) = test.rsplit_once("::").expect("a path");
-    let path = format!("cli/tests/e2e/{}.rs", modules.replace("::", "/"));
-    let file = tree.rust.iter().find(|source| source.path == path);
+    let path = format!("cli/tests/e2e/{}", modules.replace("::", "/"));
+    let paths = [format!("{path}.rs"), format!("{path}/mod.rs")];
+    let file = tree.rust.iter().find(|source| paths.contains(&source.path));
     file.is_some_and(|file| file.functions.iter().any(|found| found.name == function))
 }
 

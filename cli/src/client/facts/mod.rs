@@ -6,6 +6,7 @@
 
 mod kafka;
 pub(crate) mod moving;
+mod queues;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc;
@@ -20,6 +21,7 @@ use wire::msg::describe_facts::{
 };
 
 use super::conn::{Access, Conn, check};
+use super::partitions::TopicPartition;
 use super::times::now_ms;
 
 /// What the nodes of a cluster know, at one moment.
@@ -42,6 +44,8 @@ pub(crate) struct Survey {
     pub(crate) nodes: BTreeMap<i32, Result<Facts, Missing>>,
     /// For each node with a known clock, by how many milliseconds it is at least ahead of this machine's.
     pub(crate) clocks_ahead_ms: BTreeMap<i32, i64>,
+    /// The unfinished records of each share group, which may have finished some above its start offsets.
+    pub(crate) backlogs: BTreeMap<String, BTreeMap<TopicPartition, i64>>,
 }
 
 /// The ages of records in milliseconds, by topic, partition and offset.

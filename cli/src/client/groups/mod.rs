@@ -13,7 +13,7 @@ use wire::msg::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use wire::msg::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use wire::msg::list_groups::{ListGroupsRequest, ListGroupsResponse};
 
-pub(crate) use self::share::Start;
+pub(crate) use self::share::{Start, starts_of};
 use super::cluster::{Cluster, host_port};
 use super::conn::{Conn, check_with, code_of, is_broken, refused};
 use super::gaps::Gaps;

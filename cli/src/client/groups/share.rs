@@ -9,11 +9,11 @@ use wire::msg::alter_share_group_offsets::{
 };
 use wire::msg::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
-    DescribeShareGroupOffsetsResponse,
+    DescribeShareGroupOffsetsResponse, DescribeShareGroupOffsetsResponseGroup,
 };
 
 use super::{Groups, SILENCE};
-use crate::client::conn::{check_with, refused};
+use crate::client::conn::{Conn, check_with, refused};
 use crate::client::partitions::{TopicPartition, by_topic};
 
 /// A share group's progress in one partition.
@@ -28,27 +28,8 @@ pub(crate) struct Start {
 impl Groups {
     /// The partitions that a share group has state for. An unknown group has none.
     pub(crate) fn starts(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Start>> {
-        let groups = [DescribeShareGroupOffsetsRequestGroup { group_id: group, topics: None }];
-        let request = DescribeShareGroupOffsetsRequest { groups: (&groups).into() };
-        let starts = self.ask(group, |conn, _| {
-            let response: DescribeShareGroupOffsetsResponse<'_> = conn.call(&request)?;
-            let found = response.groups.first().context(SILENCE)?;
-            refused(found.error_code, found.error_message)?;
-            let mut starts = BTreeMap::new();
-            for topic in &found.topics {
-                for it in &topic.partitions {
-                    let at = TopicPartition::new(topic.topic_name, it.partition_index);
-                    let offset = Some(it.start_offset).filter(|offset| *offset >= 0);
-                    // If only the leader is unavailable, the start is still known.
-                    if offset.is_none() {
-                        check_with(it.error_code, it.error_message, &at.to_string())?;
-                    }
-                    starts
-                        .insert(at, Start { offset, backlog: Some(it.lag).filter(|it| *it >= 0) });
-                }
-            }
-            Ok(starts)
-        });
+        let starts =
+            self.ask(group, |conn, _| starts_of(conn, &[group])?.pop().context(SILENCE)?);
         starts.with_context(|| format!("group {group}"))
     }
 
@@ -81,4 +62,37 @@ impl Groups {
         });
         set.with_context(|| format!("group {group}"))
     }
+}
+
+/// The starts of each of these groups, from their coordinator.
+pub(crate) fn starts_of(
+    conn: &mut Conn,
+    groups: &[impl AsRef<str>],
+) -> Result<Vec<Result<BTreeMap<TopicPartition, Start>>>> {
+    let wanted = groups.iter().map(AsRef::as_ref);
+    let wanted =
+        wanted.map(|group_id| DescribeShareGroupOffsetsRequestGroup { group_id, topics: None });
+    let request = DescribeShareGroupOffsetsRequest { groups: wanted.collect() };
+    let response: DescribeShareGroupOffsetsResponse<'_> = conn.call(&request)?;
+    let found: BTreeMap<_, _> = response.groups.iter().map(|it| (it.group_id, it)).collect();
+    Ok(groups.iter().map(|group| read(found.get(group.as_ref()).context(SILENCE)?)).collect())
+}
+
+fn read(
+    found: &DescribeShareGroupOffsetsResponseGroup<'_>,
+) -> Result<BTreeMap<TopicPartition, Start>> {
+    refused(found.error_code, found.error_message)?;
+    let mut starts = BTreeMap::new();
+    for topic in &found.topics {
+        for it in &topic.partitions {
+            let at = TopicPartition::new(topic.topic_name, it.partition_index);
+            let offset = Some(it.start_offset).filter(|offset| *offset >= 0);
+            // If only the leader is unavailable, the start is still known.
+            if offset.is_none() {
+                check_with(it.error_code, it.error_message, &at.to_string())?;
+            }
+            starts.insert(at, Start { offset, backlog: Some(it.lag).filter(|it| *it >= 0) });
+        }
+    }
+    Ok(starts)
 }

@@ -24,7 +24,7 @@ use crate::format::RecordView;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ShareOptions {
     /// The acknowledge type for every record.
-    pub(crate) acknowledge: i8,
+    pub(crate) acknowledge: u8,
     /// How many records are wanted in all. No more than that are acquired.
     pub(crate) records: Option<u64>,
     /// Whether partitions that the group has never read begin at their earliest offset.

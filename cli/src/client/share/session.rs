@@ -23,7 +23,7 @@ use crate::client::partitions::TopicPartition;
 use crate::format::RecordView;
 
 /// Offsets from the first to the last, with one acknowledge type.
-type Acknowledgement = (i64, i64, [i8; 1]);
+type Acknowledgement = (i64, i64, [u8; 1]);
 
 /// The state of a session. After an error it is dropped, which makes the leader deliver its records again.
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ pub(super) struct Plan<'a> {
     pub(super) member: &'a str,
     pub(super) topic: &'a Topic,
     /// The acknowledge type for every record.
-    pub(super) acknowledge: i8,
+    pub(super) acknowledge: u8,
     pub(super) records_max: i32,
     pub(super) wait_ms: i32,
 }
@@ -85,7 +85,7 @@ impl Session {
             let batches = batches.map(|(first, last, types)| AcknowledgementBatch {
                 first_offset: *first,
                 last_offset: *last,
-                acknowledge_types: types.into(),
+                acknowledge_types: types,
             });
             FetchPartition { partition_index, acknowledgement_batches: batches.collect() }
         });
@@ -140,7 +140,7 @@ impl Session {
                 share_acknowledge::AcknowledgementBatch {
                     first_offset: *first,
                     last_offset: *last,
-                    acknowledge_types: types.into(),
+                    acknowledge_types: types,
                 }
             });
             AcknowledgePartition { partition_index, acknowledgement_batches: batches.collect() }
@@ -172,7 +172,7 @@ impl Session {
         &mut self,
         at: &TopicPartition,
         data: &PartitionData<'_>,
-        acknowledge: i8,
+        acknowledge: u8,
         visit: &mut impl FnMut(&RecordView<'_>) -> Result<ControlFlow<()>>,
     ) -> Result<ControlFlow<()>> {
         let ranges = data.acquired_records.iter().map(|it| (it.first_offset, it.last_offset));
@@ -204,7 +204,7 @@ struct Acquired {
 
 impl Acquired {
     /// Notes the next record, and returns whether it was acquired.
-    fn note(&mut self, offset: i64, acknowledge: i8) -> bool {
+    fn note(&mut self, offset: i64, acknowledge: u8) -> bool {
         self.note_gaps_below(offset);
         let is_acquired = self.ranges.front().is_some_and(|(first, _)| *first == offset);
         if is_acquired {
@@ -220,7 +220,7 @@ impl Acquired {
     }
 
     /// Notes the first range, or its part up to `offset`.
-    fn note_up_to(&mut self, offset: i64, acknowledge: i8) {
+    fn note_up_to(&mut self, offset: i64, acknowledge: u8) {
         let Some((first, last)) = self.ranges.pop_front() else { return };
         if offset < last {
             self.ranges.push_front((offset + 1, last));
@@ -234,7 +234,7 @@ impl Acquired {
     }
 }
 
-const GAP: i8 = 0;
+const GAP: u8 = 0;
 const RECORD_LIMIT: i8 = 1;
 const CLOSES: i32 = -1;
 const RESPONSE_BYTES_MAX: i32 = 50 << 20;

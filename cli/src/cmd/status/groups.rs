@@ -7,6 +7,7 @@ use wire::msg::describe_facts::{CommitFacts, GroupFacts, POSITIONS_MAX, Position
 use super::words::{quoted, some, span};
 use super::{Level, Problem};
 use crate::client::facts::{Ages, Survey};
+use crate::client::partitions::TopicPartition;
 
 /// How far a group is behind.
 #[derive(Debug, Clone)]
@@ -53,7 +54,10 @@ fn measure<'a>(survey: &Survey, group: &'a GroupFacts) -> Behind<'a> {
             behind.unknown += 1;
             continue;
         };
-        let lag = led.high_watermark - commit.offset;
+        let backlog = survey.backlogs.get(&group.name).and_then(|backlogs| {
+            backlogs.get(&TopicPartition::new(&*commit.topic, commit.partition)).copied()
+        });
+        let lag = backlog.unwrap_or(led.high_watermark - commit.offset);
         behind.produced += led.records_in_per_s;
         if lag > 0 {
             behind.records = behind.records.saturating_add(lag);

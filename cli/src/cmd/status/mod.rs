@@ -148,14 +148,15 @@ impl Observer {
     pub(crate) fn observe(&mut self, sections: i32) -> Result<(Survey, Status)> {
         thread::sleep(self.rests_until.saturating_duration_since(Instant::now()));
         let (started, limit) = (Instant::now(), self.timeout.mul_f64(0.8));
-        let survey = facts::survey(&self.access, sections, limit).or_else(|error| {
+        let mut survey = facts::survey(&self.access, sections, limit).or_else(|error| {
             let access = Access { servers: self.others.clone(), ..self.access.clone() };
             facts::survey(&access, sections, limit).map_err(|_| with_hint(error))
         })?;
         let up = survey.cluster.nodes.iter().filter(|it| survey.facts(it.id).is_some());
         self.others = up.take(3).map(|it| &*it.address).collect::<Vec<_>>().join(",");
-        let left = self.timeout.saturating_sub(started.elapsed());
-        let ages = facts::ages(&self.access, groups::positions(&survey), left);
+        let left = || self.timeout.saturating_sub(started.elapsed());
+        survey.add_share_groups(&self.access, Instant::now() + left() / 2);
+        let ages = facts::ages(&self.access, groups::positions(&survey), left());
         let status = Status::of(&survey, &ages, now_ms());
         let partitions = u32::try_from(status.counts.all).unwrap_or(u32::MAX);
         self.rests_until = Instant::now() + REST_PER_PARTITION * partitions;

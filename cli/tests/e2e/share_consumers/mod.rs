@@ -5,8 +5,10 @@
 //! always. It prints `got VALUE COUNT` for each delivery, and `done VALUE` once the broker has
 //! confirmed an acceptance or a rejection.
 
+mod commands;
 mod kills;
 mod programs;
+mod roles;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -1,0 +1,59 @@
+//! The progress of share groups. Their coordinators must request it from other nodes, which DescribeFacts
+//! never does.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use anyhow::Result;
+use wire::msg::describe_facts::CommitFacts;
+use wire::msg::list_groups::{ListGroupsRequest, ListGroupsResponse};
+
+use super::{Survey, in_parallel};
+use crate::client::conn::{Access, Conn};
+use crate::client::groups::{Start, starts_of};
+use crate::client::partitions::TopicPartition;
+
+/// By group. A group whose start offsets cannot be read is left out.
+type Starts = BTreeMap<String, BTreeMap<TopicPartition, Start>>;
+
+impl Survey {
+    /// Adds the start offsets of share groups as their commits, as far as they arrive in time.
+    pub(crate) fn add_share_groups(&mut self, access: &Access, until: Instant) {
+        let nodes = self.nodes.values().flatten();
+        let nodes = nodes.filter(|it| it.groups.iter().any(|group| group.commits.is_empty()));
+        let nodes = nodes.filter_map(|it| Some((it.node_id, self.address(it.node_id)?))).collect();
+        for (id, found) in in_parallel(access, nodes, until, |conn, _| coordinated(conn)) {
+            let (Some(Ok(facts)), Ok(mut found)) = (self.nodes.get_mut(&id), found) else {
+                continue;
+            };
+            for group in &mut facts.groups {
+                let Some(starts) = found.remove(&group.name) else { continue };
+                // The node measures only the rate of committed offsets.
+                group.records_per_s = -1.0;
+                let mut backlogs = BTreeMap::new();
+                for (at, start) in starts {
+                    let (topic, partition) = (at.topic.clone(), at.partition);
+                    let commit = |offset| CommitFacts { topic, partition, offset, member: -1 };
+                    group.commits.extend(start.offset.map(commit));
+                    backlogs.extend(start.backlog.map(|backlog| (at, backlog)));
+                }
+                self.backlogs.insert(group.name.clone(), backlogs);
+            }
+        }
+    }
+}
+
+/// The start offsets of the share groups that a broker coordinates.
+fn coordinated(conn: &mut Conn) -> Result<Starts> {
+    let request = ListGroupsRequest { types_filter: vec!["share"].into(), ..Default::default() };
+    let response: ListGroupsResponse<'_> = conn.call(&request)?;
+    let names: Vec<String> = response.groups.iter().map(|it| it.group_id.to_owned()).collect();
+    let mut all = Starts::new();
+    for names in names.chunks(GROUPS_A_REQUEST) {
+        let found = names.iter().zip(starts_of(conn, names)?);
+        all.extend(found.filter_map(|(name, starts)| Some((name.clone(), starts.ok()?))));
+    }
+    Ok(all)
+}
+
+const GROUPS_A_REQUEST: usize = 100;
