@@ -82,7 +82,13 @@ fn run(command: Command) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
-            serve::tell(&format_args!("{e:#}"));
+            let remedy = match client::conn::code_of(&e) {
+                wire::error_code::ErrorCode::NOT_CONTROLLER => {
+                    ". The cluster may have no active controller; see odradek status"
+                }
+                _ => "",
+            };
+            serve::tell(&format_args!("{e:#}{remedy}"));
             ExitCode::FAILURE
         }
     }

@@ -156,7 +156,8 @@ fn module(class: String, tokens: &mut Tokens<'_>) -> Result<LoginModule, &'stati
             }
         };
         if tokens.next()? != Some(Token::Mark('=')) {
-            return Err("the option before this has no value; write NAME=\"VALUE\"");
+            return Err("the option before this has no value; write NAME=\"VALUE\", and end \
+                        each module with a semicolon");
         }
         match tokens.next()? {
             Some(Token::Word(value) | Token::Quoted(value)) => drop(options.insert(key, value)),

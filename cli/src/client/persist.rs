@@ -1,5 +1,6 @@
 //! Retries requests while a broker restarts or the controllers elect a leader.
 
+use std::fmt::Display;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -15,18 +16,34 @@ pub(crate) fn persist<T>(
     cluster: &mut Cluster,
     mut requests: impl FnMut(&mut Cluster) -> Result<T>,
 ) -> Result<T> {
-    let deadline = Instant::now() + TIMEOUT;
+    let (deadline, mut notice) = (Instant::now() + TIMEOUT, Notice::new());
     loop {
         match requests(cluster) {
             Err(error) if is_broken(&error) || is_temporary(code_of(&error)) => {
                 if Instant::now() > deadline {
                     return Err(error).context("the cluster has failed for a minute");
                 }
+                notice.waiting_for(&format_args!("{error:#}"));
                 thread::sleep(PAUSE);
                 // If no broker responds, the next attempt fails on the old connection.
                 drop(cluster.reconnect());
             }
             outcome => return outcome,
+        }
+    }
+}
+
+/// Tells the user once why a command does not go on, unless the wait is as short as a failover.
+pub(crate) struct Notice(Option<Instant>);
+
+impl Notice {
+    pub(crate) fn new() -> Self {
+        Self(Some(Instant::now() + Duration::from_secs(5)))
+    }
+
+    pub(crate) fn waiting_for(&mut self, reason: &dyn Display) {
+        if self.0.take_if(|due| Instant::now() >= *due).is_some() {
+            eprintln!("Waiting: {reason}; see odradek status");
         }
     }
 }

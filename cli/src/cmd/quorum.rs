@@ -71,7 +71,14 @@ fn describe(access: Access) -> Result<()> {
     if leaderless(&survey) {
         return describe_without_leader(&survey);
     }
-    let quorum = quorum::describe(&mut Cluster::connect(access)?)?;
+    let quorum = match quorum::describe(&mut Cluster::connect_briefly(access.clone())?) {
+        Ok(quorum) => quorum,
+        // A leader notices only after some seconds that it has lost its majority.
+        Err(error) => {
+            let now = facts::survey(&access, 0, SURVEY_LIMIT).ok().filter(leaderless);
+            return describe_without_leader(&now.ok_or(error)?);
+        }
+    };
     print(HEADS, quorum.replicas.iter().map(|replica| row(&quorum, replica, &survey)).collect());
     Ok(())
 }

@@ -21,7 +21,7 @@ use crate::client::facts::{self, Survey};
 use crate::client::interrupt::Interrupt;
 use crate::client::model::model;
 use crate::client::moves::reassignments;
-use crate::client::persist::persist;
+use crate::client::persist::{Notice, persist};
 use crate::cmd::moves::{self, Move, Overrides, UNSUPPORTED, cancel, note, say};
 
 /// The drain of one broker.
@@ -98,11 +98,14 @@ pub(super) fn undo(cluster: &mut Cluster, id: i32) -> Result<()> {
 /// The nodes, the partitions and the quorum, as an active controller has them.
 pub(crate) fn inspect(cluster: &mut Cluster) -> Result<Survey> {
     persist(cluster, |cluster| cluster.topics_of([]))?;
-    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    let (deadline, mut notice) = (Instant::now() + SETTLE_TIMEOUT, Notice::new());
     loop {
         match facts::survey(&cluster.lasting_access(), 0, SURVEY_TIMEOUT) {
             Ok(survey) if survey.has_controller => return Ok(survey),
-            _ if Instant::now() < deadline => thread::sleep(PAUSE),
+            _ if Instant::now() < deadline => {
+                notice.waiting_for(&"no active controller responds");
+                thread::sleep(PAUSE);
+            }
             Ok(_) => bail!("the cluster has no active controller; see odradek status"),
             Err(error) => return Err(error),
         }

@@ -113,6 +113,9 @@ fn failed_replicas(survey: &Survey, facts: &Facts) -> Option<Problem> {
         survey.partition(&it.topic, it.partition).is_some_and(|it| it.leader < 0)
     };
     let fix = match failed.iter().all(is_offline) {
+        _ if text.contains("Permission denied") => {
+            "give the log directory back to the node's user with chown -R, and restart the node"
+        }
         true => "a replica is copied again from its leader, so fix the offline partitions first",
         false => "odradek scrub",
     };

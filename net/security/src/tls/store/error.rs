@@ -73,7 +73,8 @@ impl StoreError {
     }
 
     pub(super) fn wrong_checksum() -> Self {
-        Self::Locked("the checksum does not match".to_owned())
+        let keys = "ssl.keystore.password, or ssl.truststore.password for a trust store";
+        Self::Locked(format!("the checksum does not match; check {keys}"))
     }
 }
 
