@@ -1,6 +1,12 @@
 //! Kafka's tools that describe the cluster itself.
 
+use std::collections::BTreeSet;
+
 use super::Programs;
+use crate::kill_brokers::rounds;
+use crate::support::broker::{Broker, home};
+use crate::support::java::Java;
+use crate::support::kafka::Kafka;
 use crate::support::client::{Record, create_topic, produce};
 use crate::support::unique;
 
@@ -23,7 +29,7 @@ fn api_versions_are_read() {
         "SyncGroup(14): 0 to 5 [usable: 5]",
         "DescribeGroups(15): 0 to 6 [usable: 6]",
         "ListGroups(16): 0 to 5 [usable: 5]",
-        "ApiVersions(18): 0 to 4 [usable: 4]",
+        "ApiVersions(18): 0 to 5 [usable: 4]",
         "CreateTopics(19): 2 to 7 [usable: 7]",
         "DeleteTopics(20): 1 to 6 [usable: 6]",
         "DeleteRecords(21): 0 to 2 [usable: 2]",
@@ -34,7 +40,7 @@ fn api_versions_are_read() {
         "AlterReplicaLogDirs(34): 1 to 2 [usable: 2]",
         "DescribeLogDirs(35): 1 to 5 [usable: 5]",
         "CreatePartitions(37): 0 to 3 [usable: 3]",
-        "DeleteGroups(42): 0 to 2 [usable: 2]",
+        "DeleteGroups(42): 0 to 3 [usable: 2]",
         "ElectLeaders(43): 0 to 2 [usable: 2]",
         "IncrementalAlterConfigs(44): 0 to 1 [usable: 1]",
         "AlterPartitionReassignments(45): 0 to 1 [usable: 1]",
@@ -52,6 +58,23 @@ fn api_versions_are_read() {
     ] {
         assert!(listed.contains(row), "{row} is not in\n{listed}");
     }
+}
+
+/// Starts Kafka, and so runs only with `ODRADEK_KILL_ROUNDS`.
+#[test]
+fn the_newest_kafka_has_no_api_that_we_lack() {
+    let Some(java) = rounds().and_then(|_| Java::newest()) else { return };
+    let (broker, home) = (Broker::own(&[]), home());
+    let kafka = Kafka::boot(java, home.path(), &home.path().join("data"), &[]);
+    let served = |address: &str| -> BTreeSet<String> {
+        let tool = "org.apache.kafka.tools.BrokerApiVersionsCommand";
+        let listed = java.run(tool, &["--bootstrap-server", address]);
+        let rows = listed.lines().filter_map(|line| line.split_once(" [usable"));
+        rows.map(|(row, _)| row.trim().to_owned()).collect()
+    };
+    let (theirs, ours) = (served(kafka.address()), served(broker.address()));
+    assert!(theirs.len() > 70, "{theirs:?}");
+    assert_eq!(theirs.difference(&ours).collect::<Vec<_>>(), [""; 0]);
 }
 
 #[test]
