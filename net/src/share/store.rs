@@ -3,6 +3,10 @@
 //! One write is under way at a time, and all that changes meanwhile goes into the next. A write that fails is
 //! repeated, because it may have been committed all the same. So an acknowledgement that gets an error may
 //! still take effect.
+//!
+//! A write that has timed out may also arrive late, and within a leader epoch nothing fences it. Its delivery
+//! counts would outrank the acceptances of a share partition that was loaded again without them. So a share
+//! partition that is closed first repeats such a write, and only then makes way for the next one.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -37,6 +41,8 @@ pub(super) struct Writes {
     pub(super) failure: RefCell<Option<Failure>>,
     /// Each member's last acknowledgements, if their write has failed. Clients send those again.
     pub(super) unconfirmed: RefCell<BTreeMap<Arc<str>, Vec<Acknowledgement>>>,
+    /// The last write with an unknown outcome, unless a later one was committed. It covers all earlier ones.
+    in_doubt: RefCell<Option<Write>>,
     /// Notified when a write ends.
     pub(super) ended: Signal,
 }
@@ -83,7 +89,7 @@ impl Owner {
             let is_due = || (!is_loaded || self.has_changes() || self.is_closed()).then_some(());
             self.task.until(is_due).await;
             if self.is_closed() {
-                return;
+                break;
             }
             self.writes.is_busy.set(true);
             let outcome = if is_loaded { self.store().await } else { Box::pin(self.load()).await };
@@ -98,6 +104,26 @@ impl Owner {
                 }
             }
         }
+        Box::pin(self.resolve_doubt()).await;
+    }
+
+    /// Repeats the write in doubt until its outcome is known, or a new leader epoch fences it.
+    async fn resolve_doubt(&self) {
+        // This also keeps the partition on this core.
+        self.writes.is_busy.set(true);
+        while let Some(write) = self.writes.in_doubt.take().filter(|_| self.is_epoch_current()) {
+            if self.send(write).await.is_err() {
+                self.core.rt.sleep(RETRY_BACKOFF).await;
+            }
+        }
+        self.writes.is_busy.set(false);
+    }
+
+    fn is_epoch_current(&self) -> bool {
+        let epoch = self.core.with_image(|image| {
+            Some(image.topics().partition(self.key.topic, self.key.partition)?.leader_epoch)
+        });
+        epoch == Some(self.leader_epoch) && !self.core.is_draining()
     }
 
     async fn store(&self) -> Result<(), Failure> {
@@ -116,9 +142,21 @@ impl Owner {
             delivery_complete_count: changes.delivery_complete_count,
             ranges: changes.ranges,
         };
+        self.send(write).await
+    }
+
+    async fn send(&self, write: Write) -> Result<(), Failure> {
         self.core.metrics.writes.inc();
-        let parts = vec![(self.topic_partition(), write)];
-        only(share_state::write(&self.core.coordinator, &self.group, parts).await)
+        let parts = vec![(self.topic_partition(), write.clone())];
+        let outcome = only(share_state::write(&self.core.coordinator, &self.group, parts).await);
+        match outcome.as_ref().map_err(|failure| failure.code) {
+            Ok(()) => drop(self.writes.in_doubt.take()),
+            Err(ErrorCode::COORDINATOR_NOT_AVAILABLE) => {
+                drop(self.writes.in_doubt.replace(Some(write)))
+            }
+            Err(_) => {}
+        }
+        outcome
     }
 
     async fn load(&self) -> Result<(), Failure> {
