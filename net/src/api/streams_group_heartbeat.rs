@@ -14,7 +14,6 @@ use coordinator::group::streams::{
     EndpointPartitions, StatusCode, StreamsOutcome, StreamsTopology, summary, topics_of,
 };
 use replication::controller::names;
-use replication::features::STREAMS_VERSION;
 use wire::error_code::ErrorCode;
 use wire::list::List;
 use wire::msg::streams_group_heartbeat::{
@@ -27,6 +26,7 @@ use super::authz::{Operation, ResourceKind};
 use super::{ApiCore, Cx};
 use crate::calls::streams::{StreamsGroupBeat, StreamsGroupBeatOutcome};
 use crate::conn::reply::Reply;
+use crate::coordinator::features::GroupFeature;
 use crate::core::Serve;
 use crate::error_codes::{Coded, Failure};
 
@@ -68,10 +68,9 @@ pub(super) async fn handle(cx: &Cx, request: StreamsGroupHeartbeatRequest<'_>) -
 
 /// Checks that the cluster has enabled streams groups. Kafka checks this first of all.
 pub(super) fn check_enabled(cx: &Cx) -> Result<(), ErrorCode> {
-    match cx.core.with_image(|image| image.features().level(STREAMS_VERSION)) {
-        ..1 => Err(ErrorCode::UNSUPPORTED_VERSION),
-        _ => Ok(()),
-    }
+    cx.core
+        .with_image(|image| GroupFeature::Streams.check_level(image))
+        .map_err(|failure| failure.code)
 }
 
 async fn beat(cx: &Cx, request: &StreamsGroupHeartbeatRequest<'_>) -> StreamsGroupBeatOutcome {
@@ -79,6 +78,9 @@ async fn beat(cx: &Cx, request: &StreamsGroupHeartbeatRequest<'_>) -> StreamsGro
     cx.permits_group(request.group_id).map_err(Failure::bare)?;
     let beat = Box::new(read::heartbeat(cx, request)?);
     beat.topology.as_ref().map_or(Ok(()), |topology| check_topics(cx, topology))?;
+    if request.member_epoch == 0 {
+        GroupFeature::Streams.check(&cx.core.coordinator).await?;
+    }
     let (shard, core) = cx.group_home(request.group_id).map_err(Failure::bare)?;
     let unavailable = |_| Failure::bare(ErrorCode::COORDINATOR_NOT_AVAILABLE);
     let mut outcome =
