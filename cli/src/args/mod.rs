@@ -458,6 +458,9 @@ pub(crate) enum LogCommand {
         /// Decode keys and values as records of `__consumer_offsets`.
         #[arg(long, conflicts_with = "cluster_metadata_decoder")]
         offsets_decoder: bool,
+        /// Decode keys and values as records of `__share_group_state`.
+        #[arg(long, conflicts_with_all = ["cluster_metadata_decoder", "offsets_decoder"])]
+        share_group_state_decoder: bool,
     },
     /// Check every checksum, offset and index of partition directories.
     Verify {

@@ -30,6 +30,9 @@ struct Options {
     /// Decode keys and values as records of __consumer_offsets.
     #[arg(long)]
     offsets_decoder: bool,
+    /// Decode keys and values as records of `__share_group_state`.
+    #[arg(long)]
+    share_group_state_decoder: bool,
     /// Print only batches that begin within this many bytes of each file.
     #[arg(long)]
     max_bytes: Option<u64>,
@@ -44,8 +47,6 @@ struct Options {
     skip_record_metadata: bool,
     #[arg(long, hide = true)]
     transaction_log_decoder: bool,
-    #[arg(long, hide = true)]
-    share_group_state_decoder: bool,
     #[arg(long, hide = true)]
     remote_log_metadata_decoder: bool,
     #[arg(long, hide = true)]
@@ -69,13 +70,13 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
         ("key-decoder-class", other(&options.key_decoder_class), "decoders are Java classes"),
         ("value-decoder-class", other(&options.value_decoder_class), "decoders are Java classes"),
         ("transaction-log-decoder", options.transaction_log_decoder, decoders),
-        ("share-group-state-decoder", options.share_group_state_decoder, decoders),
         ("remote-log-metadata-decoder", options.remote_log_metadata_decoder, decoders),
         ("max-message-size", options.max_message_size.is_some(), "messages have no limit here"),
     ])?;
     let decoder = match (options.cluster_metadata_decoder, options.offsets_decoder) {
         (true, _) => Decoder::Metadata,
         (_, true) => Decoder::Groups,
+        _ if options.share_group_state_decoder => Decoder::ShareStates,
         _ => Decoder::Text,
     };
     let contents = options.print_data_log || decoder != Decoder::Text;

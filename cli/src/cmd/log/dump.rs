@@ -37,6 +37,8 @@ pub(crate) enum Decoder {
     Metadata,
     /// As records of `__consumer_offsets`.
     Groups,
+    /// As records of `__share_group_state`.
+    ShareStates,
 }
 
 /// Prints files, or every known file of a directory.
@@ -212,6 +214,7 @@ fn contents_of(
         Decoder::Text => (text(key), text(value)),
         Decoder::Metadata => records::of_metadata(offset, value),
         Decoder::Groups => records::of_groups(offset, key, value),
+        Decoder::ShareStates => records::of_share_states(offset, key, value),
     };
     let key = key.map(|key| format!("key: {key}"));
     key.into_iter().chain(value.map(|value| format!("payload: {value}")))

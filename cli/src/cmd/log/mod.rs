@@ -18,10 +18,17 @@ use crate::args::LogCommand;
 /// Runs one of the log commands.
 pub(crate) fn run(command: LogCommand) -> Result<ExitCode> {
     match command {
-        LogCommand::Dump { paths, deep_iteration, cluster_metadata_decoder, offsets_decoder } => {
+        LogCommand::Dump {
+            paths,
+            deep_iteration,
+            cluster_metadata_decoder,
+            offsets_decoder,
+            share_group_state_decoder,
+        } => {
             let decoder = match (cluster_metadata_decoder, offsets_decoder) {
                 (true, _) => dump::Decoder::Metadata,
                 (_, true) => dump::Decoder::Groups,
+                _ if share_group_state_decoder => dump::Decoder::ShareStates,
                 _ => dump::Decoder::Text,
             };
             let options = dump::DumpOptions {

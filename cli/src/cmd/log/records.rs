@@ -6,13 +6,20 @@ use wire::record::control::{
     ControlRecord, KRaftVersionRecord, LeaderChangeMessage, SnapshotFooterRecord,
     SnapshotHeaderRecord, VotersRecord,
 };
+use wire::record::group::streams::{
+    StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataValue,
+    StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMemberValue, StreamsGroupTopologyValue,
+};
 use wire::record::group::{
     ConsumerGroupKey, ConsumerGroupMetadataValue, ConsumerGroupPartitionMetadataValue,
     ConsumerMemberKey, ConsumerMemberMetadataValue, CurrentMemberAssignmentValue, GroupMetadataKey,
     GroupMetadataValue, OffsetCommitKey, OffsetCommitValue, RegularExpressionKey,
-    RegularExpressionValue, TargetAssignmentMemberValue, TargetAssignmentMetadataValue,
+    RegularExpressionValue, ShareCurrentAssignmentValue, ShareGroupMetadataValue,
+    ShareMemberMetadataValue, ShareStatePartitionsValue, TargetAssignmentMemberValue,
+    TargetAssignmentMetadataValue,
 };
 use wire::record::metadata::MetadataRecord;
+use wire::record::share_state::{ShareSnapshotKey, ShareSnapshotValue, ShareUpdateValue};
 use wire::schema::{At, Message, Shape};
 
 use super::json::Printer;
@@ -22,8 +29,22 @@ pub(super) type Said = (Option<String>, Option<String>);
 
 /// Formats a record of `__consumer_offsets` as the dump tool does.
 pub(super) fn of_groups(offset: i64, key: Option<&[u8]>, value: Option<&[u8]>) -> Said {
+    of_coordinator(&FORMS, offset, key, value)
+}
+
+/// Formats a record of `__share_group_state` as the dump tool does.
+pub(super) fn of_share_states(offset: i64, key: Option<&[u8]>, value: Option<&[u8]>) -> Said {
+    of_coordinator(&SHARE_STATE_FORMS, offset, key, value)
+}
+
+fn of_coordinator(
+    forms: &'static [Form],
+    offset: i64,
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+) -> Said {
     let say = || {
-        let Key { kind, form, data } = group_key(key.unwrap_or_default())?;
+        let Key { kind, form, data } = group_key(forms, key.unwrap_or_default())?;
         let Some(form) = form else {
             return Ok((format!("Unknown record type {kind} at offset {offset}, skipping."), None));
         };
@@ -50,7 +71,7 @@ pub(crate) fn of_types(
     value: Option<&[u8]>,
 ) -> Result<Option<String>> {
     let Some(key) = key else { return Ok(None) };
-    let Key { kind, form: Some(form), data } = group_key(key)? else { return Ok(None) };
+    let Key { kind, form: Some(form), data } = group_key(&FORMS, key)? else { return Ok(None) };
     if !kinds.contains(&kind) {
         return Ok(None);
     }
@@ -108,7 +129,7 @@ pub(super) fn of_control(key: Option<&[u8]>, value: Option<&[u8]>) -> Result<Str
     })
 }
 
-/// The key and value schemas of one record type of `__consumer_offsets`.
+/// The key and value schemas of one record type of a coordinator.
 struct Form {
     kind: i16,
     key: Shape,
@@ -127,7 +148,7 @@ const fn shape<M: Message<'static>>() -> Shape {
     M::SHAPE
 }
 
-const FORMS: [Form; 10] = [
+const FORMS: [Form; 22] = [
     form::<OffsetCommitKey, OffsetCommitValue>(0),
     form::<OffsetCommitKey, OffsetCommitValue>(1),
     form::<GroupMetadataKey, GroupMetadataValue>(2),
@@ -137,10 +158,27 @@ const FORMS: [Form; 10] = [
     form::<ConsumerGroupKey, TargetAssignmentMetadataValue>(6),
     form::<ConsumerMemberKey, TargetAssignmentMemberValue>(7),
     form::<ConsumerMemberKey, CurrentMemberAssignmentValue>(8),
+    form::<ConsumerMemberKey, ShareMemberMetadataValue>(10),
+    form::<ConsumerGroupKey, ShareGroupMetadataValue>(11),
+    form::<ConsumerGroupKey, TargetAssignmentMetadataValue>(12),
+    form::<ConsumerMemberKey, TargetAssignmentMemberValue>(13),
+    form::<ConsumerMemberKey, ShareCurrentAssignmentValue>(14),
+    form::<ConsumerGroupKey, ShareStatePartitionsValue>(15),
     form::<RegularExpressionKey, RegularExpressionValue>(16),
+    form::<ConsumerGroupKey, StreamsGroupMetadataValue>(17),
+    form::<ConsumerMemberKey, StreamsGroupMemberMetadataValue>(19),
+    form::<ConsumerGroupKey, TargetAssignmentMetadataValue>(20),
+    form::<ConsumerMemberKey, StreamsGroupTargetAssignmentMemberValue>(21),
+    form::<ConsumerMemberKey, StreamsGroupCurrentMemberAssignmentValue>(22),
+    form::<ConsumerGroupKey, StreamsGroupTopologyValue>(23),
 ];
 
-/// A key of a record of `__consumer_offsets`.
+const SHARE_STATE_FORMS: [Form; 2] = [
+    form::<ShareSnapshotKey, ShareSnapshotValue>(0),
+    form::<ShareSnapshotKey, ShareUpdateValue>(1),
+];
+
+/// A key of a coordinator's record.
 struct Key {
     kind: i16,
     /// `None` if the record type is unknown.
@@ -148,10 +186,10 @@ struct Key {
     data: String,
 }
 
-fn group_key(key: &[u8]) -> Result<Key> {
+fn group_key(forms: &'static [Form], key: &[u8]) -> Result<Key> {
     let mut cur = Cursor::new(key);
     let kind = cur.i16().context("key")?;
-    let form = FORMS.iter().find(|form| form.kind == kind);
+    let form = forms.iter().find(|form| form.kind == kind);
     let at = At { version: 0, flexible: false };
     let data = match form {
         Some(form) => Printer::default().print(&form.key, &mut cur, at).context("key")?,
