@@ -175,6 +175,10 @@ pub(crate) const RULES: &[Rule] = &[
         ],
     ),
     idle(
+        "the state of idle share partitions is written again whenever their log is pruned",
+        &["share.coordinator.cold.partition.snapshot.interval.ms"],
+    ),
+    idle(
         "share groups always use the built-in assignor, state store and dead-letter queue",
         &[
             "group.share.assignor.offload.enable",
@@ -242,7 +246,6 @@ pub(crate) const RULES: &[Rule] = &[
         "Kafka has no ZooKeeper since 4.0; a node keeps the metadata itself: migrate a ZooKeeper cluster to KRaft with Kafka 3.9 first, and leave the key out",
         &["zookeeper.connect", "zookeeper.metadata.migration.enable"],
     ),
-    refused("dead letter queues are not built yet", &["errors."]),
     refused("there are no security providers to load", &["security.providers"]),
     refused("Java classes cannot be loaded", &["ssl.engine.factory.class"]),
     idle(

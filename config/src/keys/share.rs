@@ -21,6 +21,13 @@ keys! {
             "Longest wait before the group coordinator tries again to initialize a share partition.";
     }
 
+    "Dead letters" {
+        "errors.deadletterqueue.topic.name.prefix" dead_letter_topic_prefix: Text = "dlq.", dynamic,
+            "The prefix that the name of a dead-letter topic must have. If it is empty, any name is allowed.";
+        "errors.deadletterqueue.auto.create.topics.enable" dead_letter_auto_create: Bool = false, dynamic,
+            "Whether a missing dead-letter topic is created when a share group has a letter for it.";
+    }
+
     "Share coordinator" {
         "share.coordinator.write.timeout.ms" write_timeout_ms: IntMillis = 5_000, min(1), fixed,
             "How long a change of a share partition may take to become durable before it fails.";
@@ -28,10 +35,6 @@ keys! {
             "Bytes per read when share partitions are loaded. At least one batch is always read.";
         "share.coordinator.snapshot.update.records.per.snapshot" updates_per_snapshot: Count = 500, min(0), fixed,
             "Number of updates of a share partition after which its whole state is written.";
-        "share.coordinator.cold.partition.snapshot.interval.ms" cold_snapshot_interval_ms: IntMillis = 300_000,
-            min(1), fixed,
-            "How often the state of an idle share partition is written again, so that older \
-             records can be pruned.";
         "share.coordinator.state.topic.prune.interval.ms" prune_interval_ms: IntMillis = 300_000, min(1), fixed,
             "How often records that are no longer needed are deleted from `__share_group_state`.";
         "share.coordinator.state.topic.num.partitions" state_topic_num_partitions: Count = 50, min(1), fixed,
@@ -133,6 +136,12 @@ keys! {
         "share.renew.acknowledge.enable" renew_acknowledge_enable: Bool = true, of_group,
             stands_for("share.renew.acknowledge.enable"),
             "Whether members of a share group may renew their lock on a record.";
+        "errors.deadletterqueue.topic.name" dead_letter_topic: Text = "",
+            checked(dead_letter_topic, "a topic's name that does not begin with `__`"), of_group,
+            "The topic that gets a dead letter for each record that a share group rejects or delivers too \
+             often. If it is empty, there is none. Setting it raises `share.version` to 2.";
+        "errors.deadletterqueue.copy.record.enable" dead_letter_copy_enable: Bool = false, of_group,
+            "Whether a dead letter has the key, the value and the headers of its record.";
         "odradek.share.retry.backoff.ms" retry_backoff_ms: IntMillis = 0, min(0), of_group,
             "How long a record of a share group waits for its second delivery, after it was \
              released or its lock was lost. The wait doubles for each later delivery. With 0 it \
@@ -170,6 +179,15 @@ impl ShareGroupConfig {
     #[must_use]
     pub fn first_start(&self) -> FirstStart {
         FirstStart::parse(&self.auto_offset_reset).unwrap_or(FirstStart::Latest)
+    }
+}
+
+fn dead_letter_topic(value: &Value) -> Result<(), Problem> {
+    match value {
+        Value::Text(name) if name.starts_with("__") => Err(Problem::Text(
+            "errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'".to_owned(),
+        )),
+        _ => Ok(()),
     }
 }
 

@@ -155,6 +155,11 @@ keys! {
              `follower.replication.throttled.rate` while they are outside the ISR.";
     }
 
+    "Dead letters" {
+        "errors.deadletterqueue.group.enable" dead_letters_enable: Bool = false,
+            "Whether share groups may write their dead letters to this topic.";
+    }
+
     "Tiered storage" {
         "remote.storage.enable" remote_storage_enable: Bool = false, default_only(NO_TIERS),
             "Whether closed segments are copied to object storage.";

@@ -165,11 +165,6 @@ fn what_is_not_built_is_refused_by_name() {
         let message = error.to_string();
         assert!(message.contains(key) && message.contains("not built yet"), "{message}");
     }
-    let dead_letters = set(&[("errors.deadletterqueue.group.enable", "true")]);
-    assert_eq!(
-        validate_topic_overrides(&Config::default(), &dead_letters).map_err(|error| error.to_string()),
-        Err("Unknown topic config name: errors.deadletterqueue.group.enable (dead letter queues are not built yet)".to_owned())
-    );
 }
 
 #[test]

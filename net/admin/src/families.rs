@@ -180,6 +180,9 @@ engine::metrics! {
         deliveries: Counter "Records that members have acquired, including redeliveries",
         redeliveries: Counter "Records that members have acquired for the second time or later",
         lock_timeouts: Counter "Records whose lock has timed out",
+        dead_letters: Counter "Dead letters that were committed",
+        dead_letters_without_copy: Counter "Dead letters that lack the copy of their record, because it was too large, deleted or unreadable",
+        dead_letter_errors: Counter "Failed attempts to write dead letters; their records wait, and the log says why",
     }
 }
 

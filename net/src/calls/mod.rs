@@ -9,6 +9,7 @@ pub(crate) mod broker;
 pub(crate) mod connections;
 pub(crate) mod core_moves;
 pub(crate) mod counts;
+pub(crate) mod dead_letters;
 pub(crate) mod facts;
 mod failure;
 pub(crate) mod fetch;
@@ -55,6 +56,7 @@ use self::core_moves::{
     WriteCheckpoint,
 };
 use self::counts::{GatherCounts, ReadHeader};
+use self::dead_letters::AppendDeadLetters;
 use self::facts::{FindAges, GatherFacts, GetQuorumFacts};
 pub(crate) use self::failure::Failure;
 use self::fetch::{FetchCall, FetchWait};
@@ -144,6 +146,7 @@ macro_rules! every_call {
             ShareCall -> Vec<share_partitions::ShareOutcome>;
             ShareWait -> (), cancellable;
             InspectSharePartition -> share_partitions::Inspected;
+            AppendDeadLetters -> dead_letters::DeadLettersAppended;
             ListOffsets -> logs::FoundOffsets;
             FindEpochEnds -> logs::EpochEnds;
             ListProducers -> logs::Producers;

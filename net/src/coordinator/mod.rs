@@ -12,15 +12,13 @@
 //! and its log, and tracks the requests that wait for it. Groups are hosted here, transactions in
 //! [`txns`], and the state of share partitions in [`share_state`].
 
-#[allow(dead_code)]
 pub(crate) mod features;
 mod groups;
 mod host;
 mod hosts;
 mod load;
 pub mod open_txns;
-mod records;
-#[allow(dead_code, unused_imports)]
+pub(crate) mod records;
 pub(crate) mod share_state;
 mod state;
 mod topic;

@@ -65,4 +65,4 @@ pub(crate) fn open<'a>(
 }
 
 /// Maximum decompressed size of a batch.
-const OPENED_BYTES_MAX: usize = 64 << 20;
+pub(crate) const OPENED_BYTES_MAX: usize = 64 << 20;

@@ -1,12 +1,15 @@
 //! A share group's configuration, as its share partitions need it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use config::ShareGroupConfig;
 use coordinator::share_partition::Settings;
 use engine::partition::ReadBound;
+use replication::features::SHARE_VERSION;
 use replication::image::{ConfigResource, ResourceKind};
 
+use super::ShareCore;
 use crate::core::Core;
 use crate::core::deadlines::millis;
 
@@ -24,14 +27,14 @@ pub(crate) fn version(core: &Core) -> i64 {
 }
 
 /// A group's settings, and how far it may read.
-pub(super) fn settings_of(core: &Core, group: &str) -> (Settings, ReadBound) {
+pub(super) fn settings_of(core: &ShareCore, group: &str) -> (Settings, ReadBound) {
     let config = config_of(core, group);
     let settings = Settings {
         lock_duration: millis(config.record_lock_duration_ms),
         delivery_limit: i16::try_from(config.delivery_count_limit).unwrap_or(i16::MAX),
         locks_max: i64::from(config.partition_max_record_locks).min(LOCKS_MAX),
         may_renew: config.renew_acknowledge_enable,
-        has_dead_letters: false,
+        has_dead_letters: !config.dead_letter_topic.is_empty() && allows_dead_letters(core, group),
         backoff: millis(config.retry_backoff_ms),
         backoff_max: millis(config.retry_backoff_max_ms),
     };
@@ -39,5 +42,22 @@ pub(super) fn settings_of(core: &Core, group: &str) -> (Settings, ReadBound) {
     (settings, if is_committed { ReadBound::LastStable } else { ReadBound::HighWatermark })
 }
 
+/// Below `share.version` 2, the next leader may be a broker that does not know records that wait for their letters.
+fn allows_dead_letters(core: &ShareCore, group: &str) -> bool {
+    let level = core.with_image(|image| image.features().level(SHARE_VERSION));
+    let warn_at = &core.letter_writers.level_warning_at;
+    if level < 2 && core.rt.now() >= warn_at.get() {
+        warn_at.set(core.rt.now() + LEVEL_WARNING_INTERVAL);
+        tracing::warn!(
+            group,
+            "the group has a dead-letter topic, but its failed records are archived without letters, \
+             because {SHARE_VERSION} is {level}; run `odradek feature upgrade {SHARE_VERSION}=2`"
+        );
+    }
+    level >= 2
+}
+
+/// The settings are read again after every change of the metadata.
+const LEVEL_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// The highest limit that Kafka allows. It keeps a share partition's state within one record.
 const LOCKS_MAX: i64 = 10_000;

@@ -26,6 +26,7 @@ pub(crate) struct ShareCore {
     pub(super) by_group: super::metrics::ByGroup,
     /// For failures to load or store a share partition.
     pub(super) log_limit: LogLimit,
+    pub(super) letter_writers: super::dead_letters::Writers,
 }
 
 type ByGroup = BTreeMap<Arc<str>, Weak<Owner>>;
@@ -40,6 +41,7 @@ impl ShareCore {
             metrics: ShareMetrics::default(),
             by_group: Default::default(),
             log_limit: LogLimit::default(),
+            letter_writers: Default::default(),
         });
         broker.set_share_partitions(Rc::<Self>::downgrade(&core));
         core

@@ -151,7 +151,9 @@ impl Controller {
             self.apply(alter::Resource::Group, resource, change).map_err(invalid)?;
         check_lengths(&after)?;
         config::validate_group_change(&self.config, &before, &after).map_err(invalid)?;
-        Ok(records(resource, &before, &after, &BTreeSet::new()))
+        let mut changed = Vec::from_iter(self.allow_dead_letters(&before, &after)?);
+        changed.extend(records(resource, &before, &after, &BTreeSet::new()));
+        Ok(changed)
     }
 
     fn alter_subscription(

@@ -1,4 +1,5 @@
 mod balancing;
+mod dead_letters;
 mod joining;
 mod leave;
 mod recovery;

@@ -121,7 +121,7 @@ impl Controller {
     }
 
     /// Checks that this controller and every registered node support the level.
-    fn check_supported(&self, name: &str, level: i16) -> Result<(), String> {
+    pub(super) fn check_supported(&self, name: &str, level: i16) -> Result<(), String> {
         let id = self.options.node;
         let Some(known) = SUPPORTED.iter().find(|feature| feature.name == name) else {
             return Err(format!("Local controller {id} does not support this feature."));

@@ -1,7 +1,9 @@
 //! Tests of ShareFetch and ShareAcknowledge with raw requests.
 
+mod dead_letters;
 mod deliveries;
 mod faults;
+mod late_writes;
 mod member;
 mod sessions;
 
