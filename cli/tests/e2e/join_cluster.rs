@@ -12,6 +12,9 @@ use crate::support::kafka::Kafka;
 use crate::support::raw::{self, Bytes, Met};
 use crate::support::{eventually, process};
 
+const REASSIGN: &str = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand";
+const STREAMS_GROUPS: &str = "org.apache.kafka.tools.streams.StreamsGroupCommand";
+
 /// Asserts that our broker joins the cluster, keeps a topic through `kill -9` and a clean shutdown,
 /// and is found by clients of the node at `other`.
 fn assert_serves(java: &Java, controller: &str, other: &str) {
@@ -78,14 +81,26 @@ fn our_broker_serves_under_kafkas_controller() {
 }
 
 #[test]
-fn a_cluster_with_a_streams_group_is_refused() {
+fn our_broker_joins_a_cluster_with_a_streams_group() {
     let Some(java) = Java::get() else { return };
     let home = broker::home();
     let kafka =
         Kafka::boot(java, home.path(), &data_of(&home), &["offsets.topic.num.partitions=1"]);
     make_streams_group(&kafka);
-    let told = refusal(&broker::home(), kafka.controller(), &[]);
-    assert!(told.contains("(1 in all): streams group counter"), "{told}");
+    let controller = format!("controller.quorum.bootstrap.servers={}", kafka.controller());
+    let broker = Broker::own(&["node.id=2", "process.roles=broker", &controller]);
+    // The group moves to our broker with its partition.
+    let plan = home.path().join("plan.json");
+    let moved = r#"{"partitions":[{"topic":"__consumer_offsets","partition":0,"replicas":[2]}]}"#;
+    std::fs::write(&plan, moved).expect("a writable home");
+    let server = ["--bootstrap-server", broker.address()];
+    let execute = ["--execute", "--reassignment-json-file", plan.to_str().expect("UTF-8")];
+    java.run(REASSIGN, &[&server[..], &execute].concat());
+    let describe = [&server[..], &["--describe", "--group", "counter", "--state"]].concat();
+    let coordinator = format!("{} (2)", broker.address());
+    eventually("our broker coordinates the group", client::LIMIT, || {
+        java.finish(STREAMS_GROUPS, &describe, b"").out.contains(&coordinator).then_some(())
+    });
 }
 
 /// Uses the feature levels of a new 4.4 cluster, which Kafka 4.3 could not join.

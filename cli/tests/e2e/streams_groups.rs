@@ -9,13 +9,13 @@ use crate::support::eventually;
 use crate::support::java::Java;
 use crate::support::process::{self, Running};
 
-const TOOL: &str = "org.apache.kafka.tools.streams.StreamsGroupCommand";
-const PARTITIONS: i32 = 2;
+pub(crate) const TOOL: &str = "org.apache.kafka.tools.streams.StreamsGroupCommand";
+pub(crate) const PARTITIONS: i32 = 2;
 const WORDS: [&str; 4] = ["a", "b", "c", "d"];
 /// How often each word is written in each of the three rounds.
 const EACH: usize = 100;
 
-fn write_words(address: &str) {
+pub(crate) fn write_words(address: &str) {
     let words = WORDS.into_iter().cycle().take(EACH * WORDS.len());
     let partitions = (0..PARTITIONS).cycle();
     let records: Vec<_> = words.zip(partitions).map(|(word, to)| Record::of(word).to(to)).collect();
@@ -23,7 +23,7 @@ fn write_words(address: &str) {
 }
 
 /// Reads the counts of so many rounds. Each word must have each count once, in order.
-fn assert_counted(address: &str, rounds: usize) {
+pub(crate) fn assert_counted(address: &str, rounds: usize) {
     let reader = client::consumer(address, &[("isolation.level", "read_committed")]);
     assign(&reader, "counts", 0, Offset::Beginning);
     let counted = take(&reader, rounds * EACH * WORDS.len());

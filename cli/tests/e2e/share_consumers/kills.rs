@@ -24,14 +24,14 @@ use crate::support::java::Java;
 
 /// Each has one worker, whose output is then the order of all events. Their hashes differ, so that
 /// each broker coordinates one.
-const GROUPS: [&str; 3] = ["a", "b", "c"];
+pub(super) const GROUPS: [&str; 3] = ["a", "b", "c"];
 const RECORDS_A_ROUND: i32 = 600;
 
-fn dead_letter_topic(group: &str) -> String {
+pub(super) fn dead_letter_topic(group: &str) -> String {
     format!("dlq.{group}")
 }
 
-fn configure_groups(broker: &Broker) {
+pub(super) fn configure_groups(broker: &Broker) {
     for group in GROUPS {
         let topic = dead_letter_topic(group);
         let name = ("errors.deadletterqueue.topic.name", &*topic);
@@ -41,7 +41,12 @@ fn configure_groups(broker: &Broker) {
 }
 
 /// Runs the workers, and calls `fail` in each round while they are busy. Then checks their events.
-fn work_through(java: &Java, addresses: &str, rounds: usize, mut fail: impl FnMut(usize)) {
+pub(super) fn work_through(
+    java: &Java,
+    addresses: &str,
+    rounds: usize,
+    mut fail: impl FnMut(usize),
+) {
     let classes = home();
     java.compile("Worker.java", classes.path());
     let command = || java.own_command("Worker", classes.path(), &[]);
@@ -70,10 +75,12 @@ fn work_through(java: &Java, addresses: &str, rounds: usize, mut fail: impl FnMu
         });
         println!("round {round} is over");
     }
-    let drained = vec![format!("{} 0", count / PARTITIONS); PARTITIONS as usize];
     for (group, worker) in GROUPS.iter().zip(&mut workers) {
         eventually("the queue is empty", LIMIT, || {
-            (offsets(java, addresses, group) == drained).then_some(())
+            // Only the lag, because Kafka's leaders store a moved start offset one write late.
+            let drained =
+                offsets(java, addresses, group).into_iter().filter(|it| it.ends_with(" 0"));
+            (drained.count() == PARTITIONS as usize).then_some(())
         });
         check(&worker.events(), &dead_letters(addresses, group), count);
     }

@@ -6,7 +6,9 @@
 //! confirmed an acceptance or a rejection.
 
 mod commands;
+mod directories;
 mod kills;
+mod mixed;
 mod programs;
 mod roles;
 

@@ -78,7 +78,18 @@ impl Kafka {
         cluster_id: &str,
         brokers: usize,
     ) -> Self {
-        let port = free_port();
+        Self::join_with(java, home, (node_id, free_port()), (voters, cluster_id), brokers, &[])
+    }
+
+    /// Like `join`, on a given port and with more `settings`.
+    pub(crate) fn join_with(
+        java: &Java,
+        home: &Path,
+        (node_id, port): (i32, u16),
+        (voters, cluster_id): (&str, &str),
+        brokers: usize,
+        settings: &[&str],
+    ) -> Self {
         let properties = home.join("server.properties");
         let data = home.join("data");
         let lines = [
@@ -89,7 +100,8 @@ impl Kafka {
             format!("controller.quorum.voters={voters}"),
             format!("log.dirs={}", data.display()),
         ];
-        fs::write(&properties, lines.join("\n")).expect("a writable home");
+        fs::write(&properties, lines.join("\n") + "\n" + &settings.join("\n"))
+            .expect("a writable home");
         if !data.join("meta.properties").exists() {
             format(java, &properties, cluster_id, &[]);
         }
