@@ -194,12 +194,21 @@ pub(crate) struct SimArgs {
     /// summary.
     #[arg(long, requires = "nodes", value_name = "NAME", value_parser = fault)]
     pub(crate) fault: Option<sim::Fault>,
+    /// Type of the groups whose members take part: consumer, share or streams.
+    #[arg(long, value_name = "TYPE", default_value = "consumer", value_parser = group_type)]
+    pub(crate) groups: sim::GroupType,
     /// Number of completed requests in each run.
     #[arg(long, default_value_t = 500)]
     pub(crate) operations: u32,
     /// Print every step; works only with a single seed.
     #[arg(long, conflicts_with = "count")]
     pub(crate) trace: bool,
+}
+
+fn group_type(name: &str) -> Result<sim::GroupType, String> {
+    let all = sim::GroupType::ALL;
+    let found = all.into_iter().find(|it| it.to_string() == name);
+    found.ok_or_else(|| format!("the types are: {}", all.map(|it| it.to_string()).join(", ")))
 }
 
 fn fault(name: &str) -> Result<sim::Fault, String> {

@@ -22,6 +22,7 @@ pub(crate) fn run(args: &SimArgs) -> Result<()> {
     let options = Options {
         controllers: args.controllers,
         fault: args.fault,
+        groups: args.groups,
         trace,
         ..Options::new(args.nodes, args.operations)
     };

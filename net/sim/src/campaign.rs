@@ -8,7 +8,7 @@ use std::thread;
 
 use crate::faults::Fault;
 use crate::history::Violation;
-use crate::run::{Options, Outcome, run};
+use crate::run::{GroupType, Options, Outcome, run};
 
 /// Results of many runs.
 #[derive(Clone, Debug, Default)]
@@ -99,7 +99,12 @@ pub fn replay_command(seed: u64, options: Options) -> String {
         (nodes, Some(controllers)) => format!("--nodes {nodes} --controllers {controllers} "),
     };
     let fault = options.fault.map(|fault| format!("--fault '{fault}' ")).unwrap_or_default();
-    format!("odradek sim {nodes}{fault}--seed {seed} --operations {} --trace", options.operations)
+    let groups = match options.groups {
+        GroupType::Consumer => String::new(),
+        groups => format!("--groups {groups} "),
+    };
+    let operations = options.operations;
+    format!("odradek sim {nodes}{fault}{groups}--seed {seed} --operations {operations} --trace")
 }
 
 #[cfg(test)]

@@ -107,7 +107,7 @@ async fn recv_exact(stream: &Stream, bytes: &mut [u8]) -> io::Result<()> {
 }
 
 /// The request timeout: longer than any response of a healthy node takes, even over a slow link.
-const PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 const CONNECT_PATIENCE: Duration = Duration::from_secs(1);
 /// Limit on a response frame, far above any that the workload causes.
 const FRAME_MAX: usize = 16 << 20;

@@ -11,6 +11,7 @@ use replication::image::Image;
 use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 
+use crate::deliveries::Deliveries;
 use crate::faults::Fault;
 use crate::record::RecordId;
 
@@ -237,6 +238,13 @@ pub(crate) enum Event {
         /// The offset below which records are to be deleted; −1 for all.
         before: i64,
     },
+    /// A DeleteRecords request got no response, or an error that leaves its outcome unknown.
+    DeleteRecordsFailed {
+        /// The partition.
+        place: Place,
+        /// The offset, as in `DeleteRecordsSent`.
+        before: i64,
+    },
     /// A DeleteRecords request succeeded.
     Trimmed {
         /// The partition.
@@ -311,6 +319,8 @@ pub(crate) struct History {
     pub steps: Vec<Step>,
     /// The contents of each replica, read while no other client was active.
     pub copies: Vec<Copy>,
+    /// What share consumers have received.
+    pub deliveries: Deliveries,
     /// Prints trace lines, if tracing is on.
     pub(crate) trace: Option<fn(&str)>,
 }

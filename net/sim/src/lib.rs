@@ -26,6 +26,7 @@
 mod campaign;
 mod client;
 mod cluster;
+mod deliveries;
 mod faults;
 mod history;
 mod invariants;
@@ -39,5 +40,5 @@ pub use campaign::{Summary, campaign, replay_command};
 pub use engine::rt::sim::present;
 pub use faults::Fault;
 pub use history::Violation;
-pub use run::{Options, Outcome, run};
+pub use run::{GroupType, Options, Outcome, run};
 pub use wire::plant::Plant;

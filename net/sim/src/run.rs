@@ -7,11 +7,12 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::ids::CoreId;
+use engine::ids::{BrokerId, CoreId};
 use engine::rt::Rt;
 use engine::rt::sim::{Crash, LinkOptions, NodeId, SimOptions, World};
 use replication::fact::Fact;
@@ -37,6 +38,8 @@ pub struct Options {
     pub controllers: Option<u16>,
     /// The number of completed requests after which the clients stop.
     pub operations: u32,
+    /// The type of the groups whose members take part.
+    pub groups: GroupType,
     /// A bug to plant, to check that the invariants find it.
     pub plant: Option<Plant>,
     /// In a cluster, a fault that replaces all that the seed plans. Use it for a bug that needs a
@@ -46,11 +49,38 @@ pub struct Options {
     pub trace: Option<fn(&str)>,
 }
 
+/// A type of group. A run has only one, so that its few operations reach deep into that type's states.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GroupType {
+    /// Groups with the classic protocol and that of KIP-848, in half of the runs.
+    Consumer,
+    /// A share group.
+    Share,
+    /// Streams groups.
+    Streams,
+}
+
+impl GroupType {
+    /// All types.
+    pub const ALL: [Self; 3] = [Self::Consumer, Self::Share, Self::Streams];
+}
+
+impl fmt::Display for GroupType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Consumer => "consumer",
+            Self::Share => "share",
+            Self::Streams => "streams",
+        })
+    }
+}
+
 impl Options {
     /// Options for a run without a planted bug or a trace.
     #[must_use]
     pub const fn new(nodes: u16, operations: u32) -> Self {
-        Self { nodes, controllers: None, operations, plant: None, fault: None, trace: None }
+        let groups = GroupType::Consumer;
+        Self { nodes, controllers: None, operations, groups, plant: None, fault: None, trace: None }
     }
 }
 
@@ -113,17 +143,20 @@ impl Run {
         // The clients run on the world's first machine.
         let rt = world.client_rt();
         let clients = NodeId(0);
-        let mut crews = SimGroups::draw(seed);
+        let mut crews = SimGroups::draw(seed, options.groups);
         let mut settings = node_settings(&mut rng);
         settings.extend(crews.settings());
         let node = Node::new(Rc::clone(&world), seed, settings);
         let core_moves = Rc::new(Cell::new(0));
-        let count = Rc::clone(&core_moves);
-        world.observe(move |_, fact| {
-            count.set(count.get() + usize::from(matches!(fact, Fact::MovedBetweenCores)));
-        });
         let history = History { trace: options.trace, ..History::default() };
         let scene = Scene::new(rt, vec![node.addr], options.operations, history);
+        let (count, observer) = (Rc::clone(&core_moves), Rc::downgrade(&scene));
+        world.observe(move |machine, fact| {
+            count.set(count.get() + usize::from(matches!(fact, Fact::MovedBetweenCores)));
+            if let Some(scene) = observer.upgrade() {
+                scene.history.borrow_mut().deliveries.observe(BrokerId(machine.0.into()), &fact);
+            }
+        });
         Self {
             seed,
             rng,
@@ -496,6 +529,7 @@ impl Run {
             client.audit().await;
             client.audit_offsets().await;
             client.audit_ledger().await;
+            client.audit_share_group().await;
         });
         if done.is_none() {
             self.scene.violate("alive", "the audit does not end".to_owned());

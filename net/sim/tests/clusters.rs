@@ -1,6 +1,6 @@
 //! Three-node clusters: the invariants hold for a few seeds, and a seed determines the whole run.
 
-use sim::{Fault, Options, campaign, replay_command, run};
+use sim::{Fault, GroupType, Options, campaign, replay_command, run};
 
 #[test]
 fn some_seeds_hold() {
@@ -13,6 +13,15 @@ fn some_seeds_hold() {
     assert!(summary.failed.is_empty(), "{} seeds failed", summary.failed.len());
     assert!(summary.role_changes >= SEEDS / 2, "roles changed in {}", summary.role_changes);
     assert!(summary.core_moves >= SEEDS * 5, "{} moves between cores", summary.core_moves);
+}
+
+#[test]
+fn seeds_with_share_groups_and_streams_groups_hold() {
+    for (groups, seeds) in [(GroupType::Share, 6), (GroupType::Streams, 2)] {
+        let summary = campaign(1, seeds, Options { groups, ..Options::new(3, 500) }, |_| ());
+        assert!(summary.failed.is_empty(), "{groups}: {:#?}", summary.failed);
+        assert_eq!(summary.seeds, seeds);
+    }
 }
 
 #[test]

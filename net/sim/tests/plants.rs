@@ -3,11 +3,16 @@
 use std::sync::Mutex;
 use std::thread;
 
-use sim::{Fault, Options, Outcome, Plant, run};
+use sim::{Fault, GroupType, Options, Outcome, Plant, run};
 
 #[test]
 fn every_planted_bug_is_found() {
     find(&Plant::ALL, Options::new(1, 500));
+}
+
+#[test]
+fn bugs_of_share_groups_are_found() {
+    find(&Plant::OF_QUEUES, Options { groups: GroupType::Share, ..Options::new(1, 500) });
 }
 
 #[test]
@@ -40,13 +45,28 @@ fn find(plants: &[Plant], options: Options) {
     assert!(missed.is_empty(), "not found within {SEEDS} seeds: {missed:?}");
 }
 
-/// The first run that shows the bug.
+/// A run that shows the bug.
 fn hunt(plant: Plant, options: Options) -> Option<Outcome> {
-    let options = Options { plant: Some(plant), fault: needed_fault(plant), ..options };
-    (1..=SEEDS).map(|seed| run(seed, options)).find(|outcome| {
+    let groups =
+        if plant == Plant::EarlyTaskHandover { GroupType::Streams } else { options.groups };
+    let options = Options { plant: Some(plant), fault: needed_fault(plant), groups, ..options };
+    let first = first_seed(plant);
+    (first..=SEEDS).chain(1..first).map(|seed| run(seed, options)).find(|outcome| {
         let mut found = outcome.violations.iter().map(|violation| violation.invariant);
         found.any(|invariant| watcher(plant).is_none_or(|watcher| watcher == invariant))
     })
+}
+
+/// Where the search begins: for a bug that few seeds find, the one that this test has printed for it. If
+/// that seed no longer finds the bug, the search only takes longer.
+fn first_seed(plant: Plant) -> u64 {
+    match plant {
+        Plant::CleanAfterLoss => 93,
+        Plant::LateEpoch => 10,
+        Plant::UncommittedChanges => 8,
+        Plant::EarlyIsr => 7,
+        _ => 1,
+    }
 }
 
 /// The fault that exposes the bug, if the plans of the first seeds may lack it.
@@ -56,6 +76,7 @@ fn needed_fault(plant: Plant) -> Option<Fault> {
         Plant::UncommittedChanges => Some(Fault::Isolation),
         Plant::CleanAfterLoss => Some(Fault::DamagedReplicas),
         Plant::StaleAddresses => Some(Fault::MovedVoter),
+        Plant::LateVoters => Some(Fault::VoterChange),
         _ => None,
     }
 }
@@ -65,6 +86,9 @@ fn needed_fault(plant: Plant) -> Option<Fault> {
 fn watcher(plant: Plant) -> Option<&'static str> {
     match plant {
         Plant::EarlyTaskHandover => Some("owned"),
+        Plant::IgnoredLocks => Some("share_holders"),
+        Plant::UnstoredAcknowledgements => Some("share_returns"),
+        Plant::ArchivedOnClose => Some("share_losses"),
         Plant::EarlyStrays => Some("removals"),
         Plant::LateEpoch | Plant::CleanAfterLoss => Some("acked"),
         Plant::EndlessSessions => Some("bounded"),

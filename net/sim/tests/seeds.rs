@@ -1,6 +1,6 @@
 //! Single nodes: the invariants hold for many seeds, and a seed determines the whole run.
 
-use sim::{Options, Summary, campaign, replay_command, run};
+use sim::{GroupType, Options, Summary, campaign, replay_command, run};
 
 #[test]
 fn a_thousand_seeds_hold() {
@@ -18,6 +18,17 @@ fn a_thousand_seeds_hold() {
     // Allow a few runs without a leader change: another fault may keep the node from serving at that time.
     assert!(summary.role_changes >= SEEDS * 19 / 20, "roles changed in {}", summary.role_changes);
     assert!(summary.core_moves >= SEEDS * 5, "{} moves between cores", summary.core_moves);
+}
+
+#[test]
+fn seeds_with_share_groups_and_streams_groups_hold() {
+    for (groups, seeds) in [(GroupType::Share, 40), (GroupType::Streams, 20)] {
+        let options = Options { groups, ..OPTIONS };
+        let summary = campaign(1, seeds, options, |_| ());
+        assert!(summary.failed.is_empty(), "{groups}: {:#?}", summary.failed);
+        assert!(summary.operations >= seeds * u64::from(options.operations));
+        assert_eq!(run(1, options).hash, run(1, options).hash, "{groups}");
+    }
 }
 
 #[test]

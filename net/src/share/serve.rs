@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::share_partition::{
-    AcknowledgeError, AcknowledgeType, Acknowledgement, Acquired, Holder,
+    AcknowledgeError, AcknowledgeType, Acknowledgement, Acquired, Holder, Settings,
 };
 use engine::partition::Partition;
 use engine::rt::Instant;
 use futures_util::future::join_all;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
+use wire::plant::Plant;
 
 use super::acquire::Allowance;
 use super::owner::{Owner, Phase};
@@ -101,6 +102,9 @@ fn visit(
     match &part.then {
         ShareStep::Nothing => {}
         ShareStep::Acquire => {
+            if core.rt.planted(Plant::IgnoredLocks) {
+                owner.with(|state| state.expire(owner.now() + state.settings().lock_duration));
+            }
             visit.holder = owner.attach(member);
             if owner.state.borrow().is_none() {
                 outcome.fetch_error.clone_from(&owner.writes.failure.borrow());
@@ -189,7 +193,12 @@ impl Owner {
         let released = self.with(|state| {
             unsent.iter().for_each(|range| state.give_back(holder, *range));
             let has_locks = is_last_session && state.has_locks_of(holder);
-            if has_locks {
+            if has_locks && self.core.rt.planted(Plant::ArchivedOnClose) {
+                let settings = *state.settings();
+                state.set_settings(Settings { delivery_limit: 0, ..settings });
+                state.release_all(self.now(), holder);
+                state.set_settings(settings);
+            } else if has_locks {
                 state.release_all(self.now(), holder);
             }
             has_locks

@@ -19,6 +19,7 @@ use coordinator::share_state::{TopicPartition, Write};
 use engine::partition::{OffsetQuery, ReadBound};
 use futures_util::future::select;
 use wire::error_code::ErrorCode;
+use wire::plant::Plant;
 
 use super::owner::Owner;
 use super::settings::{config_of, settings_of};
@@ -134,7 +135,10 @@ impl Owner {
         Ok(())
     }
 
-    async fn write(&self, changes: Changes) -> Result<(), Failure> {
+    async fn write(&self, mut changes: Changes) -> Result<(), Failure> {
+        if self.core.rt.planted(Plant::UnstoredAcknowledgements) {
+            changes.ranges.retain(|range| !range.state.is_finished());
+        }
         let write = Write {
             state_epoch: self.writes.state_epoch.get(),
             leader_epoch: self.leader_epoch.0,

@@ -75,7 +75,7 @@ impl Run {
         let world = Rc::new(World::new(seed, of_world));
         // The clients run on the world's first machine.
         let rt = world.client_rt();
-        let mut crews = SimGroups::draw(seed);
+        let mut crews = SimGroups::draw(seed, options.groups);
         let mut common = settings::common(&mut rng, options);
         common.extend(crews.settings());
         let layout = Layout::draw(&mut rng, options);
@@ -91,8 +91,9 @@ impl Run {
         let observer = Rc::clone(&scene);
         // The clients have machine 0, so a node's machine number equals its `node.id`.
         world.observe(move |machine, fact| {
-            let step = Step::Reported(BrokerId(machine.0.into()), fact);
-            observer.history.borrow_mut().steps.push(step);
+            let (node, mut history) = (BrokerId(machine.0.into()), observer.history.borrow_mut());
+            history.deliveries.observe(node, &fact);
+            history.steps.push(Step::Reported(node, fact));
         });
         Self {
             seed,
@@ -149,7 +150,8 @@ impl Run {
         });
         self.audit();
         match self.rng.below(8) {
-            // Only this fault exposes this planted bug, so always inject it.
+            // Only one fault exposes each of these planted bugs, so always inject it.
+            _ if self.plant == Some(Plant::EndlessSessions) => self.cut_off_for_good(),
             _ if self.plant == Some(Plant::UnreportedFailure) => self.end_with(Fault::BrokenDisk),
             0 => self.cut_off_for_good(),
             1 | 2 => self.end_with(Fault::BrokenDisk),
@@ -281,6 +283,7 @@ impl Run {
             client.audit_copies().await;
             client.audit_offsets().await;
             client.audit_ledger().await;
+            client.audit_share_group().await;
         });
     }
 

@@ -30,7 +30,10 @@ impl Run {
             Fault::BrokenDisk => self.break_disk(place),
             _ => self.black_out_and_lose(place),
         }
-        self.ask(|mut client| async move { client.audit().await });
+        self.ask(|mut client| async move {
+            client.audit().await;
+            client.audit_share_group().await;
+        });
     }
 
     /// Breaks a disk permanently. Usually the metadata log is spared, so that the node stays up and

@@ -20,6 +20,9 @@ mod owned;
 mod quorum;
 mod removals;
 mod replicas;
+mod share_holders;
+mod share_losses;
+mod share_returns;
 mod stable;
 mod topics;
 mod visible;
@@ -75,6 +78,9 @@ const TABLE: &[(&str, Check)] = &[
     ("quorum", quorum::check),
     ("removals", removals::check),
     ("replicas", replicas::check),
+    ("share_holders", share_holders::check),
+    ("share_losses", share_losses::check),
+    ("share_returns", share_returns::check),
     ("stable", stable::check),
     ("topics", topics::check),
     ("visible", visible::check),

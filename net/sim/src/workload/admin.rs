@@ -160,7 +160,11 @@ impl Client {
             let part = topic.and_then(|topic| topic.partitions.first());
             Ok(part.map(|part| (ErrorCode(part.error_code), part.low_watermark)))
         });
-        let (code, log_start) = answer.await.flatten()?;
+        let answer = answer.await.flatten();
+        if !matches!(answer, Some((ErrorCode::NONE | ErrorCode::OFFSET_OUT_OF_RANGE, _))) {
+            self.scene.note(Event::DeleteRecordsFailed { place, before });
+        }
+        let (code, log_start) = answer?;
         let by_all = self.scene.is_alone() || self.scene.history.borrow().whole;
         if code.is_ok() && !is_ambiguous {
             self.scene.note(Event::Trimmed { place, log_start, by_all });

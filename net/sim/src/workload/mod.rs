@@ -19,6 +19,7 @@ pub(crate) mod quorum;
 mod reading;
 pub(crate) mod reassign;
 mod routes;
+mod share;
 pub(crate) mod transactions;
 
 use std::cell::{Cell, RefCell};
@@ -61,6 +62,7 @@ pub(crate) struct Scene {
     /// The last unique number that `number` returned.
     numbers: Cell<u64>,
     pub(crate) ledger: transactions::Ledger,
+    has_share_group: Cell<bool>,
 }
 
 /// A topic that was created, as far as the clients know.
@@ -105,6 +107,7 @@ impl Scene {
             members: RefCell::default(),
             numbers: Cell::new(0),
             ledger: transactions::Ledger::default(),
+            has_share_group: Cell::new(false),
         })
     }
 
@@ -217,6 +220,12 @@ impl Scene {
     pub(crate) fn name_of(&self, topic: Uuid) -> Option<String> {
         let topics = self.topics.borrow();
         topics.iter().find(|known| known.id == topic).map(|known| known.name.clone())
+    }
+
+    /// The id and partition count of the topic that all group members consume.
+    fn shared_topic(&self) -> Option<(Uuid, i32)> {
+        let topics = self.topics.borrow();
+        topics.iter().find(|topic| topic.name == admin::SHARED).map(|it| (it.id, it.partitions))
     }
 
     /// Whether a request to delete the topic was sent.

@@ -32,7 +32,7 @@ pub(super) async fn run(mut client: Client) {
 }
 
 /// Sends the batches in one request. Returns false if an expected response did not arrive.
-async fn send(client: &mut Client, acks: i16, batches: &[Prepared]) -> bool {
+pub(super) async fn send(client: &mut Client, acks: i16, batches: &[Prepared]) -> bool {
     let all: Vec<&Prepared> = batches.iter().collect();
     let request = request(acks, &all);
     client.turn_to_leader(batches[0].place).await;

@@ -138,7 +138,7 @@ pub(super) fn raw_parts(cur: &mut Cursor<'_>, version: i16) -> Result<Vec<RawPar
 
 /// Decompresses the batches in `bytes` and verifies every checksum. As in Kafka, the last batch may
 /// be truncated.
-fn batches(scratch: &mut Scratch, bytes: &[u8]) -> Result<Vec<ReadBatch>, String> {
+pub(super) fn batches(scratch: &mut Scratch, bytes: &[u8]) -> Result<Vec<ReadBatch>, String> {
     let mut all = Vec::new();
     let mut walk = Batches::new(bytes);
     for batch in &mut walk {

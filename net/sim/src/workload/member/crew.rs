@@ -1,4 +1,4 @@
-//! The consumer groups of a run. They are drawn with a separate random generator, so that they do
+//! The groups of a run. They are drawn with a separate random generator, so that they do
 //! not change the history of a run without groups.
 
 use std::rc::Rc;
@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use super::Member;
 use crate::rng::Rng;
+use crate::run::GroupType;
 use crate::workload::Scene;
+use crate::workload::share::ShareGroup;
 
 /// The groups of a run.
 #[derive(Debug)]
@@ -15,6 +17,7 @@ pub(crate) struct SimGroups {
     pace: Pace,
     /// Each group, with its number of members.
     crews: Vec<(Crew, u64)>,
+    share: Option<ShareGroup>,
 }
 
 /// The settings that the members of one group share.
@@ -58,8 +61,8 @@ pub(super) enum Protocol {
 }
 
 impl SimGroups {
-    /// Draws the groups for this seed. Many runs have none.
-    pub(crate) fn draw(seed: u64) -> Self {
+    /// Draws the groups for this seed. Many runs with consumer groups have none.
+    pub(crate) fn draw(seed: u64, of: GroupType) -> Self {
         let mut rng = Rng::new(seed ^ APART);
         let session_ms = *rng.pick(&[30, 60, 150]);
         let pace = Pace {
@@ -69,24 +72,28 @@ impl SimGroups {
             assignment: Duration::from_millis(*rng.pick(&[0, 20, 200])),
         };
         let partitions = i32::try_from(rng.between(3, 6)).expect("few");
-        let count = if rng.one_in(RUNS_WITH_MEMBERS_ONE_IN) { rng.between(1, 2) } else { 0 };
-        let mut of_streams = Rng::new(seed ^ APART.reverse_bits());
+        let count = match of {
+            GroupType::Consumer if !rng.one_in(RUNS_WITH_MEMBERS_ONE_IN) => 0,
+            GroupType::Consumer | GroupType::Streams => rng.between(1, 2),
+            GroupType::Share => 0,
+        };
         let crews = (0..count).map(|n| {
             let both =
                 [Mix::Both, Mix::Both, Mix::One(Protocol::Classic), Mix::One(Protocol::Modern)];
             let mix = *rng.pick(&both);
-            let mix = if of_streams.one_in(4) { Mix::One(Protocol::Streams) } else { mix };
+            let mix = if of == GroupType::Streams { Mix::One(Protocol::Streams) } else { mix };
             let size = rng.between(2, if count == 1 { 4 } else { 3 });
             (Crew { group: format!("crew{n}"), pace, partitions, mix }, size)
         });
         let crews = crews.collect();
-        Self { rng, pace, crews }
+        let share = (of == GroupType::Share).then(|| ShareGroup::draw(&mut rng));
+        Self { rng, pace, crews, share }
     }
 
     /// The node settings that these groups need, as `KEY=VALUE`.
     pub(crate) fn settings(&mut self) -> Vec<String> {
         if self.crews.is_empty() {
-            return Vec::new();
+            return self.share.iter().flat_map(ShareGroup::settings).collect();
         }
         let millis = |time: Duration| time.as_millis();
         let delay = *self.rng.pick(&[0, 20, 100]);
@@ -111,8 +118,11 @@ impl SimGroups {
     /// Starts the members.
     pub(crate) fn start(&mut self, scene: &Rc<Scene>) {
         let mut founds = true;
-        if !self.crews.is_empty() {
+        if !self.crews.is_empty() || self.share.is_some() {
             scene.leisure.set(LEISURE);
+        }
+        if let Some(share) = self.share {
+            share.start(scene, &mut self.rng);
         }
         for (crew, size) in std::mem::take(&mut self.crews) {
             let crew = Rc::new(crew);

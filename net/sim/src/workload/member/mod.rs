@@ -262,7 +262,6 @@ impl Member {
 
     /// The id and partition count of the topic that all members consume.
     fn topic(&self) -> Option<(Uuid, i32)> {
-        let topics = self.client.scene.topics.borrow();
-        topics.iter().find(|topic| topic.name == SHARED).map(|it| (it.id, it.partitions))
+        self.client.scene.shared_topic()
     }
 }
