@@ -155,9 +155,9 @@ async fn acquire(visits: &[Option<Visit>], limits: ShareLimits, outcomes: &mut [
     let mut allowance = Allowance::new(limits);
     for (at, visit, holder) in fetching() {
         let (owner, outcome) = (&visit.owner, &mut outcomes[at]);
-        if is_short {
-            outcome.withheld_bytes = available(visit);
-        } else if owner.visible_end(&visit.log) > owner.awaited_offset() {
+        outcome.withheld_bytes = if is_short { available(visit) } else { 0 };
+        // Deleted records have no bytes. Unless they are skipped, they would end every wait at once.
+        if outcome.withheld_bytes == 0 && owner.visible_end(&visit.log) > owner.awaited_offset() {
             owner.acquire(&visit.log, holder, &mut allowance, outcome).await;
             // The task has new locks to time, and may wake the next waiter.
             owner.task.notify();
