@@ -29,6 +29,7 @@ pub(super) fn run(queue: &Queue, records_max: usize, as_json: bool) -> Result<()
             first_offset,
             last_offset: i64::MAX - 1,
             state,
+            member_id: None,
             ..Default::default()
         };
         let unfinished = match listed {
