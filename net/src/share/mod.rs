@@ -19,6 +19,7 @@ mod inspect;
 mod metrics;
 mod moves;
 mod owner;
+mod resets;
 mod serve;
 pub(crate) mod settings;
 mod signal;

@@ -32,6 +32,8 @@ pub(super) struct Owner {
     pub(super) state: RefCell<Option<SharePartition>>,
     pub(super) members: RefCell<Members>,
     pub(super) phase: Cell<Phase>,
+    /// Set from a new member's first fetch until [`super::resets`] has checked the state.
+    pub(super) needs_check: Cell<bool>,
     pub(super) writes: Writes,
     pub(super) reads: Reads,
     /// The fetches that wait for records, oldest first.
@@ -81,6 +83,7 @@ impl Owner {
             state: RefCell::default(),
             members: RefCell::default(),
             phase: Cell::new(Phase::Open),
+            needs_check: Cell::new(false),
             writes: Writes::default(),
             reads: Reads {
                 bound: Cell::new(ReadBound::HighWatermark),
@@ -136,11 +139,12 @@ impl Owner {
     pub(super) fn attach(&self, member: &ShareMember) -> Option<Holder> {
         match self.phase.get() {
             Phase::Open => {
-                return Some(self.members.borrow_mut().attach(
-                    self.now(),
-                    &member.id,
-                    member.session,
-                ));
+                let mut members = self.members.borrow_mut();
+                if members.holder(&member.id).is_none() && self.state.borrow().is_some() {
+                    self.needs_check.set(true);
+                    self.task.notify();
+                }
+                return Some(members.attach(self.now(), &member.id, member.session));
             }
             Phase::Retiring { .. } => self.phase.set(Phase::Retiring { is_wanted: true }),
             Phase::Closed => {}

@@ -18,7 +18,7 @@ use wire::plant::Plant;
 use super::acquire::Allowance;
 use super::owner::{Owner, Phase};
 use super::store::Commit;
-use super::{ShareCore, task};
+use super::{ShareCore, resets, task};
 use crate::broker::leadership::{self, Access};
 use crate::calls::Failure;
 use crate::calls::share_partitions::{
@@ -54,6 +54,11 @@ impl Serve<ShareCore> for ShareCall {
                     let mut unconfirmed = owner.writes.unconfirmed.borrow_mut();
                     unconfirmed.insert(Arc::clone(&member.id), part.acknowledgements);
                 }
+            }
+        }
+        for (visit, outcome) in visits.iter().zip(&outcomes) {
+            if let Some(visit) = visit.as_ref().filter(|_| !outcome.acquired.is_empty()) {
+                resets::checked(&visit.owner).await;
             }
         }
         for (visit, outcome) in visits.iter().zip(&mut outcomes) {

@@ -11,10 +11,10 @@ use engine::ids::Offset;
 use engine::partition::{Partition, ReadableFuture};
 use engine::rt::{Instant, Timer};
 use futures_util::FutureExt;
-use futures_util::future::{join3, select};
+use futures_util::future::{join, join3, select};
 
-use super::dead_letters;
 use super::owner::{Owner, Phase};
+use super::{dead_letters, resets};
 
 /// Registers a share partition, and starts its task.
 pub(super) fn start(owner: Owner) -> Rc<Owner> {
@@ -40,10 +40,13 @@ async fn run(running: Running) {
     let owner = &*running.0;
     let sweep_at = owner.core.rt.now() + SWEEP_INTERVAL;
     let mut upkeep = Upkeep { owner, sweep_at, timer: None, readable: None };
-    let closed = pin!(owner.task.until(|| owner.is_closed().then_some(())));
-    let letters = pin!(dead_letters::run(owner));
+    let while_open = async {
+        let closed = pin!(owner.task.until(|| owner.is_closed().then_some(())));
+        let work = pin!(join(dead_letters::run(owner), resets::run(owner)));
+        select(work, closed).await;
+    };
     // In this order, so that each sees in the same poll what the one before has done.
-    join3(owner.keep_stored(), poll_fn(|task| upkeep.poll(task)), select(letters, closed)).await;
+    join3(owner.keep_stored(), poll_fn(|task| upkeep.poll(task)), while_open).await;
 }
 
 struct Upkeep<'a> {

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use super::Programs;
 use crate::kill_brokers::rounds;
 use crate::support::broker::{Broker, home};
+use crate::support::client::{Record, create_topic, produce};
 use crate::support::java::Java;
 use crate::support::kafka::Kafka;
-use crate::support::client::{Record, create_topic, produce};
 use crate::support::unique;
 
 #[test]

@@ -108,6 +108,21 @@ fn a_reset_takes_effect_after_the_last_session_or_a_long_silence() {
 }
 
 #[test]
+fn a_new_member_notices_a_reset_although_an_old_session_remains() {
+    // A group that was deleted can reach its former state epoch again.
+    for state_epoch in [2, 1] {
+        run(&queue(1, 1, &[], &[]), async move |site| {
+            site.produce(0, 1, 2).await;
+            let (mut old, mut new) = (site.member("a").await, site.member("b").await);
+            assert_eq!(old.poll(&[]).await, [(0, 0, 1, 1)]);
+            assert_eq!(old.acknowledge(&[(0, 0, 1, ACCEPT)]).await, ErrorCode::NONE);
+            initialize(&site.rt, &[site.addr], 1, (state_epoch, 0)).await;
+            assert_eq!(new.poll(&[]).await, [(0, 0, 1, 1)]);
+        });
+    }
+}
+
+#[test]
 fn a_reset_under_a_session_fences_its_acknowledgements() {
     run(&queue(1, 1, &[], &[]), async |site| {
         site.produce(0, 1, 2).await;
