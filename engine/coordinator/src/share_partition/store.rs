@@ -25,7 +25,8 @@ impl SharePartition {
         Self { settings, ranges: Ranges::new(start), stored_start: None }
     }
 
-    /// A share partition with the stored state. Each backoff begins again, because its end is not stored.
+    /// A share partition with the stored state. The end of a backoff is not stored, so it is over. If it
+    /// began again, consumers that live for a shorter time would never get the record.
     #[must_use]
     pub fn load(settings: Settings, now: Duration, start: i64, stored: &[StateRange]) -> Self {
         let mut ranges = Ranges::new(start);
@@ -39,9 +40,7 @@ impl SharePartition {
             }
             let delivery_count = it.delivery_count.max(0);
             let state = match it.state {
-                DeliveryState::Available | DeliveryState::Acquired => {
-                    settings.waiting(now, delivery_count)
-                }
+                DeliveryState::Available | DeliveryState::Acquired => State::Available,
                 DeliveryState::Acknowledged => State::Acknowledged,
                 DeliveryState::Archiving => State::Archiving(Cause::Unknown),
                 DeliveryState::Archived => State::Archived,

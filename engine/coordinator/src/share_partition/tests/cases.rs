@@ -179,6 +179,15 @@ fn the_backoff_doubles_up_to_its_limit() {
 }
 
 #[test]
+fn loading_does_not_begin_a_backoff_again() {
+    let settings = Settings { backoff: secs(2), backoff_max: secs(5), ..SETTINGS };
+    let stored = [range(0, 0, DeliveryState::Available, 1)];
+    let mut queue = Queue::new(settings, 1);
+    queue.partition = SharePartition::load(settings, secs(0), 0, &stored);
+    assert_eq!(queue.take(A, 1, true), [(0, 0, 2)]);
+}
+
+#[test]
 fn unsent_records_return_without_a_delivery() {
     let mut queue = Queue::new(SETTINGS, 10);
     queue.take(A, 10, false);
