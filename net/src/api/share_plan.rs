@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coordinator::share_partition::{Acknowledgement, AcquireLimits};
+use coordinator::share_partition::{AcknowledgeError, Acknowledgement, AcquireLimits};
 use engine::ids::{CoreId, PartitionId, TopicId};
 use replication::cores::PartitionKey;
 use replication::image::Image;
@@ -25,6 +25,8 @@ use crate::error_codes::Coded;
 #[derive(Default)]
 pub(super) struct Plan {
     pub(super) slots: BTreeMap<PartitionKey, Slot>,
+    /// The runs of one acknowledge type in the request so far.
+    runs: usize,
 }
 
 /// One partition.
@@ -54,8 +56,12 @@ impl Plan {
     ) {
         let slot = self.slots.entry(key).or_default();
         slot.is_named = true;
-        let list = &mut slot.acknowledgements;
+        let (list, runs) = (&mut slot.acknowledgements, &mut self.runs);
         let parsed = batches.try_for_each(|(first, last, types)| {
+            *runs += types.chunk_by(|one, other| one == other).take(RUNS_MAX + 1).count();
+            if *runs > RUNS_MAX {
+                return Err(AcknowledgeError::TooManyRuns(RUNS_MAX));
+            }
             Acknowledgement::parse(list, (first, last), types, is_renewal)
         });
         if let Err(error) = parsed {
@@ -185,4 +191,26 @@ fn divide(limits: ShareLimits, index: usize, cores: usize) -> ShareLimits {
     let busy = cores.min(usize::try_from(limits.acquire.records).unwrap_or(0)).max(1);
     let acquire = AcquireLimits { records, ..limits.acquire };
     ShareLimits { acquire, max_bytes: limits.max_bytes / busy, ..limits }
+}
+
+/// A run of one acknowledge type can take one byte of a request, and takes 24 bytes of memory.
+const RUNS_MAX: usize = 500_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn runs_of_acknowledgements_are_limited_over_all_partitions() {
+        let (mut plan, types) = (Plan::default(), [1_u8, 2].repeat(RUNS_MAX / 2));
+        let last = i64::try_from(RUNS_MAX - 1).expect("it is small");
+        for partition in 0..2 {
+            let batches = std::iter::once((0, last, types.as_slice()));
+            plan.name(key_of(Uuid::ZERO, partition), batches, false);
+        }
+        let slots = plan.slots.values();
+        let outcomes =
+            slots.map(|it| (it.acknowledgements.len(), it.outcome.acknowledge_error.is_some()));
+        assert_eq!(outcomes.collect::<Vec<_>>(), [(RUNS_MAX, false), (0, true)]);
+    }
 }

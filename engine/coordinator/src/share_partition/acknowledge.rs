@@ -44,6 +44,11 @@ pub enum AcknowledgeError {
     /// A range has neither one type nor one for each offset.
     #[error("the offsets {0} to {1} have {2} acknowledge types; send one, or one for each offset")]
     TypeCount(i64, i64, usize),
+    /// The request has more runs of one type than this.
+    #[error(
+        "the request has more than {0} runs of one acknowledge type; send them in several requests"
+    )]
+    TooManyRuns(usize),
     /// A type that the protocol does not have.
     #[error("{0} is no acknowledge type; the types are 0 to 4")]
     UnknownType(u8),
