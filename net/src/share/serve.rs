@@ -178,12 +178,14 @@ impl Owner {
         list: &[Acknowledgement],
     ) -> Result<(), AcknowledgeError> {
         let unconfirmed = self.writes.unconfirmed.borrow_mut().remove(&member.id);
-        if unconfirmed.is_some_and(|it| it == list) && !self.is_closed() {
-            return Ok(());
-        }
         let holder = self.members.borrow().holder(&member.id).unwrap_or(Holder::NONE);
         let applied = self.with(|state| state.acknowledge(self.now(), holder, list));
-        applied.unwrap_or(Err(AcknowledgeError::NotHeld(list[0].first)))
+        match applied {
+            // A repetition. If the member holds the records again, an equal list is about the new delivery.
+            Some(Err(_)) if unconfirmed.is_some_and(|it| it == list) => Ok(()),
+            Some(outcome) => outcome,
+            None => Err(AcknowledgeError::NotHeld(list[0].first)),
+        }
     }
 
     /// Ends a member's session. Returns whether that has changed the state.
