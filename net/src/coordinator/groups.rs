@@ -2,10 +2,13 @@
 //! expressions, and the state of share partitions.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::rc::{Rc, Weak};
+use std::time::Duration;
 
 use coordinator::group::{Ask, ChangeShareState, Pattern, Resolve, Shard, StateChange};
 use coordinator::host::Now;
+use futures_util::future::{Either, select};
 
 use super::host::{Host, Hosted};
 use super::topics::Topics;
@@ -42,10 +45,19 @@ impl Hosted for Shard {
 /// Has the share coordinators create or delete state.
 async fn change_share_state(host: &Host, ChangeShareState { group, change }: ChangeShareState) {
     let Some(core) = host.outside.core.upgrade() else { return };
-    let results = match change {
-        StateChange::Initialize(parts) => share_state::initialize(&core, &group, parts).await,
-        StateChange::Delete(parts) => share_state::delete(&core, &group, parts).await,
-    };
+    let changing = pin!(async {
+        match change {
+            StateChange::Initialize(parts) => share_state::initialize(&core, &group, parts).await,
+            StateChange::Delete(parts) => share_state::delete(&core, &group, parts).await,
+        }
+    });
+    // A late retry could undo what the next coordinator has done: a deletion has no epoch that would fence it.
+    let moved = pin!(async {
+        while !host.is_gone() {
+            host.rt.sleep(MOVED_INTERVAL).await;
+        }
+    });
+    let Either::Right((results, _)) = select(moved, changing).await else { return };
     let results: Vec<_> =
         results.into_iter().map(|it| it.map_err(|failure| failure.code)).collect();
     host.with(|shard, now| shard.share_state_changed(now, &group, &results));
@@ -94,5 +106,7 @@ async fn resolve(host: &Host, query: Resolve) {
     host.with(|shard, now| shard.resolved(now, &group, version, found));
 }
 
+/// How often a change of share state checks that this node still coordinates the group.
+const MOVED_INTERVAL: Duration = Duration::from_millis(20);
 /// Topics to match before yielding to other tasks; this takes microseconds.
 const TOPICS_A_TURN: usize = 256;
