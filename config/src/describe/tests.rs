@@ -115,7 +115,7 @@ fn every_key_is_described() {
 #[test]
 fn groups_and_subscriptions_are_described() {
     let all = Config::default().describe_group(&set(&[("consumer.session.timeout.ms", "50000")]));
-    assert_eq!(all.len(), 17);
+    assert_eq!(all.len(), 23);
     let session = find(all.clone(), "consumer.session.timeout.ms");
     assert_eq!((session.value.as_deref(), session.source), (Some("50000"), Source::DynamicGroup));
     assert_eq!(

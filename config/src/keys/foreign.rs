@@ -38,7 +38,17 @@ pub(crate) fn rule(name: &str) -> Option<&'static Rule> {
     };
     find(|rule, name| rule == name)
         .or_else(|| find(|rule, name| rule.ends_with('.') && name.starts_with(rule)))
+        .or_else(|| {
+            let is_covered = OTHER_GROUP_KEYS.names.iter().any(|prefix| name.starts_with(prefix));
+            (is_covered && super::broker_key(name).is_none()).then_some(&OTHER_GROUP_KEYS)
+        })
 }
+
+/// Covers only keys without a row. Older releases accepted all with these prefixes, so files have them.
+const OTHER_GROUP_KEYS: Rule = idle(
+    "brokers have no such key for share or streams groups",
+    &["share.", "group.share.", "streams.", "group.streams.", "telemetry."],
+);
 
 /// Whether this is the exact name of a Kafka broker key, or a key for one listener or config
 /// provider.

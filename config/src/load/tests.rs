@@ -149,13 +149,19 @@ fn kafkas_own_file_is_taken_as_it_is() {
     assert_eq!(config.advertised()[0].to_string(), "PLAINTEXT://localhost:9092");
     assert_eq!(config.log_dirs(), [PathBuf::from("/tmp/kraft-combined-logs")]);
     let inert = config.inert().into_values().flatten().map(str::to_owned).collect::<Vec<_>>();
-    for key in ["num.io.threads", "share.coordinator.state.topic.min.isr"] {
+    for key in ["num.io.threads", "num.network.threads"] {
         assert!(inert.iter().any(|it| it == key), "{key} is not in {inert:?}");
     }
     // The `server.properties` of the container image uses static voters.
     let voters = "controller.quorum.voters=1@localhost:9093";
     properties(&KAFKAS_OWN.replace("controller.quorum.bootstrap.servers=localhost:9093", voters))
         .expect("valid");
+}
+
+#[test]
+fn other_keys_of_share_and_streams_groups_do_not_stop_the_start() {
+    let config = properties("group.share.max.groups=10\nstreams.x=1\n").expect("valid");
+    assert_eq!(config.inert().into_values().flatten().count(), 2);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Helpers shared by the group APIs.
 
+use std::collections::BTreeSet;
+
 use coordinator::group::Answer;
 use engine::ids::CoreId;
 use replication::features::GROUP_VERSION;
@@ -35,6 +37,13 @@ pub(super) fn home_of_members(cx: &Cx, group: &str) -> Result<(i32, CoreId), Err
         true => Err(ErrorCode::INVALID_GROUP_ID),
         false => cx.group_home(group),
     }
+}
+
+/// The names without repeats. Each description is copied before its memory is claimed, so repeats of a large
+/// group would be unbounded.
+pub(super) fn distinct<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+    let mut seen = BTreeSet::new();
+    names.filter(|name| seen.insert(*name)).collect()
 }
 
 /// Sends a request about several groups with one call per core. `call` builds that call from the

@@ -24,7 +24,7 @@ use crate::core::Serve;
 use crate::error_codes::Failure;
 
 pub(super) async fn handle(cx: &Cx, request: ShareGroupDescribeRequest<'_>) -> Reply {
-    let names: Vec<&str> = request.group_ids.iter().collect();
+    let names = groups::distinct(request.group_ids.iter());
     let found = find(cx, &names).await;
     let members = found.iter().flatten().flat_map(|group| &group.members);
     let size = |member: &ShareMemberDescription| {

@@ -26,7 +26,7 @@ use crate::conn::reply::Reply;
 use crate::core::Serve;
 
 pub(super) async fn handle(cx: &Cx, request: StreamsGroupDescribeRequest<'_>) -> Reply {
-    let names: Vec<&str> = request.group_ids.iter().collect();
+    let names = groups::distinct(request.group_ids.iter());
     let found: StreamsGroupDescriptions = match check_enabled(cx) {
         Ok(()) => groups::ask(cx, &names, DescribeStreamsGroups).await,
         Err(code) => names.iter().map(|_| Err(code)).collect(),

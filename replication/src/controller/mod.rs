@@ -329,7 +329,7 @@ struct ElectionRules {
 }
 
 /// The maximum number of partitions that one request may create.
-const NEW_PARTITIONS_MAX: usize = 10_000;
+pub const NEW_PARTITIONS_MAX: usize = 10_000;
 
 /// The maximum length of a string in a record, in bytes.
 const STRING_LEN_MAX: usize = 32_767;

@@ -101,6 +101,8 @@ impl Absent {
     /// The error message that Kafka sends for this case.
     #[must_use]
     pub fn message(self, group: &str) -> String {
+        // The message must fit into a string of the protocol, as the longest id barely does.
+        let group = format!("{group:.4096}");
         match self {
             Self::Unknown => format!("Group {group} not found."),
             Self::NotClassic => format!("Group {group} is not a classic group."),

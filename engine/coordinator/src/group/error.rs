@@ -175,6 +175,8 @@ impl GroupError {
     /// The error message for the client: Kafka's text where it has a specific one, otherwise ours.
     #[must_use]
     pub fn message(self, group: &str) -> String {
+        // The message must fit into a string of the protocol, as the longest id barely does.
+        let group = format!("{group:.4096}");
         match self {
             Self::NotConsumer => format!("Group {group} is not a consumer group."),
             Self::NotShare => format!("Group {group} is not a share group."),

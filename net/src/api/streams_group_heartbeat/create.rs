@@ -8,8 +8,8 @@ use std::rc::Rc;
 
 use coordinator::group::streams::{StatusCode, StreamsOutcome, summary};
 use engine::ids::CoreId;
-use replication::controller::ErrorKind;
 use replication::controller::create::{CreateTopics, NewTopic};
+use replication::controller::{ErrorKind, NEW_PARTITIONS_MAX};
 use wire::record::group::streams::TopicInfo;
 
 use crate::api::authz::{CLUSTER, Operation, ResourceKind};
@@ -25,7 +25,7 @@ pub(super) async fn missing_topics(
     group: &str,
     outcome: &mut StreamsOutcome,
 ) {
-    let topics = std::mem::take(&mut outcome.missing_topics);
+    let mut topics = std::mem::take(&mut outcome.missing_topics);
     let may_all = cx.may(Operation::Create, ResourceKind::Cluster, CLUSTER);
     let is_denied =
         |name: &&str| !may_all && !cx.allows(Operation::Create, ResourceKind::Topic, name);
@@ -41,8 +41,15 @@ pub(super) async fn missing_topics(
     if cx.call(core, BeginTopicCreation { shard, group: group.to_owned() }).await != Ok(true) {
         return;
     }
-    let partitions = topics.iter().map(|topic| usize::try_from(topic.partitions).unwrap_or(0));
-    let in_quota = cx.may_change(partitions.fold(0, usize::saturating_add), 0);
+    // The controller limits one request. Later heartbeats create the rest.
+    let mut partitions = 0_usize;
+    topics.retain(|topic| {
+        let with = partitions.saturating_add(usize::try_from(topic.partitions).unwrap_or(0));
+        let fits = partitions == 0 || with <= NEW_PARTITIONS_MAX;
+        partitions = if fits { with } else { partitions };
+        fits
+    });
+    let in_quota = cx.may_change(partitions, 0);
     let (own, group) = (cx.duplicate(), group.to_owned());
     let creation = async move {
         let failure = match in_quota {

@@ -23,7 +23,9 @@ const ONE_COORDINATOR: &str = "share.coordinator.state.topic.num.partitions=1";
 
 /// A node with the topic `t`, which the group `g` has never read.
 fn queue(cores: usize, partitions: i32, settings: &[&str], keys: &'static [(&str, &str)]) -> Whole {
-    let node = Whole::start(1, cores, &[&[ONE_COORDINATOR], settings].concat());
+    // The records have old timestamps, and some tests outlast a retention check.
+    let node =
+        Whole::start(1, cores, &[&[ONE_COORDINATOR, "log.retention.ms=-1"], settings].concat());
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
         assert_eq!(client.create("t", partitions, &[]).await, ErrorCode::NONE);

@@ -103,6 +103,22 @@ fn validate_subtopology(subtopology: &Subtopology) -> Result<(), String> {
     if inputs(subtopology).next().is_none() {
         return Err(format!("Subtopology {id} reads no topic."));
     }
+    // Both would multiply the cost of every heartbeat.
+    if id.len() > ID_BYTES_MAX {
+        let bytes = id.len();
+        return Err(format!(
+            "A subtopology id has {bytes} bytes, and the limit is {ID_BYTES_MAX}."
+        ));
+    }
+    let mut seen = BTreeSet::new();
+    if let Some(topic) = subtopology.source_topics.iter().find(|topic| !seen.insert(*topic)) {
+        return Err(format!("Subtopology {id} names its source topic {topic} twice."));
+    }
+    let mut seen = BTreeSet::new();
+    if let Some(topic) = names(&subtopology.repartition_source_topics).find(|it| !seen.insert(*it))
+    {
+        return Err(format!("Subtopology {id} names its repartition topic {topic} twice."));
+    }
     if let Some(topic) = subtopology.state_changelog_topics.iter().find(|it| it.partitions != 0) {
         return Err(format!(
             "Changelog topic {} must have an undefined partition count, but it is set to {}.",
@@ -147,5 +163,7 @@ pub(super) fn bytes(topology: &StreamsTopology) -> usize {
     3 * subtopologies.chain(topics_of(topology).map(text)).sum::<usize>()
 }
 
+/// Kafka Streams uses numbers as ids.
+const ID_BYTES_MAX: usize = 255;
 /// Memory overhead of a subtopology, in addition to its strings.
 const SUBTOPOLOGY_BYTES: usize = 128;
