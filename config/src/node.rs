@@ -47,6 +47,20 @@ struct Inner {
     start: Arc<AtStart>,
 }
 
+impl Inner {
+    fn new(layers: Layers, stores: Stores, start: Arc<AtStart>) -> Self {
+        Self {
+            settings: Settings::read(|key| layers.effective(key)),
+            share: ShareBrokerConfig::read(|key| layers.effective(key)),
+            streams: StreamsBrokerConfig::read(|key| layers.effective(key)),
+            topic_defaults: topic_defaults(&layers),
+            layers,
+            stores,
+            start,
+        }
+    }
+}
+
 impl fmt::Debug for Inner {
     /// Omits the raw config values, because they include passwords.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -112,15 +126,8 @@ impl Config {
                 break;
             }
         }
-        let inner = Inner {
-            settings: Settings::read(|key| layers.effective(key)),
-            share: ShareBrokerConfig::read(|key| layers.effective(key)),
-            streams: StreamsBrokerConfig::read(|key| layers.effective(key)),
-            topic_defaults: topic_defaults(&layers),
-            stores: self.inner.start.stores.with_dynamic(broker),
-            layers,
-            start: Arc::clone(&self.inner.start),
-        };
+        let stores = self.inner.start.stores.with_dynamic(broker);
+        let inner = Inner::new(layers, stores, Arc::clone(&self.inner.start));
         (Self { inner: Arc::new(inner) }, errors)
     }
 

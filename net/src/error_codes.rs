@@ -1,6 +1,7 @@
 //! Maps internal errors to Kafka's error codes. This is the only place that knows both.
 
 use coordinator::group::GroupError;
+use coordinator::share_partition::AcknowledgeError;
 use coordinator::share_state::StateError;
 use coordinator::txn::TxnError;
 use engine::batch::BatchHeader;
@@ -142,7 +143,7 @@ impl Coded for GroupError {
             Self::InvalidTopology => ErrorCode::STREAMS_INVALID_TOPOLOGY,
             Self::Busy => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
             Self::UnknownPartition | Self::NoShareState => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-            Self::ShareState(code) => *code,
+            Self::ShareState(failure) => ErrorCode(failure.code),
             Self::NotEmpty => ErrorCode::NON_EMPTY_GROUP,
             Self::MemberIdRequired => ErrorCode::MEMBER_ID_REQUIRED,
             Self::UnknownMember => ErrorCode::UNKNOWN_MEMBER_ID,
@@ -209,6 +210,15 @@ impl Coded for CallError {
         match self {
             Self::Panicked => ErrorCode::UNKNOWN_SERVER_ERROR,
             Self::Stopped => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        }
+    }
+}
+
+impl Coded for AcknowledgeError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::NotHeld(_) | Self::RenewalForbidden => ErrorCode::INVALID_RECORD_STATE,
+            _ => ErrorCode::INVALID_REQUEST,
         }
     }
 }

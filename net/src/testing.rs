@@ -79,8 +79,7 @@ impl Shell {
             to_brokers: Arc::default(),
             to_controllers: Arc::default(),
             accounts: Default::default(),
-            telemetry: Default::default(),
-            share_sessions: Default::default(),
+            of_clients: Default::default(),
             probes: Default::default(),
         });
         let cores: Vec<_> = mesh(cores, 64)

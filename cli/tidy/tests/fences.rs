@@ -49,6 +49,9 @@ pub(super) fn error_codes(tree: &Tree) -> Vec<Finding> {
             && !source.is_in(&["net/src/broker/register", "net/src/quorum/serve"])
             && !source.is_in(&["net/src/coordinator/txns/markers", "net/src/error_codes"])
             && !source.is_in(&["net/src/broker/leadership", "net/src/broker/moves/begin"])
+            // These pass on what share coordinators and the leaders of dead-letter topics respond.
+            && !source.is_in(&["net/src/coordinator/share_state", "net/src/share"])
+            && !source.is_in(&["net/src/coordinator/features"])
             && source.product_hits(&["peer"]).next().is_none()
     }) {
         let lines = source.names_of_crate("wire", "error_code").into_iter();

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::{Config, Inner, between, topic_defaults};
+use super::{Config, Inner, between};
 use crate::client::ClientLogin;
 use crate::connections::ListenerLimits;
 use crate::environment::Target;
 use crate::error::{LoadError, Origin};
 use crate::file::Entry;
-use crate::keys::{self, Settings, ShareBrokerConfig, StreamsBrokerConfig};
+use crate::keys::{self, Settings};
 use crate::layer::{Layers, Static};
 use crate::listener::{self, Advertised, Fault, HostName, Listener, Listeners};
 use crate::logins::{JAAS, Logins, MechanismKind, PerListenerSettings, Secret};
@@ -129,16 +129,7 @@ impl Config {
             initial_users,
             notes,
         };
-        let topic_defaults = topic_defaults(&layers);
-        let inner = Inner {
-            settings,
-            share: ShareBrokerConfig::read(|key| layers.effective(key)),
-            streams: StreamsBrokerConfig::read(|key| layers.effective(key)),
-            layers,
-            topic_defaults,
-            stores,
-            start: Arc::new(start),
-        };
+        let inner = Inner { settings, ..Inner::new(layers, stores, Arc::new(start)) };
         Ok(Self { inner: Arc::new(inner) })
     }
 }

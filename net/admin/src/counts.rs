@@ -31,9 +31,7 @@ pub struct Counts {
     pub mesh: Snapshot,
     pub group: Snapshot,
     pub transactions: Snapshot,
-    pub share: Snapshot,
-    /// The metrics of share groups, by group and topic.
-    pub share_groups: Vec<(ShareGroupKey, Snapshot)>,
+    pub share: ShareCounts,
     /// Request metrics, by API name.
     pub apis: Vec<(&'static str, Snapshot)>,
     /// Error counts, by API name and error name.
@@ -53,6 +51,14 @@ pub struct Counts {
     pub offsets: usize,
     /// The number of (group, topic) pairs left out of `committed` because of the limits.
     pub committed_omitted: usize,
+}
+
+/// The metrics of a core's share partitions.
+#[derive(Clone, Debug)]
+pub struct ShareCounts {
+    pub totals: Snapshot,
+    /// By group and topic.
+    pub groups: Vec<(ShareGroupKey, Snapshot)>,
 }
 
 /// A group id and a topic's name.

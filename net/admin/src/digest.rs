@@ -101,8 +101,8 @@ fn page(
     groups(&mut page, all());
     one(&mut page, all().map(|counts| &counts.group));
     lags(&mut page, report, all(), limits.lags);
-    one(&mut page, all().map(|counts| &counts.share));
-    let shared = merged(all().flat_map(|counts| &counts.share_groups));
+    one(&mut page, all().map(|counts| &counts.share.totals));
+    let shared = merged(all().flat_map(|counts| &counts.share.groups));
     let shared = shared.iter().map(|((group, topic), it)| (vec![&**group, &**topic], it));
     page.table(&shared.take(limits.lags).collect::<Vec<_>>());
     one(&mut page, all().map(|counts| &counts.transactions));

@@ -24,7 +24,8 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let given = Some(request.client_instance_id).filter(|id| !id.is_zero());
     let subscribed = subscribed(cx, given.unwrap_or_else(|| new_instance_id(cx)));
     let now = cx.core.rt.now();
-    let is_admitted = cx.core.node.telemetry.instances().of(now, &subscribed).admit_get(now);
+    let is_admitted =
+        cx.core.node.of_clients.telemetry.instances().of(now, &subscribed).admit_get(now);
     let throttle_time_ms = cx.throttle_ms();
     if !is_admitted {
         return cx.reply(&GetTelemetrySubscriptionsResponse {
@@ -49,7 +50,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
 
 /// What the stored subscriptions request from the client of this request.
 pub(super) fn subscribed(cx: &Cx, instance: Uuid) -> Subscribed {
-    let subscriptions = cx.core.node.telemetry.subscriptions(&cx.image());
+    let subscriptions = cx.core.node.of_clients.telemetry.subscriptions(&cx.image());
     if subscriptions.is_empty() {
         return Subscribed { instance, requested: Requested::default() };
     }

@@ -29,5 +29,5 @@ fn a_small_request_is_cheap_to_move() {
 fn few_requests_pass_others() {
     let of = |order| TABLE.iter().filter(move |row| row.order == order).map(|row| row.key);
     assert_eq!(of(Order::Pipelined).collect::<Vec<_>>(), [ApiKey::Produce, ApiKey::OffsetCommit]);
-    assert_eq!(of(Order::Serial).collect::<Vec<_>>(), [ApiKey::Fetch]);
+    assert_eq!(of(Order::Serial).collect::<Vec<_>>(), [ApiKey::Fetch, ApiKey::ShareFetch]);
 }

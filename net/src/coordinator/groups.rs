@@ -59,7 +59,7 @@ async fn change_share_state(host: &Host, ChangeShareState { group, change }: Cha
     });
     let Either::Right((results, _)) = select(moved, changing).await else { return };
     let results: Vec<_> =
-        results.into_iter().map(|it| it.map_err(|failure| failure.code)).collect();
+        results.into_iter().map(|it| it.map_err(share_state::for_group)).collect();
     host.with(|shard, now| shard.share_state_changed(now, &group, &results));
 }
 

@@ -61,11 +61,17 @@ pub(crate) struct Node {
     pub(crate) to_controllers: Arc<Outgoing>,
     /// What clients have used of their quotas.
     pub(crate) accounts: Accounts,
-    /// The metrics that clients push.
-    pub(crate) telemetry: Telemetry,
-    pub(crate) share_sessions: SessionCount,
+    pub(crate) of_clients: OfClients,
     /// Which other brokers are known to be alive.
     pub(crate) probes: Probes,
+}
+
+/// What the node holds for its clients, within limits for all cores together.
+#[derive(Debug, Default)]
+pub(crate) struct OfClients {
+    /// The metrics that they push.
+    pub(crate) telemetry: Telemetry,
+    pub(crate) share_sessions: SessionCount,
 }
 
 impl Node {

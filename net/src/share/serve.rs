@@ -25,6 +25,7 @@ use crate::calls::share_partitions::{
     ShareCall, ShareLimits, ShareMember, ShareOutcome, SharePart, ShareSession, ShareStep,
 };
 use crate::core::{Floor, Serve};
+use crate::error_codes::Coded;
 
 /// A call's use of one share partition.
 struct Visit {

@@ -49,6 +49,7 @@ const ONE_SIDED: &[&str] = &[
     ",acquisition_lock_timeout_ms:0",
     ",delivery_complete_count:-1",
     ",lag:-1",
+    ",partition_max_bytes:0",
 ];
 
 const SEEDS: u64 = 60;
@@ -164,7 +165,23 @@ fn fields(message: &impl std::fmt::Debug) -> String {
             rest = &rest[first.len_utf8()..];
         }
     }
+    // The array of int8 that we read as bytes.
+    let out = rewrite(&out, "acknowledge_types:[", "]", |numbers| {
+        let bytes = numbers.split_terminator(',').map(|it| it.parse::<i16>().unwrap() as u8);
+        format!("acknowledge_types:{:?}", bytes.collect::<Vec<_>>())
+    });
+    // ShareFetch's records were nullable in Kafka 4.1. A null still differs from an empty list.
+    let out = rewrite(&out, ",records:Some([", "])", |bytes| format!(",records:[{bytes}]"));
     ONE_SIDED.iter().fold(out, |out, field| out.replace(field, ""))
+}
+
+/// Replaces each text from `start` to `end` with what `new` makes of the text between them.
+fn rewrite(text: &str, start: &str, end: &str, new: impl Fn(&str) -> String) -> String {
+    let mut parts = text.split(start);
+    let first = parts.next().unwrap().to_owned();
+    parts
+        .map(|part| part.split_once(end).unwrap())
+        .fold(first, |out, (old, rest)| out + &new(old) + rest)
 }
 
 /// Converts a UUID as the reference crate prints it into a list of its bytes.

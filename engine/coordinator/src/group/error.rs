@@ -1,7 +1,5 @@
 //! Errors of the group coordinator.
 
-use wire::error_code::ErrorCode;
-
 use crate::memory::OutOfMemory;
 
 /// Why a group request was rejected or failed.
@@ -68,8 +66,8 @@ pub enum GroupError {
     #[error("There is no offset information to delete.")]
     NoShareState,
     /// A share coordinator has failed to change the state of a partition.
-    #[error("the share coordinator failed: {}", .0.message())]
-    ShareState(ErrorCode),
+    #[error("the share coordinator failed with the error code {}", .0.code)]
+    ShareState(ShareStateFailure),
     /// The classic group cannot be upgraded to a consumer group, for the given reason.
     #[error("the group is not upgraded because {0}")]
     NotUpgraded(&'static str),
@@ -188,6 +186,15 @@ impl GroupError {
             _ => self.to_string(),
         }
     }
+}
+
+/// Why a share coordinator has not changed the state of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShareStateFailure {
+    /// The code in its response, which the client gets unchanged.
+    pub code: i16,
+    /// Whether it has a state with a newer epoch.
+    pub is_fenced: bool,
 }
 
 impl From<OutOfMemory> for GroupError {

@@ -51,7 +51,7 @@ pub use self::consumer::{
 pub use self::describe::{
     Absent, ConsumerDescription, ConsumerMemberDescription, Description, Listing, MemberDescription,
 };
-pub use self::error::GroupError;
+pub use self::error::{GroupError, ShareStateFailure};
 pub use self::migration::MigrationPolicy;
 pub use self::offsets::CommittedOffset;
 pub use self::out::{Answer, Ask, Resolve};

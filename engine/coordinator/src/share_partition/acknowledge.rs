@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use wire::error_code::ErrorCode;
-
 use super::SharePartition;
 use super::inspect::Cause;
 use super::members::Holder;
@@ -67,17 +65,6 @@ pub enum AcknowledgeError {
     /// A renewal in a group that forbids them.
     #[error("this group may not renew locks; set share.renew.acknowledge.enable=true for it")]
     RenewalForbidden,
-}
-
-impl AcknowledgeError {
-    /// Kafka's code.
-    #[must_use]
-    pub fn code(self) -> ErrorCode {
-        match self {
-            Self::NotHeld(_) | Self::RenewalForbidden => ErrorCode::INVALID_RECORD_STATE,
-            _ => ErrorCode::INVALID_REQUEST,
-        }
-    }
 }
 
 impl Acknowledgement {

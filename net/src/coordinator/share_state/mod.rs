@@ -16,6 +16,7 @@ mod route;
 use std::pin::pin;
 use std::rc::Rc;
 
+use coordinator::group::ShareStateFailure;
 use coordinator::share_state::{Key, Shard, StateSettings};
 use engine::compress::{Codec, Compression};
 use engine::partition::Partition;
@@ -112,4 +113,10 @@ impl Serve<CoordinatorCore> for ShareStateCall {
         });
         join_all(operations).await
     }
+}
+
+/// A failure as a group coordinator needs it.
+pub(super) fn for_group(failure: crate::calls::Failure) -> ShareStateFailure {
+    let is_fenced = failure.code == ErrorCode::FENCED_STATE_EPOCH;
+    ShareStateFailure { code: failure.code.0, is_fenced }
 }

@@ -57,8 +57,7 @@ pub(super) async fn prepare(
         to_brokers,
         to_controllers,
         accounts: Default::default(),
-        telemetry: Default::default(),
-        share_sessions: Default::default(),
+        of_clients: Default::default(),
         probes: Default::default(),
         config,
     });

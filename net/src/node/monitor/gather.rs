@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use admin::counts::{CommittedCounts, CoreReport, Counts, Disk, PartitionCounts};
+use admin::counts::{CommittedCounts, CoreReport, Counts, Disk, PartitionCounts, ShareCounts};
 use admin::families::{
     CacheMetrics, CoreMetrics, GroupMetrics, JournalMetrics, MeshMetrics, ReplicationMetrics,
     TransactionMetrics,
@@ -71,7 +71,7 @@ async fn survey(core: &Rc<ApiCore>, report: &mut Report, kept: &lag::Kept) {
     report.standing.reach = reach;
     report.disks = disks.into_iter().flatten().collect();
     report.lags = lags;
-    report.pushed = core.node.telemetry.store().snapshot(core.rt.now());
+    report.pushed = core.node.of_clients.telemetry.store().snapshot(core.rt.now());
 }
 
 async fn report(core: &Rc<ApiCore>, counts: bool, serving: bool) -> Report {
@@ -144,8 +144,7 @@ async fn count(core: &ApiCore, lags_max: usize) -> Counts {
         mesh: mesh(core).snapshot(),
         group: groups(core).snapshot(),
         transactions: transactions(core).snapshot(),
-        share: core.share.snapshot(),
-        share_groups: core.share.group_snapshots(),
+        share: ShareCounts { totals: core.share.snapshot(), groups: core.share.group_snapshots() },
         apis: core.requests.snapshots(),
         errors: errors(core),
         partitions: held,

@@ -73,7 +73,7 @@ impl Site {
 fn metric(node: &Whole, name: &str) -> i64 {
     let cores = node.ask(true).expect("a report").cores.into_iter().flatten();
     let snapshots = |counts: Box<Counts>| {
-        counts.share_groups.into_iter().map(|(_, it)| it).chain([counts.share, counts.mesh])
+        counts.share.groups.into_iter().map(|(_, it)| it).chain([counts.share.totals, counts.mesh])
     };
     let metrics = cores.filter_map(|it| it.counts).flat_map(snapshots);
     let named = metrics.flat_map(|it: Snapshot| it.metrics).filter(|it| it.full_name() == name);

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 
 use super::admin::Parts;
 use super::{Key, Share};
+use crate::group::ShareStateFailure;
 use crate::group::out::{Answer, Ask};
 use crate::group::{AppendId, GroupCx, GroupError, Now, Shard, Ticket};
 use crate::share_state::{Initialize, TopicPartition};
@@ -63,7 +63,7 @@ pub(super) struct Retry {
 }
 
 /// The partitions for which a change has failed.
-pub(super) type Failures = BTreeMap<TopicPartition, ErrorCode>;
+pub(super) type Failures = BTreeMap<TopicPartition, ShareStateFailure>;
 
 impl Shard {
     /// Applies the results of a [`ChangeShareState`], which are in the order of its partitions.
@@ -71,7 +71,7 @@ impl Shard {
         &mut self,
         now: Now,
         group: &str,
-        results: &[Result<(), ErrorCode>],
+        results: &[Result<(), ShareStateFailure>],
     ) {
         let to_delete = self.with_kind(now, group, |share: &mut Share, cx| {
             let Task { purpose, partitions, .. } = share.task.take()?;
@@ -235,7 +235,7 @@ impl Share {
             }
         }
         // State that an earlier group of this name has left yields only to a higher epoch.
-        if has_more || failures.values().any(|code| *code == ErrorCode::FENCED_STATE_EPOCH) {
+        if has_more || failures.values().any(|failure| failure.is_fenced) {
             self.bump(cx);
             // Nobody reads these partitions yet, so they do not wait for the assignment interval.
             self.target_ms = 0;

@@ -1,12 +1,13 @@
 //! Tests of share groups.
 
-use wire::error_code::ErrorCode;
 use wire::record::group::ShareRecord;
 
 use super::*;
 
 const T: Uuid = Uuid([b't'; 16]);
-const UNAVAILABLE: ErrorCode = ErrorCode::COORDINATOR_NOT_AVAILABLE;
+use crate::group::ShareStateFailure;
+
+const UNAVAILABLE: ShareStateFailure = ShareStateFailure { code: 15, is_fenced: false };
 
 fn joins(member: &str) -> ShareHeartbeat {
     ShareHeartbeat { topics: Some(vec!["t".into()]), ..beats(member, 0) }

@@ -262,11 +262,11 @@ fn the_group_size_and_the_memory_limit_keep_new_members_out() {
         (settings.members_max, settings.assignment_interval_ms) = (usize::MAX, 1_000);
     });
     let large =
-        |n: usize| StreamsHeartbeat { rack: Some("r".repeat(500_000)), ..joins(&n.to_string()) };
-    let admitted = (0..200).take_while(|n| send(&mut world, large(*n)).is_ok()).count();
-    assert!((100..140).contains(&admitted), "{admitted}");
+        |n: usize| StreamsHeartbeat { rack: Some("r".repeat(30_000)), ..joins(&n.to_string()) };
+    let admitted = (0..3_000).take_while(|n| send(&mut world, large(*n)).is_ok()).count();
+    assert!((1_700..2_300).contains(&admitted), "{admitted}");
     assert!(world.memory.used() <= world.memory.max());
-    assert_eq!(rejected(&mut world, large(999)), GroupError::OutOfMemory);
+    assert_eq!(rejected(&mut world, large(9_999)), GroupError::OutOfMemory);
     accepted(&mut world, beats("a", 2));
 }
 
