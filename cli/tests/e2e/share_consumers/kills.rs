@@ -44,7 +44,7 @@ pub(super) fn configure_groups(broker: &Broker) {
 pub(super) fn work_through(
     java: &Java,
     addresses: &str,
-    rounds: usize,
+    (rounds, has_kafka): (usize, bool),
     mut fail: impl FnMut(usize),
 ) {
     let classes = home();
@@ -75,12 +75,13 @@ pub(super) fn work_through(
         });
         println!("round {round} is over");
     }
+    // Kafka's leaders store a moved start offset one write late, so with them only the lag tells.
+    let drained = if has_kafka { " 0".to_owned() } else { format!("{} 0", count / PARTITIONS) };
     for (group, worker) in GROUPS.iter().zip(&mut workers) {
         eventually("the queue is empty", LIMIT, || {
-            // Only the lag, because Kafka's leaders store a moved start offset one write late.
-            let drained =
-                offsets(java, addresses, group).into_iter().filter(|it| it.ends_with(" 0"));
-            (drained.count() == PARTITIONS as usize).then_some(())
+            let found = offsets(java, addresses, group);
+            (found.iter().filter(|it| it.ends_with(&drained)).count() == PARTITIONS as usize)
+                .then_some(())
         });
         check(&worker.events(), &dead_letters(addresses, group), count);
     }
@@ -129,7 +130,7 @@ fn no_record_is_lost_and_none_that_was_confirmed_returns() {
     }
     configure_groups(&cluster.brokers[0]);
     cluster.create_topic(TOPIC, PARTITIONS, &[]);
-    work_through(java, &cluster.addresses(), rounds, |round| {
+    work_through(java, &cluster.addresses(), (rounds, false), |round| {
         let broker = &mut cluster.brokers[round % 3];
         broker.kill();
         thread::sleep(Duration::from_secs(1));

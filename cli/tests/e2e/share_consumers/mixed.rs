@@ -67,7 +67,7 @@ fn no_record_is_lost_and_none_that_was_confirmed_returns_beside_kafka() {
     }
     configure_groups(&ours[0]);
     create(&addresses, TOPIC, &REPLICAS);
-    work_through(java, &addresses, rounds, |round| {
+    work_through(java, &addresses, (rounds, true), |round| {
         await_all_roles(&addresses);
         match ours.get_mut(round % 3) {
             Some(broker) => {

@@ -4,6 +4,8 @@
 //! beginning of its value: `good` is accepted, `bad` rejected, `flaky` released once, and `poison`
 //! always. It prints `got VALUE COUNT` for each delivery, and `done VALUE` once the broker has
 //! confirmed an acceptance or a rejection.
+//!
+//! The gate runs `commands` and Java's workers. The other tests need `ODRADEK_KILL_ROUNDS`: `.ci/long queues`.
 
 mod commands;
 mod directories;
@@ -20,6 +22,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
+use crate::kill_brokers::rounds;
 use crate::other_clients::confluent_kafka;
 use crate::support::broker::{Broker, home};
 use crate::support::client::{Record, create_topic, produce};
@@ -144,6 +147,7 @@ fn java_workers_share_a_queue() {
 
 #[test]
 fn franz_go_workers_share_a_queue() {
+    let Some(_) = rounds() else { return };
     if !process::available("go", "version") {
         return skip("go is needed for franz-go");
     }
@@ -156,7 +160,7 @@ fn franz_go_workers_share_a_queue() {
 
 #[test]
 fn librdkafka_workers_share_a_queue() {
-    let Some(home) = confluent_kafka() else { return };
+    let Some(home) = rounds().and_then(|_| confluent_kafka()) else { return };
     workers_share_a_queue(|| {
         let mut command = Command::new(home.join("bin/python"));
         command.args(["-c", include_str!("worker.py")]);

@@ -228,7 +228,7 @@ impl Share {
                         partitions = failures.len(),
                         "failed to initialize partitions of a share group, which stay unassigned \
                          until a retry succeeds: {}",
-                        code.message()
+                        GroupError::ShareState(*code)
                     );
                 }
                 self.back_off(cx);
