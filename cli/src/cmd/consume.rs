@@ -179,14 +179,11 @@ impl Source {
 
     /// Whether every partition being read has reached its end offset.
     fn is_at_end(&mut self, ends: Option<&mut Ends>) -> Result<bool> {
-        match (self, ends) {
-            (Self::Share(reader), _) => reader.is_at_end(),
-            (_, None) => Ok(false),
-            (Self::Alone(fetcher), Some(ends)) => Ok(ends.are_reached(fetcher.positions())),
-            (Self::Group(reader), Some(ends)) => {
-                if !reader.has_settled() {
-                    return Ok(false);
-                }
+        match self {
+            Self::Share(reader) => reader.is_at_end(),
+            Self::Alone(fetcher) => Ok(ends.is_some_and(|it| it.are_reached(fetcher.positions()))),
+            Self::Group(reader) => {
+                let Some(ends) = ends.filter(|_| reader.has_settled()) else { return Ok(false) };
                 let new = reader.positions().keys().filter(|at| !ends.known.contains_key(at));
                 let new: Vec<_> = new.cloned().collect();
                 match all_at(reader.cluster(), &new, LATEST) {
