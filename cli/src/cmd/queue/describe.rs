@@ -34,9 +34,12 @@ pub(super) fn run(queue: &Queue, as_json: bool) -> Result<()> {
             held.map(|it| it.last_offset - it.first_offset + 1).sum::<i64>()
         });
         let end = ends.get(at).and_then(|end| Some(end.as_ref().ok()?.offset));
+        if end.is_none() {
+            gaps.add(format!("{at}: the end offset is unknown; see odradek status"));
+        }
         partitions.push(json!({
             "topic": at.topic, "partition": at.partition, "start": start.offset, "end": end,
-            "backlog": start.backlog, "held": held,
+            "backlog": end.and(start.backlog), "held": held,
         }));
         records.extend(ranges.iter().flatten().map(|range| range_row(&group, at, range)));
     }

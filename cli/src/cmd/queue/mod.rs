@@ -79,7 +79,8 @@ fn list(bootstrap: &Bootstrap, as_json: bool) -> Result<()> {
 }
 
 fn release(args: &ReleaseArgs) -> Result<()> {
-    let (mut groups, name) = (Groups::of(args.queue.bootstrap.connect()?), &args.queue.group);
+    let (mut groups, name) =
+        (Groups::of(args.queue.bootstrap.connect_briefly()?), &args.queue.group);
     share_group(&mut groups, name)?;
     let partitions = selected(&mut groups, &args.queue)?;
     if args.offset.is_some() && partitions.len() > 1 {

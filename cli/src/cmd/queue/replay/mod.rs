@@ -13,12 +13,14 @@ use std::ops::ControlFlow;
 use anyhow::{Context, Result, bail, ensure};
 use engine::batch::NewRecord;
 use serde_json::json;
+use wire::error_code::ErrorCode;
 
 use self::letter::{Letter, Record};
 use super::{read, share_group};
 use crate::args::ReplayArgs;
 use crate::client::cluster::Cluster;
 use crate::client::configs::{self, Resource};
+use crate::client::conn::code_of;
 use crate::client::fetcher::{Fetcher, Reset};
 use crate::client::gaps::Gaps;
 use crate::client::groups::Groups;
@@ -173,6 +175,18 @@ impl Replay<'_> {
         let mut wanted: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         for (at, offset) in letters.iter().map(|letter| &letter.origin) {
             wanted.entry(at).or_default().insert(*offset);
+        }
+        // A topic that the user may not describe looks like one that the group does not read. Its letters
+        // must not be skipped for that.
+        let others = wanted.keys().filter(|at| !self.sources.contains(at));
+        let others: BTreeSet<_> = others.map(|at| at.topic.as_str()).collect();
+        for topic in others.into_iter().filter(|_| self.args.to.is_none() || self.args.skip_missing)
+        {
+            if let Err(error) = self.groups.cluster().find(topic)
+                && code_of(&error) == ErrorCode::TOPIC_AUTHORIZATION_FAILED
+            {
+                return Err(error);
+            }
         }
         let mut found = BTreeMap::new();
         for (at, offsets) in wanted.into_iter().filter(|(at, _)| self.sources.contains(at)) {
