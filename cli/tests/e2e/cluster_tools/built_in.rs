@@ -172,7 +172,7 @@ fn a_stopped_broker_is_listed_until_it_is_unregistered() {
 
 #[test]
 fn the_output_is_that_of_kafkas_scripts() {
-    let Some(java) = Java::get() else { return };
+    let Some(java) = Java::newest() else { return };
     let (broker, controller) = Broker::with_controller(&[]);
     let server = format!("--bootstrap-server {}", broker.address());
     for (script, class, arguments) in [
@@ -183,10 +183,6 @@ fn the_output_is_that_of_kafkas_scripts() {
         let words: Vec<_> = arguments.split(' ').collect();
         let theirs = java.run(&format!("org.apache.kafka.tools.{class}"), &words);
         let ours = run(&format!("{script}.sh {arguments}")).expect_success();
-        // The built-in client also knows what Kafka 4.4 adds to these two APIs.
-        let is_same = |line: &&str| !line.contains("(28)") && !line.contains("(94)");
-        let [ours, theirs] =
-            [&ours, &theirs].map(|it| it.lines().filter(is_same).collect::<Vec<_>>());
         assert_eq!(ours, theirs);
     }
 }

@@ -71,7 +71,7 @@ impl Clients {
             let group =
                 ["--entity-type", "groups", "--entity-name", "g", "--alter", "--add-config"];
             let earliest = ["share.auto.offset.reset=earliest"];
-            tool("kafka.admin.ConfigCommand", &[&group[..], &earliest].concat());
+            tool("org.apache.kafka.tools.ConfigCommand", &[&group[..], &earliest].concat());
         } else {
             // Only the stored topology names the repartition topic.
             let offsets =

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
+use rdkafka::message::{Message as _, OwnedMessage};
 use rdkafka::topic_partition_list::Offset;
 
 use super::programs::offsets;
@@ -83,16 +84,33 @@ pub(super) fn work_through(
             (found.iter().filter(|it| it.ends_with(&drained)).count() == PARTITIONS as usize)
                 .then_some(())
         });
-        check(&worker.events(), &dead_letters(addresses, group), count);
+        check(&worker.events(), &dead_letters(addresses, group, has_kafka), count);
     }
 }
 
-fn dead_letters(addresses: &str, group: &str) -> BTreeSet<String> {
+fn dead_letters(addresses: &str, group: &str, has_kafka: bool) -> BTreeSet<String> {
     let (reader, topic) = (client::consumer(addresses, &[]), dead_letter_topic(group));
     let (_, end) = client::watermarks(&reader, &topic, 0);
     client::assign(&reader, &topic, 0, Offset::Beginning);
     let letters = client::take(&reader, usize::try_from(end).expect("an offset"));
-    client::payloads(&letters).iter().map(|value| String::from_utf8_lossy(value).into()).collect()
+    letters.iter().map(|letter| value_of(letter, has_kafka)).collect()
+}
+
+/// The value of the record that a letter is about.
+fn value_of(letter: &OwnedMessage, has_kafka: bool) -> String {
+    let headers = client::headers(letter);
+    let header = |name: &str| {
+        let (_, value) = headers.iter().find(|it| it.0 == format!("__dlq.errors.{name}"))?;
+        String::from_utf8(value.clone()?).ok()
+    };
+    let number = |name| header(name).expect(name).parse::<i32>().expect(name);
+    let value = job(number("offset") * PARTITIONS + number("partition"));
+    // Kafka's leaders can leave the copy out without a word. Ours would say why.
+    assert_eq!(header("copy.omitted"), None, "{value}");
+    if letter.payload().is_some() || !has_kafka {
+        assert_eq!(letter.payload(), Some(value.as_bytes()));
+    }
+    value
 }
 
 fn check(events: &[Event], letters: &BTreeSet<String>, count: i32) {
