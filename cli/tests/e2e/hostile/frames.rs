@@ -73,7 +73,7 @@ fn what_is_no_frame_closes_the_connection() {
 #[test]
 fn an_unknown_version_of_api_versions_is_told_the_known_ones() {
     let mut broker = super::broker();
-    for version in [5, 99, i16::MAX, -1] {
+    for version in [6, 99, i16::MAX, -1] {
         let bytes = Bytes::new().raw(&noise(40, 1)).request(18, version, true);
         let met = raw::meet(broker.socket_address(), &bytes, LIMIT);
         let Met::Answered(body) = met else { panic!("version {version}: {met:?}") };
@@ -81,7 +81,7 @@ fn an_unknown_version_of_api_versions_is_told_the_known_ones() {
         // ranges.
         assert_eq!(body[..6], [0, 0, 0, 7, 0, 35], "version {version}");
         let rows: Vec<&[u8]> = body[10..].chunks_exact(6).collect();
-        assert!(rows.contains(&&[0, 18, 0, 0, 0, 4][..]), "version {version}: {rows:?}");
+        assert!(rows.contains(&&[0, 18, 0, 0, 0, 5][..]), "version {version}: {rows:?}");
     }
     super::assert_unharmed(&mut broker);
 }

@@ -1,6 +1,7 @@
 //! `odradek queue` and `odradek consume --share-group`, and share groups in the other commands and in
 //! the metrics.
 
+use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -82,9 +83,9 @@ fn last_row(table: &str) -> Vec<&str> {
 }
 
 /// The group's value of `odradek_lag_NAME`.
-pub(super) fn lag(broker: &Broker, name: &str) -> Option<f64> {
+pub(super) fn lag(admin: SocketAddr, name: &str) -> Option<f64> {
     let series = format!(r#"odradek_lag_{name}{{group="g",topic="{TOPIC}"}}"#);
-    scrape(broker.admin()).get(&series).copied()
+    scrape(admin).get(&series).copied()
 }
 
 #[test]
@@ -115,11 +116,9 @@ fn a_stuck_record_is_shown_released_and_rejected() {
     assert_eq!(commands.first_is("available")["deliveries"], 1);
     let peeked = lines(&commands.out("queue peek g --json"));
     assert_eq!(fields(&peeked, &["offset", "deliveries"]), json!([[0, 1], [3, 0]]));
-    assert_eq!(
-        (lag(&broker, "records"), lag(&broker, "partitions_unknown")),
-        (Some(2.0), Some(0.0))
-    );
-    assert!(lag(&broker, "seconds") >= Some(3_600.0));
+    let admin = broker.admin();
+    assert_eq!((lag(admin, "records"), lag(admin, "partitions_unknown")), (Some(2.0), Some(0.0)));
+    assert!(lag(admin, "seconds") >= Some(3_600.0));
     assert_eq!(last_row(&commands.out("queue list"))[3..], [TOPIC, "2"]);
     assert_eq!(last_row(&commands.out("group list"))[..3], ["g", "share", "share"]);
     assert_eq!(last_row(&commands.out("group describe g"))[..5], [TOPIC, "0", "0", "4", "2"]);

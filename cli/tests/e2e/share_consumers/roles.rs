@@ -45,7 +45,8 @@ fn work(group_coordinator: i32, share_coordinator: i32) {
     write(["c", "d"]);
     assert_eq!(commands.json("queue list")[0]["backlog"], 2);
     if group_coordinator == OURS {
-        eventually("the lag", LIMIT, || (lag(&broker, "records") == Some(2.0)).then_some(()));
+        let admin = broker.admin();
+        eventually("the lag", LIMIT, || (lag(admin, "records") == Some(2.0)).then_some(()));
     }
     let error = commands.run("queue describe g").expect_failure();
     assert!(error.contains("the leader of jobs-1 cannot list"), "{error}");
