@@ -5,7 +5,7 @@ use wire::api_key::ApiKey as Api;
 use wire::error_code::ErrorCode;
 
 use super::requests::Fields;
-use super::requests::Value::{Null, Number, Present, Text};
+use super::requests::Value::{Empty, Null, Number, Present, Text};
 use crate::core::authorizer::Operation::{
     self, Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe,
     DescribeConfigs, IdempotentWrite, Read, Write,
@@ -127,14 +127,42 @@ pub(super) fn cases(api: Api, version: i16, route: Route) -> Vec<Case> {
             (&[("owner_principal_name", Null)], Vec::new()),
             one(&[("owner_principal_type", Text("User"))], need(CreateTokens, User)),
         ],
+        _ => share_cases(api).unwrap_or_else(|| vec![(&[], needs(api, version, route))]),
+    }
+}
+
+/// By the time of these requests, the heartbeats have given the share group `t` a member and the topic `t`.
+fn share_cases(api: Api) -> Option<Vec<Case>> {
+    // A partition that does not exist, so that the result does not depend on any state.
+    const FETCH: Fields = &[
+        ("partition_index", Number(7)),
+        ("acknowledgement_batches", Empty),
+        ("forgotten_topics_data", Empty),
+    ];
+    const ACKNOWLEDGE: Fields = &[
+        ("partition_index", Number(7)),
+        ("share_session_epoch", Number(1)),
+        ("acknowledge_types", Number(1)),
+    ];
+    const WITHOUT_MEMBERS: Fields = &[("group_id", Text("idle"))];
+    let reads = || vec![need(Read, Group), need(Read, Topic)];
+    let describes = || vec![need(Describe, Group), need(Describe, Topic)];
+    Some(match api {
+        Api::ShareGroupDescribe | Api::DescribeShareGroupOffsets => vec![(&[], describes())],
+        Api::ShareFetch => vec![(FETCH, reads())],
+        Api::ShareAcknowledge => vec![(ACKNOWLEDGE, reads())],
+        Api::AlterShareGroupOffsets => vec![(WITHOUT_MEMBERS, reads())],
+        Api::DeleteShareGroupOffsets => {
+            vec![(WITHOUT_MEMBERS, vec![need(Delete, Group), need(Read, Topic)])]
+        }
         // Odradek's own. A change needs the permissions of AlterShareGroupOffsets.
         Api::ShareInspect => vec![
-            (&[], vec![need(Describe, Group), need(Describe, Topic)]),
-            (&[("action", Number(1))], vec![need(Read, Group), need(Read, Topic)]),
-            (&[("action", Number(2))], vec![need(Read, Group), need(Read, Topic)]),
+            (&[], describes()),
+            (&[("action", Number(1))], reads()),
+            (&[("action", Number(2))], reads()),
         ],
-        _ => vec![(&[], needs(api, version, route))],
-    }
+        _ => return None,
+    })
 }
 
 fn needs(api: Api, version: i16, route: Route) -> Vec<Need> {
@@ -146,16 +174,14 @@ fn needs(api: Api, version: i16, route: Route) -> Vec<Need> {
         Api::JoinGroup | Api::Heartbeat | Api::LeaveGroup | Api::SyncGroup => {
             vec![need(Read, Group)]
         }
-        Api::ConsumerGroupHeartbeat | Api::ShareGroupHeartbeat | Api::StreamsGroupHeartbeat => {
+        Api::ConsumerGroupHeartbeat | Api::ShareGroupHeartbeat => {
             vec![need(Read, Group), need(Describe, Topic)]
         }
-        Api::ShareGroupDescribe | Api::StreamsGroupDescribe => vec![need(Describe, Group)],
-        Api::ShareFetch | Api::ShareAcknowledge | Api::AlterShareGroupOffsets => {
-            vec![need(Read, Group), need(Read, Topic)]
+        // These requests have no topology. `streams_groups` tests the permissions on its topics.
+        Api::StreamsGroupHeartbeat | Api::StreamsGroupTopologyDescriptionUpdate => {
+            vec![need(Read, Group)]
         }
-        Api::DescribeShareGroupOffsets => vec![need(Describe, Group), need(Describe, Topic)],
-        Api::DeleteShareGroupOffsets => vec![need(Delete, Group), need(Read, Topic)],
-        Api::StreamsGroupTopologyDescriptionUpdate => vec![need(Read, Group)],
+        Api::StreamsGroupDescribe => vec![need(Describe, Group)],
         Api::GetTelemetrySubscriptions | Api::PushTelemetry => Vec::new(),
         Api::FindCoordinator | Api::DescribeGroups | Api::ConsumerGroupDescribe => {
             vec![need(Describe, Group)]

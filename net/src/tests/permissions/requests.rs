@@ -18,10 +18,13 @@ pub(super) type Fields = &'static [(&'static str, Value)];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Value {
+    /// Also the only byte of a field of bytes.
     Number(i64),
     Text(&'static str),
     /// A null value, or the zero UUID for an id field.
     Null,
+    /// An array without elements.
+    Empty,
     /// Includes a tagged field, which is otherwise left out.
     Present,
 }
@@ -122,6 +125,11 @@ impl Request {
                 self.write_len(w, text.len() as i32, shape);
                 w.bytes(text.as_bytes());
             }
+            Shape::Bytes if number != 0 => {
+                self.write_len(w, 1, shape);
+                w.i8(number as i8);
+            }
+            Shape::List(_) if value == Some(Value::Empty) => self.write_len(w, 0, shape),
             Shape::Bytes | Shape::Records => self.write_len(w, 0, shape),
             Shape::List(element) => {
                 self.write_len(w, 1, shape);

@@ -15,7 +15,7 @@ use super::cluster::{
     Acl, BOTH, BROKER, CONTROLLER, Cluster, ONLY_ADMIN, allow, find_coordinator, log_in,
 };
 use super::kafka::{self, FORWARDED, NODE, Need, Right, Route};
-use super::requests::Value::{Number, Text};
+use super::requests::Value::{Empty, Number, Text};
 use super::requests::{Request, Response};
 use crate::api::TABLE;
 use crate::core::authorizer::ResourceKind;
@@ -131,7 +131,15 @@ async fn walk(rt: &Rt, route: Route, addr: SocketAddr, topic_id: Uuid) -> Vec<St
             let user = user.name();
             let response = match route {
                 Route::Envelope => request.forward(&mut broker, &user, false).await.ok(),
-                _ => request.send(&log_in(rt, addr, &user).await).await,
+                _ => {
+                    let client = log_in(rt, addr, &user).await;
+                    if request.key == ApiKey::ShareAcknowledge {
+                        let fields = &[("topics", Empty), ("forgotten_topics_data", Empty)];
+                        let opens = Request::new(ApiKey::ShareFetch, request.version, fields);
+                        opens.send(&client).await.expect("a response");
+                    }
+                    request.send(&client).await
+                }
             };
             let (api, version, fields) = (request.key.name(), request.version, request.fields);
             let why = mismatch(&request, response, denial);

@@ -59,7 +59,8 @@ fn a_record_wakes_one_of_many_waiting_members() {
             let mut members =
                 join_all((0..MEMBERS).map(async |id| site.member(&format!("m{id}")).await)).await;
             let polls = members.iter_mut().map(async |member| {
-                member.limits.max_wait_ms = 60_000;
+                // Shorter than a lock, whose end would wake another member.
+                member.limits.max_wait_ms = 20_000;
                 member.poll(&[]).await
             });
             let producing = async {
