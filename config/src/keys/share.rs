@@ -1,4 +1,4 @@
-//! Keys of share groups: those of a broker, and those that are set on a group.
+//! The broker configs and the group configs of share groups.
 
 use super::keys;
 use crate::error::Problem;

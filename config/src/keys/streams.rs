@@ -1,4 +1,4 @@
-//! Keys of streams groups: those of a broker, and those that are set on a group.
+//! The broker configs and the group configs of streams groups.
 
 use super::keys;
 use crate::table::Synonym;

@@ -120,7 +120,7 @@ impl Committer<'_> {
 pub(crate) struct Groups {
     cluster: Cluster,
     coordinators: BTreeMap<String, Coordinator>,
-    /// Those that [`Groups::describe_any`] has found to be share groups.
+    /// The ids of the share groups that [`Groups::describe_any`] has found.
     share_groups: BTreeSet<String>,
     /// How long to wait for a coordinator to become available.
     patience: Duration,

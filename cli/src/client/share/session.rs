@@ -132,7 +132,7 @@ impl Session {
         Ok(fetched)
     }
 
-    /// Acknowledges the last records and ends the session. The leader releases what is still held.
+    /// Acknowledges the last records and ends the session. The leader releases all other records.
     pub(super) fn close(mut self, conn: &mut Conn, plan: &Plan<'_>) -> Result<()> {
         let acknowledgements = self.take_confirmed();
         let partitions = acknowledgements.iter().map(|(&partition_index, batches)| {

@@ -26,7 +26,7 @@ pub(super) trait Kind: Any + Debug {
     /// Whether the group subscribes to the topic, so that its offsets must stay.
     fn reads(&self, topic: &str) -> bool;
 
-    /// Whether the group commits offsets. One that does not never expires.
+    /// Whether the group commits offsets. A group that commits none never expires.
     fn has_offsets(&self) -> bool;
 
     /// Validates the sender of an OffsetCommit or TxnOffsetCommit request.

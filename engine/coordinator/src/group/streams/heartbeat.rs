@@ -286,7 +286,7 @@ impl Streams {
             }
         }
         let former = &self.members[id].profile;
-        // A static member that returns as it was causes no rebalance.
+        // A static member that rejoins with unchanged metadata causes no rebalance.
         let is_as_before = !matches!(identity, Identity::New)
             && profile.instance_id.is_some()
             && former.process_id == profile.process_id
