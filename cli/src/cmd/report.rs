@@ -28,7 +28,7 @@ use crate::client::times::now_ms;
 pub(crate) fn run(args: &ReportArgs) -> Result<()> {
     let (mut observer, mut gaps) = (Observer::new(&args.nodes)?, Gaps::default());
     part("This machine", machine());
-    if let Some((survey, status)) = gaps.keep(observer.observe(section::ALL)) {
+    if let Some((survey, status)) = gaps.keep(observer.observe(section::STATE)) {
         part("Status", screen::of(&survey, &status).lines().map(str::to_owned).collect());
         part("Metadata", metadata(&survey));
         let mut settings = settings(&observer, &survey, Instant::now() + 3 * args.nodes.timeout());

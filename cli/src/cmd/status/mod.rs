@@ -207,7 +207,7 @@ impl Wait {
 pub(crate) fn run(args: &StatusArgs) -> Result<ExitCode> {
     let (mut observer, mut wait) = (Observer::new(&args.nodes)?, Wait::new(args.wait));
     loop {
-        let seen = observer.observe(section::ALL);
+        let seen = observer.observe(section::STATE);
         let is_well = seen.as_ref().is_ok_and(|(_, status)| status.is_well());
         let is_last = (is_well || wait.is_over()) && (args.wait.is_some() || !args.watch);
         if !is_last && !args.watch {

@@ -28,7 +28,7 @@ fn cluster(count: i32) -> Survey {
         let node = RegisteredNode { id, address, is_broker, is_controller, ..Default::default() };
         survey.cluster.nodes.push(node);
         let quorum = QuorumFacts { directory: directory(id), ..survey.quorum.clone() };
-        let facts = Facts { node_id: id, sections: section::ALL, quorum, ..Facts::default() };
+        let facts = Facts { node_id: id, sections: section::STATE, quorum, ..Facts::default() };
         survey.nodes.insert(id, Ok(facts));
     }
     survey

@@ -31,8 +31,16 @@ pub mod section {
     pub const REPLICAS: i32 = 1 << 4;
     /// `groups`: the groups that it coordinates.
     pub const GROUPS: i32 = 1 << 5;
+    /// The sections above, which describe the node's present state.
+    pub const STATE: i32 = (1 << 6) - 1;
+    /// `events`: what the node has seen happen since its start.
+    pub const EVENTS: i32 = 1 << 6;
+    /// `samples`: its last hour.
+    pub const HISTORY: i32 = 1 << 7;
+    /// `clients` and `denials`. They need ALTER on the cluster, and are left out without it.
+    pub const CLIENTS: i32 = 1 << 8;
     /// Every section of this release.
-    pub const ALL: i32 = (1 << 6) - 1;
+    pub const ALL: i32 = (1 << 9) - 1;
 }
 
 /// The values of [`FollowerFacts::cause`].
@@ -60,6 +68,8 @@ wire! {
         topics: Vec<String>,
         /// Offsets in this node's replicas whose timestamps are wanted.
         positions: Vec<Position>,
+        /// The group whose `lag_samples` are wanted, if this node coordinates it.
+        lag_of_group: Option<String> [0.., tag 0] = None,
     }
 
     /// An offset in a partition.
@@ -91,6 +101,89 @@ wire! {
         ages_ms: Vec<i64>,
         /// A `metadata.log.dir` that is not among `dirs`: at most one.
         metadata_dirs: Vec<DirFacts> [0.., tag 0],
+        /// The oldest first.
+        events: Vec<EventFacts> [0.., tag 1],
+        /// The oldest first.
+        samples: Vec<Sample> [0.., tag 2],
+        /// The oldest first.
+        lag_samples: Vec<LagSample> [0.., tag 3],
+        clients: Vec<ClientFacts> [0.., tag 4],
+        denials: Vec<DenialFacts> [0.., tag 5],
+    }
+
+    /// Something that happened in the cluster.
+    struct EventFacts {
+        /// In Unix milliseconds.
+        time_ms: i64,
+        /// The offset of the metadata that it comes from. Every node reports such an event, with the
+        /// same offset and kind. −1 for what only this node has seen.
+        metadata_offset: i64 = -1,
+        /// `node`, `controller`, `leader`, `isr`, `reassignment`, `topic`, `config`, `security` or
+        /// `rebalance`.
+        kind: String,
+        /// It made the cluster less safe or less available.
+        is_warning: bool,
+        /// What it concerns, if that is one topic or one group.
+        topic: Option<String> = None,
+        group: Option<String> = None,
+        text: String,
+    }
+
+    /// A node's load since the sample before.
+    struct Sample {
+        /// In Unix milliseconds.
+        time_ms: i64,
+        /// From producers.
+        bytes_in_per_s: i64,
+        /// To consumers.
+        bytes_out_per_s: i64,
+        /// Of Produce requests, from their arrival to their response; −1 if there was none.
+        produce_p50_us: i64 = -1,
+        produce_p99_us: i64 = -1,
+        /// The sum and the highest age among the groups that the node coordinates.
+        lag_records: i64 = -1,
+        lag_ms: i64 = -1,
+    }
+
+    /// A group's lag at one time.
+    struct LagSample {
+        /// In Unix milliseconds.
+        time_ms: i64,
+        records: i64 = -1,
+        /// The age of its oldest unread record.
+        age_ms: i64 = -1,
+    }
+
+    /// The open connections of one client to this node.
+    struct ClientFacts {
+        principal: String,
+        host: String,
+        client_id: String,
+        /// As its ApiVersions request names them; empty if it does not.
+        software: String,
+        software_version: String,
+        listener: String,
+        connections: i32,
+        /// The age of the oldest connection.
+        connected_ms: i64,
+        /// Sums over the open connections.
+        requests: i64,
+        throttled_ms: i64,
+    }
+
+    /// Requests that ACLs denied, or logins that failed.
+    struct DenialFacts {
+        /// For a login, the name that was tried, if it is known.
+        principal: String,
+        host: String,
+        /// An ACL operation such as `READ`, or `LOGIN`.
+        operation: String,
+        /// An ACL resource type such as `TOPIC`; empty for a login.
+        resource_type: String,
+        resource: String,
+        count: i64,
+        /// In Unix milliseconds.
+        last_ms: i64,
     }
 
     /// The process.
@@ -254,6 +347,8 @@ wire! {
         future_bytes: i64,
         /// On the leader, the followers that are not in the ISR.
         followers: Vec<FollowerFacts>,
+        /// The core that owns the replica.
+        core: i32 [0.., tag 0] = -1,
     }
 
     /// A follower outside the ISR, as its leader sees it.
