@@ -1,0 +1,239 @@
+//! An HTTP request that has passed the guards, as a page sees it.
+
+use std::any::Any;
+use std::cell::RefCell;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, bail};
+use percent_encoding::percent_decode_str;
+use serde_json::Value;
+
+use super::Console;
+use super::cache::Source;
+use super::snapshot::Snapshot;
+use super::view::Url;
+use super::viewer::Viewer;
+use crate::client::cluster::Cluster;
+use crate::client::conn::Access;
+use crate::cmd::status::words::{quoted, span};
+
+pub(super) struct Request<'a> {
+    pub(super) console: &'a Console,
+    pub(super) viewer: Arc<Viewer>,
+    /// The decoded segments of the path.
+    pub(super) path: Vec<String>,
+    /// Those of the query, and then those of the body.
+    pub(super) params: Params,
+    pub(super) is_post: bool,
+    pub(super) wants_json: bool,
+    pub(super) freshness: RefCell<Freshness>,
+}
+
+/// How far the data that a request has used can be trusted.
+#[derive(Debug, Default)]
+pub(super) struct Freshness {
+    /// When the oldest of it was collected, in Unix milliseconds.
+    pub(super) as_of_ms: Option<i64>,
+    /// What is stale or missing, and why.
+    pub(super) gaps: Vec<String>,
+}
+
+impl Request<'_> {
+    /// How to reach the cluster as the user who has logged in.
+    pub(super) fn access(&self) -> Access {
+        self.viewer.access()
+    }
+
+    /// New connections, on which a hung broker costs a few seconds once.
+    pub(super) fn cluster(&self) -> Result<Cluster> {
+        Cluster::connect_briefly(self.access())
+    }
+
+    /// Data that all pages of this user share for a few seconds. If it cannot be refreshed, the last
+    /// is returned, and the page is marked as stale.
+    pub(super) fn cached<T: Source>(&self) -> Result<Arc<T>> {
+        let entry = self.viewer.cached::<T>()?;
+        if let Some(error) = &entry.error {
+            let age = span(crate::client::times::now_ms() - entry.as_of_ms);
+            self.gap(format!("This is {age} old, because it cannot be refreshed: {error}"));
+        }
+        entry.value.gaps().into_iter().for_each(|gap| self.gap(gap));
+        let as_of_ms = &mut self.freshness.borrow_mut().as_of_ms;
+        *as_of_ms = Some(as_of_ms.map_or(entry.as_of_ms, |it| it.min(entry.as_of_ms)));
+        Ok(entry.value)
+    }
+
+    pub(super) fn snapshot(&self) -> Result<Arc<Snapshot>> {
+        self.cached()
+    }
+
+    /// Marks the page as stale or incomplete.
+    pub(super) fn gap(&self, text: String) {
+        let gaps = &mut self.freshness.borrow_mut().gaps;
+        if gaps.len() < GAPS_MAX && !gaps.contains(&text) {
+            gaps.push(text);
+        }
+    }
+
+    /// The value of a part that the page can do without. An error marks the page as incomplete.
+    pub(super) fn optional<T>(&self, what: &str, outcome: Result<T>) -> Option<T> {
+        outcome.inspect_err(|error| self.gap(format!("{what} cannot be shown: {error:#}"))).ok()
+    }
+
+    /// The console's one value of a type, which all users share.
+    pub(super) fn shared<T: Any + Default + Send + Sync>(&self) -> Arc<T> {
+        self.console.shared.get()
+    }
+
+    pub(super) fn may_change(&self) -> bool {
+        self.console.settings.allows_changes || self.viewer.user().is_some()
+    }
+
+    /// This request's path, without parameters.
+    pub(super) fn path_url(&self) -> Url {
+        Url::of(&self.path.iter().map(String::as_str).collect::<Vec<_>>())
+    }
+
+    /// This request's URL without the parameters `except`.
+    pub(super) fn url_without(&self, except: &[&str]) -> Url {
+        let kept = self.params.iter().filter(|(key, _)| *key != "done" && !except.contains(key));
+        kept.fold(self.path_url(), |url, (key, value)| url.with(key, value))
+    }
+
+    /// The command line `odradek WORDS`, with the options that reach this cluster.
+    pub(super) fn command<W: AsRef<str>>(&self, words: impl IntoIterator<Item = W>) -> String {
+        let words: Vec<_> = words.into_iter().map(|word| quoted(word.as_ref())).collect();
+        let servers = &self.console.settings.access.servers;
+        let user = self.viewer.user().map(|user| format!(" --user {}", quoted(user)));
+        let ca = self.console.settings.access.security.tls.as_ref().map(|_| " --ca CA-FILE");
+        let (user, ca) = (user.unwrap_or_default(), ca.unwrap_or_default());
+        format!("odradek {} --bootstrap-server {servers}{user}{ca}", words.join(" "))
+    }
+}
+
+/// Parameters by name. A name may repeat.
+#[derive(Debug, Default, Clone)]
+pub(super) struct Params(Vec<(String, String)>);
+
+impl Params {
+    /// Adds those of a query, or of a form's body.
+    pub(super) fn add_encoded(&mut self, text: &str) -> Result<()> {
+        for pair in text.split('&').filter(|pair| !pair.is_empty()) {
+            let pair = pair.replace('+', " ");
+            let (key, value) = pair.split_once('=').unwrap_or((&pair, ""));
+            self.add(decode(key)?, decode(value)?)?;
+        }
+        Ok(())
+    }
+
+    /// Adds the members of a JSON object. An array repeats its name, and so does an object, with
+    /// `KEY=VALUE` for each of its members.
+    pub(super) fn add_json(&mut self, body: &[u8]) -> Result<()> {
+        let object: serde_json::Map<String, Value> =
+            serde_json::from_slice(body).context("the body is not a JSON object")?;
+        for (key, value) in object {
+            let values = match value {
+                Value::Null => Vec::new(),
+                Value::Array(items) => items.into_iter().map(|it| scalar(&key, it)).collect(),
+                Value::Object(members) if key != "value" && key != "key" => members
+                    .into_iter()
+                    .map(|(name, it)| Ok(format!("{name}={}", scalar(&key, it)?)))
+                    .collect(),
+                value => vec![scalar(&key, value)],
+            };
+            values.into_iter().try_for_each(|value| self.add(key.clone(), value?))?;
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, key: String, value: String) -> Result<()> {
+        if self.0.len() >= PARAMS_MAX || key.len() > NAME_BYTES_MAX {
+            bail!(
+                "a request may have {PARAMS_MAX} parameters, with names of up to \
+                 {NAME_BYTES_MAX} bytes"
+            );
+        }
+        self.0.push((key, value));
+        Ok(())
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(key, value)| (&**key, &**value))
+    }
+
+    /// Every value of a name, also empty ones.
+    pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.iter().filter(move |(key, _)| *key == name).map(|(_, value)| value)
+    }
+
+    /// The last value of a name, even if it is empty.
+    pub(super) fn raw(&self, name: &str) -> Option<&str> {
+        self.0.iter().rfind(|(key, _)| key == name).map(|(_, value)| &**value)
+    }
+
+    /// The last value of a name. An empty one counts as none, because forms send their empty fields.
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.raw(name).filter(|value| !value.is_empty())
+    }
+
+    pub(super) fn required(&self, name: &str) -> Result<&str> {
+        self.get(name).with_context(|| format!("{name} is missing"))
+    }
+
+    pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>> {
+        let parse = |text: &str| {
+            let wrong = || format!("{name} must be a number in its range, but is {text:.40}");
+            text.trim().parse().ok().with_context(wrong)
+        };
+        self.get(name).map(parse).transpose()
+    }
+
+    /// Whether a checkbox is ticked.
+    pub(super) fn flag(&self, name: &str) -> bool {
+        matches!(self.get(name), Some("true" | "on" | "1"))
+    }
+}
+
+/// A value that is not text must not be parsed and written again, which could round its numbers.
+fn scalar(key: &str, value: Value) -> Result<String> {
+    match value {
+        Value::String(text) => Ok(text),
+        Value::Bool(flag) => Ok(flag.to_string()),
+        Value::Number(number) if !number.is_f64() => Ok(number.to_string()),
+        _ => bail!("{key:.40} must be a string, a 64-bit integer or a boolean; put it in a string"),
+    }
+}
+
+pub(super) fn decode(text: &str) -> Result<String> {
+    let decoded = percent_decode_str(text).decode_utf8();
+    Ok(decoded.context("a name or parameter is not UTF-8")?.into_owned())
+}
+
+const PARAMS_MAX: usize = 1_000;
+const NAME_BYTES_MAX: usize = 256;
+const GAPS_MAX: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn forms_and_json_give_the_same_parameters() {
+        let (mut form, mut json) = (Params::default(), Params::default());
+        form.add_encoded("a=x+%2B%C3%BC&b=9007199254740993&c=k%3Dv&d=1&d=2").expect("a form");
+        let body = r#"{"a": "x +ü", "b": 9007199254740993, "c": {"k": "v"}, "d": [1, "2"]}"#;
+        json.add_json(body.as_bytes()).expect("an object");
+        assert_eq!(form.0, json.0);
+        assert_eq!(form.number("b").expect("a number"), Some(9_007_199_254_740_993_i64));
+    }
+
+    #[test]
+    fn what_would_change_a_value_is_rejected() {
+        assert!(Params::default().add_encoded("a=%FF").is_err());
+        for body in [r#"{"value": {"n": 1}}"#, r#"{"a": 99999999999999999999}"#, "[]"] {
+            assert!(Params::default().add_json(body.as_bytes()).is_err(), "{body}");
+        }
+        assert!(Params::default().add_encoded(&"a=1&".repeat(PARAMS_MAX + 1)).is_err());
+    }
+}

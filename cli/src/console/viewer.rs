@@ -1,0 +1,94 @@
+//! A user of the console. All sessions with the same credentials share one.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use security::client::random_text;
+
+use super::cache::{ByType, Cache, Entry, Source, lock};
+use crate::client::conn::Access;
+
+pub(super) struct Viewer {
+    access: Access,
+    /// A few brokers that have responded, in case the bootstrap servers stop.
+    others: Mutex<Vec<String>>,
+    caches: ByType,
+    /// Unlike the caches, this lasts as long as the viewer.
+    pub(super) kept: ByType,
+    used: Mutex<Instant>,
+    /// The results of the last changes, by the id in the URL that shows each.
+    results: Mutex<VecDeque<(String, Outcome)>>,
+}
+
+/// What a change has done, and its command line.
+#[derive(Debug, Clone)]
+pub(super) struct Outcome {
+    pub(super) message: String,
+    pub(super) command: String,
+}
+
+impl Viewer {
+    pub(super) fn new(access: Access) -> Arc<Self> {
+        Arc::new(Self {
+            access,
+            others: Mutex::default(),
+            caches: ByType::default(),
+            kept: ByType::default(),
+            used: Mutex::new(Instant::now()),
+            results: Mutex::default(),
+        })
+    }
+
+    /// `None` in a cluster without logins.
+    pub(super) fn user(&self) -> Option<&str> {
+        self.access.security.login.as_ref().map(|login| &*login.user)
+    }
+
+    pub(super) fn access(&self) -> Access {
+        let others = lock(&self.others);
+        let mut servers: Vec<_> = others.iter().map(String::as_str).collect();
+        // Those that responded last come first, so that a hung bootstrap server costs no timeout.
+        let bootstrap = self.access.servers.split(',');
+        servers.extend(bootstrap.filter(|it| !others.iter().any(|other| other == it)));
+        Access { servers: servers.join(","), ..self.access.clone() }
+    }
+
+    pub(super) fn learn(&self, responding: Vec<String>) {
+        *lock(&self.others) = responding;
+    }
+
+    pub(super) fn cached<T: Source>(self: &Arc<Self>) -> Result<Entry<T>> {
+        *lock(&self.used) = Instant::now();
+        let viewer = Arc::clone(self);
+        self.caches.get::<Cache<T>>().get(move || T::collect(&viewer))
+    }
+
+    /// Makes the next page wait for new data.
+    pub(super) fn invalidate(&self) {
+        self.caches.clear();
+    }
+
+    /// Frees the caches of a user who has no page open.
+    pub(super) fn release_if_idle(&self) {
+        if lock(&self.used).elapsed() > IDLE {
+            self.invalidate();
+        }
+    }
+
+    /// Keeps the result of a change for the page that follows it, and returns its id.
+    pub(super) fn keep_outcome(&self, outcome: Outcome) -> String {
+        let (mut results, id) = (lock(&self.results), random_text());
+        results.truncate(RESULTS_MAX - 1);
+        results.push_front((id.clone(), outcome));
+        id
+    }
+
+    pub(super) fn outcome(&self, id: &str) -> Option<Outcome> {
+        lock(&self.results).iter().find(|(kept, _)| kept == id).map(|(_, it)| it.clone())
+    }
+}
+
+const IDLE: Duration = Duration::from_secs(120);
+const RESULTS_MAX: usize = 8;
