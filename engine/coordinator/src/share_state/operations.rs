@@ -48,8 +48,10 @@ impl Target<'_> {
         check_state_epoch(self.state, request.state_epoch)?;
         let is_repeated = |state: &State| {
             let Stored { state_epoch, start_offset, .. } = state.stored;
-            // A late retry without a start must not undo what a leader has stored since.
-            request.state_epoch == state_epoch && [-1, start_offset].contains(&request.start_offset)
+            // A late retry must not undo what a leader has stored since. The epoch alone does not identify a
+            // retry, because Kafka 4.4.0 resets the offsets of an empty group without raising it.
+            request.state_epoch == state_epoch
+                && [-1, start_offset, state.initial_start].contains(&request.start_offset)
         };
         if self.state.is_some_and(is_repeated) {
             return Ok(Decision::default());

@@ -29,6 +29,9 @@ pub(super) struct State {
     pub(super) updates: u32,
     /// When a request last caused a snapshot, Unix ms.
     pub(super) created_ms: i64,
+    /// The start offset that this state epoch began with. Kafka's records have no field for it, so after a
+    /// load it is the start offset of the last snapshot.
+    pub(super) initial_start: i64,
 }
 
 /// A change whose fields are final, as an update record has it.
@@ -66,7 +69,7 @@ impl State {
         let delivery_complete_count = if start_offset < 0 { -1 } else { 0 };
         let stored =
             Stored { state_epoch, start_offset, delivery_complete_count, ..Stored::default() };
-        Self { stored, snapshot_epoch, updates: 0, created_ms: now_ms }
+        Self { stored, snapshot_epoch, updates: 0, created_ms: now_ms, initial_start: start_offset }
     }
 
     pub(super) fn of_snapshot(value: &ShareSnapshotValue) -> Result<Self, String> {
@@ -78,7 +81,13 @@ impl State {
             ranges: ranges(&value.state_batches, value.start_offset)?,
         };
         let (snapshot_epoch, created_ms) = (value.snapshot_epoch, value.create_timestamp);
-        Ok(Self { stored, snapshot_epoch, updates: 0, created_ms })
+        Ok(Self {
+            stored,
+            snapshot_epoch,
+            updates: 0,
+            created_ms,
+            initial_start: value.start_offset,
+        })
     }
 
     /// The state after an update.

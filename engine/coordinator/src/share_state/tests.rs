@@ -125,6 +125,12 @@ fn write(leader_epoch: i32, start_offset: i64, count: i32, ranges: &[StateRange]
     })
 }
 
+/// The states without the one field that their records lack.
+fn recorded(rig: &Rig) -> Vec<(Key, State)> {
+    let states = rig.shard.states.iter();
+    states.map(|(key, state)| (key.clone(), State { initial_start: 0, ..state.clone() })).collect()
+}
+
 fn random_ranges(random: &mut Choices) -> Vec<StateRange> {
     let one = |random: &mut Choices| {
         let first = random.below(40) as i64;
@@ -169,6 +175,25 @@ fn older_leaders_and_older_states_are_fenced() {
     assert_eq!(rig.run(0, &write(4, 11, 0, &[])), fenced);
     assert_eq!(rig.run(0, &initialize(2, 10)), fenced);
     assert_eq!(rig.run(0, &Operation::Summary), Ok(Stored { state_epoch: 3, ..Stored::default() }));
+}
+
+#[test]
+fn a_late_retry_of_an_initialization_keeps_the_progress() {
+    let mut rig = Rig::initialized();
+    let start_after = |rig: &mut Rig, operation: Operation| {
+        rig.run(0, &operation).expect("valid");
+        rig.run(0, &Operation::Summary).expect("initialized").start_offset
+    };
+    for start in 11..20 {
+        assert_eq!(start_after(&mut rig, write(0, start, 0, &[])), start);
+        assert_eq!(start_after(&mut rig, initialize(2, 10)), start);
+        assert_eq!(start_after(&mut rig, initialize(2, -1)), start);
+    }
+    assert_eq!(start_after(&mut rig, initialize(2, 5)), 5, "a reset by Kafka 4.4.0");
+    assert_eq!(start_after(&mut rig, write(0, 8, 0, &[])), 8);
+    let mut rig = Rig::new(rig.log, usize::MAX);
+    assert_eq!(start_after(&mut rig, initialize(2, 5)), 8);
+    assert_eq!(start_after(&mut rig, initialize(3, 5)), 5, "a reset in a new epoch");
 }
 
 #[test]
@@ -284,9 +309,6 @@ fn a_replay_gives_the_same_state_after_rejections_and_pruning() {
         }
         rig.settle(usize::MAX, Ok(()));
         let again = Rig::new(rig.log.clone(), usize::MAX);
-        assert_eq!(
-            (&again.shard.states, again.memory.used()),
-            (&rig.shard.states, rig.memory.used())
-        );
+        assert_eq!((recorded(&again), again.memory.used()), (recorded(&rig), rig.memory.used()));
     });
 }
