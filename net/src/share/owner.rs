@@ -34,6 +34,8 @@ pub(super) struct Owner {
     pub(super) phase: Cell<Phase>,
     /// Set from a new member's first fetch until [`super::resets`] has checked the state.
     pub(super) needs_check: Cell<bool>,
+    /// Requests the same check after a time without writes. No fetch waits for it.
+    pub(super) needs_idle_check: Cell<bool>,
     pub(super) writes: Writes,
     pub(super) reads: Reads,
     /// The fetches that wait for records, oldest first.
@@ -84,6 +86,7 @@ impl Owner {
             members: RefCell::default(),
             phase: Cell::new(Phase::Open),
             needs_check: Cell::new(false),
+            needs_idle_check: Cell::new(false),
             writes: Writes::default(),
             reads: Reads {
                 bound: Cell::new(ReadBound::HighWatermark),

@@ -1,7 +1,10 @@
 //! Notices that a group was reset or deleted while its share partition stayed loaded.
 //!
 //! Nobody notifies the leader, and a member can leave its group without closing its session. Both changes need
-//! an empty group, so whoever fetches afterwards is a new member. Its first fetch has the state checked.
+//! an empty group, so whoever fetches afterwards is usually a new member. Its first fetch has the state checked.
+//!
+//! That misses a member that rejoins within its old session, and a share partition that stays loaded only for
+//! its dead letters. A write would be fenced, so the state is also checked periodically while nothing is written.
 
 use coordinator::share_state::TopicPartition;
 
@@ -11,12 +14,18 @@ use crate::coordinator::share_state;
 /// Runs in the share partition's task, which drops it when the share partition is closed.
 pub(super) async fn run(owner: &Owner) {
     loop {
-        owner.task.until(|| owner.needs_check.get().then_some(())).await;
+        let is_due = || owner.needs_check.get() || owner.needs_idle_check.get();
+        owner.task.until(|| is_due().then_some(())).await;
+        // A member that arrives during a periodic check gets a check of its own.
+        let is_for_member = owner.needs_check.get();
         if Box::pin(is_outdated(owner)).await {
             owner.close();
         }
-        owner.needs_check.set(false);
-        owner.writes.ended.notify();
+        owner.needs_idle_check.set(false);
+        if is_for_member {
+            owner.needs_check.set(false);
+            owner.writes.ended.notify();
+        }
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) struct Writes {
     pub(super) is_busy: Cell<bool>,
     /// The number of the last write that has begun, and of the last one that was committed.
     begun: Cell<u64>,
-    committed: Cell<u64>,
+    pub(super) committed: Cell<u64>,
     failures: Cell<u64>,
     /// Why the last request has failed; `None` if it has succeeded.
     pub(super) failure: RefCell<Option<Failure>>,

@@ -39,7 +39,7 @@ impl Drop for Running {
 async fn run(running: Running) {
     let owner = &*running.0;
     let sweep_at = owner.core.rt.now() + SWEEP_INTERVAL;
-    let mut upkeep = Upkeep { owner, sweep_at, timer: None, readable: None };
+    let mut upkeep = Upkeep { owner, sweep_at, writes_at_sweep: 0, timer: None, readable: None };
     let while_open = async {
         let closed = pin!(owner.task.until(|| owner.is_closed().then_some(())));
         let work = pin!(join(dead_letters::run(owner), resets::run(owner)));
@@ -52,6 +52,8 @@ async fn run(running: Running) {
 struct Upkeep<'a> {
     owner: &'a Owner,
     sweep_at: Instant,
+    /// The number of the last committed write, as of the last sweep.
+    writes_at_sweep: u64,
     timer: Option<(Instant, Timer)>,
     /// Set only while fetches wait, because it keeps the partition on this core.
     readable: Option<ReadableFuture>,
@@ -102,6 +104,9 @@ impl Upkeep<'_> {
         let is_sweep = now >= self.sweep_at;
         if is_sweep {
             self.sweep_at = now + SWEEP_INTERVAL;
+            let writes = owner.writes.committed.get();
+            let is_idle = std::mem::replace(&mut self.writes_at_sweep, writes) == writes;
+            owner.needs_idle_check.set(is_idle && owner.state.borrow().is_some());
             let is_polled = !owner.waiters.borrow().is_empty();
             owner.evict(if is_polled { Duration::ZERO } else { clock.saturating_sub(IDLE_MAX) });
         }
@@ -135,7 +140,7 @@ impl Upkeep<'_> {
     }
 }
 
-/// How often an idle share partition checks that it is still led here, and still used.
+/// How often an idle share partition checks that it is still led here, still used, and not reset.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// A member without locks that has not fetched for so long no longer keeps the share partition loaded. This is
 /// below the session timeout, after which the group may be reset although the member's connection is open.

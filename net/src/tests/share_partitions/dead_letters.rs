@@ -6,6 +6,9 @@ use engine::rt::sim::Crash;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 use wire::msg::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use wire::msg::delete_share_group_state::{
+    DeleteShareGroupStateRequest, DeleteStateData, PartitionData,
+};
 
 use super::member::{ACCEPT, Member, REJECT, RELEASE, configure, initialize};
 use super::{ONE_COORDINATOR, SECOND, Site, metric, queue, run};
@@ -196,6 +199,30 @@ fn removing_the_name_archives_the_waiting_records_with_a_warning() {
         site.rt.sleep(11 * SECOND).await;
     });
     assert_eq!((written_and_waiting(&node), lines.take().len()), ([0, 0], 1));
+}
+
+#[test]
+fn the_letters_of_a_deleted_group_are_given_up() {
+    let node = queue(1, 1, &[], &[NAMED]);
+    let topic_id = run(&node, async |site| {
+        site.produce(0, 1, 3).await;
+        let mut member = site.reject(0, 3).await;
+        member.close(&[]).await;
+        site.rt.sleep(20 * SECOND).await;
+        member.topic
+    });
+    assert_eq!(written_and_waiting(&node), [0, 3]);
+    run(&node, async move |site| {
+        let partitions = vec![PartitionData { partition: 0 }].into();
+        let topics = vec![DeleteStateData { topic_id, partitions }].into();
+        let request = DeleteShareGroupStateRequest { group_id: "g", topics };
+        site.client().await.ask(ApiKey::DeleteShareGroupState, 0, &request, |_| ()).await;
+        site.rt.sleep(11 * SECOND).await;
+    });
+    assert_eq!(
+        (written_and_waiting(&node), metric(&node, "odradek_share_partitions")),
+        ([0, 0], 0)
+    );
 }
 
 #[test]

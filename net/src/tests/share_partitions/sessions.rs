@@ -123,6 +123,19 @@ fn a_new_member_notices_a_reset_although_an_old_session_remains() {
 }
 
 #[test]
+fn a_member_that_keeps_its_session_notices_a_reset() {
+    run(&queue(1, 1, &[], &[]), async |site| {
+        site.produce(0, 1, 2).await;
+        let mut member = site.member("a").await;
+        assert_eq!(member.poll(&[]).await, [(0, 0, 1, 1)]);
+        assert_eq!(member.acknowledge(&[(0, 0, 1, ACCEPT)]).await, ErrorCode::NONE);
+        initialize(&site.rt, &[site.addr], 1, (2, 0)).await;
+        member.limits.max_wait_ms = 20_000;
+        assert_eq!(member.poll(&[]).await, [(0, 0, 1, 1)]);
+    });
+}
+
+#[test]
 fn a_reset_under_a_session_fences_its_acknowledgements() {
     run(&queue(1, 1, &[], &[]), async |site| {
         site.produce(0, 1, 2).await;
