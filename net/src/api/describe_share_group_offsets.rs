@@ -8,7 +8,6 @@ mod ends;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use coordinator::group::OwnedPartitions;
 use coordinator::share_state::{Stored, TopicPartition};
 use engine::ids::{PartitionId, TopicId};
 use futures_util::future::join_all;
@@ -46,16 +45,26 @@ type States = BTreeMap<TopicPartition, Result<Stored, Failure>>;
 
 pub(super) async fn handle(cx: &Cx, request: DescribeShareGroupOffsetsRequest<'_>) -> Reply {
     let image = cx.image();
-    let names: Vec<&str> = request.groups.iter().map(|group| group.group_id).collect();
+    // A group's partitions are copied before their memory is claimed, so all of them are listed only once.
+    let mut seen = BTreeSet::new();
+    let requested: Vec<RequestGroup<'_>> = request
+        .groups
+        .iter()
+        .filter(|it| it.topics.is_some() || seen.insert(it.group_id))
+        .collect();
+    let names: Vec<&str> = requested.iter().map(|group| group.group_id).collect();
     let wanted: Vec<Result<Vec<Topic<'_>>, Failure>> = match GroupFeature::Share.check_level(&image)
     {
         Err(failure) => names.iter().map(|_| Err(failure.clone())).collect(),
         Ok(()) => {
-            let lists = groups::ask(cx, &names, ListSharePartitions).await;
-            let groups = request.groups.iter().zip(lists);
-            groups
-                .map(|(group, list)| Ok(topics(cx, &image, &group, list.map_err(Failure::bare)?)))
-                .collect()
+            let distinct = groups::distinct(names.iter().copied());
+            let lists = groups::ask(cx, &distinct, ListSharePartitions).await;
+            let lists: BTreeMap<_, _> = distinct.into_iter().zip(lists).collect();
+            let wanted = requested.iter().map(|group| match &lists[group.group_id] {
+                Ok(list) => Ok(topics(cx, &image, group, list)),
+                Err(code) => Err(Failure::bare(*code)),
+            });
+            wanted.collect()
         }
     };
     let size: usize = wanted.iter().flatten().flatten().map(|it| 1 + it.partitions.len()).sum();
@@ -94,10 +103,10 @@ fn topics<'a>(
     cx: &Cx,
     image: &'a Image,
     group: &RequestGroup<'a>,
-    with_state: OwnedPartitions,
+    with_state: &[(Uuid, Vec<i32>)],
 ) -> Vec<Topic<'a>> {
     let Some(requested) = &group.topics else {
-        let all = with_state.into_iter().filter_map(|(id, partitions)| {
+        let all = with_state.iter().cloned().filter_map(|(id, partitions)| {
             let name = &*image.topics().get(TopicId(id))?.name;
             let is_shown = cx.may(Operation::Describe, ResourceKind::Topic, name);
             is_shown.then_some(Topic { name, id, is_hidden: false, partitions })

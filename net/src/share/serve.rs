@@ -92,6 +92,7 @@ fn visit(
     let Some(owner) = find(core, member, part, &log) else {
         outcome.acknowledge_error =
             list.first().map(|it| failure(AcknowledgeError::NotHeld(it.first)));
+        outcome.fetch_error = (part.then == ShareStep::Acquire).then(|| core.limit_reached());
         return None;
     };
     owner.reconfigure();
@@ -132,7 +133,7 @@ fn visit(
     Some(visit)
 }
 
-/// The group's share partition in the log's leader epoch. Only a fetch loads it.
+/// The group's share partition in the log's leader epoch. Only a fetch loads it, and only if the core has room.
 fn find(
     core: &Rc<ShareCore>,
     member: &ShareMember,
@@ -147,7 +148,7 @@ fn find(
         None => {}
     }
     let start = || task::start(Owner::new(core, &member.group, part.key, epoch));
-    (part.then == ShareStep::Acquire).then(start)
+    (part.then == ShareStep::Acquire && core.has_room()).then(start)
 }
 
 async fn acquire(visits: &[Option<Visit>], limits: ShareLimits, outcomes: &mut [ShareOutcome]) {

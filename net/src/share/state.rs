@@ -8,9 +8,11 @@ use std::sync::Arc;
 
 use admin::families::ShareMetrics;
 use replication::cores::PartitionKey;
+use wire::error_code::ErrorCode;
 
 use super::owner::Owner;
 use crate::broker::BrokerCore;
+use crate::calls::Failure;
 use crate::coordinator::CoordinatorCore;
 use crate::core::log_limit::LogLimit;
 use crate::core::{Core, Floor};
@@ -61,6 +63,30 @@ impl ShareCore {
         self.owners.borrow().values().flat_map(ByGroup::values).filter_map(Weak::upgrade).collect()
     }
 
+    /// Whether a fetch may load another share partition. Moves and operators' requests always may.
+    pub(super) fn has_room(&self) -> bool {
+        self.metrics.partitions.get() < self.partitions_max()
+    }
+
+    /// Logs that there is no room, and returns the error for the fetch.
+    pub(super) fn limit_reached(&self) -> Failure {
+        let max = self.partitions_max();
+        let text = format!(
+            "the share partition cannot be loaded, because its core has reached the limit of {max}; \
+             close consumers, or raise group.share.max.share.sessions, which allows each core \
+             {PARTITIONS_PER_SESSION} share partitions per session"
+        );
+        if let Some(suppressed) = self.log_limit.pass(self.rt.now()) {
+            tracing::warn!(suppressed, "{text}");
+        }
+        // Java's consumer accepts no better code for a partition.
+        Failure::new(ErrorCode::UNKNOWN_SERVER_ERROR, text)
+    }
+
+    fn partitions_max(&self) -> i64 {
+        PARTITIONS_PER_SESSION * i64::from(self.node.config.share().max_share_sessions)
+    }
+
     /// Adds a share partition, in place of an earlier one.
     pub(super) fn insert(&self, owner: &Rc<Owner>) {
         let mut owners = self.owners.borrow_mut();
@@ -89,3 +115,6 @@ impl Deref for ShareCore {
 }
 
 impl Floor for ShareCore {}
+
+/// The share partitions that a core may load for each share session that the broker allows.
+const PARTITIONS_PER_SESSION: i64 = 25;

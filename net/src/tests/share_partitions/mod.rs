@@ -5,6 +5,7 @@ mod deliveries;
 mod faults;
 mod late_writes;
 mod member;
+mod offsets;
 mod sessions;
 
 use std::net::SocketAddr;

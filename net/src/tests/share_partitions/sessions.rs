@@ -3,7 +3,7 @@
 use futures_util::future::select;
 use wire::error_code::ErrorCode;
 
-use super::member::{ACCEPT, RENEW, initialize};
+use super::member::{ACCEPT, Member, RENEW, initialize};
 use super::{SECOND, metric, queue, run};
 
 #[test]
@@ -46,6 +46,23 @@ fn sessions_are_limited_over_all_cores() {
     run(&node, async |site| site.rt.sleep(SECOND).await);
     assert_eq!(metric(&node, "odradek_share_sessions"), 0);
     assert_eq!(metric(&node, "odradek_share_partitions"), 0);
+}
+
+#[test]
+fn a_core_loads_a_limited_number_of_share_partitions() {
+    run(&queue(1, 26, &["group.share.max.share.sessions=1"], &[]), async |site| {
+        for partition in 0..26 {
+            site.produce(partition, 1, 1).await;
+        }
+        let mut member = Member::connect(&site.rt, site.addr, "a", 26).await;
+        assert_eq!(member.fetch(&[]).await.errors, [ErrorCode::UNKNOWN_SERVER_ERROR]);
+        member.close(&[]).await;
+        site.rt.sleep(SECOND).await;
+        // There is room again for any 25 of them.
+        let mut member = Member::connect(&site.rt, site.addr, "b", 26).await;
+        member.partitions.remove(0);
+        assert!(!member.poll(&[]).await.is_empty());
+    });
 }
 
 #[test]
