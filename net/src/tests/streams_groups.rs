@@ -1,11 +1,15 @@
 //! Streams groups on a whole node: internal topics, permissions, and the two versions.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use engine::rt::Rt;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 use wire::list::List;
+use wire::msg::broker_registration::{
+    BrokerRegistrationRequest, BrokerRegistrationResponse, Feature, Listener,
+};
 use wire::msg::create_acls::{AclCreation, CreateAclsRequest, CreateAclsResponse};
 use wire::msg::streams_group_describe::{
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
@@ -14,8 +18,11 @@ use wire::msg::streams_group_heartbeat::{
     KeyValue, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Subtopology, TopicInfo,
     Topology,
 };
+use wire::primitives::Uuid;
 
+use super::controllers::Remote;
 use super::groups::find_coordinator;
+use crate::core::node::supported_features;
 use crate::testing::{Client, Whole};
 
 const AT_ONCE: [&str; 2] =
@@ -183,5 +190,54 @@ fn a_member_needs_permissions_for_the_topics_of_its_topology() {
         assert_eq!(describe(&mut client, "g-hidden").await, Err(denied));
         let other = beat(&mut client, 1, &joins("h", named("log-mine"))).await;
         assert_eq!(other, Err(ErrorCode::GROUP_AUTHORIZATION_FAILED));
+    });
+}
+
+/// Registers and unfences a broker that looks like an earlier release. Its endpoint is the controller's
+/// listener, whose ApiVersions response lacks the share coordinator's APIs too.
+async fn register_older_broker(rt: &Rt, controller: SocketAddr, cluster_id: &str) {
+    let (host, port) = (controller.ip().to_string(), controller.port());
+    let listener = Listener { name: "PLAINTEXT", host: &host, port, security_protocol: 0 };
+    let features = supported_features();
+    let features = features.iter().map(|(name, levels)| Feature {
+        name,
+        min_supported_version: levels.min,
+        max_supported_version: levels.max,
+    });
+    let request = BrokerRegistrationRequest {
+        broker_id: 2,
+        cluster_id,
+        incarnation_id: Uuid([2; 16]),
+        listeners: vec![listener].into(),
+        features: features.collect(),
+        log_dirs: vec![Uuid([2; 16])].into(),
+        ..BrokerRegistrationRequest::default()
+    };
+    let mut client = Client::connect(rt, controller).await;
+    let epoch = client.ask(ApiKey::BrokerRegistration, 4, &request, |cur| {
+        let response = BrokerRegistrationResponse::decode(cur, 4).expect("a response");
+        assert_eq!(response.error_code, 0);
+        response.broker_epoch
+    });
+    let epoch = epoch.await.expect("a response");
+    assert!(Remote::known(rt, controller, epoch).await.beat(epoch).await);
+}
+
+#[test]
+fn no_member_joins_while_a_broker_of_an_earlier_release_is_registered() {
+    let mut node = Whole::new(4, 1, &AT_ONCE);
+    let (ip, controller) = (node.addr.ip(), SocketAddr::new(node.addr.ip(), 9093));
+    let listeners = format!("listeners=PLAINTEXT://{ip}:9092,CONTROLLER://{controller}");
+    node.set(&[&listeners, "controller.listener.names=CONTROLLER"]);
+    node.boot();
+    let cluster_id = node.ready().expect("it serves").cluster_id;
+    node.run(move |rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        assert_eq!(client.create("in", 1, &[]).await, ErrorCode::NONE);
+        let request = joins("g", named("log"));
+        assert_eq!(beat_twice(&rt, &mut client, &request).await, (vec![], 1));
+        register_older_broker(&rt, controller, &cluster_id).await;
+        rt.sleep(Duration::from_secs(1)).await;
+        assert_eq!(beat(&mut client, 1, &request).await, Err(ErrorCode::UNSUPPORTED_VERSION));
     });
 }

@@ -84,6 +84,9 @@ fn topologies_that_can_never_work_are_rejected_and_not_stored() {
         vec![joining("0", &["in"], vec![topic("r", -1)])],
         vec![valid(), valid()],
         vec![subtopology("0", &[])],
+        vec![subtopology(&"0".repeat(256), &["in"])],
+        vec![subtopology("0", &["in", "in"])],
+        vec![writes("0", "in", "r"), joining("1", &[], vec![topic("r", 0), topic("r", 0)])],
         vec![Subtopology { state_changelog_topics: vec![topic("log", 1)], ..valid() }],
         vec![Subtopology {
             copartition_groups: joining("0", &["a", "b"], vec![]).copartition_groups,
@@ -93,6 +96,8 @@ fn topologies_that_can_never_work_are_rejected_and_not_stored() {
         assert_eq!(rejected(&mut world, with(subtopologies)), GroupError::InvalidTopology);
     }
     assert_eq!((world.log.len(), world.memory.used()), (0, 0));
+    let longest_id = with(vec![subtopology(&"0".repeat(255), &["in"])]);
+    assert_eq!(codes(&accepted(&mut world, longest_id)), []);
 }
 
 #[test]
