@@ -118,12 +118,6 @@ impl SharePartition {
         self.ranges.tally()
     }
 
-    /// The number of unfinished offsets below `log_end`, delivered or not.
-    #[must_use]
-    pub fn backlog(&self, log_end: i64) -> i64 {
-        self.tally().unfinished() + (log_end - self.end()).max(0)
-    }
-
     /// When to call [`Self::expire`]. It may be earlier than necessary.
     #[must_use]
     pub fn deadline(&self) -> Option<Duration> {

@@ -1,7 +1,7 @@
-//! The partitions of a share group that have state at the share coordinators, or may have.
+//! A share group's list of the partitions for which the share coordinators may have state.
 //!
-//! A partition is listed before its state is created, and stays listed until that is deleted. So no
-//! crash leaves state behind that nothing would delete.
+//! A partition is added before its state is created, and removed only after its state is deleted. So
+//! even after a crash, deleting the group finds all of its state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -50,8 +50,8 @@ impl Topic {
         self.initialized.contains(&partition) || self.initializing.contains_key(&partition)
     }
 
-    /// The start offset of a partition that the topic gains. All its records are new to the group,
-    /// whatever `share.auto.offset.reset` says.
+    /// The start offset for a partition that is not listed yet. If the group already reads the topic,
+    /// the partition was added later, and starts at 0 so that none of its records is skipped.
     fn next_start(&self) -> i64 {
         if self.len() == 0 { BY_RESET_POLICY } else { 0 }
     }
@@ -100,11 +100,11 @@ impl StatePartitions {
         (!starts.is_empty()).then(|| NewPartitions { id, name: Rc::clone(name), starts })
     }
 
-    /// Lists partitions as initializing. One that is initialized stays so: if a reset of its offset
-    /// fails, a later heartbeat must not overwrite its state.
+    /// Lists partitions as initializing, except those that are already initialized. Heartbeats retry
+    /// all initializing partitions, so they would otherwise carry out an offset reset that has failed.
     ///
     /// # Errors
-    /// They do not fit into the memory or into the record. Nothing has changed.
+    /// The list would exceed the memory limit or the size of a record. It is then unchanged.
     pub(super) fn add(
         &mut self,
         cx: &GroupCx<'_>,
@@ -135,7 +135,7 @@ impl StatePartitions {
         Ok(())
     }
 
-    /// Notes that a partition's state exists. Returns whether that is news.
+    /// Notes that a partition's state exists. Returns whether it was initializing until now.
     pub(super) fn set_initialized(&mut self, at: TopicPartition) -> bool {
         let Some(topic) = self.topics.get_mut(&at.topic) else { return false };
         topic.initializing.remove(&at.partition).is_some() && topic.initialized.insert(at.partition)
@@ -195,7 +195,7 @@ impl StatePartitions {
         for listed in value.initializing_topics {
             let topic = self.topic(listed.topic_id, &listed.topic_name);
             let start = topic.next_start();
-            // Kafka lists a partition twice while its offset is reset.
+            // During an offset reset, Kafka lists a partition as both initialized and initializing.
             let new = listed.partitions.into_iter().filter(|at| !topic.initialized.contains(at));
             topic.initializing.extend(new.map(|partition| (partition, start)));
         }
@@ -217,8 +217,8 @@ fn memory_of((name, partitions): (usize, usize)) -> usize {
 
 /// The start offset that leaves the choice to `share.auto.offset.reset`.
 const BY_RESET_POLICY: i64 = -1;
-/// The size of a record besides the group id and its topics. It has room for a member id, so that a
-/// member's assignment fits whenever the list of all partitions does.
+/// The size of a record without its group id and topics. It includes room for a member id: if the list
+/// of all partitions fits into a record, so does any member's assignment.
 const RECORD_BYTES: usize = 128;
 /// The size of a topic in a record, besides its name and partitions.
 const STORED_TOPIC_BYTES: usize = 24;

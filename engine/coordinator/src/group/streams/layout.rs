@@ -15,7 +15,7 @@ pub(super) type Existing<'a> = &'a dyn Fn(&str) -> Option<i32>;
 /// Partition counts by topic.
 type Counts<'a> = BTreeMap<&'a str, i32>;
 
-/// A topology on the cluster's current topics.
+/// The tasks and internal topics that a topology needs, given the topics that exist now.
 #[derive(Debug, Default)]
 pub(super) struct Layout {
     /// The tasks of each subtopology, by id. Empty if there is a `problem`.
@@ -107,8 +107,9 @@ fn count_of(topic: &str, existing: Existing<'_>, counts: &Counts<'_>) -> i32 {
 /// The partition counts of the repartition topics, before copartitioning. A topic without a fixed
 /// count gets the largest count that is known among the inputs of its first writer.
 ///
-/// Kafka passes over the subtopologies until all counts are known, and the result depends on that
-/// order. The queue visits them in the same order, but only those that have a known input.
+/// Kafka loops over all subtopologies again and again until every count is known. That order decides
+/// which writer is the first, so it is kept here. To avoid the quadratic cost, a subtopology is queued
+/// only once the count of one of its inputs is known, and is visited only once.
 pub(super) fn repartition_counts(
     topology: &StreamsTopology,
     source_count: impl Fn(&str) -> i32,
@@ -118,7 +119,7 @@ pub(super) fn repartition_counts(
     let fixed = read().filter(|topic| topic.partitions > 0);
     let mut counts: Counts<'_> = fixed.map(|it| (it.name.as_str(), it.partitions)).collect();
     let mut readers: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
-    // The pass and the index of each subtopology to visit.
+    // The subtopologies to visit: the round of Kafka's loop that would reach each, and its index.
     let mut queue = BTreeSet::new();
     for (at, subtopology) in all.iter().enumerate() {
         let topics = &subtopology.repartition_source_topics;
@@ -152,8 +153,9 @@ pub(super) fn repartition_counts(
     }
 }
 
-/// Gives the repartition topics of a copartition group one count: that of its source topics, or
-/// else a fixed one, or else the largest.
+/// Gives all repartition topics of a copartition group the same partition count. That is the count of
+/// the group's source topics. Without source topics it is the count that the topology sets for a
+/// repartition topic, and without that the largest derived count.
 fn copartition<'a>(
     subtopology: &'a Subtopology,
     group: &CopartitionGroup,
@@ -191,7 +193,7 @@ fn picked<'a, T>(all: &'a [T], indexes: &[i16]) -> impl Iterator<Item = &'a T> {
     indexes.iter().filter_map(|at| all.get(usize::try_from(*at).ok()?))
 }
 
-/// The internal topics that do not exist, sorted by name. The others must have the derived count.
+/// The internal topics that do not exist, sorted by name. Fails if one exists with the wrong count.
 fn missing_topics(
     topology: &StreamsTopology,
     existing: Existing<'_>,
@@ -216,7 +218,7 @@ fn missing_topics(
 
 fn check_size(tasks: &BTreeMap<Rc<str>, SubtopologyTasks>, max: usize) -> Result<(), Status> {
     let count = |it: &SubtopologyTasks| usize::try_from(it.count).unwrap_or(0);
-    // The record of a current assignment has six lists.
+    // A member's record lists active, standby and warm-up tasks, each as assigned and as being revoked.
     let each = tasks.iter().map(|(id, it)| 6 * (LIST_BYTES + id.len()) + TASK_BYTES * count(it));
     let bytes = each.sum::<usize>();
     if bytes <= max {
@@ -231,5 +233,6 @@ fn check_size(tasks: &BTreeMap<Rc<str>, SubtopologyTasks>, max: usize) -> Result
 
 /// The overhead of a subtopology in a record's list of tasks.
 const LIST_BYTES: usize = 16;
-/// A task in a record: its partition and epoch as an active task, and its partition as a copy.
+/// The most that a task takes in a record: a partition and an epoch if it is active, and another
+/// partition if it is also listed as a standby or warm-up task.
 const TASK_BYTES: usize = 12;

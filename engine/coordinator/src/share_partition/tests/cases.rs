@@ -159,7 +159,7 @@ fn a_slow_record_does_not_stop_the_partition_and_ranges_stay_few() {
         assert_eq!(i64::from(changes.delivery_complete_count), first + 9);
         assert!(queue.partition.ranges.iter().count() <= UNFOLDED_MAX);
     }
-    assert_eq!(queue.partition.backlog(10_011), 11);
+    assert_eq!((queue.partition.tally().unfinished(), queue.partition.end()), (1, 10_001));
     queue.ack(A, &[(0, 0, Accept)]).expect("held");
     assert_eq!(queue.partition.start(), 10_001);
 }

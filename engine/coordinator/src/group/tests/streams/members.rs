@@ -7,17 +7,17 @@ use super::*;
 #[test]
 fn an_active_task_moves_only_after_its_owner_has_revoked_it() {
     let mut world = world_with(2);
-    assert_eq!(told(&mut world, joins("a")), (2, Some(tasks(&[0, 1], &[]))));
-    assert_eq!(told(&mut world, joins("b")), (3, Some(tasks(&[], &[]))));
-    assert_eq!(told(&mut world, beats("a", 2)), (2, Some(tasks(&[0], &[]))));
-    assert_eq!(told(&mut world, beats("a", 2)), (2, None), "silence confirms nothing");
-    assert_eq!(told(&mut world, beats("b", 3)), (3, None));
+    assert_eq!(epoch_and_tasks(&mut world, joins("a")), (2, Some(tasks(&[0, 1], &[]))));
+    assert_eq!(epoch_and_tasks(&mut world, joins("b")), (3, Some(tasks(&[], &[]))));
+    assert_eq!(epoch_and_tasks(&mut world, beats("a", 2)), (2, Some(tasks(&[0], &[]))));
+    assert_eq!(epoch_and_tasks(&mut world, beats("a", 2)), (2, None), "silence confirms nothing");
+    assert_eq!(epoch_and_tasks(&mut world, beats("b", 3)), (3, None));
     assert_eq!(described(&world).state, "Reconciling");
-    assert_eq!(told(&mut world, owns("a", 2, tasks(&[0], &[]))), (3, None));
-    assert_eq!(told(&mut world, beats("b", 3)), (3, Some(tasks(&[1], &[]))));
+    assert_eq!(epoch_and_tasks(&mut world, owns("a", 2, tasks(&[0], &[]))), (3, None));
+    assert_eq!(epoch_and_tasks(&mut world, beats("b", 3)), (3, Some(tasks(&[1], &[]))));
     assert_eq!(described(&world).state, "Stable");
     let written = world.log.len();
-    assert_eq!(told(&mut world, beats("b", 3)), (3, None));
+    assert_eq!(epoch_and_tasks(&mut world, beats("b", 3)), (3, None));
     assert_eq!(world.log.len(), written);
 }
 
@@ -27,9 +27,12 @@ fn a_member_that_missed_a_response_gets_its_tasks_again() {
     accepted(&mut world, joins("a"));
     accepted(&mut world, joins("b"));
     accepted(&mut world, beats("a", 2));
-    assert_eq!(told(&mut world, owns("a", 2, tasks(&[0, 1], &[]))), (2, Some(tasks(&[0], &[]))));
+    assert_eq!(
+        epoch_and_tasks(&mut world, owns("a", 2, tasks(&[0, 1], &[]))),
+        (2, Some(tasks(&[0], &[])))
+    );
     for _ in 0..2 {
-        assert_eq!(told(&mut world, owns("a", 2, tasks(&[0], &[]))), (3, None));
+        assert_eq!(epoch_and_tasks(&mut world, owns("a", 2, tasks(&[0], &[]))), (3, None));
     }
     let fenced = GroupError::FencedMemberEpoch { said: 2, known: 3 };
     assert_eq!(rejected(&mut world, owns("a", 2, tasks(&[0, 1], &[]))), fenced);
@@ -42,11 +45,11 @@ fn a_task_changes_its_role_in_one_step() {
     let mut world = world_with(2);
     configure(&world, |settings| settings.standbys = 1);
     accepted(&mut world, joins("a"));
-    assert_eq!(told(&mut world, joins("b")), (3, Some(tasks(&[], &[0]))));
-    assert_eq!(told(&mut world, beats("a", 2)), (2, Some(tasks(&[0], &[1]))));
+    assert_eq!(epoch_and_tasks(&mut world, joins("b")), (3, Some(tasks(&[], &[0]))));
+    assert_eq!(epoch_and_tasks(&mut world, beats("a", 2)), (2, Some(tasks(&[0], &[1]))));
     assert_eq!(settle(&mut world), [tasks(&[0], &[1]), tasks(&[1], &[0])]);
     accepted(&mut world, beats("a", -1));
-    assert_eq!(told(&mut world, beats("b", 3)), (4, Some(tasks(&[0, 1], &[]))));
+    assert_eq!(epoch_and_tasks(&mut world, beats("b", 3)), (4, Some(tasks(&[0, 1], &[]))));
 }
 
 #[test]
@@ -59,7 +62,7 @@ fn members_that_are_silent_or_do_not_revoke_are_fenced() {
     accepted(&mut world, beats("a", 2));
     world.pass(Duration::from_secs(1));
     assert_eq!(rejected(&mut world, beats("a", 2)), GroupError::UnknownMember);
-    assert_eq!(told(&mut world, beats("b", 3)), (4, Some(tasks(&[0, 1], &[]))));
+    assert_eq!(epoch_and_tasks(&mut world, beats("b", 3)), (4, Some(tasks(&[0, 1], &[]))));
     world.crash();
     world.pass(Duration::from_secs(44));
     assert_eq!(described(&world).state, "Stable");
@@ -80,7 +83,7 @@ fn the_first_assignment_waits_for_more_members_and_later_ones_for_the_interval()
     }
     world.pass(Duration::from_secs(3));
     assert_eq!(described(&world).target_epoch, 3, "a timer ends the delay");
-    assert_eq!(told(&mut world, beats("a", 1)), (3, Some(tasks(&[0], &[]))));
+    assert_eq!(epoch_and_tasks(&mut world, beats("a", 1)), (3, Some(tasks(&[0], &[]))));
     assert_eq!(codes(&accepted(&mut world, joins("c"))), [StatusCode::AssignmentDelayed]);
     assert_eq!(described(&world).state, "Assigning");
     world.pass(Duration::from_secs(1));
@@ -94,13 +97,13 @@ fn a_static_member_returns_to_its_tasks_without_a_rebalance() {
     let mut world = world_with(2);
     accepted(&mut world, named(joins("a")));
     assert_eq!(rejected(&mut world, returns("b")), GroupError::UnreleasedInstance);
-    assert_eq!(told(&mut world, named(beats("a", -2))), (-2, None));
+    assert_eq!(epoch_and_tasks(&mut world, named(beats("a", -2))), (-2, None));
     world.crash();
-    assert_eq!(told(&mut world, returns("b")), (2, Some(tasks(&[0, 1], &[]))));
+    assert_eq!(epoch_and_tasks(&mut world, returns("b")), (2, Some(tasks(&[0, 1], &[]))));
     assert_eq!(rejected(&mut world, named(beats("a", 2))), GroupError::FencedInstance);
     assert_eq!(commit(&mut world, "b", 1, 0), Ok(()));
     accepted(&mut world, named(beats("b", -2)));
-    assert_eq!(told(&mut world, named(joins("c"))).0, 3, "it has another process now");
+    assert_eq!(epoch_and_tasks(&mut world, named(joins("c"))).0, 3, "it has another process now");
     world.crash();
     assert_eq!(described(&world).members.len(), 1);
 }
@@ -112,7 +115,7 @@ fn an_old_epoch_commits_only_for_tasks_that_the_member_had_then() {
     accepted(&mut world, joins("b"));
     settle(&mut world);
     accepted(&mut world, beats("b", -1));
-    assert_eq!(told(&mut world, beats("a", 3)), (4, Some(tasks(&[0, 1], &[]))));
+    assert_eq!(epoch_and_tasks(&mut world, beats("a", 3)), (4, Some(tasks(&[0, 1], &[]))));
     world.crash();
     let stale = |said| Err(GroupError::StaleMemberEpoch { said });
     assert_eq!(commit(&mut world, "a", 2, 0), Ok(()));
@@ -281,7 +284,8 @@ fn ten_thousand_members_get_one_task_each() {
     world.pass(Duration::from_secs(3));
     let mut all: Vec<i32> = Vec::new();
     for n in 0..MEMBERS {
-        let tasks = told(&mut world, beats(&n.to_string(), 1)).1.expect("its first tasks");
+        let tasks =
+            epoch_and_tasks(&mut world, beats(&n.to_string(), 1)).1.expect("its first tasks");
         all.extend(&tasks.active_tasks[0].partitions);
     }
     all.sort_unstable();

@@ -123,8 +123,8 @@ fn rejected(world: &mut World, heartbeat: StreamsHeartbeat) -> GroupError {
     send(world, heartbeat).expect_err("rejected").error
 }
 
-/// The epoch and the tasks in the response.
-fn told(world: &mut World, heartbeat: StreamsHeartbeat) -> (i32, Option<TaskLists>) {
+/// Sends a heartbeat, and returns the member epoch and the tasks in its response.
+fn epoch_and_tasks(world: &mut World, heartbeat: StreamsHeartbeat) -> (i32, Option<TaskLists>) {
     let outcome = accepted(world, heartbeat);
     (outcome.epoch, outcome.tasks)
 }

@@ -83,7 +83,7 @@ fn a_compacted_log_gives_the_same_group() {
     world.log.reverse();
     world.crash();
     assert_eq!(described(&world), before);
-    assert_eq!(told(&mut world, beats("a", 6)), (6, None));
+    assert_eq!(epoch_and_tasks(&mut world, beats("a", 6)), (6, None));
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn a_response_waits_for_its_records_and_failed_ones_are_written_again() {
     assert_eq!(response(&mut world, ticket), Err(GroupError::Unwritten.into()));
     world.pass(Duration::from_secs(1));
     world.crash();
-    assert_eq!(told(&mut world, joins("a")), (2, Some(tasks(&[0], &[]))));
+    assert_eq!(epoch_and_tasks(&mut world, joins("a")), (2, Some(tasks(&[0], &[]))));
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn a_member_whose_removal_was_lost_does_not_get_its_tasks_back() {
     let before = world.log.len();
     accepted(&mut world, beats("a", -1));
     let removal = before..world.log.len();
-    assert_eq!(told(&mut world, beats("b", 3)), (4, Some(tasks(&[0], &[]))));
+    assert_eq!(epoch_and_tasks(&mut world, beats("b", 3)), (4, Some(tasks(&[0], &[]))));
     world.log.drain(removal);
     world.crash();
     assert_eq!(rejected(&mut world, beats("a", 2)), GroupError::UnknownMember);

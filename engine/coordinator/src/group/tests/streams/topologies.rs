@@ -132,11 +132,11 @@ fn tasks_are_assigned_only_while_all_topics_are_right() {
     world.topics.set("in", 2);
     assert_eq!(accepted(&mut world, beats("a", 2)).missing_topics, [topic("log", 2)]);
     world.topics.set("log", 2);
-    assert_eq!(told(&mut world, beats("a", 3)), (4, Some(tasks(&[0, 1], &[]))));
+    assert_eq!(epoch_and_tasks(&mut world, beats("a", 3)), (4, Some(tasks(&[0, 1], &[]))));
     let topology = described(&world).topology.expect("it has one");
     assert_eq!(topology.subtopologies[0].state_changelog_topics, [topic("log", 2)]);
     world.topics.set("other", 1);
-    assert_eq!(told(&mut world, beats("a", 4)), (4, None));
+    assert_eq!(epoch_and_tasks(&mut world, beats("a", 4)), (4, None));
     world.topics.set("in", 3);
     let grown = accepted(&mut world, beats("a", 4));
     assert_eq!(codes(&grown), [StatusCode::IncorrectlyPartitionedTopics]);
