@@ -1,11 +1,14 @@
 //! `odradek config …`: shows and changes configurations, and where each value comes from.
 
 use anyhow::{Context, Result, bail};
+use wire::error_code::ErrorCode;
 
 use super::table;
 use super::topic::key_values;
 use crate::args::{ConfigCommand, Entity};
+use crate::client::cluster::Cluster;
 use crate::client::configs::{self, Change, Entry, Resource, Source};
+use crate::client::conn::code_of;
 
 /// Runs one of the config commands.
 pub(crate) fn run(command: &ConfigCommand) -> Result<()> {
@@ -40,9 +43,58 @@ pub(crate) fn run(command: &ConfigCommand) -> Result<()> {
                 true => println!("{resource} could be altered so."),
                 false => println!("Altered {resource}."),
             }
+            for change in &changes {
+                if let Change::Set(DEAD_LETTER_TOPIC, topic) = *change {
+                    warn_about_dead_letter_topic(&mut cluster, topic);
+                }
+            }
         }
     }
     Ok(())
+}
+
+/// Brokers accept any name, and find a problem only at the first letter. What the user may not describe
+/// is not checked.
+fn warn_about_dead_letter_topic(cluster: &mut Cluster, topic: &str) {
+    if topic.is_empty() {
+        return;
+    }
+    let broker = cluster.brokers().ok().and_then(|ids| ids.first().copied());
+    let of_broker = broker.and_then(|id| configs::describe(cluster, &Resource::Broker(id)).ok());
+    let of_topic = configs::describe(cluster, &Resource::Topic(topic.to_owned()));
+    let is_missing =
+        of_topic.as_ref().is_err_and(|it| code_of(it) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    let entries: Vec<Entry> = of_broker.into_iter().chain(of_topic.ok()).flatten().collect();
+    let values: Vec<(&str, &str)> =
+        entries.iter().filter_map(|it| Some((it.name.as_str(), it.value.as_deref()?))).collect();
+    if let Some(problem) = dead_letter_problem(topic, is_missing, &values) {
+        eprintln!(
+            "odradek: warning: the dead-letter topic {topic} {problem}. Until then, failed records \
+             wait for their letters"
+        );
+    }
+}
+
+/// Why a topic cannot take dead letters, and the remedy. `values` has its configuration and a broker's.
+fn dead_letter_problem(topic: &str, is_missing: bool, values: &[(&str, &str)]) -> Option<String> {
+    let value = |key: &str| values.iter().find(|it| it.0 == key).map(|it| it.1);
+    if let Some(prefix) = value(DEAD_LETTER_PREFIX).filter(|prefix| !topic.starts_with(*prefix)) {
+        return Some(format!(
+            "does not begin with `{prefix}`; choose another name, or change the brokers' \
+             {DEAD_LETTER_PREFIX}"
+        ));
+    }
+    if is_missing && value(DEAD_LETTER_AUTO_CREATE) != Some("true") {
+        return Some(format!(
+            "does not exist; run `odradek topic create {topic} --config {DEAD_LETTER_ENABLE}=true`"
+        ));
+    }
+    (value(DEAD_LETTER_ENABLE) == Some("false")).then(|| {
+        format!(
+            "does not accept dead letters; run `odradek config alter --topic {topic} --set \
+             {DEAD_LETTER_ENABLE}=true`"
+        )
+    })
 }
 
 fn resource(entity: &Entity) -> Result<Resource> {
@@ -88,5 +140,32 @@ fn value(value: Option<&str>, sensitive: bool) -> String {
         Some(value) => value.to_owned(),
         None if sensitive => "(hidden)".to_owned(),
         None => "(none)".to_owned(),
+    }
+}
+
+const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+const DEAD_LETTER_ENABLE: &str = "errors.deadletterqueue.group.enable";
+const DEAD_LETTER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
+const DEAD_LETTER_AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unusable_dead_letter_topic_gets_a_warning() {
+        let (prefix, creates) = ((DEAD_LETTER_PREFIX, "dlq."), (DEAD_LETTER_AUTO_CREATE, "true"));
+        let (enabled, disabled) = ((DEAD_LETTER_ENABLE, "true"), (DEAD_LETTER_ENABLE, "false"));
+        for (topic, is_missing, values, expected) in [
+            ("dlq.g", false, vec![prefix, enabled], None),
+            ("dlq.g", true, vec![prefix, creates], None),
+            ("hidden", false, vec![], None),
+            ("dlq.g", true, vec![prefix], Some("does not exist")),
+            ("dlq.g", false, vec![creates, disabled], Some("does not accept dead letters")),
+            ("other", false, vec![prefix, enabled], Some("does not begin with `dlq.`")),
+        ] {
+            let problem = dead_letter_problem(topic, is_missing, &values);
+            assert_eq!(problem.as_deref().and_then(|it| it.split(';').next()), expected);
+        }
     }
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use wire::error_code::ErrorCode;
 
+use super::status::words::count;
 use super::table::print;
 use crate::args::{Bootstrap, GroupCommand};
 use crate::client::gaps::Gaps;
@@ -162,9 +163,9 @@ fn summarize(name: &str, group: &Group) {
     let kind = group.kind.name();
     let assignor = if group.assignor.is_empty() { "none" } else { &group.assignor };
     println!(
-        "{name} is {}: {kind} group of {} members, assignor {assignor}, coordinator {} ({})",
+        "{name} is {}: {kind} group of {}, assignor {assignor}, coordinator {} ({})",
         group.state,
-        group.members.len(),
+        count(group.members.len(), "member", "members"),
         group.coordinator.id,
         group.coordinator.host_port
     );

@@ -12,6 +12,7 @@ use crate::client::conn::code_of;
 use crate::client::groups::{Committer, Groups};
 use crate::client::plan_file;
 use crate::client::reset::{Note, Offsets, Plan, Scope, Target, is_inactive, plan};
+use crate::cmd::status::words::count;
 
 /// Plans, shows and, with `--execute`, commits.
 pub(super) fn run(groups: &mut Groups, args: &ResetArgs) -> Result<()> {
@@ -88,9 +89,9 @@ fn refuse_active(groups: &mut Groups, name: &str) -> Result<()> {
     };
     if !is_inactive(&group.state) {
         bail!(
-            "group {name} is {} with {} members: only a group without members can be reset",
+            "group {name} is {} with {}: only a group without members can be reset",
             group.state,
-            group.members.len()
+            count(group.members.len(), "member", "members")
         );
     }
     Ok(())
