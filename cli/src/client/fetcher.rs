@@ -139,14 +139,15 @@ impl Fetcher {
     }
 
     /// Fetches once from every leader and passes each record to `visit`, until it breaks. Waits up
-    /// to `wait_ms` at each broker that has no new records.
+    /// to `wait_ms` at each broker that has no new records. A lost connection is retried, unless the
+    /// cluster is [brief](Cluster::is_brief).
     pub(crate) fn poll(
         &mut self,
         wait_ms: i32,
         mut visit: impl FnMut(&RecordView<'_>) -> Result<ControlFlow<()>>,
     ) -> Result<ControlFlow<()>> {
         match self.poll_all(wait_ms, &mut visit) {
-            Err(failure) if is_broken(&failure) => {
+            Err(failure) if is_broken(&failure) && !self.cluster.is_brief() => {
                 if !self.lost {
                     eprintln!("odradek: {failure:#}; trying again");
                 }

@@ -171,7 +171,8 @@ impl Producer {
         let options = self.options;
         let begun = Instant::now();
         let deadline = begun + options.delivery_timeout;
-        let (mut attempts, mut told) = (0, false);
+        // A caller with a brief cluster gets the error soon, and may have no terminal.
+        let (mut attempts, mut told) = (0, self.cluster.is_brief());
         while let Err(failure) = self.send_once(partition, &bytes)? {
             attempts += 1;
             if Instant::now() > deadline || options.retries.is_some_and(|most| attempts > most) {
@@ -281,7 +282,8 @@ fn identity(cluster: &mut Cluster) -> Result<(ProducerId, ProducerEpoch)> {
         transaction_timeout_ms: i32::MAX,
         ..Default::default()
     };
-    let deadline = Instant::now() + DELIVERY_TIMEOUT;
+    let limit = if cluster.is_brief() { BRIEF_IDENTITY_TIMEOUT } else { DELIVERY_TIMEOUT };
+    let deadline = Instant::now() + limit;
     loop {
         let answer: InitProducerIdResponse = match cluster.any().call(&request) {
             Err(error) if is_broken(&error) && Instant::now() < deadline => {
@@ -329,6 +331,8 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Failures are reported only after this time. Most clear sooner, such as those of a new topic.
 const TOLD_AFTER: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// How long a producer with a brief cluster tries to get its id.
+const BRIEF_IDENTITY_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use wire::msg::describe_facts::{CommitFacts, GroupFacts, POSITIONS_MAX, Position};
+use wire::msg::describe_facts::{CommitFacts, GroupFacts, MemberFacts, POSITIONS_MAX, Position};
 
 use super::words::{quoted, some, span};
 use super::{Level, Problem};
@@ -93,13 +93,7 @@ pub(super) fn furthest_behind(survey: &Survey, ages: &Ages) -> Vec<GroupLag> {
             commits.filter(|it| member.is_none_or(|own| own == it.member)).filter_map(age).max()
         };
         let stalled = (0..).zip(&it.group.members).filter_map(|(index, member)| {
-            // Some clients commit only after they have read something, so an old commit alone is normal.
-            let has_work = oldest(Some(index)).is_some_and(|age| age >= STALL_MS);
-            let (what, ms) = match (member.heartbeat_age_ms, member.commit_age_ms) {
-                (ms @ SILENCE_MS.., _) => ("heartbeat", ms),
-                (_, ms @ STALL_MS..) if has_work => ("commit", ms),
-                _ => return None,
-            };
+            let (what, ms) = stall(member, oldest(Some(index)))?;
             Some(format!("{} at {} (last {what} {} ago)", member.client_id, member.host, span(ms)))
         });
         GroupLag {
@@ -116,8 +110,20 @@ pub(super) fn furthest_behind(survey: &Survey, ages: &Ages) -> Vec<GroupLag> {
     lags.collect()
 }
 
+/// What a member has stopped sending, `heartbeat` or `commit`, and for how many milliseconds.
+/// `oldest_ms` is the age of the oldest unread record in its partitions.
+pub(crate) fn stall(member: &MemberFacts, oldest_ms: Option<i64>) -> Option<(&'static str, i64)> {
+    // Some clients commit only after they have read something, so an old commit alone is normal.
+    let has_work = oldest_ms.is_some_and(|age| age >= STALL_MS);
+    match (member.heartbeat_age_ms, member.commit_age_ms) {
+        (ms @ SILENCE_MS.., _) => Some(("heartbeat", ms)),
+        (_, ms @ STALL_MS..) if has_work => Some(("commit", ms)),
+        _ => None,
+    }
+}
+
 /// Commits come in steps, so the two rates must differ by a fifth to count as different.
-fn trend(produced: f64, consumed: f64) -> Option<&'static str> {
+pub(crate) fn trend(produced: f64, consumed: f64) -> Option<&'static str> {
     match consumed {
         ..0.0 => None,
         _ if produced > consumed * 1.2 => Some("growing"),
@@ -138,7 +144,7 @@ impl GroupLag {
 
 pub(super) const SHOWN_MAX: usize = 5;
 /// For how many partitions of a group the age is requested. Each costs the leader one read.
-const PARTITIONS_TIMED: usize = 16;
+pub(crate) const PARTITIONS_TIMED: usize = 16;
 /// Six of the default intervals between automatic commits.
 const STALL_MS: i64 = 30_000;
 /// Three of the default intervals between heartbeats.

@@ -3,7 +3,7 @@
 //! [`Status::of`] is a pure function of the nodes' facts. `nodes`, `partitions`, `groups` and
 //! `warnings` each judge their part, and `screen` and `json` show the result.
 
-mod groups;
+pub(crate) mod groups;
 pub(crate) mod json;
 pub(crate) mod nodes;
 mod partitions;
