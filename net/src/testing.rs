@@ -78,7 +78,7 @@ impl Shell {
             separate_metadata_dir: None,
             to_brokers: Arc::default(),
             to_controllers: Arc::default(),
-            accounts: Default::default(),
+            past: Default::default(),
             of_clients: Default::default(),
             probes: Default::default(),
         });
@@ -415,6 +415,12 @@ impl Whole {
         let report = self.handle.as_ref()?.admin.ask(counts)?;
         self.world.run_until(Duration::from_secs(60), || !report.is_empty());
         report.try_recv().ok()
+    }
+
+    /// Has the node take a sample for its history, as its side thread does.
+    pub(crate) fn sample(&self) {
+        let done = self.handle().admin.sample().expect("the node runs");
+        self.world.run_until(Duration::from_secs(60), || done.is_disconnected());
     }
 
     /// Runs a client against the node.

@@ -11,6 +11,7 @@ mod data_loss;
 mod deposed;
 mod dir_moves;
 mod facts;
+mod facts_past;
 mod fetch_watches;
 mod fetchers;
 mod followers;

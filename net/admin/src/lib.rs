@@ -47,17 +47,22 @@ pub use self::guard::Certificate;
 pub use self::http::{Port, bind};
 pub use self::text::Form;
 
-/// The admin port's request for a report from the node.
+/// A request to the node from outside its cores.
 #[derive(Debug)]
-pub struct ReportRequest {
-    /// Whether to include the counters, and not only the health state.
-    pub counts: bool,
-    pub answer: flume::Sender<Report>,
+pub enum NodeRequest {
+    /// The admin port requests a report.
+    Report {
+        /// Whether to include the counters, and not only the health state.
+        counts: bool,
+        answer: flume::Sender<Report>,
+    },
+    /// The node is to add a sample to its history, and then to drop `done`.
+    Sample { done: flume::Sender<()> },
 }
 
 /// The admin port's channel to core 0.
 #[derive(Clone, Debug)]
-pub struct NodeChannel(pub InboxSender<ReportRequest>);
+pub struct NodeChannel(pub InboxSender<NodeRequest>);
 
 impl NodeChannel {
     /// Requests a report from core 0. It arrives once every core has responded or timed out. `None`
@@ -65,7 +70,15 @@ impl NodeChannel {
     #[must_use]
     pub fn ask(&self, counts: bool) -> Option<flume::Receiver<Report>> {
         let (answer, report) = flume::bounded(1);
-        self.0.try_send(ReportRequest { counts, answer }).ok().map(|()| report)
+        self.0.try_send(NodeRequest::Report { counts, answer }).ok().map(|()| report)
+    }
+
+    /// Requests a sample for the node's history. The returned channel closes when the node has taken
+    /// or skipped it. `None` as for [`Self::ask`].
+    #[must_use]
+    pub fn sample(&self) -> Option<flume::Receiver<()>> {
+        let (done, closes) = flume::bounded(1);
+        self.0.try_send(NodeRequest::Sample { done }).ok().map(|()| closes)
     }
 }
 

@@ -93,10 +93,18 @@ async fn alter_here(cx: &Cx, resources: Vec<AlterResource>, validate_only: bool)
         }
     }
     let requested: Vec<_> = allowed.iter().map(|requested| requested.resource.clone()).collect();
+    let mut events: BTreeMap<_, _> = allowed
+        .iter()
+        .filter(|_| !validate_only)
+        .map(|it| (it.resource.clone(), super::audit::settings(cx, &it.resource, &it.change)))
+        .collect();
     match cx.change(AlterConfigs { resources: allowed, validate_only }).await {
-        Ok(outcomes) => altered.extend(outcomes.into_iter().map(|outcome| Altered {
-            resource: outcome.resource,
-            failure: outcome.result.err().map(Failure::from),
+        Ok(outcomes) => altered.extend(outcomes.into_iter().map(|outcome| {
+            let failure = outcome.result.err().map(Failure::from);
+            if let (None, Some(event)) = (&failure, events.remove(&outcome.resource)) {
+                super::audit::record(cx, event);
+            }
+            Altered { resource: outcome.resource, failure }
         })),
         Err(failure) => altered
             .extend(requested.into_iter().map(|resource| Altered::not(resource, failure.clone()))),

@@ -27,10 +27,12 @@ impl Cx {
         allowed
     }
 
-    /// Logs a denial with the principal and the client's address.
+    /// Counts and logs a denial with the principal and the client's address.
     pub(super) fn log_denial(&self, operation: Operation, kind: ResourceKind, name: &str) {
+        let identity = self.conn.identity.borrow();
+        let client = (&*identity.principal.name, identity.peer.ip());
+        self.core.denials.count(self.core.rt.wall_ms(), client, Some((operation, kind)), name);
         if let Some(suppressed) = self.core.log_limits.denials.pass(self.core.rt.now()) {
-            let identity = self.conn.identity.borrow();
             let (principal, peer, api) = (&identity.principal, identity.peer, self.row.key.name());
             let name = &name[..name.floor_char_boundary(NAME_LEN_SHOWN)];
             tracing::info!(%principal, %peer, api, suppressed, "denied: {operation:?} on {kind:?} {name:?}");

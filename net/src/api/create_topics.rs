@@ -39,6 +39,10 @@ pub(super) async fn handle(cx: &Cx, request: CreateTopicsRequest<'_>) -> Reply {
     let mut configs = Vec::new();
     match &outcomes {
         Ok(outcomes) => {
+            for outcome in outcomes.iter().filter(|it| it.result.is_ok() && !request.validate_only)
+            {
+                super::audit::topic(cx, "created", &outcome.name);
+            }
             let config = cx.core.config();
             let created = |outcome: &TopicOutcome| match &outcome.result {
                 Ok(created) => config.describe_topic(&created.configs),

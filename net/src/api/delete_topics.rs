@@ -31,6 +31,9 @@ pub(super) async fn handle(cx: &Cx, request: DeleteTopicsRequest<'_>) -> Reply {
     match cx.change(DeleteTopics(allowed)).await {
         Ok(outcomes) => results.extend(outcomes.into_iter().map(|outcome| {
             let failure = outcome.result.err().map(Failure::from);
+            if let (None, Some(name)) = (&failure, &outcome.name) {
+                super::audit::topic(cx, "deleted", name);
+            }
             (TopicRef { name: outcome.name, id: outcome.id }, failure)
         })),
         Err(failure) => {

@@ -15,7 +15,7 @@ use wire::error_code::ErrorCode;
 use super::ApiCore;
 use super::authz::{CLUSTER, Operation, ResourceKind};
 use super::permission::Rule;
-use super::{Cx, Forwarding, forward, reject};
+use super::{Cx, Forwarding, audit, forward, reject};
 use crate::calls::acls::{AclState, GetAclState};
 use crate::calls::connections::{Origin, Principal};
 use crate::conn::read::Frame;
@@ -99,6 +99,7 @@ fn check_cluster(cx: &Cx, first: Operation, second: Option<Operation>) -> Result
     // DescribeCluster needs ALTER on a controller, but changes nothing, so it is not logged.
     if granted.changes() && cx.row.key != ApiKey::DescribeCluster {
         cx.note(granted, ResourceKind::Cluster, CLUSTER);
+        audit::request(cx);
     }
     Ok(())
 }

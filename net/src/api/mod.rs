@@ -43,6 +43,7 @@
 //! is built ([`Cx::claim`]). A handler is never dropped half way, so it need not be cancellation
 //! safe. A handler that long-polls must also wake on [`Cx::hurried`].
 
+mod audit;
 pub(crate) mod authz;
 mod claim;
 mod coordinators;

@@ -54,6 +54,7 @@ impl ApiRequest {
     /// because the peer could not parse a response.
     fn read(core: &Rc<ApiCore>, conn: &Rc<Conn>, mut frame: Frame) -> Result<Self, RequestError> {
         core.metrics.bytes_received.add(frame.bytes.len() as u64);
+        conn.requests.inc();
         if conn.is_bare() {
             return Ok(Self::bare(core, conn, frame));
         }

@@ -140,6 +140,8 @@ fn begin_session(cx: &Cx, known: &Authenticated) -> Result<i64, Failed> {
 /// Responds to a failed login after the configured delay, and closes the connection.
 async fn reject(cx: &Cx, failed: Failed) -> Reply {
     cx.core.metrics.logins_failed.inc();
+    let host = cx.conn.identity.borrow().peer.ip();
+    cx.core.denials.count(cx.core.rt.wall_ms(), (&*failed.user, host), None, "");
     let delay = cx.core.config().connection_failed_authentication_delay_ms;
     cx.core.rt.sleep(millis(delay)).await;
     let mechanism = failed.mechanism.name();

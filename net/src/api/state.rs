@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::ops::Deref;
 use std::rc::Rc;
 
+use super::describe_facts::denials::Denials;
 use super::describe_facts::meter::Meter;
 use super::fetch::session::cache::Sessions;
 use super::fetch::watch::owner::Watches;
@@ -33,6 +34,7 @@ pub(crate) struct ApiCore {
     pub(crate) fetch_watches: Watches,
     /// The samples from which DescribeFacts gives rates.
     pub(crate) meter: Meter,
+    pub(crate) denials: Denials,
 }
 
 impl ApiCore {
@@ -49,6 +51,7 @@ impl ApiCore {
         let sessions = RefCell::new(Sessions::new(base.id(), base.cores(), slots));
         Rc::new(Self {
             meter: Meter::new(base.rt.now()),
+            denials: Denials::default(),
             base,
             conns,
             peers,

@@ -33,7 +33,7 @@ impl Meter {
             let now = cx.core.rt.coarse_now();
             let owed = limit.account.charge(now, limit.cost(frame.bytes.len() as f64));
             if let Some(late) = owed.checked_sub(cx.burst()) {
-                cx.conn.mute(now + late.min(WAIT_MAX));
+                cx.conn.mute(now, late.min(WAIT_MAX));
             }
         }
         let is_timed = limit(Quota::Time).is_some();
@@ -130,7 +130,7 @@ impl Cx {
         let throttle = turn.told.unwrap_or_else(|| self.throttle_time(turn, response_bytes));
         let millis = i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX);
         if turn.told.is_none() && millis > 0 {
-            self.conn.mute(self.core.rt.now() + throttle);
+            self.conn.mute(self.core.rt.now(), throttle);
             self.core.metrics.requests_throttled.inc();
         }
         turn.told = Some(throttle);
@@ -192,7 +192,7 @@ impl Cx {
             return Rc::clone(limits);
         }
         let identity = self.conn.identity.borrow();
-        let (now, accounts) = (self.core.rt.now(), &self.core.node.accounts);
+        let (now, accounts) = (self.core.rt.now(), &self.core.node.of_clients.accounts);
         let client = (&*identity.principal.name, &self.client_id);
         let found = self
             .core

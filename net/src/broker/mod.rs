@@ -14,6 +14,7 @@ mod departed;
 pub(crate) mod dir_failure;
 mod directories;
 mod epoch_file;
+mod events;
 mod heartbeat;
 mod home;
 mod integrity;
@@ -68,6 +69,8 @@ pub(crate) struct Broker {
     is_old_copy: Cell<bool>,
     /// Whether the controlled shutdown has begun. An ordinary heartbeat would unfence the broker again.
     is_leaving: Cell<bool>,
+    /// Whether the metadata of the start has been published, so that further changes are events.
+    is_past_start: Cell<bool>,
     assignments: Assignments,
     leaderless: RefCell<Leaderless>,
     /// Signals that the next heartbeat should be sent at once. Holds one signal at most.
@@ -130,6 +133,7 @@ impl Broker {
             has_incomplete_log: Cell::new(false),
             is_old_copy: Cell::new(false),
             is_leaving: Cell::new(false),
+            is_past_start: Cell::new(false),
             assignments: Assignments::new(),
             leaderless: RefCell::default(),
             heartbeat_due: flume::bounded(1),

@@ -19,7 +19,7 @@ use replication::image::{self, ConfigResource, Delta, Image, Topic};
 use wire::record::metadata::RemoveTopicRecord;
 
 use super::home::Settled;
-use super::{Broker, checkpoint_files};
+use super::{Broker, checkpoint_files, events};
 use crate::boot_error::BootError;
 use crate::calls::broker::{ApplyChange, Change, DeletePartitions, OpenPartitions, Published};
 use crate::core::Floor;
@@ -28,6 +28,7 @@ use crate::quorum::MetadataReplica;
 /// Publishes each new commit, until the node stops.
 pub(super) async fn run(broker: Rc<Broker>, wanted: flume::Receiver<()>) {
     let ending = Ending(Rc::clone(&broker.replica));
+    broker.is_past_start.set(true);
     while let Ok(()) = wanted.recv_async().await {
         if let Some(why) = broker.displaced() {
             broker.replica.stop_node(BootError::Cluster(why));
@@ -108,6 +109,7 @@ impl Broker {
 
     /// Gives every core the new roles and the image.
     async fn apply(&self, change: &Arc<Change>) {
+        let before = self.core.image();
         let apply = |core| self.core.call(core, ApplyChange(Arc::clone(change)));
         let calls: Vec<_> = self.core.mesh.cores().map(apply).collect();
         for (core, outcome) in join_all(calls).await.into_iter().enumerate() {
@@ -116,7 +118,19 @@ impl Broker {
             }
         }
         self.follow_up(&change.delta);
+        self.record_events(&before, change);
         self.core.rt.report(|| Fact::Published(Image::clone(&change.published.image)));
+    }
+
+    fn record_events(&self, before: &Image, change: &Change) {
+        // A new controller-only node gets the whole past of its cluster as its first change.
+        if !self.is_past_start.get() || before.needs_bootstrap() {
+            return;
+        }
+        let (after, controller) = (&change.published.image, self.replica.leader());
+        for event in events::between(before, after, &change.delta, controller) {
+            self.core.node.past.events.record(self.core.rt.wall_ms(), event);
+        }
     }
 
     /// Deletes the partitions that this node no longer has.

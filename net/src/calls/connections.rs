@@ -2,9 +2,10 @@
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use engine::ids::BrokerId;
-use engine::rt::StreamHandoff;
+use engine::rt::{Instant, StreamHandoff};
 use security::tls::rustls::Connection;
 
 use super::login::Login;
@@ -49,6 +50,18 @@ pub(crate) struct Identity {
     pub(crate) moves: u32,
     /// The broker that sends its heartbeats over this connection, if any.
     pub(crate) broker: Option<BrokerOf>,
+    /// The connection's usage when it last moved to another core.
+    pub(crate) moved_with: Option<Box<Usage>>,
+}
+
+/// What a connection has done since it was accepted.
+#[derive(Clone, Debug)]
+pub(crate) struct Usage {
+    pub(crate) opened: Instant,
+    pub(crate) requests: u64,
+    pub(crate) throttled: Duration,
+    /// That of its latest request.
+    pub(crate) client_id: String,
 }
 
 impl Identity {

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use engine::ids::Offset;
 use engine::rt::Instant;
 use replication::cores::PartitionKey;
-use wire::msg::describe_facts::{DirFacts, GroupFacts, QuorumFacts, ReplicaFacts};
+use wire::msg::describe_facts::{
+    ClientFacts, DenialFacts, DirFacts, GroupFacts, QuorumFacts, ReplicaFacts,
+};
 
 /// Requests a core's part of these sections of DescribeFacts.
 pub(crate) struct GatherFacts {
@@ -22,6 +24,8 @@ pub(crate) struct CoreFacts {
     pub(crate) dirs: Vec<DirFacts>,
     pub(crate) replicas: Vec<ReplicaFacts>,
     pub(crate) groups: Vec<GroupFacts>,
+    pub(crate) clients: Vec<ClientFacts>,
+    pub(crate) denials: Vec<DenialFacts>,
     /// A size limit was reached.
     pub(crate) is_partial: bool,
 }

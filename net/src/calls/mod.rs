@@ -55,7 +55,7 @@ use self::core_moves::{
     AdoptPartition, DropCheckpointEntry, PausePartition, ReleasePartition, ResumePartition,
     WriteCheckpoint,
 };
-use self::counts::{GatherCounts, ReadHeader};
+use self::counts::{GatherCounts, GatherHighWatermarks, GatherSample, ReadHeader};
 use self::dead_letters::AppendDeadLetters;
 use self::facts::{FindAges, GatherFacts, GetQuorumFacts};
 pub(crate) use self::failure::Failure;
@@ -135,6 +135,8 @@ macro_rules! every_call {
             DrainConnections -> usize;
             ClosePartitions -> Vec<String>;
             GatherCounts -> admin::counts::CoreReport;
+            GatherSample -> Box<counts::CoreSample>;
+            GatherHighWatermarks -> Vec<(replication::cores::PartitionKey, i64)>;
             ReadHeader -> Option<engine::batch::BatchHeader>;
             FindOpenTransactions -> Vec<transactions::Open>;
             EndTransactions -> bool;

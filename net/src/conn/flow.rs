@@ -473,6 +473,7 @@ mod tests {
             slot: ConnectionSlot { listener: 0, ip: peer.ip() },
             moves: 0,
             broker: None,
+            moved_with: None,
         };
         let conn = Conn::new(&core.conns, identity);
         let mut flow = Flow {

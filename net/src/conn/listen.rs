@@ -106,6 +106,7 @@ fn admit<S: Service>(service: &Rc<S>, listener: usize, stream: StreamHandoff, pe
         slot,
         moves: 0,
         broker: None,
+        moved_with: None,
     };
     let handover =
         Handover { stream, tls: None, unread: Vec::new(), identity, share_sessions: Vec::new() };
@@ -120,7 +121,7 @@ fn admit<S: Service>(service: &Rc<S>, listener: usize, stream: StreamHandoff, pe
 /// Otherwise charges the connection to the quota and returns `None`.
 fn too_early(core: &Core, ip: IpAddr) -> Option<Duration> {
     let (now, config) = (core.rt.now(), &core.node.config);
-    let accounts = &core.node.accounts;
+    let accounts = &core.node.of_clients.accounts;
     let limit = core.with_image(|image| accounts.of_address(now, image.quotas(), ip))?;
     let windows = u64::from(config.quota_window_num - 1);
     let burst = Duration::from_secs(windows * u64::from(config.quota_window_size_seconds));

@@ -32,8 +32,10 @@ mod writers;
 use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
 use std::rc::Rc;
+use std::time::Duration;
 
 use engine::ids::CoreId;
+use engine::meter::Counter;
 use engine::rt::{Instant, Stream};
 
 use self::close::{CloseReason, Severity};
@@ -47,7 +49,9 @@ pub(crate) use self::state::ConnCore;
 pub(crate) use self::sweep::sweep;
 use self::traffic::Traffic;
 use self::watch::Watch;
-use crate::calls::connections::{BrokerHungUp, ConnectionClosed, ConnectionMoved, ConnectionSlot};
+use crate::calls::connections::{
+    BrokerHungUp, ConnectionClosed, ConnectionMoved, ConnectionSlot, Usage,
+};
 pub(crate) use crate::calls::connections::{Handover, Identity};
 use crate::calls::share_partitions::ShareSession;
 use crate::core::authorizer::LastGrant;
@@ -77,6 +81,10 @@ pub(crate) struct Conn {
     pub(crate) share_sessions: RefCell<Vec<ShareSession>>,
     /// When the client's throttle ends. No further request is served until then.
     muted: Cell<Option<Instant>>,
+    /// The requests that were read on this core.
+    pub(crate) requests: Counter,
+    /// For how long the client was throttled on this core.
+    throttled: Cell<Duration>,
     pub(crate) last_grant: RefCell<LastGrant>,
     /// The quotas that apply to the client.
     pub(crate) limits: RefCell<Option<Rc<Limits>>>,
@@ -96,6 +104,7 @@ impl Conn {
             true => usize::try_from(strangers()).unwrap_or(most).min(most),
             false => most,
         };
+        let client_id = Rc::from(identity.moved_with.as_ref().map_or("", |it| &*it.client_id));
         Rc::new(Self {
             frame_bytes_max: Rc::new(Cell::new(frame_bytes_max)),
             made: core.rt.now(),
@@ -109,9 +118,11 @@ impl Conn {
             watch: Rc::new(Watch::new()),
             traffic: Traffic::new(core.cores()),
             muted: Cell::new(None),
+            requests: Counter::default(),
+            throttled: Cell::default(),
             last_grant: RefCell::default(),
             limits: RefCell::default(),
-            client_id: RefCell::new(Rc::from("")),
+            client_id: RefCell::new(client_id),
         })
     }
 
@@ -121,9 +132,24 @@ impl Conn {
         identity.login.as_ref().is_some_and(|login| login.is_bare)
     }
 
-    /// Throttles the client until `until`.
-    pub(crate) fn mute(&self, until: Instant) {
+    /// Throttles the client for `time` from now.
+    pub(crate) fn mute(&self, now: Instant, time: Duration) {
+        let until = now + time;
+        let from = self.muted.get().unwrap_or(now).clamp(now, until);
+        self.throttled.set(self.throttled.get() + until.since(from));
         self.muted.set(self.muted.get().max(Some(until)));
+    }
+
+    /// What the connection has done, here and on the cores that it has come from.
+    pub(crate) fn usage(&self) -> Usage {
+        let identity = self.identity.borrow();
+        let earlier = identity.moved_with.as_deref();
+        Usage {
+            opened: earlier.map_or(self.made, |it| it.opened),
+            requests: self.requests.get() + earlier.map_or(0, |it| it.requests),
+            throttled: self.throttled.get() + earlier.map_or(Duration::ZERO, |it| it.throttled),
+            client_id: self.client_id.borrow().to_string(),
+        }
     }
 
     /// Returns the client id, reusing the allocation if it is the same as in the previous request.
@@ -161,26 +187,29 @@ pub(crate) fn adopt<S: Service>(service: &Rc<S>, handover: Handover) {
     let conn = Conn::new(core, identity);
     conn.share_sessions.replace(share_sessions);
     let entry = core.watches.borrow_mut().insert(Rc::clone(&conn.watch));
+    let open = core.open.borrow_mut().insert(Rc::downgrade(&conn));
     core.metrics.connections.inc();
     let task = serve(
         Rc::clone(service),
         conn,
         Socket::resume(stream, tls),
         unread,
-        Registered { core: Rc::clone(core), entry },
+        Registered { core: Rc::clone(core), entry, open },
     );
     drop(core.rt.spawn("connection", task));
 }
 
-/// A connection's entry in the core's list. Dropping removes it, even if the task panics.
+/// A connection's entries in the core's lists. Dropping removes them, even if the task panics.
 struct Registered {
     core: Rc<ConnCore>,
     entry: usize,
+    open: usize,
 }
 
 impl Drop for Registered {
     fn drop(&mut self) {
         self.core.watches.borrow_mut().remove(self.entry);
+        self.core.open.borrow_mut().remove(self.open);
         self.core.metrics.connections.dec();
     }
 }
@@ -214,7 +243,8 @@ async fn serve<S: Service>(
                 core.notify(CoreId(0), Notice::HungUp(BrokerHungUp(broker)));
             }
         }
-        Ending::Moved(to, handover) => {
+        Ending::Moved(to, mut handover) => {
+            handover.identity.moved_with = Some(Box::new(conn.usage()));
             core.metrics.connections_moved.inc();
             let peer = conn.identity.borrow().peer;
             tracing::debug!(%peer, from = core.id().0, to = to.0, "connection moved");

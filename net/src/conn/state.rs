@@ -2,11 +2,12 @@
 
 use std::cell::RefCell;
 use std::ops::Deref;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use engine::buf::FramePool;
 use slab::Slab;
 
+use super::Conn;
 use super::budget::{Budget, Pinned, Working};
 use super::fetch_watches::WatchViews;
 use super::read::Memory;
@@ -33,6 +34,8 @@ pub(crate) struct ConnCore {
     pub(crate) writers: Writers,
     /// The timeout state of each connection of this core, which `sweep` checks every second.
     pub(crate) watches: RefCell<Slab<Rc<Watch>>>,
+    /// The connections of this core, for DescribeFacts.
+    pub(crate) open: RefCell<Slab<Weak<Conn>>>,
     /// What this core's connections know from their fetch watches.
     pub(crate) fetch_views: WatchViews,
     /// Core 0's count of all connections.
@@ -61,6 +64,7 @@ impl ConnCore {
             turn: Budget::new(1),
             writers: Writers::default(),
             watches: RefCell::default(),
+            open: RefCell::default(),
             fetch_views: WatchViews::default(),
             slots: ConnectionSlots::new(node.cores),
         })

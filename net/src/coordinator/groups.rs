@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use coordinator::group::{Ask, ChangeShareState, Pattern, Resolve, Shard, StateChange};
+use coordinator::group::{Ask, ChangeShareState, Pattern, Rebalance, Resolve, Shard, StateChange};
 use coordinator::host::Now;
 use futures_util::future::{Either, select};
 
@@ -15,6 +15,7 @@ use super::topics::Topics;
 use super::{CoordinatorCore, load, share_state};
 use crate::calls::connections::Principal;
 use crate::core::authorizer::{Operation, Requester, ResourceKind};
+use crate::core::events::Event;
 
 /// What the host of a shard needs to serve its requests.
 pub(crate) struct Outside {
@@ -32,6 +33,18 @@ impl Hosted for Shard {
 
     fn expire_old(&mut self, now: Now) {
         self.expire_offsets(now);
+    }
+
+    fn report_events(&mut self, outside: &Outside) {
+        while let Some(Rebalance { group, cause }) = self.take_rebalance() {
+            let Some(core) = outside.core.upgrade() else { return };
+            let event = Event {
+                is_warning: cause.is_failure(),
+                group: Some(group.to_string()),
+                ..Event::new("rebalance", format!("group {group} began a rebalance: {cause}"))
+            };
+            core.node.past.events.record(core.rt.wall_ms(), event);
+        }
     }
 
     async fn fulfill(host: Rc<Host<Self>>, query: Ask) {

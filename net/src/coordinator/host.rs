@@ -41,6 +41,9 @@ pub(crate) trait Hosted: Coordinator + Sized + 'static {
         None
     }
 
+    /// Reports the events of the call that has just ended.
+    fn report_events(&mut self, _outside: &Self::Outside) {}
+
     /// Serves a query from the coordinator, and passes the result back to it.
     fn fulfill(host: Rc<Host<Self>>, query: Self::Ask) -> impl Future<Output = ()> + 'static;
 }
@@ -248,7 +251,9 @@ impl<S: Hosted> Host<S> {
         let now = Now { at: self.rt.now().since(Instant::ZERO), wall_ms: self.rt.wall_ms() };
         let (result, next) = {
             let mut shard = self.shard.borrow_mut();
-            (call(&mut shard, now), next_deadline(&*shard))
+            let result = call(&mut shard, now);
+            shard.report_events(&self.outside);
+            (result, next_deadline(&*shard))
         };
         self.stop_if_broken();
         self.take_effects();

@@ -57,6 +57,13 @@ impl Requests {
         self.by_api.iter().map(|api| api.requests.get()).sum()
     }
 
+    /// The non-empty buckets of an API's request times: their upper ends and their counts.
+    pub(crate) fn times(&self, api: ApiKey) -> Vec<(Duration, u64)> {
+        let Some(index) = self.apis.iter().position(|it| *it == api) else { return Vec::new() };
+        let times = self.by_api[index].request_time.distribution();
+        times.buckets().collect()
+    }
+
     /// The counts of each API, in the order of the table, without unused ones.
     pub(crate) fn snapshots(&self) -> Vec<(&'static str, Snapshot)> {
         let used = self.apis.iter().zip(&self.by_api).filter(|(_, api)| api.requests.get() > 0);

@@ -16,6 +16,8 @@ use wire::api_key::ApiKey;
 use crate::calls::share_partitions::SessionCount;
 use crate::core::busyness::Busyness;
 use crate::core::certificates::{Certificates, Outgoing};
+use crate::core::events::Events;
+use crate::core::history::History;
 use crate::core::probes::Probes;
 use crate::core::quotas::Accounts;
 use crate::core::telemetry::Telemetry;
@@ -59,16 +61,24 @@ pub(crate) struct Node {
     /// The security settings for connections to other brokers, and to controllers.
     pub(crate) to_brokers: Arc<Outgoing>,
     pub(crate) to_controllers: Arc<Outgoing>,
-    /// What clients have used of their quotas.
-    pub(crate) accounts: Accounts,
     pub(crate) of_clients: OfClients,
     /// Which other brokers are known to be alive.
     pub(crate) probes: Probes,
+    pub(crate) past: Past,
+}
+
+/// What the node remembers for DescribeFacts. It is lost when the node stops.
+#[derive(Debug, Default)]
+pub(crate) struct Past {
+    pub(crate) events: Events,
+    pub(crate) history: History,
 }
 
 /// What the node holds for its clients, within limits for all cores together.
 #[derive(Debug, Default)]
 pub(crate) struct OfClients {
+    /// What they have used of their quotas.
+    pub(crate) accounts: Accounts,
     /// The metrics that they push.
     pub(crate) telemetry: Telemetry,
     pub(crate) share_sessions: SessionCount,

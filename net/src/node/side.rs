@@ -1,14 +1,15 @@
-//! The thread outside the cores that handles signals and the admin port. It talks to
+//! The thread outside the cores that handles signals, the admin port and the timer of the history. It talks to
 //! core 0 through inboxes and touches nothing else.
 
 use std::io;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use admin::Port;
+use admin::{NodeChannel, Port};
 use tokio::runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use crate::core::history::INTERVAL_MS;
 use crate::node::boot::Handle;
 use crate::node::notify::{Notifier, Stage};
 
@@ -24,9 +25,23 @@ pub(super) fn start(handle: Handle, admin: Option<Port>, notifier: Notifier) -> 
         if let Some(port) = admin {
             port.spawn(&runtime, handle.admin.clone());
         }
+        drop(runtime.spawn(request_samples(handle.admin.clone())));
         runtime.block_on(watch(handle, signals, notifier));
     };
     thread::Builder::new().name("side".to_owned()).spawn(watch).map(drop)
+}
+
+/// Requests a sample at each multiple of the interval on the wall clock, one at a time.
+async fn request_samples(node: NodeChannel) {
+    let interval = INTERVAL_MS.unsigned_abs();
+    loop {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let past = u64::try_from(now.as_millis()).unwrap_or(0) % interval;
+        tokio::time::sleep(Duration::from_millis(interval - past)).await;
+        if let Some(done) = node.sample() {
+            let _ = done.recv_async().await;
+        }
+    }
 }
 
 async fn watch(handle: Handle, mut signals: Signals, notifier: Notifier) {

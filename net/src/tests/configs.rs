@@ -29,7 +29,7 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 
 /// Sends one operation, and returns the response.
-async fn alter(
+pub(super) async fn alter(
     client: &mut Client,
     (kind, name): (i8, &str),
     (key, op, value): (&str, i8, Option<&str>),

@@ -1,5 +1,6 @@
 //! Tests of DescribeFacts on a node with several cores.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use wire::api_key::ApiKey;
@@ -12,7 +13,10 @@ use wire::msg::describe_facts::{
 use super::{batch, produce};
 use crate::testing::{Client, Whole};
 
-async fn facts(client: &mut Client, request: &DescribeFactsRequest) -> DescribeFactsResponse {
+pub(super) async fn facts(
+    client: &mut Client,
+    request: &DescribeFactsRequest,
+) -> DescribeFactsResponse {
     let read = |cur: &mut wire::cursor::Cursor<'_>| DescribeFactsResponse::decode(cur, 0);
     client.ask(ApiKey::DescribeFacts, 0, request, read).await.expect("a response").expect("valid")
 }
@@ -53,6 +57,8 @@ fn replicas_of_all_cores_have_their_sizes_and_rates() {
         let (busy, bytes) = (all.replica("t", 4).expect("listed"), batch(&["a", "b"]).len() as i64);
         assert_eq!((busy.high_watermark, busy.size_bytes), (80, 40 * bytes));
         assert!((1.8..2.2).contains(&busy.records_in_per_s), "{busy:?}");
+        let cores: BTreeSet<_> = all.replicas.iter().map(|it| it.core).collect();
+        assert_eq!(cores, BTreeSet::from([0, 1, 2]));
         assert_eq!(all.dirs[0].replica_bytes, 40 * bytes);
         assert!((bytes * 8 / 10..=bytes * 12 / 10).contains(&all.dirs[0].growth_bytes_per_s));
 

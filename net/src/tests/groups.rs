@@ -57,7 +57,7 @@ async fn commit(client: &Client, groups: &[String], offset: i64) {
 }
 
 /// Commits an offset of partition 0 of `t` for each group.
-async fn commit_all(client: &Client, commits: &[(&str, i64)]) {
+pub(super) async fn commit_all(client: &Client, commits: &[(&str, i64)]) {
     for some in commits.chunks(500) {
         let mut frames = Vec::new();
         for (id, &(group, offset)) in (0..).zip(some) {

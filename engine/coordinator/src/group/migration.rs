@@ -127,8 +127,8 @@ impl Group {
         if alone && let Some(classic) = consumer.downgraded(cx) {
             return self.downgrade(cx, classic, answer);
         }
-        if lost {
-            consumer.bump(cx);
+        if let Some(cause) = lost {
+            consumer.bump(cx, cause);
         }
         consumer.flush(cx, answer);
     }

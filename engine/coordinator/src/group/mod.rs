@@ -13,6 +13,7 @@
 
 mod activity;
 mod assign;
+mod cause;
 mod classic;
 mod commit;
 mod consumer;
@@ -42,6 +43,7 @@ use wire::plant::Plant;
 
 pub use self::activity::MemberActivity;
 pub use self::assign::{Assignor, MemberToAssign, Partitions};
+pub use self::cause::{Rebalance, RebalanceCause};
 pub use self::classic::{JoinRequest, Joined, JoinedMember, LeavingMember, SyncRequest, Synced};
 pub use self::commit::{CommitRequest, NewOffset};
 pub use self::consumer::{
@@ -155,6 +157,11 @@ impl GroupCx<'_> {
         at
     }
 
+    /// Counts a rebalance of the group, and keeps its cause for the host.
+    fn begin_rebalance(&mut self, cause: RebalanceCause) {
+        self.out.begin_rebalance(Rebalance { group: Rc::clone(self.name), cause });
+    }
+
     /// The group's timeouts and intervals.
     fn timings(&self) -> GroupTimings {
         self.topics.timings(self.name).unwrap_or(self.settings.consumer.timings)
@@ -189,6 +196,12 @@ impl Shard {
     #[must_use]
     pub fn rebalances(&self) -> u64 {
         self.out.rebalances
+    }
+
+    /// Removes and returns the oldest rebalance that the host has not taken yet. Those of share groups
+    /// are only counted.
+    pub fn take_rebalance(&mut self) -> Option<Rebalance> {
+        self.out.begun.pop_front()
     }
 
     /// The number of groups.

@@ -1,11 +1,13 @@
 //! The effects that a group shard hands to its host: responses, appends and requests.
 
+use std::collections::VecDeque;
 use std::rc::Rc;
 
 use wire::error::EncodeError;
 use wire::record::group::GroupRecord;
 
 use super::GroupError;
+use super::cause::Rebalance;
 use super::classic::{self, JoinRequest, Joined, Synced};
 use super::consumer::{self, HeartbeatOutcome};
 use super::offsets::Change;
@@ -128,9 +130,22 @@ pub(super) struct Out {
     outbox: Outbox<Answer, Ask, AfterAppend>,
     /// The number of rebalances started so far.
     pub(super) rebalances: u64,
+    /// The newest rebalances that the host has not taken yet.
+    pub(super) begun: VecDeque<Rebalance>,
 }
 
+/// The rebalances that are kept for the host. Beyond that, the oldest is only counted.
+const BEGUN_MAX: usize = 64;
+
 impl Out {
+    pub(super) fn begin_rebalance(&mut self, rebalance: Rebalance) {
+        self.rebalances += 1;
+        if self.begun.len() == BEGUN_MAX {
+            self.begun.pop_front();
+        }
+        self.begun.push_back(rebalance);
+    }
+
     pub(super) fn poll(&mut self) -> Option<Effect<Answer, Ask>> {
         self.outbox.poll()
     }

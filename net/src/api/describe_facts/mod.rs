@@ -1,13 +1,16 @@
-//! DescribeFacts (21000), v0: what only this node knows, for `odradek status` and the balancer.
+//! DescribeFacts (21000), v0: what only this node knows, for `odradek status`, the console and the balancer.
 //!
 //! It never waits for the controller or another node. Each core reports its own replicas and groups,
 //! and a core or disk that is late is left out. Every section has a size limit.
 //!
 //! To add a section: a bit and a tagged field in the schema, a file here, and a line in [`respond`].
 
+mod clients;
 mod cluster;
+pub(crate) mod denials;
 mod groups;
 pub(crate) mod meter;
+mod past;
 mod replicas;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +28,7 @@ use wire::msg::describe_facts::{
     NodeFacts, POSITIONS_MAX, QuorumFacts, section,
 };
 
-use super::authz::{Operation, ResourceKind};
+use super::authz::{CLUSTER, Operation, ResourceKind};
 use super::{ApiCore, Cx};
 use crate::calls::facts::{CoreFacts, GatherFacts, GetQuorumFacts};
 use crate::conn::read::Frame;
@@ -41,15 +44,17 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
 }
 
 async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
-    let sections = request.sections & section::ALL;
+    let may_alter = cx.may(Operation::Alter, ResourceKind::Cluster, CLUSTER);
+    let sections = request.sections & section::ALL & !if may_alter { 0 } else { section::CLIENTS };
     let wants = |section: i32| sections & section != 0;
     let topics: Arc<BTreeSet<String>> = Arc::new(request.topics.into_iter().collect());
     let listed = listed_elements(&cx.image(), cx.core.node.id, sections, &topics);
     let elements = listed + topics.len() + request.positions.len();
-    cx.claim(elements + if wants(section::GROUPS) { GROUP_ELEMENTS } else { 0 }).await;
+    let expected = if wants(section::GROUPS) { GROUP_ELEMENTS } else { 0 };
+    cx.claim(elements + expected).await;
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let until = cx.core.rt.now() + timeout.clamp(TIMEOUT_MIN, TIMEOUT_MAX);
-    let viewer = Viewer { cx, is_node: cx.is_node() };
+    let viewer = Viewer { cx, is_node: cx.is_node(), may_alter };
     let positions = &request.positions[..request.positions.len().min(POSITIONS_MAX)];
     let cores = cx.core.between_moves(until, async || gather(cx, sections, &topics, until).await);
     let ((cores, mut dirs), quorum, ages_ms) = join3(
@@ -77,9 +82,12 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
         .replicas
         .sort_unstable_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     response.groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-    let of_groups = response.groups.iter().map(|it| 1 + it.members.len() + it.commits.len()).sum();
-    if GROUP_ELEMENTS < of_groups {
-        cx.claim(elements + of_groups).await;
+    clients::merge(&mut response.clients);
+    denials::merge(&mut response.denials);
+    past::add(&viewer, request.lag_of_group.as_deref(), &mut response);
+    let gathered = gathered_elements(&response);
+    if expected < gathered {
+        cx.claim(elements + gathered).await;
     }
     if wants(section::CLUSTER) {
         let mut room = Room::new(CLUSTER_BYTES_MAX);
@@ -114,10 +122,19 @@ fn listed_elements(
     replicas + usize::div_ceil(partitions, 2)
 }
 
+/// The elements whose number is known only once they are gathered.
+fn gathered_elements(response: &DescribeFactsResponse) -> usize {
+    let groups = response.groups.iter().map(|it| 1 + it.members.len() + it.commits.len());
+    let past = response.events.len() + response.samples.len() + response.lag_samples.len();
+    groups.sum::<usize>() + past + response.clients.len() + response.denials.len()
+}
+
 /// Decides which topics and groups the caller may see. Other nodes see all, as in the metadata log.
 struct Viewer<'a> {
     cx: &'a Cx,
     is_node: bool,
+    /// It has ALTER on the cluster, so it may see principals, users and ACLs.
+    may_alter: bool,
 }
 
 impl Viewer<'_> {
@@ -167,7 +184,7 @@ async fn gather(
     topics: &Arc<BTreeSet<String>>,
     until: Instant,
 ) -> Vec<Option<Box<CoreFacts>>> {
-    if sections & (section::DIRS | section::REPLICAS | section::GROUPS) == 0 {
+    if sections & (section::DIRS | section::REPLICAS | section::GROUPS | section::CLIENTS) == 0 {
         return Vec::new();
     }
     let calls = cx.core.mesh.cores().map(|core| {
@@ -207,6 +224,8 @@ fn add_core(viewer: &Viewer<'_>, core: CoreFacts, response: &mut DescribeFactsRe
         dir.growth_window_ms = dir.growth_window_ms.max(part.growth_window_ms);
     }
     response.replicas.extend(core.replicas.into_iter().filter(|it| sees_topic(&it.topic)));
+    response.clients.extend(core.clients);
+    response.denials.extend(core.denials);
     for mut group in core.groups {
         if viewer.sees(ResourceKind::Group, &group.name) {
             group.commits.retain(|commit| sees_topic(&commit.topic));
@@ -262,8 +281,19 @@ impl Serve<ApiCore> for GatherFacts {
             facts.groups = groups::describe(&core, &mut room).await;
             facts.is_partial |= room.is_exceeded;
         }
+        if sections & section::CLIENTS != 0 {
+            let mut room = Room::new(CLIENT_BYTES_MAX / core.cores());
+            facts.clients = clients::describe(&core, &mut room).await;
+            facts.denials = core.denials.describe();
+            facts.is_partial |= room.is_exceeded;
+        }
         facts
     }
+}
+
+/// A text that a client has chosen, truncated.
+fn shortened(text: &str) -> &str {
+    &text[..text.floor_char_boundary(CLIENT_TEXT_BYTES_MAX)]
 }
 
 fn number(value: impl TryInto<i64>) -> i64 {
@@ -275,6 +305,9 @@ fn number(value: impl TryInto<i64>) -> i64 {
 const CLUSTER_BYTES_MAX: usize = 48 << 20;
 const REPLICA_BYTES_MAX: usize = 48 << 20;
 const GROUP_BYTES_MAX: usize = 16 << 20;
+/// About 10 000 clients, of which the cores have equal shares.
+const CLIENT_BYTES_MAX: usize = 2 << 20;
+const CLIENT_TEXT_BYTES_MAX: usize = 255;
 /// What an element of a list counts for, besides its text. None is larger on the wire.
 const ELEMENT_BYTES: usize = 128;
 /// The elements to reserve memory for at first when groups are requested: only the cores know how many.

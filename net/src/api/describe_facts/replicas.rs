@@ -73,6 +73,7 @@ pub(super) async fn describe(
         replicas.push(ReplicaFacts {
             topic: topic.to_owned(),
             partition: key.partition.0,
+            core: core.id().0.into(),
             ..facts
         });
     }

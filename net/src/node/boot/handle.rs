@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::{NodeChannel, ReportRequest};
+use admin::{NodeChannel, NodeRequest};
 use config::Config;
 use engine::rt::{Inbox, InboxSender, MeshPort, inbox, mesh};
 
@@ -53,7 +53,7 @@ pub(super) enum Role {
         config: Config,
         purpose: Purpose,
         /// Requests from the admin port.
-        admin_requests: Inbox<ReportRequest>,
+        admin_requests: Inbox<NodeRequest>,
         workers: Workers,
     },
     Other(Worker),
@@ -194,7 +194,7 @@ fn core_starts_for(
     config: Config,
     cores: usize,
     purpose: Purpose,
-    admin_requests: Inbox<ReportRequest>,
+    admin_requests: Inbox<NodeRequest>,
 ) -> Vec<CoreStart> {
     let (workers, others) = Workers::new(cores);
     let first = Role::First { config, purpose, admin_requests, workers };
@@ -206,7 +206,7 @@ fn core_starts_for(
 /// Capacity of the control channel. Further shutdown requests can be dropped: one is enough.
 const CONTROL_CAPACITY: usize = 4;
 /// The admin port sends one request at a time, but may abandon one after a timeout. The thread that
-/// notifies the service manager sends another.
-const ADMIN_REQUESTS_CAPACITY: usize = 3;
+/// notifies the service manager sends another, and the side thread requests one sample at a time.
+const ADMIN_REQUESTS_CAPACITY: usize = 4;
 /// Capacity of the channel between two cores: enough for the messages between two polls of a busy core.
 const MESH_CAPACITY: usize = 1024;

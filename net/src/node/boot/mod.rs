@@ -28,7 +28,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::ReportRequest;
+use admin::NodeRequest;
 use config::Config;
 use engine::ids::CoreId;
 use engine::rt::{Inbox, Listener, MeshPort, Rt};
@@ -104,7 +104,7 @@ async fn lead(
     port: &Rc<MeshPort<Msg<Core>>>,
     config: Config,
     purpose: Purpose,
-    admin_requests: Inbox<ReportRequest>,
+    admin_requests: Inbox<NodeRequest>,
     workers: Workers,
 ) -> Result<(), BootError> {
     let started = rt.now();

@@ -56,7 +56,7 @@ pub(super) async fn prepare(
         separate_metadata_dir: dirs.all().nth(dirs.contents.len()).cloned(),
         to_brokers,
         to_controllers,
-        accounts: Default::default(),
+        past: Default::default(),
         of_clients: Default::default(),
         probes: Default::default(),
         config,

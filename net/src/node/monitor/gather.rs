@@ -4,14 +4,13 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use admin::counts::{CommittedCounts, CoreReport, Counts, Disk, PartitionCounts, ShareCounts};
+use admin::counts::{CoreReport, Counts, Disk, Lag, PartitionCounts, ShareCounts};
 use admin::families::{
     CacheMetrics, CoreMetrics, GroupMetrics, JournalMetrics, MeshMetrics, ReplicationMetrics,
     TransactionMetrics,
 };
-use admin::{Phase, RESPONSE_TIMEOUT, Report, ReportRequest, SURVEY_TIMEOUT};
+use admin::{NodeRequest, Phase, RESPONSE_TIMEOUT, Report, SURVEY_TIMEOUT};
 use coordinator::txn::TxnState;
-use engine::ids::TopicId;
 use engine::meter::{Metrics, Snapshot};
 use engine::partition::Partition;
 use engine::rt::Inbox;
@@ -20,7 +19,9 @@ use replication::cores::PartitionKey;
 use replication::image::Image;
 use replication::incident::lacks_replica;
 
-use super::{lag, within};
+use super::commits::Commits;
+use super::sample::Sampler;
+use super::{PARTITIONS_A_TURN, lag, within};
 use crate::api::ApiCore;
 use crate::calls::counts::GatherCounts;
 use crate::coordinator::NoHost;
@@ -30,14 +31,25 @@ use crate::core::{Core, Serve};
 use crate::dirs::metadata;
 use crate::error_codes::name_of;
 
-/// Serves the admin port's report requests on core 0, forever.
+/// Serves the admin port's report requests and the requests for samples on core 0, forever.
 pub(crate) async fn serve_reports(
     core: Rc<ApiCore>,
-    admin_requests: Inbox<ReportRequest>,
+    admin_requests: Inbox<NodeRequest>,
     serving: Rc<Cell<bool>>,
 ) {
     let lags = Rc::new(lag::Kept::new(&core));
-    while let Some(ReportRequest { counts, answer }) = admin_requests.recv().await {
+    let sampler = Rc::new(Cell::new(Some(Sampler::new(&core))));
+    while let Some(request) = admin_requests.recv().await {
+        let (counts, answer) = match request {
+            NodeRequest::Report { counts, answer } => (counts, answer),
+            NodeRequest::Sample { done } => {
+                if serving.get() && core.node.config.roles().broker && !core.is_draining() {
+                    let sampling = sample(Rc::clone(&core), Rc::clone(&sampler), done);
+                    core.rt.spawn("sample", sampling).detach();
+                }
+                continue;
+            }
+        };
         // Skip the work if the HTTP client has disconnected.
         if answer.is_disconnected() {
             continue;
@@ -56,6 +68,15 @@ pub(crate) async fn serve_reports(
     }
 }
 
+/// Takes a sample, unless the one before still has the sampler.
+async fn sample(core: Rc<ApiCore>, idle: Rc<Cell<Option<Sampler>>>, done: flume::Sender<()>) {
+    if let Some(mut sampler) = idle.take() {
+        sampler.sample(&core).await;
+        idle.set(Some(sampler));
+    }
+    drop(done);
+}
+
 /// Adds what only other nodes and the disks know.
 async fn survey(core: &Rc<ApiCore>, report: &mut Report, kept: &lag::Kept) {
     let replica = core.quorum.replica.get();
@@ -66,12 +87,19 @@ async fn survey(core: &Rc<ApiCore>, report: &mut Report, kept: &lag::Kept) {
         let space = within(core, SURVEY_TIMEOUT, core.rt.space(path)).await?.ok()?;
         Some(Disk { path: path.display().to_string(), space })
     });
-    let (reach, disks, lags) =
-        join3(reach, join_all(disks), lag::measure(core, report, kept)).await;
+    let (reach, disks, lags) = join3(reach, join_all(disks), lags(core, report, kept)).await;
     report.standing.reach = reach;
     report.disks = disks.into_iter().flatten().collect();
     report.lags = lags;
     report.pushed = core.node.of_clients.telemetry.store().snapshot(core.rt.now());
+}
+
+async fn lags(core: &Rc<ApiCore>, report: &Report, kept: &lag::Kept) -> Vec<Lag> {
+    let counts = || report.cores.iter().flatten().filter_map(|shot| shot.counts.as_deref());
+    let pairs: Vec<_> = counts().flat_map(|counts| &counts.committed).collect();
+    let led = counts().flat_map(|counts| &counts.partitions).filter(|held| held.leads);
+    let led = led.map(|held| (held.key, held.high_watermark.0));
+    lag::measure(core, &report.image, &pairs, led, kept).await
 }
 
 async fn report(core: &Rc<ApiCore>, counts: bool, serving: bool) -> Report {
@@ -192,55 +220,23 @@ fn partition_counts(image: &Image, key: PartitionKey, partition: &Partition) -> 
 }
 
 async fn count_groups(core: &ApiCore, lags_max: usize, counts: &mut Counts) {
-    let image = core.image();
+    let (image, mut commits) = (core.image(), Commits::new(lags_max));
     for host in core.coordinator.groups.all() {
         match host.check_serving() {
             Err(NoHost::Loading) => counts.groups_loading += 1,
             Err(NoHost::Elsewhere) => counts.groups_unreadable += usize::from(!host.is_gone()),
             Ok(()) | Err(NoHost::CutOff) => host.with(|shard, _| {
-                for (group, kind, state) in shard.states() {
+                for (_, kind, state) in shard.states() {
                     *counts.groups.entry((kind, state)).or_default() += 1;
-                    add_committed(group, false, shard.committed(group), lags_max, counts);
-                    for (id, partitions) in shard.share_partitions(group) {
-                        let Some(topic) = image.topics().get(TopicId(id)) else { continue };
-                        let offsets = partitions.into_iter().map(|it| (&*topic.name, it, -1));
-                        add_committed(group, true, offsets, lags_max, counts);
-                    }
                 }
+                commits.add_shard(shard, &image);
             }),
         }
         core.rt.yield_now().await;
     }
-}
-
-/// Adds a group's committed offsets, which must be grouped by topic.
-fn add_committed<'a>(
-    group: &str,
-    is_shared: bool,
-    offsets: impl Iterator<Item = (&'a str, i32, i64)>,
-    lags_max: usize,
-    counts: &mut Counts,
-) {
-    let mut omitted = None;
-    let mut included = None;
-    for (topic, partition, offset) in offsets {
-        if omitted == Some(topic) {
-            continue;
-        }
-        if included != Some(topic) {
-            if counts.offsets >= OFFSETS_MAX || counts.committed.len() >= lags_max {
-                counts.committed_omitted += 1;
-                omitted = Some(topic);
-                continue;
-            }
-            let (group, topic) = (group.to_owned(), topic.to_owned());
-            counts.committed.push(CommittedCounts { group, topic, offsets: Vec::new(), is_shared });
-        }
-        included = Some(topic);
-        let last = counts.committed.last_mut().expect("pushed for this topic");
-        last.offsets.push((partition, offset));
-        counts.offsets += 1;
-    }
+    counts.committed = commits.pairs;
+    counts.offsets = commits.offsets;
+    counts.committed_omitted = commits.omitted;
 }
 
 /// Counts of errors in responses, by API and Kafka's error name.
@@ -327,9 +323,3 @@ fn mesh(core: &Core) -> MeshMetrics {
 fn level(of: usize) -> i64 {
     i64::try_from(of).unwrap_or(i64::MAX)
 }
-
-/// Maximum number of committed offsets that one core reports. That costs a few megabytes and
-/// milliseconds.
-const OFFSETS_MAX: usize = 200_000;
-/// Partitions to visit before yielding to other tasks; this takes tens of microseconds.
-const PARTITIONS_A_TURN: usize = 256;

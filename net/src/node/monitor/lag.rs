@@ -1,4 +1,4 @@
-//! The lags of the groups that this broker coordinates, measured for each scrape.
+//! The lags of the groups that this broker coordinates, measured for each scrape and for the history.
 //!
 //! High watermarks come from the leaders, with one ListOffsets request to each. That and Fetch are all that
 //! is sent, so a leader may be Apache Kafka. The start offsets of share groups come from the share
@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use admin::counts::{CommittedCounts, Counts, Lag};
-use admin::{Report, SURVEY_TIMEOUT};
+use admin::SURVEY_TIMEOUT;
+use admin::counts::{CommittedCounts, Lag};
 use coordinator::share_state::TopicPartition;
 use engine::batch::BatchHeader;
 use engine::ids::{Offset, PartitionId};
@@ -65,20 +65,25 @@ struct Position {
 /// High watermarks.
 type Ends = BTreeMap<PartitionKey, i64>;
 
-/// Measures the lag of each group and topic in `report`.
-pub(super) async fn measure(core: &Rc<ApiCore>, report: &Report, kept: &Kept) -> Vec<Lag> {
-    let (image, Kept { ages, peers }) = (&*report.image, kept);
-    let counts = || report.cores.iter().flatten().filter_map(|shot| shot.counts.as_deref());
-    let pairs = counts().flat_map(|counts| &counts.committed);
+/// Measures the lag of each group and topic in `pairs`. `led` has the high watermarks of the partitions that
+/// this broker leads.
+pub(super) async fn measure(
+    core: &Rc<ApiCore>,
+    image: &Image,
+    pairs: &[&CommittedCounts],
+    led: impl Iterator<Item = (PartitionKey, i64)>,
+    kept: &Kept,
+) -> Vec<Lag> {
+    let Kept { ages, peers } = kept;
     let (mut all, mut keys) = (Vec::new(), BTreeSet::new());
-    for pair in pairs.filter(|pair| image.topics().named(&pair.topic).is_some()) {
+    for &pair in pairs.iter().filter(|pair| image.topics().named(&pair.topic).is_some()) {
         let positions: Vec<_> = positions(image, pair).collect();
         keys.extend(positions.iter().map(|it| it.key));
         all.push(Progress { pair, positions, unknown: 0 });
         core.rt.yield_now().await;
     }
     let leaders = Leaders { core: &core.peers, image, peers, timeout: TIMEOUT };
-    let (ends, ()) = join(ends(&leaders, &keys, counts()), read_starts(core, &mut all)).await;
+    let (ends, ()) = join(ends(&leaders, &keys, led), read_starts(core, &mut all)).await;
     let mut committed: BTreeMap<PartitionKey, BTreeSet<i64>> = BTreeMap::new();
     for progress in &all {
         for Position { key, offset, .. } in &progress.positions {
@@ -170,14 +175,12 @@ fn sum(progress: &Progress<'_>, ends: &Ends, ages: &Ages, now_ms: i64) -> Lag {
 }
 
 /// The high watermarks of these partitions, as far as their leaders report them in time.
-async fn ends<'c>(
+async fn ends(
     leaders: &Leaders<'_>,
     wanted: &BTreeSet<PartitionKey>,
-    own: impl Iterator<Item = &'c Counts>,
+    led: impl Iterator<Item = (PartitionKey, i64)>,
 ) -> Ends {
-    let led = own.flat_map(|counts| &counts.partitions);
-    let led = led.filter(|held| held.leads && wanted.contains(&held.key));
-    let mut ends: Ends = led.map(|held| (held.key, held.high_watermark.0)).collect();
+    let mut ends: Ends = led.filter(|(key, _)| wanted.contains(key)).collect();
     let others = wanted.iter().copied().filter(|key| !ends.contains_key(key));
     let others = leaders.high_watermarks(others).await;
     ends.extend(others);
@@ -223,8 +226,8 @@ async fn date(
 impl Serve<ApiCore> for ReadHeader {
     async fn serve(core: Rc<ApiCore>, Self(key, offset): Self) -> Option<BatchHeader> {
         let partition = core.partitions.open(key).ok()?;
-        // Reads of earlier scrapes remain while a disk hangs.
-        let reads = Some(core.meter.header_reads.get()).filter(|it| *it < READS_MAX)?;
+        // Reads of earlier scrapes remain while a disk hangs. A scrape and a sample may run at the same time.
+        let reads = Some(core.meter.header_reads.get()).filter(|it| *it < 2 * READS_MAX)?;
         core.meter.header_reads.set(reads + 1);
         let (sender, found) = flume::bounded(1);
         // A task of its own, so that the rebuild of an index goes on after the scrape's timeout.

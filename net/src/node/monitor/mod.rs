@@ -1,8 +1,11 @@
-//! The node's side of the admin port: gathers its reports, and loads its certificate.
+//! The node's side of the admin port: gathers its reports, and loads its certificate. Also takes
+//! the samples of the node's history.
 
 mod ages;
+mod commits;
 mod gather;
 mod lag;
+mod sample;
 #[cfg(test)]
 mod tests;
 
@@ -54,3 +57,6 @@ impl Certificate for Certificates {
         certificates::REFRESH
     }
 }
+
+/// Partitions to visit before yielding to other tasks; this takes tens of microseconds.
+const PARTITIONS_A_TURN: usize = 256;

@@ -107,7 +107,9 @@ wire! {
         samples: Vec<Sample> [0.., tag 2],
         /// The oldest first.
         lag_samples: Vec<LagSample> [0.., tag 3],
+        /// Sorted by principal, host and client id.
         clients: Vec<ClientFacts> [0.., tag 4],
+        /// The newest first.
         denials: Vec<DenialFacts> [0.., tag 5],
     }
 
@@ -115,8 +117,9 @@ wire! {
     struct EventFacts {
         /// In Unix milliseconds.
         time_ms: i64,
-        /// The offset of the metadata that it comes from. Every node reports such an event, with the
-        /// same offset and kind. −1 for what only this node has seen.
+        /// The end offset of the metadata that it comes from. Every node reports such events, but one
+        /// that applies several changes at once joins them under the last offset. −1 for what only
+        /// this node has seen.
         metadata_offset: i64 = -1,
         /// `node`, `controller`, `leader`, `isr`, `reassignment`, `topic`, `config`, `security` or
         /// `rebalance`.
@@ -131,7 +134,7 @@ wire! {
 
     /// A node's load since the sample before.
     struct Sample {
-        /// In Unix milliseconds.
+        /// In Unix milliseconds: a multiple of 15 seconds, so that the samples of all nodes match.
         time_ms: i64,
         /// From producers.
         bytes_in_per_s: i64,
@@ -140,7 +143,8 @@ wire! {
         /// Of Produce requests, from their arrival to their response; −1 if there was none.
         produce_p50_us: i64 = -1,
         produce_p99_us: i64 = -1,
-        /// The sum and the highest age among the groups that the node coordinates.
+        /// The sum and the highest age among the groups that the node coordinates, as last measured,
+        /// which is at least once a minute. Partitions whose leaders did not respond are left out.
         lag_records: i64 = -1,
         lag_ms: i64 = -1,
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::member::{Join, MEMBER_BYTES, Member, Protocols};
 use super::{AfterStore, Caller, Classic, State};
+use crate::group::cause::RebalanceCause;
 use crate::group::commit::check_name;
 use crate::group::out::Answer;
 use crate::group::{GroupCx, GroupError, MigrationPolicy, Now, Shard, Ticket};
@@ -172,7 +173,7 @@ impl Classic {
             let member = self.members.get_key_value(&*request.member);
             if let Some((id, _)) = member {
                 let id = Rc::clone(id);
-                self.drop_members(cx, &[id]);
+                self.drop_members(cx, &[id], RebalanceCause::TooLarge);
             }
             self.reserved.remove(&*request.member);
             return Err(GroupError::Full { key: "group.max.size", max: cx.settings.members_max });
@@ -278,7 +279,7 @@ impl Classic {
         }
         self.update(&id, &request, protocols);
         self.park(cx, &id, ticket);
-        self.rebalance_or_complete(cx);
+        self.rebalance_or_complete(cx, RebalanceCause::Rejoined);
         Ok(())
     }
 
@@ -312,7 +313,7 @@ impl Classic {
         // deadline.
         let member = self.members.get_mut(&id).expect("added just now");
         member.silent_at = Some(cx.arm(NEW_MEMBER_JOIN_TIMEOUT));
-        self.rebalance_or_complete(cx);
+        self.rebalance_or_complete(cx, RebalanceCause::Joined);
     }
 
     /// A static member has restarted: its new member id replaces the old one.
@@ -362,7 +363,7 @@ impl Classic {
         }
         self.park(cx, &id, ticket);
         self.renew(cx, &id);
-        self.rebalance_or_complete(cx);
+        self.rebalance_or_complete(cx, RebalanceCause::Rejoined);
     }
 
     /// Updates a member's protocols and timeouts from its JoinGroup request.

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use super::{Caller, Classic};
+use crate::group::cause::RebalanceCause;
 use crate::group::out::Answer;
 use crate::group::{GroupCx, GroupError, Now, Shard, Ticket};
 
@@ -63,7 +64,7 @@ impl Classic {
             }
         });
         let parts = parts.collect();
-        self.drop_members(cx, &gone);
+        self.drop_members(cx, &gone, RebalanceCause::Left);
         if unreserved {
             self.complete_if_all_joined(cx);
         }

@@ -7,6 +7,7 @@ use wire::record::group::{GroupMetadataKey, GroupRecord};
 use super::join::Joined;
 use super::member::{Member, Protocols};
 use super::{Classic, State};
+use crate::group::cause::RebalanceCause;
 use crate::group::migration::{CUSTOM_ASSIGNOR, MALFORMED, MigratingMember};
 use crate::group::out::entries;
 use crate::group::subscription::{CONSUMER, read_assignment};
@@ -108,7 +109,7 @@ impl Classic {
             self.park(cx, &Rc::from(id), ticket);
         }
         if anew {
-            self.rebalance_or_complete(cx);
+            self.rebalance_or_complete(cx, RebalanceCause::ProtocolChanged);
         }
     }
 }

@@ -4,22 +4,23 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::{Classic, Newcomers, State};
+use crate::group::cause::RebalanceCause;
 use crate::group::out::Answer;
 use crate::group::{GroupCx, GroupError};
 
 impl Classic {
     /// Starts a rebalance after a change. If one is in progress, completes its join phase if all
     /// members have joined.
-    pub(super) fn rebalance_or_complete(&mut self, cx: &mut GroupCx<'_>) {
+    pub(super) fn rebalance_or_complete(&mut self, cx: &mut GroupCx<'_>, cause: RebalanceCause) {
         match self.state {
             State::Preparing { .. } => self.complete_if_all_joined(cx),
-            _ => self.rebalance(cx),
+            _ => self.rebalance(cx, cause),
         }
     }
 
     /// Starts a rebalance: all members must rejoin.
-    fn rebalance(&mut self, cx: &mut GroupCx<'_>) {
-        cx.out.rebalances += 1;
+    fn rebalance(&mut self, cx: &mut GroupCx<'_>, cause: RebalanceCause) {
+        cx.begin_rebalance(cause);
         self.reject_syncs(cx, GroupError::Rebalancing);
         for member in self.members.values_mut() {
             member.owes_sync = false;
@@ -114,14 +115,19 @@ impl Classic {
     }
 
     /// Removes members, fails their parked requests, and rebalances without them.
-    pub(super) fn drop_members(&mut self, cx: &mut GroupCx<'_>, ids: &[Rc<str>]) {
+    pub(super) fn drop_members(
+        &mut self,
+        cx: &mut GroupCx<'_>,
+        ids: &[Rc<str>],
+        cause: RebalanceCause,
+    ) {
         if ids.is_empty() {
             return;
         }
         self.remove_all(cx, ids);
         match self.state {
             State::Empty => {}
-            _ => self.rebalance_or_complete(cx),
+            _ => self.rebalance_or_complete(cx, cause),
         }
     }
 
@@ -156,7 +162,7 @@ impl Classic {
         let due = |at: Option<Duration>| at.is_some_and(|at| at <= now);
         let silent = self.members.iter().filter(|(_, member)| due(member.silent_at));
         let silent: Vec<_> = silent.map(|(id, _)| Rc::clone(id)).collect();
-        self.drop_members(cx, &silent);
+        self.drop_members(cx, &silent, RebalanceCause::SessionTimeout);
         if self.reserved.len() < reserved {
             self.complete_if_all_joined(cx);
         }
@@ -188,7 +194,7 @@ impl Classic {
             State::Completing { until } => *until = cx.arm(WAIT_MIN),
             _ => {}
         }
-        self.drop_members(cx, &owing);
+        self.drop_members(cx, &owing, RebalanceCause::RebalanceTimeout);
     }
 
     /// Restarts all sessions after the group has been loaded from the log.
@@ -198,7 +204,7 @@ impl Classic {
             self.renew(cx, &id);
         }
         if self.members.len() > cx.settings.members_max {
-            self.rebalance(cx);
+            self.rebalance(cx, RebalanceCause::TooLarge);
         }
     }
 }

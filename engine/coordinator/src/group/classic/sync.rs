@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::{AfterStore, Caller, Classic, State};
+use crate::group::cause::RebalanceCause;
 use crate::group::out::Answer;
 use crate::group::{GroupCx, GroupError, Now, Shard, Ticket};
 
@@ -173,7 +174,7 @@ impl Classic {
 
     fn assignment_failed(&mut self, cx: &mut GroupCx<'_>, error: GroupError) {
         self.reject_syncs(cx, error);
-        self.rebalance_or_complete(cx);
+        self.rebalance_or_complete(cx, RebalanceCause::AssignmentNotStored);
     }
 
     /// Fails all waiting SyncGroup requests. The previous assignments are kept: a member may still

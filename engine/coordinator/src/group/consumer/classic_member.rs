@@ -12,6 +12,7 @@ use super::heartbeat::MemberIdentity;
 use super::member::{ClassicMember, Phase, Profile};
 use super::{Consumer, GroupCx, MemberUpdate};
 use crate::group::assign::Partitions;
+use crate::group::cause::RebalanceCause;
 use crate::group::classic::{Caller, Protocols, timeouts};
 use crate::group::out::Answer;
 use crate::group::subscription::{ByTopic, CONSUMER, Subscription, write_assignment};
@@ -169,7 +170,7 @@ impl Consumer {
                 }
                 (member, instance) => self.check_caller(Caller { member, instance })?,
             };
-            self.fence(&[id]);
+            self.fence(&[id], RebalanceCause::Left);
             Ok(())
         };
         leavers.iter().map(leave).collect()

@@ -10,6 +10,7 @@ use super::member::{MEMBER_BYTES, Member, PartitionEpochs, Phase, Profile, same_
 use super::reconcile::Step;
 use super::{Consumer, GroupCx, Key};
 use crate::group::assign::{Assignor, Partitions};
+use crate::group::cause::RebalanceCause;
 use crate::group::commit::check_name;
 use crate::group::migration::PendingTombstones;
 use crate::group::out::{Answer, entries};
@@ -318,7 +319,12 @@ impl Consumer {
         let version = cx.topics.version();
         let stale = self.seen_version != Some(version);
         if anew || (stale && self.hash_of(cx.topics) != self.metadata_hash) {
-            self.bump(cx);
+            let cause = match (anew, &identity) {
+                (false, _) => RebalanceCause::TopicsChanged,
+                (true, MemberIdentity::New) => RebalanceCause::Joined,
+                (true, _) => RebalanceCause::MemberChanged,
+            };
+            self.bump(cx, cause);
         }
         self.seen_version = Some(version);
         let aimed = self.aim(cx);

@@ -6,6 +6,7 @@ use super::Consumer;
 use super::heartbeat::{ConsumerHeartbeat, HeartbeatOutcome, LEFT_FOR_A_WHILE};
 use super::member::{CurrentAssignment, PartitionEpochs};
 use crate::group::GroupError;
+use crate::group::cause::RebalanceCause;
 use crate::group::out::Answer;
 
 impl Consumer {
@@ -26,7 +27,7 @@ impl Consumer {
             self.set_current(&id, current);
             self.members.get_mut(&id).expect("it is a member").revoke_by = None;
         } else {
-            self.fence(&[id]);
+            self.fence(&[id], RebalanceCause::Left);
         }
         let (member, epoch) = (heartbeat.member.clone(), heartbeat.epoch);
         Ok(Answer::Heartbeat(Ok(HeartbeatOutcome { member, epoch, ..HeartbeatOutcome::default() })))

@@ -43,6 +43,7 @@ use super::GroupCx;
 use super::assign::{Assignor, Partitions};
 use super::describe::{ConsumerDescription, ConsumerMemberDescription, Owned};
 use super::migration::MigrationPolicy;
+use crate::group::cause::RebalanceCause;
 
 /// Timeouts and intervals of one group: its own configuration or the broker's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,8 +96,8 @@ pub(super) struct Consumer {
     resolved: BTreeMap<Rc<str>, Resolved>,
     /// A request to resolve the regular expressions is in progress.
     resolving: bool,
-    /// A member was removed, so the group epoch is bumped at the end of this call.
-    lost: bool,
+    /// Why a member was removed, if one was. Then the group epoch is bumped at the end of this call.
+    lost: Option<RebalanceCause>,
     changed: ChangedKeys,
     /// The most recent append, while it is in flight.
     last_append: Option<super::AppendId>,
@@ -121,7 +122,7 @@ impl Consumer {
             patterns: BTreeMap::new(),
             resolved: BTreeMap::new(),
             resolving: false,
-            lost: false,
+            lost: None,
             changed: ChangedKeys::default(),
             last_append: None,
             write_again: None,
@@ -200,28 +201,32 @@ impl Consumer {
             .filter(|(_, member)| due(member.next_deadline()))
             .map(|(id, _)| Rc::clone(id))
             .collect();
-        self.fence(&gone);
+        let cause = match gone.iter().any(|id| due(self.members[id].silent_at)) {
+            true => RebalanceCause::SessionTimeout,
+            false => RebalanceCause::RebalanceTimeout,
+        };
+        self.fence(&gone, cause);
         due(self.write_again) || !gone.is_empty()
     }
 
     /// Removes members and notes that the group epoch must be bumped.
-    fn fence(&mut self, gone: &[Rc<str>]) {
+    fn fence(&mut self, gone: &[Rc<str>], cause: RebalanceCause) {
         for id in gone {
             let pattern = self.members.get(id).map(|member| Rc::clone(&member.profile.pattern));
             self.remove(id);
             pattern.iter().for_each(|pattern| self.forget_if_unused(pattern));
-            self.lost = true;
+            self.lost = Some(cause);
         }
     }
 
-    /// Whether a member was removed since the last call of this method.
-    pub(super) fn take_lost(&mut self) -> bool {
-        std::mem::take(&mut self.lost)
+    /// Why a member was removed since the last call of this method, if one was.
+    pub(super) fn take_lost(&mut self) -> Option<RebalanceCause> {
+        self.lost.take()
     }
 
     /// Bumps the group epoch, which triggers a new target assignment.
-    pub(super) fn bump(&mut self, cx: &mut GroupCx<'_>) {
-        cx.out.rebalances += 1;
+    pub(super) fn bump(&mut self, cx: &mut GroupCx<'_>, cause: RebalanceCause) {
+        cx.begin_rebalance(cause);
         self.metadata_hash = self.hash_of(cx.topics);
         self.seen_version = Some(cx.topics.version());
         self.epoch += 1;

@@ -8,6 +8,7 @@ use wire::primitives::Uuid;
 use super::member::{NAME_BYTES, Profile};
 use super::target::RECORD_BYTES;
 use super::{Consumer, ConsumerHeartbeat, GroupCx, Key, TopicSource};
+use crate::group::cause::RebalanceCause;
 use crate::group::out::{Ask, Resolve};
 use crate::group::pattern::Pattern;
 use crate::group::{GroupError, Memory, Now, Shard};
@@ -89,7 +90,7 @@ impl Consumer {
             self.resolved.insert(pattern, resolved);
         }
         if changed {
-            self.bump(cx);
+            self.bump(cx, RebalanceCause::TopicsChanged);
         }
         self.flush(cx, None);
     }

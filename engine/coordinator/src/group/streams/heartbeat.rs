@@ -15,6 +15,7 @@ use super::status::Rejection;
 use super::tasks::{Owned, Role, Task, Tasks, unlisted};
 use super::topology::{self, StreamsTopology, Topology};
 use super::{Streams, StreamsSettings};
+use crate::group::cause::RebalanceCause;
 use crate::group::out::{Answer, entries};
 use crate::group::{Group, GroupCx, GroupError, Now, Shard, Ticket};
 
@@ -110,10 +111,16 @@ impl Streams {
         if self.members.is_empty() && !settings.initial_delay.is_zero() {
             self.delayed_until = Some(cx.arm(settings.initial_delay));
         }
+        let members = self.members.len();
         let has_member_changed = self.admit(cx, identity, &id, profile);
         self.note_offsets(cx, &id, &mut heartbeat);
         if self.refresh(cx, &settings) || has_member_changed {
-            self.bump(cx);
+            let cause = match has_member_changed {
+                true if self.members.len() > members => RebalanceCause::Joined,
+                true => RebalanceCause::MemberChanged,
+                false => RebalanceCause::TopicsChanged,
+            };
+            self.bump(cx, cause);
         }
         let delay = self.aim(cx, &settings);
         let have_tasks_changed = self.step(cx, &id, owned.as_ref());
@@ -151,7 +158,7 @@ impl Streams {
             self.shutdown_by.get_or_insert_with(|| Rc::clone(id));
         }
         if heartbeat.epoch != LEFT_FOR_A_WHILE {
-            return self.fence(cx, &[Rc::clone(id)]);
+            return self.fence(cx, &[Rc::clone(id)], RebalanceCause::Left);
         }
         // The static member keeps its tasks until its session expires. Its successor starts at
         // epoch 0, and has had them since then.

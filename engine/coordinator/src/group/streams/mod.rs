@@ -49,6 +49,7 @@ use self::topology::Topology;
 use super::kind::Kind;
 use super::store::Store;
 use super::{AppendId, CommitRequest, GroupCx, GroupError, MemberActivity, Now, TopicSource};
+use crate::group::cause::RebalanceCause;
 
 /// The configuration of one streams group: its own keys, or else the broker's.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,14 +126,14 @@ impl Streams {
     }
 
     /// Bumps the group epoch, which triggers a new target assignment.
-    fn bump(&mut self, cx: &mut GroupCx<'_>) {
-        cx.out.rebalances += 1;
+    fn bump(&mut self, cx: &mut GroupCx<'_>, cause: RebalanceCause) {
+        cx.begin_rebalance(cause);
         self.metadata.epoch += 1;
         self.store.touch(Key::Group);
     }
 
     /// Removes members, and bumps the group epoch if there were any.
-    fn fence(&mut self, cx: &mut GroupCx<'_>, gone: &[Rc<str>]) {
+    fn fence(&mut self, cx: &mut GroupCx<'_>, gone: &[Rc<str>], cause: RebalanceCause) {
         if gone.is_empty() {
             return;
         }
@@ -141,7 +142,7 @@ impl Streams {
                 self.endpoints_changed();
             }
         }
-        self.bump(cx);
+        self.bump(cx, cause);
         if self.members.is_empty() {
             // Without a timestamp, the assignment interval does not delay the next member.
             (self.target_epoch, self.target_ms) = (self.metadata.epoch, 0);
@@ -264,7 +265,11 @@ impl Kind for Streams {
         let is_due = |until: Option<Duration>| until.is_some_and(|until| until <= at);
         let gone = self.members.iter().filter(|(_, member)| is_due(member.next_deadline()));
         let gone: Vec<_> = gone.map(|(id, _)| Rc::clone(id)).collect();
-        self.fence(cx, &gone);
+        let cause = match gone.iter().any(|id| is_due(self.members[id].revoke_by)) {
+            true => RebalanceCause::RebalanceTimeout,
+            false => RebalanceCause::SessionTimeout,
+        };
+        self.fence(cx, &gone, cause);
         if is_due(self.delayed_until) {
             self.aim(cx, &cx.topics.streams_settings(cx.name));
         }

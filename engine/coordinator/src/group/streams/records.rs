@@ -15,6 +15,7 @@ use super::Streams;
 use super::member::{CurrentAssignment, Held, HeldTasks, Member, Phase, StreamsProfile, roles};
 use super::tasks::{Role, listed, listed_target, of_subtopology, unlisted};
 use super::topology::{StreamsTopology, Topology};
+use crate::group::cause::RebalanceCause;
 use crate::group::out::Answer;
 use crate::group::store::Store;
 use crate::group::{GroupCx, Memory, Shard, Ticket};
@@ -183,9 +184,9 @@ impl Streams {
             // Epochs never go back, and the next heartbeat computes a complete target.
             (self.target_epoch, self.metadata.epoch) = (newest, newest.max(self.metadata.epoch));
             self.store.touch(Key::Target);
-            self.bump(cx);
+            self.bump(cx, RebalanceCause::Loaded);
         }
-        self.fence(cx, &gone);
+        self.fence(cx, &gone, RebalanceCause::Loaded);
     }
 }
 

@@ -225,4 +225,7 @@ fn rebalances_are_counted_when_they_begin() {
     assert_eq!(world.shard.rebalances(), 2);
     world.send_heartbeat(ConsumerHeartbeat { group: "other".into(), ..consumers::first("a") });
     assert_eq!(world.shard.rebalances(), 3);
+    let begun = std::iter::from_fn(|| world.shard.take_rebalance());
+    let causes: Vec<_> = begun.map(|it| it.cause.to_string()).collect();
+    assert_eq!(causes, ["a member joined"; 3]);
 }

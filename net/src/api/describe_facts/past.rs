@@ -1,0 +1,28 @@
+//! The sections `events` and `history`, and a group's `lag_samples`.
+
+use wire::msg::describe_facts::{DescribeFactsResponse, EventFacts, section};
+
+use super::Viewer;
+use crate::api::authz::ResourceKind;
+use crate::core::events::Event;
+
+/// Adds those that are requested.
+pub(super) fn add(viewer: &Viewer<'_>, group: Option<&str>, response: &mut DescribeFactsResponse) {
+    let past = &viewer.cx.core.node.past;
+    if response.has(section::EVENTS) {
+        let visible = past.events.all().into_iter().filter(|event| is_visible(viewer, event));
+        response.events = visible.map(EventFacts::from).collect();
+    }
+    if response.has(section::HISTORY) {
+        response.samples = past.history.samples();
+    }
+    if let Some(group) = group.filter(|group| viewer.sees(ResourceKind::Group, group)) {
+        response.lag_samples = past.history.lags_of(group);
+    }
+}
+
+fn is_visible(viewer: &Viewer<'_>, event: &Event) -> bool {
+    (viewer.may_alter || !event.is_restricted)
+        && event.topic.as_deref().is_none_or(|topic| viewer.sees(ResourceKind::Topic, topic))
+        && event.group.as_deref().is_none_or(|group| viewer.sees(ResourceKind::Group, group))
+}

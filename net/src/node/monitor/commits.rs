@@ -1,0 +1,66 @@
+//! Copies the committed offsets of one core's groups, so that core 0 can measure their lags.
+
+use admin::counts::CommittedCounts;
+use coordinator::group::Shard;
+use engine::ids::TopicId;
+use replication::image::Image;
+
+/// The offsets that have been copied so far.
+pub(super) struct Commits {
+    pub(super) pairs: Vec<CommittedCounts>,
+    /// The number of offsets in `pairs`.
+    pub(super) offsets: usize,
+    /// The number of (group, topic) pairs left out because of the limits.
+    pub(super) omitted: usize,
+    pairs_max: usize,
+}
+
+impl Commits {
+    pub(super) fn new(pairs_max: usize) -> Self {
+        Self { pairs: Vec::new(), offsets: 0, omitted: 0, pairs_max }
+    }
+
+    /// Adds all groups of a shard.
+    pub(super) fn add_shard(&mut self, shard: &Shard, image: &Image) {
+        for (group, ..) in shard.states() {
+            self.add(group, false, shard.committed(group));
+            for (id, partitions) in shard.share_partitions(group) {
+                let Some(topic) = image.topics().get(TopicId(id)) else { continue };
+                self.add(group, true, partitions.into_iter().map(|it| (&*topic.name, it, -1)));
+            }
+        }
+    }
+
+    /// Adds a group's committed offsets, which must be grouped by topic.
+    fn add<'a>(
+        &mut self,
+        group: &str,
+        is_shared: bool,
+        offsets: impl Iterator<Item = (&'a str, i32, i64)>,
+    ) {
+        let mut omitted = None;
+        let mut included = None;
+        for (topic, partition, offset) in offsets {
+            if omitted == Some(topic) {
+                continue;
+            }
+            if included != Some(topic) {
+                if self.offsets >= OFFSETS_MAX || self.pairs.len() >= self.pairs_max {
+                    self.omitted += 1;
+                    omitted = Some(topic);
+                    continue;
+                }
+                let (group, topic) = (group.to_owned(), topic.to_owned());
+                self.pairs.push(CommittedCounts { group, topic, offsets: Vec::new(), is_shared });
+            }
+            included = Some(topic);
+            let last = self.pairs.last_mut().expect("pushed for this topic");
+            last.offsets.push((partition, offset));
+            self.offsets += 1;
+        }
+    }
+}
+
+/// Maximum number of committed offsets that one core reports. That costs a few megabytes and
+/// milliseconds.
+const OFFSETS_MAX: usize = 200_000;
