@@ -3,6 +3,7 @@
 mod args;
 mod client;
 mod cmd;
+mod console;
 mod escape;
 mod format;
 mod kafka;
@@ -37,6 +38,7 @@ fn run(command: Command) -> ExitCode {
     let outcome = match command {
         Command::Serve(_) => unreachable!("returned above"),
         Command::Dev(args) => cmd::dev::run(&args),
+        Command::Console(args) => cmd::console::run(&args),
         Command::Status(args) => match cmd::status::run(&args) {
             Ok(code) => return code,
             Err(error) => Err(error),

@@ -11,6 +11,7 @@ use config::{Config, Origin};
 use net::boot::{CONTROLLERS_FILE, Ready, decode_controllers};
 
 use crate::args::ServeArgs;
+use crate::console::NodeConsole;
 use crate::loggers::Levels;
 
 /// Runs the broker. Errors are printed here, because each kind has its own exit code.
@@ -23,7 +24,16 @@ pub(crate) fn run(args: &ServeArgs) -> ExitCode {
         }
     };
     let levels = Arc::new(Levels::start(config.log_format, config.log_level));
-    match net::serve::serve(&config, levels, |ready| announce(&ready)) {
+    // Like the other ports, it is bound before anything is written.
+    let console = match NodeConsole::bind(&config) {
+        Ok(console) => console,
+        Err((code, message)) => {
+            tell(&message);
+            return ExitCode::from(code as u8);
+        }
+    };
+    let ready = |ready: Ready| announce(&ready, console.and_then(|it| it.serve(&ready.listeners)));
+    match net::serve::serve(&config, levels, ready) {
         Ok(()) => ExitCode::from(net::boot::ExitCode::Stopped as u8),
         Err(error) => {
             tell(&error);
@@ -129,13 +139,16 @@ pub(crate) fn tell(message: &dyn std::fmt::Display) {
 }
 
 /// Prints the line that scripts wait for. It goes to standard output, the log to standard error.
-fn announce(ready: &Ready) {
+fn announce(ready: &Ready, console: Option<String>) {
     let addresses: Vec<_> = ready.listeners.iter().map(|(_, addr)| addr.to_string()).collect();
     let mut out = io::stdout().lock();
     // Ignore write errors: standard output may be closed.
     let _ = writeln!(out, "odradek ready on {}", addresses.join(", "));
     if let Some(admin) = ready.admin {
         let _ = writeln!(out, "odradek admin on {admin}");
+    }
+    if let Some(url) = console {
+        let _ = writeln!(out, "odradek console on {url}");
     }
     let _ = out.flush();
 }

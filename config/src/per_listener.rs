@@ -8,7 +8,7 @@ use crate::listener::{self, Listener};
 use crate::logins::{self, JAAS, PerListenerSettings};
 use crate::node::Notes;
 use crate::secret::{self, redact};
-use crate::tls::ADMIN_LISTENER;
+use crate::tls::{ADMIN_LISTENER, CONSOLE_LISTENER};
 
 pub(crate) const PREFIX: &str = "listener.name.";
 
@@ -105,6 +105,9 @@ fn dotted(name: &str) -> String {
 fn misspelling(written: &str, settings: &Settings, names: &[String]) -> Option<String> {
     if dotted(written).eq_ignore_ascii_case(&dotted(ADMIN_LISTENER)) {
         return Some("the admin port has no TLS; set odradek.admin.tls=true".to_owned());
+    }
+    if dotted(written).eq_ignore_ascii_case(&dotted(CONSOLE_LISTENER)) {
+        return Some("the console has no TLS; set odradek.console.tls=true".to_owned());
     }
     let map = listener::parse_protocol_map(&settings.listener_security_protocol_map).ok()?;
     if map.iter().any(|(name, _)| dotted(name).eq_ignore_ascii_case(&dotted(written))) {

@@ -94,9 +94,9 @@ fn read(
     // listener.
     let client_auth = match listener.security {
         ListenerSecurity::SaslSsl => reader.own("ssl.client.auth"),
-        // Metrics scrapers and health probes seldom have certificates, so the admin port ignores the
+        // Metrics scrapers, health probes and browsers seldom have certificates, so their ports ignore the
         // broker-wide `ssl.client.auth`.
-        _ if name == ADMIN_LISTENER => reader.own("ssl.client.auth"),
+        _ if name == ADMIN_LISTENER || name == CONSOLE_LISTENER => reader.own("ssl.client.auth"),
         _ => reader.text("ssl.client.auth"),
     };
     let client_auth = client_auth.unwrap_or_else(|| "none".to_owned()).to_ascii_lowercase();
@@ -126,9 +126,9 @@ fn read(
     }))
 }
 
-/// The admin port as a listener with TLS, so that it takes the same keys as the others.
-pub(crate) fn admin_listener() -> Listener {
-    let (name, host) = (ADMIN_LISTENER.to_owned(), String::new());
+/// An HTTP port as a listener with TLS, so that it takes the same keys as the others.
+pub(crate) fn http_listener(name: &str) -> Listener {
+    let (name, host) = (name.to_owned(), String::new());
     Listener { name, host, port: 0, security: ListenerSecurity::Ssl }
 }
 
@@ -263,6 +263,8 @@ const CHAIN: &str = "ssl.keystore.certificate.chain";
 
 /// The name of the admin port in `listener.name.…` keys and in [`crate::Config::tls`].
 pub const ADMIN_LISTENER: &str = "ODRADEK_ADMIN";
+/// The same for the console.
+pub const CONSOLE_LISTENER: &str = "ODRADEK_CONSOLE";
 const PROTOCOLS: &str = "ssl.enabled.protocols";
 const NAMES: &str = "ssl.endpoint.identification.algorithm";
 /// Keys that can also be set for one listener.

@@ -18,6 +18,10 @@ pub(crate) struct DevArgs {
     /// Port 0 picks free ports [default: that of the last start, or 127.0.0.1:9092].
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) listen: Option<String>,
+    /// Loopback address of the web console, or nothing for none [default: 127.0.0.1:9645, or a free
+    /// port if that is taken].
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) console: Option<String>,
     /// Set one configuration key on every node; may be repeated.
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,

@@ -3,6 +3,7 @@
 mod balance;
 mod bootstrap;
 mod config;
+mod console;
 mod dev;
 mod feature;
 mod group;
@@ -24,6 +25,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 pub(crate) use balance::{BalanceArgs, Switch};
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use config::{ConfigCommand, Entity};
+pub(crate) use console::ConsoleArgs;
 pub(crate) use dev::DevArgs;
 pub(crate) use feature::{FeatureCommand, Levels};
 pub(crate) use group::{GroupCommand, ResetArgs};
@@ -61,6 +63,8 @@ pub(crate) enum Command {
     Serve(ServeArgs),
     /// Run a cluster in this terminal, and kill and restart its nodes to watch failovers.
     Dev(DevArgs),
+    /// Serve the web console alone, for a cluster of Odradek or of Apache Kafka.
+    Console(ConsoleArgs),
     /// Show whether a cluster is well, and what the next failure would break.
     Status(StatusArgs),
     /// Print what a bug report needs, without secrets.

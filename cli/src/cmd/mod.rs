@@ -3,6 +3,7 @@
 pub(crate) mod acl;
 pub(crate) mod balance;
 pub(crate) mod config;
+pub(crate) mod console;
 pub(crate) mod consume;
 pub(crate) mod dev;
 mod elect;

@@ -45,7 +45,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 /// Restricted third-party crates, each with the folders whose manifest may depend on it.
 const HOMES: &[(&str, &[&str])] = &[
     ("glommio", &["engine", "engine/ring"]),
-    ("tokio", &["net", "net/admin"]),
+    ("tokio", &["net", "net/admin", "cli"]),
     ("axum", &["net/admin"]),
     ("object_store", &["net"]),
     ("anyhow", &["cli", "perf"]),

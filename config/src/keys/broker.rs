@@ -590,6 +590,28 @@ keys! {
             "Names of providers for references such as `${file:PATH:KEY}` in other values. `config.providers.NAME.class` is Kafka's `FileConfigProvider`, `DirectoryConfigProvider` or `EnvVarConfigProvider`.";
     }
 
+    "The console" {
+        "odradek.console.listener" odradek_console_listener: Text = "127.0.0.1:9645",
+            checked(admin_listener, ADMIN_LISTENER), fixed,
+            "Address of the web console, as `HOST:PORT`. Port 0 means any free port, and an empty \
+             value switches it off. If the address is in use, the broker does not start. If the \
+             default address is in use, the broker starts without the console. On an address \
+             other than loopback it needs `odradek.console.tls` and a listener with logins.";
+        "odradek.console.tls" odradek_console_tls: Bool = false, fixed,
+            "Whether the console uses HTTPS, with the certificate in `ssl.keystore.location`. \
+             Use keys that begin with `listener.name.odradek_console.ssl.` to set a different \
+             certificate.";
+        "odradek.console.hosts" odradek_console_hosts: List = "", fixed,
+            "Host names by which browsers reach the console, besides `localhost` and those of \
+             its listener and of `advertised.listeners`. Requests for other names are rejected.";
+        "odradek.console.allow.changes" odradek_console_allow_changes: Bool = false, fixed,
+            "Whether the console may change a cluster without logins. With logins, each user's \
+             ACLs decide.";
+        "odradek.console.allow.insecure" odradek_console_allow_insecure: Bool = false, fixed,
+            "Whether the console may listen on an address other than loopback without TLS or \
+             without logins.";
+    }
+
     "Metrics and health" {
         "odradek.admin.listener" odradek_admin_listener: Text = "127.0.0.1:9644",
             checked(admin_listener, ADMIN_LISTENER), fixed,

@@ -77,7 +77,8 @@ impl Config {
             listener::read(&settings, &host).map_err(fault)?;
         check_between(&settings, &listeners).map_err(fault)?;
         let mut all = [&*listeners, &controllers].concat();
-        all.extend(settings.odradek_admin_tls.then(tls::admin_listener));
+        all.extend(settings.odradek_admin_tls.then(|| tls::http_listener(tls::ADMIN_LISTENER)));
+        all.extend(settings.odradek_console_tls.then(|| tls::http_listener(tls::CONSOLE_LISTENER)));
         let of_controllers = listener::of_controllers(&settings, &controllers).map_err(fault)?;
         let used: Vec<_> = all.iter().chain([&of_controllers]).cloned().collect();
         let mut of_listeners = per_listener::assign(&of_listeners, &settings, &used, &mut notes)?;

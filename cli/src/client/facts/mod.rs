@@ -298,6 +298,24 @@ pub(crate) fn survey(access: &Access, sections: i32, limit: Duration) -> Result<
     Ok(survey)
 }
 
+/// The brokers and topics alone, for a user who may not describe the cluster.
+pub(crate) fn metadata_only(access: &Access, limit: Duration) -> Result<Survey> {
+    let servers = access.servers.split(',').map(|it| (it.trim().to_owned(), it.trim().to_owned()));
+    let mut failure = anyhow!("no response from {} in time", access.servers);
+    let request = |conn: &mut Conn, _: &String| kafka::metadata(conn);
+    for (address, outcome) in in_parallel(access, servers.collect(), Instant::now() + limit, request) {
+        match outcome {
+            Ok(facts) => {
+                let mut survey = Survey { first: (-1, address), ..Survey::default() };
+                survey.adopt(facts);
+                return Ok(survey);
+            }
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
 /// The metadata of the first of `addresses` to respond.
 fn metadata_of(access: &Access, addresses: Vec<String>, until: Instant) -> Result<(String, Facts)> {
     let mut failure = None;

@@ -16,6 +16,7 @@ use crate::args::DevArgs;
 use crate::client::conn::Access;
 use crate::client::facts;
 use crate::client::interrupt::Interrupt;
+use crate::console::{Listener, Settings};
 
 /// What the threads that read report.
 enum Event {
@@ -48,16 +49,33 @@ macro_rules! say {
 
 /// Runs the cluster until the user ends it.
 pub(crate) fn run(args: &DevArgs) -> Result<()> {
+    let console = console_port(args.console.as_deref())?;
     let layout = Layout::prepare(args)?;
     let nodes = (0..layout.nodes).map(|_| Node::default()).collect();
     let (events, interrupt) = (mpsc::sync_channel(EVENTS_MAX), Interrupt::watch());
     let mut dev = Dev { layout, settings: &args.set, nodes, events, interrupt };
     if dev.start_all()? {
-        dev.introduce();
+        let settings = Settings::for_dev(dev.layout.addresses(None));
+        dev.introduce(console.map(|port| port.serve(settings)).transpose()?);
         read_commands(dev.events.0.clone());
         dev.serve();
     }
     Ok(())
+}
+
+/// Binds the console's port. Another one stands in for the default, if that is taken.
+fn console_port(address: Option<&str>) -> Result<Option<Listener>> {
+    let port = match address {
+        Some("") => return Ok(None),
+        Some(address) => Listener::bind(address).with_context(|| format!("--console {address}"))?,
+        None => Listener::bind("127.0.0.1:9645").or_else(|_| Listener::bind("127.0.0.1:0"))?,
+    };
+    ensure!(
+        port.address.ip().is_loopback(),
+        "--console takes only a loopback address, because this console has no login and can change \
+         the cluster; for another address, run odradek console"
+    );
+    Ok(Some(port))
 }
 
 fn read_commands(events: SyncSender<Event>) {
@@ -124,13 +142,16 @@ impl Dev<'_> {
                 .is_ok_and(|survey| survey.has_controller && survey.nodes.values().all(knows_three))
     }
 
-    fn introduce(&self) {
+    fn introduce(&self, console: Option<String>) {
         let servers = self.servers();
         say!("odradek ready on {}\n", servers.replace(',', ", "));
         for (id, node) in self.running() {
             let admin = node.admin.as_ref().map(|it| format!("  metrics http://{it}/metrics"));
             let (address, log) = (self.layout.address(id), self.layout.log(id));
             say!("  node {id}  {address}  log {}{}", log.display(), admin.unwrap_or_default());
+        }
+        if let Some(url) = console {
+            say!("\nodradek console on {url}");
         }
         say!("\nIn another terminal:  export ODRADEK_BOOTSTRAP_SERVER={servers}\n\n{COMMANDS}");
     }

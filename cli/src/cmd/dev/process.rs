@@ -29,8 +29,9 @@ pub(super) fn start(
     if layout.nodes > 1 {
         command.args(["--join", &layout.addresses(Some(node))]);
     }
-    // The nodes share the machine's CPUs and ports.
-    let shared = ["cores.count=1", "odradek.admin.listener=127.0.0.1:0"];
+    // The nodes share the machine's CPUs and ports. The console is the parent's, and outlives them.
+    let shared =
+        ["cores.count=1", "odradek.admin.listener=127.0.0.1:0", "odradek.console.listener="];
     for setting in shared.into_iter().chain(settings.iter().map(String::as_str)) {
         command.args(["--set", setting]);
     }

@@ -9,7 +9,7 @@ use super::screen::{fullest, ms_until_any_full, traffic};
 use super::warnings::{ms_until_full, percent_used, version};
 use crate::client::facts::Survey;
 
-pub(super) fn of(survey: &Survey, status: &Status) -> Value {
+pub(crate) fn of(survey: &Survey, status: &Status) -> Value {
     let (quorum, counts) = (&status.quorum, &status.counts);
     let problems = status.problems.iter().map(
         |it| json!({"level": it.level.name(), "kind": it.kind, "text": it.text, "fix": it.fix}),

@@ -135,13 +135,11 @@ pub(crate) struct Observer {
 
 impl Observer {
     pub(crate) fn new(nodes: &Nodes) -> Result<Self> {
-        let access = nodes.bootstrap.access()?;
-        Ok(Self {
-            access,
-            timeout: nodes.timeout(),
-            others: String::new(),
-            rests_until: Instant::now(),
-        })
+        Ok(Self::of(nodes.bootstrap.access()?, nodes.timeout()))
+    }
+
+    pub(crate) fn of(access: Access, timeout: Duration) -> Self {
+        Self { access, timeout, others: String::new(), rests_until: Instant::now() }
     }
 
     /// Asks all nodes for `sections`.

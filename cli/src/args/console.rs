@@ -1,0 +1,62 @@
+//! `odradek console`.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Result;
+use clap::Args;
+use config::client::ClientTls;
+use config::tls::StoreAt;
+use security::client::{ClientOptions, Security};
+
+use crate::client::conn::Access;
+
+#[derive(Debug, Args)]
+#[command(after_help = "The console has no credentials of its own. If the listener has logins, \
+users log in with their passwords.")]
+pub(crate) struct ConsoleArgs {
+    /// Broker to connect to first.
+    #[arg(
+        long = "bootstrap-server",
+        visible_alias = "bootstrap",
+        value_name = "HOST:PORT",
+        env = "ODRADEK_BOOTSTRAP_SERVER",
+        default_value = "127.0.0.1:9092"
+    )]
+    bootstrap_server: String,
+    /// Address of the console. Port 0 picks a free port.
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9645")]
+    pub(crate) listen: String,
+    /// Allow changes in a cluster without logins.
+    #[arg(long)]
+    pub(crate) allow_changes: bool,
+    /// Connect with TLS, and trust broker certificates signed by the CA in this file.
+    #[arg(long, value_name = "FILE", help_heading = "Security")]
+    ca: Option<PathBuf>,
+    /// Connect with TLS, and trust the system's CAs.
+    #[arg(long, help_heading = "Security")]
+    tls: bool,
+    /// Serve HTTPS, with the private key and the certificates in this PEM file.
+    #[arg(long, value_name = "FILE", help_heading = "Security")]
+    pub(crate) https: Option<PathBuf>,
+    /// A host name by which browsers reach the console; may be repeated.
+    #[arg(long, value_name = "NAME", help_heading = "Security")]
+    pub(crate) host: Vec<String>,
+    /// Allow an address other than loopback without HTTPS or without logins.
+    #[arg(long, help_heading = "Security")]
+    pub(crate) allow_insecure: bool,
+}
+
+impl ConsoleArgs {
+    /// How to reach the cluster, without a login.
+    pub(crate) fn access(&self, client_id: &str) -> Result<Access> {
+        let mut security = Security::default();
+        if self.tls || self.ca.is_some() {
+            let trusted = self.ca.clone().map(|path| StoreAt::File { path, password: None });
+            let tls = ClientTls { trusted, identity: None, key_password: None, checks_names: true };
+            security.tls = Some(Arc::new(ClientOptions::load(&tls)?.build()?));
+        }
+        let (servers, client_id) = (self.bootstrap_server.clone(), client_id.to_owned());
+        Ok(Access { servers, client_id, security })
+    }
+}

@@ -1,0 +1,126 @@
+//! The timeline, merged from what each node has seen.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use anyhow::Result;
+use maud::html;
+use wire::msg::describe_facts::{DescribeFactsRequest, EventFacts, Sample, section};
+
+use crate::console::cache::Source;
+use crate::console::request::Request;
+use crate::console::response::Response;
+use crate::console::snapshot::Snapshot;
+use crate::console::view::{Form, Page, Table, Tone, cell};
+use crate::console::viewer::Viewer;
+
+/// What the nodes remember.
+pub(super) struct Past {
+    /// The newest first, each with the node that reported it.
+    events: Vec<(i32, EventFacts)>,
+    /// Of all brokers.
+    pub(super) samples: Vec<Sample>,
+    /// Nodes of Kafka and of older releases report neither.
+    pub(super) is_reported: bool,
+    gaps: Vec<String>,
+}
+
+impl Source for Past {
+    fn collect(viewer: &Arc<Viewer>) -> Result<Self> {
+        let snapshot = viewer.cached::<Snapshot>()?.value;
+        snapshot.status()?;
+        let sections = section::EVENTS | section::HISTORY;
+        let request = DescribeFactsRequest { sections, ..DescribeFactsRequest::default() };
+        let mut past = Self { events: vec![], samples: vec![], is_reported: false, gaps: vec![] };
+        for (node, facts) in snapshot.describe_all(&viewer.access(), request) {
+            match facts {
+                Ok(facts) => {
+                    past.is_reported |= facts.has(section::EVENTS);
+                    past.events.extend(facts.events.into_iter().map(|event| (node, event)));
+                    past.samples.extend(facts.samples);
+                }
+                Err(why) => past.gaps.push(format!("The history of node {node} is missing: it {why}.")),
+            }
+        }
+        merge(&mut past.events);
+        Ok(past)
+    }
+
+    fn gaps(&self) -> Vec<String> {
+        self.gaps.clone()
+    }
+}
+
+/// Puts the newest first. Every node reports the events of the metadata, but may group them
+/// differently, so those of one node are kept: of the one that remembers the most.
+fn merge(events: &mut Vec<(i32, EventFacts)>) {
+    let mut spans = BTreeMap::new();
+    for (node, event) in events.iter().filter(|(_, it)| it.metadata_offset >= 0) {
+        let span = spans.entry(*node).or_insert((event.metadata_offset, event.metadata_offset));
+        *span = (span.0.min(event.metadata_offset), span.1.max(event.metadata_offset));
+    }
+    let best = spans.into_iter().max_by_key(|(_, (first, last))| last - first).map(|it| it.0);
+    events.retain(|(node, it)| it.metadata_offset < 0 || Some(*node) == best);
+    events.sort_by_key(|(_, it)| it.time_ms);
+    events.reverse();
+}
+
+pub(super) fn list(request: &Request<'_>) -> Result<Response> {
+    let past = request.cached::<Past>()?;
+    let [kind, topic, group] = ["kind", "topic", "group"].map(|it| request.params.get(it));
+    let is_wanted = |event: &EventFacts| {
+        kind.is_none_or(|kind| event.kind == kind)
+            && topic.is_none_or(|topic| event.topic.as_deref() == Some(topic))
+            && group.is_none_or(|group| event.group.as_deref() == Some(group))
+    };
+    let kinds = past.events.iter().map(|(_, it)| &*it.kind).chain(kind).collect::<BTreeSet<_>>();
+    let kinds = [("", "all")].into_iter().chain(kinds.into_iter().map(|it| (it, it)));
+    let form = Form::new(request, "Show").choice("kind", "Kind", kinds);
+    let form = form.text("topic", "Topic").text("group", "Group");
+    let page = Page::new("Events").about(html! { "What the nodes have seen since they started." });
+    let table = table("Events", &past, is_wanted).filtered_by(|(_, it)| it.text.clone());
+    Ok(page.live().html(form.for_query()).table(request, table).into())
+}
+
+pub(super) fn table<'a>(
+    title: &str,
+    past: &'a Past,
+    is_wanted: impl Fn(&EventFacts) -> bool,
+) -> Table<'a, &'a (i32, EventFacts)> {
+    let empty = match past.is_reported {
+        true => "No events. Elections, ISR changes, rebalances and changed settings appear here.",
+        false => "These brokers report no events, traffic or latency; those of a current Odradek do.",
+    };
+    Table::new("events", title, past.events.iter().filter(|(_, it)| is_wanted(it)))
+        .column("time_ms", "Time", |(_, it)| cell::time(it.time_ms))
+        .column("kind", "Kind", |(_, it)| {
+            cell::text(&it.kind).badge(if it.is_warning { Tone::Warn } else { Tone::Plain })
+        })
+        .column("text", "Event", |(_, it)| cell::text(&it.text))
+        .column("", "Concerns", |(_, it)| match (&it.group, &it.topic) {
+            (Some(group), _) => cell::group(group),
+            (None, Some(topic)) => cell::topic(topic),
+            (None, None) => cell::text(""),
+        })
+        .column("is_warning", "", |(_, it)| cell::yes_no(it.is_warning))
+        .column("topic", "", |(_, it)| cell::maybe(it.topic.as_deref(), cell::text))
+        .column("group", "", |(_, it)| cell::maybe(it.group.as_deref(), cell::text))
+        .column("node", "", |(node, _)| cell::node(*node))
+        .empty(html! { (empty) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_of_the_metadata_is_shown_once() {
+        let event = |node, time_ms, metadata_offset| {
+            (node, EventFacts { time_ms, metadata_offset, ..EventFacts::default() })
+        };
+        let mut events = vec![event(1, 12, 7), event(1, 20, -1), event(2, 10, 5), event(2, 11, 7)];
+        merge(&mut events);
+        let kept: Vec<_> = events.iter().map(|(node, it)| (*node, it.time_ms)).collect();
+        assert_eq!(kept, [(1, 20), (2, 11), (2, 10)]);
+    }
+}
