@@ -162,7 +162,7 @@ fn loopback_round_trips(span: Duration) -> Result<Limit> {
     let mut latency = histogram();
     let mut room = [3; ROUND_TRIP_BYTES];
     let started = Instant::now();
-    while started.elapsed() < span {
+    while latency.is_empty() || started.elapsed() < span {
         let sent = Instant::now();
         near.write_all(&room)?;
         near.read_exact(&mut room)?;
@@ -187,7 +187,7 @@ fn memory_copy(span: Duration) -> Limit {
     let mut to = vec![0_u8; COPY_BYTES];
     let started = Instant::now();
     let mut copies = 0;
-    while started.elapsed() < span {
+    while copies == 0 || started.elapsed() < span {
         to.copy_from_slice(std::hint::black_box(&from));
         std::hint::black_box(&mut to);
         copies += 1;

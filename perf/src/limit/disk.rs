@@ -128,7 +128,8 @@ impl TestFile {
         let (started, cpu) = (Instant::now(), Stopwatch::of_process());
         let mut free: Vec<usize> = (0..case.depth).collect();
         loop {
-            let goes_on = started.elapsed() < span && next < GROWN_BYTES_MAX;
+            let is_first = latency.is_empty() && in_flight == 0;
+            let goes_on = is_first || started.elapsed() < span && next < GROWN_BYTES_MAX;
             while let Some(slot) = if goes_on { free.pop() } else { None } {
                 begun[slot] = Instant::now();
                 self.submit(&mut ring, case, slot, &mut buffers[slot], next)?;

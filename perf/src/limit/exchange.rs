@@ -138,7 +138,26 @@ impl Exchange {
         measured.map_err(|_| anyhow!("a measuring thread panicked"))?
     }
 
+    /// One slow sync can outlast a short span. That says nothing about the rate, so the span grows
+    /// until it has a response.
     fn measure_with(
+        &self,
+        answering: usize,
+        threads: usize,
+        kept: Option<Kept<'_>>,
+        mut span: Duration,
+    ) -> Result<Limit> {
+        loop {
+            let limit = self.measure_once(answering, threads, kept, span)?;
+            if limit.per_s > 0.0 {
+                return Ok(limit);
+            }
+            ensure!(span < SPAN_MAX, "no response arrived within {span:?}");
+            span = (span * 4).max(Duration::from_millis(1));
+        }
+    }
+
+    fn measure_once(
         &self,
         answering: usize,
         threads: usize,
@@ -265,6 +284,7 @@ impl fmt::Display for Exchange {
 
 /// The maximum number of responding threads, like the cores of a broker on a small machine.
 const ANSWERING_MAX: usize = 2;
+const SPAN_MAX: Duration = Duration::from_secs(5);
 /// An upper bound on a request's overhead per partition, beyond its records.
 const HEAD_BYTES_MAX: usize = 1024;
 const DRAIN_NS: u64 = 10_000_000_000;

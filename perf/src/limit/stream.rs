@@ -57,7 +57,7 @@ fn measure(
     let (started, cpu) = (Instant::now(), Stopwatch::of_thread());
     let mut writes = 0;
     for piece in memory.chunks(PIECE_BYTES).cycle() {
-        if started.elapsed() >= span {
+        if writes > 0 && started.elapsed() >= span {
             break;
         }
         send(&mut near, piece)?;
