@@ -2,6 +2,7 @@
 
 mod describe;
 mod offsets;
+mod overview;
 mod share;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +14,7 @@ use wire::msg::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use wire::msg::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use wire::msg::list_groups::{ListGroupsRequest, ListGroupsResponse};
 
+pub(crate) use self::overview::{Overview, coordinated};
 pub(crate) use self::share::{Start, starts_of};
 use super::cluster::{Cluster, host_port};
 use super::conn::{Conn, check_with, code_of, is_broken, refused};
@@ -313,23 +315,28 @@ pub(crate) fn list_known(
     gaps: &mut Gaps,
 ) -> Result<Vec<Listed>> {
     let mut listed = gaps.list_at_brokers(cluster, ("groups", "__consumer_offsets"), |conn| {
-        let request = ListGroupsRequest {
-            states_filter: states.to_vec().into(),
-            types_filter: kinds.to_vec().into(),
-        };
-        let answer: ListGroupsResponse<'_> = conn.call(&request)?;
-        refused(answer.error_code, None)?;
-        let listed = answer.groups.iter().map(|group| Listed {
-            group: group.group_id.to_owned(),
-            // Brokers that report no group type support only classic groups.
-            kind: if group.group_type.is_empty() { "classic" } else { group.group_type }.to_owned(),
-            protocol_type: group.protocol_type.to_owned(),
-            state: group.group_state.to_owned(),
-        });
-        Ok(listed.collect())
+        list_at(conn, states, kinds)
     })?;
     listed.sort();
     Ok(listed)
+}
+
+/// The groups that one broker coordinates.
+fn list_at(conn: &mut Conn, states: &[&str], kinds: &[&str]) -> Result<Vec<Listed>> {
+    let request = ListGroupsRequest {
+        states_filter: states.to_vec().into(),
+        types_filter: kinds.to_vec().into(),
+    };
+    let answer: ListGroupsResponse<'_> = conn.call(&request)?;
+    refused(answer.error_code, None)?;
+    let listed = answer.groups.iter().map(|group| Listed {
+        group: group.group_id.to_owned(),
+        // Brokers that report no group type support only classic groups.
+        kind: if group.group_type.is_empty() { "classic" } else { group.group_type }.to_owned(),
+        protocol_type: group.protocol_type.to_owned(),
+        state: group.group_state.to_owned(),
+    });
+    Ok(listed.collect())
 }
 
 /// Whether the coordinator was unreachable or not ready, so that a retry may succeed.

@@ -14,8 +14,8 @@ use wire::msg::offset_delete::{
 };
 use wire::msg::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse};
 
-use super::{Committed, Committer, Outcomes, is_coordinator_error};
-use crate::client::conn::{Conn, refused};
+use super::{Committed, Committer, Outcomes, Start, is_coordinator_error};
+use crate::client::conn::{Conn, is_broken, refused};
 use crate::client::partitions::{TopicPartition, by_topic};
 
 pub(super) fn fetch(
@@ -56,6 +56,47 @@ pub(super) fn fetch(
     }
     offsets.retain(|_, committed| committed.offset >= 0);
     Ok(offsets)
+}
+
+/// The committed offsets of several groups. A group whose offsets cannot be read is left out.
+pub(super) fn fetch_many(
+    conn: &mut Conn,
+    groups: &[&str],
+) -> Result<BTreeMap<String, BTreeMap<TopicPartition, Start>>> {
+    let start = |offset: i64| Start { offset: Some(offset), backlog: None };
+    let mut all = BTreeMap::new();
+    if conn.version::<OffsetFetchRequest<'_>>()? < 8 {
+        for group in groups {
+            match fetch(conn, group, None) {
+                Ok(found) => {
+                    let found = found.into_iter().map(|(at, it)| (at, start(it.offset)));
+                    all.insert((*group).to_owned(), found.collect());
+                }
+                Err(error) if is_broken(&error) => return Err(error),
+                Err(_) => {}
+            }
+        }
+        return Ok(all);
+    }
+    let wanted = groups.iter().map(|&group_id| OffsetFetchRequestGroup {
+        group_id,
+        member_id: None,
+        member_epoch: -1,
+        topics: None,
+    });
+    let request = OffsetFetchRequest { groups: wanted.collect(), ..Default::default() };
+    let response: OffsetFetchResponse<'_> = conn.call_at_most(VERSION_OF_NAMES, &request)?;
+    for found in response.groups.iter().filter(|it| it.error_code == 0) {
+        let mut offsets = BTreeMap::new();
+        for topic in &found.topics {
+            for it in topic.partitions.iter().filter(|it| it.committed_offset >= 0) {
+                let at = TopicPartition::new(topic.name, it.partition_index);
+                offsets.insert(at, start(it.committed_offset));
+            }
+        }
+        all.insert(found.group_id.to_owned(), offsets);
+    }
+    Ok(all)
 }
 
 pub(super) fn commit(

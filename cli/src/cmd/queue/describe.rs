@@ -75,7 +75,7 @@ fn range_row(group: &Group, at: &TopicPartition, range: &UnfinishedRange) -> Val
     })
 }
 
-pub(super) fn state_name(id: i8) -> &'static str {
+pub(crate) fn state_name(id: i8) -> &'static str {
     match id {
         state::AVAILABLE => "available",
         state::ACQUIRED => "held",

@@ -1,11 +1,12 @@
 //! `odradek queue …`: shows share groups as queues, releases their records, and replays dead letters.
 
-mod describe;
+pub(crate) mod describe;
 mod peek;
-mod read;
-mod replay;
+pub(crate) mod read;
+pub(crate) mod replay;
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::json;
@@ -14,6 +15,7 @@ use wire::msg::share_inspect::action;
 use super::status::words::{count, printable};
 use super::table::print;
 use crate::args::{Bootstrap, Queue, QueueCommand, ReleaseArgs};
+use crate::client::cluster::Cluster;
 use crate::client::gaps::Gaps;
 use crate::client::groups::{self, Group, Groups, Kind, Start};
 use crate::client::partitions::{TopicPartition, by_topic};
@@ -31,7 +33,7 @@ pub(crate) fn run(command: QueueCommand) -> Result<()> {
 }
 
 /// Describes a group, which must be a share group.
-fn share_group(groups: &mut Groups, name: &str) -> Result<Group> {
+pub(crate) fn share_group(groups: &mut Groups, name: &str) -> Result<Group> {
     let group = groups.describe_any(name)?;
     let kind = group.kind.name();
     ensure!(
@@ -43,13 +45,23 @@ fn share_group(groups: &mut Groups, name: &str) -> Result<Group> {
 
 /// The partitions of a share group that the options select.
 fn selected(groups: &mut Groups, queue: &Queue) -> Result<BTreeMap<TopicPartition, Start>> {
-    let mut starts = groups.starts(&queue.group)?;
+    select(groups, &queue.group, queue.topic.as_deref(), queue.partition)
+}
+
+/// The partitions of a share group, or those of one topic or with one index.
+pub(crate) fn select(
+    groups: &mut Groups,
+    name: &str,
+    topic: Option<&str>,
+    partition: Option<i32>,
+) -> Result<BTreeMap<TopicPartition, Start>> {
+    let mut starts = groups.starts(name)?;
     starts.retain(|at, _| {
-        queue.topic.as_ref().is_none_or(|topic| *topic == at.topic)
-            && queue.partition.is_none_or(|partition| partition == at.partition)
+        topic.is_none_or(|topic| topic == at.topic)
+            && partition.is_none_or(|partition| partition == at.partition)
     });
-    if starts.is_empty() && (queue.topic.is_some() || queue.partition.is_some()) {
-        bail!("group {} reads no such topic or partition; see odradek queue describe", queue.group);
+    if starts.is_empty() && (topic.is_some() || partition.is_some()) {
+        bail!("group {name} reads no such topic or partition; see odradek queue describe");
     }
     Ok(starts)
 }
@@ -78,6 +90,34 @@ fn list(bootstrap: &Bootstrap, as_json: bool) -> Result<()> {
     gaps.finish()
 }
 
+/// Which records to release: all that are held or delayed, unless offsets or a member are named.
+pub(crate) struct Release<'a> {
+    pub(crate) group: &'a str,
+    pub(crate) offsets: Option<RangeInclusive<i64>>,
+    pub(crate) member: Option<&'a str>,
+    /// The records are not delivered again.
+    pub(crate) rejects: bool,
+}
+
+impl Release<'_> {
+    /// Returns how many records of a partition it has changed.
+    pub(crate) fn apply(&self, cluster: &mut Cluster, at: &TopicPartition, gaps: &mut Gaps) -> i64 {
+        let action = if self.rejects { action::ARCHIVE } else { action::RELEASE };
+        let ranges = match self.member {
+            None => vec![self.offsets.clone().unwrap_or(0..=i64::MAX)],
+            Some(_) => {
+                let listed = inspect::list(cluster, self.group, at);
+                let listed = listed.and_then(|it| it.with_context(|| inspect::unsupported(at)));
+                let ranges = gaps.keep(listed).into_iter().flat_map(|it| it.ranges);
+                let held = ranges.filter(|range| range.member_id.as_deref() == self.member);
+                held.map(|range| range.first_offset..=range.last_offset).collect()
+            }
+        };
+        let changes = ranges.iter().map(|it| inspect::change(cluster, self.group, at, action, it));
+        changes.filter_map(|changed| gaps.keep(changed)).sum()
+    }
+}
+
 fn release(args: &ReleaseArgs) -> Result<()> {
     let (mut groups, name) =
         (Groups::of(args.queue.bootstrap.connect_briefly()?), &args.queue.group);
@@ -89,23 +129,12 @@ fn release(args: &ReleaseArgs) -> Result<()> {
             partitions.len()
         );
     }
-    let (action, done) =
-        if args.reject { (action::ARCHIVE, "rejected") } else { (action::RELEASE, "released") };
+    let done = if args.reject { "rejected" } else { "released" };
+    let (offsets, member) = (args.offset.clone(), args.member.as_deref());
+    let release = Release { group: name, offsets, member, rejects: args.reject };
     let (cluster, mut gaps, mut changed) = (groups.cluster(), Gaps::default(), 0);
     for at in partitions.keys() {
-        let ranges = match &args.member {
-            None => vec![args.offset.clone().unwrap_or(0..=i64::MAX)],
-            Some(_) => {
-                let listed = inspect::list(cluster, name, at);
-                let listed = listed.and_then(|it| it.with_context(|| inspect::unsupported(at)));
-                let ranges = gaps.keep(listed).into_iter().flat_map(|it| it.ranges);
-                let held = ranges.filter(|range| range.member_id == args.member);
-                held.map(|range| range.first_offset..=range.last_offset).collect()
-            }
-        };
-        for offsets in &ranges {
-            changed += gaps.keep(inspect::change(cluster, name, at, action, offsets)).unwrap_or(0);
-        }
+        changed += release.apply(cluster, at, &mut gaps);
     }
     match args.json {
         true => println!("{}", json!({ done: changed })),

@@ -12,7 +12,7 @@ use crate::format::RecordView;
 
 /// Visits the records in `ranges`, which ascend, until `visit` breaks. Offsets that the partition no
 /// longer has, or not yet, are left out.
-pub(super) fn ranges(
+pub(crate) fn ranges(
     fetcher: &mut Fetcher,
     at: &TopicPartition,
     ranges: &[Range<i64>],
@@ -21,6 +21,7 @@ pub(super) fn ranges(
     let mut position = all_at(fetcher.cluster(), [at], EARLIEST)?[at];
     let end = all_at(fetcher.cluster(), [at], LATEST)?[at];
     let after = |offset: i64| ranges.get(ranges.partition_point(|range| range.end <= offset));
+    let limit = if fetcher.cluster().is_brief() { BRIEF_STALL_LIMIT } else { STALL_LIMIT };
     let mut progressed = Instant::now();
     while let Some(next) = after(position).map(|it| it.start.max(position)).filter(|it| *it < end) {
         fetcher.seek(at.clone(), next);
@@ -39,10 +40,10 @@ pub(super) fn ranges(
         if position > next {
             progressed = Instant::now();
         }
-        let limit = STALL_LIMIT.as_secs();
+        let seconds = limit.as_secs();
         ensure!(
-            progressed.elapsed() < STALL_LIMIT,
-            "offset {next} of {at} was not readable for {limit} s"
+            progressed.elapsed() < limit,
+            "offset {next} of {at} was not readable for {seconds} s"
         );
     }
     Ok(())
@@ -50,3 +51,4 @@ pub(super) fn ranges(
 
 const WAIT_MS: i32 = 500;
 const STALL_LIMIT: Duration = Duration::from_secs(30);
+const BRIEF_STALL_LIMIT: Duration = Duration::from_secs(3);

@@ -13,11 +13,11 @@ pub(super) struct Record {
 
 /// A dead letter of the group that is replayed.
 #[derive(Debug)]
-pub(super) struct Letter {
+pub(crate) struct Letter {
     /// Its offset in the dead-letter topic.
-    pub(super) offset: i64,
+    pub(crate) offset: i64,
     /// The partition and the offset of its record.
-    pub(super) origin: (TopicPartition, i64),
+    pub(crate) origin: (TopicPartition, i64),
     /// The letter's own copy of the record, if the group makes copies.
     copy: Option<Record>,
 }
@@ -35,13 +35,8 @@ impl Record {
 
 impl Letter {
     /// `None` if the record is no dead letter of `group`.
-    pub(super) fn of(record: &RecordView<'_>, group: &str) -> Option<Self> {
-        // The broker's headers come last, after any that it has copied.
-        let header = |wanted: &str| {
-            let mut headers = record.headers.iter().rev();
-            let (_, value) = headers.find(|(name, _)| name.strip_prefix(PREFIX) == Some(wanted))?;
-            str::from_utf8(value.as_deref()?).ok()
-        };
+    pub(crate) fn of(record: &RecordView<'_>, group: &str) -> Option<Self> {
+        let header = |wanted: &str| header(record, wanted);
         header("group").filter(|name| *name == group)?;
         let at = TopicPartition::new(header("topic")?, header("partition")?.parse().ok()?);
         let offset = header("offset")?.parse().ok().filter(|it| (0..i64::MAX).contains(it))?;
@@ -59,6 +54,22 @@ impl Letter {
             (found, copy) => found.or_else(|| copy.clone()),
         }
     }
+}
+
+/// A header that the broker has written, by its name after the common prefix.
+pub(crate) fn header<'a>(record: &RecordView<'a>, wanted: &str) -> Option<&'a str> {
+    // The broker's headers come last, after any that it has copied.
+    let mut headers = record.headers.iter().rev();
+    let (_, value) = headers.find(|(name, _)| name.strip_prefix(PREFIX) == Some(wanted))?;
+    str::from_utf8(value.as_deref()?).ok()
+}
+
+/// About how much memory a copy of a record takes.
+pub(super) fn bytes_of(record: &RecordView<'_>) -> usize {
+    let headers = record.headers.iter();
+    let headers = headers.map(|(name, value)| 48 + name.len() + value.as_ref().map_or(0, Vec::len));
+    let own = record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
+    128 + own + headers.sum::<usize>()
 }
 
 const PREFIX: &str = "__dlq.errors.";

@@ -5,17 +5,18 @@
 //! offsets of a share group without members. Committed offsets would expire after a week, and the
 //! letters would then be replayed again.
 
-mod letter;
+pub(crate) mod letter;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use engine::batch::NewRecord;
 use serde_json::json;
 use wire::error_code::ErrorCode;
 
-use self::letter::{Letter, Record};
+use self::letter::{Letter, Record, bytes_of};
 use super::{read, share_group};
 use crate::args::ReplayArgs;
 use crate::client::cluster::Cluster;
@@ -31,9 +32,42 @@ use crate::client::producer::{Producer, ProducerOptions};
 use crate::client::times::now_ms;
 use crate::cmd::status::words::{count, printable};
 
+/// What to replay. The first fields are the options of the command.
+#[derive(Clone, Copy)]
+pub(crate) struct Job<'a> {
+    pub(crate) group: &'a str,
+    pub(crate) from: Option<&'a str>,
+    pub(crate) to: Option<&'a str>,
+    pub(crate) max_messages: Option<u64>,
+    pub(crate) skip_missing: bool,
+    pub(crate) execute: bool,
+    pub(crate) connect: &'a dyn Fn() -> Result<Cluster>,
+    /// Called before each chunk. True ends the run there.
+    pub(crate) should_stop: &'a dyn Fn() -> bool,
+    /// Told which letter is skipped, and why.
+    pub(crate) on_skip: &'a dyn Fn(String),
+}
+
+/// What a run has done, or would do.
+pub(crate) struct Report {
+    /// The dead-letter topic.
+    pub(crate) from: String,
+    pub(crate) replayed: u64,
+    pub(crate) skipped: u64,
+    /// Whether [`Job::should_stop`] ended it.
+    pub(crate) is_stopped: bool,
+    /// The errors that ended it, or its work on a partition.
+    pub(crate) gaps: Gaps,
+}
+
+/// Records by partition and offset.
+type Originals = BTreeMap<(TopicPartition, i64), Record>;
+
 struct Replay<'a> {
-    args: &'a ReplayArgs,
-    interrupt: Interrupt,
+    args: Job<'a>,
+    is_stopped: bool,
+    /// The most letters of a chunk. It is lowered if their records are large.
+    chunk: u64,
     groups: Groups,
     /// The name of the group that keeps the progress.
     progress: String,
@@ -50,33 +84,18 @@ struct Replay<'a> {
 
 pub(super) fn run(args: &ReplayArgs) -> Result<()> {
     let interrupt = Interrupt::watch();
-    let mut groups = Groups::of(args.bootstrap.connect()?);
-    share_group(&mut groups, &args.group)?;
-    let from = match &args.from {
-        Some(topic) => topic.clone(),
-        None => setting(groups.cluster(), &Resource::Group(args.group.clone()), TOPIC_KEY)?
-            .with_context(|| {
-                format!("group {} has no {TOPIC_KEY}; use --from TOPIC", args.group)
-            })?,
+    let job = Job {
+        group: &args.group,
+        from: args.from.as_deref(),
+        to: args.to.as_deref(),
+        max_messages: args.max_messages,
+        skip_missing: args.skip_missing,
+        execute: args.execute,
+        connect: &|| args.bootstrap.connect(),
+        should_stop: &|| interrupt.asked().is_some(),
+        on_skip: &|text| eprintln!("odradek: {text}"),
     };
-    let partitions: Vec<_> = groups.cluster().find(&from)?.every().collect();
-    // Records that fail again during this run are left for the next.
-    let ends = all_at(groups.cluster(), &partitions, LATEST)?;
-    let mut replay = Replay {
-        args,
-        interrupt,
-        progress: format!("{}.replay", args.group),
-        sources: groups.starts(&args.group)?.into_keys().collect(),
-        groups,
-        fetcher: Fetcher::new(args.bootstrap.connect()?, Reset::Earliest),
-        producers: BTreeMap::new(),
-        seen: BTreeSet::new(),
-        replayed: 0,
-        skipped: 0,
-    };
-    let mut gaps = Gaps::default();
-    let outcome = ends.iter().try_for_each(|(at, end)| replay.partition(at, *end, &mut gaps));
-    let (replayed, skipped) = (replay.replayed, replay.skipped);
+    let Report { from, replayed, skipped, is_stopped, mut gaps } = job.run()?;
     let records = count(replayed as usize, "record", "records");
     match (args.json, args.execute) {
         (true, _) => {
@@ -91,18 +110,74 @@ pub(super) fn run(args: &ReplayArgs) -> Result<()> {
     if !args.execute {
         eprintln!("Nothing was changed: add --execute to replay them.");
     }
-    gaps.keep(outcome);
+    if is_stopped {
+        gaps.add("interrupted; the next run continues here".to_owned());
+    }
     gaps.finish()
+}
+
+impl Job<'_> {
+    /// Fails only before it has written anything. Later errors are in the report.
+    pub(crate) fn run(self) -> Result<Report> {
+        let mut groups = Groups::of((self.connect)()?);
+        share_group(&mut groups, self.group)?;
+        let from = match self.from {
+            Some(topic) => topic.to_owned(),
+            None => topic_of(groups.cluster(), self.group)?.with_context(|| {
+                format!("group {} has no {TOPIC_KEY}; use --from TOPIC", self.group)
+            })?,
+        };
+        let partitions: Vec<_> = groups.cluster().find(&from)?.every().collect();
+        // Records that fail again during this run are left for the next.
+        let ends = all_at(groups.cluster(), &partitions, LATEST)?;
+        let mut replay = Replay {
+            args: self,
+            is_stopped: false,
+            chunk: CHUNK,
+            progress: progress_group(self.group),
+            sources: groups.starts(self.group)?.into_keys().collect(),
+            groups,
+            fetcher: Fetcher::new((self.connect)()?, Reset::Earliest),
+            producers: BTreeMap::new(),
+            seen: BTreeSet::new(),
+            replayed: 0,
+            skipped: 0,
+        };
+        let mut gaps = Gaps::default();
+        let outcome = ends.iter().try_for_each(|(at, end)| replay.partition(at, *end, &mut gaps));
+        gaps.keep(outcome);
+        let Replay { replayed, skipped, is_stopped, .. } = replay;
+        Ok(Report { from, replayed, skipped, is_stopped, gaps })
+    }
+}
+
+/// The dead-letter topic of a group, if it has one.
+pub(crate) fn topic_of(cluster: &mut Cluster, group: &str) -> Result<Option<String>> {
+    setting(cluster, &Resource::Group(group.to_owned()), TOPIC_KEY)
+}
+
+/// The share group whose start offsets say how far the letters of `group` are replayed.
+pub(crate) fn progress_group(group: &str) -> String {
+    format!("{group}.replay")
 }
 
 impl Replay<'_> {
     /// Replays the letters of one partition below `end`, or up to the first whose record is missing.
     fn partition(&mut self, at: &TopicPartition, end: i64, gaps: &mut Gaps) -> Result<()> {
+        if self.is_stopped {
+            return Ok(());
+        }
         let mut position = self.stored(at)?;
         while position < end && self.args.max_messages.is_none_or(|most| self.replayed < most) {
-            ensure!(self.interrupt.asked().is_none(), "interrupted; the next run continues here");
+            self.is_stopped = (self.args.should_stop)();
+            if self.is_stopped {
+                break;
+            }
             let (letters, mut next) = self.letters(at, position, end)?;
-            let mut originals = self.originals(&letters)?;
+            let Some(mut originals) = self.originals(&letters)? else {
+                self.chunk = letters.len() as u64 / 2;
+                continue;
+            };
             if self.args.execute && self.stored(at)? != position {
                 bail!("another replay of group {} is running", self.args.group);
             }
@@ -118,7 +193,8 @@ impl Replay<'_> {
                         pushed += 1;
                     }
                     Err(why) if self.args.skip_missing => {
-                        eprintln!("odradek: skipping letter {} of {at}: {why}", letter.offset);
+                        let offset = letter.offset;
+                        (self.args.on_skip)(format!("skipping letter {offset} of {at}: {why}"));
                         self.skipped += 1;
                     }
                     Err(why) => {
@@ -157,11 +233,14 @@ impl Replay<'_> {
 
     /// The next chunk of the group's letters, and the offset after it.
     fn letters(&mut self, at: &TopicPartition, from: i64, end: i64) -> Result<(Vec<Letter>, i64)> {
-        let wanted = self.args.max_messages.map_or(CHUNK, |most| CHUNK.min(most - self.replayed));
-        let (mut letters, mut next) = (Vec::new(), end);
+        let wanted =
+            self.args.max_messages.map_or(u64::MAX, |most| most - self.replayed).min(self.chunk);
+        let (mut letters, mut next, mut bytes) = (Vec::new(), end, 0);
         read::ranges(&mut self.fetcher, at, std::slice::from_ref(&(from..end)), |record| {
-            letters.extend(Letter::of(record, &self.args.group));
-            if letters.len() as u64 == wanted {
+            letters.extend(Letter::of(record, self.args.group));
+            // Other groups' letters count too, so that a chunk also takes a limited time.
+            bytes += bytes_of(record);
+            if letters.len() as u64 == wanted || bytes > CHUNK_BYTES {
                 next = record.offset + 1;
                 return Ok(ControlFlow::Break(()));
             }
@@ -170,8 +249,9 @@ impl Replay<'_> {
         Ok((letters, next))
     }
 
-    /// The records that the letters name, as far as they still exist.
-    fn originals(&mut self, letters: &[Letter]) -> Result<BTreeMap<(TopicPartition, i64), Record>> {
+    /// The records that the letters name, as far as they still exist. `None` if there are several,
+    /// and they are too large for one chunk.
+    fn originals(&mut self, letters: &[Letter]) -> Result<Option<Originals>> {
         let mut wanted: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         for (at, offset) in letters.iter().map(|letter| &letter.origin) {
             wanted.entry(at).or_default().insert(*offset);
@@ -188,15 +268,24 @@ impl Replay<'_> {
                 return Err(error);
             }
         }
-        let mut found = BTreeMap::new();
+        let (mut found, mut bytes) = (BTreeMap::new(), 0);
+        let is_too_much = |bytes: usize| bytes > CHUNK_BYTES && letters.len() > 1;
         for (at, offsets) in wanted.into_iter().filter(|(at, _)| self.sources.contains(at)) {
             let ranges: Vec<_> = offsets.into_iter().map(|offset| offset..offset + 1).collect();
             read::ranges(&mut self.fetcher, at, &ranges, |record| {
                 found.insert((at.clone(), record.offset), Record::of(record));
-                Ok(ControlFlow::Continue(()))
+                bytes += bytes_of(record);
+                Ok(if is_too_much(bytes) {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                })
             })?;
+            if is_too_much(bytes) {
+                return Ok(None);
+            }
         }
-        Ok(found)
+        Ok(Some(found))
     }
 
     /// The record to write for a letter, or why there is none.
@@ -213,16 +302,21 @@ impl Replay<'_> {
     }
 
     fn push(&mut self, origin: &TopicPartition, record: &Record) -> Result<()> {
-        let topic = self.args.to.as_ref().unwrap_or(&origin.topic);
+        let topic = self.args.to.unwrap_or(origin.topic.as_str());
         if !self.producers.contains_key(topic) {
-            let mut cluster = self.args.bootstrap.connect()?;
+            let mut cluster = (self.args.connect)()?;
             // A producer would create a misspelt topic.
             cluster.find(topic)?;
             if self.args.to.is_none() {
                 reject_compacted(&mut cluster, topic)?;
             }
-            let options = ProducerOptions { idempotent: self.args.execute, ..Default::default() };
-            self.producers.insert(topic.clone(), Producer::new(cluster, topic, options)?);
+            let mut options =
+                ProducerOptions { idempotent: self.args.execute, ..Default::default() };
+            if cluster.is_brief() {
+                (options.delivery_timeout, options.request_timeout) =
+                    (BRIEF_TIMEOUT, BRIEF_TIMEOUT);
+            }
+            self.producers.insert(topic.to_owned(), Producer::new(cluster, topic, options)?);
         }
         let Some(producer) = self.producers.get_mut(topic).filter(|_| self.args.execute) else {
             return Ok(());
@@ -255,10 +349,14 @@ fn setting(cluster: &mut Cluster, resource: &Resource, key: &str) -> Result<Opti
     Ok(entry.and_then(|it| it.value).filter(|value| !value.is_empty()))
 }
 
-const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
+pub(crate) const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
 /// The header of a replayed record. Its value is the group, so that other readers can skip it.
 const MARK: &str = "__dlq.replay.group";
 /// The letters that are in memory at once, and that a crash can repeat.
 const CHUNK: u64 = 200;
+/// The size of a chunk's letters, and again of their records.
+const CHUNK_BYTES: usize = 16 << 20;
+/// How long a producer with a brief cluster tries to deliver a batch.
+const BRIEF_TIMEOUT: Duration = Duration::from_secs(4);
 /// Twin letters are close together, so forgetting old origins loses little.
 const SEEN_MAX: usize = 100_000;
