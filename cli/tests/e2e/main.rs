@@ -16,6 +16,7 @@ mod client_metrics;
 mod cluster_tools;
 mod commands;
 mod compaction;
+mod console;
 mod controller;
 mod credentials;
 mod cut_off;

@@ -24,7 +24,7 @@ use crate::support::broker::{Broker, binary};
 use crate::support::client::{self, LIMIT};
 use crate::support::{eventually, process};
 
-fn is_wanted() -> bool {
+pub(crate) fn is_wanted() -> bool {
     let is_wanted = std::env::var_os("ODRADEK_FIGURES").is_some();
     if !is_wanted {
         println!("skipped: `.ci/long` measures this");

@@ -1,0 +1,43 @@
+//! Goes through each page's main task in Chromium. `run.js` drives the browser, and the other scripts
+//! have the steps. With `ODRADEK_SCREENSHOTS=DIR` it saves pictures of the pages.
+
+use std::process::Command;
+
+use super::{AS_ADMIN, LIMIT, cluster};
+use crate::support::broker::binary;
+use crate::support::fetched::fetched;
+use crate::support::{process, skip};
+
+const PLAYWRIGHT: &str = "playwright-core@1.64.1";
+
+#[test]
+fn every_page_does_its_task_without_logins() {
+    go_through(false);
+}
+
+#[test]
+fn every_page_does_its_task_with_logins() {
+    go_through(true);
+}
+
+fn go_through(logins: bool) {
+    let chromium = std::env::var("ODRADEK_CHROMIUM").unwrap_or_else(|_| "chromium".to_owned());
+    if !process::available("npm", "--version") || !process::available(&chromium, "--version") {
+        return skip("npm and chromium are needed for the console");
+    }
+    let home = fetched("playwright", |home| {
+        let mut npm = Command::new("npm");
+        npm.args(["install", "--silent", "--no-audit", "--no-fund", "--prefix"]);
+        npm.arg(home).arg(PLAYWRIGHT);
+        vec![npm]
+    });
+    let changes = format!("odradek.console.allow.changes={}", !logins);
+    let (nodes, console) = cluster(logins, &[&changes]);
+    let mut node = Command::new("node");
+    node.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/console/run.js"));
+    node.args([&chromium, &console.url]).arg(binary()).args(if logins { AS_ADMIN } else { &[] });
+    node.env("NODE_PATH", home.join("node_modules")).env("ODRADEK_PASSWORD", "admin");
+    node.env("ODRADEK_BOOTSTRAP_SERVER", nodes[0].address());
+    let out = process::run(node, b"", 4 * LIMIT).expect_success();
+    assert_eq!(out.lines().filter(|line| line.starts_with("passed: ")).count(), 6, "{out}");
+}
