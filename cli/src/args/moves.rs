@@ -33,6 +33,13 @@ pub(crate) struct Pace {
     pub(crate) throttle: Option<u64>,
 }
 
+impl Pace {
+    /// Reads a value as `--throttle` does.
+    pub(crate) fn of(throttle: Option<&str>) -> Result<Self, String> {
+        Ok(Self { throttle: throttle.map(rate).transpose()? })
+    }
+}
+
 /// The help of `--throttle` in the commands that have a default for it.
 pub(super) const THROTTLE: &str = "Most bytes per second that a broker copies for the moves, such as 100MiB \
                         [default: odradek.balance.bytes.per.second, which is 50MiB]";

@@ -4,6 +4,7 @@ use anyhow::Result;
 use wire::msg::create_acls::{AclCreation, CreateAclsRequest, CreateAclsResponse};
 use wire::msg::delete_acls::{DeleteAclsFilter, DeleteAclsRequest, DeleteAclsResponse};
 use wire::msg::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
+use wire::msg::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 
 use super::cluster::Cluster;
 use super::conn::refused;
@@ -91,5 +92,19 @@ pub(crate) fn remove(cluster: &mut Cluster, acls: &[Acl]) -> Result<usize> {
     Ok(removed)
 }
 
+/// Whether the ACLs allow this user to reassign partitions and to set throttles.
+pub(crate) fn may_move_replicas(cluster: &mut Cluster) -> Result<bool> {
+    let request = DescribeClusterRequest {
+        include_cluster_authorized_operations: true,
+        ..Default::default()
+    };
+    let response: DescribeClusterResponse<'_> = cluster.any().call(&request)?;
+    refused(response.error_code, response.error_message)?;
+    let needed = (1 << ALTER) | (1 << ALTER_CONFIGS);
+    Ok(response.cluster_authorized_operations & needed == needed)
+}
+
+const ALTER: i8 = 7;
+const ALTER_CONFIGS: i8 = 11;
 /// The filter code that matches any resource type, pattern type, operation or permission.
 const ANY: i8 = 1;

@@ -25,6 +25,8 @@ pub(crate) struct Cluster {
     brokers: BTreeMap<i32, String>,
     /// Set for commands that should end soon on an ill cluster.
     brief: Option<Brief>,
+    /// Set where there is no terminal, so that retries print nothing.
+    pub(crate) is_quiet: bool,
 }
 
 /// The limits of a command that rather prints what it knows than waits for more.
@@ -106,6 +108,7 @@ impl Cluster {
             leaders: BTreeMap::new(),
             brokers: BTreeMap::new(),
             brief,
+            is_quiet: false,
         })
     }
 

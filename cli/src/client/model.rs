@@ -9,7 +9,7 @@ use replication::balance::{Broker, Cluster as Model, Partition};
 use wire::msg::describe_facts::{ClusterFacts, section};
 
 use super::cluster::Cluster;
-use super::facts;
+use super::facts::{self, Survey};
 
 /// The brokers and partitions, with their sizes and traffic. A broker that does not respond has no
 /// directories in it, so no plan gives it a replica.
@@ -18,6 +18,11 @@ pub(crate) fn model(cluster: &mut Cluster) -> Result<Model> {
     cluster.brokers()?;
     let survey =
         facts::survey(&cluster.lasting_access(), section::DIRS | section::REPLICAS, TIMEOUT)?;
+    of_survey(&survey)
+}
+
+/// The model of a survey that has directories and replicas.
+pub(crate) fn of_survey(survey: &Survey) -> Result<Model> {
     ensure!(
         survey.cluster.hidden_topics == 0,
         "a plan must know all topics, but this user lacks DESCRIBE on {} of them",

@@ -16,7 +16,7 @@ pub(crate) fn persist<T>(
     cluster: &mut Cluster,
     mut requests: impl FnMut(&mut Cluster) -> Result<T>,
 ) -> Result<T> {
-    let (deadline, mut notice) = (Instant::now() + TIMEOUT, Notice::new());
+    let (deadline, mut notice) = (Instant::now() + TIMEOUT, Notice::new(cluster));
     loop {
         match requests(cluster) {
             Err(error) if is_broken(&error) || is_temporary(code_of(&error)) => {
@@ -37,8 +37,8 @@ pub(crate) fn persist<T>(
 pub(crate) struct Notice(Option<Instant>);
 
 impl Notice {
-    pub(crate) fn new() -> Self {
-        Self(Some(Instant::now() + Duration::from_secs(5)))
+    pub(crate) fn new(cluster: &Cluster) -> Self {
+        Self((!cluster.is_quiet).then(|| Instant::now() + Duration::from_secs(5)))
     }
 
     pub(crate) fn waiting_for(&mut self, reason: &dyn Display) {

@@ -4,7 +4,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use wire::error_code::ErrorCode;
-use wire::msg::describe_transactions::{DescribeTransactionsRequest, DescribeTransactionsResponse};
+use wire::msg::describe_transactions::{
+    DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionState,
+};
 use wire::msg::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use wire::msg::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use wire::msg::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
@@ -34,6 +36,57 @@ pub(crate) struct Transaction {
     pub(crate) start_ms: i64,
     /// The partitions in which the transaction has not ended, sorted.
     pub(crate) partitions: Vec<TopicPartition>,
+}
+
+impl Transaction {
+    fn of(found: &TransactionState<'_>) -> Self {
+        let mut partitions = Vec::new();
+        for topic in &found.topics {
+            let of = |index| TopicPartition::new(topic.topic, index);
+            partitions.extend(topic.partitions.iter().map(of));
+        }
+        partitions.sort();
+        Self {
+            state: found.transaction_state.to_owned(),
+            producer_id: found.producer_id,
+            producer_epoch: found.producer_epoch,
+            timeout_ms: found.transaction_timeout_ms,
+            start_ms: found.transaction_start_time_ms,
+            partitions,
+        }
+    }
+}
+
+/// The transactions that have not ended, with their ids, the oldest first. It sends two requests to
+/// each broker.
+pub(crate) fn open(cluster: &mut Cluster, gaps: &mut Gaps) -> Result<Vec<(String, Transaction)>> {
+    let mut left_out = 0;
+    let source = ("transactions", "__transaction_state");
+    let mut open = gaps.list_at_brokers(cluster, source, |conn| {
+        let state_filters = OPEN_STATES.to_vec().into();
+        let request =
+            ListTransactionsRequest { state_filters, duration_filter: -1, ..Default::default() };
+        let listed: ListTransactionsResponse<'_> = conn.call(&request)?;
+        refused(listed.error_code, None)?;
+        let ids = listed.transaction_states.iter().map(|it| it.transactional_id.to_owned());
+        let ids: Vec<String> = ids.collect();
+        if ids.is_empty() {
+            return Ok(Vec::new());
+        }
+        left_out += ids.len().saturating_sub(OPEN_MAX);
+        let ids: Vec<&str> = ids.iter().take(OPEN_MAX).map(String::as_str).collect();
+        let request = DescribeTransactionsRequest { transactional_ids: ids.into() };
+        let described: DescribeTransactionsResponse<'_> = conn.call(&request)?;
+        let all = described.transaction_states.iter();
+        let open =
+            all.filter(|it| it.error_code == 0 && OPEN_STATES.contains(&it.transaction_state));
+        Ok(open.map(|it| (it.transactional_id.to_owned(), Transaction::of(&it))).collect())
+    })?;
+    if left_out > 0 {
+        gaps.add(format!("{left_out} transactions are left out, because at most {OPEN_MAX} of each broker are shown"));
+    }
+    open.sort_by_key(|(_, it)| it.start_ms);
+    Ok(open)
 }
 
 /// The transactional ids of a cluster, sorted. `states` filters them unless it is empty.
@@ -76,20 +129,7 @@ pub(crate) fn describe(cluster: &mut Cluster, id: &str) -> Result<Transaction> {
         let answer: DescribeTransactionsResponse<'_> = conn.call(&request)?;
         let found = answer.transaction_states.first().context(SILENCE)?;
         refused(found.error_code, None)?;
-        let mut partitions = Vec::new();
-        for topic in &found.topics {
-            let of = |index| TopicPartition::new(topic.topic, index);
-            partitions.extend(topic.partitions.iter().map(of));
-        }
-        partitions.sort();
-        Ok(Transaction {
-            state: found.transaction_state.to_owned(),
-            producer_id: found.producer_id,
-            producer_epoch: found.producer_epoch,
-            timeout_ms: found.transaction_timeout_ms,
-            start_ms: found.transaction_start_time_ms,
-            partitions,
-        })
+        Ok(Transaction::of(&found))
     });
     found.with_context(|| format!("transactional id {id}"))
 }
@@ -146,6 +186,8 @@ fn coordinator(cluster: &mut Cluster, id: &str) -> Result<(i32, String)> {
     Ok((found.node_id, host_port(found.host, found.port)))
 }
 
+const OPEN_STATES: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
+const OPEN_MAX: usize = 2_000;
 const SILENCE: &str = "the broker's response has no entry for the transactional id";
 const STATES: &str = "Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort";
 const PATIENCE: Duration = Duration::from_secs(30);

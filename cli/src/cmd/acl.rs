@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
+use clap::ValueEnum;
 use replication::image::matches_no_topic;
 use security::tls::principal_mistake;
 
+use super::status::words::printable;
 use super::{principal, table};
 use crate::args::{AclAction, AclCommand, Rule};
 use crate::client::acls::{self, Acl};
@@ -24,13 +26,7 @@ pub(crate) fn run(command: AclCommand) -> Result<()> {
                     }
                 }
             }
-            let rows = acls.iter().map(|acl| {
-                let user = principal::shown(&acl.principal);
-                let permission = if acl.permission == DENY { "denied" } else { "allowed" };
-                let operation = operation_name(acl.operation).to_owned();
-                let host = if acl.host == "*" { "" } else { &*acl.host };
-                vec![user.to_owned(), permission.to_owned(), operation, place(acl), host.to_owned()]
-            });
+            let rows = acls.iter().map(|acl| in_words(acl).to_vec());
             table::print(&["USER", "IS", "TO", "WHAT", "FROM"], rows.collect());
             for mistake in acls.iter().filter_map(mistake).collect::<BTreeSet<_>>() {
                 eprintln!("odradek: warning: {mistake}");
@@ -55,6 +51,39 @@ pub(crate) fn run(command: AclCommand) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// An ACL's user, permission, operation, resource and host. The host is empty for all hosts.
+pub(crate) fn in_words(acl: &Acl) -> [String; 5] {
+    let user = principal::shown(&acl.principal);
+    let permission = if acl.permission == DENY { "denied" } else { "allowed" };
+    let operation = operation_name(acl.operation).to_owned();
+    let host = if acl.host == "*" { "" } else { &*acl.host };
+    [user.to_owned(), permission.to_owned(), operation, place(acl), host.to_owned()]
+}
+
+/// The words of the command that allows exactly one operation on one resource, both named as in
+/// Kafka's protocol. There is none if a name would be read as a wildcard, or cannot be typed.
+pub(crate) fn allowing(
+    principal: &str,
+    operation: &str,
+    resource_type: &str,
+    name: &str,
+) -> Option<[String; 5]> {
+    let is_literal = |it: &str| !it.is_empty() && !it.contains(['*', '…']) && printable(it) == it;
+    let action = operation.to_ascii_lowercase().replace('_', "-");
+    <AclAction as ValueEnum>::from_str(&action, false).ok()?;
+    let resource = match resource_type {
+        "CLUSTER" => "cluster".to_owned(),
+        _ if !is_literal(name) => return None,
+        "TOPIC" => format!("topic:{name}"),
+        "GROUP" => format!("group:{name}"),
+        "TRANSACTIONAL_ID" => format!("transaction:{name}"),
+        _ => return None,
+    };
+    // With its prefix, no name looks like an option.
+    let user = format!("User:{}", principal::user(principal));
+    is_literal(principal).then(|| ["acl".to_owned(), "allow".to_owned(), user, action, resource])
 }
 
 /// The ACLs of a new rule. A rule that could never match is rejected, because a denial would
@@ -84,7 +113,7 @@ fn to_remove(rule: &Rule) -> Result<Vec<Acl>> {
 }
 
 /// If an ACL does not apply to the user or resource that it seems to name, returns an explanation.
-fn mistake(acl: &Acl) -> Option<String> {
+pub(crate) fn mistake(acl: &Acl) -> Option<String> {
     if let Some(why) = principal_mistake(&acl.principal) {
         return Some(format!("{} may match nobody: {why}", acl.principal));
     }
@@ -236,6 +265,22 @@ mod tests {
         );
         for wrong in ["a produce orders", "a consume cluster", "a fly topic:t", "a read"] {
             assert!(typed(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn the_command_for_a_denial_allows_no_more_than_was_denied() {
+        let words = allowing("User:-a", "DESCRIBE_CONFIGS", "TOPIC", "t").expect("a command");
+        let allowed = typed(&words[2..].join(" ")).expect("valid");
+        assert_eq!(allowed, [(10, "topic:t".to_owned(), LITERAL)]);
+        for (principal, operation, name) in [
+            ("User:a", "READ", "*"),
+            ("User:a", "READ", "g*"),
+            ("User:*", "READ", "g"),
+            ("User:a", "READ", "g\n"),
+            ("User:a", "LOGIN", "g"),
+        ] {
+            assert_eq!(allowing(principal, operation, "GROUP", name), None, "{principal} {name}");
         }
     }
 

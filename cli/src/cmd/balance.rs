@@ -7,7 +7,7 @@ use engine::ids::BrokerId;
 use replication::balance::{self, Cluster as Model, Plan};
 use serde_json::{Value, json};
 
-use super::moves::{self, Move, RATE, Target, say, size};
+use super::moves::{self, Move, Operator, RATE, Target, say, size};
 use super::table;
 use crate::args::{BalanceArgs, Switch};
 use crate::client::cluster::Cluster;
@@ -21,18 +21,7 @@ pub(crate) fn run(args: &BalanceArgs) -> Result<()> {
     if let Some(switch) = args.continuous {
         return set_continuous(cluster, switch, args.pace.throttle);
     }
-    // Without a controller, dead brokers look alive and no move could start.
-    super::node::inspect(cluster)?;
-    let model = model(cluster)?;
-    let plan = balance::balance(&model);
-    if args.execute {
-        let moving =
-            model.partitions.iter().filter(|it| it.is_reassigning() && it.leader.is_some());
-        let moving: Vec<_> = moving.map(|it| TopicPartition::new(&*it.topic, it.id.0)).collect();
-        moves::check_none(moving.iter())?;
-        // Another plan may have begun since the model was made.
-        moves::check_idle(cluster, |_, _| false)?;
-    }
+    let (model, plan) = make_plan(cluster, args.execute)?;
     match args.json {
         true => say(&as_json(&model, &plan).to_string()),
         false => show(&model, &plan),
@@ -43,12 +32,51 @@ pub(crate) fn run(args: &BalanceArgs) -> Result<()> {
         }
         return Ok(());
     }
-    let planned = to_execute(&plan);
-    let throttle = match args.pace.throttle {
-        Some(rate) => rate,
-        None => moves::default_rate(cluster, &model, &planned)?,
-    };
+    let (planned, throttle) = paced(cluster, &model, &plan, args.pace.throttle)?;
     moves::execute(cluster, &planned, Some(throttle), &Interrupt::watch())
+}
+
+/// Makes a plan and its moves, without showing the plan.
+pub(crate) fn carry_out(
+    cluster: &mut Cluster,
+    throttle: Option<u64>,
+    operator: &dyn Operator,
+) -> Result<()> {
+    let (model, plan) = make_plan(cluster, true)?;
+    let (planned, throttle) = paced(cluster, &model, &plan, throttle)?;
+    moves::execute(cluster, &planned, Some(throttle), operator)
+}
+
+/// With `will_execute`, fails if another plan is under way.
+fn make_plan(cluster: &mut Cluster, will_execute: bool) -> Result<(Model, Plan)> {
+    // Without a controller, dead brokers look alive and no move could start.
+    super::node::inspect(cluster)?;
+    let model = model(cluster)?;
+    let plan = balance::balance(&model);
+    if will_execute {
+        let moving =
+            model.partitions.iter().filter(|it| it.is_reassigning() && it.leader.is_some());
+        let moving: Vec<_> = moving.map(|it| TopicPartition::new(&*it.topic, it.id.0)).collect();
+        moves::check_none(moving.iter())?;
+        // Another plan may have begun since the model was made.
+        moves::check_idle(cluster, |_, _| false)?;
+    }
+    Ok((model, plan))
+}
+
+/// The moves of a plan, and their throttle.
+fn paced(
+    cluster: &mut Cluster,
+    model: &Model,
+    plan: &Plan,
+    throttle: Option<u64>,
+) -> Result<(Vec<Move>, u64)> {
+    let planned = to_execute(plan);
+    let throttle = match throttle {
+        Some(rate) => rate,
+        None => moves::default_rate(cluster, model, &planned)?,
+    };
+    Ok((planned, throttle))
 }
 
 fn set_continuous(cluster: &mut Cluster, switch: Switch, throttle: Option<u64>) -> Result<()> {
@@ -80,16 +108,16 @@ fn raw(ids: &[BrokerId]) -> Vec<i32> {
 
 /// What a broker holds.
 #[derive(Clone, Copy, Debug, Default)]
-struct Held {
-    leaders: u64,
-    replicas: u64,
-    bytes: u64,
+pub(crate) struct Held {
+    pub(crate) leaders: u64,
+    pub(crate) replicas: u64,
+    pub(crate) bytes: u64,
     /// Bytes per second that it receives from producers and leaders, and sends to consumers.
-    traffic: u64,
+    pub(crate) traffic: u64,
 }
 
 /// What each broker holds now, and after the plan.
-fn held(model: &Model, plan: &Plan) -> BTreeMap<BrokerId, [Held; 2]> {
+pub(crate) fn held(model: &Model, plan: &Plan) -> BTreeMap<BrokerId, [Held; 2]> {
     let moves: BTreeMap<_, _> =
         plan.moves.iter().map(|it| ((&it.topic, it.partition), it)).collect();
     let mut all: BTreeMap<_, [Held; 2]> =

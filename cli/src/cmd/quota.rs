@@ -106,7 +106,8 @@ fn holder(text: &str) -> Result<Holder> {
     Ok(holder)
 }
 
-fn told(holder: &Holder) -> String {
+/// A quota entity in the command line's syntax.
+pub(crate) fn told(holder: &Holder) -> String {
     let parts = holder.iter().rev().map(|(kind, name)| {
         let kind = if kind == "client-id" { "client" } else { kind };
         format!("{kind}:{}", name.as_deref().unwrap_or("*"))

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use wire::error_code::ErrorCode;
 
+use super::operator::Operator;
 use super::overrides::METADATA_DELAY_MAX;
 use super::plan::{Move, Target};
 use super::progress::{Copied, Progress};
@@ -18,7 +19,6 @@ use super::view::{State, View};
 use super::{cancel, recheck};
 use crate::client::cluster::Cluster;
 use crate::client::conn::code_of;
-use crate::client::interrupt::Interrupt;
 use crate::client::model::model;
 use crate::client::moves;
 use crate::client::partitions::TopicPartition;
@@ -33,9 +33,9 @@ pub(crate) fn execute(
     cluster: &mut Cluster,
     moves: &[Move],
     throttle: Option<u64>,
-    interrupt: &Interrupt,
+    operator: &dyn Operator,
 ) -> Result<()> {
-    let left_out = execute_while(cluster, moves, throttle, interrupt, &mut |_| Ok(()))?;
+    let left_out = execute_while(cluster, moves, throttle, operator, &mut |_| Ok(()))?;
     ensure!(
         left_out == 0,
         "{left_out} of the moves did not start, because their partitions or disks have changed \
@@ -50,7 +50,7 @@ pub(crate) fn execute_while(
     cluster: &mut Cluster,
     moves: &[Move],
     throttle: Option<u64>,
-    interrupt: &Interrupt,
+    operator: &dyn Operator,
     is_wanted: &mut dyn FnMut(&mut Cluster) -> Result<()>,
 ) -> Result<usize> {
     if moves.is_empty() {
@@ -66,8 +66,8 @@ pub(crate) fn execute_while(
         checked: Instant::now(),
         left_out: 0,
     };
-    let outcome = run.until_done(cluster, interrupt, is_wanted);
-    run.progress.end(outcome.is_ok());
+    let outcome = run.until_done(cluster, operator, is_wanted);
+    operator.sum_up(&run.progress.end(outcome.is_ok()));
     let left: Vec<_> = run.started.iter().map(|it| it.planned).collect();
     let cleaned = persist(cluster, |cluster| cancel::planned(cluster, &left))
         .and_then(|()| persist(cluster, |cluster| run.throttle.clear(cluster)));
@@ -104,7 +104,7 @@ impl<'a> Run<'a> {
     fn until_done(
         &mut self,
         cluster: &mut Cluster,
-        interrupt: &Interrupt,
+        operator: &dyn Operator,
         is_wanted: &mut dyn FnMut(&mut Cluster) -> Result<()>,
     ) -> Result<()> {
         let mut pause = PAUSE_MIN;
@@ -112,13 +112,13 @@ impl<'a> Run<'a> {
         loop {
             let started: Vec<_> = self.started.iter().map(|it| it.planned).collect();
             let view = persist(cluster, |cluster| View::of(cluster, &started))?;
-            let unelected = self.note(&view)?;
+            let unelected = self.note(&view, operator)?;
             // A preferred leader that is down or behind is elected when it is back in sync.
             persist(cluster, |cluster| moves::elect(cluster, &unelected, false))?;
             if self.started.is_empty() && self.waiting.is_empty() {
                 return Ok(());
             }
-            if interrupt.asked().is_some() {
+            if operator.has_cancelled() {
                 bail!("interrupted, so the moves under way were cancelled");
             }
             // A missing move may have been cancelled, and then no other should start.
@@ -172,7 +172,7 @@ impl<'a> Run<'a> {
 
     /// Drops the moves that are done and shows the progress. Returns the partitions among them
     /// whose preferred replica does not lead.
-    fn note(&mut self, view: &View) -> Result<Vec<TopicPartition>> {
+    fn note(&mut self, view: &View, operator: &dyn Operator) -> Result<Vec<TopicPartition>> {
         let (mut unelected, mut copied, mut obstacles) =
             (Vec::new(), Copied::default(), Vec::new());
         let mut cancelled = None;
@@ -205,7 +205,7 @@ impl<'a> Run<'a> {
         let next = self.waiting.front().filter(|_| self.started.is_empty());
         obstacles.extend(next.and_then(|next| view.blocks(next)));
         let oldest = self.started.first().map(|it| &it.planned.at);
-        self.progress.show(copied, obstacles.first().map(String::as_str), oldest);
+        operator.show(self.progress.step(copied, obstacles.first().map(String::as_str), oldest));
         Ok(unelected)
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod cancel;
 mod execute;
+mod operator;
 mod overrides;
 mod plan;
 mod progress;
@@ -16,8 +17,9 @@ use std::collections::BTreeSet;
 use anyhow::{Result, bail};
 
 pub(crate) use self::execute::{execute, execute_while};
+pub(crate) use self::operator::{Operator, Step};
 pub(crate) use self::overrides::{Overrides, UNSUPPORTED};
-pub(crate) use self::plan::{Move, Target, min_isr, summary, warn_of_pauses};
+pub(crate) use self::plan::{Move, Target, min_isr, pauses, summary, warn_of_pauses};
 pub(crate) use self::progress::{confirm, note, say, size};
 pub(crate) use self::rate::{RATE, default_rate};
 pub(crate) use self::throttle::clear_leftovers;
@@ -34,7 +36,7 @@ pub(crate) fn run(command: MoveCommand) -> Result<()> {
     match command {
         MoveCommand::List { bootstrap } => list(&mut bootstrap.connect()?),
         MoveCommand::Cancel { bootstrap, topic, partitions } => {
-            cancel_chosen(&mut bootstrap.connect()?, topic.as_deref(), &partitions)
+            cancel_chosen(&mut bootstrap.connect()?, topic.as_deref(), &partitions, &say)
         }
     }
 }
@@ -69,7 +71,13 @@ fn list(cluster: &mut Cluster) -> Result<()> {
     check_responded(&silent)
 }
 
-fn cancel_chosen(cluster: &mut Cluster, topic: Option<&str>, partitions: &[i32]) -> Result<()> {
+/// Cancels moves and clears their throttles. `say` gets the lines of the result.
+pub(crate) fn cancel_chosen(
+    cluster: &mut Cluster,
+    topic: Option<&str>,
+    partitions: &[i32],
+    say: &dyn Fn(&str),
+) -> Result<()> {
     if let Some(topic) = topic {
         let Some(found) = cluster.topics_of([topic])?.remove(topic) else {
             bail!("topic {topic:?} does not exist; see odradek topic list");

@@ -86,22 +86,29 @@ pub(crate) fn min_isr(survey: &Survey, topic: &str) -> usize {
     found.and_then(|at| usize::try_from(topics[at].min_isr).ok()).unwrap_or(1)
 }
 
-/// Warns of topics with fewer replicas than `min.insync.replicas`. They accept writes only because the
-/// minimum is capped by the number of replicas, and a replica that is being added raises that cap.
-/// Returns whether there are any.
+/// Prints the warnings of [`pauses`], and returns whether there are any.
 pub(crate) fn warn_of_pauses(moves: &[Move], min_isr: impl Fn(&str) -> usize) -> bool {
+    let warnings = pauses(moves, min_isr);
+    warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
+    !warnings.is_empty()
+}
+
+/// A warning for each topic with fewer replicas than `min.insync.replicas`. It accepts writes only
+/// because the minimum is capped by the number of replicas, and a replica that is being added raises
+/// that cap.
+pub(crate) fn pauses(moves: &[Move], min_isr: impl Fn(&str) -> usize) -> Vec<String> {
     let pauses = |it: &&Move| match &it.to {
         Target::Replicas { from, .. } => it.bytes > 0 && from.len() < min_isr(&it.at.topic),
         Target::Directory { .. } => false,
     };
     let topics: BTreeSet<_> = moves.iter().filter(pauses).map(|it| &it.at.topic).collect();
-    for topic in &topics {
-        note(&format!(
-            "warning: topic {topic} has fewer replicas than min.insync.replicas={}, so a partition \
+    let warnings = topics.into_iter().map(|topic| {
+        format!(
+            "topic {topic} has fewer replicas than min.insync.replicas={}, so a partition \
              rejects writes with acks=all until its copy is in sync. A lower minimum avoids that: \
              odradek topic alter {topic} --config min.insync.replicas=1",
             min_isr(topic)
-        ));
-    }
-    !topics.is_empty()
+        )
+    });
+    warnings.collect()
 }

@@ -1,5 +1,4 @@
-//! The progress of a plan: a bar on a terminal, and otherwise a line every few seconds. Both go to
-//! standard error.
+//! Measures the progress of a plan, and prints for the commands that move replicas.
 
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal, Write};
@@ -7,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
+use super::operator::Step;
 use super::plan::Move;
 use crate::client::partitions::TopicPartition;
 use crate::cmd::status::words;
@@ -20,8 +20,7 @@ pub(super) struct Progress {
     samples: VecDeque<(Duration, Copied)>,
     /// The bytes of the moves under way.
     copying: u64,
-    is_terminal: bool,
-    /// When the last plain line was printed.
+    /// When the last line was due.
     printed: Duration,
 }
 
@@ -49,7 +48,6 @@ impl Progress {
             began: Instant::now(),
             samples: VecDeque::new(),
             copying: 0,
-            is_terminal: io::stderr().is_terminal(),
             printed: Duration::ZERO,
         }
     }
@@ -65,33 +63,28 @@ impl Progress {
     }
 
     /// `copying` counts the bytes of the moves under way, of which `oldest` began first.
-    pub(super) fn show(
+    pub(super) fn step(
         &mut self,
         copying: Copied,
         obstacle: Option<&str>,
         oldest: Option<&TopicPartition>,
-    ) {
+    ) -> Step {
         let now = self.began.elapsed();
         let line = self.line(now, copying, obstacle, oldest);
-        if self.is_terminal {
-            let bytes = u128::from(self.done.bytes + copying.planned);
-            let filled = match self.total.bytes {
-                0 => self.done.moves * BAR / self.total.moves.max(1),
-                total => usize::try_from(bytes * BAR as u128 / u128::from(total)).unwrap_or(BAR),
-            };
-            // Wrapping is off for the line, or a narrow terminal would scroll.
-            write(&format!("\r\x1b[K\x1b[?7l[{:BAR$}] {line}\x1b[?7h", "#".repeat(filled)));
-        } else if now >= self.printed + LINE_INTERVAL {
+        let bytes = u128::from(self.done.bytes + copying.planned);
+        let percent = match self.total.bytes {
+            0 => self.done.moves * 100 / self.total.moves.max(1),
+            total => usize::try_from(bytes * 100 / u128::from(total)).unwrap_or(100),
+        };
+        let is_due = now >= self.printed + LINE_INTERVAL;
+        if is_due {
             self.printed = now;
-            note(&line);
         }
+        Step { percent, line, is_due }
     }
 
-    pub(super) fn end(&self, is_complete: bool) {
-        if self.is_terminal {
-            write("\r\x1b[K");
-        }
-        note(&self.summary(self.began.elapsed(), is_complete));
+    pub(super) fn end(&self, is_complete: bool) -> String {
+        self.summary(self.began.elapsed(), is_complete)
     }
 
     fn summary(&self, took: Duration, is_complete: bool) -> String {
@@ -172,7 +165,7 @@ pub(crate) fn confirm(question: &str, what: &str) -> Result<()> {
     Ok(())
 }
 
-fn write(text: &str) {
+pub(super) fn write(text: &str) {
     let _ = io::stderr().write_all(text.as_bytes());
 }
 
@@ -185,8 +178,6 @@ fn span(time: Duration) -> String {
     words::span(i64::try_from(time.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// The width of the bar, in characters.
-const BAR: usize = 20;
 /// The time over which the rate is measured.
 const WINDOW: Duration = Duration::from_secs(10);
 const LINE_INTERVAL: Duration = Duration::from_secs(2);

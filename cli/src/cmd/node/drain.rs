@@ -6,7 +6,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Error, Result, anyhow, bail, ensure};
 use config::cordon::{ALL, KEY};
 use engine::ids::BrokerId;
 use replication::balance::{self, Obstacle, Racks};
@@ -22,11 +22,32 @@ use crate::client::interrupt::Interrupt;
 use crate::client::model::model;
 use crate::client::moves::reassignments;
 use crate::client::persist::{Notice, persist};
-use crate::cmd::moves::{self, Move, Overrides, UNSUPPORTED, cancel, note, say};
+use crate::cmd::moves::{self, Move, Operator, Overrides, UNSUPPORTED, cancel, say};
+
+/// Which broker to drain, and how.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Order {
+    pub(crate) node: i32,
+    pub(crate) throttle: Option<u64>,
+    pub(crate) allow_fewer_racks: bool,
+}
+
+impl From<&DrainArgs> for Order {
+    fn from(args: &DrainArgs) -> Self {
+        let (node, allow_fewer_racks) = (args.node, args.allow_fewer_racks);
+        Self { node, throttle: args.pace.throttle, allow_fewer_racks }
+    }
+}
+
+impl Order {
+    pub(crate) fn racks(self) -> Racks {
+        if self.allow_fewer_racks { Racks::MayShrink } else { Racks::Keep }
+    }
+}
 
 /// The drain of one broker.
-pub(super) struct Drain<'a> {
-    pub(super) args: &'a DrainArgs,
+pub(super) struct Drain {
+    pub(super) order: Order,
     /// Whether the broker is being removed.
     is_for_good: bool,
     /// Whether the broker was cordoned before this command.
@@ -39,14 +60,15 @@ pub(super) fn run(args: &DrainArgs) -> Result<()> {
     let (mut cluster, id) = (args.bootstrap.connect()?, args.node);
     let survey = inspect(&mut cluster)?;
     check_broker(&survey, id)?;
-    let mut drain = Drain::new(args, &survey, false);
+    let mut drain = Drain::new(args.into(), &survey, false);
     let planned = drain.check(&mut cluster)?;
     say(&format!("Draining broker {id}: {}.", moves::summary(&planned)));
     if moves::warn_of_pauses(&planned, |topic| moves::min_isr(&survey, topic)) && !args.yes {
         moves::confirm("Stop these writes during the copy?", "the pause of the writes")?;
     }
     let interrupt = Interrupt::watch();
-    drain.cordoned(&mut cluster, |drain, cluster| drain.evacuate(cluster, &interrupt))?;
+    drain
+        .cordoned(&mut cluster, &interrupt, |drain, cluster| drain.evacuate(cluster, &interrupt))?;
     say(&format!(
         "Broker {id} has no replicas. `odradek node remove {id}` removes it, and `odradek node \
          undrain {id}` puts it back into service."
@@ -54,8 +76,22 @@ pub(super) fn run(args: &DrainArgs) -> Result<()> {
     Ok(())
 }
 
-/// Cancels a drain or a removal, also one that another command is running.
-pub(super) fn undo(cluster: &mut Cluster, id: i32) -> Result<()> {
+/// Drains a broker for a user who has confirmed it already.
+pub(crate) fn carry_out(
+    cluster: &mut Cluster,
+    order: Order,
+    operator: &dyn Operator,
+) -> Result<()> {
+    let survey = inspect(cluster)?;
+    check_broker(&survey, order.node)?;
+    let mut drain = Drain::new(order, &survey, false);
+    drain.check(cluster)?;
+    drain.cordoned(cluster, operator, |drain, cluster| drain.evacuate(cluster, operator))
+}
+
+/// Cancels a drain or a removal, also one that another command is running. `say` gets the lines of
+/// the result.
+pub(crate) fn undo(cluster: &mut Cluster, id: i32, say: &dyn Fn(&str)) -> Result<()> {
     let survey = inspect(cluster)?;
     check_broker(&survey, id)?;
     let is_drained = survey.registered(id).is_some_and(|node| node.is_cordoned);
@@ -98,7 +134,7 @@ pub(super) fn undo(cluster: &mut Cluster, id: i32) -> Result<()> {
 /// The nodes, the partitions and the quorum, as an active controller has them.
 pub(crate) fn inspect(cluster: &mut Cluster) -> Result<Survey> {
     persist(cluster, |cluster| cluster.topics_of([]))?;
-    let (deadline, mut notice) = (Instant::now() + SETTLE_TIMEOUT, Notice::new());
+    let (deadline, mut notice) = (Instant::now() + SETTLE_TIMEOUT, Notice::new(cluster));
     loop {
         match facts::survey(&cluster.lasting_access(), 0, SURVEY_TIMEOUT) {
             Ok(survey) if survey.has_controller => return Ok(survey),
@@ -112,7 +148,7 @@ pub(crate) fn inspect(cluster: &mut Cluster) -> Result<Survey> {
     }
 }
 
-fn check_broker(survey: &Survey, id: i32) -> Result<()> {
+pub(crate) fn check_broker(survey: &Survey, id: i32) -> Result<()> {
     match survey.registered(id) {
         Some(node) if node.is_broker => Ok(()),
         Some(_) => bail!("node {id} is only a controller, so it has no replicas"),
@@ -120,15 +156,15 @@ fn check_broker(survey: &Survey, id: i32) -> Result<()> {
     }
 }
 
-impl<'a> Drain<'a> {
-    pub(super) fn new(args: &'a DrainArgs, survey: &Survey, is_for_good: bool) -> Self {
-        let was_cordoned = survey.registered(args.node).is_some_and(|node| node.is_cordoned);
-        Self { args, is_for_good, was_cordoned, is_watched: false }
+impl Drain {
+    pub(super) fn new(order: Order, survey: &Survey, is_for_good: bool) -> Self {
+        let was_cordoned = survey.registered(order.node).is_some_and(|node| node.is_cordoned);
+        Self { order, is_for_good, was_cordoned, is_watched: false }
     }
 
     /// Returns the moves, or why the drain cannot be finished. Changes nothing.
     pub(super) fn check(&self, cluster: &mut Cluster) -> Result<Vec<Move>> {
-        let id = self.args.node;
+        let id = self.order.node;
         // A drain that was begun takes turns with other plans, or they could keep it from ending.
         moves::check_idle(cluster, |_, it| self.was_cordoned || it.removing.contains(&id))?;
         let planned = self.plan(cluster, self.was_cordoned);
@@ -139,16 +175,17 @@ impl<'a> Drain<'a> {
     pub(super) fn cordoned(
         &mut self,
         cluster: &mut Cluster,
+        operator: &dyn Operator,
         work: impl FnOnce(&Self, &mut Cluster) -> Result<()>,
     ) -> Result<()> {
-        let id = self.args.node;
+        let id = self.order.node;
         let mut cordon = Overrides::of(id);
         if !self.was_cordoned {
             match persist(cluster, |cluster| cordon.set(cluster, &[KEY], ALL)) {
                 Ok(()) => {}
                 // The metadata version or the controller is too old, or the broker is not registered.
                 Err(error) if UNSUPPORTED.contains(&code_of(&error)) => {
-                    note(&format!(
+                    operator.note(&format!(
                         "warning: new topics may still get replicas on broker {id}, because it \
                          cannot be cordoned: {error:#}"
                     ));
@@ -167,8 +204,8 @@ impl<'a> Drain<'a> {
 
     /// Moves replicas until the broker has none. It plans again after each round, because topics may
     /// have been created just before the cordon, or been placed otherwise since the plan.
-    pub(super) fn evacuate(&self, cluster: &mut Cluster, interrupt: &Interrupt) -> Result<()> {
-        let id = self.args.node;
+    pub(super) fn evacuate(&self, cluster: &mut Cluster, operator: &dyn Operator) -> Result<()> {
+        let id = self.order.node;
         let mut is_wanted = |cluster: &mut Cluster| {
             let is_lifted = self.is_watched && is_cordoned(cluster, id)? == Some(false);
             ensure!(!is_lifted, "another command has cancelled the drain");
@@ -178,7 +215,7 @@ impl<'a> Drain<'a> {
             let planned = self.plan(cluster, true)?;
             let throttle = self.throttle(cluster, &planned)?;
             let left_out =
-                moves::execute_while(cluster, &planned, throttle, interrupt, &mut is_wanted)?;
+                moves::execute_while(cluster, &planned, throttle, operator, &mut is_wanted)?;
             if planned.is_empty() {
                 return Ok(());
             } else if left_out > 0 {
@@ -190,8 +227,8 @@ impl<'a> Drain<'a> {
 
     /// Without a limit, all other brokers would copy at their disks' speed, and clients would wait.
     fn throttle(&self, cluster: &mut Cluster, planned: &[Move]) -> Result<Option<u64>> {
-        if self.args.pace.throttle.is_some() || planned.is_empty() {
-            return Ok(self.args.pace.throttle);
+        if self.order.throttle.is_some() || planned.is_empty() {
+            return Ok(self.order.throttle);
         }
         let model = persist(cluster, model)?;
         persist(cluster, |cluster| moves::default_rate(cluster, &model, planned)).map(Some)
@@ -200,8 +237,7 @@ impl<'a> Drain<'a> {
     /// The moves off the broker, with those under way. With `waits`, an obstacle must last a while,
     /// because a failover leaves partitions without a leader for a moment.
     fn plan(&self, cluster: &mut Cluster, waits: bool) -> Result<Vec<Move>> {
-        let id = BrokerId(self.args.node);
-        let racks = if self.args.allow_fewer_racks { Racks::MayShrink } else { Racks::Keep };
+        let id = BrokerId(self.order.node);
         let deadline = Instant::now() + SETTLE_TIMEOUT;
         loop {
             let may_wait = waits && Instant::now() < deadline;
@@ -217,22 +253,29 @@ impl<'a> Drain<'a> {
             }
             let leaving = model.partitions.iter().filter(|it| it.removing.contains(&id));
             let leaving = leaving.map(Move::under_way);
-            match balance::drain(&model, id, racks) {
+            match balance::drain(&model, id, self.order.racks()) {
                 Ok(plan) => return Ok(leaving.chain(plan.moves.iter().map(Move::from)).collect()),
                 // It is neither registered nor named by a partition.
                 Err(Obstacle::UnknownBroker(_)) => return Ok(Vec::new()),
                 Err(_) if may_wait => thread::sleep(PAUSE),
-                Err(why @ Obstacle::Racks { .. }) => bail!("{why}, or give --allow-fewer-racks"),
-                Err(why @ Obstacle::Offline { .. }) => bail!(
-                    "{why}. If its replicas are lost for good, `odradek topic elect TOPIC --unclean \
-                     --replicas-are-lost` starts it again without its records"
-                ),
-                Err(why @ Obstacle::Brokers { .. }) => {
-                    bail!("{why} (odradek topic alter TOPIC --replication-factor N)")
-                }
-                Err(why) => return Err(why.into()),
+                Err(why) => return Err(with_remedy(why)),
             }
         }
+    }
+}
+
+/// Why a broker cannot be drained, and what to do about it.
+pub(crate) fn with_remedy(why: Obstacle) -> Error {
+    match why {
+        Obstacle::Racks { .. } => anyhow!("{why}, or give --allow-fewer-racks"),
+        Obstacle::Offline { .. } => anyhow!(
+            "{why}. If its replicas are lost for good, `odradek topic elect TOPIC --unclean \
+             --replicas-are-lost` starts it again without its records"
+        ),
+        Obstacle::Brokers { .. } => {
+            anyhow!("{why} (odradek topic alter TOPIC --replication-factor N)")
+        }
+        _ => why.into(),
     }
 }
 

@@ -1,6 +1,6 @@
 //! `odradek node …`: lists the nodes of a cluster, and takes them out of service.
 
-mod drain;
+pub(crate) mod drain;
 mod list;
 mod may_stop;
 mod remove;
@@ -18,7 +18,8 @@ pub(crate) fn run(command: NodeCommand) -> Result<ExitCode> {
     match command {
         NodeCommand::Drain(args) => drain::run(&args).map(|()| ExitCode::SUCCESS),
         NodeCommand::Undrain { bootstrap, node } => {
-            drain::undo(&mut bootstrap.connect()?, node).map(|()| ExitCode::SUCCESS)
+            drain::undo(&mut bootstrap.connect()?, node, &super::moves::say)
+                .map(|()| ExitCode::SUCCESS)
         }
         NodeCommand::Remove(args) => remove::run(&args).map(|()| ExitCode::SUCCESS),
         NodeCommand::MayStop { nodes, id, wait } => may_stop::run(&nodes, id, wait),

@@ -34,7 +34,7 @@ pub(super) fn run(args: &DrainArgs) -> Result<()> {
         "nothing was changed: no other broker is running. To end the cluster, stop its nodes"
     );
     let handover = vote::plan(&survey, id).context("nothing was changed")?;
-    let mut drain = Drain::new(args, &survey, true);
+    let mut drain = Drain::new(args.into(), &survey, true);
     let planned = match is_broker || has_replicas {
         true => drain.check(&mut cluster)?,
         false => Vec::new(),
@@ -44,7 +44,9 @@ pub(super) fn run(args: &DrainArgs) -> Result<()> {
     confirm(args)?;
     let interrupt = Interrupt::watch();
     if is_broker {
-        drain.cordoned(&mut cluster, |drain, cluster| drain.evacuate(cluster, &interrupt))?;
+        drain.cordoned(&mut cluster, &interrupt, |drain, cluster| {
+            drain.evacuate(cluster, &interrupt)
+        })?;
     } else if has_replicas {
         drain.evacuate(&mut cluster, &interrupt)?;
     }
@@ -139,8 +141,8 @@ struct Removal {
 
 /// Takes the vote and unregisters the node. Each step follows from the cluster's state, so it does
 /// not matter which of the earlier ones a failover has swallowed.
-fn finish(cluster: &mut Cluster, drain: &Drain<'_>, interrupt: &Interrupt) -> Result<Removal> {
-    let id = drain.args.node;
+fn finish(cluster: &mut Cluster, drain: &Drain, interrupt: &Interrupt) -> Result<Removal> {
+    let id = drain.order.node;
     let (mut deadline, mut is_final, mut rounds) = (Instant::now() + TIMEOUT, None, 0);
     let mut stops = false;
     loop {

@@ -23,7 +23,7 @@ pub(crate) struct Node {
     pub(crate) leaders: usize,
     pub(crate) replicas: usize,
     /// Its leaders and replicas if all were spread evenly over the brokers that are not cordoned.
-    pub(super) fair_share: (usize, usize),
+    pub(crate) fair_share: (usize, usize),
     /// What stopping it now would break. Empty if it may be stopped.
     pub(crate) breaks: Vec<String>,
 }
@@ -61,7 +61,7 @@ impl State {
         }
     }
 
-    pub(super) fn serves(self) -> bool {
+    pub(crate) fn serves(self) -> bool {
         matches!(self, Self::Up | Self::Unseen)
     }
 }

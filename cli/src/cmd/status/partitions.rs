@@ -6,7 +6,7 @@ use wire::msg::describe_facts::{FollowerFacts, PartitionFacts, TopicFacts, cause
 
 use super::nodes::{Affected, Node, Remedy, find, live_isr, min_isr, unless_joining};
 use super::words::{count, quoted};
-use super::{Level, Problem};
+use super::{Level, Problem, Status};
 use crate::client::facts::Survey;
 
 /// The numbers of partitions. A partition counts for only the worst of the first three.
@@ -23,17 +23,24 @@ pub(super) struct Counts {
 
 /// A replica that is being copied, or should be.
 #[derive(Debug, Clone)]
-pub(super) struct Transfer {
-    pub(super) topic: String,
-    pub(super) partition: i32,
-    pub(super) broker: i32,
+pub(crate) struct Transfer {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) broker: i32,
     /// `move`, `catch-up`, or `directory` for a move within the broker.
-    pub(super) kind: &'static str,
-    pub(super) cause: &'static str,
-    pub(super) bytes_left: Option<i64>,
-    pub(super) bytes_per_s: Option<i64>,
+    pub(crate) kind: &'static str,
+    pub(crate) cause: &'static str,
+    pub(crate) bytes_left: Option<i64>,
+    pub(crate) bytes_per_s: Option<i64>,
     /// `None` also if the replica does not gain on its leader.
-    pub(super) ms_left: Option<i64>,
+    pub(crate) ms_left: Option<i64>,
+}
+
+impl Status {
+    /// The replicas that are being copied, the largest first.
+    pub(crate) fn copies(&self) -> &[Transfer] {
+        &self.transfers
+    }
 }
 
 /// What is wrong with a partition, the worst first.

@@ -3,7 +3,7 @@
 use wire::msg::describe_facts::{DirFacts, RegisteredNode, section};
 
 use super::nodes::Node;
-use super::warnings::{lowest_throttle, ms_until_full, percent_used, version};
+pub(crate) use super::warnings::{lowest_throttle, ms_until_full, percent_used, version};
 use super::words::{count, printable, size, some, span};
 use super::{Level, Status};
 use crate::client::facts::{Facts, Survey};
@@ -24,18 +24,18 @@ pub(crate) fn of(survey: &Survey, status: &Status) -> String {
 }
 
 /// The directory whose volume is fullest.
-pub(super) fn fullest(facts: &Facts) -> Option<&DirFacts> {
+pub(crate) fn fullest(facts: &Facts) -> Option<&DirFacts> {
     facts.dirs.iter().chain(&facts.metadata_dirs).max_by_key(|dir| percent_used(dir))
 }
 
 /// The bytes per second from producers, and to consumers and followers.
-pub(super) fn traffic(facts: &Facts) -> Option<(i64, i64)> {
+pub(crate) fn traffic(facts: &Facts) -> Option<(i64, i64)> {
     let rates = facts.replicas.iter().map(|it| (it.bytes_in_per_s, it.bytes_out_per_s));
     let sums = rates.fold((0, 0), |sum, rate| (sum.0 + rate.0, sum.1 + rate.1));
     facts.has(section::NODE | section::REPLICAS).then_some(sums)
 }
 
-pub(super) fn ms_until_any_full(facts: &Facts) -> Option<i64> {
+pub(crate) fn ms_until_any_full(facts: &Facts) -> Option<i64> {
     facts.dirs.iter().filter_map(ms_until_full).min()
 }
 
@@ -196,4 +196,5 @@ fn problems(status: &Status) -> Vec<String> {
 
 /// The most rows of a list, so that the status fits a screen.
 const ROWS_MAX: usize = 5;
-const YEAR_MS: i64 = 365 * 86_400_000;
+/// A disk that fills later than this is not shown as filling.
+pub(crate) const YEAR_MS: i64 = 365 * 86_400_000;

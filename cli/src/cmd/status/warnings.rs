@@ -54,13 +54,13 @@ fn cordon(survey: &Survey, id: i32) -> Problem {
 }
 
 /// When the directory's volume is full, if its replicas keep growing as they have.
-pub(super) fn ms_until_full(dir: &DirFacts) -> Option<i64> {
+pub(crate) fn ms_until_full(dir: &DirFacts) -> Option<i64> {
     let is_growing = dir.growth_bytes_per_s > 0 && dir.free_bytes >= 0;
     is_growing.then(|| (dir.free_bytes / dir.growth_bytes_per_s).saturating_mul(1000))
 }
 
 /// The percentage of the directory's volume that is not free.
-pub(super) fn percent_used(dir: &DirFacts) -> Option<i64> {
+pub(crate) fn percent_used(dir: &DirFacts) -> Option<i64> {
     let is_known = dir.total_bytes > 0 && dir.free_bytes >= 0;
     is_known.then(|| 100 - (dir.free_bytes as f64 * 100.0 / dir.total_bytes as f64).ceil() as i64)
 }
@@ -135,7 +135,7 @@ fn certificate(facts: &Facts, now_ms: i64) -> Option<Problem> {
 }
 
 /// The version of a node that has responded.
-pub(super) fn version(facts: &Facts) -> &str {
+pub(crate) fn version(facts: &Facts) -> &str {
     if facts.has(section::NODE) { &facts.node.version } else { "Kafka/older" }
 }
 
@@ -218,7 +218,7 @@ fn gaps(survey: &Survey, nodes: &[Node]) -> Vec<Problem> {
 }
 
 /// The lowest replication throttle that applies to some topic.
-pub(super) fn lowest_throttle(survey: &Survey) -> Option<i64> {
+pub(crate) fn lowest_throttle(survey: &Survey) -> Option<i64> {
     let rates = survey.cluster.nodes.iter().map(|it| it.throttle).filter(|rate| *rate >= 0);
     rates.min().filter(|_| survey.cluster.topics.iter().any(|it| it.is_throttled))
 }
