@@ -70,7 +70,9 @@ pub(crate) fn allowing(
     resource_type: &str,
     name: &str,
 ) -> Option<[String; 5]> {
-    let is_literal = |it: &str| !it.is_empty() && !it.contains(['*', '…']) && printable(it) == it;
+    // A node shortens the long names in its denials.
+    let is_whole = |it: &str| (1..=250).contains(&it.len());
+    let is_literal = |it: &str| is_whole(it) && !it.contains('*') && printable(it) == it;
     let action = operation.to_ascii_lowercase().replace('_', "-");
     <AclAction as ValueEnum>::from_str(&action, false).ok()?;
     let resource = match resource_type {
@@ -273,11 +275,13 @@ mod tests {
         let words = allowing("User:-a", "DESCRIBE_CONFIGS", "TOPIC", "t").expect("a command");
         let allowed = typed(&words[2..].join(" ")).expect("valid");
         assert_eq!(allowed, [(10, "topic:t".to_owned(), LITERAL)]);
+        let long = "g".repeat(255);
         for (principal, operation, name) in [
             ("User:a", "READ", "*"),
             ("User:a", "READ", "g*"),
             ("User:*", "READ", "g"),
             ("User:a", "READ", "g\n"),
+            ("User:a", "READ", &*long),
             ("User:a", "LOGIN", "g"),
         ] {
             assert_eq!(allowing(principal, operation, "GROUP", name), None, "{principal} {name}");
