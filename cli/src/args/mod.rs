@@ -342,6 +342,9 @@ pub(crate) struct ProduceArgs {
     /// tombstone for its key.
     #[arg(long, value_name = "TEXT")]
     pub(crate) null_marker: Option<String>,
+    /// Read each line as a JSON object with key, value and headers, as consume --json prints it.
+    #[arg(long, conflicts_with_all = ["key_separator", "null_marker"])]
+    pub(crate) json: bool,
     /// A header for every record; may be repeated.
     #[arg(long = "header", short = 'H', value_name = "KEY=VALUE")]
     pub(crate) headers: Vec<String>,

@@ -7,8 +7,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use base64::Engine as _;
 use engine::batch::NewRecord;
 use engine::compress::{Codec as BatchCodec, Compression};
+use serde_json::Value;
 
 use super::topic::key_values;
 use crate::args::{Acks, Codec, ProduceArgs};
@@ -48,11 +50,27 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<()> {
         headers: &headers,
         progress: args.progress,
     };
-    send_lines(input, &mut producer, pace, |_, line| {
-        let (key, value) = split(line, separator.as_deref());
-        let (key, value) = (unless_null(key, null), unless_null(Some(value), null));
-        Ok(Line { key, value, headers: Vec::new() })
-    })?;
+    if args.json {
+        push_lines(input, &mut producer, pace, |producer, number, line| {
+            let content = match Content::from_json(line) {
+                Ok(content) => content,
+                Err(error) => {
+                    producer.flush()?;
+                    return Err(
+                        error.context(format!("only the lines before line {number} are sent"))
+                    );
+                }
+            };
+            let (key, value) = (content.key.as_deref(), content.value.as_deref());
+            push(producer, pace, Line { key, value, headers: content.header_slices() })
+        })?;
+    } else {
+        send_lines(input, &mut producer, pace, |_, line| {
+            let (key, value) = split(line, separator.as_deref());
+            let (key, value) = (unless_null(key, null), unless_null(Some(value), null));
+            Ok(Line { key, value, headers: Vec::new() })
+        })?;
+    }
     if args.progress {
         eprintln!("\r{} records sent", producer.records_sent());
     }
@@ -67,6 +85,63 @@ pub(crate) struct Line<'a> {
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
     pub(crate) headers: Vec<Header<'a>>,
+}
+
+/// The bytes of a record.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Content {
+    pub(crate) key: Option<Vec<u8>>,
+    pub(crate) value: Option<Vec<u8>>,
+    pub(crate) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+}
+
+impl Content {
+    /// Parses a line of `produce --json`.
+    pub(crate) fn from_json(line: &[u8]) -> Result<Self> {
+        let json: Value = serde_json::from_slice(line).context("it is not JSON")?;
+        // Otherwise any other JSON would become a tombstone.
+        let value = json.get("value").context("it is not an object with the member value")?;
+        let headers = match &json["headers"] {
+            Value::Null => &[][..],
+            other => other.as_array().context("headers is not an array")?.as_slice(),
+        };
+        let header = |it: &Value| -> Result<_> {
+            let key = json_bytes(&it["key"])?.context("a header has no key")?;
+            Ok((key, json_bytes(&it["value"])?))
+        };
+        Ok(Self {
+            key: json_bytes(&json["key"]).context("key")?,
+            value: json_bytes(value).context("value")?,
+            headers: headers.iter().map(header).collect::<Result<_>>()?,
+        })
+    }
+
+    pub(crate) fn header_slices(&self) -> Vec<Header<'_>> {
+        self.headers.iter().map(|(key, value)| (key.as_slice(), value.as_deref())).collect()
+    }
+
+    /// The number of its bytes.
+    pub(crate) fn size(&self) -> usize {
+        let headers = self.header_slices().into_iter().flat_map(|(key, value)| [Some(key), value]);
+        let fields = headers.chain([self.key.as_deref(), self.value.as_deref()]);
+        fields.flatten().map(<[u8]>::len).sum()
+    }
+}
+
+fn json_bytes(json: &Value) -> Result<Option<Vec<u8>>> {
+    Ok(Some(match (json, json["base64"].as_str(), json["base16"].as_str()) {
+        (Value::Null, ..) => return Ok(None),
+        (Value::String(text), ..) => text.as_bytes().to_vec(),
+        (_, Some(digits), None) => base64::engine::general_purpose::STANDARD.decode(digits)?,
+        (_, None, Some(digits)) => {
+            let digit = |it: &u8| char::from(*it).to_digit(16);
+            let byte =
+                |pair: &[u8]| Some((digit(pair.first()?)? * 16 + digit(pair.get(1)?)?) as u8);
+            let bytes: Option<Vec<u8>> = digits.as_bytes().chunks(2).map(byte).collect();
+            bytes.context("base16 needs pairs of hexadecimal digits")?
+        }
+        _ => bail!("bytes must be null, a string, or an object with base64 or base16"),
+    }))
 }
 
 /// The options for sending lines as records.
@@ -90,6 +165,24 @@ pub(crate) fn send_lines(
     pace: Pace<'_>,
     mut parse: impl for<'l> FnMut(u64, &'l [u8]) -> Result<Line<'l>>,
 ) -> Result<()> {
+    push_lines(input, producer, pace, |producer, number, line| {
+        push(producer, pace, parse(number, line)?)
+    })
+}
+
+fn push(producer: &mut Producer, pace: Pace<'_>, line: Line<'_>) -> Result<()> {
+    let Line { key, value, headers } = line;
+    let headers: Vec<_> = pace.headers.iter().copied().chain(headers).collect();
+    let record = NewRecord { timestamp: now_ms(), key, value, headers: &headers };
+    producer.push(pace.partition, &record)
+}
+
+fn push_lines(
+    input: Box<dyn BufRead + Send>,
+    producer: &mut Producer,
+    pace: Pace<'_>,
+    mut push_line: impl FnMut(&mut Producer, u64, &[u8]) -> Result<()>,
+) -> Result<()> {
     let lines = lines(input);
     let mut shown = Instant::now();
     for number in 1.. {
@@ -105,10 +198,7 @@ pub(crate) fn send_lines(
             Err(RecvTimeoutError::Disconnected) => break,
         };
         let line = line.context("can't read the input")?;
-        let Line { key, value, headers } = parse(number, &line)?;
-        let headers: Vec<_> = pace.headers.iter().copied().chain(headers).collect();
-        let record = NewRecord { timestamp: now_ms(), key, value, headers: &headers };
-        producer.push(pace.partition, &record)?;
+        push_line(producer, number, &line)?;
         if pace.linger.is_zero() {
             producer.flush()?;
         }
@@ -194,7 +284,18 @@ const LINES_AHEAD: usize = 16 * 1024;
 
 #[cfg(test)]
 mod tests {
-    use super::split;
+    use super::{Content, split};
+
+    #[test]
+    fn json_lines_keep_their_bytes() {
+        let line = br#"{"key":{"base16":"ff00"},"value":null,"headers":[{"key":"a","value":""}]}"#;
+        let headers = vec![(b"a".to_vec(), Some(Vec::new()))];
+        let expected = Content { key: Some(vec![255, 0]), value: None, headers };
+        assert_eq!(Content::from_json(line).expect("valid"), expected);
+        for wrong in ["", "[]", r#"{"id":1}"#, r#"{"value":1}"#, r#"{"value":{"base16":"f"}}"#] {
+            assert!(Content::from_json(wrong.as_bytes()).is_err(), "{wrong}");
+        }
+    }
 
     #[test]
     fn the_first_separator_splits() {
