@@ -20,7 +20,7 @@ pub(super) struct Source<'a> {
 
 /// Tracks aborted transactions while batches are read in offset order, so that their batches can be
 /// skipped.
-pub(super) struct Aborted {
+pub(crate) struct Aborted {
     /// First offset and producer id of the aborted transactions not reached yet, in descending
     /// order.
     to_come: Vec<(i64, i64)>,
@@ -30,14 +30,14 @@ pub(super) struct Aborted {
 
 impl Aborted {
     /// `transactions` yields the first offset and the producer id of each aborted transaction.
-    pub(super) fn new(transactions: impl Iterator<Item = (i64, i64)>) -> Self {
+    pub(crate) fn new(transactions: impl Iterator<Item = (i64, i64)>) -> Self {
         let mut to_come: Vec<_> = transactions.collect();
         to_come.sort_unstable_by(|a, b| b.cmp(a));
         Self { to_come, open: BTreeSet::new() }
     }
 
     /// Whether the next batch belongs to an aborted transaction.
-    fn holds(&mut self, batch: &BatchView<'_>) -> bool {
+    pub(crate) fn holds(&mut self, batch: &BatchView<'_>) -> bool {
         while let Some((_, producer)) =
             self.to_come.pop_if(|(first, _)| *first <= batch.last_offset().0)
         {
@@ -114,10 +114,20 @@ pub(crate) fn open<'a>(
     batch: &BatchView<'a>,
     opened: &'a mut Vec<u8>,
 ) -> Result<&'a [u8]> {
+    open_within(codecs, batch, OPENED_BYTES_MAX, opened)
+}
+
+/// Like [`open`], but fails if the records decompress to more than `limit` bytes.
+pub(crate) fn open_within<'a>(
+    codecs: &mut Codecs,
+    batch: &BatchView<'a>,
+    limit: usize,
+    opened: &'a mut Vec<u8>,
+) -> Result<&'a [u8]> {
     match batch.attributes.codec() {
         Some(Codec::None) => Ok(batch.payload()),
         Some(codec) => {
-            codecs.decompress(codec, batch.payload(), OPENED_BYTES_MAX, opened)?;
+            codecs.decompress(codec, batch.payload(), limit, opened)?;
             Ok(opened)
         }
         None => bail!(

@@ -10,7 +10,7 @@ use wire::msg::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, Topic};
 use super::conn::{Conn, Refusal};
 use super::partitions::{TopicPartition, by_topic};
 
@@ -64,14 +64,34 @@ pub(crate) fn all_at<'a>(
         .collect()
 }
 
+/// Looks up the same timestamp in partitions of a known topic, without retries or new metadata.
+pub(crate) fn in_topic(
+    cluster: &mut Cluster,
+    topic: &Topic,
+    partitions: &[i32],
+    timestamp: i64,
+) -> Result<Looked> {
+    let wanted = partitions.iter().map(|it| (TopicPartition::new(&*topic.name, *it), timestamp));
+    at_leaders(cluster, |_| Some(topic), &wanted.collect::<BTreeMap<_, _>>())
+}
+
 fn look_up_once(cluster: &mut Cluster, wanted: &BTreeMap<TopicPartition, i64>) -> Result<Looked> {
     let names: BTreeSet<&str> = wanted.keys().map(|at| &*at.topic).collect();
     let topics = cluster.topics_of(names)?;
+    at_leaders(cluster, |name| topics.get(name), wanted)
+}
+
+fn at_leaders<'t>(
+    cluster: &mut Cluster,
+    topic_named: impl Fn(&str) -> Option<&'t Topic>,
+    wanted: &BTreeMap<TopicPartition, i64>,
+) -> Result<Looked> {
     let mut looked = Looked::new();
     let mut by_leader: BTreeMap<i32, Vec<(&TopicPartition, i64)>> = BTreeMap::new();
     for (at, &timestamp) in wanted {
-        let topic = topics.get(&at.topic);
-        let partition = topic.and_then(|topic| topic.partition(at.partition));
+        let partitions = topic_named(&at.topic).map_or(&[][..], |topic| &topic.partitions[..]);
+        let nth = partitions.binary_search_by_key(&at.partition, |partition| partition.index);
+        let partition = nth.ok().map(|nth| &partitions[nth]);
         match partition.map(|partition| partition.leader) {
             None => {
                 let gone = Refusal::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0, None);

@@ -81,12 +81,47 @@ pub(crate) struct Producer {
     /// Partition of the next record that has no key.
     round_robin: usize,
     records_sent: u64,
+    /// The partition and the base offset of the last acknowledged batch.
+    last_written: (i32, i64),
 }
 
 impl Producer {
     /// A producer to `topic`, which the broker may create.
     pub(crate) fn new(mut cluster: Cluster, topic: &str, options: ProducerOptions) -> Result<Self> {
         let topic = cluster.topic(topic, true)?;
+        Self::of(cluster, topic, options)
+    }
+
+    /// Sends one record to a topic that exists, and returns its partition and offset. With a brief
+    /// cluster, this ends within seconds.
+    pub(crate) fn send_one(
+        mut cluster: Cluster,
+        topic: &str,
+        partition: Option<i32>,
+        record: &NewRecord<'_>,
+    ) -> Result<(i32, i64)> {
+        let topic = cluster.find(topic)?;
+        let led: Vec<_> = topic.partitions.iter().filter(|it| it.leader >= 0).collect();
+        let by_key = record.key.filter(|_| !led.is_empty());
+        let by_key = by_key.map(|key| partition_of_key(key, topic.partitions.len()) as i32);
+        let any = led.get(record.timestamp as usize % led.len().max(1)).map(|it| it.index);
+        let partition = partition.or(by_key).or(any).unwrap_or(0);
+        if topic.partition(partition).is_some_and(|it| it.leader < 0) {
+            let what = format!("partition {partition} of {}", topic.name);
+            check(ErrorCode::LEADER_NOT_AVAILABLE.0, &what)?;
+        }
+        let options = ProducerOptions {
+            delivery_timeout: SINGLE_TIMEOUT,
+            request_timeout: SINGLE_TIMEOUT,
+            ..Default::default()
+        };
+        let mut producer = Self::of(cluster, topic, options)?;
+        producer.push(Some(partition), record)?;
+        producer.flush()?;
+        Ok(producer.last_written)
+    }
+
+    fn of(mut cluster: Cluster, topic: Topic, options: ProducerOptions) -> Result<Self> {
         let idempotent = options.idempotent && options.acks == -1;
         let identity = idempotent.then(|| identity(&mut cluster)).transpose()?;
         Ok(Self {
@@ -99,6 +134,7 @@ impl Producer {
             sequences: BTreeMap::new(),
             round_robin: 0,
             records_sent: 0,
+            last_written: (-1, -1),
         })
     }
 
@@ -149,7 +185,7 @@ impl Producer {
     fn choose(&mut self, key: Option<&[u8]>) -> i32 {
         let count = self.topic.partitions.len();
         let index = match key {
-            Some(key) => (murmur2(key) & 0x7fff_ffff) as usize % count,
+            Some(key) => partition_of_key(key, count),
             None => {
                 let turn = self.round_robin;
                 if self.options.turns == Turns::Records {
@@ -252,6 +288,7 @@ impl Producer {
             .first()
             .and_then(|t| t.partition_responses.first())
             .context("the broker's response has no entry for the batch")?;
+        self.last_written = (partition, result.base_offset);
         let what = format!("partition {partition} of {}", self.topic.name);
         let outcome = match ErrorCode(result.error_code) {
             // An earlier attempt wrote the batch, but its response was lost.
@@ -305,6 +342,11 @@ fn identity(cluster: &mut Cluster) -> Result<(ProducerId, ProducerEpoch)> {
     }
 }
 
+/// The partition that Kafka's Java client chooses for a key, among `count`.
+pub(crate) fn partition_of_key(key: &[u8], count: usize) -> usize {
+    (murmur2(key) & 0x7fff_ffff) as usize % count
+}
+
 /// 32-bit murmur2 with Kafka's seed, as every Kafka client hashes keys.
 fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
@@ -333,6 +375,8 @@ const TOLD_AFTER: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How long a producer with a brief cluster tries to get its id.
 const BRIEF_IDENTITY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for [`Producer::send_one`], which is less than a brief cluster waits for a response.
+const SINGLE_TIMEOUT: Duration = Duration::from_secs(4);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[cfg(test)]

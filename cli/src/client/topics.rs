@@ -16,6 +16,7 @@ use wire::msg::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopic,
 };
 use wire::msg::delete_topics::{DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse};
+use wire::primitives::Uuid;
 
 use super::cluster::Cluster;
 use super::conn::{Refusal, check_with};
@@ -60,7 +61,12 @@ pub(crate) fn create(cluster: &mut Cluster, new: &NewTopic<'_>) -> Result<()> {
 
 /// Deletes a topic and all its records.
 pub(crate) fn delete(cluster: &mut Cluster, name: &str) -> Result<()> {
-    let topics = [DeleteTopicState { name: Some(name), ..Default::default() }];
+    delete_exactly(cluster, name, Uuid::ZERO)
+}
+
+/// Like [`delete`], but spares a newer topic of the same name, unless `topic_id` is zero.
+pub(crate) fn delete_exactly(cluster: &mut Cluster, name: &str, topic_id: Uuid) -> Result<()> {
+    let topics = [DeleteTopicState { name: (topic_id == Uuid::ZERO).then_some(name), topic_id }];
     let plain = [name];
     let mut request = DeleteTopicsRequest { timeout_ms: TIMEOUT_MS, ..Default::default() };
     // Version 6 replaced the names by pairs of name and id.
