@@ -7,7 +7,8 @@ const { chromium } = require("playwright-core");
 
 const [browserName, url, binary, ...login] = process.argv.slice(2);
 const { ODRADEK_SCREENSHOTS: pictures, ODRADEK_STEPS: only } = process.env;
-const steps = only?.split(",") ?? ["topics", "records", "groups", "nodes", "clients", "overview"];
+// A drain needs a cluster without topics of three replicas, so the nodes come first.
+const steps = only?.split(",") ?? ["nodes", "topics", "records", "groups", "clients", "overview"];
 const [wide, narrow] = [{ width: 1360, height: 860 }, { width: 390, height: 800 }];
 const children = [];
 
