@@ -12,7 +12,10 @@ pub(super) enum Response {
     Page(Box<Page>),
     Redirect(Url),
     /// A file that the browser saves, and never shows.
-    Download { name: String, bytes: Vec<u8> },
+    Download {
+        name: String,
+        bytes: Vec<u8>,
+    },
 }
 
 impl From<Page> for Response {

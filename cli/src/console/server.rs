@@ -152,7 +152,8 @@ async fn respond(
     }
     let (head, body) = request.into_parts();
     let too_large = || {
-        let text = format!("A request's body may have {BODY_BYTES_MAX} bytes, and must arrive at once");
+        let text =
+            format!("A request's body may have {BODY_BYTES_MAX} bytes, and must arrive at once");
         Failure(StatusCode::PAYLOAD_TOO_LARGE, text)
     };
     let length = body.size_hint().exact().map_or(BODY_BYTES_MAX, |it| it as usize);
@@ -175,7 +176,10 @@ async fn respond(
 }
 
 /// A response's bytes, which count against the limit until they are sent.
-struct Held(Vec<u8>, #[expect(dead_code, reason = "kept until it is dropped")] OwnedSemaphorePermit);
+struct Held(
+    Vec<u8>,
+    #[expect(dead_code, reason = "kept until it is dropped")] OwnedSemaphorePermit,
+);
 
 impl AsRef<[u8]> for Held {
     fn as_ref(&self) -> &[u8] {

@@ -303,7 +303,9 @@ pub(crate) fn metadata_only(access: &Access, limit: Duration) -> Result<Survey> 
     let servers = access.servers.split(',').map(|it| (it.trim().to_owned(), it.trim().to_owned()));
     let mut failure = anyhow!("no response from {} in time", access.servers);
     let request = |conn: &mut Conn, _: &String| kafka::metadata(conn);
-    for (address, outcome) in in_parallel(access, servers.collect(), Instant::now() + limit, request) {
+    for (address, outcome) in
+        in_parallel(access, servers.collect(), Instant::now() + limit, request)
+    {
         match outcome {
             Ok(facts) => {
                 let mut survey = Survey { first: (-1, address), ..Survey::default() };

@@ -77,7 +77,8 @@ pub(super) fn rejected(
 }
 
 fn submit(request: &Request<'_>, peer: IpAddr, old_token: Option<&str>) -> HttpResponse {
-    let [user, password] = ["user", "password"].map(|it| request.params.get(it).unwrap_or_default());
+    let [user, password] =
+        ["user", "password"].map(|it| request.params.get(it).unwrap_or_default());
     match log_in(request.console, peer, user, password) {
         Ok(viewer) => {
             request.console.sessions.end(old_token);

@@ -39,7 +39,9 @@ impl Source for Past {
                     past.events.extend(facts.events.into_iter().map(|event| (node, event)));
                     past.samples.extend(facts.samples);
                 }
-                Err(why) => past.gaps.push(format!("The history of node {node} is missing: it {why}.")),
+                Err(why) => {
+                    past.gaps.push(format!("The history of node {node} is missing: it {why}."))
+                }
             }
         }
         merge(&mut past.events);
@@ -89,7 +91,9 @@ pub(super) fn table<'a>(
 ) -> Table<'a, &'a (i32, EventFacts)> {
     let empty = match past.is_reported {
         true => "No events. Elections, ISR changes, rebalances and changed settings appear here.",
-        false => "These brokers report no events, traffic or latency; those of a current Odradek do.",
+        false => {
+            "These brokers report no events, traffic or latency; those of a current Odradek do."
+        }
     };
     Table::new("events", title, past.events.iter().filter(|(_, it)| is_wanted(it)))
         .column("time_ms", "Time", |(_, it)| cell::time(it.time_ms))

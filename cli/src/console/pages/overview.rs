@@ -36,7 +36,9 @@ pub(super) fn show(request: &Request<'_>) -> Result<Response> {
         });
     }
     let past = request.optional("The last hour", request.cached::<Past>());
-    page = page.charts(charts(request, past.as_deref())).table(request, nodes::table(&snapshot, status));
+    page = page
+        .charts(charts(request, past.as_deref()))
+        .table(request, nodes::table(&snapshot, status));
     if !items(&judged["groups"]).is_empty() {
         page = page.table(request, behind(&judged));
     }
@@ -133,7 +135,9 @@ fn charts(request: &Request<'_>, past: Option<&Past>) -> Vec<Chart> {
         // Kafka's brokers report no history, so the console keeps that of the lag.
         let samples = request.optional("The lag", groups::total_lag_samples(request));
         let points = samples.iter().flatten().map(|it| (it.time_ms, it.records));
-        return vec![Chart::new("lag", "Consumer lag", cell::count).line("records", "records", points)];
+        return vec![
+            Chart::new("lag", "Consumer lag", cell::count).line("records", "records", points),
+        ];
     };
     let line = |value: fn(&Sample) -> i64, join: fn(i64, i64) -> i64| {
         let mut points = BTreeMap::new();
@@ -166,10 +170,14 @@ fn micros(us: i64) -> Cell {
 
 fn behind(status: &Value) -> Table<'_, &Value> {
     Table::new("groups", "Groups furthest behind", items(&status["groups"]))
-        .column("name", "Group", |it| cell::text(text(&it["name"])).link(&Url::group(text(&it["name"]))))
+        .column("name", "Group", |it| {
+            cell::text(text(&it["name"])).link(&Url::group(text(&it["name"])))
+        })
         .column("state", "State", |it| cell::text(text(&it["state"])))
         .number("lag_records", "Lag", |it| cell::count(it["lag_records"].as_i64()))
-        .number("lag_ms", "Lag in time", |it| cell::duration(it["lag_seconds"].as_i64().map(|s| s * 1000)))
+        .number("lag_ms", "Lag in time", |it| {
+            cell::duration(it["lag_seconds"].as_i64().map(|s| s * 1000))
+        })
         .column("trend", "Trend", |it| cell::maybe(it["trend"].as_str(), cell::text))
 }
 

@@ -140,7 +140,8 @@ fn choose_listener(config: &Config) -> Result<(&listener::Listener, Vec<Mechanis
     let client_auth = |name: &str| config.tls(name).map_or("none", |tls| &tls.client_auth);
     let mut all: Vec<_> = config.listeners().iter().collect();
     all.sort_by_key(|it| it.name == config.inter_broker_listener());
-    let Some(guarded) = all.iter().find(|it| it.security.is_sasl() || client_auth(&it.name) != "none")
+    let Some(guarded) =
+        all.iter().find(|it| it.security.is_sasl() || client_auth(&it.name) != "none")
     else {
         // Docker's users advertise an address for outside, which may not be reachable from inside.
         let between = all.last().context("the node has no listener for clients")?;
@@ -168,7 +169,8 @@ fn trust(config: &Config, name: &str) -> Result<Option<Arc<security::tls::rustls
     let mut trusted = load_identity(&tls.identity, password).map_err(Error::msg)?.chain;
     // Without a trust store, the system's CAs count. They need not exist.
     for store in [tls.trusted.clone(), between.and_then(|it| it.trusted.clone())] {
-        let settings = ClientTls { trusted: store, identity: None, key_password: None, checks_names };
+        let settings =
+            ClientTls { trusted: store, identity: None, key_password: None, checks_names };
         trusted.extend(ClientOptions::load(&settings).into_iter().flat_map(|it| it.trusted));
     }
     Ok(Some(Arc::new(ClientOptions { trusted, identity: None, checks_names }.build()?)))

@@ -122,8 +122,12 @@ impl<'a> Form<'a> {
                 @if !may_change { p.notice { (self.request.console.settings.read_only_remedy()) } }
                 (self.fields())
                 .buttons {
-                    @if may_change { button.primary { (self.label) } }
-                    button name="preview" value="true" { "Show the command" }
+                    @if self.label == "Preview" {
+                        button.primary name="preview" value="true" { (self.label) }
+                    } @else {
+                        @if may_change { button.primary { (self.label) } }
+                        button name="preview" value="true" { "Show the command" }
+                    }
                     a.button href=(back) { "Cancel" }
                 }
             }

@@ -84,7 +84,8 @@ impl Page {
 
     /// Adds a card with a title and any content.
     pub(crate) fn card(self, key: &str, title: &str, content: Cell) -> Self {
-        let html = html! { section.card #(key) { header { h2 { (title) } } .body { (content.html) } } };
+        let html =
+            html! { section.card #(key) { header { h2 { (title) } } .body { (content.html) } } };
         self.json(key, content.json).html(html)
     }
 

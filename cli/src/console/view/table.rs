@@ -189,7 +189,10 @@ impl<'a, T> Table<'a, T> {
     fn pager(&self, request: &Request<'_>, selection: &Selection<'_>, total: usize) -> Markup {
         let (page, pages) = (selection.page, total.div_ceil(selection.limit).max(1));
         let key = self.param("page");
-        let url = |page: usize| request.url_without(&[&key]).with(&key, page);
+        // The page of a POST is a preview, which a link must request.
+        let url = request.url_without(&[&key]);
+        let url = if request.is_post { url.with("preview", true) } else { url };
+        let url = |page: usize| url.clone().with(&key, page);
         html! {
             @if pages > 1 || page > 1 {
                 nav.pager aria-label={ "Pages of " (self.title) } {

@@ -107,7 +107,8 @@ fn other_machines_need_tls_and_a_login() {
     init.args(["secure", "init", &file(""), "localhost", "--port", &free_port().to_string()]);
     process::run(init, b"", LIMIT).expect_success();
     let read = |name| fs::read_to_string(file(name)).expect("written");
-    let (settings, admin, port) = (read("localhost.properties"), read("admin.properties"), free_port());
+    let (settings, admin, port) =
+        (read("localhost.properties"), read("admin.properties"), free_port());
     let listener = format!("odradek.console.listener=0.0.0.0:{port}");
     let settings = settings.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let settings: Vec<_> = settings.chain([&*listener, "odradek.console.tls=true"]).collect();
