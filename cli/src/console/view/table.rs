@@ -16,7 +16,7 @@ pub(crate) struct Table<'a, T> {
     title: String,
     rows: Vec<T>,
     columns: Vec<Column<'a, T>>,
-    name: Option<Box<dyn Fn(&T) -> String + 'a>>,
+    name: Option<OfRow<'a, T, String>>,
     empty: Markup,
     limit: usize,
 }
@@ -25,8 +25,10 @@ struct Column<'a, T> {
     key: &'static str,
     label: &'static str,
     is_number: bool,
-    cell: Box<dyn Fn(&T) -> Cell + 'a>,
+    cell: OfRow<'a, T, Cell>,
 }
+
+type OfRow<'a, T, R> = Box<dyn Fn(&T) -> R + 'a>;
 
 /// The rows that the parameters select.
 struct Selection<'r> {
