@@ -33,7 +33,7 @@ impl NodeConsole {
     pub(crate) fn bind(config: &Config) -> Result<Option<Self>, (ExitCode, String)> {
         let address = &config.odradek_console_listener;
         let is_configured = config.origin(KEY).is_some();
-        if address.is_empty() || config.is_only_controller() {
+        if address.is_empty() || !config.roles().broker {
             return Ok(None);
         }
         let stays_off = |why: String| {

@@ -58,7 +58,7 @@ fn a_user_sees_and_changes_what_the_acls_allow() {
         let (status, page) = alice.text(path);
         assert!(status == 200 && !page.contains("secret"), "{path}: {page}");
     }
-    for path in ["/topics/secret/records", "/nodes", "/events", "/security/acls"] {
+    for path in ["/topics/secret/records", "/map", "/events", "/security/acls"] {
         assert_eq!(alice.get(path).0, 403, "{path}");
     }
     assert_eq!(alice.post("/topics/hers/send", &json!({"value": "x"})).0, 403);
