@@ -23,7 +23,7 @@ use crate::console::viewer::Viewer;
 
 /// The clients and denials of all nodes.
 pub(super) struct Activity {
-    /// The most throttled first, and then by name.
+    /// The most throttled first, and then by name. The nodes' own connections come last.
     clients: Vec<Client>,
     /// The newest first.
     pub(super) denials: Vec<DenialFacts>,
@@ -115,7 +115,7 @@ fn merged_clients(found: &[Facts]) -> Vec<Client> {
         sum.facts.connected_ms = sum.facts.connected_ms.max(it.connected_ms);
     }
     let mut clients: Vec<_> = all.into_values().collect();
-    clients.sort_by_key(|it| Reverse(it.facts.throttled_ms));
+    clients.sort_by_key(|it| (Reverse(it.facts.throttled_ms), it.facts.software == OF_NODES));
     clients
 }
 
@@ -258,6 +258,9 @@ const NEEDS_ALTER: &str = "Clients and denials are shown to users with ALTER on 
     of older releases do not report them.";
 const NOT_IN_KAFKA: &str = "Apache Kafka does not report its clients or denials. Its brokers have \
     them in their metrics and in the authorizer's log.";
+
+/// The software that nodes name when they connect to each other.
+const OF_NODES: &str = "odradek";
 
 #[cfg(test)]
 mod tests {

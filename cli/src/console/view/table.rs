@@ -181,7 +181,9 @@ impl<'a, T> Table<'a, T> {
                 } }
                 tbody { @for row in rows { tr {
                     @for (column, cell) in self.columns.iter().zip(row) {
-                        @if !column.label.is_empty() { td.number[column.is_number] { (cell.html) } }
+                        @if !column.label.is_empty() {
+                            td.number[column.is_number] data-label=(column.label) { (cell.html) }
+                        }
                     }
                 } } }
             } }
