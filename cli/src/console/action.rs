@@ -85,7 +85,7 @@ pub(super) fn run<'a>(
     form: Form<'_>,
     plan: impl FnOnce() -> Result<Plan<'a>>,
 ) -> Result<Response> {
-    let only_previews = request.params.flag("preview") || !request.is_post;
+    let only_previews = request.params.strict_flag("preview")? || !request.is_post;
     if !request.is_post && form.has_fields() && !request.params.flag("preview") {
         return Ok(page.html(form.for_change(back)).into());
     }

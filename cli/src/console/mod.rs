@@ -94,6 +94,8 @@ fn read(http: &HttpRequest, request: &mut Request<'_>) -> Result<()> {
     if http.body().is_empty() {
         return Ok(());
     }
+    // The parameters of a GET go into every link of its page.
+    ensure!(request.is_post, "only a POST may have a body; put the parameters into the query");
     let kind = header_text(http.headers(), header::CONTENT_TYPE).unwrap_or_default();
     if kind.starts_with("application/json") {
         return request.params.add_json(http.body());

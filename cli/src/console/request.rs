@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
@@ -16,7 +16,7 @@ use super::view::Url;
 use super::viewer::Viewer;
 use crate::client::cluster::Cluster;
 use crate::client::conn::Access;
-use crate::cmd::status::words::{quoted, span};
+use crate::cmd::status::words::{printable, quoted, span};
 
 pub(super) struct Request<'a> {
     pub(super) console: &'a Console,
@@ -103,13 +103,28 @@ impl Request<'_> {
 
     /// The command line `odradek WORDS`, with the options that reach this cluster.
     pub(super) fn command<W: AsRef<str>>(&self, words: impl IntoIterator<Item = W>) -> String {
-        let words: Vec<_> = words.into_iter().map(|word| quoted(word.as_ref())).collect();
+        let words: Vec<_> = words.into_iter().map(|word| shell_word(word.as_ref())).collect();
         let servers = &self.console.settings.access.servers;
-        let user = self.viewer.user().map(|user| format!(" --user {}", quoted(user)));
+        let user = self.viewer.user().map(|user| format!(" --user {}", shell_word(user)));
         let ca = self.console.settings.access.security.tls.as_ref().map(|_| " --ca CA-FILE");
         let (user, ca) = (user.unwrap_or_default(), ca.unwrap_or_default());
         format!("odradek {} --bootstrap-server {servers}{user}{ca}", words.join(" "))
     }
+}
+
+/// One word of a command line that is safe to paste. A terminal acts on control characters even
+/// between quotes, and any client can put them into a group's name.
+pub(super) fn shell_word(word: &str) -> String {
+    if printable(word) == word {
+        return quoted(word);
+    }
+    let escaped = word.bytes().map(|byte| match byte {
+        // No argument can hold it. A shell would end the word there, and so name another group.
+        0 => r"\\0".to_owned(),
+        b' '..=b'~' if !matches!(byte, b'\'' | b'\\') => char::from(byte).to_string(),
+        _ => format!("\\{byte:03o}"),
+    });
+    format!("$'{}'", escaped.collect::<String>())
 }
 
 /// Parameters by name. A name may repeat.
@@ -130,16 +145,22 @@ impl Params {
     /// Adds the members of a JSON object. An array repeats its name, and so does an object, with
     /// `KEY=VALUE` for each of its members.
     pub(super) fn add_json(&mut self, body: &[u8]) -> Result<()> {
+        // A parsed value takes a hundred times the memory of its text, and this precedes the login.
+        ensure!(
+            elements(body) <= 2 * PARAMS_MAX,
+            "the body has too many values: a request may have {PARAMS_MAX} parameters"
+        );
         let object: serde_json::Map<String, Value> =
             serde_json::from_slice(body).context("the body is not a JSON object")?;
         for (key, value) in object {
             let values = match value {
                 Value::Null => Vec::new(),
+                // A record would get only the last item of an array.
+                value if key == "value" || key == "key" => vec![scalar(&key, value)],
                 Value::Array(items) => items.into_iter().map(|it| scalar(&key, it)).collect(),
-                Value::Object(members) if key != "value" && key != "key" => members
-                    .into_iter()
-                    .map(|(name, it)| Ok(format!("{name}={}", scalar(&key, it)?)))
-                    .collect(),
+                Value::Object(members) => {
+                    members.into_iter().map(|(name, it)| pair(&key, &name, it)).collect()
+                }
                 value => vec![scalar(&key, value)],
             };
             values.into_iter().try_for_each(|value| self.add(key.clone(), value?))?;
@@ -191,8 +212,42 @@ impl Params {
 
     /// Whether a checkbox is ticked.
     pub(super) fn flag(&self, name: &str) -> bool {
-        matches!(self.get(name), Some("true" | "on" | "1"))
+        self.get(name).and_then(boolean) == Some(true)
     }
+
+    /// Like [`Params::flag`], for a flag that is harmful to take for false.
+    pub(super) fn strict_flag(&self, name: &str) -> Result<bool> {
+        let Some(text) = self.raw(name) else { return Ok(false) };
+        boolean(text).with_context(|| format!("{name} must be true or false, but is '{text:.40}'"))
+    }
+}
+
+/// Python writes `True`.
+fn boolean(text: &str) -> Option<bool> {
+    let is_among = |words: [&str; 3]| words.iter().any(|it| it.eq_ignore_ascii_case(text));
+    let is_true = is_among(["true", "on", "1"]);
+    (is_true || is_among(["false", "off", "0"])).then_some(is_true)
+}
+
+/// At least the number of members and items in a JSON text.
+fn elements(json: &[u8]) -> usize {
+    let (mut count, mut is_in_string, mut is_escaped) = (0, false, false);
+    for byte in json {
+        match *byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = is_in_string,
+            b'"' => is_in_string = !is_in_string,
+            b',' | b'[' | b'{' if !is_in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
+}
+
+/// A member of the object `key`, as `NAME=VALUE`.
+fn pair(key: &str, name: &str, value: Value) -> Result<String> {
+    ensure!(!name.contains('='), "a name in {key:.40} must not contain =, but is {name:.40}");
+    Ok(format!("{name}={}", scalar(key, value)?))
 }
 
 /// A value that is not text must not be parsed and written again, which could round its numbers.
@@ -234,6 +289,32 @@ mod tests {
         for body in [r#"{"value": {"n": 1}}"#, r#"{"a": 99999999999999999999}"#, "[]"] {
             assert!(Params::default().add_json(body.as_bytes()).is_err(), "{body}");
         }
+        for body in [r#"{"value": [1, 2]}"#, r#"{"headers": {"a=b": "c"}}"#] {
+            assert!(Params::default().add_json(body.as_bytes()).is_err(), "{body}");
+        }
         assert!(Params::default().add_encoded(&"a=1&".repeat(PARAMS_MAX + 1)).is_err());
+    }
+
+    #[test]
+    fn a_body_with_too_many_values_is_not_parsed() {
+        let many = "{},".repeat(PARAMS_MAX);
+        let add = |body: String| Params::default().add_json(body.as_bytes());
+        let error = add(format!(r#"{{"\\": [{many} no JSON"#)).expect_err("too many");
+        assert!(error.to_string().contains("too many values"), "{error}");
+        assert!(add(format!(r#"{{"value": "\"{many}"}}"#)).is_ok());
+    }
+
+    #[test]
+    fn a_misspelt_flag_is_not_taken_for_false() {
+        let mut params = Params::default();
+        params.add_encoded("a=True&b=false&c=y&d").expect("a query");
+        let read = ["a", "b", "c", "d", "e"].map(|name| params.strict_flag(name).ok());
+        assert_eq!(read, [Some(true), Some(false), None, None, Some(false)]);
+    }
+
+    #[test]
+    fn a_command_has_no_control_characters() {
+        assert_eq!(shell_word("it's"), r"'it'\''s'");
+        assert_eq!(shell_word("\x03a'\\\r\0"), r"$'\003a\047\134\015\\0'");
     }
 }

@@ -26,8 +26,7 @@ pub(super) use self::reset::reset;
 pub(super) use self::show::show;
 pub(super) use self::stuck::{release, stuck};
 use crate::client::groups::Groups;
-use crate::cmd::status::words::quoted;
-use crate::console::request::Request;
+use crate::console::request::{Request, shell_word};
 use crate::console::view::{Cell, Page, Table, Tone, Url, cell};
 
 /// The groups of one topic, with their lag in it.
@@ -107,7 +106,9 @@ fn command(request: &Request<'_>, verb: [&str; 2], name: &str, options: &[String
     let options = options.iter().map(String::as_str);
     // Such a name would be read as an option.
     match name.starts_with('-') {
-        true => format!("{} -- {}", request.command(verb.into_iter().chain(options)), quoted(name)),
+        true => {
+            format!("{} -- {}", request.command(verb.into_iter().chain(options)), shell_word(name))
+        }
         false => request.command(verb.into_iter().chain([name]).chain(options)),
     }
 }
