@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use engine::batch::header::TimestampType;
 use engine::batch::legacy::to_format_2;
 use engine::batch::{BatchView, Batches, Records};
@@ -16,6 +16,8 @@ use crate::format::RecordView;
 pub(super) struct Source<'a> {
     pub(super) at: &'a TopicPartition,
     pub(super) aborted: Aborted,
+    /// The limit on a decompressed batch, and on the memory of a record's headers.
+    pub(super) opened_bytes_max: usize,
 }
 
 /// Tracks aborted transactions while batches are read in offset order, so that their batches can be
@@ -62,7 +64,8 @@ pub(super) fn read_batches(
     visit: &mut impl FnMut(&RecordView<'_>) -> Result<ControlFlow<()>>,
 ) -> Result<ControlFlow<()>> {
     let mut opened = Vec::new();
-    let bytes = to_format_2(bytes, codecs, OPENED_BYTES_MAX)?;
+    let (limit, headers_max) = (source.opened_bytes_max, source.opened_bytes_max / HEADER_BYTES);
+    let bytes = to_format_2(bytes, codecs, limit)?;
     for batch in Batches::new(&bytes).map_while(Result::ok) {
         if !batch.checksum_holds() {
             bail!("the batch at offset {} of {} fails its checksum", batch.base_offset, source.at);
@@ -72,13 +75,18 @@ pub(super) fn read_batches(
         }
         let left_out = source.aborted.holds(&batch);
         if !batch.attributes.is_control() && !left_out {
-            let payload = open(codecs, &batch, &mut opened)?;
+            let payload = open_within(codecs, &batch, limit, &mut opened)?;
             for record in Records::new(payload, batch.records_count)? {
                 let record = record?;
                 let offset = record.offset(batch.header()).0;
                 if offset < *position {
                     continue;
                 }
+                ensure!(
+                    record.headers.len() <= headers_max,
+                    "the record at offset {offset} of {} has more than {headers_max} headers",
+                    source.at
+                );
                 *position = offset + 1;
                 let headers: Vec<_> = record
                     .headers
@@ -140,3 +148,36 @@ pub(crate) fn open_within<'a>(
 
 /// Limit on the decompressed size of a batch. No well-behaved client exceeds it.
 pub(crate) const OPENED_BYTES_MAX: usize = 1 << 30;
+/// About the memory of an empty header, which has two bytes in a batch.
+const HEADER_BYTES: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
+    use engine::compress::Compression;
+
+    use super::*;
+
+    fn is_read(record: &NewRecord<'_>, opened_bytes_max: usize) -> bool {
+        let (compression, mut codecs) = (Compression::new(Codec::Gzip), Codecs::default());
+        let mut batch = BatchBuilder::new(BatchOptions { compression, ..Default::default() });
+        batch.push(record);
+        let (bytes, at) = (batch.build(&mut codecs), TopicPartition::new("t", 0));
+        let aborted = Aborted::new(std::iter::empty());
+        let source = Source { at: &at, aborted, opened_bytes_max };
+        let mut visit =
+            |_: &RecordView<'_>| -> Result<ControlFlow<()>> { Ok(ControlFlow::Break(())) };
+        read_batches(&mut codecs, &bytes, source, &mut 0, &mut visit).is_ok_and(|it| it.is_break())
+    }
+
+    #[test]
+    fn a_small_batch_cannot_take_more_memory_than_the_limit() {
+        let value = vec![0_u8; 100_000];
+        let headers: Vec<(&[u8], Option<&[u8]>)> = vec![("".as_bytes(), None); 2_000];
+        let large = NewRecord { value: Some(&value[..]), ..NewRecord::default() };
+        let with_headers = NewRecord { headers: &headers[..], ..NewRecord::default() };
+        for record in [large, with_headers] {
+            assert_eq!((is_read(&record, 1 << 20), is_read(&record, 64 << 10)), (true, false));
+        }
+    }
+}

@@ -13,7 +13,7 @@ use wire::error_code::ErrorCode;
 use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use wire::primitives::{Records, Uuid};
 
-use super::batches::{Aborted, Source, read_batches};
+use super::batches::{Aborted, OPENED_BYTES_MAX, Source, read_batches};
 use super::cluster::{Cluster, Topic};
 use super::conn::{check, code_of, is_broken};
 use super::offsets::{EARLIEST, LATEST, all_at};
@@ -220,6 +220,8 @@ impl Fetcher {
         wait_ms: i32,
         visit: &mut impl FnMut(&RecordView<'_>) -> Result<ControlFlow<()>>,
     ) -> Result<ControlFlow<()>> {
+        let opened_bytes_max =
+            if self.cluster.is_brief() { BRIEF_OPENED_BYTES_MAX } else { OPENED_BYTES_MAX };
         let conn = self.cluster.broker(leader)?;
         // Version 13 identifies topics only by id, and older versions only by name.
         let by_id = conn.version::<FetchRequest<'_>>()? >= 13;
@@ -270,7 +272,7 @@ impl Fetcher {
                 let aborted = data.aborted_transactions.iter().flat_map(|list| list.to_vec());
                 let aborted = aborted.map(|it| (it.first_offset, it.producer_id));
                 let aborted = Aborted::new(aborted.filter(|_| self.read_committed));
-                let source = Source { at: &at, aborted };
+                let source = Source { at: &at, aborted, opened_bytes_max };
                 if read_batches(&mut self.codecs, bytes, source, position, visit)?.is_break() {
                     return Ok(ControlFlow::Break(()));
                 }
@@ -300,3 +302,5 @@ pub(crate) struct OutputGone;
 
 const RESPONSE_BYTES_MAX: i32 = 50 << 20;
 const PARTITION_BYTES_MAX: i32 = 1 << 20;
+/// The limit on a decompressed batch with a brief cluster. The console has one, in a broker's process.
+const BRIEF_OPENED_BYTES_MAX: usize = 32 << 20;

@@ -16,7 +16,7 @@ use wire::msg::share_fetch::{
 };
 use wire::primitives::Records;
 
-use crate::client::batches::{Aborted, Source, read_batches};
+use crate::client::batches::{Aborted, OPENED_BYTES_MAX, Source, read_batches};
 use crate::client::cluster::Topic;
 use crate::client::conn::{Conn, check_with};
 use crate::client::partitions::TopicPartition;
@@ -181,7 +181,8 @@ impl Session {
             return Ok(ControlFlow::Continue(()));
         };
         let bytes = if let Records::Inline(bytes) = data.records { bytes } else { &[] };
-        let source = Source { at, aborted: Aborted::new(std::iter::empty()) };
+        let aborted = Aborted::new(std::iter::empty());
+        let source = Source { at, aborted, opened_bytes_max: OPENED_BYTES_MAX };
         let mut each = |record: &RecordView<'_>| match acquired.note(record.offset, acknowledge) {
             true => visit(record),
             false => Ok(ControlFlow::Continue(())),
