@@ -54,15 +54,22 @@ impl Source for Past {
 }
 
 /// Puts the newest first. Every node reports the events of the metadata, but may group them
-/// differently, so those of one node are kept: of the one that remembers the most.
+/// differently, so those of one node are kept: of the one that remembers the most. It may have lost
+/// contact with the controller, so later ones come from the node that has the newest.
 fn merge(events: &mut Vec<(i32, EventFacts)>) {
     let mut spans = BTreeMap::new();
     for (node, event) in events.iter().filter(|(_, it)| it.metadata_offset >= 0) {
         let span = spans.entry(*node).or_insert((event.metadata_offset, event.metadata_offset));
         *span = (span.0.min(event.metadata_offset), span.1.max(event.metadata_offset));
     }
-    let best = spans.into_iter().max_by_key(|(_, (first, last))| last - first).map(|it| it.0);
-    events.retain(|(node, it)| it.metadata_offset < 0 || Some(*node) == best);
+    let spans = spans.into_iter().map(|(node, (first, last))| (node, first, last));
+    let spans: Vec<(i32, i64, i64)> = spans.collect();
+    let (best, _, end) = spans.iter().copied().max_by_key(|it| it.2 - it.1).unwrap_or_default();
+    let (newest, ..) = spans.iter().copied().max_by_key(|it| it.2).unwrap_or_default();
+    events.retain(|(node, it)| {
+        let source = if it.metadata_offset > end { newest } else { best };
+        it.metadata_offset < 0 || *node == source
+    });
     events.sort_by_key(|(_, it)| it.time_ms);
     events.reverse();
 }
@@ -126,5 +133,9 @@ mod tests {
         merge(&mut events);
         let kept: Vec<_> = events.iter().map(|(node, it)| (*node, it.time_ms)).collect();
         assert_eq!(kept, [(1, 20), (2, 11), (2, 10)]);
+        // Node 2 has stopped following the metadata.
+        events.extend([event(1, 30, 8), event(3, 31, 8)]);
+        merge(&mut events);
+        assert_eq!((events.len(), events[0].1.metadata_offset), (4, 8));
     }
 }

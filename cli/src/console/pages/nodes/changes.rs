@@ -179,7 +179,7 @@ fn model_to_plan(request: &Request<'_>, snapshot: &Snapshot) -> Result<balancer:
 }
 
 /// A job is cancelled by a flag, which no broker checks. So the ACLs are checked first.
-fn check_rights(request: &Request<'_>) -> Result<()> {
+pub(super) fn check_rights(request: &Request<'_>) -> Result<()> {
     match may_move_replicas(&mut request.cluster()?)? {
         true => Ok(()),
         false => Err(forbidden("Moves need ALTER and ALTER_CONFIGS on the cluster")),

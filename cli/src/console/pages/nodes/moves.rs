@@ -4,6 +4,7 @@ use anyhow::Result;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
+use super::changes::check_rights;
 use super::job::{Job, Jobs};
 use super::load::sum;
 use crate::client::times::now_ms;
@@ -27,7 +28,12 @@ pub(in crate::console) fn moves(request: &Request<'_>) -> Result<Response> {
     let plan = jobs.plan.last().filter(|_| may_see);
     let is_newer = |undo: &Job| plan.as_ref().is_none_or(|it| it.began_ms <= undo.began_ms);
     let undo = jobs.undo.last().filter(|it| may_see && is_newer(it));
-    page = with_job(with_job(page, "cancellation", undo.as_deref()), "job", plan.as_deref());
+    // As with events, only a user who may alter the cluster learns the names of others.
+    let mut jobs_shown = plan.iter().chain(&undo);
+    let names_users = jobs_shown.all(|it| it.task.user.as_deref() == request.viewer.user())
+        || check_rights(request).is_ok();
+    page = with_job(page, "cancellation", undo.as_deref(), names_users);
+    page = with_job(page, "job", plan.as_deref(), names_users);
     let (left, rate) = (
         copies.iter().filter_map(|it| it.bytes_left),
         copies.iter().filter_map(|it| it.bytes_per_s),
@@ -72,9 +78,11 @@ fn bar(percent: usize) -> Markup {
     html! { progress max="100" value=(percent) aria-label="Copied" { (percent) " %" } }
 }
 
-fn with_job(page: Page, key: &str, job: Option<&Job>) -> Page {
+fn with_job(page: Page, key: &str, job: Option<&Job>, names_user: bool) -> Page {
     let Some(job) = job else { return page.json(key, Value::Null) };
     let (state, task) = (job.state(), &job.task);
+    let user = task.user.as_deref().filter(|_| names_user);
+    let command = names_user.then_some(task.command.as_str());
     let (name, tone) = match (&state.outcome, job.has_cancelled()) {
         (None, false) => ("running", Tone::Plain),
         (None, true) => ("cancelling", Tone::Warn),
@@ -93,19 +101,19 @@ fn with_job(page: Page, key: &str, job: Option<&Job>) -> Page {
                 span.badge.(tone.class()) { (name) } " "
                 span.faint {
                     "began " (span(now_ms() - job.began_ms)) " ago"
-                    @if let Some(user) = &task.user { " as " (cell::shown(user)) }
+                    @if let Some(user) = user { " as " (cell::shown(user)) }
                 }
             }
             @if let Some(percent) = percent { (bar(percent)) }
             p { (cell::shown(text)) }
             @for note in &state.notes { p.faint { (cell::shown(note)) } }
             @if percent.is_some() { p.faint { (IF_STOPPED) } }
-            (command_line(&task.command))
+            @if let Some(command) = command { (command_line(command)) }
         }
     };
     let json = json!({
-        "title": task.title, "state": name, "user": task.user, "began_ms": job.began_ms,
-        "percent": percent, "text": text, "notes": state.notes, "command": task.command,
+        "title": task.title, "state": name, "user": user, "began_ms": job.began_ms,
+        "percent": percent, "text": text, "notes": state.notes, "command": command,
     });
     page.card(key, &task.title, Cell::new(json, html))
 }
