@@ -1,13 +1,13 @@
 //! The state of the cluster, as `odradek status` collects it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_facts::{DescribeFactsRequest, ReplicaFacts, section};
 
-use super::cache::Source;
+use super::cache::{Source, lock};
 use super::viewer::Viewer;
 use crate::client::conn::{Access, code_of};
 use crate::client::facts::{self, Facts, Missing, Survey};
@@ -21,13 +21,23 @@ pub(super) struct Snapshot {
     pub(super) status: Option<Status>,
 }
 
+/// When the user was last denied DESCRIBE on the cluster. Brokers log each denial, so an open page
+/// tries again only now and then.
+#[derive(Default)]
+struct Denied(Mutex<Option<Instant>>);
+
 impl Source for Snapshot {
     fn collect(viewer: &Arc<Viewer>) -> Result<Self> {
-        let access = viewer.access();
+        let (access, denied) = (viewer.access(), viewer.kept.get::<Denied>());
+        let limited = || Ok(Self { survey: facts::metadata_only(&access, TIMEOUT)?, status: None });
+        if lock(&denied.0).is_some_and(|at| at.elapsed() < DENIAL_KEPT) {
+            return limited();
+        }
         let (survey, status) = match Observer::of(access.clone(), TIMEOUT).observe(section::STATE) {
             Ok((survey, status)) => (survey, Some(status)),
             Err(error) if code_of(&error) == ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
-                (facts::metadata_only(&access, TIMEOUT)?, None)
+                *lock(&denied.0) = Some(Instant::now());
+                return limited();
             }
             Err(error) => return Err(error),
         };
@@ -105,6 +115,7 @@ impl Snapshot {
     }
 }
 
+const DENIAL_KEPT: Duration = Duration::from_secs(60);
 const TIMEOUT: Duration = Duration::from_secs(3);
 const NODE_TIMEOUT_MS: i32 = 2_000;
 /// A survey requests the metadata from all of them at once.

@@ -91,8 +91,10 @@ fn check_cluster(cx: &Cx, first: Operation, second: Option<Operation>) -> Result
     let may = |operation: &Operation| cx.may(*operation, ResourceKind::Cluster, CLUSTER);
     let Some(granted) = Some(first).filter(may).or_else(|| second.filter(may)) else {
         // If ClusterAction would also allow the request, log the denial for that operation: its log
-        // line explains how to fix the ACLs for a node.
-        let denied = second.filter(|it| *it == Operation::ClusterAction).unwrap_or(first);
+        // line explains how to fix the ACLs for a node. But DescribeFacts mostly comes from users.
+        let is_of_nodes = cx.row.key != ApiKey::DescribeFacts;
+        let denied = second.filter(|it| *it == Operation::ClusterAction && is_of_nodes);
+        let denied = denied.unwrap_or(first);
         cx.log_denial(denied, ResourceKind::Cluster, CLUSTER);
         return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     };

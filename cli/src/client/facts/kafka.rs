@@ -22,6 +22,16 @@ use crate::client::times::now_ms;
 
 /// The brokers and topics. Reassignments are not included, because only the controller lists them.
 pub(super) fn metadata(conn: &mut Conn) -> Result<Facts> {
+    let mut facts = brokers_and_topics(conn)?;
+    facts.cluster.hidden_topics = match add_min_isr(conn, &mut facts.cluster.topics)? {
+        0 if !may_describe_any_topic(conn)? => -1,
+        unknown => unknown,
+    };
+    Ok(facts)
+}
+
+/// Like [`metadata`], without the requests that ACLs could deny.
+pub(super) fn brokers_and_topics(conn: &mut Conn) -> Result<Facts> {
     ensure!(
         conn.version::<MetadataRequest<'_>>().is_ok(),
         "this is a controller of Kafka or of an older release; name a broker with --bootstrap-server"
@@ -43,10 +53,6 @@ pub(super) fn metadata(conn: &mut Conn) -> Result<Facts> {
     });
     let mut topics: Vec<_> = topics.collect();
     topics.sort_by(|a, b| a.name.cmp(&b.name));
-    let hidden_topics = match add_min_isr(conn, &mut topics)? {
-        0 if !may_describe_any_topic(conn)? => -1,
-        unknown => unknown,
-    };
     let include_fenced_brokers = conn.version::<DescribeClusterRequest>()? >= 2;
     let request = DescribeClusterRequest { include_fenced_brokers, ..Default::default() };
     let response: DescribeClusterResponse<'_> = conn.call(&request)?;
@@ -64,7 +70,7 @@ pub(super) fn metadata(conn: &mut Conn) -> Result<Facts> {
         cluster_id,
         nodes: nodes.collect(),
         topics,
-        hidden_topics,
+        hidden_topics: -1,
         is_joinable: false,
     };
     Ok(Facts { sections: section::CLUSTER, cluster, ..Facts::default() })

@@ -302,7 +302,7 @@ pub(crate) fn survey(access: &Access, sections: i32, limit: Duration) -> Result<
 pub(crate) fn metadata_only(access: &Access, limit: Duration) -> Result<Survey> {
     let servers = access.servers.split(',').map(|it| (it.trim().to_owned(), it.trim().to_owned()));
     let mut failure = anyhow!("no response from {} in time", access.servers);
-    let request = |conn: &mut Conn, _: &String| kafka::metadata(conn);
+    let request = |conn: &mut Conn, _: &String| kafka::brokers_and_topics(conn);
     for (address, outcome) in
         in_parallel(access, servers.collect(), Instant::now() + limit, request)
     {
