@@ -52,6 +52,10 @@ fn plan<'a>(request: &Request<'_>, name: &'a str) -> Result<Plan<'a>> {
     let is_queue = inactive(&mut groups, name, "reset")?.kind == Kind::Share;
     let old = groups.offsets(name)?;
     let previewed = request.params.get("plan").map(decode).transpose()?;
+    ensure!(
+        previewed.as_ref().zip(topic).is_none_or(|(plan, topic)| is_of_topic(plan, topic)),
+        "plan has partitions of another topic; send it with the parameters of its preview"
+    );
     let scope = topic.map_or(Scope::Committed, |topic| Scope::Topics(vec![topic.to_owned()]));
     let target = previewed.as_ref().map_or(target, |it| Target::These(new_offsets(it)));
     let planner::Plan { offsets, notes } = planner::plan(&mut groups, name, &scope, &target)?;
@@ -146,6 +150,12 @@ fn preview(request: &Request<'_>, changes: &Changes, notes: &[Note]) -> Page {
     page.table(request, table)
 }
 
+/// `topic` may name partitions too, as in `TOPIC:0,1`.
+fn is_of_topic(changes: &Changes, topic: &str) -> bool {
+    let name = topic.split_once(':').map_or(topic, |it| it.0);
+    changes.keys().all(|at| at.topic == name)
+}
+
 fn new_offsets(changes: &Changes) -> Offsets {
     changes.iter().map(|(at, (_, new))| (at.clone(), *new)).collect()
 }
@@ -189,6 +199,8 @@ mod tests {
         let at = |partition| TopicPartition::new("a.b-1", partition);
         let changes = Changes::from([(at(0), (None, 7)), (at(1), (Some(0), i64::MAX))]);
         assert_eq!(decode(&encode(&changes)).expect("a plan"), changes);
+        let fits = ["a.b-1", "a.b-1:0,1", "a"].map(|topic| is_of_topic(&changes, topic));
+        assert_eq!(fits, [true, true, false]);
         for text in ["t:0:1", "t:0:1:2:3", "t:0:1:x", "t:0:1:2,"] {
             assert!(decode(text).is_err(), "{text}");
         }
