@@ -30,10 +30,11 @@ impl Url {
         (is_plain && text.starts_with('/') && !text.starts_with("//")).then(|| Self(text.into()))
     }
 
-    pub(crate) fn with(self, key: &str, value: impl Display) -> Self {
+    pub(crate) fn with(mut self, key: &str, value: impl Display) -> Self {
         let (mark, value) = (if self.0.contains('?') { '&' } else { '?' }, value.to_string());
         let [key, value] = [key, &value].map(|text| utf8_percent_encode(text, ENCODED));
-        Self(format!("{}{mark}{key}={value}", self.0))
+        self.0 += &format!("{mark}{key}={value}");
+        self
     }
 
     pub(crate) fn topic(name: &str) -> Self {
