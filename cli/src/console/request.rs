@@ -105,16 +105,32 @@ impl Request<'_> {
     pub(super) fn command<W: AsRef<str>>(&self, words: impl IntoIterator<Item = W>) -> String {
         let words: Vec<_> = words.into_iter().map(|word| shell_word(word.as_ref())).collect();
         let servers = &self.console.settings.access.servers;
-        let user = self.viewer.user().map(|user| format!(" --user {}", shell_word(user)));
+        let user = self.viewer.login().map(|login| {
+            let user = shell_word(&login.user);
+            match login.mechanism.name() {
+                // The commands' default.
+                "SCRAM-SHA-512" => format!(" --user {user}"),
+                other => format!(" --user {user} --sasl-mechanism {other}"),
+            }
+        });
         let ca = self.console.settings.access.security.tls.as_ref().map(|_| " --ca CA-FILE");
         let (user, ca) = (user.unwrap_or_default(), ca.unwrap_or_default());
         format!("odradek {} --bootstrap-server {servers}{user}{ca}", words.join(" "))
+    }
+
+    /// The command line `odradek VERB NAME OPTIONS`, for the name of a topic or a group.
+    pub(super) fn command_on(&self, verb: &[&str], name: &str, options: &[&str]) -> String {
+        // Such a name would be read as an option.
+        if name.starts_with('-') {
+            return format!("{} -- {}", self.command(verb.iter().chain(options)), shell_word(name));
+        }
+        self.command(verb.iter().copied().chain([name]).chain(options.iter().copied()))
     }
 }
 
 /// One word of a command line that is safe to paste. A terminal acts on control characters even
 /// between quotes, and any client can put them into a group's name.
-pub(super) fn shell_word(word: &str) -> String {
+fn shell_word(word: &str) -> String {
     if printable(word) == word {
         return quoted(word);
     }

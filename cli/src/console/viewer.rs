@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use config::client::ClientLogin;
 use security::client::random_text;
 
 use super::cache::{ByType, Cache, Entry, Source, lock};
@@ -43,7 +44,11 @@ impl Viewer {
 
     /// `None` in a cluster without logins.
     pub(super) fn user(&self) -> Option<&str> {
-        self.access.security.login.as_ref().map(|login| &*login.user)
+        self.login().map(|login| &*login.user)
+    }
+
+    pub(super) fn login(&self) -> Option<&ClientLogin> {
+        self.access.security.login.as_ref()
     }
 
     pub(super) fn access(&self) -> Access {

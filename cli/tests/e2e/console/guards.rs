@@ -27,6 +27,8 @@ fn without_logins_it_only_reads_and_only_for_its_own_site() {
     let (status, preview) = console.post("/topics/kept/delete", &json!({}));
     assert_eq!((status, &preview["done"]), (200, &json!(false)));
     assert!(preview["command"].to_string().contains("odradek topic delete kept"), "{preview}");
+    let (_, preview) = console.post("/create-topic", &json!({"name": "-t", "preview": true}));
+    assert!(preview["command"].as_str().is_some_and(|it| it.ends_with(" -- -t")), "{preview}");
     assert_eq!(names(&console.get("/topics").1, "topics"), ["kept"]);
 
     assert_eq!(console.with(&["--header", "Host: other.example"]).get("/").0, 421);
@@ -51,6 +53,7 @@ fn a_user_sees_and_changes_what_the_acls_allow() {
     assert_eq!((console.get("/topics").0, console.text("/topics").0), (401, 303));
     let [alice, admin] = ["alice:alice", "admin:admin"].map(|it| console.with(&["--user", it]));
     assert_eq!(names(&admin.get("/topics").1, "topics"), ["hers", "secret"]);
+    assert!(admin.text("/topics").1.contains("--user admin --sasl-mechanism PLAIN"));
     eventually("alice sees her topic", LIMIT, || {
         (names(&alice.get("/topics").1, "topics") == ["hers"]).then_some(())
     });

@@ -90,7 +90,7 @@ fn letters_page(request: &Request<'_>, name: &str) -> Result<Page> {
         ("left_records", "Not replayed yet", cell::count(waiting)),
     ]);
     let command =
-        request.command(["consume", &topic, "--from-beginning", "--exit-at-end", "--json"]);
+        request.command_on(&["consume"], &topic, &["--from-beginning", "--exit-at-end", "--json"]);
     Ok(page.table(request, table(rows, replayed)).command(command))
 }
 
@@ -108,13 +108,8 @@ fn without_topic(request: &Request<'_>, page: Page, name: &str) -> Page {
 }
 
 fn create_command(request: &Request<'_>, topic: &str) -> String {
-    request.command([
-        "topic",
-        "create",
-        topic,
-        "--config",
-        "errors.deadletterqueue.group.enable=true",
-    ])
+    let options = ["--config", "errors.deadletterqueue.group.enable=true"];
+    request.command_on(&["topic", "create"], topic, &options)
 }
 
 fn extents(groups: &mut Groups, topic: &str) -> Result<Extents> {

@@ -26,7 +26,7 @@ pub(super) use self::reset::reset;
 pub(super) use self::show::show;
 pub(super) use self::stuck::{release, stuck};
 use crate::client::groups::Groups;
-use crate::console::request::{Request, shell_word};
+use crate::console::request::Request;
 use crate::console::view::{Cell, Page, Table, Tone, Url, cell};
 
 /// The groups of one topic, with their lag in it.
@@ -42,7 +42,7 @@ pub(super) fn of_topic(
     });
     let mut rows: Vec<_> = rows.collect();
     rows.sort_by_key(|it| std::cmp::Reverse(it.3.records));
-    let command = request.command(["consume", topic, "--group", "NAME"]);
+    let command = request.command_on(&["consume"], topic, &["--group", "NAME"]);
     Ok(Table::new("groups", "Groups", rows)
         .column("name", "Group", |it| cell::group(&it.0))
         .column("type", "Type", |it| cell::text(&it.1))
@@ -103,14 +103,8 @@ fn below(name: &str, page: &str) -> Url {
 
 /// The command line `odradek VERB GROUP OPTIONS`.
 fn command(request: &Request<'_>, verb: [&str; 2], name: &str, options: &[String]) -> String {
-    let options = options.iter().map(String::as_str);
-    // Such a name would be read as an option.
-    match name.starts_with('-') {
-        true => {
-            format!("{} -- {}", request.command(verb.into_iter().chain(options)), shell_word(name))
-        }
-        false => request.command(verb.into_iter().chain([name]).chain(options)),
-    }
+    let options: Vec<_> = options.iter().map(String::as_str).collect();
+    request.command_on(&verb, name, &options)
 }
 
 /// The words of an option, or none without a value.

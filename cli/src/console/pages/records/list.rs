@@ -227,7 +227,7 @@ impl Found {
                     "No records yet. "
                     a href=(Url::of(&["topics", topic, "send"])) { "Send the first one" } ", or run:"
                 }
-                .body { (command_line(&format!("echo hello | {}", request.command(["produce", topic])))) }
+                .body { (command_line(&format!("echo hello | {}", request.command_on(&["produce"], topic, &[])))) }
             } @else if self.scan.filter.is_set() {
                 p.empty { @if self.scan.is_cut { "No match so far." } @else { "No record matches." } }
             } @else { p.empty { "There are no records from here on." } }
@@ -279,7 +279,8 @@ impl Found {
         };
         let partition = self.query.partition.map(|it| format!("--partition {it}"));
         let options = format!("{} {options} --json", partition.unwrap_or_default());
-        Some(request.command(["consume", topic].into_iter().chain(options.split_whitespace())))
+        let options: Vec<_> = options.split_whitespace().collect();
+        Some(request.command_on(&["consume"], topic, &options))
     }
 }
 

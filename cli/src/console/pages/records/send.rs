@@ -40,7 +40,7 @@ pub(in crate::console) fn send(request: &Request<'_>, topic: &str) -> Result<Res
         let produce = produce_command(request, topic, partition);
         let command = match content.size() <= COMMAND_BYTES_MAX {
             true => format!("printf '%s\\n' {} | {produce}", quoted(&line(&content))),
-            false => format!("{produce} --file RECORD.jsonl"),
+            false => format!("{produce} < RECORD.jsonl"),
         };
         Ok(Plan::new(command, move || deliver(request, topic, partition, &content)))
     })
@@ -128,7 +128,8 @@ pub(super) fn line(content: &Content) -> String {
 fn produce_command(request: &Request<'_>, topic: &str, partition: Option<i32>) -> String {
     let partition = partition.map(|it| it.to_string());
     let partition = partition.iter().flat_map(|it| ["--partition", it.as_str()]);
-    request.command(["produce", topic, "--json"].into_iter().chain(partition))
+    let options: Vec<_> = ["--json"].into_iter().chain(partition).collect();
+    request.command_on(&["produce"], topic, &options)
 }
 
 fn deliver(

@@ -63,8 +63,9 @@ pub(in crate::console) fn show(
 
 pub(super) fn consume_command(request: &Request<'_>, topic: &str, row: &Row) -> String {
     let (partition, offset) = (row.partition.to_string(), row.offset.to_string());
-    let at = ["--partition", partition.as_str(), "--offset", offset.as_str()];
-    request.command(["consume", topic].into_iter().chain(at).chain(["-n", "1", "--json"]))
+    let options =
+        ["--partition", partition.as_str(), "--offset", offset.as_str(), "-n", "1", "--json"];
+    request.command_on(&["consume"], topic, &options)
 }
 
 fn content(request: &Request<'_>, page: Page, row: &Row, view: Option<&str>) -> Page {

@@ -34,11 +34,11 @@ pub(in crate::console) fn create(request: &Request<'_>) -> Result<Response> {
         let partitions = request.params.number::<i32>("partitions")?;
         let replication_factor = request.params.number::<i16>("replication_factor")?;
         let configs = key_values(request)?;
-        let mut words = vec!["topic".to_owned(), "create".to_owned(), name.to_owned()];
+        let mut words = Vec::new();
         add_options(&mut words, "--partitions", partitions);
         add_options(&mut words, "--replication-factor", replication_factor);
         add_options(&mut words, "--config", configs.iter().map(|(key, it)| format!("{key}={it}")));
-        Ok(Plan::new(request.command(words), move || {
+        Ok(Plan::new(command(request, "create", name, &words), move || {
             let mut cluster = request.cluster()?;
             let new = NewTopic {
                 name,
@@ -84,7 +84,7 @@ fn plan_alter<'a>(request: &'a Request<'_>, topic: &'a str) -> Result<Plan<'a>> 
         partitions.is_none_or(|it| it > count),
         "topic {topic} has {count} partitions, and that number can only be raised"
     );
-    let mut words = vec!["topic".to_owned(), "alter".to_owned(), topic.to_owned()];
+    let mut words = Vec::new();
     add_options(&mut words, "--partitions", partitions);
     add_options(&mut words, "--config", sets.iter().map(|(key, it)| format!("{key}={it}")));
     add_options(&mut words, "--delete-config", &resets);
@@ -111,7 +111,7 @@ fn plan_alter<'a>(request: &'a Request<'_>, topic: &'a str) -> Result<Plan<'a>> 
         .column("name", "Key", |it| cell::code(&it.name))
         .column("before", "Now", |it| value(&it.name, it.before.as_deref()))
         .column("after", "Afterwards", |it| value(&it.name, it.after.as_deref()));
-    let plan = Plan::new(request.command(words), move || {
+    let plan = Plan::new(command(request, "alter", topic, &words), move || {
         if let Some(wanted) = partitions {
             topics::grow(&mut cluster, topic, wanted, &[])?;
             settle(&mut cluster, |it| it.find(topic).is_ok_and(|it| it.partition(count).is_some()));
@@ -192,7 +192,7 @@ pub(in crate::console) fn delete(request: &Request<'_>, topic: &str) -> Result<R
             true => "This topic is internal. Groups or transactions may lose their state for good.",
             false => "All records of this topic will be deleted. This cannot be undone.",
         };
-        let plan = Plan::new(request.command(["topic", "delete", topic]), move || {
+        let plan = Plan::new(command(request, "delete", topic, &[]), move || {
             topics::delete_exactly(&mut cluster, topic, id)?;
             settle(&mut cluster, |it| !it.find(topic).is_ok_and(|it| it.id == id));
             Ok(Done::new(format!("Deleted topic {topic}."), Url::of(&["topics"])))
@@ -223,6 +223,11 @@ fn key_values<'a>(request: &'a Request<'_>) -> Result<Vec<(&'a str, &'a str)>> {
         pair.with_context(|| format!("the setting {line:.60} is not of the form KEY=VALUE"))
     });
     pairs.collect()
+}
+
+fn command(request: &Request<'_>, verb: &str, topic: &str, options: &[String]) -> String {
+    let options: Vec<_> = options.iter().map(String::as_str).collect();
+    request.command_on(&["topic", verb], topic, &options)
 }
 
 fn add_options<T: ToString>(

@@ -66,7 +66,7 @@ pub(in crate::console) fn show(request: &Request<'_>, name: &str) -> Result<Resp
         page = page.table(request, groups);
     }
     let page = page.table(request, table(name, rows));
-    Ok(page.command(request.command(["topic", "describe", name])).into())
+    Ok(page.command(request.command_on(&["topic", "describe"], name, &[])).into())
 }
 
 pub(super) fn why_no_traffic(snapshot: &Snapshot) -> &'static str {
