@@ -37,6 +37,8 @@ pub(super) struct Freshness {
     pub(super) as_of_ms: Option<i64>,
     /// What is stale or missing, and why.
     pub(super) gaps: Vec<String>,
+    /// Whether some of it could not be refreshed.
+    pub(super) is_old: bool,
 }
 
 impl Request<'_> {
@@ -57,6 +59,7 @@ impl Request<'_> {
         if let Some(error) = &entry.error {
             let age = span(crate::client::times::now_ms() - entry.as_of_ms);
             self.gap(format!("This is {age} old, because it cannot be refreshed: {error}"));
+            self.freshness.borrow_mut().is_old = true;
         }
         entry.value.gaps().into_iter().for_each(|gap| self.gap(gap));
         let as_of_ms = &mut self.freshness.borrow_mut().as_of_ms;
@@ -74,6 +77,11 @@ impl Request<'_> {
         if gaps.len() < GAPS_MAX && !gaps.contains(&text) {
             gaps.push(text);
         }
+    }
+
+    /// Whether the data that the page has used so far is stale or incomplete.
+    pub(super) fn has_gaps(&self) -> bool {
+        !self.freshness.borrow().gaps.is_empty()
     }
 
     /// The value of a part that the page can do without. An error marks the page as incomplete.

@@ -152,9 +152,15 @@ pub(super) fn find(nodes: &[Node], id: i32) -> Option<&Node> {
     nodes.binary_search_by_key(&id, |it| it.id).ok().map(|at| &nodes[at])
 }
 
+/// Whether the partition has a leader that serves. A leader that is stopping serves until it has
+/// handed over.
+pub(crate) fn is_led(nodes: &[Node], partition: &PartitionFacts) -> bool {
+    find(nodes, partition.leader).is_some_and(|it| !matches!(it.state, State::Down | State::Silent))
+}
+
 /// The members of an ISR whose nodes serve. The metadata lags a failure, and without a controller it
 /// does not change at all.
-pub(super) fn live_isr(nodes: &[Node], partition: &PartitionFacts) -> Vec<i32> {
+pub(crate) fn live_isr(nodes: &[Node], partition: &PartitionFacts) -> Vec<i32> {
     let serves = |id: &i32| find(nodes, *id).is_some_and(|it| it.state.serves());
     partition.isr.iter().copied().filter(serves).collect()
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use wire::msg::describe_facts::{FollowerFacts, PartitionFacts, TopicFacts, cause};
 
-use super::nodes::{Affected, Node, Remedy, find, live_isr, min_isr, unless_joining};
+use super::nodes::{Affected, Node, Remedy, find, is_led, live_isr, min_isr, unless_joining};
 use super::words::{count, quoted};
 use super::{Level, Problem, Status};
 use crate::client::facts::Survey;
@@ -114,13 +114,6 @@ pub(super) fn assess(survey: &Survey, nodes: &[Node]) -> (Counts, Vec<Problem>) 
         problem
     });
     (counts, problems.collect())
-}
-
-/// Whether the partition has a leader that serves. A leader that is stopping serves until it has
-/// handed over.
-fn is_led(nodes: &[Node], partition: &PartitionFacts) -> bool {
-    use super::nodes::State::{Down, Silent};
-    find(nodes, partition.leader).is_some_and(|it| !matches!(it.state, Down | Silent))
 }
 
 fn successor(nodes: &[Node], partition: &PartitionFacts, live: &[i32]) -> Successor {

@@ -10,6 +10,7 @@ use wire::msg::describe_facts::Sample;
 use super::events::{self, Past};
 use super::{groups, nodes};
 use crate::cmd::status::json;
+use crate::cmd::status::nodes::live_isr;
 use crate::console::request::Request;
 use crate::console::response::Response;
 use crate::console::snapshot::Snapshot;
@@ -29,7 +30,9 @@ pub(super) fn show(request: &Request<'_>) -> Result<Response> {
     };
     // The same document as that of `odradek status --json`, so that the two cannot disagree.
     let judged = json::of(survey, status);
-    let mut page = page.html(verdict(&judged)).html(problems(&judged)).figures(figures(&snapshot));
+    let is_old = request.freshness.borrow().is_old;
+    let mut page =
+        page.html(verdict(&judged, is_old)).html(problems(&judged)).figures(figures(&snapshot));
     if survey.cluster.topics.is_empty() {
         page = page.notice(Tone::Plain, html! {
             "The cluster has no topics yet. " a href="/create-topic" { "Create the first one" } "."
@@ -66,7 +69,17 @@ fn tone(level: &Value) -> Tone {
     }
 }
 
-fn verdict(status: &Value) -> Markup {
+fn verdict(status: &Value, is_old: bool) -> Markup {
+    if is_old {
+        return html! {
+            section.verdict.(Tone::Bad.class()) #verdict {
+                div {
+                    h2 { "The cluster does not respond" }
+                    p { "It was " (text(&status["verdict"])) " when it last responded." }
+                }
+            }
+        };
+    }
     let quorum = &status["quorum"];
     html! {
         section.verdict.(tone(&status["verdict"]).class()) #verdict {
@@ -116,8 +129,12 @@ fn figures(snapshot: &Snapshot) -> Vec<(&'static str, &'static str, Cell)> {
         ("topic_count", "Topics", cell::len(survey.cluster.topics.len())),
         ("partition_count", "Partitions", cell::len(survey.partitions().count())),
     ];
-    let lacking = survey.partitions().filter(|(_, it)| it.isr.len() < it.replicas.len()).count();
-    figures.push(("under_replicated_count", "Under-replicated", cell::len(lacking)));
+    let lacking = survey.partitions().filter(|(_, it)| {
+        let status = snapshot.status.as_ref();
+        let in_sync = status.map_or(it.isr.len(), |status| live_isr(&status.nodes, it).len());
+        in_sync < it.replicas.len().saturating_sub(it.adding.len())
+    });
+    figures.push(("under_replicated_count", "Under-replicated", cell::len(lacking.count())));
     let replicas = || survey.nodes.values().flatten().flat_map(|it| &it.replicas);
     if snapshot.status.is_some() {
         let size = replicas().map(|it| it.size_bytes.max(0)).sum::<i64>();
@@ -182,4 +199,16 @@ fn behind(status: &Value) -> Table<'_, &Value> {
 }
 
 const EVENTS_SHOWN: usize = 8;
-const PROBLEMS_SHOWN: usize = 20;
+const PROBLEMS_SHOWN: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_old_verdict_is_not_shown_as_current() {
+        let status = serde_json::json!({"verdict": "well"});
+        let says_well = |is_old| verdict(&status, is_old).into_string().contains("is well");
+        assert_eq!((says_well(false), says_well(true)), (true, false));
+    }
+}

@@ -107,7 +107,10 @@ impl<'a, T> Table<'a, T> {
                         (self.filter_form(request, filter))
                     }
                 }
-                @if all == 0 { p.empty { (self.empty) } }
+                @if all == 0 && request.has_gaps() {
+                    p.empty { "None were found, but this page is stale or incomplete." }
+                }
+                @else if all == 0 { p.empty { (self.empty) } }
                 @else if total == 0 { p.empty { "Nothing matches the filter." } }
                 @else { (self.body(request, &selection, &visible)) }
                 (self.pager(request, &selection, total))

@@ -90,6 +90,8 @@ fn a_hung_broker_and_a_missing_controller_are_marked() {
         let (status, page) = console.text(path);
         assert!(status == 200 && page.contains("Stale or incomplete"), "{path}: {page}");
     }
+    assert_ne!(console.get("/topics/t").1["health"], "healthy");
+    assert!(!console.text("/groups").1.contains("There are no groups"));
 }
 
 #[test]

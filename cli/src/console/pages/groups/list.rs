@@ -12,7 +12,9 @@ use crate::console::view::{Page, Table, cell};
 
 pub(in crate::console) fn list(request: &Request<'_>) -> Result<Response> {
     let lags = request.cached::<Lags>()?;
-    let all = total(lags.groups.iter().map(|it| it.lag));
+    let mut all = total(lags.groups.iter().map(|it| it.lag));
+    // Whole groups may be missing.
+    all.unknown += usize::from(request.has_gaps());
     let growing = lags.groups.iter().filter(|it| matches!(it.trend, Some(("growing", _))));
     let start = request.command(["consume", "TOPIC", "--group", "NAME"]);
     let table = Table::new("groups", "Groups", &lags.groups)

@@ -3,7 +3,8 @@
 use maud::html;
 use wire::msg::describe_facts::{PartitionFacts, TopicFacts, section};
 
-use crate::client::facts::Survey;
+use crate::cmd::status::nodes::{Node, is_led, live_isr};
+use crate::console::snapshot::Snapshot;
 use crate::console::view::{Cell, Tone};
 
 /// From the best to the worst.
@@ -18,9 +19,11 @@ pub(super) enum Health {
 }
 
 impl Health {
-    fn of(partition: &PartitionFacts, min_isr: i32) -> Self {
-        let (isr, replicas) = (partition.isr.len(), replication_factor(partition));
-        if partition.leader < 0 {
+    /// With `nodes`, it judges as `odradek status` does. The metadata alone lags a failure.
+    fn of(partition: &PartitionFacts, min_isr: i32, nodes: Option<&[Node]>) -> Self {
+        let isr = nodes.map_or(partition.isr.len(), |nodes| live_isr(nodes, partition).len());
+        let replicas = replication_factor(partition);
+        if partition.leader < 0 || nodes.is_some_and(|nodes| !is_led(nodes, partition)) {
             Self::Offline
         } else if isr < replicas.min(usize::try_from(min_isr).unwrap_or(1)) {
             Self::UnderMinIsr
@@ -57,13 +60,14 @@ pub(super) struct Figures {
 }
 
 impl Figures {
-    pub(super) fn of(survey: &Survey, topic: &TopicFacts, partition: &PartitionFacts) -> Self {
-        let leader = survey.facts(partition.leader);
+    pub(super) fn of(snapshot: &Snapshot, topic: &TopicFacts, partition: &PartitionFacts) -> Self {
+        let nodes = snapshot.status.as_ref().map(|it| it.nodes.as_slice());
+        let leader = snapshot.survey.facts(partition.leader);
         let replica = leader.and_then(|it| it.replica(&topic.name, partition.index));
         // Kafka's brokers report only sizes.
         let rates = replica.filter(|_| leader.is_some_and(|it| it.has(section::NODE)));
         Self {
-            health: Health::of(partition, topic.min_isr),
+            health: Health::of(partition, topic.min_isr, nodes),
             size_bytes: replica.map(|it| it.size_bytes),
             bytes_in_per_s: rates.map(|it| it.bytes_in_per_s),
             bytes_out_per_s: rates.map(|it| it.bytes_out_per_s),
@@ -72,8 +76,8 @@ impl Figures {
     }
 
     /// The worst health, and the sums of what is known.
-    pub(super) fn of_topic(survey: &Survey, topic: &TopicFacts) -> Self {
-        let all = topic.partitions.iter().map(|it| Self::of(survey, topic, it));
+    pub(super) fn of_topic(snapshot: &Snapshot, topic: &TopicFacts) -> Self {
+        let all = topic.partitions.iter().map(|it| Self::of(snapshot, topic, it));
         all.fold(Self::default(), |a, b| Self {
             health: a.health.max(b.health),
             size_bytes: sum(a.size_bytes, b.size_bytes),
@@ -118,7 +122,8 @@ mod tests {
         ] {
             let replicas = vec![1, 2, 3];
             let partition = PartitionFacts { leader, replicas, isr, adding, ..Default::default() };
-            assert_eq!(Health::of(&partition, 2), expected);
+            assert_eq!(Health::of(&partition, 2, None), expected);
+            assert_eq!(Health::of(&partition, 2, Some(&[])), Health::Offline);
         }
     }
 

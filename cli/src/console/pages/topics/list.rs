@@ -23,7 +23,7 @@ pub(in crate::console) fn list(request: &Request<'_>) -> Result<Response> {
     let groups = request.optional("Groups", groups::by_topic(request));
     let rows = survey.cluster.topics.iter().map(|topic| Row {
         topic,
-        figures: Figures::of_topic(survey, topic),
+        figures: Figures::of_topic(&snapshot, topic),
         groups: groups.as_ref().map(|all| all.get(&topic.name).map_or(0, Vec::len)),
     });
     let mut rows: Vec<_> = rows.collect();

@@ -32,7 +32,7 @@ pub(in crate::console) fn show(request: &Request<'_>, name: &str) -> Result<Resp
             &looked_up
         }
     };
-    let total = Figures::of_topic(&snapshot.survey, topic);
+    let total = Figures::of_topic(&snapshot, topic);
     let rows = rows(request, &snapshot, topic, &total);
     let known = rows.iter().filter(|it| it.log_start >= 0 && it.high_watermark >= 0);
     let offsets = known.map(|it| it.high_watermark - it.log_start).reduce(i64::saturating_add);
@@ -97,7 +97,7 @@ fn rows<'a>(
     total: &Figures,
 ) -> Vec<Row<'a>> {
     let rows = topic.partitions.iter().map(|partition| {
-        let figures = Figures::of(&snapshot.survey, topic, partition);
+        let figures = Figures::of(snapshot, topic, partition);
         let replica = snapshot.leader_replica(&topic.name, partition.index);
         let rates = figures.bytes_in_per_s.zip(total.bytes_in_per_s);
         Row {
