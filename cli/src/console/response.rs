@@ -49,6 +49,14 @@ pub(super) fn unavailable(text: impl Into<String>) -> anyhow::Error {
     Failure(StatusCode::SERVICE_UNAVAILABLE, text.into()).into()
 }
 
+/// Adds the missing right to a denial, because brokers do not name it.
+pub(super) fn needing<T>(right: &str, outcome: anyhow::Result<T>) -> anyhow::Result<T> {
+    outcome.map_err(|error| match status_of(&error) {
+        StatusCode::FORBIDDEN => error.context(format!("This needs {right}")),
+        _ => error,
+    })
+}
+
 /// An error that neither a broker nor a connection has caused is one of the request.
 pub(super) fn status_of(error: &anyhow::Error) -> StatusCode {
     if let Some(Failure(status, _)) = error.downcast_ref() {

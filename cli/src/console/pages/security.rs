@@ -16,7 +16,7 @@ use crate::cmd::status::words::span;
 use crate::cmd::{acl, quota};
 use crate::console::cache::Source;
 use crate::console::request::Request;
-use crate::console::response::Response;
+use crate::console::response::{Response, needing};
 use crate::console::view::{Cell, Page, Table, Tone, Url, cell, command_line};
 use crate::console::viewer::Viewer;
 
@@ -105,7 +105,7 @@ impl Source for Users {
 }
 
 pub(in crate::console) fn users(request: &Request<'_>) -> Result<Response> {
-    let users = request.cached::<Users>()?;
+    let users = needing("DESCRIBE on the cluster", request.cached::<Users>())?;
     let table = Table::new("users", "SCRAM users", &users.0)
         .column("name", "User", |it| cell::text(&it.name))
         .column("mechanisms", "Logs in by", |it| match &it.logins {
@@ -152,7 +152,7 @@ impl Source for Acls {
 }
 
 pub(in crate::console) fn acls(request: &Request<'_>) -> Result<Response> {
-    let acls = request.cached::<Acls>()?;
+    let acls = needing("DESCRIBE on the cluster", request.cached::<Acls>())?;
     let has_authorizer = acls.0.is_some();
     let table = Table::new("acls", "ACLs", acls.0.iter().flatten())
         .column("user", "User", |it| cell::text(&it.words[0]))
@@ -209,7 +209,7 @@ impl Source for Quotas {
 }
 
 pub(in crate::console) fn quotas(request: &Request<'_>) -> Result<Response> {
-    let quotas = request.cached::<Quotas>()?;
+    let quotas = needing("DESCRIBE_CONFIGS on the cluster", request.cached::<Quotas>())?;
     let table = Table::new("quotas", "Quotas", &quotas.0)
         .column("entity", "Applies to", |it| cell::code(&it.0))
         .column("key", "Quota", |it| cell::text(&it.1))

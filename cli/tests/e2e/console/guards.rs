@@ -64,7 +64,8 @@ fn a_user_sees_and_changes_what_the_acls_allow() {
     for path in ["/topics/secret/records", "/map", "/events", "/security/acls"] {
         assert_eq!(alice.get(path).0, 403, "{path}");
     }
-    assert_eq!(alice.post("/topics/hers/send", &json!({"value": "x"})).0, 403);
+    let (status, body) = alice.post("/topics/hers/send", &json!({"value": "x"}));
+    assert!(status == 403 && body["error"].to_string().contains("WRITE on topic hers"), "{body}");
     assert_eq!(admin.post("/topics/hers/send", &json!({"value": "x"})).1["offset"], 0);
 
     let guess = console.with(&["--user", "alice:wrong"]);

@@ -120,6 +120,9 @@ fn catch_up(lag: Lag, trend: Option<(&str, f64)>) -> cell::Cell {
         (Some(records), Some(("shrinking", per_s))) if per_s > 0.0 => {
             cell::duration((records as f64 / per_s * 1000.0) as i64)
         }
+        (Some(_), Some(("steady", _))) if lag.age_ms.is_some_and(|ms| ms < KEEPS_UP_MS) => {
+            cell::Cell { html: html! { "keeps up" }, ..cell::unknown() }
+        }
         (Some(_), Some(_)) => cell::Cell { html: html! { "not at this rate" }, ..cell::unknown() },
         _ => cell::unknown(),
     }
@@ -191,6 +194,8 @@ fn partition_table<'a>(
         )
 }
 
+/// Consumers commit every few seconds, so even one that keeps up has some lag.
+const KEEPS_UP_MS: i64 = 15_000;
 const SAMPLES_TIMEOUT: Duration = Duration::from_secs(1);
 const NOT_REPORTED: &str = "Apache Kafka does not report the lag in time, nor a member's last commit \
     and heartbeat, and Odradek reports them only to users with DESCRIBE on the cluster. The chart and \
@@ -209,6 +214,10 @@ mod tests {
         assert_eq!(catch_up(lag(0), None).json, json!(0));
         for trend in [None, Some(("steady", 0.1)), Some(("growing", -5.0))] {
             assert_eq!(catch_up(lag(600), trend).json, Value::Null);
+        }
+        for (age_ms, expected) in [(5_000, "keeps up"), (60_000, "not at this rate")] {
+            let shown = catch_up(Lag { age_ms: Some(age_ms), ..lag(600) }, Some(("steady", 0.0)));
+            assert_eq!(shown.html.into_string(), expected);
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::cmd::status::words::quoted;
 use crate::console::action::{self, Done, Plan};
 use crate::console::pages::topics::below;
 use crate::console::request::{Params, Request};
-use crate::console::response::Response;
+use crate::console::response::{Response, needing};
 use crate::console::view::{Form, Url};
 
 pub(in crate::console) fn send(request: &Request<'_>, topic: &str) -> Result<Response> {
@@ -141,7 +141,8 @@ fn deliver(
     let headers = content.header_slices();
     let (key, value) = (content.key.as_deref(), content.value.as_deref());
     let record = NewRecord { timestamp: now_ms(), key, value, headers: &headers };
-    let (partition, offset) = Producer::send_one(request.cluster()?, topic, partition, &record)?;
+    let sent = Producer::send_one(request.cluster()?, topic, partition, &record);
+    let (partition, offset) = needing(&format!("WRITE on topic {topic}"), sent)?;
     let message =
         format!("Sent the record to partition {partition} of {topic}, at offset {offset}.");
     let done = Done::new(message, Url::records(topic));

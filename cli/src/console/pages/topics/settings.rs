@@ -1,16 +1,17 @@
 //! A topic's configuration.
 
 use anyhow::Result;
-use maud::html;
+use maud::{Markup, html};
 
 use super::frame;
 use crate::client::configs::{self, Entry, Resource, Source};
 use crate::console::request::Request;
-use crate::console::response::Response;
+use crate::console::response::{Response, needing};
 use crate::console::view::{Cell, Table, Tone, Url, cell};
 
 pub(in crate::console) fn settings(request: &Request<'_>, topic: &str) -> Result<Response> {
-    let entries = configs::describe(&mut request.cluster()?, &Resource::Topic(topic.to_owned()))?;
+    let entries = configs::describe(&mut request.cluster()?, &Resource::Topic(topic.to_owned()));
+    let entries = needing("DESCRIBE_CONFIGS on the topic", entries)?;
     let (own, mut others): (Vec<_>, Vec<_>) = entries.into_iter().partition(is_own);
     others.sort_by_key(|it| it.source == Source::DEFAULT);
     let own = table("overrides", "Set for this topic", topic, own)
@@ -52,6 +53,13 @@ pub(super) fn value(name: &str, value: Option<&str>) -> Cell {
     Cell::new(text, html! { (cell::code(text).html) " " span.faint { (meaning) } })
 }
 
+/// Documentation marks code with backticks.
+fn with_code(text: &str) -> Markup {
+    let text = cell::shown(text);
+    let parts = text.split('`').zip([false, true].into_iter().cycle());
+    html! { @for (part, is_code) in parts { @if is_code { code { (part) } } @else { (part) } } }
+}
+
 fn table<'a>(key: &'static str, title: &str, topic: &'a str, rows: Vec<Entry>) -> Table<'a, Entry> {
     let has_own = rows.iter().any(is_own);
     let table = Table::new(key, title, rows)
@@ -60,7 +68,7 @@ fn table<'a>(key: &'static str, title: &str, topic: &'a str, rows: Vec<Entry>) -
         .column("name", "Key", |it| {
             let help = it.documentation.as_deref().and_then(|text| text.split(". ").next());
             let help =
-                html! { @if let Some(help) = help { small.setting-help { (cell::shown(help)) } } };
+                html! { @if let Some(help) = help { small.setting-help { (with_code(help)) } } };
             Cell::new(it.name.as_str(), html! { (cell::code(&it.name).html) (help) })
         })
         .column("value", "Value", |it| value(&it.name, it.value.as_deref()));
@@ -90,6 +98,11 @@ fn table<'a>(key: &'static str, title: &str, topic: &'a str, rows: Vec<Entry>) -
 mod tests {
     use super::*;
     use crate::client::configs::Synonym;
+
+    #[test]
+    fn backticks_become_code() {
+        assert_eq!(with_code("a `<b>` c").into_string(), "a <code>&lt;b&gt;</code> c");
+    }
 
     #[test]
     fn a_default_in_hours_is_given_in_milliseconds() {
