@@ -112,8 +112,9 @@ fn target(params: &Params) -> Result<(Target, Vec<String>)> {
         "earliest" => (Target::Earliest, vec!["--to-earliest".to_owned()]),
         "latest" => (Target::Latest, vec!["--to-latest".to_owned()]),
         "time" => {
-            let ms =
-                timestamp(params.get("value").context("value is missing: give the time")?.trim())?;
+            let text = params.get("value").context("value is missing: give the time")?.trim();
+            // Pages show times with this suffix.
+            let ms = timestamp(text.trim_end_matches(" UTC"))?;
             (Target::Time(ms), option("--to-timestamp", Some(ms)))
         }
         "offset" => (Target::Offset(number()?), option("--to-offset", Some(number()?))),
@@ -216,6 +217,7 @@ mod tests {
         assert_eq!(read("to=shift&value=-5"), Some((Target::ShiftBy(-5), "--shift-by=-5".into())));
         let second = Some((Target::Time(1_000), "--to-timestamp 1000".into()));
         assert_eq!(read("to=time&value=1970-01-01T00:00:01"), second);
+        assert_eq!(read("to=time&value=1970-01-01+00:00:01+UTC"), second);
         for query in ["", "to=offset", "to=offset&value=x", "to=earliest&value=3", "to=end"] {
             assert_eq!(read(query), None, "{query}");
         }
