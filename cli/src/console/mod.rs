@@ -29,6 +29,7 @@ use anyhow::{Context, Result, ensure};
 use hyper::header::{self, HeaderMap};
 use hyper::{Method, StatusCode};
 use maud::html;
+use wire::error_code::ErrorCode;
 
 use self::cache::ByType;
 use self::login::Sessions;
@@ -38,6 +39,7 @@ pub(crate) use self::server::Listener;
 pub(crate) use self::settings::{NodeConsole, Settings};
 use self::view::{Page, Url, layout};
 use self::viewer::Viewer;
+use crate::client::conn::code_of;
 
 type HttpRequest = hyper::Request<Vec<u8>>;
 type HttpResponse = hyper::Response<Vec<u8>>;
@@ -145,7 +147,10 @@ fn error_page(status: StatusCode, error: &anyhow::Error) -> Page {
         StatusCode::SERVICE_UNAVAILABLE => "Not available now",
         _ => "The request was rejected",
     };
-    let page = Page::new(title).failed(status, error);
+    // Kafka's text for this code is about one broker, but the console has used the metadata.
+    let unknown = anyhow::anyhow!("The topic or partition does not exist");
+    let is_unknown = code_of(error) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+    let page = Page::new(title).failed(status, if is_unknown { &unknown } else { error });
     match status {
         StatusCode::SERVICE_UNAVAILABLE => page.live(),
         _ => page.html(html! { p { a href="/topics" { "Go to the topics" } } }),

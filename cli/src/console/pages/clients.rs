@@ -164,7 +164,7 @@ fn client_table(clients: &[Client]) -> Table<'_, &Client> {
     Table::new("clients", "Connected clients", clients)
         .column("client_id", "Client id", |it| named(&it.facts.client_id))
         .column("principal", "Principal", |it| cell::text(&it.facts.principal))
-        .column("host", "Host", |it| cell::code(&it.facts.host))
+        .column("host", "Host", |it| cell::code(&it.facts.host).note(&it.facts.listener))
         .column("listener", "", |it| cell::text(&it.facts.listener))
         .column("software", "Software", |it| {
             named(&it.facts.software).note(&it.facts.software_version)

@@ -70,6 +70,17 @@ fn merge(events: &mut Vec<(i32, EventFacts)>) {
         let source = if it.metadata_offset > end { newest } else { best };
         it.metadata_offset < 0 || *node == source
     });
+    // The controller reports who has changed a topic, which says more than the metadata's event.
+    let subject = |it: &EventFacts| Some((it.kind.clone(), it.topic.clone()?));
+    let by_users = events.iter().filter(|(_, it)| it.metadata_offset < 0);
+    let by_users: BTreeSet<_> =
+        by_users.filter_map(|(_, it)| Some((subject(it)?, it.time_ms))).collect();
+    events.retain(|(_, it)| {
+        let Some(subject) = subject(it).filter(|_| it.metadata_offset >= 0) else { return true };
+        let [from, to] =
+            [-SAME_MS, SAME_MS].map(|ms| (subject.clone(), it.time_ms.saturating_add(ms)));
+        by_users.range(from..=to).next().is_none()
+    });
     events.sort_by_key(|(_, it)| it.time_ms);
     events.reverse();
 }
@@ -120,9 +131,23 @@ pub(super) fn table<'a>(
         .empty(html! { (empty) })
 }
 
+/// Two reports of one change are at most so far apart.
+const SAME_MS: i64 = 1_000;
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_change_is_shown_once_with_its_user() {
+        let event = |time_ms, metadata_offset| {
+            let topic = Some("t".to_owned());
+            (1, EventFacts { time_ms, metadata_offset, topic, ..EventFacts::default() })
+        };
+        let mut events = vec![event(10, 5), event(12, -1), event(9_000, 6)];
+        merge(&mut events);
+        assert_eq!(events.iter().map(|(_, it)| it.time_ms).collect::<Vec<_>>(), [9_000, 12]);
+    }
 
     #[test]
     fn an_event_of_the_metadata_is_shown_once() {
