@@ -22,8 +22,9 @@ fn every_page_does_its_task_with_logins() {
 
 fn go_through(logins: bool) {
     let chromium = std::env::var("ODRADEK_CHROMIUM").unwrap_or_else(|_| "chromium".to_owned());
-    if !process::available("npm", "--version") || !process::available(&chromium, "--version") {
-        return skip("npm and chromium are needed for the console");
+    let programs = [("npm", "--version"), ("kcat", "-V"), (&*chromium, "--version")];
+    if !programs.into_iter().all(|(program, option)| process::available(program, option)) {
+        return skip("npm, kcat and chromium are needed for the console");
     }
     let home = fetched("playwright", |home| {
         let mut npm = Command::new("npm");

@@ -12,10 +12,19 @@ async function clients({ page, open, api, shot, cli, assert, until }) {
   await open("/clients");
   await page.locator("#clients").getByText("odradek-cli").first().waitFor();
   await shot("clients");
+
+  // kcat reads its input in blocks, and commits when it ends.
+  const producer = cli.kcat("-P", "-t", "clients-orders", "-X", `transactional.id=${HOSTILE}`);
+  producer.stdin.write("in a transaction\n".repeat(200));
+  const openCount = async () => (await api("GET", "/transactions")).body.transactions.total;
+  const state = async () => (await api("GET", "/topics/clients-orders/records")).body.records[0]?.transaction;
+  await until(async () => (await openCount()) === 1 && (await state()) === "open");
   await page.getByRole("link", { name: "Transactions" }).click();
-  await page.locator("#transactions").waitFor();
+  await page.locator("#transactions").getByText(HOSTILE).first().waitFor();
   await shot("transactions");
-  assert.equal((await api("GET", "/transactions?transactions.filter=clients-")).body.transactions.total, 0);
+  producer.stdin.end();
+  await until(async () => (await openCount()) === 0 && (await state()) === "commit_marker");
+  assert.equal((await api("GET", "/topics/clients-orders/records/0/0")).body.record.transaction, "committed");
 }
 
 async function usersAndQuotas({ page, open, api, shot, cli, assert, until }) {

@@ -82,10 +82,11 @@ fn cluster(logins: bool, more: &[&str]) -> (Vec<Broker>, Console) {
     (nodes, console)
 }
 
-const COMMON: [&str; 4] = [
+const COMMON: [&str; 5] = [
     "cluster.id=AAAAAAAAAAAAAAAAAAAAAg",
     "controller.listener.names=C",
     "offsets.topic.num.partitions=3",
+    "transaction.state.log.num.partitions=3",
     "share.coordinator.state.topic.num.partitions=3",
 ];
 

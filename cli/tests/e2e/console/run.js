@@ -16,9 +16,15 @@ const run = (input, args) =>
   execFileSync(binary, [...args, ...login], { input, encoding: "utf8", maxBuffer: 1 << 26 });
 const cli = (...args) => run("", args);
 cli.input = (text, ...args) => run(text, args);
-cli.spawn = (...args) => {
-  children.push(spawn(binary, [...args, ...login], { stdio: ["pipe", "ignore", "ignore"] }));
+const start = (program, args) => {
+  children.push(spawn(program, args, { stdio: ["pipe", "ignore", "ignore"] }));
   return children.at(-1);
+};
+cli.spawn = (...args) => start(binary, [...args, ...login]);
+cli.kcat = (...args) => {
+  const sasl = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=admin", "sasl.password=admin"];
+  const options = login.length ? sasl.flatMap((it) => ["-X", it]) : [];
+  return start("kcat", ["-b", process.env.ODRADEK_BOOTSTRAP_SERVER, ...options, ...args]);
 };
 
 async function api(method, path, object) {
