@@ -17,6 +17,7 @@ use engine::rt::sim::{Crash, NodeId, SimOptions, World};
 use engine::rt::{Rt, Stream, mesh};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
+use tracing::subscriber::Interest;
 use tracing::{Event, Level, Metadata, Subscriber};
 use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
@@ -445,6 +446,10 @@ pub(crate) struct Lines {
 impl Lines {
     /// Captures lines of any level that contain `text`.
     pub(crate) fn of(text: &'static str) -> Self {
+        // `tracing` caches whether a line is wanted. While only one subscriber exists, it asks that of
+        // whichever thread logs the line first, and another test's thread has none.
+        let keeps_nothing = Self { level: Level::ERROR, holding: "\0", lines: Arc::default() };
+        drop(tracing::subscriber::set_global_default(keeps_nothing));
         Self { level: Level::TRACE, holding: text, lines: Arc::default() }
     }
 
@@ -460,6 +465,10 @@ impl Lines {
 }
 
 impl Subscriber for Lines {
+    fn register_callsite(&self, _: &'static Metadata<'static>) -> Interest {
+        Interest::sometimes()
+    }
+
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         *metadata.level() <= self.level
     }

@@ -19,8 +19,14 @@ use super::{CLIENT_ID, Https, Settings, with_passwords};
 use crate::client::conn::Access;
 use crate::console::Listener;
 
-/// A console that waits for its node to serve.
+/// A node's console, from the binding of its port until the node serves.
 pub(crate) struct NodeConsole {
+    /// Why it stays off is logged only then, so that a failed start prints nothing but its own cause.
+    state: Result<Waiting, String>,
+    is_configured: bool,
+}
+
+struct Waiting {
     /// The name of the listener that it connects to, and the host that is advertised for it.
     target: (String, Option<String>),
     servers: mpsc::Sender<String>,
@@ -28,7 +34,7 @@ pub(crate) struct NodeConsole {
 }
 
 impl NodeConsole {
-    /// Binds `odradek.console.listener`. Returns `None` if the console is off. A console that was
+    /// Binds `odradek.console.listener`. Returns `None` if the node is to have no console. A console that was
     /// not configured must never keep a node from starting, so its errors are only logged.
     pub(crate) fn bind(config: &Config) -> Result<Option<Self>, (ExitCode, String)> {
         let address = &config.odradek_console_listener;
@@ -36,13 +42,7 @@ impl NodeConsole {
         if address.is_empty() || !config.roles().broker {
             return Ok(None);
         }
-        let stays_off = |why: String| {
-            match is_configured {
-                true => tracing::warn!(target: "console", "the console stays off: {why}"),
-                false => tracing::info!(target: "console", "the console stays off: {why}"),
-            }
-            Ok(None)
-        };
+        let stays_off = |why: String| Ok(Some(Self { state: Err(why), is_configured }));
         let (target, mechanisms) = match choose_listener(config) {
             Ok(chosen) => chosen,
             Err(why) => return stays_off(why.to_string()),
@@ -60,7 +60,7 @@ impl NodeConsole {
             Err((_, why)) if !is_configured => {
                 stays_off(format!("{why}; set the key to another address, or to nothing"))
             }
-            outcome => outcome.map(Some),
+            outcome => outcome.map(|it| Some(Self { state: Ok(it), is_configured })),
         }
     }
 
@@ -69,7 +69,7 @@ impl NodeConsole {
         listener: Listener,
         target: &listener::Listener,
         mechanisms: Vec<MechanismKind>,
-    ) -> Result<Self> {
+    ) -> Result<Waiting> {
         let mut hosts = config.odradek_console_hosts.clone();
         hosts.extend(parse_host_port(&config.odradek_console_listener).map(|(host, _)| host));
         hosts.extend(config.advertised().iter().map(|it| it.host.clone()));
@@ -103,15 +103,20 @@ impl NodeConsole {
                 Err(error) => tracing::error!(target: "console", "the console stays off: {error}"),
             }
         })?;
-        Ok(Self { target: (target.name.clone(), host), servers, url })
+        Ok(Waiting { target: (target.name.clone(), host), servers, url })
     }
 
     /// Begins to serve, now that the node's `listeners` do. Returns the console's URL.
     pub(crate) fn serve(self, listeners: &[(String, SocketAddr)]) -> Option<String> {
-        let (_, bound) = listeners.iter().find(|(name, _)| *name == self.target.0)?;
+        let waiting = self.state.inspect_err(|why| match self.is_configured {
+            true => tracing::warn!(target: "console", "the console stays off: {why}"),
+            false => tracing::info!(target: "console", "the console stays off: {why}"),
+        });
+        let Waiting { target, servers, url } = waiting.ok()?;
+        let (_, bound) = listeners.iter().find(|(name, _)| *name == target.0)?;
         let ip = if bound.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { bound.ip() };
-        let host = self.target.1.unwrap_or_else(|| ip.to_string());
-        self.servers.send(host_port(&host, bound.port())).ok().map(|()| self.url)
+        let host = target.1.unwrap_or_else(|| ip.to_string());
+        servers.send(host_port(&host, bound.port())).ok().map(|()| url)
     }
 }
 

@@ -139,7 +139,8 @@ fn it_runs_alone_for_apache_kafka() {
     let _running = process::Running::start(command);
     let console = console.with(&["--retry", "30", "--retry-connrefused", "--retry-delay", "1"]);
     assert_eq!(console.post("/create-topic", &json!({"name": "t"})).1["done"], true);
-    assert_eq!(console.post("/topics/t/send", &json!({"value": "through Kafka"})).1["offset"], 0);
+    let (_, sent) = console.post("/topics/t/send", &json!({"value": "through Kafka"}));
+    assert_eq!(sent["offset"], 0, "{sent}");
     assert!(console.text("/topics/t/records").1.contains("through Kafka"));
     for path in ["/", "/nodes", "/map", "/moves", "/topics/t", "/topics/t/settings", "/groups"] {
         assert_eq!(console.text(path).0, 200, "{path}");

@@ -2,9 +2,10 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::hash::BuildHasher;
 use std::net::IpAddr;
 
+use engine::rt::HashState;
 use wire::msg::describe_facts::DenialFacts;
 
 use super::shortened;
@@ -36,7 +37,7 @@ impl Denials {
         resource: &str,
     ) {
         let (user, host, resource) = (shortened(user), host.to_canonical(), shortened(resource));
-        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one((user, resource));
+        let hash = HashState::with_seed(0).hash_one((user, resource));
         let mut all = self.0.borrow_mut();
         let found = all.iter().rposition(|it| {
             it.hash == hash
