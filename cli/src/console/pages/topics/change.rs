@@ -204,7 +204,7 @@ pub(in crate::console) fn delete(request: &Request<'_>, topic: &str) -> Result<R
 
 /// Gives the broker a moment to apply a change, so that the next page shows it.
 fn settle(cluster: &mut Cluster, is_applied: impl Fn(&mut Cluster) -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(1);
+    let deadline = Instant::now() + Duration::from_secs(10);
     while !is_applied(cluster) && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(20));
     }
