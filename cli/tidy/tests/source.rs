@@ -104,7 +104,7 @@ impl Tree {
     }
 }
 
-/// Adds every text file at or below `relative`.
+/// Adds every file at or below `relative`. One that is not text counts as empty, so that links to it are found.
 fn walk(root: &Path, relative: &str, files: &mut Vec<(String, String)>) {
     let path = root.join(relative);
     if path.is_dir() {
@@ -114,8 +114,8 @@ fn walk(root: &Path, relative: &str, files: &mut Vec<(String, String)>) {
                 walk(root, &format!("{relative}/{name}"), files);
             }
         }
-    } else if let Ok(text) = fs::read_to_string(&path) {
-        files.push((relative.to_owned(), text));
+    } else if path.is_file() {
+        files.push((relative.to_owned(), fs::read_to_string(&path).unwrap_or_default()));
     }
 }
 
