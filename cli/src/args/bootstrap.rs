@@ -8,9 +8,9 @@ use crate::client::cluster::Cluster;
 use crate::client::conn::Access;
 use crate::cmd::password;
 
-/// How to reach a cluster.
+/// The option that names a cluster.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct Bootstrap {
+pub(super) struct Servers {
     /// Broker to connect to first.
     #[arg(
         long = "bootstrap-server",
@@ -19,7 +19,14 @@ pub(crate) struct Bootstrap {
         env = "ODRADEK_BOOTSTRAP_SERVER",
         default_value = "127.0.0.1:9092"
     )]
-    bootstrap_server: String,
+    pub(super) bootstrap_server: String,
+}
+
+/// How to reach a cluster.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Bootstrap {
+    #[command(flatten)]
+    servers: Servers,
     #[command(flatten)]
     security: Options,
 }
@@ -37,7 +44,7 @@ impl Bootstrap {
 
     /// The bootstrap servers, the client id and the security settings.
     pub(crate) fn access(&self) -> Result<Access> {
-        let servers = self.bootstrap_server.clone();
+        let servers = self.servers.bootstrap_server.clone();
         let security = self.security.load(password::of)?;
         Ok(Access { servers, client_id: CLIENT_ID.to_owned(), security })
     }

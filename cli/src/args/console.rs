@@ -9,21 +9,15 @@ use config::client::ClientTls;
 use config::tls::StoreAt;
 use security::client::{ClientOptions, Security};
 
+use super::bootstrap::Servers;
 use crate::client::conn::Access;
 
 #[derive(Debug, Args)]
 #[command(after_help = "The console has no credentials of its own. If the listener has logins, \
 users log in with their passwords.")]
 pub(crate) struct ConsoleArgs {
-    /// Broker to connect to first.
-    #[arg(
-        long = "bootstrap-server",
-        visible_alias = "bootstrap",
-        value_name = "HOST:PORT",
-        env = "ODRADEK_BOOTSTRAP_SERVER",
-        default_value = "127.0.0.1:9092"
-    )]
-    bootstrap_server: String,
+    #[command(flatten)]
+    servers: Servers,
     /// Address of the console. Port 0 picks a free port.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9645")]
     pub(crate) listen: String,
@@ -56,7 +50,7 @@ impl ConsoleArgs {
             let tls = ClientTls { trusted, identity: None, key_password: None, checks_names: true };
             security.tls = Some(Arc::new(ClientOptions::load(&tls)?.build()?));
         }
-        let (servers, client_id) = (self.bootstrap_server.clone(), client_id.to_owned());
+        let (servers, client_id) = (self.servers.bootstrap_server.clone(), client_id.to_owned());
         Ok(Access { servers, client_id, security })
     }
 }

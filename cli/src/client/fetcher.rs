@@ -303,4 +303,4 @@ pub(crate) struct OutputGone;
 const RESPONSE_BYTES_MAX: i32 = 50 << 20;
 const PARTITION_BYTES_MAX: i32 = 1 << 20;
 /// The limit on a decompressed batch with a brief cluster. The console has one, in a broker's process.
-const BRIEF_OPENED_BYTES_MAX: usize = 32 << 20;
+pub(crate) const BRIEF_OPENED_BYTES_MAX: usize = 32 << 20;

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, bail};
 use wire::error_code::ErrorCode;
 
+use super::queue::replay;
 use super::table;
 use super::topic::key_values;
 use crate::args::{ConfigCommand, Entity};
@@ -44,7 +45,7 @@ pub(crate) fn run(command: &ConfigCommand) -> Result<()> {
                 false => println!("Altered {resource}."),
             }
             for change in &changes {
-                if let Change::Set(DEAD_LETTER_TOPIC, topic) = *change {
+                if let Change::Set(replay::TOPIC_KEY, topic) = *change {
                     warn_about_dead_letter_topic(&mut cluster, topic);
                 }
             }
@@ -143,7 +144,6 @@ fn value(value: Option<&str>, sensitive: bool) -> String {
     }
 }
 
-const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const DEAD_LETTER_ENABLE: &str = "errors.deadletterqueue.group.enable";
 const DEAD_LETTER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
 const DEAD_LETTER_AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";

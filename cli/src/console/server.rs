@@ -176,20 +176,20 @@ async fn respond(
 }
 
 /// A response's bytes, which count against the limit until they are sent.
-struct Held(
-    Vec<u8>,
-    #[expect(dead_code, reason = "kept until it is dropped")] OwnedSemaphorePermit,
-);
+struct Held {
+    bytes: Vec<u8>,
+    _memory: OwnedSemaphorePermit,
+}
 
 impl AsRef<[u8]> for Held {
     fn as_ref(&self) -> &[u8] {
-        &self.0
+        &self.bytes
     }
 }
 
 fn hold(server: &Server, response: HttpResponse) -> Result<hyper::Response<Full<Bytes>>, Failure> {
     let memory = claim(server, response.body().len())?;
-    Ok(response.map(|body| Full::new(Bytes::from_owner(Held(body, memory)))))
+    Ok(response.map(|bytes| Full::new(Bytes::from_owner(Held { bytes, _memory: memory }))))
 }
 
 /// Small bodies are free, so that large ones cannot keep anybody from a page, or hide that a change

@@ -86,6 +86,11 @@ impl Snapshot {
         })
     }
 
+    /// Whether a node has just failed to respond, so that another request would only cost time.
+    pub(super) fn is_silent(&self, node: i32) -> bool {
+        self.status.is_some() && self.survey.facts(node).is_none()
+    }
+
     /// A partition as its leader reports it.
     pub(super) fn leader_replica(&self, topic: &str, index: i32) -> Option<&ReplicaFacts> {
         let leader = self.survey.partition(topic, index)?.leader;

@@ -273,8 +273,7 @@ fn heard_within(quorum: &QuorumFacts, ms: i64) -> BTreeSet<i32> {
 pub(crate) fn survey(access: &Access, sections: i32, limit: Duration) -> Result<Survey> {
     let started = Instant::now();
     let deadline = started + limit;
-    let servers = access.servers.split(',').map(str::trim).filter(|it| !it.is_empty());
-    let (address, first) = metadata_of(access, servers.map(str::to_owned).collect(), deadline)?;
+    let (address, first) = metadata_of(access, servers_of(access), deadline)?;
     let mut survey = Survey { first: (first.node_id, address), ..Survey::default() };
     survey.adopt(first);
     let sections = (sections | section::NODE | section::QUORUM) & !section::CLUSTER;
@@ -300,34 +299,42 @@ pub(crate) fn survey(access: &Access, sections: i32, limit: Duration) -> Result<
 
 /// The brokers and topics alone, for a user who may not describe the cluster.
 pub(crate) fn metadata_only(access: &Access, limit: Duration) -> Result<Survey> {
-    let servers = access.servers.split(',').map(|it| (it.trim().to_owned(), it.trim().to_owned()));
-    let mut failure = anyhow!("no response from {} in time", access.servers);
-    let request = |conn: &mut Conn, _: &String| kafka::brokers_and_topics(conn);
-    for (address, outcome) in
-        in_parallel(access, servers.collect(), Instant::now() + limit, request)
-    {
-        match outcome {
-            Ok(facts) => {
-                let mut survey = Survey { first: (-1, address), ..Survey::default() };
-                survey.adopt(facts);
-                return Ok(survey);
-            }
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
+    let (addresses, until) = (servers_of(access), Instant::now() + limit);
+    let (address, facts) = first_response(access, addresses, until, kafka::brokers_and_topics)?;
+    let mut survey = Survey { first: (-1, address), ..Survey::default() };
+    survey.adopt(facts);
+    Ok(survey)
+}
+
+fn servers_of(access: &Access) -> Vec<String> {
+    access
+        .servers
+        .split(',')
+        .map(str::trim)
+        .filter(|it| !it.is_empty())
+        .map(str::to_owned)
+        .collect()
 }
 
 /// The metadata of the first of `addresses` to respond.
 fn metadata_of(access: &Access, addresses: Vec<String>, until: Instant) -> Result<(String, Facts)> {
+    first_response(access, addresses, until, move |conn| match is_served(conn) {
+        true => describe(conn, &request(section::CLUSTER | section::QUORUM, until)),
+        false => kafka::metadata(conn),
+    })
+}
+
+/// Sends a request to all `addresses`, and returns the first that responds, with its facts.
+fn first_response(
+    access: &Access,
+    addresses: Vec<String>,
+    until: Instant,
+    send: impl Fn(&mut Conn) -> Result<Facts> + Clone + Send + 'static,
+) -> Result<(String, Facts)> {
     let mut failure = None;
     let silent = addresses.join(", ");
     let targets = addresses.into_iter().map(|it| (it.clone(), it)).collect();
-    let ask = move |conn: &mut Conn, _: &String| match is_served(conn) {
-        true => describe(conn, &request(section::CLUSTER | section::QUORUM, until)),
-        false => kafka::metadata(conn),
-    };
-    for (address, outcome) in in_parallel(access, targets, until, ask) {
+    for (address, outcome) in in_parallel(access, targets, until, move |conn, _| send(conn)) {
         match outcome {
             Ok(facts) => return Ok((address, facts)),
             Err(error) if Missing::of(&error) == Missing::Silent && Instant::now() >= until => {}

@@ -8,6 +8,7 @@ use serde_json::Value;
 use time::OffsetDateTime;
 
 use super::Url;
+use crate::client::times::timestamp;
 use crate::cmd::status::words::{printable, size, span};
 
 #[derive(Clone)]
@@ -177,6 +178,11 @@ pub(crate) fn utc(ms: i64) -> String {
     let (hour, minute, second) = at.to_hms();
     let (year, month, day) = (at.year(), u8::from(at.month()), at.day());
     format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC")
+}
+
+/// Parses a time as the commands do, or as [`utc`] writes it.
+pub(crate) fn parse_time(text: &str) -> anyhow::Result<i64> {
+    timestamp(text.trim().trim_end_matches(" UTC"))
 }
 
 /// Users' text for one line of a page: shortened, and without characters that reorder its neighbours.

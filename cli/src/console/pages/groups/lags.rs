@@ -168,7 +168,7 @@ fn list<'a>(snapshot: &'a Snapshot, access: &Access, gaps: &mut Gaps) -> Vec<Fou
     let brokers = survey.cluster.nodes.iter().filter(|it| it.is_broker && !it.is_fenced);
     let mut missing: BTreeMap<_, _> =
         brokers.map(|it| (it.id, "it does not respond".to_owned())).collect();
-    let targets = missing.keys().filter(|id| !is_silent(snapshot, **id)).filter_map(|&id| {
+    let targets = missing.keys().filter(|id| !snapshot.is_silent(**id)).filter_map(|&id| {
         let has_facts = survey.facts(id).is_some_and(|it| it.has(section::GROUPS));
         Some(((id, !has_facts), survey.address(id)?))
     });
@@ -204,11 +204,6 @@ fn list<'a>(snapshot: &'a Snapshot, access: &Access, gaps: &mut Gaps) -> Vec<Fou
 pub(super) fn facts_of<'a>(survey: &'a Survey, node: i32, name: &str) -> Option<&'a GroupFacts> {
     let groups = &survey.facts(node)?.groups;
     groups.get(groups.binary_search_by(|it| it.name.as_str().cmp(name)).ok()?)
-}
-
-/// Whether a node has just failed to respond, so that another request would only cost time.
-fn is_silent(snapshot: &Snapshot, node: i32) -> bool {
-    snapshot.status.is_some() && snapshot.survey.facts(node).is_none()
 }
 
 /// A group's lag, as far as the snapshot has the end offsets.
@@ -256,7 +251,7 @@ fn measure(snapshot: &Snapshot, (overview, facts): Found<'_>) -> GroupLag {
 fn add_ends(snapshot: &Snapshot, access: &Access, groups: &mut [GroupLag]) -> Result<()> {
     let is_led = |at: &TopicPartition| {
         let partition = snapshot.survey.partition(&at.topic, at.partition);
-        partition.is_some_and(|it| it.leader >= 0 && !is_silent(snapshot, it.leader))
+        partition.is_some_and(|it| it.leader >= 0 && !snapshot.is_silent(it.leader))
     };
     let open = groups.iter().flat_map(|it| &it.partitions).filter(|it| it.end.is_none());
     let open: BTreeSet<_> = open.map(|it| &it.at).filter(|at| is_led(at)).collect();

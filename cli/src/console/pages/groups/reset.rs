@@ -13,7 +13,6 @@ use super::{change_heading, command, connect, offset, option};
 use crate::client::groups::{Group, Groups, Kind};
 use crate::client::partitions::TopicPartition;
 use crate::client::reset::{self as planner, Note, Offsets, Scope, Target, is_inactive};
-use crate::client::times::timestamp;
 use crate::cmd::group::reset::commit;
 use crate::cmd::status::words::{count, some};
 use crate::console::action::{self, Done, Plan};
@@ -112,9 +111,8 @@ fn target(params: &Params) -> Result<(Target, Vec<String>)> {
         "earliest" => (Target::Earliest, vec!["--to-earliest".to_owned()]),
         "latest" => (Target::Latest, vec!["--to-latest".to_owned()]),
         "time" => {
-            let text = params.get("value").context("value is missing: give the time")?.trim();
-            // Pages show times with this suffix.
-            let ms = timestamp(text.trim_end_matches(" UTC"))?;
+            let ms =
+                cell::parse_time(params.get("value").context("value is missing: give the time")?)?;
             (Target::Time(ms), option("--to-timestamp", Some(ms)))
         }
         "offset" => (Target::Offset(number()?), option("--to-offset", Some(number()?))),

@@ -14,6 +14,7 @@ use engine::batch::{BatchView, Batches, Record, Records};
 use super::row::{Row, State};
 use super::scan::Scan;
 use crate::client::batches::{Aborted, open_within};
+use crate::client::fetcher::BRIEF_OPENED_BYTES_MAX;
 
 #[derive(Debug)]
 pub(super) struct Lane {
@@ -94,7 +95,7 @@ impl Lane {
         if is_committed && fetched.last_stable >= 0 {
             self.last_stable = fetched.last_stable;
         }
-        let bytes = to_format_2(fetched.bytes, &mut scan.codecs, OPENED_BYTES_MAX)?;
+        let bytes = to_format_2(fetched.bytes, &mut scan.codecs, BRIEF_OPENED_BYTES_MAX)?;
         scan.bytes_read += bytes.len();
         let batches: Vec<_> = Batches::new(&bytes).map_while(Result::ok).collect();
         let Some(reached) = batches.last().map(|it| it.next_offset().0) else {
@@ -181,8 +182,11 @@ impl Lane {
         opened: &mut Vec<u8>,
     ) -> Result<bool> {
         ensure!(batch.checksum_holds(), "its checksum does not match");
-        let payload = open_within(&mut scan.codecs, batch, OPENED_BYTES_MAX, opened)?;
-        ensure!(payload.len() <= OPENED_BYTES_MAX, "it has more than {OPENED_BYTES_MAX} bytes");
+        let payload = open_within(&mut scan.codecs, batch, BRIEF_OPENED_BYTES_MAX, opened)?;
+        ensure!(
+            payload.len() <= BRIEF_OPENED_BYTES_MAX,
+            "it has more than {BRIEF_OPENED_BYTES_MAX} bytes"
+        );
         scan.bytes_read += payload.len().saturating_sub(batch.payload().len());
         let wanted = match self.is_backward {
             true => self.log.start..self.position,
@@ -275,6 +279,5 @@ fn unstable_states(batches: &[BatchView<'_>], reaches_end: bool) -> Vec<State> {
 
 /// The limit on a Fetch response, which only its first batch may exceed.
 pub(super) const FETCH_BYTES_MAX: i32 = 4 << 20;
-pub(super) const OPENED_BYTES_MAX: usize = 32 << 20;
 /// How many records of a batch are examined in one go.
 const RECORDS_MAX: usize = 50_000;

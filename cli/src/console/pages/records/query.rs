@@ -8,8 +8,8 @@ use base64::Engine as _;
 use super::filter::Filter;
 use super::lane::Lane;
 use super::log::Log;
-use crate::client::times;
 use crate::console::request::Params;
+use crate::console::view::cell;
 
 /// An offset for each partition. One that is left out has offset 0.
 pub(super) type Cursor = BTreeMap<i32, i64>;
@@ -44,10 +44,7 @@ impl Query {
                 offset @ 0.. => Start::Offset(offset),
                 offset => bail!("offset must not be negative, but is {offset}"),
             },
-            ["time"] => {
-                let text = params.required("time")?.trim();
-                Start::Time(times::timestamp(text.trim_end_matches(" UTC"))?)
-            }
+            ["time"] => Start::Time(cell::parse_time(params.required("time")?)?),
             ["before"] => Start::Before(parse_cursor(params.required("before")?)?),
             ["after"] => Start::After(parse_cursor(params.required("after")?)?),
             _ => bail!("give only one of {}", given.join(" and ")),

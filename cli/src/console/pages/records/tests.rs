@@ -4,12 +4,13 @@ use engine::compress::{Codec, Codecs, Compression};
 use engine::ids::{Offset, ProducerEpoch, ProducerId};
 
 use super::filter::Filter;
-use super::lane::{Fetched, Lane, OPENED_BYTES_MAX};
+use super::lane::{Fetched, Lane};
 use super::query::Query;
 use super::row::{Field, Row, State};
 use super::scan::Scan;
 use super::{export, send, value};
 use crate::client::batches::Aborted;
+use crate::client::fetcher::BRIEF_OPENED_BYTES_MAX;
 use crate::cmd::produce::Content;
 use crate::console::request::Params;
 
@@ -147,7 +148,7 @@ fn records_have_the_state_of_their_transaction() {
 
 #[test]
 fn a_batch_that_is_too_large_is_named_and_passed() {
-    let (mut log, huge) = ([Partition::default()], vec![0; OPENED_BYTES_MAX]);
+    let (mut log, huge) = ([Partition::default()], vec![0; BRIEF_OPENED_BYTES_MAX]);
     let zstd = BatchOptions { compression: Compression::new(Codec::Zstd), ..Default::default() };
     log[0].append(BatchOptions::default(), &[(0, &huge[..1_000_000])]);
     log[0].append(zstd, &[(1, &huge[..]), (1, &b"v"[..])]);

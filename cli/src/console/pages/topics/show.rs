@@ -109,9 +109,8 @@ fn rows<'a>(
         }
     });
     let mut rows: Vec<_> = rows.collect();
-    // A leader that has not responded to the survey would only delay the page.
-    let is_silent = |id: i32| snapshot.status.is_some() && snapshot.survey.facts(id).is_none();
-    let unknown = rows.iter().filter(|it| it.high_watermark < 0 && !is_silent(it.partition.leader));
+    let unknown =
+        rows.iter().filter(|it| it.high_watermark < 0 && !snapshot.is_silent(it.partition.leader));
     let unknown: Vec<_> = unknown.map(|it| it.partition.index).collect();
     if !unknown.is_empty() {
         request.optional("Offsets", add_offsets(request, &topic.name, &unknown, &mut rows));
