@@ -23,7 +23,7 @@ pub(crate) fn run(command: QuotaCommand) -> Result<()> {
         QuotaCommand::List { bootstrap } => {
             let all = quotas::describe(&mut bootstrap.connect()?, &[])?;
             let rows = all.iter().flat_map(|(holder, limits)| {
-                limits.iter().map(|(key, limit)| vec![told(holder), shown(key, *limit)])
+                limits.iter().map(|(key, limit)| vec![entity_text(holder), shown(key, *limit)])
             });
             table::print(&["WHO", "LIMIT"], rows.collect());
         }
@@ -35,7 +35,7 @@ pub(crate) fn run(command: QuotaCommand) -> Result<()> {
             });
             let limits: Vec<_> = limits.collect::<Result<_>>()?;
             quotas::alter(&mut bootstrap.connect()?, &holder, &limits)?;
-            println!("Limited {}.", told(&holder));
+            println!("Limited {}.", entity_text(&holder));
         }
         QuotaCommand::Remove { bootstrap, whom, limits } => {
             let mut holder = holder(&whom)?;
@@ -51,10 +51,10 @@ pub(crate) fn run(command: QuotaCommand) -> Result<()> {
                 }
                 true => keys_of(&mut cluster, &holder)?,
             };
-            ensure!(!keys.is_empty(), "{} has no quota of its own", told(&holder));
+            ensure!(!keys.is_empty(), "{} has no quota of its own", entity_text(&holder));
             let limits: Vec<_> = keys.into_iter().map(|key| (key, None)).collect();
             quotas::alter(&mut cluster, &holder, &limits)?;
-            println!("Removed quotas of {}.", told(&holder));
+            println!("Removed quotas of {}.", entity_text(&holder));
         }
     }
     Ok(())
@@ -107,7 +107,7 @@ fn holder(text: &str) -> Result<Holder> {
 }
 
 /// A quota entity in the command line's syntax.
-pub(crate) fn told(holder: &Holder) -> String {
+pub(crate) fn entity_text(holder: &Holder) -> String {
     let parts = holder.iter().rev().map(|(kind, name)| {
         let kind = if kind == "client-id" { "client" } else { kind };
         format!("{kind}:{}", name.as_deref().unwrap_or("*"))
@@ -146,7 +146,7 @@ mod tests {
     fn plain_words_become_kafkas_quotas() {
         let both = holder("user:alice,client:*").expect("valid");
         assert_eq!(both.get("client-id"), Some(&None));
-        assert_eq!(told(&both), "user:alice,client:*");
+        assert_eq!(entity_text(&both), "user:alice,client:*");
         assert!(holder("alice").is_err() && key("speed").is_err());
         assert_eq!(amount("produce", "1MiB").expect("bytes").to_bits(), 1_048_576_f64.to_bits());
         assert_eq!(amount("time", "50%").expect("percent").to_bits(), 50_f64.to_bits());
@@ -155,7 +155,8 @@ mod tests {
 
     #[test]
     fn users_are_taken_as_kafka_writes_them() {
-        let read = |text| with_user(holder(text)?, principal::checked_user).map(|it| told(&it));
+        let read =
+            |text| with_user(holder(text)?, principal::checked_user).map(|it| entity_text(&it));
         for (text, expected) in [
             (r"user:CN=anna,O=Shop\, Inc.", r"user:CN=anna,O=Shop\, Inc."),
             ("User:anna", "user:anna"),

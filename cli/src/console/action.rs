@@ -63,7 +63,7 @@ impl<'a> Plan<'a> {
         Self { confirmation: Some(label.into()), ..self }
     }
 
-    /// Like [`Plan::confirmed_by`], with a warning of what is lost.
+    /// Like [`Plan::confirmed_by`], and shows `danger` as a warning above the button.
     pub(super) fn destructive(self, label: impl Into<String>, danger: impl Into<String>) -> Self {
         Self { danger: Some(danger.into()), ..self.confirmed_by(label) }
     }
@@ -89,7 +89,7 @@ pub(super) fn run<'a>(
     if !request.is_post && form.has_fields() && !request.params.flag("preview") {
         return Ok(page.html(form.for_change(back)).into());
     }
-    // The form comes back with what was typed.
+    // After an error, a browser gets the form again, with the user's input.
     let failed = |page: Page, error: anyhow::Error| match form.has_fields() && !request.wants_json {
         true => Ok(page.failed(status_of(&error), &error).html(form.for_change(back)).into()),
         false => Err(error),

@@ -97,7 +97,7 @@ impl<T: Send + Sync + 'static> Cache<T> {
             Ok(value) => (state.value, state.error) = (Some((Arc::new(value), as_of_ms)), None),
             Err(error) => {
                 let status = match status_of(&error) {
-                    // A user who has lost the right to it must not see the old value.
+                    // The cluster now denies this user, who must not see the cached value either.
                     status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
                         state.value = None;
                         status

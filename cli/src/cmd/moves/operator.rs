@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal};
 use super::progress::{note, write};
 use crate::client::interrupt::Interrupt;
 
-/// The user who has begun a plan.
+/// Receives the progress of a reassignment plan, and reports whether the user has cancelled it.
 pub(crate) trait Operator {
     fn has_cancelled(&self) -> bool;
 

@@ -76,7 +76,7 @@ pub(super) fn run(args: &DrainArgs) -> Result<()> {
     Ok(())
 }
 
-/// Drains a broker for a user who has confirmed it already.
+/// Drains a broker without a confirmation prompt. The console has shown its own preview.
 pub(crate) fn carry_out(
     cluster: &mut Cluster,
     order: Order,
@@ -89,8 +89,8 @@ pub(crate) fn carry_out(
     drain.cordoned(cluster, operator, |drain, cluster| drain.evacuate(cluster, operator))
 }
 
-/// Cancels a drain or a removal, also one that another command is running. `say` gets the lines of
-/// the result.
+/// Cancels a drain or a removal, even if another command is running it. Calls `say` with each line
+/// of output.
 pub(crate) fn undo(cluster: &mut Cluster, id: i32, say: &dyn Fn(&str)) -> Result<()> {
     let survey = inspect(cluster)?;
     check_broker(&survey, id)?;

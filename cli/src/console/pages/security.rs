@@ -201,7 +201,9 @@ impl Source for Quotas {
         let all = client::quotas::describe(&mut Cluster::connect_briefly(viewer.access())?, &[])?;
         let mut limits: Vec<(String, String, f64)> = Vec::new();
         for (holder, own) in all {
-            limits.extend(own.into_iter().map(|(key, limit)| (quota::told(&holder), key, limit)));
+            limits.extend(
+                own.into_iter().map(|(key, limit)| (quota::entity_text(&holder), key, limit)),
+            );
         }
         limits.sort_by(|a, b| (&a.0, &a.1).cmp(&(&b.0, &b.1)));
         Ok(Self(limits))

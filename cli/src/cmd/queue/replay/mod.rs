@@ -44,7 +44,7 @@ pub(crate) struct Job<'a> {
     pub(crate) connect: &'a dyn Fn() -> Result<Cluster>,
     /// Called before each chunk. True ends the run there.
     pub(crate) should_stop: &'a dyn Fn() -> bool,
-    /// Told which letter is skipped, and why.
+    /// Called with a message for each skipped letter.
     pub(crate) on_skip: &'a dyn Fn(String),
 }
 
