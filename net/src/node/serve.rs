@@ -81,12 +81,13 @@ pub fn serve(
     let admin = admin::bind(config, monitor::certificates(config)?).map_err(ServeError::Admin)?;
     placement::send_interrupts(config, Path::new("/"));
     let address = admin.as_ref().and_then(Port::address);
-    let small_pages = SmallPages::for_start_of(cores);
+    let small_pages = SmallPages::for_start();
     let (notifier, stages) = Notifier::new();
     let on_ready = notifier.clone();
     let ready = move |node| {
-        drop(small_pages);
+        // The caller may start threads here, such as the console's.
         ready(Ready { admin: address, ..node });
+        drop(small_pages);
         on_ready.enter(Stage::Ready);
     };
     let (starts, handle) = boot::core_starts_with(config.clone(), cores, Some(loggers), ready);

@@ -1,8 +1,8 @@
 //! Keeps the memory that idle cores touch out of transparent huge pages.
 //!
 //! The allocator gives each thread blocks of its own for every size, of up to 4 MiB each. A core
-//! that starts touches 1 MiB of them, scattered so that huge pages make 8 MiB of it. So a node with
-//! many cores starts without huge pages. What it allocates later, such as its cache, gets them.
+//! that starts touches 1 MiB of them, scattered so that huge pages make 8 MiB of it. So a node
+//! starts without huge pages. What it allocates later, such as its cache, gets them.
 
 use std::ops::Range;
 use std::{fs, ptr};
@@ -17,11 +17,11 @@ pub struct SmallPages {
 }
 
 impl SmallPages {
-    /// Call this before the cores start, and drop the result once they serve. `None` if the cores
-    /// are too few to waste much, or the process gets no huge pages anyway.
+    /// Call this before the cores start, and drop the result once they serve. `None` if the process
+    /// gets no huge pages anyway.
     #[must_use]
-    pub fn for_start_of(cores: usize) -> Option<Self> {
-        if cores <= HUGE_CORES_MAX || transparent_huge_pages_are_disabled().ok()? {
+    pub fn for_start() -> Option<Self> {
+        if transparent_huge_pages_are_disabled().ok()? {
             return None;
         }
         let size = fs::read_to_string("/sys/kernel/mm/transparent_hugepage/hpage_pmd_size").ok()?;
@@ -70,9 +70,6 @@ fn sparse(mapping: Range<usize>, huge_bytes: usize) -> impl Iterator<Item = usiz
         is_mapped && resident > 0 && resident < pages.len() / 8 * 7
     })
 }
-
-/// Up to this many cores, huge pages waste about 100 MiB at most.
-const HUGE_CORES_MAX: usize = 16;
 
 #[cfg(test)]
 mod tests {
