@@ -18,7 +18,12 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("replication", &["config", "engine", "wire"]),
     // The admin port. It sees the node only as reports.
     ("net/admin", &["config", "engine", "replication", "security"]),
-    ("net", &["admin", "config", "coordinator", "engine", "replication", "security", "wire"]),
+    // The object store's client, behind `engine::rt::store`.
+    ("net/store", &["config", "engine", "security"]),
+    (
+        "net",
+        &["admin", "config", "coordinator", "engine", "replication", "security", "store", "wire"],
+    ),
     ("net/sim", &["config", "coordinator", "engine", "replication", "net", "wire"]),
     (
         "cli",
@@ -31,6 +36,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "net",
             "security",
             "sim",
+            "store",
             "wire",
             "perf",
         ],
@@ -45,9 +51,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
 /// Restricted third-party crates, each with the folders whose manifest may depend on it.
 const HOMES: &[(&str, &[&str])] = &[
     ("glommio", &["engine", "engine/ring"]),
-    ("tokio", &["net", "net/admin", "cli"]),
+    ("tokio", &["net", "net/admin", "net/store", "cli"]),
     ("axum", &["net/admin"]),
-    ("object_store", &["net"]),
+    ("object_store", &["net/store"]),
     ("anyhow", &["cli", "perf"]),
     // The reference decoder allocates whatever size a message claims, so only tests may use it.
     ("kafka-protocol", &["net/wire"]),
@@ -102,6 +108,7 @@ fn is_workspace_crate(name: &str) -> bool {
             | "net"
             | "wire"
             | "sim"
+            | "store"
             | "perf"
     ) || name.starts_with("odradek")
 }

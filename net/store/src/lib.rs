@@ -1,0 +1,1 @@
+//! The client of the object store that tiered storage uses.
