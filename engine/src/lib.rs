@@ -29,4 +29,5 @@ pub mod producer;
 pub mod rt;
 #[cfg(test)]
 mod testing;
+pub mod tier;
 mod waiters;
