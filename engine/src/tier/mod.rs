@@ -1,9 +1,12 @@
 //! Tiered storage: closed segments in an object store, in the format of Aiven's plug-in for Kafka.
 
-// pub mod catalog;
-// pub mod manifest;
-// pub mod names;
-// pub mod record;
+pub mod catalog;
+mod chunks;
+#[cfg(test)]
+mod format_tests;
+pub mod manifest;
+pub mod names;
+pub mod record;
 
 // The separators keep our edits apart.
 

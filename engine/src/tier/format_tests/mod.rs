@@ -1,0 +1,4 @@
+//! Tests of the formats and the catalog.
+
+mod catalog;
+mod formats;
