@@ -29,8 +29,8 @@ pub(super) struct State {
     pub(super) updates: u32,
     /// When a request last caused a snapshot, Unix ms.
     pub(super) created_ms: i64,
-    /// The start offset that this state epoch began with. Kafka's records have no field for it, so after a
-    /// load it is the start offset of the last snapshot.
+    /// The start offset that this state epoch began with. A snapshot that Kafka wrote lacks it, and its
+    /// own start offset then stands in.
     pub(super) initial_start: i64,
 }
 
@@ -86,7 +86,10 @@ impl State {
             snapshot_epoch,
             updates: 0,
             created_ms,
-            initial_start: value.start_offset,
+            initial_start: match value.initial_start_offset {
+                UNMOVED => value.start_offset,
+                offset => offset,
+            },
         })
     }
 
@@ -120,6 +123,10 @@ impl State {
             create_timestamp: self.created_ms,
             write_timestamp: now_ms,
             state_batches: batches(&self.stored.ranges),
+            initial_start_offset: match self.initial_start {
+                offset if offset == self.stored.start_offset => UNMOVED,
+                offset => offset,
+            },
         })
     }
 }
@@ -170,3 +177,5 @@ fn ranges(batches: &[StateBatch], start: i64) -> Result<Vec<StateRange>, String>
 
 /// A key and a state without ranges, with their share of the map's nodes.
 const KEY_BYTES: usize = 192;
+/// The default of a snapshot's `initial_start_offset`, which is not written.
+const UNMOVED: i64 = -2;

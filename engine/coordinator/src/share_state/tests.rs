@@ -125,10 +125,8 @@ fn write(leader_epoch: i32, start_offset: i64, count: i32, ranges: &[StateRange]
     })
 }
 
-/// The states without the one field that their records lack.
-fn recorded(rig: &Rig) -> Vec<(Key, State)> {
-    let states = rig.shard.states.iter();
-    states.map(|(key, state)| (key.clone(), State { initial_start: 0, ..state.clone() })).collect()
+fn states(rig: &Rig) -> Vec<(Key, State)> {
+    rig.shard.states.iter().map(|(key, state)| (key.clone(), state.clone())).collect()
 }
 
 fn random_ranges(random: &mut Choices) -> Vec<StateRange> {
@@ -186,6 +184,8 @@ fn a_late_retry_of_an_initialization_keeps_the_progress() {
     };
     for start in 11..20 {
         assert_eq!(start_after(&mut rig, write(0, start, 0, &[])), start);
+        // Every fourth write is a snapshot, which a new coordinator begins with.
+        rig = Rig::new(rig.log, usize::MAX);
         assert_eq!(start_after(&mut rig, initialize(2, 10)), start);
         assert_eq!(start_after(&mut rig, initialize(2, -1)), start);
     }
@@ -309,6 +309,6 @@ fn a_replay_gives_the_same_state_after_rejections_and_pruning() {
         }
         rig.settle(usize::MAX, Ok(()));
         let again = Rig::new(rig.log.clone(), usize::MAX);
-        assert_eq!((recorded(&again), again.memory.used()), (recorded(&rig), rig.memory.used()));
+        assert_eq!((states(&again), again.memory.used()), (states(&rig), rig.memory.used()));
     });
 }

@@ -131,6 +131,9 @@ wire! {
         /// When this record was written, Unix ms. It differs if an idle state was written again.
         write_timestamp: i64,
         state_batches: Vec<StateBatch>,
+        /// Odradek's own, which Kafka skips: the start offset that the state epoch began with, or
+        /// -2 if that is `start_offset`.
+        initial_start_offset: i64 [0.., tag 1000] = -2,
     }
 
     /// A change to the state of a share partition.
