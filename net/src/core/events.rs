@@ -1,7 +1,8 @@
 //! What the node has seen happen, for the section `events` of DescribeFacts.
 //!
 //! Each kind of event has a ring of its own, so that a group that rebalances all the time does not evict a
-//! failover. Events are rare, so all cores share one lock.
+//! failover. All cores share one lock, which is on no path of records: only changes of metadata, rebalances
+//! and DescribeFacts take it, and none of them waits or does I/O while it holds it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -26,6 +26,7 @@ const OPEN_UNLESS_RESTRICTED: [&str; 3] = [
 const TOPIC: i8 = 2;
 const GROUP: i8 = 3;
 const CLUSTER: i8 = 4;
+const ALTER: i8 = 7;
 const DESCRIBE: i8 = 8;
 
 /// Every section, and the lag of group `g`.
@@ -164,6 +165,18 @@ fn the_connections_of_a_client_are_joined_over_all_cores() {
         let left = facts(&mut clients[0], &request).await.clients;
         assert_eq!((left[0].connections, left[0].requests), (1, 2));
     });
+}
+
+#[test]
+fn a_lag_is_hidden_if_it_counts_a_hidden_topic() {
+    let node = Whole::start(77, 2, &OPEN_UNLESS_RESTRICTED);
+    create_lag(&node);
+    node.sample();
+    // The client may go on creating ACLs, but is no node.
+    allow_only(&node, "User:ANONYMOUS", (CLUSTER, "kafka-cluster"), ALTER);
+    assert_eq!(all_facts(&node).lag_samples.len(), 1);
+    allow_only(&node, "User:other", (TOPIC, "t"), DESCRIBE);
+    assert_eq!(all_facts(&node).lag_samples.len(), 0);
 }
 
 #[test]

@@ -17,7 +17,15 @@ pub(super) fn add(viewer: &Viewer<'_>, group: Option<&str>, response: &mut Descr
         response.samples = past.history.samples();
     }
     if let Some(group) = group.filter(|group| viewer.sees(ResourceKind::Group, group)) {
-        response.lag_samples = past.history.lags_of(group);
+        let (samples, topics) = past.history.lags_of(group);
+        let sees_topics = match topics {
+            Some(topics) => topics.iter().all(|topic| viewer.sees(ResourceKind::Topic, topic)),
+            // With ALTER on the cluster, a user can allow itself every topic.
+            None => viewer.may_alter,
+        };
+        if sees_topics {
+            response.lag_samples = samples;
+        }
     }
 }
 

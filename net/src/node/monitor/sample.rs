@@ -141,11 +141,12 @@ impl Sampler {
         let led = join_all(calls).await.into_iter().flatten().flatten();
         let lags = lag::measure(core, &core.image(), pairs, led, &self.kept).await;
         // A group whose topics are all gone gets a point too, or it would always count as new.
-        let mut groups: BTreeMap<&str, GroupLag> =
+        let mut groups: BTreeMap<&str, GroupLag<'_>> =
             pairs.iter().map(|it| (&*it.group, GroupLag::default())).collect();
         let (mut records, mut age_ms) = (0_i64, 0_i64);
         for lag in &lags {
             let group = groups.entry(&lag.group).or_default();
+            group.topics.push(&lag.topic);
             group.records = group.records.saturating_add(lag.records);
             group.seconds = group.seconds.max(lag.seconds);
             group.is_partial |= lag.unknown > 0;
