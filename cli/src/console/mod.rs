@@ -15,6 +15,7 @@ mod cache;
 mod guard;
 mod login;
 mod pages;
+mod readers;
 mod request;
 mod response;
 mod server;

@@ -138,7 +138,7 @@ impl Request<'_> {
 
 /// One word of a command line that is safe to paste. A terminal acts on control characters even
 /// between quotes, and any client can put them into a group's name.
-fn shell_word(word: &str) -> String {
+pub(super) fn shell_word(word: &str) -> String {
     if printable(word) == word {
         return quoted(word);
     }

@@ -6,11 +6,10 @@ use std::time::Instant;
 
 use anyhow::Result;
 use wire::msg::describe_facts::CommitFacts;
-use wire::msg::list_groups::{ListGroupsRequest, ListGroupsResponse};
 
 use super::{Survey, in_parallel};
 use crate::client::conn::{Access, Conn};
-use crate::client::groups::{Start, starts_of};
+use crate::client::groups::{Start, list_at, starts_of};
 use crate::client::partitions::TopicPartition;
 
 /// By group. A group whose start offsets cannot be read is left out.
@@ -45,9 +44,7 @@ impl Survey {
 
 /// The start offsets of the share groups that a broker coordinates.
 fn coordinated(conn: &mut Conn) -> Result<Starts> {
-    let request = ListGroupsRequest { types_filter: vec!["share"].into(), ..Default::default() };
-    let response: ListGroupsResponse<'_> = conn.call(&request)?;
-    let names: Vec<String> = response.groups.iter().map(|it| it.group_id.to_owned()).collect();
+    let names: Vec<_> = list_at(conn, &[], &["share"])?.into_iter().map(|it| it.group).collect();
     let mut all = Starts::new();
     for names in names.chunks(GROUPS_A_REQUEST) {
         let found = names.iter().zip(starts_of(conn, names)?);

@@ -322,7 +322,11 @@ pub(crate) fn list_known(
 }
 
 /// The groups that one broker coordinates.
-fn list_at(conn: &mut Conn, states: &[&str], kinds: &[&str]) -> Result<Vec<Listed>> {
+pub(in crate::client) fn list_at(
+    conn: &mut Conn,
+    states: &[&str],
+    kinds: &[&str],
+) -> Result<Vec<Listed>> {
     let request = ListGroupsRequest {
         states_filter: states.to_vec().into(),
         types_filter: kinds.to_vec().into(),

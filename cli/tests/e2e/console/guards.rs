@@ -29,6 +29,9 @@ fn without_logins_it_only_reads_and_only_for_its_own_site() {
     assert!(preview["command"].to_string().contains("odradek topic delete kept"), "{preview}");
     let (_, preview) = console.post("/create-topic", &json!({"name": "-t", "preview": true}));
     assert!(preview["command"].as_str().is_some_and(|it| it.ends_with(" -- -t")), "{preview}");
+    let (_, preview) =
+        console.post("/topics/kept/send", &json!({"value": "\x7f", "preview": true}));
+    assert!(preview["command"].as_str().is_some_and(|it| it.contains(r"\177")), "{preview}");
     assert_eq!(names(&console.get("/topics").1, "topics"), ["kept"]);
 
     assert_eq!(console.with(&["--header", "Host: other.example"]).get("/").0, 421);

@@ -22,6 +22,7 @@ use crate::cmd::queue::replay::{Job, Report, TOPIC_KEY, progress_group, topic_of
 use crate::cmd::queue::{read, share_group};
 use crate::cmd::status::words::{count, some};
 use crate::console::action::{self, Done, Plan};
+use crate::console::readers::Turn;
 use crate::console::request::Request;
 use crate::console::response::{Response, status_of, unavailable};
 use crate::console::view::{Cell, Form, Page, Table, Tone, Url, cell, command_line};
@@ -138,6 +139,7 @@ fn left(extents: &Extents, replayed: &Replayed) -> i64 {
 
 /// The group's letters among the last records of each partition.
 fn newest(request: &Request<'_>, name: &str, extents: &Extents) -> Result<Vec<Row>> {
+    let _turn = Turn::take(request.shared())?;
     let filled: Vec<_> = extents.iter().filter(|(_, extent)| !extent.is_empty()).collect();
     let each = (RECORDS_MAX / filled.len().clamp(1, PARTITIONS_MAX)) as i64;
     let mut fetcher = Fetcher::new(request.cluster()?, Reset::Refuse);
@@ -243,6 +245,7 @@ pub(in crate::console) fn replay(request: &Request<'_>, name: &str) -> Result<Re
 }
 
 fn run(request: &Request<'_>, name: &str, most: u64, execute: bool) -> Result<Report> {
+    let _turn = Turn::take(request.shared())?;
     let until = Instant::now() + if execute { REPLAY_LIMIT } else { READ_LIMIT };
     let job = Job {
         group: name,

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -18,42 +17,9 @@ use crate::client::batches::Aborted;
 use crate::client::cluster::{Cluster, Topic};
 use crate::client::conn::{Conn, check, code_of, is_broken};
 use crate::client::offsets::{self, EARLIEST, LATEST};
-use crate::console::cache::lock;
+use crate::console::readers::Turn;
 use crate::console::request::Request;
 use crate::console::response::{not_found, unavailable};
-
-/// The number of requests that read records now. Each may hold tens of megabytes.
-#[derive(Default)]
-struct Readers {
-    count: Mutex<usize>,
-    left: Condvar,
-}
-
-struct Turn(Arc<Readers>);
-
-impl Turn {
-    fn take(readers: Arc<Readers>) -> Result<Self> {
-        let is_full = |count: &mut usize| *count >= READERS_MAX;
-        let waited = readers.left.wait_timeout_while(lock(&readers.count), TURN_WAIT, is_full);
-        let mut count = waited.unwrap_or_else(PoisonError::into_inner).0;
-        if *count >= READERS_MAX {
-            return Err(unavailable(format!(
-                "The console reads records for {READERS_MAX} requests already, which is its \
-                 limit. Try again in a moment"
-            )));
-        }
-        *count += 1;
-        drop(count);
-        Ok(Self(readers))
-    }
-}
-
-impl Drop for Turn {
-    fn drop(&mut self) {
-        *lock(&self.0.count) -= 1;
-        self.0.left.notify_one();
-    }
-}
 
 pub(super) struct Log {
     pub(super) topic: Topic,
@@ -235,6 +201,3 @@ fn fetch(conn: &mut Conn, topic: &Topic, scan: &mut Scan, lanes: &mut [&mut Lane
     }
     Ok(has_advanced)
 }
-
-const READERS_MAX: usize = 4;
-const TURN_WAIT: Duration = Duration::from_secs(1);

@@ -11,10 +11,9 @@ use super::show::consume_command;
 use crate::client::producer::Producer;
 use crate::client::times::now_ms;
 use crate::cmd::produce::Content;
-use crate::cmd::status::words::quoted;
 use crate::console::action::{self, Done, Plan};
 use crate::console::pages::topics::below;
-use crate::console::request::{Params, Request};
+use crate::console::request::{Params, Request, shell_word};
 use crate::console::response::{Response, needing};
 use crate::console::view::{Form, Url};
 
@@ -39,7 +38,7 @@ pub(in crate::console) fn send(request: &Request<'_>, topic: &str) -> Result<Res
         let partition = request.params.number("partition")?;
         let produce = produce_command(request, topic, partition);
         let command = match content.size() <= COMMAND_BYTES_MAX {
-            true => format!("printf '%s\\n' {} | {produce}", quoted(&line(&content))),
+            true => format!("printf '%s\\n' {} | {produce}", shell_word(&line(&content))),
             false => format!("{produce} < RECORD.jsonl"),
         };
         Ok(Plan::new(command, move || deliver(request, topic, partition, &content)))
