@@ -2,25 +2,38 @@
 
 use anyhow::{Result, bail};
 
+use super::cause::Cause;
 use super::cluster::{Cluster, Topic};
 use super::conn::Conn;
 
 /// The missing parts of a command's output.
 #[derive(Debug, Default)]
-pub(crate) struct Gaps(Vec<String>);
+pub(crate) struct Gaps {
+    list: Vec<String>,
+    cause: Option<Cause>,
+}
 
 impl Gaps {
     pub(crate) fn add(&mut self, gap: String) {
-        self.0.push(gap);
+        self.list.push(gap);
     }
 
     pub(crate) fn list(&self) -> &[String] {
-        &self.0
+        &self.list
+    }
+
+    /// The cause of the first error that was recorded.
+    pub(crate) fn cause(&self) -> Option<Cause> {
+        self.cause
     }
 
     /// The value, or `None` after recording the error.
     pub(crate) fn keep<T>(&mut self, outcome: Result<T>) -> Option<T> {
-        outcome.map_err(|error| self.add(format!("{error:#}"))).ok()
+        let record = |error| {
+            self.cause.get_or_insert(Cause::of(&error));
+            self.add(format!("{error:#}"));
+        };
+        outcome.map_err(record).ok()
     }
 
     /// Records the topic's partitions that have no leader, with what that means.
@@ -52,13 +65,13 @@ impl Gaps {
 
     /// Fails if anything is missing.
     pub(crate) fn finish(mut self) -> Result<()> {
-        if self.0.len() > SHOWN_MAX {
-            let more = self.0.split_off(SHOWN_MAX).len();
+        if self.list.len() > SHOWN_MAX {
+            let more = self.list.split_off(SHOWN_MAX).len();
             self.add(format!("and {more} more"));
         }
-        match self.0.is_empty() {
+        match self.list.is_empty() {
             true => Ok(()),
-            false => bail!("{}", self.0.join("\n  ")),
+            false => bail!("{}", self.list.join("\n  ")),
         }
     }
 }

@@ -9,6 +9,7 @@
 
 pub(crate) mod acls;
 pub(crate) mod batches;
+pub(crate) mod cause;
 pub(crate) mod cluster;
 pub(crate) mod configs;
 pub(crate) mod conn;

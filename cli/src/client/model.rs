@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use engine::ids::{BrokerId, PartitionId};
 use replication::balance::{Broker, Cluster as Model, Partition};
 use wire::msg::describe_facts::{ClusterFacts, section};
 
+use super::cause::Cause;
 use super::cluster::Cluster;
 use super::facts::{self, Survey};
 
@@ -25,18 +26,21 @@ pub(crate) fn model(cluster: &mut Cluster) -> Result<Model> {
 pub(crate) fn of_survey(survey: &Survey) -> Result<Model> {
     ensure!(
         survey.cluster.hidden_topics == 0,
-        "a plan must know all topics, but this user lacks DESCRIBE on {} of them",
-        usize::try_from(survey.cluster.hidden_topics).map_or("some".into(), |it| it.to_string())
+        Cause::Denied.error(format!(
+            "a plan must know all topics, but this user lacks DESCRIBE on {} of them",
+            usize::try_from(survey.cluster.hidden_topics)
+                .map_or("some".into(), |it| it.to_string())
+        ))
     );
     let mut model = of_facts(&survey.cluster);
     let found = survey.nodes.iter().filter_map(|(id, it)| Some((BrokerId(*id), it.as_ref().ok()?)));
     net::measure(&mut model, &found.collect()).map_err(|silent| {
         let missing = survey.nodes.get(&silent.0).and_then(|it| it.as_ref().err());
         let why = missing.map_or("has not reported them all".to_owned(), ToString::to_string);
-        anyhow!(
+        Cause::Unavailable.error(format!(
             "the sizes of the partitions on broker {silent} are unknown, because it {why}. See \
              odradek status, and try again"
-        )
+        ))
     })?;
     Ok(model)
 }

@@ -3,10 +3,9 @@
 use std::fmt;
 
 use hyper::StatusCode;
-use wire::error_code::ErrorCode;
 
 use super::view::{Page, Url};
-use crate::client::conn::{code_of, is_broken};
+use crate::client::cause::Cause;
 
 pub(super) enum Response {
     Page(Box<Page>),
@@ -25,7 +24,7 @@ impl From<Page> for Response {
 }
 
 /// An error with an HTTP status of its own.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct Failure(pub(super) StatusCode, pub(super) String);
 
 impl fmt::Display for Failure {
@@ -57,19 +56,16 @@ pub(super) fn needing<T>(right: &str, outcome: anyhow::Result<T>) -> anyhow::Res
     })
 }
 
-/// An error that neither a broker nor a connection has caused is one of the request.
 pub(super) fn status_of(error: &anyhow::Error) -> StatusCode {
     if let Some(Failure(status, _)) = error.downcast_ref() {
         return *status;
     }
-    match code_of(error) {
-        ErrorCode::SASL_AUTHENTICATION_FAILED => StatusCode::UNAUTHORIZED,
-        code if code.name().ends_with("AUTHORIZATION_FAILED") => StatusCode::FORBIDDEN,
-        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::GROUP_ID_NOT_FOUND => {
-            StatusCode::NOT_FOUND
-        }
-        ErrorCode::TOPIC_ALREADY_EXISTS | ErrorCode::NON_EMPTY_GROUP => StatusCode::CONFLICT,
-        code if code.is_retriable() || is_broken(error) => StatusCode::SERVICE_UNAVAILABLE,
-        _ => StatusCode::BAD_REQUEST,
+    match Cause::of(error) {
+        Cause::Invalid => StatusCode::BAD_REQUEST,
+        Cause::Login => StatusCode::UNAUTHORIZED,
+        Cause::Denied => StatusCode::FORBIDDEN,
+        Cause::Missing => StatusCode::NOT_FOUND,
+        Cause::Conflict => StatusCode::CONFLICT,
+        Cause::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
     }
 }

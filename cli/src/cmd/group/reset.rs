@@ -8,6 +8,7 @@ use wire::error_code::ErrorCode;
 
 use super::print;
 use crate::args::ResetArgs;
+use crate::client::cause::Cause;
 use crate::client::conn::code_of;
 use crate::client::groups::{Committer, Groups};
 use crate::client::plan_file;
@@ -99,10 +100,14 @@ fn refuse_active(groups: &mut Groups, name: &str) -> Result<()> {
 
 pub(crate) fn commit(groups: &mut Groups, name: &str, offsets: &Offsets) -> Result<()> {
     let outcomes = groups.commit(name, &Committer::ADMINISTRATOR, offsets)?;
-    let failed = outcomes.iter().filter(|(_, code)| !code.is_ok());
-    let failed: Vec<_> = failed.map(|(at, code)| format!("{at}: {}", code.name())).collect();
-    if !failed.is_empty() {
-        bail!("group {name}: {} partitions were not reset: {}", failed.len(), failed.join(", "));
+    let errors = || outcomes.iter().filter(|(_, code)| !code.is_ok());
+    let failed: Vec<_> = errors().map(|(at, code)| format!("{at}: {}", code.name())).collect();
+    if let Some((_, code)) = errors().next() {
+        bail!(Cause::of_code(*code).error(format!(
+            "group {name}: {} partitions were not reset: {}",
+            failed.len(),
+            failed.join(", ")
+        )));
     }
     Ok(())
 }

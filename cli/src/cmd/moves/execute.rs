@@ -17,6 +17,7 @@ use super::progress::{Copied, Progress};
 use super::throttle::{Throttle, clear_leftovers};
 use super::view::{State, View};
 use super::{cancel, recheck};
+use crate::client::cause::Cause;
 use crate::client::cluster::Cluster;
 use crate::client::conn::code_of;
 use crate::client::model::model;
@@ -38,8 +39,10 @@ pub(crate) fn execute(
     let left_out = execute_while(cluster, moves, throttle, operator, &mut |_| Ok(()))?;
     ensure!(
         left_out == 0,
-        "{left_out} of the moves did not start, because their partitions or disks have changed \
+        Cause::Conflict.error(format!(
+            "{left_out} of the moves did not start, because their partitions or disks have changed \
          since the plan was made; run the command again for a new plan"
+        ))
     );
     Ok(())
 }
@@ -119,7 +122,7 @@ impl<'a> Run<'a> {
                 return Ok(());
             }
             if operator.has_cancelled() {
-                bail!("interrupted, so the moves under way were cancelled");
+                bail!(Cause::Conflict.error("interrupted, so the moves under way were cancelled"));
             }
             // A missing move may have been cancelled, and then no other should start.
             if self.started.iter().all(|it| it.missing_since.is_none()) {
@@ -200,7 +203,9 @@ impl<'a> Run<'a> {
             true
         });
         if let Some(at) = cancelled {
-            bail!("another command has cancelled or replaced the move of {at}, so the plan ends");
+            bail!(Cause::Conflict.error(format!(
+                "another command has cancelled or replaced the move of {at}, so the plan ends"
+            )));
         }
         let next = self.waiting.front().filter(|_| self.started.is_empty());
         obstacles.extend(next.and_then(|next| view.blocks(next)));
@@ -239,10 +244,12 @@ impl<'a> Run<'a> {
         let mut rejected = persist(cluster, |it| moves::reassign_with(it, &others, false))?;
         rejected.extend(persist(cluster, |cluster| moves::reassign(cluster, &resized))?);
         match rejected.into_iter().find(|(_, why)| !is_deleted(why.code)) {
-            Some((at, why)) if why.code == ErrorCode::INVALID_REPLICATION_FACTOR => bail!(
-                "the replication factor of {at} has changed since the plan was made; run the \
+            Some((at, why)) if why.code == ErrorCode::INVALID_REPLICATION_FACTOR => {
+                bail!(Cause::Conflict.error(format!(
+                    "the replication factor of {at} has changed since the plan was made; run the \
                  command again for a new plan"
-            ),
+                )))
+            }
             Some((at, why)) => Err(why).with_context(|| format!("cannot move {at}")),
             None => Ok(()),
         }

@@ -27,6 +27,7 @@ pub(crate) use self::turn::{await_idle, check_idle, check_none};
 use self::view::{State, View};
 use super::table;
 use crate::args::MoveCommand;
+use crate::client::cause::Cause;
 use crate::client::cluster::Cluster;
 use crate::client::persist::persist;
 use crate::client::throttles::{self, Entry};
@@ -107,10 +108,10 @@ pub(crate) fn cancel_chosen(
 
 fn check_responded(silent: &[i32]) -> Result<()> {
     if !silent.is_empty() {
-        bail!(
+        bail!(Cause::Unavailable.error(format!(
             "moves between the log directories of broker {} are unknown: no response",
             ids(silent)
-        );
+        )));
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 
 use super::note;
+use crate::client::cause::Cause;
 use crate::client::cluster::Cluster;
 use crate::client::moves::{self, Reassignment};
 use crate::client::partitions::TopicPartition;
@@ -64,10 +65,10 @@ pub(crate) fn check_none<'a>(mut moving: impl Iterator<Item = &'a TopicPartition
         0 => String::new(),
         count => format!(" and {count} more"),
     };
-    bail!(
+    bail!(Cause::Conflict.error(format!(
         "nothing was changed: another plan is under way, which moves {first}{others}. Wait for it \
          (odradek move list), or cancel it (odradek move cancel)"
-    )
+    )))
 }
 
 /// A plan counts as over if it starts no move for this long.

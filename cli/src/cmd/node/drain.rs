@@ -14,6 +14,7 @@ use replication::controller::names::is_internal;
 use wire::msg::describe_facts::{DescribeFactsRequest, section};
 
 use crate::args::DrainArgs;
+use crate::client::cause::Cause;
 use crate::client::cluster::Cluster;
 use crate::client::configs::{self, Change, Resource};
 use crate::client::conn::code_of;
@@ -142,7 +143,10 @@ pub(crate) fn inspect(cluster: &mut Cluster) -> Result<Survey> {
                 notice.waiting_for(&"no active controller responds");
                 thread::sleep(PAUSE);
             }
-            Ok(_) => bail!("the cluster has no active controller; see odradek status"),
+            Ok(_) => bail!(
+                Cause::Unavailable
+                    .error("the cluster has no active controller; see odradek status")
+            ),
             Err(error) => return Err(error),
         }
     }
@@ -197,9 +201,13 @@ impl Drain {
         self.is_watched = wait_for_cordon(cluster, id, true)?;
         let Err(error) = work(self, cluster) else { return Ok(()) };
         if !self.was_cordoned && persist(cluster, |it| cordon.restore(it, &[KEY])).is_ok() {
-            bail!("{error:#}. Broker {id} is in service again; replicas that have moved stay away");
+            bail!(Cause::of(&error).error(format!(
+                "{error:#}. Broker {id} is in service again; replicas that have moved stay away"
+            )));
         }
-        bail!("{error:#}. Run the command again to go on, or end it by `odradek node undrain {id}`")
+        bail!(Cause::of(&error).error(format!(
+            "{error:#}. Run the command again to go on, or end it by `odradek node undrain {id}`"
+        )))
     }
 
     /// Moves replicas until the broker has none. It plans again after each round, because topics may
@@ -208,7 +216,7 @@ impl Drain {
         let id = self.order.node;
         let mut is_wanted = |cluster: &mut Cluster| {
             let is_lifted = self.is_watched && is_cordoned(cluster, id)? == Some(false);
-            ensure!(!is_lifted, "another command has cancelled the drain");
+            ensure!(!is_lifted, Cause::Conflict.error("another command has cancelled the drain"));
             Ok(())
         };
         for _ in 0..ROUNDS_MAX {
@@ -222,7 +230,9 @@ impl Drain {
                 thread::sleep(PAUSE);
             }
         }
-        bail!("broker {id} has been given new replicas {ROUNDS_MAX} times during the drain")
+        bail!(Cause::Conflict.error(format!(
+            "broker {id} has been given new replicas {ROUNDS_MAX} times during the drain"
+        )))
     }
 
     /// Without a limit, all other brokers would copy at their disks' speed, and clients would wait.

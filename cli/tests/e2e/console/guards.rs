@@ -71,6 +71,16 @@ fn a_user_sees_and_changes_what_the_acls_allow() {
     assert!(status == 403 && body["error"].to_string().contains("WRITE on topic hers"), "{body}");
     assert_eq!(admin.post("/topics/hers/send", &json!({"value": "x"})).1["offset"], 0);
 
+    // She may see the group, but not commit for it.
+    let to_start = ["group", "reset", "g", "--topic", "hers", "--to-earliest", "--execute"];
+    odradek(&nodes[0], AS_ADMIN, &to_start);
+    odradek(&nodes[0], AS_ADMIN, &["acl", "allow", "alice", "describe", "group:g"]);
+    eventually("alice may preview a reset", LIMIT, || {
+        (alice.post("/groups/g/reset", &json!({"to": "latest"})).0 == 200).then_some(())
+    });
+    let (status, body) = alice.post("/groups/g/reset", &json!({"to": "latest", "confirm": true}));
+    assert!(status == 403 && body["error"].to_string().contains("not reset"), "{body}");
+
     let guess = console.with(&["--user", "alice:wrong"]);
     let statuses: Vec<_> = (0..11).map(|_| guess.get("/").0).collect();
     assert_eq!(statuses, [&[401; 10][..], &[429]].concat());

@@ -19,6 +19,7 @@ use wire::error_code::ErrorCode;
 use self::letter::{Letter, Record, bytes_of};
 use super::{read, share_group};
 use crate::args::ReplayArgs;
+use crate::client::cause::Cause;
 use crate::client::cluster::Cluster;
 use crate::client::configs::{self, Resource};
 use crate::client::conn::code_of;
@@ -179,7 +180,10 @@ impl Replay<'_> {
                 continue;
             };
             if self.args.execute && self.stored(at)? != position {
-                bail!("another replay of group {} is running", self.args.group);
+                bail!(
+                    Cause::Conflict
+                        .error(format!("another replay of group {} is running", self.args.group))
+                );
             }
             let (mut pushed, mut is_stuck) = (0, false);
             for letter in letters {

@@ -12,6 +12,7 @@ use maud::html;
 use wire::error_code::ErrorCode;
 
 use super::{below, change_heading, command, connect, heading, option};
+use crate::client::cause::Cause;
 use crate::client::conn::code_of;
 use crate::client::fetcher::{Fetcher, Reset};
 use crate::client::groups::Groups;
@@ -293,7 +294,12 @@ fn apply(request: &Request<'_>, name: &str, most: u64) -> Result<Done> {
     if skipped > 0 {
         message += &format!(" and skipped {skipped}");
     }
-    ensure!(gaps.list().is_empty(), "{message}, but then: {}", some(gaps.list()));
+    // A gap without an error is a letter whose record is missing.
+    let cause = gaps.cause().unwrap_or(Cause::Conflict);
+    ensure!(
+        gaps.list().is_empty(),
+        cause.error(format!("{message}, but then: {}", some(gaps.list())))
+    );
     let waiting = connect(request).and_then(|mut groups| {
         Ok(left(&extents(&mut groups, &from)?, &replayed(&mut groups, name)?))
     });

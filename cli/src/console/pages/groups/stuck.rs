@@ -10,6 +10,7 @@ use maud::html;
 use wire::msg::share_inspect::{UnfinishedRange, state};
 
 use super::{below, change_heading, command, connect, heading, option};
+use crate::client::cause::Cause;
 use crate::client::gaps::Gaps;
 use crate::client::groups::{Groups, Member};
 use crate::client::partitions::TopicPartition;
@@ -226,7 +227,8 @@ fn apply(
     }
     let done = if release.rejects { "rejected" } else { "released" };
     let message = format!("{} {done}", count(changed as usize, "record", "records"));
-    ensure!(gaps.list().is_empty(), "{message}, but {}", some(gaps.list()));
+    let cause = gaps.cause().unwrap_or(Cause::Unavailable);
+    ensure!(gaps.list().is_empty(), cause.error(format!("{message}, but {}", some(gaps.list()))));
     if changed == 0 && (release.offsets.is_some() || release.member.is_some()) {
         let text = "no such record is in flight; it may have been finished meanwhile";
         return Err(Failure(StatusCode::CONFLICT, text.to_owned()).into());

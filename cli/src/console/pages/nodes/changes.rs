@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Result, anyhow, ensure};
 use engine::ids::BrokerId;
 use maud::html;
 use replication::balance as balancer;
@@ -14,6 +14,7 @@ use super::job::{Job, Jobs, Slot, Task};
 use super::preview;
 use crate::args::Pace;
 use crate::client::acls::may_move_replicas;
+use crate::client::cause::Cause;
 use crate::client::cluster::Cluster;
 use crate::client::model;
 use crate::cmd;
@@ -210,7 +211,7 @@ fn start(
     })?;
     let (message, is_running) = match job.wait(START_WAIT, |it| it.step.is_some()).outcome {
         Some(Ok(message)) => (message, false),
-        Some(Err(error)) => bail!("{error}"),
+        Some(Err(error)) => return Err(error.into()),
         None => (format!("Started: {}.", job.task.title), true),
     };
     Ok(Done::new(message, Url::of(&["moves"])).with("is_running", is_running))
@@ -222,9 +223,11 @@ fn await_end(job: Option<Arc<Job>>) -> Result<()> {
     job.cancel();
     ensure!(
         job.wait(END_WAIT, |_| false).outcome.is_some(),
-        "the job has not ended within {} s, because the cluster does not respond. It starts no \
+        Cause::Unavailable.error(format!(
+            "the job has not ended within {} s, because the cluster does not respond. It starts no \
          further moves; cancel again when the cluster is back",
-        END_WAIT.as_secs()
+            END_WAIT.as_secs()
+        ))
     );
     Ok(())
 }

@@ -12,7 +12,7 @@ use hyper::StatusCode;
 use crate::client::times::now_ms;
 use crate::cmd::moves::{Operator, Step};
 use crate::console::cache::lock;
-use crate::console::response::Failure;
+use crate::console::response::{Failure, status_of};
 
 /// The console's jobs.
 #[derive(Default)]
@@ -49,7 +49,7 @@ pub(super) struct State {
     /// The newest lines that the command would have printed.
     pub(super) notes: Vec<String>,
     /// The result or the error, once the job has ended.
-    pub(super) outcome: Option<Result<String, String>>,
+    pub(super) outcome: Option<Result<String, Failure>>,
 }
 
 impl Slot {
@@ -77,7 +77,8 @@ impl Slot {
         thread::Builder::new().name("console-moves".to_owned()).spawn(move || {
             let outcome = catch_unwind(AssertUnwindSafe(|| work(&own)))
                 .unwrap_or_else(|_| Err(anyhow!("the console has a bug; see its log")));
-            lock(&own.state).outcome = Some(outcome.map_err(|error| format!("{error:#}")));
+            let failure = |error| Failure(status_of(&error), format!("{error:#}"));
+            lock(&own.state).outcome = Some(outcome.map_err(failure));
             own.changed.notify_all();
         })?;
         *last = Some(Arc::clone(&job));
@@ -135,10 +136,8 @@ const NOTES_MAX: usize = 8;
 
 #[cfg(test)]
 mod tests {
-    use anyhow::bail;
-
     use super::*;
-    use crate::console::response::status_of;
+    use crate::client::cause::Cause;
 
     fn task() -> Task {
         Task { title: "A job".to_owned(), command: String::new(), user: None, drains: None }
@@ -152,14 +151,14 @@ mod tests {
             while !job.has_cancelled() {
                 thread::sleep(Duration::from_millis(1));
             }
-            bail!("cancelled")
+            Err(Cause::Conflict.error("cancelled"))
         });
         let first = first.expect("started");
         let second = slot.start(task(), |_| Ok(String::new())).err().expect("rejected");
         assert_eq!(status_of(&second), StatusCode::CONFLICT);
         first.cancel();
         let ended = first.wait(Duration::from_secs(60), |_| false);
-        assert_eq!(ended.outcome, Some(Err("cancelled".to_owned())));
+        assert_eq!(ended.outcome, Some(Err(Failure(StatusCode::CONFLICT, "cancelled".to_owned()))));
         assert_eq!((ended.notes.len(), &*ended.notes[NOTES_MAX - 1]), (NOTES_MAX, "99"));
         assert!(slot.start(task(), |_| Ok(String::new())).is_ok());
     }

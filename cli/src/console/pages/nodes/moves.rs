@@ -12,7 +12,7 @@ use crate::cmd::moves::Operator;
 use crate::cmd::status::screen::lowest_throttle;
 use crate::cmd::status::words::span;
 use crate::console::request::Request;
-use crate::console::response::Response;
+use crate::console::response::{Failure, Response};
 use crate::console::view::{Cell, Page, Table, Tone, Url, cell, command_line};
 
 pub(in crate::console) fn moves(request: &Request<'_>) -> Result<Response> {
@@ -91,7 +91,7 @@ fn with_job(page: Page, key: &str, job: Option<&Job>, names_user: bool) -> Page 
         (Some(Err(_)), false) => ("failed", Tone::Bad),
     };
     let (percent, text) = match (&state.outcome, &state.step) {
-        (Some(Ok(text) | Err(text)), _) => (None, text.as_str()),
+        (Some(Ok(text) | Err(Failure(_, text))), _) => (None, text.as_str()),
         (None, Some(step)) => (Some(step.percent), step.line.as_str()),
         (None, None) => (None, "Preparing…"),
     };
