@@ -33,7 +33,7 @@ use maud::html;
 use wire::error_code::ErrorCode;
 
 use self::cache::ByType;
-use self::login::Sessions;
+use self::login::{Mechanisms, Sessions};
 use self::request::{Params, Request};
 use self::response::{Failure, Response, status_of};
 pub(crate) use self::server::Listener;
@@ -48,6 +48,7 @@ type HttpResponse = hyper::Response<Vec<u8>>;
 struct Console {
     settings: Settings,
     sessions: Sessions,
+    mechanisms: Mechanisms,
     /// The one viewer of a cluster without logins. With logins it sees only the login page.
     anonymous: Arc<Viewer>,
     shared: ByType,
@@ -56,7 +57,14 @@ struct Console {
 impl Console {
     fn new(settings: Settings, port: u16) -> Self {
         let anonymous = Viewer::new(settings.access.clone());
-        Self { sessions: Sessions::new(port), anonymous, shared: ByType::default(), settings }
+        let mechanisms = Mechanisms::new(&settings.mechanisms, &settings.plain_users);
+        Self {
+            sessions: Sessions::new(port),
+            mechanisms,
+            anonymous,
+            shared: ByType::default(),
+            settings,
+        }
     }
 
     /// Responds to a request that [`guard::check`] has passed. Blocks while it waits for the cluster.

@@ -2,6 +2,7 @@
 //! because every connection to a broker logs in again.
 
 mod attempts;
+mod mechanisms;
 mod sessions;
 
 use std::net::IpAddr;
@@ -14,6 +15,7 @@ use hyper::StatusCode;
 use hyper::header::{self, HeaderMap};
 use maud::html;
 
+pub(super) use self::mechanisms::Mechanisms;
 pub(super) use self::sessions::Sessions;
 use super::request::Request;
 use super::response::{Failure, Response, status_of};
@@ -100,9 +102,9 @@ fn log_in(console: &Console, peer: IpAddr, user: &str, password: &str) -> Result
     );
     console.sessions.attempts.begin(peer, user)?;
     let mut access = console.anonymous.access();
-    for mechanism in &console.settings.mechanisms {
+    for mechanism in console.mechanisms.for_user(user) {
         access.security.login = Some(ClientLogin {
-            mechanism: *mechanism,
+            mechanism,
             user: user.to_owned(),
             password: password.to_owned().into(),
             ..ClientLogin::default()
@@ -111,7 +113,9 @@ fn log_in(console: &Console, peer: IpAddr, user: &str, password: &str) -> Result
             Err(error) if status_of(&error) == StatusCode::UNAUTHORIZED => {}
             outcome => {
                 console.sessions.attempts.excuse(peer, user);
-                return outcome.and_then(|_| console.sessions.viewer(access, password));
+                outcome?;
+                console.mechanisms.accepted(user, mechanism);
+                return console.sessions.viewer(access, password);
             }
         }
     }

@@ -22,6 +22,8 @@ pub(crate) struct Settings {
     pub(super) access: Access,
     /// The mechanisms with which a password is tried. Empty if the cluster has no logins.
     pub(super) mechanisms: Vec<MechanismKind>,
+    /// The names of the listener's users of PLAIN, which only a console in a node knows.
+    pub(super) plain_users: Vec<String>,
     /// Whether anybody may make changes in a cluster without logins.
     pub(super) allows_changes: bool,
     /// The names that the `Host` header may have, besides IP addresses and `localhost`.
@@ -38,7 +40,15 @@ impl Settings {
         let mut hosts = args.host.clone();
         hosts.extend(parse_host_port(&args.listen).map(|(host, _)| host));
         let (mechanisms, allows_changes) = (probe(&access)?, args.allow_changes);
-        let settings = Self { access, mechanisms, allows_changes, hosts, https, is_in_node: false };
+        let settings = Self {
+            access,
+            mechanisms,
+            plain_users: Vec::new(),
+            allows_changes,
+            hosts,
+            https,
+            is_in_node: false,
+        };
         if let Some(lacks) = settings.lacks_at(address).filter(|_| !args.allow_insecure) {
             bail!(
                 "{address} is not a loopback address, so the console needs {lacks}; give --https \
@@ -53,6 +63,7 @@ impl Settings {
         Self {
             access: Access { servers, client_id: CLIENT_ID.to_owned(), ..Access::default() },
             mechanisms: Vec::new(),
+            plain_users: Vec::new(),
             allows_changes: true,
             hosts: Vec::new(),
             https: None,

@@ -74,9 +74,11 @@ impl NodeConsole {
         hosts.extend(parse_host_port(&config.odradek_console_listener).map(|(host, _)| host));
         hosts.extend(config.advertised().iter().map(|it| it.host.clone()));
         let security = Security { tls: trust(config, &target.name)?, login: None };
+        let plain_users = config.logins(&target.name).into_iter().flat_map(|it| it.users.keys());
         let mut settings = Settings {
             access: Access { servers: String::new(), client_id: CLIENT_ID.to_owned(), security },
             mechanisms,
+            plain_users: plain_users.cloned().collect(),
             allows_changes: config.odradek_console_allow_changes,
             hosts,
             https: config.tls(CONSOLE_LISTENER).cloned().map(Https::new).transpose()?,

@@ -48,7 +48,7 @@ fn without_logins_it_only_reads_and_only_for_its_own_site() {
 
 #[test]
 fn a_user_sees_and_changes_what_the_acls_allow() {
-    let (nodes, console) = cluster(true, &[]);
+    let (nodes, console) = cluster(true, &["sasl.enabled.mechanisms=SCRAM-SHA-512,PLAIN"]);
     for words in [&["topic", "create", "hers"][..], &["topic", "create", "secret"]] {
         odradek(&nodes[0], AS_ADMIN, words);
     }
@@ -81,6 +81,8 @@ fn a_user_sees_and_changes_what_the_acls_allow() {
     let (status, body) = alice.post("/groups/g/reset", &json!({"to": "latest", "confirm": true}));
     assert!(status == 403 && body["error"].to_string().contains("not reset"), "{body}");
 
+    let (_, security) = admin.get("/security");
+    assert_eq!(security["failed_logins"]["total"], 0, "{security}");
     let guess = console.with(&["--user", "alice:wrong"]);
     let statuses: Vec<_> = (0..11).map(|_| guess.get("/").0).collect();
     assert_eq!(statuses, [&[401; 10][..], &[429]].concat());
