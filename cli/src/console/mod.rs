@@ -12,6 +12,7 @@
 mod action;
 mod assets;
 mod cache;
+mod claim;
 mod guard;
 mod login;
 mod pages;
@@ -37,7 +38,7 @@ use self::login::{Mechanisms, Sessions};
 use self::request::{Params, Request};
 use self::response::{Failure, Response, status_of};
 pub(crate) use self::server::Listener;
-pub(crate) use self::settings::{NodeConsole, Settings};
+pub(crate) use self::settings::{DEFAULT_ADDRESS, NodeConsole, Settings};
 use self::view::{Page, Url, layout};
 use self::viewer::Viewer;
 use crate::client::conn::code_of;

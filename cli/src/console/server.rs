@@ -23,13 +23,14 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::response::Failure;
-use super::{Console, HttpResponse, Settings, assets, guard, http_response, wants_json};
+use super::{Console, HttpResponse, Settings, assets, claim, guard, http_response, wants_json};
 
 /// The console's port. Connections wait until it is served.
 #[derive(Debug)]
 pub(crate) struct Listener {
     socket: TcpListener,
     pub(crate) address: SocketAddr,
+    yields: bool,
 }
 
 struct Server {
@@ -44,12 +45,17 @@ impl Listener {
         let (host, port) = parse_host_port(address).map_err(io::Error::other)?;
         let socket = TcpListener::bind((if host.is_empty() { "0.0.0.0" } else { &host }, port))?;
         socket.set_nonblocking(true)?;
-        Ok(Self { address: socket.local_addr()?, socket })
+        Ok(Self { address: socket.local_addr()?, socket, yields: false })
+    }
+
+    /// Makes the console stop when a node [claims](claim) its port.
+    pub(crate) fn unless_claimed(self) -> Self {
+        Self { yields: true, ..self }
     }
 
     /// Starts the console's thread, and returns the URL for a browser on this machine.
     pub(crate) fn serve(self, settings: Settings) -> io::Result<String> {
-        let url = settings.url(self.address);
+        let (url, port, yields) = (settings.url(self.address), self.address.port(), self.yields);
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .max_blocking_threads(WORKERS + 1)
@@ -60,7 +66,7 @@ impl Listener {
             tokio::net::TcpListener::from_std(self.socket)?
         };
         let server = Arc::new(Server {
-            console: Console::new(settings, self.address.port()),
+            console: Console::new(settings, port),
             workers: Arc::new(Semaphore::new(WORKERS)),
             bodies: Arc::new(Semaphore::new(BODIES_BYTES_MAX)),
         });
@@ -69,7 +75,16 @@ impl Listener {
             // threads that it starts inherit. So they give way to a core on the same CPU.
             unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICENESS) };
             runtime.spawn(maintain(Arc::clone(&server)));
-            runtime.block_on(accept(socket, server));
+            if !yields {
+                return runtime.block_on(accept(socket, server));
+            }
+            runtime.spawn(accept(socket, server));
+            runtime.block_on(claim::wait_for(port));
+            tracing::info!(
+                target: "console",
+                "the console stops, because another node is configured to use port {port}; give the \
+                 console another address"
+            );
         })?;
         Ok(url)
     }

@@ -16,7 +16,7 @@ use crate::args::DevArgs;
 use crate::client::conn::Access;
 use crate::client::facts;
 use crate::client::interrupt::Interrupt;
-use crate::console::{Listener, Settings};
+use crate::console::{DEFAULT_ADDRESS, Listener, Settings};
 
 /// What the threads that read report.
 enum Event {
@@ -68,7 +68,9 @@ fn console_port(address: Option<&str>) -> Result<Option<Listener>> {
     let port = match address {
         Some("") => return Ok(None),
         Some(address) => Listener::bind(address).with_context(|| format!("--console {address}"))?,
-        None => Listener::bind("127.0.0.1:9645").or_else(|_| Listener::bind("127.0.0.1:0"))?,
+        None => Listener::bind(&DEFAULT_ADDRESS.to_string())
+            .map(Listener::unless_claimed)
+            .or_else(|_| Listener::bind("127.0.0.1:0"))?,
     };
     ensure!(
         port.address.ip().is_loopback(),

@@ -3,7 +3,7 @@
 mod https;
 mod node;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -134,4 +134,7 @@ fn with_passwords(is_offered: impl Fn(MechanismKind) -> bool) -> Vec<MechanismKi
     all.into_iter().filter(|kind| is_offered(*kind)).collect()
 }
 
+/// The default of `odradek.console.listener`.
+pub(crate) const DEFAULT_ADDRESS: SocketAddr =
+    SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9645);
 const CLIENT_ID: &str = "odradek-console";

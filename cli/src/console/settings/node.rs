@@ -15,9 +15,10 @@ use config::tls::CONSOLE_LISTENER;
 use net::boot::ExitCode;
 use security::client::{ClientOptions, Security, load_identity};
 
-use super::{CLIENT_ID, Https, Settings, with_passwords};
+use super::{CLIENT_ID, DEFAULT_ADDRESS, Https, Settings, with_passwords};
 use crate::client::conn::Access;
 use crate::console::Listener;
+use crate::console::claim::Claim;
 
 /// A node's console, from the binding of its port until the node serves.
 pub(crate) struct NodeConsole {
@@ -29,11 +30,23 @@ pub(crate) struct NodeConsole {
 struct Waiting {
     /// The name of the listener that it connects to, and the host that is advertised for it.
     target: (String, Option<String>),
-    servers: mpsc::Sender<String>,
+    /// `None` for the default address, which is bound only when the node serves. Until then the console
+    /// could not give it up to another node, which this one may be waiting for.
+    port: Option<Listener>,
+    /// Takes the port and the bootstrap server to the console's thread.
+    begin: mpsc::Sender<(Listener, String)>,
     url: String,
 }
 
 impl NodeConsole {
+    /// Takes the default port from another node's console, if this node is configured to use it.
+    pub(crate) fn claim_default_port(config: &Config) -> Option<Claim> {
+        let port = DEFAULT_ADDRESS.port();
+        let own = config.origin(KEY).and_then(|_| port_of(&config.odradek_console_listener));
+        let is_own = config.roles().broker && own == Some(port);
+        (is_own || uses_default_port(config)).then(|| Claim::to(port))?
+    }
+
     /// Binds `odradek.console.listener`. Returns `None` if the node is to have no console. A console that was
     /// not configured must never keep a node from starting, so its errors are only logged.
     pub(crate) fn bind(config: &Config) -> Result<Option<Self>, (ExitCode, String)> {
@@ -47,10 +60,12 @@ impl NodeConsole {
             Ok(chosen) => chosen,
             Err(why) => return stays_off(why.to_string()),
         };
-        if !is_configured && is_port_of_node(config, address) {
+        if !is_configured && uses_default_port(config) {
             return stays_off(format!("the node uses the port of {address}; set {KEY} to another"));
         }
-        let outcome = listen(address, is_configured)
+        let outcome = is_configured
+            .then(|| listen(address))
+            .transpose()
             .map_err(|error| (ExitCode::Bind, format!("cannot listen: {KEY} = {address}: {error}")))
             .and_then(|listener| {
                 let started = Self::start(config, listener, target, mechanisms);
@@ -66,7 +81,7 @@ impl NodeConsole {
 
     fn start(
         config: &Config,
-        listener: Listener,
+        port: Option<Listener>,
         target: &listener::Listener,
         mechanisms: Vec<MechanismKind>,
     ) -> Result<Waiting> {
@@ -84,7 +99,8 @@ impl NodeConsole {
             https: config.tls(CONSOLE_LISTENER).cloned().map(Https::new).transpose()?,
             is_in_node: true,
         };
-        let lacks = settings.lacks_at(listener.address);
+        let address = port.as_ref().map_or(DEFAULT_ADDRESS, |it| it.address);
+        let lacks = settings.lacks_at(address);
         if let Some(lacks) = lacks.filter(|_| !config.odradek_console_allow_insecure) {
             bail!(
                 "on an address other than loopback the console needs {lacks}; set \
@@ -95,44 +111,59 @@ impl NodeConsole {
         // The node's certificate is valid for the name that it advertises.
         let advertised = config.advertised().iter().find(|it| it.name == target.name);
         let host = advertised.filter(|_| target.security.is_tls()).map(|it| it.host.clone());
-        let (url, (servers, ready)) = (settings.url(listener.address), mpsc::channel());
+        let (url, (begin, ready)) = (settings.url(address), mpsc::channel::<(Listener, String)>());
         // Threads that a pinned core starts would share its CPU, so this one starts the console's.
         thread::Builder::new().name("console".to_owned()).spawn(move || {
-            let Ok(servers) = ready.recv() else { return };
+            let Ok((listener, servers)) = ready.recv() else { return };
             settings.access.servers = servers;
             match listener.serve(settings) {
                 Ok(url) => tracing::info!(target: "console", url, "the console serves"),
                 Err(error) => tracing::error!(target: "console", "the console stays off: {error}"),
             }
         })?;
-        Ok(Waiting { target: (target.name.clone(), host), servers, url })
+        Ok(Waiting { target: (target.name.clone(), host), port, begin, url })
     }
 
     /// Begins to serve, now that the node's `listeners` do. Returns the console's URL.
     pub(crate) fn serve(self, listeners: &[(String, SocketAddr)]) -> Option<String> {
-        let waiting = self.state.inspect_err(|why| match self.is_configured {
+        let bound =
+            self.state.and_then(|mut it| Ok((it.port.take().map_or_else(bind_default, Ok)?, it)));
+        let bound = bound.inspect_err(|why| match self.is_configured {
             true => tracing::warn!(target: "console", "the console stays off: {why}"),
             false => tracing::info!(target: "console", "the console stays off: {why}"),
         });
-        let Waiting { target, servers, url } = waiting.ok()?;
+        let (port, Waiting { target, begin, url, .. }) = bound.ok()?;
         let (_, bound) = listeners.iter().find(|(name, _)| *name == target.0)?;
         let ip = if bound.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { bound.ip() };
         let host = target.1.unwrap_or_else(|| ip.to_string());
-        servers.send(host_port(&host, bound.port())).ok().map(|()| url)
+        begin.send((port, host_port(&host, bound.port()))).ok().map(|()| url)
     }
 }
 
-/// Whether the node is about to bind this port for something else.
-fn is_port_of_node(config: &Config, address: &str) -> bool {
-    let port = |address| parse_host_port(address).ok().map(|(_, port)| port);
+fn bind_default() -> Result<Listener, String> {
+    Listener::bind(&DEFAULT_ADDRESS.to_string()).map(Listener::unless_claimed).map_err(|error| {
+        format!(
+            "cannot listen: {KEY} = {DEFAULT_ADDRESS}: {error}; set the key to another address, or \
+             to nothing"
+        )
+    })
+}
+
+fn port_of(address: &str) -> Option<u16> {
+    parse_host_port(address).ok().map(|(_, port)| port)
+}
+
+/// Whether the node is about to bind the console's default port for something else.
+fn uses_default_port(config: &Config) -> bool {
     let listeners = config.listeners().iter().chain(config.controller_listeners());
-    let mut ports = listeners.map(|it| Some(it.port)).chain([port(&config.odradek_admin_listener)]);
-    ports.any(|it| it == port(address))
+    let mut ports =
+        listeners.map(|it| Some(it.port)).chain([port_of(&config.odradek_admin_listener)]);
+    ports.any(|it| it == Some(DEFAULT_ADDRESS.port()))
 }
 
 /// The process that held a configured port before may still be exiting.
-fn listen(address: &str, retries: bool) -> io::Result<Listener> {
-    for _ in 0..if retries { BIND_TRIES } else { 0 } {
+fn listen(address: &str) -> io::Result<Listener> {
+    for _ in 0..BIND_TRIES {
         match Listener::bind(address) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => thread::sleep(BIND_RETRY),
             outcome => return outcome,
@@ -197,6 +228,16 @@ mod tests {
         let builder = base.iter().chain(more).fold(Config::builder(), |all, it| all.set(it));
         let config = builder.build().map_err(|errors| errors.to_string()).expect("valid");
         choose_listener(&config).map(|(listener, mechanisms)| (listener.name.clone(), mechanisms))
+    }
+
+    #[test]
+    fn the_default_port_counts_as_used_by_the_admin_port_and_by_a_listener() {
+        let config = |set: &str| Config::builder().set(set).build().ok().expect("valid");
+        let plain = config("odradek.admin.listener=127.0.0.1:9644");
+        assert_eq!(plain.odradek_console_listener, DEFAULT_ADDRESS.to_string());
+        assert!(!uses_default_port(&plain));
+        assert!(uses_default_port(&config("odradek.admin.listener=0.0.0.0:9645")));
+        assert!(uses_default_port(&config("listeners=PLAINTEXT://h:9645")));
     }
 
     #[test]
