@@ -48,7 +48,9 @@ fn no_record_is_lost_and_none_that_was_confirmed_returns_beside_kafka() {
         (format!("100@{address}"), format!("listeners=CONTROLLER://{address}"));
     let quorum = format!("controller.quorum.voters={voters}");
     let common = ["controller.listener.names=CONTROLLER", &quorum];
-    let own = ["process.roles=controller", "node.id=100", &listeners];
+    // By default, a broker that fails again and again waits ever longer until it leads.
+    let returns = "leader.imbalance.check.interval.seconds=2";
+    let own = ["process.roles=controller", "node.id=100", &listeners, returns];
     let controller = Broker::own(&[&common[..], &own].concat());
     let cluster_id = controller.cluster_id();
     let mut ours = [1, 2].map(|id| {
