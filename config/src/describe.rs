@@ -91,6 +91,13 @@ impl Config {
             if let Some(value) = topic::set(key, overrides) {
                 described.set(key, &value, Source::DynamicTopic);
             }
+            let mut limits = crate::tier::topic::segment_limits(self, overrides);
+            if let Some((_, limiting, limit)) = limits.find(|(name, ..)| *name == key.name)
+                && limit < self.layers().effective(key).number()
+                && let Some(limiting) = keys::broker_key(limiting)
+            {
+                described.set(limiting, &Value::Int(limit), self.describe(limiting).source);
+            }
             described
         };
         let unlisted = keys::topic::UNLISTED.iter().filter(|key| overrides.contains_key(key.name));

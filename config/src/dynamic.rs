@@ -92,17 +92,12 @@ pub(crate) fn describe<'a>(set: impl Iterator<Item = &'a Inert>) -> Vec<Describe
 
 /// The keys outside our table that Kafka 4.3 updates for all brokers or for one.
 const CLUSTER_WIDE: &[&str] = &[
-    "follower.fetch.last.tiered.offset.enable",
     "group.coordinator.cached.buffer.max.bytes",
     "metric.reporters",
     "num.replica.fetchers",
-    "remote.fetch.max.wait.ms",
-    "remote.list.offsets.request.timeout.ms",
     "remote.log.index.file.cache.total.size.bytes",
     "remote.log.manager.copier.thread.pool.size",
-    "remote.log.manager.copy.max.bytes.per.second",
     "remote.log.manager.expiration.thread.pool.size",
-    "remote.log.manager.fetch.max.bytes.per.second",
     "remote.log.manager.follower.thread.pool.size",
     "remote.log.reader.threads",
     "share.coordinator.cached.buffer.max.bytes",

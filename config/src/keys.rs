@@ -17,6 +17,7 @@
 //! | [`inert::INERT`] | nothing | set on a broker in Kafka, without effect here |
 //! | [`group::CONSUMER`] | fields of [`GroupConfig`] | set on a group |
 //! | [`share`], [`streams`] | fields of a struct for the broker and of one for a group | set on a broker, or on such a group |
+//! | [`tier`] | fields of [`TierSettings`] | set on a broker, read by the module `tier` |
 //! | [`group::SUBSCRIPTION`] | nothing | set on a telemetry subscription |
 //! | [`foreign`] | rules | keys of Kafka's that Odradek does not have, and why |
 //!
@@ -30,6 +31,7 @@ pub mod group;
 pub mod inert;
 pub mod share;
 pub mod streams;
+pub mod tier;
 pub mod tls;
 pub mod topic;
 
@@ -37,6 +39,7 @@ pub use broker::Settings;
 pub use group::GroupConfig;
 pub use share::{ShareBrokerConfig, ShareGroupConfig};
 pub use streams::{StreamsBrokerConfig, StreamsGroupConfig};
+pub use tier::TierSettings;
 pub use topic::TopicConfig;
 
 use crate::table::{Key, Standing};
@@ -189,6 +192,8 @@ pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
         share::BROKER,
         streams::DEFAULTS,
         streams::BROKER,
+        tier::BROKER,
+        tier::SECRETS,
         defaults::DEFAULTS,
         tls::TLS,
         inert::INERT,

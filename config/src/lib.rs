@@ -28,6 +28,7 @@ pub mod properties;
 pub mod secret;
 pub mod subscription;
 pub mod text;
+pub mod tier;
 pub mod tls;
 
 mod choice;

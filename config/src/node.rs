@@ -16,7 +16,7 @@ use crate::connections::ListenerLimits;
 use crate::dynamic::Inert;
 use crate::error::{ConfigError, Origin, Problem};
 use crate::group;
-use crate::keys::{self, Settings, ShareBrokerConfig, StreamsBrokerConfig};
+use crate::keys::{self, Settings, ShareBrokerConfig, StreamsBrokerConfig, TierSettings};
 use crate::layer::{Layers, Static};
 use crate::listener::{Advertised, HostPort, Listener};
 use crate::load::ConfigBuilder;
@@ -25,6 +25,7 @@ use crate::memory::CoreMemory;
 use crate::quorum::{Roles, Voter};
 use crate::stores::{self, Stores};
 use crate::table::{Key, Scope, Standing};
+use crate::tier::TierConfig;
 use crate::tls::Tls;
 use crate::value::{self, Value};
 
@@ -40,6 +41,8 @@ struct Inner {
     settings: Settings,
     share: ShareBrokerConfig,
     streams: StreamsBrokerConfig,
+    tier_settings: TierSettings,
+    tier: Option<TierConfig>,
     layers: Layers,
     /// The value of each topic key, in the table's order, for a topic that does not set it.
     topic_defaults: Vec<Value>,
@@ -49,7 +52,10 @@ struct Inner {
 
 impl Inner {
     fn new(layers: Layers, stores: Stores, start: Arc<AtStart>) -> Self {
+        let tier_settings = TierSettings::read(|key| layers.effective(key));
         Self {
+            tier: start.tier.as_ref().map(|location| TierConfig::new(&tier_settings, location)),
+            tier_settings,
             settings: Settings::read(|key| layers.effective(key)),
             share: ShareBrokerConfig::read(|key| layers.effective(key)),
             streams: StreamsBrokerConfig::read(|key| layers.effective(key)),
@@ -140,6 +146,8 @@ impl Config {
             settings: Settings::read(|key| layers.effective(key)),
             share: ShareBrokerConfig::read(|key| layers.effective(key)),
             streams: StreamsBrokerConfig::read(|key| layers.effective(key)),
+            tier_settings: self.inner.tier_settings.clone(),
+            tier: self.inner.tier.clone(),
             topic_defaults: self.inner.topic_defaults.clone(),
             stores: self.inner.stores.clone(),
             start: Arc::clone(&self.inner.start),
@@ -164,6 +172,8 @@ impl Config {
             settings: Settings::read(|key| layers.effective(key)),
             share: ShareBrokerConfig::read(|key| layers.effective(key)),
             streams: StreamsBrokerConfig::read(|key| layers.effective(key)),
+            tier_settings: self.inner.tier_settings.clone(),
+            tier: self.inner.tier.clone(),
             topic_defaults: self.inner.topic_defaults.clone(),
             stores: self.inner.stores.clone(),
             start: Arc::new(start),
@@ -182,6 +192,18 @@ impl Config {
     #[must_use]
     pub fn streams(&self) -> &StreamsBrokerConfig {
         &self.inner.streams
+    }
+
+    /// Tiered storage, if this node is a broker with an object store.
+    #[must_use]
+    pub fn tier(&self) -> Option<&TierConfig> {
+        self.inner.tier.as_ref()
+    }
+
+    /// The keys of tiered storage, also on a node without an object store.
+    #[must_use]
+    pub fn tier_settings(&self) -> &TierSettings {
+        &self.inner.tier_settings
     }
 
     /// The listeners for clients. A broker has at least one.

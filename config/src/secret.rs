@@ -84,7 +84,7 @@ fn end_of_name(text: &str) -> Option<usize> {
 }
 
 /// The suffixes of secret keys, for both brokers and clients.
-const NAMES: [&str; 14] = [
+const NAMES: [&str; 21] = [
     "password",
     "passphrase",
     "jaas.config",
@@ -99,6 +99,13 @@ const NAMES: [&str; 14] = [
     "admin.token",
     "auth.token",
     "user.info",
+    "access.key.id",
+    "secret.access.key",
+    "session.token",
+    "account.key",
+    "sas.token",
+    "connection.string",
+    "credentials.json",
 ];
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use crate::error::ConfigError;
 use crate::keys::{self, TopicConfig};
 use crate::node::{self, Config};
 use crate::table::{Key, Standing};
+use crate::tier;
 use crate::value::Value;
 
 impl TopicConfig {
@@ -17,9 +18,13 @@ impl TopicConfig {
     #[must_use]
     pub fn effective(config: &Config, overrides: &BTreeMap<String, String>) -> Self {
         let mut defaults = config.topic_defaults().iter();
+        let limits: Vec<_> = tier::topic::segment_limits(config, overrides).collect();
         let mut topic = Self::read(|key| {
             let default = defaults.next().expect("a value for each row, in order");
-            set(key, overrides).unwrap_or_else(|| default.clone())
+            match limits.iter().find(|(name, ..)| *name == key.name) {
+                Some((.., limit)) => Value::Int(default.number().min(*limit)),
+                None => set(key, overrides).unwrap_or_else(|| default.clone()),
+            }
         });
         let internal =
             keys::topic_key("internal.segment.bytes").and_then(|key| set(key, overrides));
@@ -72,9 +77,6 @@ pub fn validate_topic_change(
     before: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,
 ) -> Result<(), ConfigError> {
-    if is_tiered(before) && !is_tiered(after) {
-        return Err(ConfigError::Conflict(TIERED.to_owned()));
-    }
     for (name, text) in after {
         if before.get(name) == Some(text) {
             continue;
@@ -83,6 +85,7 @@ pub fn validate_topic_change(
         let value = node::parse(key, text)?;
         node::supported(key, text, &value)?;
     }
+    tier::topic::check_change(config, before, after)?;
     let changes = |name: &str| before.get(name) != after.get(name);
     if !changes("min.compaction.lag.ms") && !changes("max.compaction.lag.ms") {
         return Ok(());
@@ -106,16 +109,6 @@ pub fn inert_topic_overrides(
         _ => None,
     })
 }
-
-/// Whether part of the topic's records may be in remote storage.
-fn is_tiered(overrides: &BTreeMap<String, String>) -> bool {
-    let value = overrides.get("remote.storage.enable").map(|text| text.trim());
-    value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
-}
-
-const TIERED: &str = "remote.storage.enable cannot be switched off here, since tiered storage is not \
-    built yet: the topic's records in remote storage would be lost. Switch it off in Apache Kafka, or \
-    delete the topic.";
 
 /// The override set on the topic itself, if it can be parsed.
 pub(crate) fn set(key: &Key, overrides: &BTreeMap<String, String>) -> Option<Value> {

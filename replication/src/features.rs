@@ -74,6 +74,10 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// and streams groups. It is never finalized, so Kafka's controllers only store it.
 pub const SERVES_ALL_GROUPS: &str = "odradek.groups";
 
+/// A name like [`SERVES_ALL_GROUPS`], of the releases that serve tiered topics. Its highest level is 1 if the
+/// broker has an object store, and 0 if not.
+pub const SERVES_TIERS: &str = "odradek.tier";
+
 /// All features that a Kafka 4.4 node advertises: `metadata.version` first, then by name.
 pub const SUPPORTED: [Feature; 7] = [
     Feature { name: METADATA_VERSION, min: 7, max: 33, default: 30 },

@@ -5,7 +5,7 @@
 //! and a group's value is checked against the table of limits in `config::group`.
 
 use super::keys;
-use super::topic::{GROWS_BY_STEPS, HOUR_MS, MINUTE_MS, NO_TIERS};
+use super::topic::{GROWS_BY_STEPS, HOUR_MS, MINUTE_MS};
 use crate::choice::{BatchValidation, CleanupPolicy, CompressionType, Durability, TimestampType};
 use crate::table::Synonym;
 
@@ -43,10 +43,14 @@ keys! {
             "Default of `min.compaction.lag.ms`.";
         "log.cleaner.max.compaction.lag.ms": Millis = 9_223_372_036_854_775_807, min(1), dynamic,
             "Default of `max.compaction.lag.ms`.";
-        "log.local.retention.ms": Millis = -2, min(-2), dynamic, inert(NO_TIERS),
+        "log.local.retention.ms": Millis = -2, min(-2), dynamic,
             "Default of `local.retention.ms`.";
-        "log.local.retention.bytes": Long = -2, min(-2), dynamic, inert(NO_TIERS),
+        "log.local.retention.bytes": Long = -2, min(-2), dynamic,
             "Default of `local.retention.bytes`.";
+        "log.remote.copy.lag.ms": Millis = 0, min(-1), dynamic,
+            "Default of `remote.copy.lag.ms`.";
+        "log.remote.copy.lag.bytes": Long = -1, min(-1), dynamic,
+            "Default of `remote.copy.lag.bytes`.";
     }
 
     "Segments of topics" {

@@ -39,16 +39,22 @@ pub(crate) fn rule(name: &str) -> Option<&'static Rule> {
     find(|rule, name| rule == name)
         .or_else(|| find(|rule, name| rule.ends_with('.') && name.starts_with(rule)))
         .or_else(|| {
-            let is_covered = OTHER_GROUP_KEYS.names.iter().any(|prefix| name.starts_with(prefix));
-            (is_covered && super::broker_key(name).is_none()).then_some(&OTHER_GROUP_KEYS)
+            let covers = |rule: &&Rule| rule.names.iter().any(|prefix| name.starts_with(prefix));
+            OTHER_KEYS.iter().find(covers).filter(|_| super::broker_key(name).is_none())
         })
 }
 
-/// Covers only keys without a row. Older releases accepted all with these prefixes, so files have them.
-const OTHER_GROUP_KEYS: Rule = idle(
-    "brokers have no such key for share or streams groups",
-    &["share.", "group.share.", "streams.", "group.streams.", "telemetry."],
-);
+/// These cover only keys without a row. Older releases accepted all with these prefixes, so files have them.
+const OTHER_KEYS: &[Rule] = &[
+    idle(
+        "brokers have no such key for share or streams groups",
+        &["share.", "group.share.", "streams.", "group.streams.", "telemetry."],
+    ),
+    idle(
+        "tiered storage is built in, and needs no other keys of Kafka's plug-ins",
+        &["remote.", "rsm.", "rlmm."],
+    ),
+];
 
 /// Whether this is the exact name of a Kafka broker key, or a key for one listener or config
 /// provider.
@@ -213,8 +219,25 @@ pub(crate) const RULES: &[Rule] = &[
     idle("a request waits until the previous transaction has ended", &["add.partitions.to.txn."]),
     refused("two-phase commit is not built yet", &["transaction.two.phase.commit.enable"]),
     idle(
-        "tiered storage is not built yet",
-        &["remote.", "rsm.", "rlmm.", "follower.fetch.last.tiered.offset.enable"],
+        "tiered storage is built in, and is tuned by the keys under odradek.tier.",
+        &[
+            "remote.log.index.file.cache.",
+            "remote.log.manager.copier.thread.pool.size",
+            "remote.log.manager.copy.quota.",
+            "remote.log.manager.expiration.thread.pool.size",
+            "remote.log.manager.fetch.quota.",
+            "remote.log.manager.follower.thread.pool.size",
+            "remote.log.manager.task.retry.",
+            "remote.log.manager.thread.pool.size",
+            "remote.log.metadata.custom.metadata.max.bytes",
+            "remote.log.metadata.manager.class.path",
+            "remote.log.reader.",
+            "remote.log.storage.manager.class.path",
+        ],
+    ),
+    idle(
+        "brokers reach __remote_log_metadata over the inter-broker listener",
+        &["remote.log.metadata.manager.listener.name"],
     ),
     idle(
         "communication between nodes uses fixed settings",
@@ -307,7 +330,6 @@ pub(crate) const RULES: &[Rule] = &[
         "the window of throttles for replication is not configurable",
         &["replication.quota.", "alter.log.dirs.replication.quota."],
     ),
-    refused("tiered storage is not built yet", &["remote.log.storage.system.enable"]),
     refused(
         "Java classes cannot be loaded",
         &[

@@ -98,6 +98,8 @@ const OTHER_DEFAULTS: &[&str] = &[
     "max.connections.per.ip.overrides",
     // One core accepts for all, and a client that finds the queue full waits a second.
     "socket.listen.backlog.size",
+    // A new replica joins in seconds only with it.
+    "follower.fetch.last.tiered.offset.enable",
 ];
 
 fn kafka(table: &'static str) -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
@@ -146,7 +148,7 @@ fn rows_agree_with_kafka() {
 fn what_a_refused_key_says_by_default_is_known() {
     assert!(foreign::is_default("security.providers", " "));
     assert!(!foreign::is_default("security.providers", "a.B"));
-    assert!(foreign::is_default("remote.log.storage.system.enable", "False"));
+    assert!(foreign::is_default("transaction.two.phase.commit.enable", "False"));
     assert!(foreign::is_default("alter.config.policy.class.name", ""));
     assert!(!foreign::is_default("zookeeper.connect", ""));
 }

@@ -161,19 +161,28 @@ keys! {
     }
 
     "Tiered storage" {
-        "remote.storage.enable" remote_storage_enable: Bool = false, default_only(NO_TIERS),
-            "Whether closed segments are copied to object storage.";
-        "remote.log.copy.disable" remote_log_copy_disable: Bool = false, default_only(NO_TIERS),
-            "Whether a tiered topic stops copying.";
+        "remote.storage.enable" remote_storage_enable: Bool = false,
+            "Whether closed segments are uploaded to the object store. It needs `odradek.tier.url` \
+             on all brokers, and a topic that is not compacted.";
+        "remote.log.copy.disable" remote_log_copy_disable: Bool = false,
+            "Whether a tiered topic stops uploading. Its remote segments stay readable, and expire. \
+             The local retention must then equal the full one.";
         "remote.log.delete.on.disable" remote_log_delete_on_disable: Bool = false,
-            default_only(NO_TIERS),
-            "Whether the copied segments are deleted when tiering is disabled.";
+            "Confirms that switching `remote.storage.enable` off deletes the remote segments.";
         "local.retention.ms" local_retention_ms: Millis = -2, min(-2),
-            from(&[Synonym::same("log.local.retention.ms")]), inert(NO_TIERS),
-            "How long a copied segment also stays on local disk; -2 is `retention.ms`.";
+            from(&[Synonym::same("log.local.retention.ms")]),
+            "How long an uploaded segment also stays on local disk; -2 is `retention.ms`.";
         "local.retention.bytes" local_retention_bytes: Long = -2, min(-2),
-            from(&[Synonym::same("log.local.retention.bytes")]), inert(NO_TIERS),
-            "How many bytes of copied segments also stay on local disk; -2 is `retention.bytes`.";
+            from(&[Synonym::same("log.local.retention.bytes")]),
+            "How many bytes of uploaded segments also stay on local disk; -2 is `retention.bytes`.";
+        "remote.copy.lag.ms" remote_copy_lag_ms: Millis = 0, min(-1),
+            from(&[Synonym::same("log.remote.copy.lag.ms")]),
+            "Age at which a closed segment is uploaded, unless `remote.copy.lag.bytes` is reached \
+             first; -1 is `local.retention.ms`.";
+        "remote.copy.lag.bytes" remote_copy_lag_bytes: Long = -1, min(-1),
+            from(&[Synonym::same("log.remote.copy.lag.bytes")]),
+            "Bytes after a closed segment at which it is uploaded, unless `remote.copy.lag.ms` is \
+             reached first; -1 is `local.retention.bytes`.";
     }
 }
 
@@ -200,7 +209,6 @@ pub(super) const MINUTE_MS: i64 = 60_000;
 pub(super) const HOUR_MS: i64 = 3_600_000;
 
 pub(super) const GROWS_BY_STEPS: &str = "segment files grow in steps of at most 8 MiB";
-pub(super) const NO_TIERS: &str = "tiered storage is not built yet";
 const REPLICA_LIST: &str = "`*`, or a list of `partition:broker`";
 
 fn throttled_leader(value: &Value) -> Result<(), Problem> {

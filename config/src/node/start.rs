@@ -17,7 +17,7 @@ use crate::logins::{JAAS, Logins, MechanismKind, PerListenerSettings, Secret};
 use crate::providers::{self, Variables};
 use crate::quorum::{self, Members};
 use crate::stores::Stores;
-use crate::{group, join, per_listener, tls};
+use crate::{group, join, per_listener, tier, tls};
 
 /// Values derived from keys that are read only at startup.
 #[derive(Clone, Debug)]
@@ -37,6 +37,7 @@ pub(super) struct AtStart {
     pub(super) cpus: Vec<usize>,
     pub(super) interrupt_cpus: Vec<usize>,
     pub(super) initial_users: Vec<ClientLogin>,
+    pub(super) tier: Option<tier::Location>,
     pub(super) notes: Notes,
 }
 
@@ -113,7 +114,9 @@ impl Config {
         let limits =
             |it: &Listener| (it.name.clone(), ListenerLimits::read(&of_listeners, &it.name));
         let stores = Stores { listeners: secured, to_brokers, to_controllers, dynamic: [].into() };
+        let tier = members.roles.broker.then(|| tier::locate(&layers, &variables, &notes));
         let start = AtStart {
+            tier: tier.transpose().map_err(fault)?.flatten(),
             listeners,
             advertised,
             controller_listeners: controllers,

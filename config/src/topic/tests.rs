@@ -158,22 +158,20 @@ fn what_kafka_takes_is_taken() {
 
 #[test]
 fn what_is_not_built_is_refused_by_name() {
-    for (key, value) in [("remote.storage.enable", "true"), ("remote.log.copy.disable", "true")] {
-        let error =
-            validate_topic_overrides(&Config::default(), &set(&[(key, value)])).expect_err(key);
-        assert!(matches!(error, ConfigError::NotBuilt { .. }), "{error}");
-        let message = error.to_string();
-        assert!(message.contains(key) && message.contains("not built yet"), "{message}");
-    }
+    let key = "message.timestamp.difference.max.ms";
+    let error = validate_topic_overrides(&Config::default(), &set(&[(key, "5")])).expect_err(key);
+    assert!(matches!(error, ConfigError::NotBuilt { .. }), "{error}");
+    let message = error.to_string();
+    assert!(message.contains(key) && message.contains("removed in Kafka 4.0"), "{message}");
 }
 
 #[test]
 fn only_what_changes_is_checked() {
-    let before = set(&[("remote.log.copy.disable", "true"), ("gone", "1")]);
+    let before = set(&[("message.timestamp.difference.max.ms", "5"), ("gone", "1")]);
     let mut after = before.clone();
     after.insert("retention.ms".to_owned(), "5".to_owned());
     assert_eq!(validate_topic_change(&Config::default(), &before, &after), Ok(()));
-    after.insert("remote.storage.enable".to_owned(), "true".to_owned());
+    after.insert("gone".to_owned(), "2".to_owned());
     assert!(validate_topic_change(&Config::default(), &before, &after).is_err());
 }
 
@@ -183,7 +181,7 @@ fn a_tiered_topic_stays_one() {
     for after in [set(&[]), set(&[("remote.storage.enable", "false"), ("retention.ms", "5")])] {
         let error = validate_topic_change(&Config::default(), &before, &after)
             .expect_err("records would be lost");
-        assert!(error.to_string().contains("Apache Kafka"), "{error}");
+        assert!(error.to_string().contains("without deleting remote data"), "{error}");
     }
     let after = set(&[("remote.storage.enable", "TRUE"), ("retention.ms", "6")]);
     assert_eq!(validate_topic_change(&Config::default(), &before, &after), Ok(()));

@@ -13,7 +13,7 @@ use std::time::Duration;
 use config::Durability;
 use replication::controller::brokers::RegisterBroker;
 use replication::fact::Fact;
-use replication::features::SERVES_ALL_GROUPS;
+use replication::features::{SERVES_ALL_GROUPS, SERVES_TIERS};
 use replication::image::{self, Image};
 use wire::plant::Plant;
 
@@ -156,14 +156,14 @@ impl Broker {
 
     fn registration(&self, dirs: &Dirs, previous_epoch: i64) -> RegisterBroker {
         let node = &self.core.node;
-        let serves_all_groups =
-            (SERVES_ALL_GROUPS.to_owned(), image::LevelRange { min: 0, max: 1 });
+        let own = [(SERVES_ALL_GROUPS, 1), (SERVES_TIERS, node.config.tier().is_some().into())];
+        let own = own.map(|(name, max)| (name.to_owned(), image::LevelRange { min: 0, max }));
         RegisterBroker {
             id: node.id,
             cluster_id: node.cluster_id.clone(),
             incarnation: self.incarnation.get(),
             endpoints: endpoints(&self.core.node.listeners),
-            features: supported_features().into_iter().chain([serves_all_groups]).collect(),
+            features: supported_features().into_iter().chain(own).collect(),
             rack: node.config.broker_rack.clone(),
             directories: dirs.contents.iter().filter_map(|dir| dir.meta.directory_id).collect(),
             previous_epoch,

@@ -119,6 +119,7 @@ impl Controller {
         let sent = topic.configs.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
         let internal = names::is_internal(&topic.name);
         let configs = self.check_configs(&sent.collect::<Vec<_>>(), internal)?;
+        self.allow_tiering(&topic.name, &crate::image::ConfigMap::new(), &configs)?;
         records.push(TopicRecord { name: topic.name.clone(), topic_id: id.0 }.into());
         self.write_configs(&topic.name, &configs, records);
         let version = self.metadata_version();

@@ -100,6 +100,7 @@ impl Controller {
             self.apply(alter::Resource::Topic, resource, change).map_err(invalid)?;
         drop_emptied_throttles(change, &mut after);
         check_lengths(&after)?;
+        self.allow_tiering(&resource.name, &before, &after)?;
         config::validate_topic_change(&self.config, &before, &after).map_err(invalid)?;
         if self.image.topics().named(&resource.name).is_none() {
             return Err(Refusal::new(

@@ -47,6 +47,7 @@ pub mod reassign;
 pub mod recovery;
 mod refusal;
 mod sessions;
+mod tiering;
 pub mod tokens;
 pub mod update_features;
 

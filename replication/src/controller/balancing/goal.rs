@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
+use config::tier::METADATA_TOPIC;
 use engine::ids::BrokerId;
 
 use crate::balance::{self, Cluster, Move, Obstacle, Partition, Reason};
@@ -16,7 +17,7 @@ use crate::image::{ConfigResource, Image};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Goal {
     /// In a cluster that grows by `--join`, the internal topics get these numbers of replicas.
-    InternalTopics { offsets: usize, transactions: usize, share_state: usize },
+    InternalTopics { offsets: usize, transactions: usize, share_state: usize, tier: usize },
     /// These brokers have joined, and get their share.
     Share(Vec<BrokerId>),
     /// Continuous balancing is switched on.
@@ -54,6 +55,7 @@ impl Goal {
         let offsets = wanted(config.offsets_topic_replication_factor);
         let transactions = wanted(config.transaction_state_log_replication_factor);
         let share_state = wanted(config.share().state_topic_replication_factor);
+        let tier = wanted(config.tier_settings().metadata_replication_factor);
         let lacks = |name: &str, wanted: usize| {
             let mut partitions =
                 image.topics().named(name).into_iter().flat_map(|it| it.partitions());
@@ -61,8 +63,9 @@ impl Goal {
         };
         (lacks(OFFSETS, offsets)
             || lacks(TRANSACTIONS, transactions)
-            || lacks(SHARE_STATE, share_state))
-        .then_some(Self::InternalTopics { offsets, transactions, share_state })
+            || lacks(SHARE_STATE, share_state)
+ || lacks(METADATA_TOPIC, tier))
+        .then_some(Self::InternalTopics { offsets, transactions, share_state, tier })
     }
 
     /// The goal for the brokers that await their share and can take it.
@@ -87,11 +90,12 @@ impl Goal {
     #[must_use]
     pub fn plan(&self, cluster: &Cluster) -> Planned {
         let plan = match self {
-            &Self::InternalTopics { offsets, transactions, share_state } => {
+            &Self::InternalTopics { offsets, transactions, share_state, tier } => {
                 let wanted = |partition: &Partition| match &*partition.topic {
                     OFFSETS => offsets,
                     TRANSACTIONS => transactions,
                     SHARE_STATE => share_state,
+METADATA_TOPIC => tier,
                     _ => 0,
                 };
                 Ok(balance::add_replicas(cluster, wanted))
@@ -146,6 +150,7 @@ impl Controller {
     /// has 1.
     pub(super) fn due_min_isr(&self) -> Option<(&'static str, &'static str, u32)> {
         let share_state = self.config.share().state_topic_min_isr.unsigned_abs().into();
+        let tier = self.config.tier_settings().metadata_min_isr.unsigned_abs().into();
         let all = [
             (
                 TRANSACTIONS,
@@ -153,6 +158,7 @@ impl Controller {
                 self.config.transaction_state_log_min_isr,
             ),
             (SHARE_STATE, "share.coordinator.state.topic.min.isr", share_state),
+            (METADATA_TOPIC, "rlmm.config.remote.log.metadata.topic.min.isr", tier),
         ];
         all.into_iter().find(|&(name, _, wanted)| {
             let topic = self.image.topics().named(name);
