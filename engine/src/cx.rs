@@ -1,6 +1,6 @@
 //! What all logs of one core share. Passed explicitly; there is one per core and node.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 
 use crate::batch::Scratch;
@@ -12,6 +12,7 @@ use crate::log::{Alarm, ShelfLimits};
 use crate::metrics;
 use crate::producer::ProducerLimits;
 use crate::rt::Rt;
+use crate::tier::Tier;
 use crate::waiters::Waiters;
 
 /// Memory that one core's logs may use.
@@ -66,6 +67,7 @@ pub struct EngineCx {
     producer_limits: Cell<ProducerLimits>,
     next_uid: Cell<u64>,
     rejected_appends: Cell<u64>,
+    tier: OnceCell<Rc<Tier>>,
 }
 
 metrics! {
@@ -143,8 +145,23 @@ impl EngineCx {
             producer_limits: Cell::default(),
             next_uid: Cell::new(0),
             rejected_appends: Cell::new(0),
+            tier: OnceCell::new(),
             rt,
         })
+    }
+
+    /// Tiered storage, if this node has an object store.
+    #[must_use]
+    pub fn tier(&self) -> Option<Rc<Tier>> {
+        self.tier.get().cloned()
+    }
+
+    /// Gives this core its object store, before any partition opens.
+    ///
+    /// # Panics
+    /// If it has one already.
+    pub fn set_tier(&self, tier: Rc<Tier>) {
+        assert!(self.tier.set(tier).is_ok(), "a core has one object store");
     }
 
     /// How many appends have failed so far because a disk was full or returned an error.

@@ -5,6 +5,7 @@
 //!   producer    idempotent and transactional producers of a partition
 //!   log         its segments, journal, recovery, compaction, moves: one partition's files
 //!     cache       what a core keeps of its files in memory
+//! tier        closed segments in an object store
 //! batch       Kafka's record batches: read, check, build; `compress` and `checksum` for them
 //! buf         memory that crosses cores without being copied
 //! cx, meter   what all logs of one core share; metrics

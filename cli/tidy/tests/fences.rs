@@ -10,10 +10,10 @@ pub(super) fn glommio(tree: &Tree) -> Vec<Finding> {
     named(outside, &["glommio"], "glommio is engine::rt's: use the seam")
 }
 
-/// Tokio and the crates built on it may be used only on the side thread and by the console's server,
+/// Tokio and the crates built on it may be used only on the side thread, the store threads and the console's server,
 /// not on the cores.
 pub(super) fn tokio(tree: &Tree) -> Vec<Finding> {
-    let users = ["net/src/node/side", "net/admin", "cli/src/console/server"];
+    let users = ["net/src/node/side", "net/admin", "net/store", "cli/src/console/server"];
     let outside = product(tree).filter(|s| !s.is_in(&users));
     named(outside, &["tokio", "axum", "object_store"], "belongs to net::node::side and admin")
 }

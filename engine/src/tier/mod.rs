@@ -10,9 +10,45 @@ pub mod record;
 
 // The separators keep our edits apart.
 
-// mod memory;
-// mod metrics;
+mod memory;
+mod metrics;
+mod retry;
 
 // Reads.
 
 // mod read;
+
+use std::rc::Rc;
+
+use config::tier::TierConfig;
+
+pub use self::memory::{Memory, Purpose, Reservation};
+pub use self::metrics::TierMetrics;
+use crate::rt::Rt;
+use crate::rt::store::Store;
+
+/// What the tiered partitions of one core share.
+pub struct Tier {
+    pub rt: Rt,
+    pub store: Store,
+    /// The settings at startup. The node's current configuration has those that can change.
+    pub config: TierConfig,
+    pub metrics: Rc<TierMetrics>,
+    pub memory: Memory,
+    health: retry::Health,
+}
+
+impl Tier {
+    #[must_use]
+    pub fn new(rt: Rt, store: Store, config: TierConfig) -> Rc<Self> {
+        let metrics = Rc::<TierMetrics>::default();
+        Rc::new(Self {
+            memory: Memory::new(config.memory_bytes, Rc::clone(&metrics)),
+            health: retry::Health::default(),
+            rt,
+            store,
+            config,
+            metrics,
+        })
+    }
+}

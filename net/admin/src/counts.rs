@@ -25,6 +25,8 @@ pub struct Counts {
     pub net: Snapshot,
     pub replication: Snapshot,
     pub log: Snapshot,
+    /// Tiered storage; all zero without an object store.
+    pub tier: Snapshot,
     pub cache: Snapshot,
     pub journal: Snapshot,
     pub core: Snapshot,

@@ -92,6 +92,7 @@ fn page(
     page.table(&by_core().map(|(core, counts)| (core, &counts.core)).collect::<Vec<_>>());
     page.table(&by_core().map(|(core, counts)| (core, &counts.mesh)).collect::<Vec<_>>());
     one(&mut page, all().map(|counts| &counts.log));
+    one(&mut page, all().map(|counts| &counts.tier));
     one(&mut page, all().map(|counts| &counts.journal));
     one(&mut page, all().map(|counts| &counts.cache));
     let held: Vec<PartitionCounts> =

@@ -293,6 +293,7 @@ const FAMILIES: &[(&str, &[Description])] = &[
     ("Cores", CoreMetrics::DESCRIPTIONS),
     ("Messages between cores", MeshMetrics::DESCRIPTIONS),
     ("Logs", LogMetrics::DESCRIPTIONS),
+    ("Tiered storage", engine::tier::TierMetrics::DESCRIPTIONS),
     ("Commit journals", JournalMetrics::DESCRIPTIONS),
     ("Caches", CacheMetrics::DESCRIPTIONS),
     ("Topics", TopicMetrics::DESCRIPTIONS),

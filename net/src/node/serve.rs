@@ -34,6 +34,9 @@ pub enum ServeError {
     /// The admin port cannot be bound.
     #[error("cannot listen: {0}")]
     Admin(String),
+    /// The client of the object store cannot be set up.
+    #[error("cannot start tiered storage: {0}")]
+    Store(String),
     /// The thread for signals could not be started.
     #[error("cannot watch for signals: {0}")]
     Side(std::io::Error),
@@ -53,7 +56,7 @@ impl ServeError {
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Machine(_) | Self::Placement(PlacementError::Offline { .. }) => ExitCode::Machine,
-            Self::Placement(_) => ExitCode::Usage,
+            Self::Placement(_) | Self::Store(_) => ExitCode::Usage,
             Self::Boot(error) => error.exit_code(),
             Self::Admin(_) => ExitCode::Bind,
             Self::Side(_) | Self::Core { .. } => ExitCode::Failed,
@@ -117,8 +120,12 @@ pub(crate) fn run_adoption(config: &Config, adoption: Adoption) -> Result<(), Se
     run_cores(config, boot::core_starts_to_adopt(config.clone(), cores, adoption), config.cpus())
 }
 
-fn run_cores(config: &Config, starts: Vec<CoreStart>, cpus: &[usize]) -> Result<(), ServeError> {
+fn run_cores(config: &Config, mut starts: Vec<CoreStart>, cpus: &[usize]) -> Result<(), ServeError> {
     let cores = starts.len();
+    if let Some(tier) = config.tier() {
+        let ports = store::start(tier, cores, &cpus[..cores.min(cpus.len())]).map_err(ServeError::Store)?;
+        starts.iter_mut().zip(ports).for_each(|(start, port)| start.store = Some(port));
+    }
     let specs: Vec<_> =
         (0..cores).map(|core| spec(config, cores, cpus.get(core).copied())).collect();
     let executors = Executors::start(config.odradek_io, &specs)?;

@@ -26,6 +26,7 @@ use wire::plant::Plant;
 use super::{Instant, Rt, RtForm, TaskPanicked, names::Names, rng::Rng};
 use crate::ids::CoreId;
 
+mod bucket;
 mod core;
 pub(super) mod disk;
 pub(super) mod net;
@@ -35,6 +36,7 @@ mod sched;
 mod tests;
 
 pub(super) use self::core::{Core, Timer};
+pub use bucket::{Bucket, BucketOptions, BucketStep};
 pub use disk::{Crash, DiskOp, DiskOptions};
 pub use net::LinkOptions;
 pub use resolver::ResolverOptions;
@@ -75,6 +77,7 @@ pub(super) struct Shared {
     sched: Sched,
     net: RefCell<net::Net>,
     name_service: RefCell<resolver::NameService>,
+    bucket: RefCell<bucket::State>,
     nodes: RefCell<Vec<Node>>,
     panics: RefCell<Vec<(NodeId, TaskPanicked)>>,
     observer: RefCell<Option<Observer>>,
@@ -116,8 +119,8 @@ impl World {
         let sched = Sched::new(rng.fork(), options.poll_time_max);
         let net = RefCell::new(net::Net::new(options.link.clone()));
         let (nodes, panics) = (RefCell::default(), RefCell::default());
-        let (name_service, observer) = Default::default();
-        let shared = Shared { sched, net, name_service, nodes, panics, observer, options };
+        let (name_service, bucket, observer) = Default::default();
+        let shared = Shared { sched, net, name_service, bucket, nodes, panics, observer, options };
         Self { shared: Rc::new(shared), client: RefCell::default() }
     }
 
@@ -491,6 +494,8 @@ impl Drop for World {
             node.incarnation += 1;
         }
         drop(self.shared.observer.take());
+        let of_bucket = self.shared.bucket.borrow_mut().observer.take();
+        drop(of_bucket);
         drop(self.shared.sched.take_tasks(None));
         drop(self.shared.sched.take_events());
         let cores: Vec<_> = self

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use admin::{NodeChannel, NodeRequest};
 use config::Config;
+use engine::rt::store::StorePort;
 use engine::rt::{Inbox, InboxSender, MeshPort, inbox, mesh};
 
 #[cfg(test)]
@@ -45,6 +46,8 @@ pub struct Ready {
 pub struct CoreStart {
     pub(super) port: MeshPort<Msg<Core>>,
     pub(super) role: Role,
+    /// A real core's way to the object store.
+    pub(crate) store: Option<StorePort>,
 }
 
 pub(super) enum Role {
@@ -200,7 +203,7 @@ fn core_starts_for(
     let first = Role::First { config, purpose, admin_requests, workers };
     let roles = std::iter::once(first).chain(others.into_iter().map(Role::Other));
     let ports = mesh(cores, MESH_CAPACITY);
-    ports.into_iter().zip(roles).map(|(port, role)| CoreStart { port, role }).collect()
+    ports.into_iter().zip(roles).map(|(port, role)| CoreStart { port, role, store: None }).collect()
 }
 
 /// Capacity of the control channel. Further shutdown requests can be dropped: one is enough.

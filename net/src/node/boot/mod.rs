@@ -31,7 +31,9 @@ use std::time::Duration;
 use admin::NodeRequest;
 use config::Config;
 use engine::ids::CoreId;
+use engine::rt::store::Store;
 use engine::rt::{Inbox, Listener, MeshPort, Rt};
+use engine::tier::Tier;
 use futures_util::future::{Either, LocalBoxFuture, select};
 
 pub(crate) use self::handle::core_starts_to_adopt;
@@ -69,16 +71,17 @@ pub fn run(rt: Rt, start: CoreStart) -> LocalBoxFuture<'static, Result<(), BootE
 }
 
 async fn run_core(rt: Rt, start: CoreStart) -> Result<(), BootError> {
-    let CoreStart { port, role } = start;
+    let CoreStart { port, role, store } = start;
+    let store = store.map(Store::real).or_else(|| rt.simulated_store());
     match role {
         Role::Other(worker) => {
             worker.serve(&rt).await;
-            follow(rt, port).await
+            follow(rt, port, store).await
         }
         Role::First { config, purpose, admin_requests, workers } => {
             let port = Rc::new(port);
             let others = 1..port.cores();
-            let outcome = lead(rt, &port, config, purpose, admin_requests, workers).await;
+            let outcome = lead(rt, &port, store, config, purpose, admin_requests, workers).await;
             for core in others {
                 let core = CoreId(u16::try_from(core).expect("cores are numbered by a u16"));
                 // Ignore a core that has already stopped.
@@ -90,18 +93,31 @@ async fn run_core(rt: Rt, start: CoreStart) -> Result<(), BootError> {
 }
 
 /// Runs a core other than core 0.
-async fn follow(rt: Rt, port: MeshPort<Msg<Core>>) -> Result<(), BootError> {
+async fn follow(rt: Rt, port: MeshPort<Msg<Core>>, store: Option<Store>) -> Result<(), BootError> {
     let Some((_, Msg::Notice(Notice::Begin(node)))) = port.recv().await else { return Ok(()) };
-    let core = ApiCore::new(Core::new(rt, node, Rc::new(port)));
+    let core = ApiCore::new(with_tier(Core::new(rt, node, Rc::new(port)), store));
     start_tasks(&core);
     dispatch::run(core).await;
     Ok(())
+}
+
+/// Gives a core its tiered storage, if the node has it. Core 0 tries the store in the background.
+fn with_tier(core: Rc<Core>, store: Option<Store>) -> Rc<Core> {
+    if let Some((config, store)) = core.node.config.tier().zip(store) {
+        let tier = Tier::new(core.rt.clone(), store, config.clone());
+        core.engine.set_tier(Rc::clone(&tier));
+        if core.id() == CoreId(0) {
+            core.rt.spawn("object store", async move { tier.try_store().await }).detach();
+        }
+    }
+    core
 }
 
 /// Runs core 0.
 async fn lead(
     rt: Rt,
     port: &Rc<MeshPort<Msg<Core>>>,
+    store: Option<Store>,
     config: Config,
     purpose: Purpose,
     admin_requests: Inbox<NodeRequest>,
@@ -116,7 +132,7 @@ async fn lead(
     let prepared = prepare(&rt, config, &purpose, &listeners, workers).await;
     let Some((node, dirs, checked)) = unless_stopped(prepared)? else { return Ok(()) };
     begin_others(port, &node).await;
-    let core = ApiCore::new(Core::new(rt.clone(), node, Rc::clone(port)));
+    let core = ApiCore::new(with_tier(Core::new(rt.clone(), node, Rc::clone(port)), store));
     start_tasks(&core);
     rt.spawn("mesh", dispatch::run(Rc::clone(&core))).detach();
     // Serve the admin port during log recovery too.

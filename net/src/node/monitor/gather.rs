@@ -166,6 +166,7 @@ async fn count(core: &ApiCore, lags_max: usize) -> Counts {
         net: core.metrics.snapshot(),
         replication: replication(core).snapshot(),
         log: core.engine.metrics.snapshot(),
+        tier: tier(core),
         cache: cache(core).snapshot(),
         journal: journal(core).snapshot(),
         core: load(core, held.len(), waiting).snapshot(),
@@ -243,6 +244,13 @@ async fn count_groups(core: &ApiCore, lags_max: usize, counts: &mut Counts) {
 fn errors(core: &Core) -> Vec<((&'static str, &'static str), Snapshot)> {
     let errors = core.requests.error_snapshots().into_iter();
     errors.map(|((api, code), snapshot)| ((api, name_of(code)), snapshot)).collect()
+}
+
+fn tier(core: &Core) -> engine::meter::Snapshot {
+    let Some(tier) = core.engine.tier() else { return engine::tier::TierMetrics::default().snapshot() };
+    // This lets an old failure expire.
+    drop(tier.store_failure());
+    tier.metrics.snapshot()
 }
 
 fn cache(core: &Core) -> CacheMetrics {

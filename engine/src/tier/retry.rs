@@ -1,0 +1,125 @@
+//! Retries of requests to the object store, and whether the store works.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use super::Tier;
+use crate::rt::Instant;
+use crate::rt::store::{Store, StoreError, StoreErrorKind};
+
+/// What this core's last requests showed.
+#[derive(Default)]
+pub(super) struct Health {
+    failure: RefCell<Option<(Instant, StoreError)>>,
+    logged_at: Cell<Option<Instant>>,
+    /// Whether the last log line reported a failure.
+    is_reported: Cell<bool>,
+}
+
+impl Tier {
+    /// Runs `op` until it succeeds, fails in a way that is not transient, or has had `attempts`.
+    pub async fn retry<T>(
+        &self,
+        attempts: u32,
+        mut op: impl AsyncFnMut(&Store) -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        let (mut left, mut backoff) = (attempts, BACKOFF_MIN);
+        loop {
+            let began = self.rt.now();
+            let outcome = op(&self.store).await;
+            self.metrics.store_attempts.inc();
+            self.metrics.store_time.record(self.rt.now().since(began));
+            // A missing or damaged object is a problem of its partition, and shows that the store responds.
+            let failure = outcome.as_ref().err().filter(|error| {
+                !matches!(error.kind, StoreErrorKind::NotFound | StoreErrorKind::Damaged)
+            });
+            self.metrics.store_errors.add(failure.is_some().into());
+            left = left.saturating_sub(1);
+            if left == 0 || failure.is_none_or(|error| error.kind != StoreErrorKind::Transient) {
+                self.note_outcome(failure);
+                return outcome;
+            }
+            // The jitter keeps the partitions from returning to a throttling store all at once.
+            let share = u32::try_from(500 + self.rt.random_u64() % 501).unwrap_or(1_000);
+            self.rt.sleep(backoff * share / 1_000).await;
+            backoff = BACKOFF_MAX.min(backoff * 2);
+        }
+    }
+
+    /// Why the store does not work for this core now.
+    #[must_use]
+    pub fn store_failure(&self) -> Option<StoreError> {
+        let mut failure = self.health.failure.borrow_mut();
+        // If nothing needs the store any more, no success would ever end the failure.
+        failure.take_if(|(at, _)| self.rt.now().since(*at) > FAILURE_LASTS);
+        self.metrics.store_failing.set(failure.is_some().into());
+        failure.as_ref().map(|(_, error)| error.clone())
+    }
+
+    /// Reads from the store until it responds, so that a wrong setting is logged before a topic needs it.
+    pub async fn try_store(&self) {
+        let key = format!("{}odradek/probe", self.config.prefix);
+        loop {
+            match self.retry(3, async |store| store.get(&key, 0..1).await).await {
+                Err(error) if error.kind != StoreErrorKind::NotFound => {}
+                _ => return tracing::info!("tiered storage uses {}", self.config.store),
+            }
+            self.rt.sleep(PROBE_PAUSE).await;
+        }
+    }
+
+    fn note_outcome(&self, failure: Option<&StoreError>) {
+        let (health, now, store) = (&self.health, self.rt.now(), &self.config.store);
+        health.failure.replace(failure.map(|error| (now, error.clone())));
+        self.metrics.store_failing.set(failure.is_some().into());
+        let may_log = health.logged_at.get().is_none_or(|at| now.since(at) >= LOG_PAUSE);
+        match failure {
+            Some(error) if may_log => {
+                health.logged_at.set(Some(now));
+                health.is_reported.set(true);
+                tracing::warn!(
+                    "tiered storage cannot use {store}: {error}. Requests are retried; until then \
+                     segments stay on disk, and remote records cannot be read"
+                );
+            }
+            None if health.is_reported.take() => tracing::info!("{store} responds again"),
+            _ => {}
+        }
+    }
+}
+
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
+const PROBE_PAUSE: Duration = Duration::from_secs(10);
+const LOG_PAUSE: Duration = Duration::from_secs(60);
+/// Longer than any task pauses between two of its requests to a failing store.
+const FAILURE_LASTS: Duration = Duration::from_secs(120);
+
+#[cfg(test)]
+mod tests {
+    use config::tier::{StoreConfig, TierConfig};
+
+    use super::*;
+    use crate::rt::sim::{SimOptions, World};
+
+    #[test]
+    fn only_transient_failures_are_retried_and_the_last_outcome_counts() {
+        let world = World::new(1, SimOptions::default());
+        let (rt, bucket) = (world.client_rt(), world.bucket());
+        let config = TierConfig::with_store(StoreConfig::Directory("/tier".into()), "");
+        let tier = Tier::new(rt.clone(), rt.simulated_store().expect("simulated"), config);
+        for (outage, requests) in
+            [(Some(StoreErrorKind::Transient), 4), (None, 5), (Some(StoreErrorKind::Denied), 6)]
+        {
+            bucket.set(|options| options.outage = outage);
+            let own = tier.clone();
+            let head = async move { own.retry(4, async |store| store.head("a").await).await };
+            let error = world.block_on(Duration::from_secs(60), head).expect("it ends").err();
+            assert_eq!(error.map(|it| it.kind), outage.or(Some(StoreErrorKind::NotFound)));
+            assert_eq!(bucket.requests("head"), requests);
+            assert_eq!(tier.store_failure().map(|it| it.kind), outage);
+        }
+        world.run_for(FAILURE_LASTS * 2);
+        assert_eq!((tier.store_failure(), tier.metrics.store_errors.get()), (None, 5));
+    }
+}
