@@ -13,6 +13,7 @@ use crate::metrics;
 use crate::producer::ProducerLimits;
 use crate::rt::Rt;
 use crate::tier::Tier;
+use crate::tier::due::Due;
 use crate::waiters::Waiters;
 
 /// Memory that one core's logs may use.
@@ -55,6 +56,8 @@ pub struct EngineCx {
     pub rt: Rt,
     /// The metrics of the core's logs.
     pub metrics: Rc<LogMetrics>,
+    /// The partitions that have work for tiered storage.
+    pub tier_due: Due,
     pub(crate) chunks: ChunkPool,
     pub(crate) tails: Rc<TailBudget>,
     pub(crate) cold: Rc<Cold>,
@@ -130,6 +133,7 @@ impl EngineCx {
     pub fn new(rt: Rt, limits: EngineLimits) -> Rc<Self> {
         Rc::new(Self {
             metrics: Rc::default(),
+            tier_due: Due::default(),
             chunks: ChunkPool::new(rt.clone()),
             tails: TailBudget::new(limits.tail_bytes),
             cold: Cold::new(rt.clone(), limits.cold_bytes),

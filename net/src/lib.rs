@@ -12,6 +12,7 @@
 //!   partitions. It also gathers the reports that the crate [`admin`] serves over HTTP.
 //! - `conn`: accepts connections, and runs one task for each, from requests to responses.
 //! - `api`: the table of Kafka APIs, one handler file each.
+//! - `tier`: uploads and deletes the remote segments of tiered topics.
 //! - `share`: share partitions, each on the core that owns its partition.
 //! - `coordinator`: hosts the coordinators of groups, each on the core that owns its partition.
 //! - `quorum`: this node's replica of the metadata log.
@@ -44,6 +45,7 @@ mod share;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod tier;
 
 pub use coordinator::open_txns;
 pub use node::{adopt, boot, limits, serve};

@@ -31,6 +31,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("coordinator", &["calls", "core", "error_codes", "peer", "broker"]),
     ("share", &["calls", "core", "error_codes", "broker", "coordinator"]),
+    ("tier", &["calls", "core", "error_codes", "peer", "controller", "broker", "coordinator"]),
     (
         "api",
         &[
@@ -46,6 +47,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "broker",
             "coordinator",
             "share",
+            "tier",
         ],
     ),
     (
@@ -65,6 +67,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "broker",
             "coordinator",
             "share",
+            "tier",
             "api",
         ],
     ),

@@ -26,10 +26,12 @@ pub enum Work {
     Compaction,
     /// Stored data is checked for damage.
     Scrub,
+    /// A segment is copied to the object store.
+    Upload,
 }
 
 /// The share of each kind of [`Work`], in its order. Work that restores a replica comes first.
-const SHARES: [u32; 4] = [4, 4, 2, 1];
+const SHARES: [u32; 5] = [4, 4, 2, 1, 4];
 
 /// The budget of one drive. It does no I/O and reads no clock.
 #[derive(Debug, Default)]

@@ -15,6 +15,7 @@
 //! | records come in | `write`, `appender`, `flush`, `journal`, `epochs` |
 //! | records are read | `reader`, `time`, `segments`, `segment`, `index`, `blocks` and `sidecar` (checksums) |
 //! | records go | `retention`, `truncate`, `restart`, `clean` (compaction) |
+//! | they are copied to an object store | `tiered` |
 //! | a log is opened | `open`, `recovery`, `scan`, `relearn`, `aside` |
 //! | it is noted and closed | `capture`, `checkpoint`, `close`, `idle` |
 //! | it moves to another core | `handover` |
@@ -61,6 +62,7 @@ mod segments;
 mod sidecar;
 mod site;
 mod text;
+mod tiered;
 mod time;
 mod truncate;
 mod write;
@@ -87,6 +89,8 @@ pub use repair::{Fetched, OtherReplicas};
 pub(crate) use segment::Segment;
 pub use segment_lru::ShelfLimits;
 use segments::Segments;
+pub(crate) use tiered::Uploaded;
+pub use tiered::{ClosedSegment, RemoteStart, SegmentFiles};
 pub(crate) use write::Load;
 
 use crate::batch::header::BatchView;
@@ -152,6 +156,8 @@ pub(crate) struct Log {
     is_long: Cell<bool>,
     /// The disk error of the last rejected append, kept until the broker has handled it.
     pub(crate) append_error: Cell<Option<Box<LogError>>>,
+    /// The offset in `local-start.odradek`, if it is known.
+    noted_local_start: Cell<Option<i64>>,
 }
 
 /// Fields are ordered by use for cache locality, as in [`Log`].

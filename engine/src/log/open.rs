@@ -19,6 +19,7 @@ use super::repair::marks::{self, Marks};
 use super::segment::{Indexes, Segment, read_index_file};
 use super::segments::Segments;
 use super::site::{INDEXES, Site, SiteSpec};
+use super::tiered::note::{self, Note};
 use super::{FileKind, Log, State, names};
 use crate::batch::legacy::stored_header;
 use crate::buf::BLOCK;
@@ -121,8 +122,9 @@ impl Log {
         };
         let site = Site::new(cx, site);
         let (mut files, fresh) = list_or_create(cx, spec).await?;
+        let noted_local_start = read_local_start(cx, spec, &mut files).await?;
         let marks = Marks::decode(files.file(marks::FILE));
-        create_lost_segments(&site, spec, &mut files, &marks).await?;
+        create_lost_segments(&site, spec, &mut files, &marks, noted_local_start).await?;
         let listing = Listing::of(files);
         if listing.segments.is_empty() {
             fail_if_checkpointed(spec)?;
@@ -141,6 +143,11 @@ impl Log {
         cx.metrics.set_aside_bytes.add(report.cut_bytes);
         let reread = found.reread.clone();
         let log = assemble(site, spec, found, marks).await?;
+        log.noted_local_start.set(noted_local_start);
+        if noted_local_start.is_some() {
+            // Apache Kafka may have dropped more segments since.
+            drop(log.note_local_start(log.segments.first_base()).await);
+        }
         if stray {
             // A snapshot beyond the log end would be wrongly trusted once the log has grown.
             log.rebuild_producers(log.log_end()).await?;
@@ -189,6 +196,19 @@ impl Log {
         self.site.cx.shelf.touch(segment);
         Ok(())
     }
+}
+
+/// Where the segments of a log that is or was tiered should begin. Finishes an interrupted join first.
+async fn read_local_start(
+    cx: &EngineCx,
+    spec: &LogSpec,
+    files: &mut DirFiles,
+) -> Result<Option<i64>, OpenError> {
+    let Some(note) = Note::of(&spec.path, files)? else { return Ok(None) };
+    if spec.dir.is_ours() && note.finish_join(&cx.rt, &spec.path, files).await? {
+        *files = list_files(&cx.rt, &spec.path).await?.unwrap_or_default();
+    }
+    Ok(Some(note.local_start))
 }
 
 async fn assemble(
@@ -264,6 +284,7 @@ pub(super) fn build(
             moving: Cell::new(false),
             is_long: Cell::new(false),
             append_error: Cell::new(None),
+            noted_local_start: Cell::new(None),
         }
     })
 }
@@ -322,7 +343,8 @@ fn is_unused(found: &DirFiles) -> bool {
 
 /// Lists a partition's directory. `None` if it does not exist.
 async fn list_files(rt: &Rt, path: &Path) -> Result<Option<DirFiles>, LogError> {
-    match rt.look_into(path, &[METADATA_FILE, EPOCHS_FILE, marks::FILE], EPOCHS_MAX).await {
+    let small = &[METADATA_FILE, EPOCHS_FILE, marks::FILE, note::FILE];
+    match rt.look_into(path, small, SMALL_FILE_MAX).await {
         Ok(found) => Ok(Some(found)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(LogError::io("look into", path, &error)),
@@ -550,5 +572,5 @@ pub(super) const METADATA_FILE: &str = "partition.metadata";
 const METADATA_REMEDY: &str = "restore the file, or move the partition's directory away";
 /// `partition.metadata` has only two short lines.
 const METADATA_MAX: usize = 4096;
-/// Maximum size of a leader epoch file, enough for decades of restarts of a busy broker.
-const EPOCHS_MAX: usize = 16 << 20;
+/// Enough for the leader epochs of decades, and for a note that holds the largest producer snapshot.
+const SMALL_FILE_MAX: usize = 96 << 20;

@@ -66,7 +66,8 @@ pub(crate) struct Bytes {
 impl Log {
     /// Reads batches from one segment, going to the disk if necessary.
     pub(crate) async fn read(self: &Rc<Self>, range: ReadRange) -> Result<Bytes, LogError> {
-        self.retry_lookup(|log, windows| log.read_cached(range, windows)).await
+        let read = self.retry_lookup(|log, windows| log.read_cached(range, windows)).await;
+        self.check_still_local(range.from).and(read)
     }
 
     /// Like `read`, but returns `None` unless everything is in memory.
@@ -240,7 +241,7 @@ impl Log {
                 break;
             }
         }
-        Ok(found)
+        self.check_still_local(from).map(|()| found)
     }
 
     /// Like `aborted`, but returns `None` unless the transaction indexes are in memory.

@@ -121,9 +121,22 @@ impl Log {
 
     /// Rebuilds the producer state as of `end`, the new log end offset.
     pub(super) async fn rebuild_producers(&self, end: i64) -> Result<(), LogError> {
-        let rt = &self.site.cx.rt;
+        for gone in self.snapshots().await?.into_iter().filter(|&offset| offset > end) {
+            let path = FileKind::Snapshot.path(&self.site.path(), gone);
+            remove_if_there(&self.site.cx.rt, &path).await?;
+        }
+        let mut producers = self.producers_at(end).await?;
+        let mut state = self.state.borrow_mut();
+        producers.keep_batches_of(&state.producers);
+        state.producers = producers;
+        Ok(())
+    }
+
+    /// The offsets of the producer snapshots, in order.
+    async fn snapshots(&self) -> Result<Vec<i64>, LogError> {
         let dir = self.site.path();
-        let entries = rt.list_dir(&dir).await.map_err(|e| LogError::io("list", &dir, &e))?;
+        let listed = self.site.cx.rt.list_dir(&dir).await;
+        let entries = listed.map_err(|e| LogError::io("list", &dir, &e))?;
         let names = entries.iter().map(|entry| entry.name.to_string_lossy());
         let mut snapshots: Vec<i64> = names
             .filter_map(|name| match FileKind::parse(&name) {
@@ -132,16 +145,18 @@ impl Log {
             })
             .collect();
         snapshots.sort_unstable();
-        for &gone in snapshots.iter().filter(|&&offset| offset > end) {
-            remove_if_there(rt, &FileKind::Snapshot.path(&dir, gone)).await?;
-        }
-        let limits = self.site.cx.producer_limits();
-        let known = snapshots_at_most(&snapshots, end);
-        let log_start = self.log_start();
-        let mut producers =
-            load_snapshot(rt, &dir, known.iter().copied(), limits, log_start).await?;
+        Ok(snapshots)
+    }
+
+    /// The producer state as of `end`, which is the end of the log or of a segment: that of the newest
+    /// intact snapshot, and the batches after it.
+    pub(super) async fn producers_at(&self, end: i64) -> Result<ProducerStates, LogError> {
+        let (rt, dir) = (&self.site.cx.rt, self.site.path());
+        let (snapshots, limits) = (self.snapshots().await?, self.site.cx.producer_limits());
+        let known = snapshots_at_most(&snapshots, end).iter().copied();
+        let mut producers = load_snapshot(rt, &dir, known, limits, self.local_start()).await?;
         let from = producers.end().0;
-        for segment in self.segments.starting_at(from) {
+        for segment in self.segments.starting_at(from).iter().take_while(|it| it.base < end) {
             let path = segment.path(FileKind::Log);
             let file = segment.file(&self.site.cx).await?;
             let mut scanner = Scanner::new(rt, file, 0, segment.size());
@@ -152,10 +167,7 @@ impl Log {
                 }
             }
         }
-        let mut state = self.state.borrow_mut();
-        producers.keep_batches_of(&state.producers);
-        state.producers = producers;
-        Ok(())
+        Ok(producers)
     }
 }
 

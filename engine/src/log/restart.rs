@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::epochs::EpochCache;
-use super::{FileKind, Log};
+use super::{FileKind, Log, RemoteStart};
 use crate::error::LogError;
 use crate::ids::Offset;
 use crate::producer::ProducerStates;
@@ -17,11 +17,8 @@ impl Log {
     /// After `DiskFull` the log continues with its records below `offset`. Any other error fails
     /// the log, because its content is then unknown.
     pub(crate) async fn restart_at(self: &Rc<Self>, offset: i64) -> Result<(), LogError> {
-        self.truncate_to(offset).await?;
-        self.clear_leftover().await?;
-        self.appender().drain().await?;
-        self.appender().stop_and_await_growth().await;
-        match self.begin_anew(offset).await {
+        self.stop_appends_at(offset).await?;
+        match self.begin_anew(offset, None).await {
             Ok(()) => Ok(()),
             Err(full @ LogError::DiskFull { .. }) => Err(full),
             Err(error) => {
@@ -30,7 +27,21 @@ impl Log {
         }
     }
 
-    async fn begin_anew(self: &Rc<Self>, offset: i64) -> Result<(), LogError> {
+    /// Truncates the log to `offset`, and waits for the writes in flight.
+    pub(super) async fn stop_appends_at(self: &Rc<Self>, offset: i64) -> Result<(), LogError> {
+        self.truncate_to(offset).await?;
+        self.clear_leftover().await?;
+        self.appender().drain().await?;
+        self.appender().stop_and_await_growth().await;
+        Ok(())
+    }
+
+    /// Replaces all segments by an empty one at `offset`. With a `history`, the log has that before it.
+    pub(super) async fn begin_anew(
+        self: &Rc<Self>,
+        offset: i64,
+        history: Option<&RemoteStart>,
+    ) -> Result<(), LogError> {
         // The journal may still have entries for an earlier segment of the same name.
         self.appender().leave_journal().await?;
         let same = self.segments.get(offset);
@@ -66,6 +77,10 @@ impl Log {
         }
         self.appender().rest();
         self.begin_at(offset, begun);
+        if let Some(history) = history {
+            // In the same step, so that no checkpoint records `offset` as the log start offset.
+            self.continue_from(history);
+        }
         for segment in &old {
             self.site.cx.cold.forget(segment.uid);
             self.forget_oldest(segment);

@@ -55,7 +55,11 @@ impl Log {
     }
 
     /// The number of oldest segments that may be deleted.
-    async fn expired(self: &Rc<Self>, high_watermark: i64, now_ms: i64) -> Result<usize, LogError> {
+    pub(super) async fn expired(
+        self: &Rc<Self>,
+        high_watermark: i64,
+        now_ms: i64,
+    ) -> Result<usize, LogError> {
         let config = self.config();
         let segments = self.segments.all();
         let log_start = self.log_start();
@@ -91,7 +95,7 @@ impl Log {
 
     /// The time from which a segment's age is measured. As in Kafka, this is its largest timestamp, or the
     /// file's modification time if its records have no timestamps.
-    async fn age_from(self: &Rc<Self>, segment: &Rc<Segment>) -> Result<i64, LogError> {
+    pub(super) async fn age_from(self: &Rc<Self>, segment: &Rc<Segment>) -> Result<i64, LogError> {
         let newest = self.newest_of(segment).await?;
         if newest >= 0 {
             return Ok(newest);
@@ -109,13 +113,19 @@ impl Log {
     /// a later segment exists.
     async fn remove_segment(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
         let Some(next) = self.segments.next_base(segment) else { return Ok(()) };
+        self.take_out(segment).await?;
+        self.raise_log_start(next);
+        self.retire_segment(segment).await
+    }
+
+    /// Takes the oldest segment out of the log, in memory.
+    pub(super) async fn take_out(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
         // Open the file now, so that readers can still use it after the rename.
         segment.pin(&self.site.cx);
         segment.file(&self.site.cx).await?;
         self.segments.remove(segment);
-        self.raise_log_start(next);
         self.forget_oldest(segment);
-        self.retire_segment(segment).await
+        Ok(())
     }
 
     /// Renames the files of a segment that was removed from the log, and schedules their deletion.

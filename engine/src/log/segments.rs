@@ -47,6 +47,11 @@ impl Segments {
         found.map(|(_, segment)| Rc::clone(segment))
     }
 
+    /// The base offset of the oldest segment.
+    pub(super) fn first_base(&self) -> i64 {
+        self.by_base.borrow().first_key_value().map_or(0, |(base, _)| *base)
+    }
+
     /// The segment whose base offset is `base`.
     pub(super) fn get(&self, base: i64) -> Option<Rc<Segment>> {
         self.by_base.borrow().get(&base).cloned()

@@ -58,7 +58,7 @@ impl Log {
             self.save_epochs().await;
             return Ok(());
         }
-        let end = end.max(self.log_start());
+        let end = end.max(self.local_start());
         self.clear_leftover().await?;
         self.appender().drain().await?;
         let floor = Rc::clone(&self.segments.starting_at(end)[0]);
@@ -75,7 +75,7 @@ impl Log {
             _ => (in_hole.unwrap_or(floor.size()), end),
         };
         // Never reuse offsets below the log start offset.
-        let new_end = new_end.max(self.log_start());
+        let new_end = new_end.max(self.local_start());
         let failed = |error| self.fail(&format!("cannot truncate: {error}"));
         let committed = committed.min(self.log_end());
         if new_end >= committed && !keeps_all {

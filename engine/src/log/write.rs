@@ -10,6 +10,7 @@ use super::segment::Segment;
 use crate::batch::header::{BatchHeader, HEADER_BYTES};
 use crate::checksum::CrcTrail;
 use crate::error::LogError;
+use crate::ids::PartitionId;
 use crate::waiters::OwnedFifoGuard;
 
 /// A new active segment and its appender.
@@ -201,6 +202,9 @@ impl Log {
         metrics.segments_rolled.inc();
         metrics.roll_time.record(self.site.cx.rt.now() - began);
         self.site.dir().checkpoint_soon();
+        if self.is_tiered() {
+            self.site.cx.tier_due.push(self.site.topic_id, PartitionId(self.site.partition));
+        }
         Ok(())
     }
 

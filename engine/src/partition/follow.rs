@@ -20,7 +20,7 @@ use crate::batch::validate::{AppendBatch, Placement};
 use crate::buf::Slice;
 use crate::error::FollowError;
 use crate::ids::{LeaderEpoch, Offset};
-use crate::log::{EpochEnd, Load};
+use crate::log::{EpochEnd, Load, RemoteStart};
 
 /// The state of the leader's log, from a fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -307,11 +307,17 @@ impl Partition {
             return Ok(Offset(self.log.log_end()));
         }
         let unfinished = Unfinished::begin(&self.log, "a truncation");
-        let truncated = match keep {
-            Keep::Nothing => self.log.truncate_to(end(self).0).await,
-            Keep::All => self.log.truncate_aside(end(self).0).await,
-            Keep::Committed => self.log.truncate_keeping(end(self).0, self.known_committed()).await,
+        let (end, log_start) = (end(self).0, self.log.log_start());
+        let mut truncated = match keep {
+            Keep::Nothing => self.log.truncate_to(end).await,
+            Keep::All => self.log.truncate_aside(end).await,
+            Keep::Committed => self.log.truncate_keeping(end, self.known_committed()).await,
         };
+        if truncated.is_ok() && end.max(log_start) < self.log.local_start() {
+            // The logs diverge in the remote part, for which no producer state is at hand. Begin again.
+            truncated = self.log.start_from(&RemoteStart::empty(log_start)).await;
+            self.log_dir().checkpoint_soon();
+        }
         unfinished.done();
         truncated?;
         // The producer state was rebuilt; mark the transactions that end below the high watermark
@@ -346,7 +352,8 @@ impl Partition {
         offset: Offset,
     ) -> Result<(), FollowError> {
         let me = Rc::clone(self);
-        self.finish("restart of a log", async move { me.restart(epoch, offset.0).await }).await
+        self.finish("restart of a log", async move { me.restart(epoch, offset.0, None).await })
+            .await
     }
 
     /// Handles an out-of-range fetch from the leader of `epoch`: truncates the log to the leader's
@@ -371,7 +378,13 @@ impl Partition {
         self.truncate_to(epoch, leader.end.min(log_end)).await
     }
 
-    async fn restart(self: &Rc<Self>, epoch: LeaderEpoch, offset: i64) -> Result<(), FollowError> {
+    /// Restarts the log with the log start offset `offset`. With a `history` it ends later than that.
+    pub(super) async fn restart(
+        self: &Rc<Self>,
+        epoch: LeaderEpoch,
+        offset: i64,
+        history: Option<&RemoteStart>,
+    ) -> Result<(), FollowError> {
         self.settled().await;
         self.check_following(epoch)?;
         let noted = match offset > self.log.log_start() {
@@ -381,7 +394,7 @@ impl Partition {
             false => Ok(()),
         };
         let restarted = match noted {
-            Ok(()) => self.restart_locked(epoch, offset).await,
+            Ok(()) => self.restart_locked(epoch, offset, history).await,
             Err(error) => Err(error.into()),
         };
         if restarted.is_err() {
@@ -397,13 +410,19 @@ impl Partition {
         self: &Rc<Self>,
         epoch: LeaderEpoch,
         offset: i64,
+        history: Option<&RemoteStart>,
     ) -> Result<(), FollowError> {
         let _segments = self.log.segments.lock.lock().await;
         let _appends = self.log.append_lock.lock().await;
         self.begin_pending_role();
         self.check_following(epoch)?;
         let unfinished = Unfinished::begin(&self.log, "a restart");
-        let restarted = self.log.restart_at(offset).await;
+        let restarted = match history {
+            Some(history) => self.log.start_from(history).await,
+            // Recovery takes a tiered log's start from the checkpoint alone, so it needs the atomic way.
+            None if self.is_tiered() => self.log.start_from(&RemoteStart::empty(offset)).await,
+            None => self.log.restart_at(offset).await,
+        };
         unfinished.done();
         restarted?;
         self.changed();
@@ -413,7 +432,7 @@ impl Partition {
 
     /// Runs a change of the log in its own task, so that it completes even if the caller is
     /// dropped.
-    async fn finish<T: 'static>(
+    pub(super) async fn finish<T: 'static>(
         &self,
         what: &'static str,
         change: impl Future<Output = Result<T, FollowError>> + 'static,

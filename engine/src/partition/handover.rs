@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use super::remote::RemoteState;
 use super::role::Role;
 use super::{Partition, PartitionSpec, RecoveryReport};
 use crate::cx::EngineCx;
@@ -23,14 +24,15 @@ pub struct PartitionHandover {
     acked_unsynced: i64,
     /// The counters of [`Traffic`](super::Traffic), which must not go back.
     traffic: [u64; 4],
+    remote: Box<RemoteState>,
 }
 
 impl Partition {
     /// Whether long work keeps the partition on this core: a compaction, truncation, deletion of segments,
-    /// repair, or a move to another log directory.
+    /// repair, upload, or a move to another log directory.
     #[must_use]
     pub fn is_occupied(&self) -> bool {
-        self.log.is_occupied()
+        self.log.is_occupied() || self.remote.is_busy.get()
     }
 
     /// Whether no append is in progress or waits for its acknowledgement.
@@ -81,6 +83,7 @@ impl Partition {
             owes_checkpoint: self.owes_checkpoint.get(),
             acked_unsynced: self.acked_unsynced.get(),
             traffic: self.traffic.totals(),
+            remote: Box::new(self.remote.state.take()),
         })
     }
 
@@ -102,6 +105,10 @@ impl Partition {
         partition.owes_checkpoint.set(from.owes_checkpoint);
         partition.acked_unsynced.set(from.acked_unsynced);
         partition.traffic.inherit(from.traffic);
+        // An update of the catalog may have missed the partition on its way.
+        partition.remote.state.replace(*from.remote);
+        partition.remote.state.borrow_mut().subscription = None;
+        partition.wake_tier();
         partition.listen();
         partition
     }

@@ -31,7 +31,11 @@ impl Partition {
         self.check_open()?;
         let high_watermark = self.log.high_watermark.get();
         let start = self.log.log_start();
-        let applied = self.log.apply_retention(high_watermark, now_ms).await;
+        let applied = match self.is_tiered() {
+            true => self.housekeep_tiered(now_ms).await,
+            false => self.log.apply_retention(high_watermark, now_ms).await.map(drop),
+        };
+        self.wake_tier();
         // The log start offset may have moved before an error.
         if self.log.log_start() != start {
             self.changed();
@@ -145,6 +149,7 @@ impl Partition {
         }
         if to > self.log.log_start() {
             self.log.raise_log_start(to);
+            self.wake_tier();
             self.changed();
             self.check_order();
         }

@@ -29,6 +29,7 @@ mod maintenance;
 mod moving;
 mod query;
 mod read;
+mod remote;
 mod repair;
 mod role;
 mod sequences;
@@ -58,6 +59,7 @@ pub use handover::{Flushed, PartitionHandover};
 pub use moving::{FutureReplica, Move, MoveOutcome};
 pub use query::{FoundOffset, OffsetQuery};
 pub use read::{AbortedTxn, ReadBound, ReadResult, ReadSpec};
+pub use remote::{CatalogUpdate, NextUpload, Subscription, TierStatus};
 pub use role::{AckLimit, FollowerSpec, LeaderSpec, Shortage};
 pub use state::{Leadership, Offsets};
 pub use traffic::Traffic;
@@ -73,6 +75,7 @@ use crate::log::relocate::{Note, Relocation};
 use crate::log::{Log, LogSpec};
 use crate::rt::Rt;
 use crate::waiters::Waiters;
+use remote::Remote;
 use role::Role;
 use txn_check::TxnChecks;
 
@@ -121,6 +124,7 @@ pub struct Partition {
     acked_unsynced: Cell<i64>,
     /// Whether a task is raising the log start offset to the leader's.
     moves_start: Cell<bool>,
+    remote: Remote,
 }
 
 impl Partition {
@@ -217,7 +221,7 @@ impl Partition {
         let (log, recovery) = Log::open(cx, &log_spec).await?;
         let is_new = log_spec.entries.is_empty() && note_first(&log);
         let known = noted_high_watermark.max(log.high_watermark.get());
-        let high_watermark = known.clamp(log.log_start(), log.log_end());
+        let high_watermark = known.clamp(log.local_start(), log.log_end());
         log.high_watermark.set(high_watermark);
         // Transactions whose markers are replicated no longer hold back the last stable offset.
         log.producers_mut(|producers| producers.on_high_watermark(Offset(high_watermark)));
@@ -258,6 +262,7 @@ impl Partition {
             durable: Waiters::default(),
             acked_unsynced: Cell::new(0),
             moves_start: Cell::new(false),
+            remote: Remote::default(),
             traffic: Traffic::default(),
             changes: Cell::new(0),
             acks: Waiters::default(),
@@ -329,7 +334,11 @@ impl Partition {
         if self.log.config().odradek_durability == Durability::WriteCache {
             self.acked_unsynced.set(self.log.high_watermark.get());
         }
+        if config.remote_storage_enable && !self.is_tiered() {
+            self.begin_tiering();
+        }
         self.log.set_config(config);
+        self.wake_tier();
         self.on_progress();
     }
 
@@ -372,6 +381,7 @@ impl Partition {
     /// If something could not be written. The next start then runs recovery.
     pub async fn close(&self) -> Result<(), LogError> {
         self.end_role();
+        self.save_catalog().await;
         self.log.close().await
     }
 

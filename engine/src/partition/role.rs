@@ -228,6 +228,7 @@ impl Partition {
         };
         self.log.producers_mut(|producers| producers.restart_gaps());
         *self.role.borrow_mut() = role;
+        self.wake_tier();
         self.changed();
         self.on_progress();
     }

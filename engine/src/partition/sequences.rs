@@ -82,11 +82,11 @@ impl Partition {
         let (mut older, mut span, mut budget) =
             (Vec::<BatchHeader>::new(), 1_i64, SEARCH_BYTES_MAX);
         while budget > 0
-            && below.0 > self.log.log_start()
+            && below.0 > self.log.local_start()
             && older.len() < MARKS - 1
             && older.last().is_none_or(|oldest| oldest.base_sequence != 0)
         {
-            let from = Offset(below.0.saturating_sub(span).max(self.log.log_start()));
+            let from = Offset(below.0.saturating_sub(span).max(self.log.local_start()));
             let (first, found) = match self.batches_of(retry, from, below, &mut budget).await {
                 Ok(found) => found,
                 Err(ReadError::Log(error)) => return Err(error.into()),

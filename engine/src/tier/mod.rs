@@ -2,21 +2,14 @@
 
 pub mod catalog;
 mod chunks;
-#[cfg(test)]
-mod format_tests;
+pub mod due;
 pub mod manifest;
-pub mod names;
-pub mod record;
-
-// The separators keep our edits apart.
-
 mod memory;
 mod metrics;
+pub mod names;
+pub mod read;
+pub mod record;
 mod retry;
-
-// Reads.
-
-// mod read;
 
 use std::rc::Rc;
 

@@ -17,6 +17,7 @@ use crate::core::{Core, Floor};
 use crate::peer::PeerCore;
 use crate::quorum::QuorumCore;
 use crate::share::ShareCore;
+use crate::tier::TierCore;
 
 /// The state of one core with all its layers: connections, peers, quorum, controller, broker, coordinators.
 pub(crate) struct ApiCore {
@@ -28,6 +29,7 @@ pub(crate) struct ApiCore {
     pub(crate) broker: Rc<BrokerCore>,
     pub(crate) coordinator: Rc<CoordinatorCore>,
     pub(crate) share: Rc<ShareCore>,
+    pub(crate) tier: Rc<TierCore>,
     /// The fetch sessions that this core holds.
     pub(crate) sessions: RefCell<Sessions>,
     /// The watches that connections keep on this core's partitions.
@@ -52,6 +54,7 @@ impl ApiCore {
         Rc::new(Self {
             meter: Meter::new(base.rt.now()),
             denials: Denials::default(),
+            tier: TierCore::new(&broker),
             base,
             conns,
             peers,
@@ -109,6 +112,12 @@ impl ServingFloor for CoordinatorCore {
 impl ServingFloor for ShareCore {
     fn of(core: &Rc<ApiCore>) -> &Rc<Self> {
         &core.share
+    }
+}
+
+impl ServingFloor for TierCore {
+    fn of(core: &Rc<ApiCore>) -> &Rc<Self> {
+        &core.tier
     }
 }
 

@@ -5,6 +5,7 @@
 //! The broker sends requests to the controller through the [link](crate::controller::link), and
 //! learns the controller's decisions only from the committed metadata image.
 
+pub(crate) mod append;
 pub(crate) mod availability;
 pub(crate) mod background;
 pub(crate) mod checkpoint_files;

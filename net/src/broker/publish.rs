@@ -92,6 +92,10 @@ impl Serve<BrokerCore> for DeletePartitions {
         for topic in &change.delta.topics_deleted {
             core.notify_coordinators(|it| it.topic_deleted(topic));
             for (partition, _) in topic.partitions() {
+                if let Ok(open) = core.partitions.open(PartitionKey { topic: topic.id, partition })
+                {
+                    open.release_remote_segments();
+                }
                 delete(&core, topic, partition).await;
             }
         }
@@ -193,7 +197,7 @@ struct OpenedLog {
 
 /// A partition could not be opened; the reason has been logged.
 struct Offline {
-    /// The partition's files are undamaged, but its topic uses tiered storage, which is not supported.
+    /// The partition's files are undamaged, but its topic is tiered and this node has no store.
     is_untouched: bool,
 }
 
@@ -239,7 +243,7 @@ async fn open_log(
             return Err(reject(core, key, &topic, &reason, Reopen::Empty));
         }
     };
-    if config.remote_storage_enable {
+    if config.remote_storage_enable && core.engine.tier().is_none() {
         core.dirs[dir].leave_untouched(&topic.name, key.topic, key.partition);
         return Err(reject(core, key, &topic, TIERED, Reopen::Never));
     }
@@ -473,9 +477,9 @@ async fn discard(
     }
 }
 
-/// Why a partition of a tiered topic is not served. Without its remote segments the log start offset would
-/// seem higher, and Apache Kafka deletes remote records below the log start offset.
-const TIERED: &str = "the topic has remote.storage.enable=true, and tiered storage is not built yet; \
-    its files stay as they are, for Apache Kafka to serve them again";
+/// Why a node without a store does not serve a tiered topic: as its leader, it could not read the older
+/// records.
+const TIERED: &str = "the topic has remote.storage.enable=true, but this node has no store; set \
+    odradek.tier.url, or Kafka's rsm.config.* settings, and restart. The partition's files stay as they are";
 /// Partitions opened at a time on one core: enough to keep the disk busy with recovery.
 const OPENING_MAX: usize = 32;

@@ -13,6 +13,11 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
+    /// Another broker could not be reached, or its response not be understood.
+    pub(crate) fn network(why: impl std::fmt::Display) -> Self {
+        Self::new(ErrorCode::NETWORK_EXCEPTION, why.to_string())
+    }
+
     /// An error with a message, which is truncated: it may quote strings of any length, and an
     /// overlong message cannot be sent.
     pub(crate) fn new(code: ErrorCode, message: impl Into<Cow<'static, str>>) -> Self {

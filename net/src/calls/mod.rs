@@ -5,11 +5,11 @@
 //! neither this folder nor the transport depends on any handler.
 
 pub(crate) mod acls;
+pub(crate) mod append;
 pub(crate) mod broker;
 pub(crate) mod connections;
 pub(crate) mod core_moves;
 pub(crate) mod counts;
-pub(crate) mod dead_letters;
 pub(crate) mod facts;
 mod failure;
 pub(crate) mod fetch;
@@ -27,6 +27,7 @@ pub(crate) mod share_groups;
 pub(crate) mod share_partitions;
 pub(crate) mod share_state;
 pub(crate) mod streams;
+pub(crate) mod tier;
 pub(crate) mod transactions;
 
 use replication::controller::acls::{CreateAcls, DeleteAcls};
@@ -46,6 +47,7 @@ use replication::controller::update_features::UpdateFeatures;
 use smallvec::SmallVec;
 
 use self::acls::GetAclState;
+use self::append::AppendBatch;
 use self::broker::{
     ApplyChange, ChooseNewDirectories, DeletePartitions, FailDirectory, GatherLogEnds,
     GatherPositions, MeasureLoads, MovePartitions, OpenPartitions, PartitionMoved,
@@ -56,7 +58,6 @@ use self::core_moves::{
     WriteCheckpoint,
 };
 use self::counts::{GatherCounts, GatherHighWatermarks, GatherSample, ReadHeader};
-use self::dead_letters::AppendDeadLetters;
 use self::facts::{FindAges, GatherFacts, GetQuorumFacts};
 pub(crate) use self::failure::Failure;
 use self::fetch::{FetchCall, FetchWait};
@@ -87,6 +88,7 @@ use self::share_state::ShareStateCall;
 use self::streams::{
     BeginTopicCreation, DescribeStreamsGroups, EndTopicCreation, StreamsGroupBeat,
 };
+use self::tier::{ReadRemoteMetadata, SubscribeCatalog, UpdateCatalog};
 use self::transactions::{
     AddToTxn, CommitTxnOffsets, DescribeTxns, EndTransactions, EndTxn, FindOpenTransactions,
     InitTxnProducer, ListTxns, MarkPartitions,
@@ -148,7 +150,10 @@ macro_rules! every_call {
             ShareCall -> Vec<share_partitions::ShareOutcome>;
             ShareWait -> (), cancellable;
             InspectSharePartition -> share_partitions::Inspected;
-            AppendDeadLetters -> dead_letters::DeadLettersAppended;
+            AppendBatch -> append::BatchAppended;
+            SubscribeCatalog -> Result<(), String>;
+            UpdateCatalog -> bool;
+            ReadRemoteMetadata -> tier::RemoteMetadataRead, cancellable;
             ListOffsets -> logs::FoundOffsets;
             FindEpochEnds -> logs::EpochEnds;
             ListProducers -> logs::Producers;

@@ -4,6 +4,8 @@
 use std::time::Duration;
 
 use config::Config;
+use config::tier::TierConfig;
+use engine::tier::record::METADATA_TOPIC;
 use replication::controller::create::NewTopic;
 use replication::image::Image;
 
@@ -62,6 +64,31 @@ pub(super) fn share_group_state(config: &Config, image: &Image, uptime: Duration
             set("segment.bytes", &share.state_topic_segment_bytes),
         ],
         internal: true,
+        ..NewTopic::default()
+    }
+}
+
+/// The definition of `__remote_log_metadata`. As in Kafka, it is not marked as internal.
+pub(crate) fn remote_log_metadata(
+    tier: &TierConfig,
+    config: &Config,
+    image: &Image,
+    uptime: Duration,
+) -> NewTopic {
+    let (topic, key) =
+        (&tier.metadata_topic, "rlmm.config.remote.log.metadata.topic.replication.factor");
+    let replicas = replicas(key, topic.replication_factor, config, image, uptime);
+    NewTopic {
+        name: METADATA_TOPIC.to_owned(),
+        partitions: topic.partitions,
+        replication_factor: replicas,
+        configs: vec![
+            set("cleanup.policy", &"delete"),
+            set("retention.ms", &topic.retention_ms),
+            set("retention.bytes", &-1),
+            set("remote.storage.enable", &false),
+            set("min.insync.replicas", &topic.min_isr.min(replicas.into())),
+        ],
         ..NewTopic::default()
     }
 }

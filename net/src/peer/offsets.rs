@@ -65,6 +65,12 @@ impl Leaders<'_> {
         self.list_offsets(self.leader(key)?, &[key], 0, CONSUMER).await.pop()
     }
 
+    /// The log start offset of a partition.
+    pub(crate) async fn log_start(&self, key: PartitionKey) -> Option<i64> {
+        let listed = self.list_offsets(self.leader(key)?, &[key], EARLIEST, CONSUMER).await.pop();
+        listed.filter(|it| it.code.is_ok()).map(|it| it.offset)
+    }
+
     async fn ends(&self, leader: BrokerId, keys: &[PartitionKey]) -> Vec<Listed> {
         let mut found = self.list_offsets(leader, keys, LATEST, CONSUMER).await;
         if found.iter().any(|it| it.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED) {
@@ -121,7 +127,8 @@ impl Leaders<'_> {
     }
 }
 
-/// The ListOffsets timestamp for the end of a partition.
+/// The ListOffsets timestamps for the start and the end of a partition.
+const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 /// The replica id of a consumer, for whom a partition ends at its high watermark.
 const CONSUMER: i32 = -1;

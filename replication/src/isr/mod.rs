@@ -214,6 +214,12 @@ impl Isr {
         self.followers.contains_key(&id)
     }
 
+    /// Whether all followers in the ISR have reported a log start offset of at least `start`.
+    #[must_use]
+    pub fn members_start_at(&self, start: Offset) -> bool {
+        self.followers.iter().all(|(id, it)| it.log_start >= start || !self.isr.contains(id))
+    }
+
     /// The ISR follower with the longest log among those that `is_wanted` accepts. It must have the record at
     /// `from`, or be about to fetch it.
     #[must_use]

@@ -156,7 +156,11 @@ impl<'a> Recovery<'a> {
         let first = segments.first_key_value().map_or(0, |(base, _)| *base);
         let noted = self.spec.entries.iter().map(|entry| entry.log_start).max();
         let noted = self.spec.log_start.max(noted).filter(|_| self.trusts_hints);
-        let log_start = noted.unwrap_or(first).max(first);
+        let log_start = match self.spec.config.remote_storage_enable {
+            // The first segments may be remote, and a leader deletes those below its log start offset.
+            true => noted.or(self.epochs.entries().first().map(|(_, start)| *start)).unwrap_or(0),
+            false => noted.unwrap_or(first).max(first),
+        };
         if segments.is_empty() {
             self.next = log_start;
             self.producers = ProducerStates::new(self.site.cx.producer_limits(), Offset(log_start));
@@ -201,7 +205,7 @@ impl<'a> Recovery<'a> {
     }
 }
 
-fn read_epochs(file: &[u8]) -> Result<EpochCache, String> {
+pub(super) fn read_epochs(file: &[u8]) -> Result<EpochCache, String> {
     let entries: Result<Vec<_>, _> = text::decode(file)?.into_iter().map(text::pair).collect();
     entries.map(EpochCache::from_entries)
 }

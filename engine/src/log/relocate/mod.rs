@@ -101,7 +101,7 @@ impl Relocation {
             future: path,
             id,
             cancelled: Cell::new(false),
-            end: Cell::new(log.log_start()),
+            end: Cell::new(log.local_start()),
             bytes: Cell::new(0),
         }))
     }

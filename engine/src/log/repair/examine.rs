@@ -199,7 +199,7 @@ impl Log {
         let mut walk = Walk::new(reader, self.epochs(Clone::clone), 0, base..end);
         let mut indexes = indexes.map(|stored| IndexCheck::new(stored, base));
         let complete_from = if self.may_lack(base) { end } else { base };
-        let mut txns = txns.map(|stored| TxnCheck::new(stored, complete_from, self.log_start()));
+        let mut txns = txns.map(|stored| TxnCheck::new(stored, complete_from, self.local_start()));
         let (rebuilt, mut holes) = (self.site.segment(base, 0), Vec::new());
         let interval = self.config().index_interval_bytes;
         loop {

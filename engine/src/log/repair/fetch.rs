@@ -54,7 +54,7 @@ pub(super) struct Piece {
 
 impl Log {
     pub(super) fn wanted(&self, offsets: Range<i64>) -> Wanted {
-        let start = offsets.start.max(self.log_start());
+        let start = offsets.start.max(self.local_start());
         let epochs = self.epochs(|epochs| {
             epochs.at(start).unwrap_or(-1)..=epochs.at(offsets.end).unwrap_or(i32::MAX)
         });

@@ -18,11 +18,13 @@ use crate::error::LogError;
 use crate::rt::{DirEntry, DirFiles, OpenMode};
 
 /// Creates an empty file for each lost segment, and adds those and the emptied segments to `marks`.
+/// `local_start` is where a tiered log has noted that its segments begin.
 pub(in crate::log) async fn create_lost_segments(
     site: &Site,
     spec: &LogSpec,
     files: &mut DirFiles,
     marks: &Marks,
+    local_start: Option<i64>,
 ) -> Result<(), LogError> {
     if site.is_metadata() {
         return Ok(());
@@ -38,6 +40,11 @@ pub(in crate::log) async fn create_lost_segments(
     let start = spec.entries.iter().map(|entry| entry.log_start).max();
     // After a crash, Kafka's file may lag behind retention.
     let start = start.or(in_kafka_file.filter(|_| contents.clean.is_some())).filter(|_| is_ours);
+    let start = match local_start {
+        Some(local_start) => start.map(|start| start.max(local_start)),
+        // Its first segments may be remote.
+        None => start.filter(|_| !spec.config.remote_storage_enable),
+    };
     // In a compacted log, a segment may end before the next one begins.
     let has_no_gaps = !spec.config.cleanup_policy.compact && spec.cleaned_through.is_none();
     let deleted_end = match found.last_deleted() {
@@ -46,7 +53,7 @@ pub(in crate::log) async fn create_lost_segments(
         }
         _ => None,
     };
-    let lost = found.lost(start, in_kafka_file.unwrap_or(0), deleted_end);
+    let lost = found.lost(start, in_kafka_file.max(local_start).unwrap_or(0), deleted_end);
     let emptied = found.emptied().filter(|_| is_ours);
     lost.iter().copied().chain(emptied).for_each(|base| marks.insert(base));
     // Save the marks first: without one, the next start would take an empty file for a segment that

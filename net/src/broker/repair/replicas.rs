@@ -145,9 +145,12 @@ impl<'a> Replicas<'a> {
                 elections::found_source(self.core, self.key, self.partition, replica.id);
                 (Response::Records, Fetched::Batches(bytes))
             }
-            Ok((ErrorCode::NONE | ErrorCode::OFFSET_NOT_AVAILABLE, _)) => {
-                (Response::Behind, Fetched::Unavailable)
-            }
+            Ok((
+                ErrorCode::NONE
+                | ErrorCode::OFFSET_NOT_AVAILABLE
+                | ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE,
+                _,
+            )) => (Response::Behind, Fetched::Unavailable),
             Ok((ErrorCode::OFFSET_OUT_OF_RANGE, _)) => (Response::Behind, Fetched::Deleted),
             Ok((ErrorCode::KAFKA_STORAGE_ERROR | ErrorCode::CORRUPT_MESSAGE, _)) => {
                 (Response::Damaged, Fetched::Unavailable)

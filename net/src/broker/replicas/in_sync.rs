@@ -282,6 +282,11 @@ impl IsrTable {
         })
     }
 
+    /// Whether all followers in the ISR have reported a log start offset of at least `start`.
+    pub(crate) fn members_start_at(&self, key: PartitionKey, start: Offset) -> bool {
+        self.by_partition.borrow().get(&key).is_none_or(|isr| isr.members_start_at(start))
+    }
+
     /// The leader epoch, if this core leads the partition and it has other replicas.
     pub(crate) fn leader_epoch(&self, key: PartitionKey) -> Option<LeaderEpoch> {
         self.by_partition.borrow().get(&key).map(Isr::leader_epoch)

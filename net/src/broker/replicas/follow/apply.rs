@@ -18,12 +18,13 @@ use wire::msg::list_offsets::{
 };
 use wire::primitives::Records;
 
+use super::join::Join;
 use super::logs::Log;
 use super::{FetchError, FetcherTask};
 use crate::broker::BrokerCore;
 use crate::core::Core;
 use crate::core::replica_throttle::Side;
-use crate::peer::{Channel, PeerResponse};
+use crate::peer::{Channel, PeerError, PeerResponse};
 
 /// The outcome for one partition, or why it has failed.
 type Applied = Result<FetchOutcome, Failed>;
@@ -100,10 +101,28 @@ impl FetcherTask {
         let outcomes = join_all(applying).await;
         let now = core.rt.now();
         for (key, applied) in outcomes {
+            if let Err(Failed::Rejected(ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE)) = applied
+                && let Some(sent) = request.positions.get(&key)
+            {
+                self.join_from_remote(core, key, *sent);
+            }
             self.note(core, key, applied, request.sent_at, now);
         }
         self.handle(now, Event::Appended { bytes });
         Ok(())
+    }
+
+    /// Begins a join, unless the log has changed since the request was `sent`.
+    fn join_from_remote(&self, core: &Rc<BrokerCore>, key: PartitionKey, sent: Position) {
+        let log = self.state.borrow().log(key).map(|(Log(partition), _)| Rc::clone(partition));
+        let is_due = |it: &Rc<Partition>| {
+            it.is_tiered() && (it.leader_epoch(), it.offsets().log_end) == (sent.epoch, sent.from)
+        };
+        if let Some(partition) = log.filter(is_due) {
+            let (own, leader, epoch) = (Rc::clone(core), self.leader, sent.epoch);
+            let join = Join { core: own, key, partition, leader, epoch, is_required: true };
+            core.followed.joins.begin(join);
+        }
     }
 
     /// Reports a partition's outcome to the state machine.
@@ -141,8 +160,8 @@ impl FetcherTask {
     ) -> Result<(), FetchError> {
         for (key, Log(partition), epoch) in logs {
             let from = partition.offsets().log_end;
-            let start = list_offset(core, channel, key, &partition, epoch, EARLIEST).await?;
-            let end = list_offset(core, channel, key, &partition, epoch, LATEST).await?;
+            let start = list_offset(core, channel, &partition, epoch, EARLIEST).await?;
+            let end = list_offset(core, channel, &partition, epoch, LATEST).await?;
             let applied = match (start, end) {
                 // The partition has moved meanwhile to the other fetcher for this leader, which has already
                 // reset the log.
@@ -176,20 +195,31 @@ impl FetcherTask {
 async fn list_offset(
     core: &Core,
     channel: &Channel,
-    key: PartitionKey,
     partition: &Partition,
     epoch: LeaderEpoch,
     timestamp: i64,
 ) -> Result<Result<Offset, ErrorCode>, FetchError> {
-    let (partition_index, current_leader_epoch) = (key.partition.0, epoch.0);
+    let request = list_offsets_request(core, partition, epoch, timestamp);
+    Ok(listed_offset(&channel.ask(&request, RESPONSE_TIMEOUT).await?)?)
+}
+
+pub(super) fn list_offsets_request<'a>(
+    core: &Core,
+    partition: &'a Partition,
+    epoch: LeaderEpoch,
+    timestamp: i64,
+) -> ListOffsetsRequest<'a> {
+    let (partition_index, current_leader_epoch) = (partition.partition().0, epoch.0);
     let sent = ListOffsetsPartition { partition_index, current_leader_epoch, timestamp };
     let topic = ListOffsetsTopic { name: partition.topic(), partitions: vec![sent].into() };
-    let request = ListOffsetsRequest {
+    ListOffsetsRequest {
         replica_id: core.node.id.0,
         topics: vec![topic].into(),
         ..ListOffsetsRequest::default()
-    };
-    let frame = channel.ask(&request, RESPONSE_TIMEOUT).await?;
+    }
+}
+
+pub(super) fn listed_offset(frame: &PeerResponse) -> Result<Result<Offset, ErrorCode>, PeerError> {
     let response: ListOffsetsResponse<'_> = frame.read()?;
     let found = response.topics.first().and_then(|topic| topic.partitions.first());
     Ok(match found {
@@ -285,6 +315,6 @@ fn failed(error: &FollowError) -> Applied {
 }
 
 /// The ListOffsets timestamp for the log start offset.
-const EARLIEST: i64 = -2;
+pub(super) const EARLIEST: i64 = -2;
 /// The ListOffsets timestamp that gives a replica the log end offset.
 const LATEST: i64 = -1;

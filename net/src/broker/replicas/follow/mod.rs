@@ -19,6 +19,7 @@
 mod apply;
 mod close;
 mod fetcher;
+mod join;
 mod logs;
 mod request;
 
@@ -34,6 +35,7 @@ use replication::fetcher::{Effects, Event, Fetcher, FetcherSettings};
 use replication::image;
 use wire::client::ClientError;
 
+use self::join::{Join, Joins};
 use self::logs::Log;
 use crate::broker::BrokerCore;
 use crate::core::Core;
@@ -59,6 +61,7 @@ enum FetchError {
 #[derive(Default)]
 pub(crate) struct Followed {
     fetchers: RefCell<BTreeMap<(BrokerId, bool), Rc<FetcherTask>>>,
+    joins: Joins,
 }
 
 /// Fetches from one leader.
@@ -92,6 +95,16 @@ impl Followed {
             }
         }
         let Some(lane) = lane else { return };
+        if partition.is_tiered() {
+            let (core, partition, leader) = (Rc::clone(core), Rc::clone(partition), lane.0);
+            let join = Join { core, key, partition, leader, epoch, is_required: false };
+            if self.joins.is_running(key, epoch) {
+                return;
+            }
+            if !lane.1 && self.joins.is_worth_trying(&join) {
+                return self.joins.begin(join);
+            }
+        }
         let mut fetchers = self.fetchers.borrow_mut();
         let fetcher = fetchers.entry(lane).or_insert_with(|| FetcherTask::start(core, lane));
         fetcher.handle(core.rt.now(), Event::Follow { key, epoch, log: Log(Rc::clone(partition)) });

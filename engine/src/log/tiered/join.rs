@@ -1,0 +1,137 @@
+//! Replaces a log by an empty one that continues the segments in the object store.
+//!
+//! The new log needs several files, and the old ones must go. So the [note](super::note) gets all that the
+//! new log begins with, in one atomic step. After a crash, the next start finishes the rest from it.
+
+use std::path::Path;
+use std::rc::Rc;
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use super::note::Note;
+use crate::error::LogError;
+use crate::ids::Offset;
+use crate::log::epochs::EpochCache;
+use crate::log::recovery::{EPOCHS_FILE, read_epochs};
+use crate::log::truncate::remove_if_there;
+use crate::log::{FileKind, Log, text};
+use crate::producer::{ProducerLimits, ProducerStates, snapshot};
+use crate::rt::{DirFiles, OpenMode, Rt};
+
+/// What a log has when all its records are in the object store.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct RemoteStart {
+    log_start: i64,
+    end: i64,
+    epochs: Vec<(i32, i64)>,
+    /// A producer snapshot at `end`.
+    producers: Vec<u8>,
+}
+
+impl RemoteStart {
+    /// A log from `log_start` to `end`, given the leader epoch file and the producer snapshot of the remote
+    /// segment that ends there.
+    ///
+    /// # Errors
+    /// A phrase that says which of the two is damaged.
+    pub fn new(
+        log_start: Offset,
+        end: Offset,
+        epochs: &[u8],
+        producers: &[u8],
+    ) -> Result<Self, String> {
+        let mut epochs =
+            read_epochs(epochs).map_err(|why| format!("its leader epochs are {why}"))?;
+        let (log_start, end) = (log_start.0.min(end.0), end.0);
+        epochs.truncate_end(end);
+        epochs.truncate_start(log_start);
+        if epochs.latest().is_none() {
+            return Err("it has no leader epochs".to_owned());
+        }
+        snapshot::decode(producers).map_err(|why| format!("its producer snapshot: {why}"))?;
+        Ok(Self {
+            log_start,
+            end,
+            epochs: epochs.entries().to_vec(),
+            producers: producers.to_vec(),
+        })
+    }
+
+    /// A log without any records or history.
+    pub(crate) fn empty(at: i64) -> Self {
+        let producers = ProducerStates::new(ProducerLimits::default(), Offset(at)).snapshot();
+        Self { log_start: at, end: at, epochs: Vec::new(), producers }
+    }
+
+    pub(crate) fn log_start(&self) -> i64 {
+        self.log_start
+    }
+
+    /// Writes the epochs and the snapshot, and then ends the join in the note.
+    async fn write_files(&self, rt: &Rt, dir: &Path) -> Result<(), LogError> {
+        let lines = self.epochs.iter().map(|(epoch, start)| format!("{epoch} {start}"));
+        let epochs = text::encode(lines).into_bytes();
+        let snapshot = FileKind::Snapshot.path(dir, self.end);
+        for (path, bytes) in [(dir.join(EPOCHS_FILE), &epochs), (snapshot, &self.producers)] {
+            let written = rt.replace_file(&path, bytes).await;
+            written.map_err(|error| LogError::io("write", &path, &error))?;
+        }
+        Note { local_start: self.end, join: None }.write(rt, dir).await
+    }
+}
+
+impl Log {
+    /// Empties the log and makes it continue `start`. The change is durable on return. The caller holds the
+    /// segments and append locks, and has checkpointed the new log start offset if it is higher.
+    ///
+    /// # Errors
+    /// If the log could not be prepared, it keeps its records below the new end. Later errors fail it.
+    pub(crate) async fn start_from(self: &Rc<Self>, start: &RemoteStart) -> Result<(), LogError> {
+        let (rt, dir) = (&self.site.cx.rt, self.site.path());
+        self.stop_appends_at(start.end).await?;
+        let joined = async {
+            self.appender().leave_journal().await?;
+            Note { local_start: start.end, join: Some(start.clone()) }.write(rt, &dir).await?;
+            self.begin_anew(start.end, Some(start)).await?;
+            let _files = self.side_files_lock.lock().await;
+            start.write_files(rt, &dir).await
+        };
+        let failed = |error| format!("cannot restart the log at offset {}: {error}", start.end);
+        joined.await.map_err(|error| self.fail(&failed(error)))?;
+        self.noted_local_start.set(Some(start.end));
+        Ok(())
+    }
+
+    /// Gives an empty log its history, in memory.
+    pub(in crate::log) fn continue_from(&self, start: &RemoteStart) {
+        let (cx, mut state) = (&self.site.cx, self.state.borrow_mut());
+        let (limits, end) = (cx.producer_limits(), Offset(start.end));
+        let producers = ProducerStates::load(limits, &start.producers, end, cx.rt.wall_ms());
+        state.producers = producers.expect("it was decoded when the start was made");
+        state.epochs = EpochCache::from_entries(start.epochs.iter().copied());
+        state.log_start = start.log_start;
+        self.intended_start.set(start.log_start);
+    }
+}
+
+impl Note {
+    /// Finishes a join that a crash has interrupted. Returns whether the directory's `files` have changed.
+    pub(in crate::log) async fn finish_join(
+        &self,
+        rt: &Rt,
+        dir: &Path,
+        files: &DirFiles,
+    ) -> Result<bool, LogError> {
+        let Some(start) = &self.join else { return Ok(false) };
+        for entry in &files.entries {
+            if FileKind::parse(&entry.name.to_string_lossy()).is_some() {
+                remove_if_there(rt, &dir.join(&entry.name)).await?;
+            }
+        }
+        let path = FileKind::Log.path(dir, start.end);
+        let created = rt.open(&path, OpenMode::Create).await;
+        created.map_err(|error| LogError::io("create", &path, &error))?;
+        start.write_files(rt, dir).await?;
+        Ok(true)
+    }
+}

@@ -1,0 +1,48 @@
+//! The log of a tiered topic, whose oldest records may be only in the object store.
+//!
+//! ```text
+//!   log start              local start                              log end
+//!       ├── only remote ───────┼── segment files, some uploaded ───────┤
+//! ```
+//!
+//! Leader epochs, producers and the checkpoints follow the log start offset. Only segment files follow the
+//! local start, which is the base offset of the first one.
+
+mod join;
+pub(super) mod note;
+mod retention;
+mod upload;
+
+pub use join::RemoteStart;
+pub(crate) use retention::Uploaded;
+pub use upload::{ClosedSegment, SegmentFiles};
+
+use super::Log;
+use super::segment::Segment;
+use crate::error::LogError;
+
+impl Log {
+    /// The first offset that may be read from this disk.
+    pub(crate) fn local_start(&self) -> i64 {
+        self.log_start().max(self.segments.first_base())
+    }
+
+    pub(crate) fn is_tiered(&self) -> bool {
+        self.config.borrow().remote_storage_enable
+    }
+
+    /// Fails if the segment with `offset` has become remote during a read. The read may then have
+    /// skipped to the next segment, or have missed the aborted transactions.
+    pub(super) fn check_still_local(&self, offset: i64) -> Result<(), LogError> {
+        match (self.log_start()..self.segments.first_base()).contains(&offset) {
+            true => Err(LogError::Retry),
+            false => Ok(()),
+        }
+    }
+
+    /// The closed segments from the one with `offset` on, each with the offset after it.
+    fn closed_from(&self, offset: i64) -> Vec<(std::rc::Rc<Segment>, i64)> {
+        let segments = self.segments.starting_at(offset);
+        segments.windows(2).map(|pair| (std::rc::Rc::clone(&pair[0]), pair[1].base)).collect()
+    }
+}

@@ -1,0 +1,61 @@
+//! `local-start.odradek`: where the segment files of a tiered log begin.
+//!
+//! Without it, a start could not tell a lost first segment from one that was uploaded and dropped. Replacing
+//! it is also the step that commits a [join](super::join). It has the [common header](crate::log::own).
+
+use std::io;
+use std::path::Path;
+
+use rkyv::{Archive, Deserialize, Serialize, rancor};
+
+use super::RemoteStart;
+use crate::error::{LogError, OpenError};
+use crate::log::Log;
+use crate::log::own::{self, Kind, OwnFileError};
+use crate::rt::{DirFiles, Rt};
+
+pub(in crate::log) const FILE: &str = "local-start.odradek";
+const KIND: Kind = Kind { name: *b"LSTA", version: 1 };
+
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub(in crate::log) struct Note {
+    /// Segments below this offset were removed on purpose.
+    pub(in crate::log) local_start: i64,
+    /// Set while the old log is being replaced by an empty one.
+    pub(super) join: Option<RemoteStart>,
+}
+
+impl Note {
+    /// The note among the files of the directory `dir`. A damaged one counts as none.
+    pub(in crate::log) fn of(dir: &Path, files: &DirFiles) -> Result<Option<Self>, OpenError> {
+        match files.file(FILE).map(|file| own::restore(KIND, file)) {
+            Some(Err(error @ OwnFileError::Newer { .. })) => {
+                Err(OpenError::Unreadable { path: dir.join(FILE), reason: error.to_string() })
+            }
+            found => Ok(found.and_then(Result::ok)),
+        }
+    }
+
+    pub(super) async fn write(&self, rt: &Rt, dir: &Path) -> Result<(), LogError> {
+        let path = dir.join(FILE);
+        let payload = rkyv::to_bytes::<rancor::Error>(self).expect("plain data");
+        let written = rt.replace_file(&path, &own::encode(KIND, &payload)).await;
+        written.map_err(|error| LogError::io("write", &path, &error))
+    }
+}
+
+impl Log {
+    /// Records that the segments begin at `local_start`, if there is room: dropping segments must not
+    /// need any. The caller holds the segments lock, or is opening the log.
+    pub(in crate::log) async fn note_local_start(&self, local_start: i64) -> Result<(), LogError> {
+        if self.noted_local_start.get() == Some(local_start) {
+            return Ok(());
+        }
+        match (Note { local_start, join: None }).write(&self.site.cx.rt, &self.site.path()).await {
+            Ok(()) => self.noted_local_start.set(Some(local_start)),
+            Err(LogError::Io { kind: io::ErrorKind::StorageFull, .. }) => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+}

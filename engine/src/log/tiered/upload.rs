@@ -1,0 +1,173 @@
+//! Reads a closed segment and its side files for an upload.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use futures_util::future::try_join_all;
+use smallvec::SmallVec;
+
+use crate::buf::Slice;
+use crate::cache::WINDOW;
+use crate::error::LogError;
+use crate::log::segment::Segment;
+use crate::log::sidecar::PageOwner;
+use crate::log::{Log, Throttle, Work, text};
+
+/// A closed segment of a log.
+pub struct ClosedSegment {
+    log: Rc<Log>,
+    segment: Rc<Segment>,
+    end: i64,
+    truncations: u64,
+    throttle: Throttle,
+}
+
+/// What is uploaded beside a segment's records, each in the format of its file.
+pub struct SegmentFiles {
+    pub offset_index: Vec<u8>,
+    pub time_index: Vec<u8>,
+    /// The producers as of the segment's end.
+    pub producer_snapshot: Vec<u8>,
+    /// The epochs from the log start offset to the segment's end.
+    pub leader_epochs: Vec<u8>,
+    /// Empty if the segment aborts no transaction.
+    pub txn_index: Vec<u8>,
+    /// The block checksums, in generation 0.
+    pub checksums: Vec<u8>,
+    /// The segment's own epochs, each with its first offset in it.
+    pub epochs: SmallVec<[(i32, i64); 1]>,
+}
+
+impl Log {
+    /// The closed segment that has `offset`.
+    pub(crate) fn closed_segment(self: &Rc<Self>, offset: i64) -> Option<ClosedSegment> {
+        let segment = self.segments.at(offset)?;
+        let end = self.segments.next_base(&segment)?;
+        let throttle = Throttle::new(&self.site.cx.rt, f64::MAX);
+        let truncations = self.truncations.get();
+        Some(ClosedSegment { log: Rc::clone(self), segment, end, truncations, throttle })
+    }
+
+    /// The number and the size of the closed segments from the one with `offset` on, and about when the
+    /// first of them was closed.
+    pub(crate) fn closed_backlog(&self, offset: i64) -> (usize, u64, Option<i64>) {
+        let closed = self.closed_from(offset);
+        let successor = closed.first().and_then(|(_, end)| self.segments.get(*end));
+        let bytes = closed.iter().map(|(segment, _)| segment.size()).sum();
+        (closed.len(), bytes, successor.map(|segment| segment.created_ms()))
+    }
+}
+
+impl ClosedSegment {
+    /// The offsets of the segment.
+    #[must_use]
+    pub fn offsets(&self) -> Range<i64> {
+        self.segment.base..self.end
+    }
+
+    /// The size of its batches. The file may be longer.
+    #[must_use]
+    pub fn size(&self) -> u64 {
+        self.segment.size()
+    }
+
+    /// The size of the segments after it.
+    #[must_use]
+    pub fn bytes_behind(&self) -> u64 {
+        self.log.segments.starting_at(self.end).iter().map(|segment| segment.size()).sum()
+    }
+
+    /// The largest timestamp, or the time of the last write if the records have none.
+    ///
+    /// # Errors
+    /// If the segment cannot be read.
+    pub async fn newest_ms(&self) -> Result<i64, LogError> {
+        self.log.age_from(&self.segment).await
+    }
+
+    /// Checks that the segment is still a sound part of its log.
+    ///
+    /// # Errors
+    /// `Retry` if it was removed, replaced or truncated.
+    pub fn check(&self) -> Result<(), LogError> {
+        let (log, segment) = (&self.log, &self.segment);
+        log.check_open()?;
+        if !log.segments.contains(segment) || log.truncations.get() != self.truncations {
+            return Err(LogError::Retry);
+        }
+        match segment.health.has_holes() {
+            true => Err(segment.corrupt(0, "it waits for a repair from another replica")),
+            false => Ok(()),
+        }
+    }
+
+    /// Gathers the side files, and rebuilds those that are missing.
+    ///
+    /// # Errors
+    /// As [`Self::check`], or if the segment cannot be read.
+    pub async fn files(&self) -> Result<SegmentFiles, LogError> {
+        let (log, segment, cx) = (&self.log, &self.segment, &self.log.site.cx);
+        self.throttle.use_drive(&log.site.dir().contents().drive, Work::Upload);
+        // The roll may still be writing them.
+        drop(log.side_files_lock.lock().await);
+        segment.load_sidecar(cx).await?;
+        if segment.checksums().covered() < segment.size() {
+            // Apache Kafka wrote the segment. Check its batches, which also gives it checksums.
+            log.examine(segment, &self.throttle).await?;
+            segment.load_sidecar(cx).await?;
+        }
+        let mut checksums = segment.checksums();
+        checksums.set_saved(0);
+        let pages = checksums.pages_to_save(PageOwner { generation: 0, base: segment.base });
+        let (offset_index, time_index) = loop {
+            self.check()?;
+            match segment.with_indexes(|it| (it.offsets.encode(0), it.times.encode(0))) {
+                Some(encoded) => break encoded,
+                None => log.load_indexes(segment).await?,
+            }
+        };
+        let txn_index = segment.txns(cx).await?.borrow().encode();
+        let producer_snapshot = log.producers_at(self.end).await?.snapshot();
+        self.check()?;
+        let mut history = log.epochs(Clone::clone);
+        history.truncate_end(self.end);
+        let lines = history.entries().iter().map(|(epoch, start)| format!("{epoch} {start}"));
+        let leader_epochs = text::encode(lines).into_bytes();
+        history.truncate_start(segment.base);
+        Ok(SegmentFiles {
+            offset_index,
+            time_index,
+            producer_snapshot,
+            leader_epochs,
+            txn_index,
+            checksums: pages.map(|(_, pages)| pages).unwrap_or_default(),
+            epochs: history.entries().into(),
+        })
+    }
+
+    /// Reads `bytes` of the segment from the disk, past the caches, and checks them. It takes turns with
+    /// the drive's other background work.
+    ///
+    /// # Errors
+    /// As [`Self::check`], or if the bytes cannot be read or are damaged.
+    pub async fn read(&self, bytes: Range<u64>) -> Result<Vec<Slice>, LogError> {
+        let cx = &self.log.site.cx;
+        let windows: Vec<u64> =
+            (bytes.start / WINDOW..bytes.end.div_ceil(WINDOW)).map(|it| it * WINDOW).collect();
+        let mut slices = Vec::with_capacity(windows.len());
+        for together in windows.chunks(READS_MAX) {
+            self.check()?;
+            let read = |start: &u64| Rc::clone(&self.segment).read_window(Rc::clone(cx), *start);
+            for chunk in try_join_all(together.iter().map(read)).await? {
+                slices
+                    .push(chunk.slice(chunk.start().max(bytes.start), chunk.end().min(bytes.end)));
+            }
+            self.throttle.pause(together.len() * WINDOW as usize, cx.rt.now()).await;
+        }
+        self.check()?;
+        Ok(slices)
+    }
+}
+
+/// Reads of one upload that the disk has at a time. More would delay the syncs of producers.
+const READS_MAX: usize = 4;

@@ -1,0 +1,147 @@
+//! Applies the records of `__remote_log_metadata` to the catalog, and saves it in `remote-segments.odradek`.
+
+use std::io;
+
+use wire::primitives::Uuid;
+
+use super::RemoteState;
+use crate::ids::TopicId;
+use crate::partition::Partition;
+use crate::tier::catalog::{Catalog, Position};
+use crate::tier::record::{MetadataRecord, SegmentState};
+
+/// A replica's request for its records of the metadata topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Subscription {
+    /// Distinguishes it from earlier ones of the partition, whose updates may still arrive.
+    pub id: u64,
+    /// Where to continue; `None` for the start of the topic.
+    pub from: Option<Position>,
+}
+
+/// The next records of a [`Subscription`].
+#[derive(Debug)]
+pub struct CatalogUpdate {
+    pub subscription: u64,
+    /// Whether the records begin at the start of the topic, because the replica's position is gone.
+    pub is_from_start: bool,
+    pub records: Vec<MetadataRecord>,
+    /// The position after them.
+    pub until: Position,
+    /// Whether that is the end of the topic's partition.
+    pub is_at_end: bool,
+}
+
+impl Partition {
+    /// Loads the saved catalog and begins a subscription, unless the replica has one. `metadata_topic` is
+    /// the id of that topic: a subscription ends with the topic that it has read.
+    pub async fn subscribe(&self, metadata_topic: Option<TopicId>) -> Option<Subscription> {
+        if !self.remote.state.borrow().is_loaded {
+            let saved = self.read_catalog().await;
+            let mut state = self.remote.state.borrow_mut();
+            if let Some((catalog, position)) = saved {
+                (state.catalog, state.position, state.saved) =
+                    (catalog, Some(position), Some(position));
+            }
+            state.is_loaded = true;
+        }
+        let mut state = self.remote.state.borrow_mut();
+        let is_outdated = state.is_current && state.position.map(|it| it.topic) != metadata_topic;
+        if state.subscription.is_some() && !is_outdated {
+            return None;
+        }
+        state.is_current &= !is_outdated;
+        let id = self.cx.rt.random_u64();
+        state.subscription = Some(id);
+        Some(Subscription { id, from: state.position })
+    }
+
+    /// Forgets a subscription that could not begin.
+    pub fn unsubscribe(&self) {
+        self.remote.state.borrow_mut().subscription = None;
+    }
+
+    async fn read_catalog(&self) -> Option<(Catalog, Position)> {
+        let path = self.log.site.path().join(FILE);
+        let why = match self.cx.rt.read_file(&path, FILE_MAX).await {
+            Ok(bytes) => match Catalog::decode(&bytes) {
+                Ok(saved) => return Some(saved),
+                Err(error) => error.to_string(),
+            },
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
+            Err(error) => error.to_string(),
+        };
+        tracing::warn!(path = %path.display(), "cannot use the saved list of remote segments, reading the metadata topic instead: {why}");
+        None
+    }
+
+    /// Applies an update. Returns false if it is for another subscription, which should then end.
+    pub fn update_catalog(&self, update: &CatalogUpdate) -> bool {
+        let mut state = self.remote.state.borrow_mut();
+        if state.subscription != Some(update.subscription) {
+            return false;
+        }
+        if update.is_from_start {
+            (state.catalog, state.is_current) = (Catalog::default(), false);
+        }
+        for record in &update.records {
+            if let MetadataRecord::Update { id, state: SegmentState::DeleteStarted, .. } = record {
+                state.note_deletion(id.id);
+            }
+            state.catalog.apply(record);
+        }
+        state.position = Some(update.until);
+        state.is_current |= update.is_at_end;
+        drop(state);
+        self.remote.changed.wake_all();
+        self.wake_tier();
+        true
+    }
+
+    /// Waits until the catalog has read the metadata topic up to `offset`. It may never, so use a timeout.
+    pub async fn catalog_reaches(&self, offset: i64) {
+        let has_reached = || {
+            let state = self.remote.state.borrow();
+            (state.is_current && state.position.is_some_and(|it| it.next >= offset)).then_some(())
+        };
+        self.remote.changed.until(0, has_reached).await;
+    }
+
+    /// Writes the catalog's file, unless it is up to date. A failure only makes the next start slower.
+    pub(in crate::partition) async fn save_catalog(&self) {
+        let (bytes, position) = {
+            let state = self.remote.state.borrow();
+            match state.position.filter(|_| state.position != state.saved) {
+                Some(position) => (state.catalog.encode(position), position),
+                None => return,
+            }
+        };
+        // A close must not write under the same temporary name at the same time.
+        let _segments = self.log.segments.lock.lock().await;
+        if self.check_open().is_err() {
+            return;
+        }
+        let path = self.log.site.path().join(FILE);
+        match self.cx.rt.replace_file(&path, &bytes).await {
+            Ok(()) => self.remote.state.borrow_mut().saved = Some(position),
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "failed to save the list of remote segments");
+            }
+        }
+    }
+}
+
+impl RemoteState {
+    fn note_deletion(&mut self, id: Uuid) {
+        self.has_no_deletions = false;
+        if let Some(segment) = self.catalog.get(id)
+            && segment.state == SegmentState::CopyFinished
+        {
+            self.deleted_until = self.deleted_until.max(segment.end.saturating_add(1));
+        }
+    }
+}
+
+const FILE: &str = "remote-segments.odradek";
+/// Enough for some million segments.
+const FILE_MAX: usize = 1 << 30;

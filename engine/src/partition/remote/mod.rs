@@ -1,0 +1,142 @@
+//! A replica's view of its remote segments: the [catalog](crate::tier::catalog), and what follows from it
+//! for uploads, retention and joins. `net` feeds the catalog and does the work that needs the cluster.
+
+mod feed;
+mod join;
+mod retention;
+mod status;
+mod upload;
+
+use std::cell::{Cell, RefCell};
+
+pub use self::feed::{CatalogUpdate, Subscription};
+pub use self::status::TierStatus;
+pub use self::upload::NextUpload;
+use super::Partition;
+use crate::ids::Offset;
+use crate::rt::Instant;
+use crate::tier::catalog::{Catalog, Position};
+use crate::tier::due::DeletedPartition;
+use crate::tier::names::ObjectNames;
+use crate::tier::record::RemoteSegment;
+use crate::waiters::Waiters;
+
+/// A partition's state of tiered storage.
+#[derive(Default)]
+pub(super) struct Remote {
+    pub(super) state: RefCell<RemoteState>,
+    /// Tasks that wait for the catalog to change.
+    changed: Waiters,
+    /// The last fault that was found in the remote data, and when.
+    alarm: RefCell<Option<(String, Instant)>>,
+    /// Whether an upload or a deletion keeps the partition on this core.
+    pub(super) is_busy: Cell<bool>,
+}
+
+/// The part of [`Remote`] that follows the partition to another core.
+#[derive(Default)]
+pub(super) struct RemoteState {
+    catalog: Catalog,
+    /// How far the catalog has read the metadata topic.
+    position: Option<Position>,
+    /// The position in the catalog's file.
+    saved: Option<Position>,
+    is_loaded: bool,
+    /// Whether the catalog has reached the end of the metadata topic since the partition was opened.
+    is_current: bool,
+    /// The only subscription whose updates are accepted.
+    pub(super) subscription: Option<u64>,
+    /// The highest end of a finished segment whose deletion has begun. A leader had raised the log start
+    /// offset that far.
+    deleted_until: i64,
+    /// Whether the catalog is known to have no unfinished deletion.
+    has_no_deletions: bool,
+    /// No segment file is dropped before this time.
+    keeps_files_until: Instant,
+    /// Why the last upload or deletion failed.
+    failure: Option<String>,
+}
+
+impl Partition {
+    /// Whether the topic has `remote.storage.enable=true`.
+    #[must_use]
+    pub fn is_tiered(&self) -> bool {
+        self.log.is_tiered()
+    }
+
+    /// The first offset on this disk. Those from the log start offset up to it are only in the store.
+    #[must_use]
+    pub fn local_start(&self) -> Offset {
+        Offset(self.log.local_start())
+    }
+
+    /// Runs `read` with the catalog, the log's leader epochs and its end offset.
+    pub fn catalog<T>(&self, read: impl FnOnce(&Catalog, &[(i32, i64)], i64) -> T) -> T {
+        let (state, log_end) = (self.remote.state.borrow(), self.log.log_end());
+        self.log.epochs(|epochs| read(&state.catalog, epochs.entries(), log_end))
+    }
+
+    /// Whether the catalog has reached the end of the metadata topic since the partition was opened. Until
+    /// then, a segment that it lacks may exist.
+    #[must_use]
+    pub fn catalog_is_current(&self) -> bool {
+        self.remote.state.borrow().is_current
+    }
+
+    /// The names of a segment's objects; `None` if this node has no store.
+    #[must_use]
+    pub fn object_names(&self, segment: &RemoteSegment) -> Option<ObjectNames> {
+        let (tier, spec) = (self.cx.tier()?, &self.spec);
+        let prefix = &tier.config.prefix;
+        Some(ObjectNames::of(prefix, &spec.topic, spec.topic_id, spec.partition.0, segment))
+    }
+
+    /// The offset after the last uploaded record of this log's history.
+    #[must_use]
+    pub fn uploaded_end(&self) -> Option<Offset> {
+        self.catalog(Catalog::uploaded_end).map(Offset)
+    }
+
+    /// The first offset on this disk that is in no finished remote segment.
+    fn first_to_upload(&self) -> i64 {
+        let from = self.log.local_start();
+        self.catalog(|catalog, history, end| catalog.covered_until(from, history, end))
+    }
+
+    /// Queues the partition for the core's tiered storage task, if it is tiered or has been.
+    pub(super) fn wake_tier(&self) {
+        let has_remote_part = || {
+            self.remote.state.borrow().is_loaded || self.log.local_start() > self.log.log_start()
+        };
+        if self.is_tiered() || has_remote_part() {
+            self.cx.tier_due.push(self.spec.topic_id, self.spec.partition);
+        }
+    }
+
+    /// Hands the remote segments over for deletion, if this broker leads. Call it when the topic is
+    /// deleted, and not when the replica only moves away.
+    pub fn release_remote_segments(&self) {
+        if !self.is_leader() || self.remote.state.borrow().catalog.is_empty() {
+            return;
+        }
+        let (spec, state) = (&self.spec, self.remote.state.take());
+        self.cx.tier_due.push_deleted(DeletedPartition {
+            topic: spec.topic.clone(),
+            topic_id: spec.topic_id,
+            partition: spec.partition,
+            catalog: state.catalog,
+        });
+    }
+
+    /// Keeps the partition on this core until the guard is dropped.
+    pub fn occupy(&self) -> impl Drop + use<'_> {
+        struct Busy<'a>(&'a Cell<bool>);
+        impl Drop for Busy<'_> {
+            fn drop(&mut self) {
+                self.0.set(false);
+            }
+        }
+        self.remote.is_busy.set(true);
+        Busy(&self.remote.is_busy)
+    }
+}

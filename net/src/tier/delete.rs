@@ -1,0 +1,95 @@
+//! Deletes remote segments. Any later leader, or the sweeper, finishes a deletion that was begun.
+
+use std::rc::Rc;
+
+use engine::tier::due::DeletedPartition;
+use engine::tier::names::ObjectNames;
+use engine::tier::record::{MetadataRecord, RemoteSegment, SegmentId, SegmentState};
+use futures_util::future::try_join;
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+use super::{TierCore, metadata_log};
+
+/// The record that puts a segment into `state`.
+pub(super) fn update(
+    core: &TierCore,
+    id: &SegmentId,
+    segment: &RemoteSegment,
+    state: SegmentState,
+) -> MetadataRecord {
+    let (broker, event_ms) = (core.node.id.0, core.rt.wall_ms());
+    MetadataRecord::Update {
+        id: id.clone(),
+        broker,
+        event_ms,
+        custom: segment.custom.clone(),
+        state,
+    }
+}
+
+/// Deletes a segment's objects, between the two records that say so. Returns the offset after the second.
+pub(crate) async fn delete_segment(
+    core: &Rc<TierCore>,
+    id: &SegmentId,
+    segment: &RemoteSegment,
+) -> Result<i64, String> {
+    let tier = core.tier()?;
+    if !core.may_delete() {
+        return Err(
+            "deletions are suspended because of a restore; see `odradek tier status`".into()
+        );
+    }
+    if segment.state != SegmentState::DeleteStarted {
+        metadata_log::append(core, &[update(core, id, segment, SegmentState::DeleteStarted)])
+            .await?;
+    }
+    let names = ObjectNames::of(&tier.config.prefix, &id.topic, id.topic_id, id.partition, segment);
+    let delete =
+        async |key: &str| tier.retry(ATTEMPTS, async |store| store.delete(key).await).await;
+    let abort = async {
+        let Some(upload) = &segment.upload else { return Ok(()) };
+        tier.retry(ATTEMPTS, async |store| store.abort_upload(&names.log, upload).await).await
+    };
+    let deleted = async {
+        // Without its manifest a restore no longer counts on the segment. The abort comes before the
+        // deletion, because a late completion would create the object again.
+        try_join(delete(&names.manifest), abort).await?;
+        try_join(delete(&names.log), delete(&names.indexes)).await
+    };
+    deleted.await.map_err(|error| format!("cannot delete {}: {error}", names.log))?;
+    tier.metrics.deleted_segments.inc();
+    metadata_log::append(core, &[update(core, id, segment, SegmentState::DeleteFinished)]).await
+}
+
+/// Deletes segments of one partition, several at a time. Returns the offset after the last record.
+pub(super) async fn delete_all(
+    core: &Rc<TierCore>,
+    id_of: impl Fn(&RemoteSegment) -> SegmentId,
+    segments: impl Iterator<Item = RemoteSegment>,
+) -> Result<i64, String> {
+    let delete = async |segment| delete_segment(core, &id_of(&segment), &segment).await;
+    let deletions = stream::iter(segments).map(delete).buffer_unordered(DELETIONS_MAX);
+    deletions.try_fold(0, async |last: i64, offset| Ok(last.max(offset))).await
+}
+
+/// Deletes the segments of a deleted topic's partition. What it leaves, the sweeper deletes.
+pub(super) async fn delete_partition(core: &Rc<TierCore>, deleted: DeletedPartition) {
+    let DeletedPartition { topic, topic_id, partition, catalog } = deleted;
+    let partition = partition.0;
+    let id_of =
+        |it: &RemoteSegment| SegmentId { topic: topic.clone(), topic_id, partition, id: it.id };
+    if let Err(reason) = delete_all(core, id_of, catalog.iter()).await
+        && let Some(suppressed) = core.log_limit.pass(core.rt.now())
+    {
+        tracing::warn!(
+            topic,
+            partition,
+            suppressed,
+            "failed to delete the remote segments of a deleted topic, the sweeper will retry: {reason}"
+        );
+    }
+}
+
+/// Attempts of one request to the store, before the work fails and begins again later.
+pub(super) const ATTEMPTS: u32 = 5;
+const DELETIONS_MAX: usize = 8;

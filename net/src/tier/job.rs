@@ -1,0 +1,262 @@
+//! Does the work that partitions have queued themselves for. A partition has one job at a time.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::ids::CoreId;
+use engine::partition::{NextUpload, Partition, ReadBound};
+use futures_util::future::{Either, select};
+use replication::backoff::Backoff;
+use replication::cores::PartitionKey;
+
+use super::delete::{delete_all, delete_partition};
+use super::upload::{segment_id, upload};
+use super::{TierCore, metadata_log};
+use crate::calls::tier::SubscribeCatalog;
+use crate::core::Floor;
+
+/// The jobs of one core.
+pub(super) struct Jobs {
+    /// For each running job, the signal that its partition has queued itself again.
+    running: RefCell<BTreeMap<PartitionKey, flume::Sender<()>>>,
+    uploads: Turns,
+    deletions: Turns,
+}
+
+/// Lets a few tasks work at a time.
+struct Turns(flume::Sender<()>, flume::Receiver<()>);
+
+struct Turn<'a>(&'a Turns);
+
+/// When a job looks at its partition again.
+enum Next {
+    WhenQueued,
+    Now,
+    /// After a short pause, in which the partition may move to another core.
+    Soon,
+}
+
+impl Default for Jobs {
+    fn default() -> Self {
+        let (uploads, deletions) = (Turns::new(UPLOADS_MAX), Turns::new(DELETING_MAX));
+        Self { running: RefCell::default(), uploads, deletions }
+    }
+}
+
+impl Turns {
+    fn new(count: usize) -> Self {
+        let (taken, released) = flume::bounded(count);
+        Self(taken, released)
+    }
+
+    async fn take(&self) -> Turn<'_> {
+        let _ = self.0.send_async(()).await;
+        Turn(self)
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        let _ = self.0.1.try_recv();
+    }
+}
+
+/// Starts the jobs of a core, forever.
+pub(crate) async fn run(core: Rc<TierCore>) {
+    loop {
+        let (partitions, deleted) = core.engine.tier_due.take().await;
+        for (topic, partition) in partitions {
+            let key = PartitionKey { topic, partition };
+            let mut running = core.jobs.running.borrow_mut();
+            let queued = running.entry(key).or_insert_with(|| {
+                let (queued, signals) = flume::bounded(1);
+                core.rt.spawn("tiered storage", work(Rc::clone(&core), key, signals)).detach();
+                queued
+            });
+            let _ = queued.try_send(());
+        }
+        for partition in deleted {
+            let own = Rc::clone(&core);
+            let deleting = async move {
+                let _turn = own.jobs.deletions.take().await;
+                delete_partition(&own, partition).await;
+            };
+            core.rt.spawn("deletion of remote segments", deleting).detach();
+        }
+    }
+}
+
+async fn work(core: Rc<TierCore>, key: PartitionKey, queued: flume::Receiver<()>) {
+    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+    // A partition queues itself with its first role, just before the core lists it.
+    while let Some(partition) = core.partitions.open(key).ok().filter(|_| !core.is_draining()) {
+        queued.drain();
+        let epoch = partition.leader_epoch();
+        let outcome = Job { core: &core, key, partition: &partition, queued: &queued }.step().await;
+        let is_outdated = partition.leader_epoch() != epoch || partition.failure().is_some();
+        let pause = match outcome {
+            Err(_) if is_outdated || core.is_draining() => PAUSE_MIN,
+            Err(reason) => {
+                note_failure(&core, &partition, reason, backoff.pause());
+                backoff.grow();
+                // Partitions that failed together should not return together.
+                backoff.pause().mul_f64(0.5 + (core.rt.random_u64() % 512) as f64 / 1024.0)
+            }
+            Ok(next) => {
+                backoff.reset();
+                if partition.is_leader() && partition.set_tier_failure(None) {
+                    tracing::info!(partition = &*partition.name(), "tiered storage works again");
+                }
+                match next {
+                    Next::WhenQueued if queued.is_empty() => break,
+                    Next::WhenQueued | Next::Now => Duration::ZERO,
+                    Next::Soon => PAUSE_MIN,
+                }
+            }
+        };
+        drop(partition);
+        core.rt.sleep(pause).await;
+        core.rt.yield_now().await;
+    }
+    core.jobs.running.borrow_mut().remove(&key);
+}
+
+/// The first failures are usual while a leader of the metadata topic changes.
+fn note_failure(core: &TierCore, partition: &Partition, reason: String, last_pause: Duration) {
+    if last_pause < REPORTED_FROM {
+        return tracing::debug!(partition = &*partition.name(), "will retry: {reason}");
+    }
+    if let Some(tier) = core.engine.tier() {
+        tier.metrics.failures.inc();
+    }
+    if partition.set_tier_failure(Some(reason.clone()))
+        && let Some(suppressed) = core.log_limit.pass(core.rt.now())
+    {
+        let partition = &*partition.name();
+        tracing::warn!(
+            partition,
+            suppressed,
+            "tiered storage fails, local segments are kept until it works: {reason}"
+        );
+    }
+}
+
+struct Job<'a> {
+    core: &'a Rc<TierCore>,
+    key: PartitionKey,
+    partition: &'a Rc<Partition>,
+    queued: &'a flume::Receiver<()>,
+}
+
+impl Job<'_> {
+    async fn step(&self) -> Result<Next, String> {
+        let (core, partition) = (self.core, self.partition);
+        let dropped = partition.apply_local_retention(core.rt.wall_ms()).await;
+        if core.engine.tier().is_none() {
+            return Ok(Next::WhenQueued);
+        }
+        self.subscribe().await?;
+        dropped.map_err(|error| format!("cannot drop local segments: {error}"))?;
+        if !partition.is_leader() || !partition.catalog_is_current() {
+            return Ok(Next::WhenQueued);
+        }
+        // A store that rejects one of the two must not stop the other.
+        let (deleted, uploaded) = (self.delete().await, self.upload().await);
+        match (uploaded?, deleted?) {
+            (Next::Now, _) | (_, Next::Now) => Ok(Next::Now),
+            (Next::Soon, _) | (_, Next::Soon) => Ok(Next::Soon),
+            _ => Ok(Next::WhenQueued),
+        }
+    }
+
+    async fn subscribe(&self) -> Result<(), String> {
+        let (core, partition) = (self.core, self.partition);
+        let metadata = metadata_log::topic_id(core);
+        let Some(subscription) = partition.subscribe(metadata).await else { return Ok(()) };
+        let subscribed = core.call(CoreId(0), SubscribeCatalog(self.key, subscription)).await;
+        let subscribed = subscribed.map_err(|error| error.to_string()).flatten();
+        subscribed.inspect_err(|_| partition.unsubscribe())
+    }
+
+    async fn upload(&self) -> Result<Next, String> {
+        let (core, partition) = (self.core, self.partition);
+        let next = async || partition.next_upload().await.map_err(|error| error.to_string());
+        match next().await? {
+            NextUpload::Nothing => return Ok(Next::WhenQueued),
+            NextUpload::AfterStable(offset) => {
+                let stable = partition.readable(offset, ReadBound::LastStable);
+                select(stable, self.queued.recv_async()).await;
+                let is_stable = partition.offsets().last_stable > offset;
+                return Ok(if is_stable { Next::Now } else { Next::Soon });
+            }
+            NextUpload::Segment(_) => {}
+        }
+        if !core.may_write() {
+            return Err(
+                "uploads are suspended because of a restore; see `odradek tier status`".into()
+            );
+        }
+        let _busy = partition.occupy();
+        let _turn = core.jobs.uploads.take().await;
+        let NextUpload::Segment(segment) = next().await? else { return Ok(Next::Now) };
+        self.read_back(upload(core, partition, &segment).await?).await?;
+        let last = segment.offsets().end - 1;
+        let is_listed = partition.catalog(|it, history, end| it.find(last, history, end).is_some());
+        match is_listed || partition.offsets().log_start.0 > last {
+            true => Ok(Next::Now),
+            false => {
+                Err(format!("the metadata topic has not accepted the segment that ends at {last}"))
+            }
+        }
+    }
+
+    async fn delete(&self) -> Result<Next, String> {
+        let (core, partition) = (self.core, self.partition);
+        if !core.may_delete() {
+            return Ok(Next::WhenQueued);
+        }
+        let doomed = async || {
+            partition
+                .segments_to_delete(DELETIONS_PER_STEP)
+                .await
+                .map_err(|error| error.to_string())
+        };
+        if doomed().await?.0.is_empty() {
+            return Ok(Next::WhenQueued);
+        }
+        let _busy = partition.occupy();
+        let _turn = core.jobs.deletions.take().await;
+        let (segments, log_start) = doomed().await?;
+        // Otherwise the next leader could have a log that begins in the deleted segments.
+        if !partition.is_leader() || !core.broker.isr.members_start_at(self.key, log_start) {
+            return Ok(Next::Soon);
+        }
+        let id_of = |segment: &_| segment_id(partition, segment);
+        self.read_back(delete_all(core, id_of, segments.into_iter()).await?).await?;
+        Ok(Next::Now)
+    }
+
+    /// Waits until the catalog has this job's records, so that the work is not done twice.
+    async fn read_back(&self, offset: i64) -> Result<(), String> {
+        let reached = pin!(self.partition.catalog_reaches(offset));
+        match select(reached, self.core.rt.sleep(READ_BACK_TIMEOUT)).await {
+            Either::Left(_) => Ok(()),
+            Either::Right(_) => {
+                Err("the records cannot be read back from the metadata topic".into())
+            }
+        }
+    }
+}
+
+/// The partitions of a core that upload at a time. Memory limits them too.
+const UPLOADS_MAX: usize = 8;
+const DELETING_MAX: usize = 2;
+/// Keeps a long deletion from delaying the partition's uploads.
+const DELETIONS_PER_STEP: usize = 64;
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(15);
+const REPORTED_FROM: Duration = Duration::from_millis(800);
+const READ_BACK_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,0 +1,23 @@
+//! Tiered storage: what the replicas of tiered topics need from the cluster. The engine decides what is
+//! uploaded and deleted, and reads remote segments by itself.
+//!
+//! ```text
+//!  owner core    job: subscribe ─ drop local files ─ delete expired ─ upload ───▶ store
+//!                      ▲ catalog                       │ records        │
+//!  core 0        feed ─┴──────── __remote_log_metadata ◀────────────────┘
+//! ```
+//!
+//! A replica trusts only what it has read back from the metadata topic, even for its own uploads. A new
+//! replica's [join](crate::broker::replicas) is a part of following.
+
+mod delete;
+mod feed;
+mod fence;
+mod job;
+mod metadata_log;
+mod state;
+mod upload;
+
+pub(crate) use self::delete::delete_segment;
+pub(crate) use self::job::run;
+pub(crate) use self::state::TierCore;

@@ -1,0 +1,293 @@
+//! Uploads one segment.
+//!
+//! ```text
+//! open the multipart upload ─ COPY_STARTED ─ .log and .indexes ─ manifest ─ COPY_FINISHED
+//! ```
+//!
+//! Every attempt has a new id, so no object ever changes.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use engine::buf::Slice;
+use engine::log::{ClosedSegment, SegmentFiles};
+use engine::partition::Partition;
+use engine::rt::store::{StoreError, StoreErrorKind};
+use engine::tier::manifest::{self, Chunks, Indexes, Manifest};
+use engine::tier::names::ObjectNames;
+use engine::tier::record::{MetadataRecord, RemoteSegment, SegmentId, SegmentState, custom_bytes};
+use engine::tier::{Purpose, Reservation, Tier};
+use futures_util::future::try_join;
+use futures_util::{TryStreamExt, stream};
+use wire::primitives::Uuid;
+
+use super::delete::{ATTEMPTS, delete_segment, update};
+use super::{TierCore, metadata_log};
+
+/// One attempt to upload a segment.
+struct Upload<'a> {
+    core: &'a Rc<TierCore>,
+    tier: &'a Tier,
+    partition: &'a Partition,
+    local: &'a ClosedSegment,
+    id: SegmentId,
+    remote: RemoteSegment,
+    names: ObjectNames,
+}
+
+/// A piece of the `.log` object, with the memory that it takes.
+struct Part {
+    index: usize,
+    position: u64,
+    body: Vec<Slice>,
+    /// The stored size of each chunk, if they are compressed.
+    chunk_sizes: Vec<u32>,
+    _memory: Reservation,
+}
+
+/// Uploads `local`. Returns the offset after its COPY_FINISHED record.
+pub(super) async fn upload(
+    core: &Rc<TierCore>,
+    partition: &Partition,
+    local: &ClosedSegment,
+) -> Result<i64, String> {
+    let tier = &core.tier()?;
+    let files = local.files().await.map_err(|error| error.to_string())?;
+    let mut id = Uuid::ZERO;
+    core.rt.fill_random(&mut id.0);
+    let remote = RemoteSegment {
+        id,
+        start: local.offsets().start,
+        end: local.offsets().end - 1,
+        broker: core.node.id.0,
+        max_timestamp_ms: local.newest_ms().await.map_err(|error| error.to_string())?,
+        event_ms: core.rt.wall_ms(),
+        epochs: files.epochs.clone(),
+        size: u32::try_from(local.size()).map_err(|_| "the segment has more than 4 GiB")?,
+        custom: None,
+        state: SegmentState::CopyStarted,
+        has_no_txns: files.txn_index.is_empty(),
+        upload: None,
+    };
+    let names = partition.object_names(&remote).ok_or("this node has no store")?;
+    let id = segment_id(partition, &remote);
+    let mut upload = Upload { core, tier, partition, local, id, remote, names };
+    upload.begin().await?;
+    match upload.write_objects(files).await {
+        Ok(stored_bytes) => upload.finish(stored_bytes).await,
+        Err(reason) => {
+            // No COPY_FINISHED was sent, so nobody reads these objects. The sweeper gets what this leaves.
+            drop(delete_segment(core, &upload.id, &upload.remote).await);
+            Err(reason)
+        }
+    }
+}
+
+pub(super) fn segment_id(partition: &Partition, segment: &RemoteSegment) -> SegmentId {
+    let (topic, topic_id) = (partition.topic().to_owned(), partition.topic_id());
+    SegmentId { topic, topic_id, partition: partition.partition().0, id: segment.id }
+}
+
+impl Upload<'_> {
+    async fn begin(&mut self) -> Result<(), String> {
+        let (tier, key) = (self.tier, &self.names.log);
+        if self.local.size() > tier.config.part_bytes as u64 {
+            let begun = tier.retry(ATTEMPTS, async |store| store.begin_upload(key).await).await;
+            self.remote.upload = Some(begun.map_err(|error| failed(key, &error))?.into());
+        } else if tier.store_failure().is_some() {
+            // Each attempt adds records to the metadata topic, so do not make one that is bound to fail.
+            match tier.retry(1, async |store| store.head(key).await).await {
+                Err(error) if error.kind != StoreErrorKind::NotFound => {
+                    return Err(failed(key, &error));
+                }
+                _ => {}
+            }
+        }
+        let started = MetadataRecord::Segment { id: self.id.clone(), segment: self.remote.clone() };
+        let appended = metadata_log::append(self.core, &[started]).await;
+        if let (Err(_), Some(upload)) = (&appended, &self.remote.upload) {
+            drop(tier.retry(ATTEMPTS, async |store| store.abort_upload(key, upload).await).await);
+        }
+        appended.map(drop)
+    }
+
+    /// Writes the three objects, and returns their size.
+    async fn write_objects(&self, files: SegmentFiles) -> Result<u64, String> {
+        let (body, indexes) = join_indexes(files);
+        let index_bytes = body.len() as u64;
+        let put_indexes = self.put(&self.names.indexes, vec![Slice::from_vec(body)]);
+        let ((chunks, log_bytes), ()) = try_join(self.write_log(), put_indexes).await?;
+        self.check()?;
+        let segment = Some((self.id.clone(), self.remote.clone()));
+        let is_compressed = self.is_compressed();
+        let manifest = Manifest { chunks, indexes, is_compressed, segment }.encode();
+        let bytes = log_bytes + index_bytes + manifest.len() as u64;
+        self.put(&self.names.manifest, vec![Slice::from_vec(manifest)]).await?;
+        self.check().map(|()| bytes)
+    }
+
+    async fn finish(mut self, stored_bytes: u64) -> Result<i64, String> {
+        self.remote.custom = Some(custom_bytes(stored_bytes));
+        let finished = update(self.core, &self.id, &self.remote, SegmentState::CopyFinished);
+        let mut attempts = 1;
+        // The record may repeat, which is cheaper than another upload.
+        let offset = loop {
+            match metadata_log::append(self.core, std::slice::from_ref(&finished)).await {
+                Err(_) if attempts < ATTEMPTS && self.check().is_ok() => {
+                    self.core.rt.sleep(FINISH_PAUSE * attempts).await;
+                    attempts += 1;
+                }
+                appended => break appended?,
+            }
+        };
+        self.tier.metrics.uploaded_segments.inc();
+        Ok(offset)
+    }
+
+    fn check(&self) -> Result<(), String> {
+        self.local.check().map_err(|error| error.to_string())?;
+        match self.partition.may_upload() && self.core.may_write() && !self.core.is_draining() {
+            true => Ok(()),
+            false => Err("this broker has stopped uploading the partition".to_owned()),
+        }
+    }
+
+    fn is_compressed(&self) -> bool {
+        self.tier.config.compression && self.local.size() > 0
+    }
+
+    async fn put(&self, key: &str, body: Vec<Slice>) -> Result<(), String> {
+        let put = self.tier.retry(ATTEMPTS, async |store| store.put(key, body.clone()).await);
+        put.await.map_err(|error| failed(key, &error))
+    }
+
+    /// Writes the records. Returns the index of their chunks, and their stored size.
+    async fn write_log(&self) -> Result<(Chunks, u64), String> {
+        let (key, size) = (&self.names.log, self.local.size());
+        let next_part = async |(index, read, position): (usize, u64, u64)| {
+            if read == size && index > 0 {
+                return Ok(None);
+            }
+            let (part, read) = self.read_part(index, read, position).await?;
+            let position = position + bytes_of(&part.body);
+            Ok(Some((part, (index + 1, read, position))))
+        };
+        let sending = stream::try_unfold((0, 0, 0), next_part).map_ok(|part| self.send(part));
+        let sent: Vec<_> = sending.try_buffered(PARTS_MAX).try_collect().await?;
+        let stored_bytes = sent.iter().map(|(_, _, bytes)| bytes).sum();
+        if let Some(upload) = &self.remote.upload {
+            let parts: Vec<String> = sent.iter().map(|(id, ..)| id.clone()).collect();
+            let complete = self.tier.retry(ATTEMPTS, async |store| {
+                match store.complete_upload(key, upload, parts.clone()).await {
+                    // An earlier attempt may have succeeded although its response was lost.
+                    Err(error) if error.kind == StoreErrorKind::NotFound => {
+                        (store.head(key).await? == stored_bytes).then_some(()).ok_or(error)
+                    }
+                    completed => completed,
+                }
+            });
+            complete.await.map_err(|error| failed(key, &error))?;
+        }
+        let chunk_bytes = self.tier.config.chunk_bytes as u64;
+        let sizes = sent.into_iter().flat_map(|(_, sizes, _)| sizes);
+        Ok(match self.is_compressed() {
+            true => (Chunks::compressed(chunk_bytes, size, sizes.collect()), stored_bytes),
+            false => (Chunks::plain(chunk_bytes, size), stored_bytes),
+        })
+    }
+
+    /// Reads the part that begins at byte `from` of the segment. Also returns where the next one begins.
+    async fn read_part(
+        &self,
+        index: usize,
+        from: u64,
+        position: u64,
+    ) -> Result<(Part, u64), String> {
+        let (config, size) = (&self.tier.config, self.local.size());
+        let (part_bytes, chunk_bytes) = (config.part_bytes as u64, config.chunk_bytes as u64);
+        let most = part_bytes + if self.is_compressed() { 3 * chunk_bytes } else { 0 };
+        let wanted = crate::core::size(most.min(3 * (size - from)).max(1));
+        let _memory = self.tier.memory.reserve(Purpose::Upload, wanted).await;
+        self.check()?;
+        let mut part = Part { index, position, body: Vec::new(), chunk_sizes: Vec::new(), _memory };
+        if !self.is_compressed() {
+            let until = size.min(from + part_bytes);
+            part.body = self.read(from..until).await?;
+            return Ok((part, until));
+        }
+        let mut at = from;
+        while at < size && (bytes_of(&part.body) < part_bytes || self.remote.upload.is_none()) {
+            let until = size.min(at + chunk_bytes);
+            let slices = self.read(at..until).await?;
+            // A chunk takes milliseconds, for which the core's requests must not wait.
+            let packing = self.core.rt.blocking(move || {
+                manifest::pack(&slices.iter().map(|it| &it[..]).collect::<Vec<_>>().concat())
+            });
+            let packed = packing.await.map_err(|error| error.to_string())?;
+            part.chunk_sizes.push(u32::try_from(packed.len()).map_err(|_| "a chunk is too large")?);
+            part.body.push(Slice::from_vec(packed));
+            at = until;
+        }
+        Ok((part, at))
+    }
+
+    /// Reads within `remote.log.manager.copy.max.bytes.per.second`, which all cores share.
+    async fn read(&self, bytes: Range<u64>) -> Result<Vec<Slice>, String> {
+        let (core, rate) =
+            (self.core, self.core.config().remote_log_manager_copy_max_bytes_per_second);
+        if rate < i64::MAX as u64 {
+            let now = core.rt.now();
+            let limit = core.node.of_clients.accounts.of_replicas(now, rate as f64, "remote copy");
+            let wait = limit.account.owed(now);
+            limit.account.charge(now, limit.cost((bytes.end - bytes.start) as f64));
+            core.rt.sleep(wait).await;
+        }
+        self.local.read(bytes).await.map_err(|error| error.to_string())
+    }
+
+    /// Returns the part's id, the sizes of its chunks and its own size.
+    async fn send(&self, part: Part) -> Result<(String, Vec<u32>, u64), String> {
+        let (key, bytes) = (&self.names.log, bytes_of(&part.body));
+        let id = match &self.remote.upload {
+            None => self.put(key, part.body).await.map(|()| String::new())?,
+            Some(upload) => {
+                let put = self.tier.retry(ATTEMPTS, async |store| {
+                    store.put_part(key, upload, part.index, part.position, part.body.clone()).await
+                });
+                put.await.map_err(|error| failed(key, &error))?
+            }
+        };
+        self.tier.metrics.uploaded_bytes.add(bytes);
+        Ok((id, part.chunk_sizes, bytes))
+    }
+}
+
+/// The `.indexes` object, and where its parts are. Our checksums follow them, where Kafka never looks.
+fn join_indexes(files: SegmentFiles) -> (Vec<u8>, Indexes) {
+    let mut body = Vec::new();
+    let mut push = |bytes: &[u8]| {
+        body.extend_from_slice(bytes);
+        (body.len() - bytes.len()) as u64..body.len() as u64
+    };
+    let indexes = Indexes {
+        offset: push(&files.offset_index),
+        timestamp: push(&files.time_index),
+        producer_snapshot: push(&files.producer_snapshot),
+        leader_epoch: push(&files.leader_epochs),
+        transaction: (!files.txn_index.is_empty()).then(|| push(&files.txn_index)),
+    };
+    push(&files.checksums);
+    (body, indexes)
+}
+
+fn bytes_of(body: &[Slice]) -> u64 {
+    body.iter().map(|slice| slice.len() as u64).sum()
+}
+
+fn failed(key: &str, error: &StoreError) -> String {
+    format!("cannot upload {key}: {error}")
+}
+
+/// The parts of one segment that travel at a time.
+const PARTS_MAX: usize = 4;
+const FINISH_PAUSE: std::time::Duration = std::time::Duration::from_millis(200);
