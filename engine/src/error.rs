@@ -256,6 +256,35 @@ pub enum ReadError {
     /// The log cannot be read.
     #[error(transparent)]
     Log(#[from] LogError),
+    /// The records are only in the object store, and cannot be read from there.
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+}
+
+/// Why records between the log start offset and the local start were not returned.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RemoteError {
+    /// The operation covers only local records.
+    #[error("offset {asked} is only in the object store")]
+    NotLocal {
+        /// The requested offset.
+        asked: Offset,
+    },
+    /// The replica does not know all of its remote segments yet.
+    #[error("the list of remote segments is still being loaded")]
+    CatalogLoading,
+    /// The download continues, so a later attempt may succeed.
+    #[error("the object store did not respond in time")]
+    Timeout,
+    /// An object is missing or damaged, no segment has the offset, or the store rejects the request.
+    #[error("{log}: {reason}")]
+    Unreadable {
+        /// Directory name of the log.
+        log: Arc<str>,
+        /// The problem and its remedy.
+        reason: Arc<str>,
+    },
 }
 
 /// Why an append was not acknowledged in the leader epoch in which it was made.

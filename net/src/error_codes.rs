@@ -7,7 +7,7 @@ use coordinator::txn::TxnError;
 use engine::batch::BatchHeader;
 use engine::batch::validate::ValidateError;
 use engine::compress::Codec;
-use engine::error::{AckError, AppendError, LogError, ReadError};
+use engine::error::{AckError, AppendError, LogError, ReadError, RemoteError};
 use engine::producer::ProducerError;
 use replication::controller::{ErrorKind, Refusal};
 use wire::error_code::ErrorCode;
@@ -48,7 +48,20 @@ impl Coded for ReadError {
             Self::OldEpoch { .. } => ErrorCode::FENCED_LEADER_EPOCH,
             Self::NewEpoch { .. } => ErrorCode::UNKNOWN_LEADER_EPOCH,
             Self::Log(error) => error.code(),
+            Self::Remote(error) => error.code(),
             _ => ErrorCode::UNKNOWN_SERVER_ERROR,
+        }
+    }
+}
+
+/// Never OFFSET_OUT_OF_RANGE, which would make consumers skip the records.
+impl Coded for RemoteError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            Self::NotLocal { .. } => ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE,
+            Self::CatalogLoading => ErrorCode::REPLICA_NOT_AVAILABLE,
+            Self::Timeout => ErrorCode::REQUEST_TIMED_OUT,
+            _ => ErrorCode::KAFKA_STORAGE_ERROR,
         }
     }
 }

@@ -1,13 +1,15 @@
 //! Reads from a partition, and estimates of the readable bytes without I/O.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use smallvec::SmallVec;
 
 use super::Partition;
+use super::read_remote::Step;
 use super::state::Offsets;
 use crate::buf::Slice;
-use crate::error::ReadError;
+use crate::error::{ReadError, RemoteError};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::{Bytes, EpochEnd, ReadRange};
 
@@ -57,14 +59,14 @@ impl ReadSpec {
 }
 
 impl ReadResult {
-    fn empty(offsets: Offsets) -> Self {
+    pub(super) fn empty(offsets: Offsets) -> Self {
         Self { slices: SmallVec::new(), bytes: 0, offsets, aborted: Vec::new() }
     }
 }
 
 impl Partition {
-    /// Reads whole batches starting at `spec.from`, from the cache or from disk. The result is
-    /// empty if nothing is visible yet.
+    /// Reads whole batches starting at `spec.from`, from the cache, the disk or the object store. The
+    /// result is empty if nothing is visible yet.
     ///
     /// # Errors
     /// When the offset is outside of the log, or the log cannot be read there.
@@ -72,7 +74,19 @@ impl Partition {
         match self.read_now(spec) {
             Some(read) => read,
             // Boxed, so that callers' futures do not carry the size of a disk read.
-            None => Box::pin(self.read_from_disk(spec)).await,
+            None => Box::pin(self.read_slowly(spec, Some(DOWNLOAD_TIMEOUT))).await,
+        }
+    }
+
+    /// Like [`Partition::read`], but never waits for the object store: the result is also empty
+    /// while the records are being downloaded. [`Partition::prepare_read`] tells the two apart.
+    ///
+    /// # Errors
+    /// As [`Partition::read`].
+    pub async fn read_ready(self: &Rc<Self>, spec: ReadSpec) -> Result<ReadResult, ReadError> {
+        match self.read_now(spec) {
+            Some(read) => read,
+            None => Box::pin(self.read_slowly(spec, None)).await,
         }
     }
 
@@ -81,6 +95,7 @@ impl Partition {
         let (offsets, range) = match self.wanted(spec) {
             Ok((offsets, Some(range))) => (offsets, range),
             Ok((offsets, None)) => return Some(Ok(ReadResult::empty(offsets))),
+            Err(ReadError::Remote(_)) => return self.read_remote_now(spec).map(Step::done).transpose(),
             Err(error) => return Some(Err(error)),
         };
         let read = match self.log.read_now(range)? {
@@ -95,14 +110,51 @@ impl Partition {
         Some(Ok(self.result(spec.up_to, offsets, read, aborted)))
     }
 
+    /// A read that has to wait: for the disk, and up to `timeout` for the object store.
+    async fn read_slowly(
+        self: &Rc<Self>,
+        mut spec: ReadSpec,
+        timeout: Option<Duration>,
+    ) -> Result<ReadResult, ReadError> {
+        let deadline = timeout.map(|timeout| self.cx.rt.now() + timeout);
+        loop {
+            match self.read_from_disk(spec).await {
+                Err(ReadError::Remote(_)) => {}
+                read => return read,
+            }
+            match (self.read_remote_now(spec)?, deadline) {
+                (Step::Done(read), _) => return Ok(read),
+                (Step::Download(_), None) => return Ok(ReadResult::empty(self.offsets())),
+                (Step::Download(arrival), Some(deadline)) => {
+                    self.await_download(arrival, deadline).await?;
+                }
+                (Step::Local(from), _) => spec.from = from,
+                (Step::LocalTxns(mut read, batches, local), _) => {
+                    let aborted = self.log.aborted(local, batches.until).await;
+                    // Otherwise a local segment was dropped meanwhile, with its part of the list.
+                    if self.local_start().0 <= local {
+                        read.aborted.extend(aborted?);
+                        self.deliver(&batches);
+                        return Ok(read);
+                    }
+                }
+            }
+        }
+    }
+
     async fn read_from_disk(self: &Rc<Self>, spec: ReadSpec) -> Result<ReadResult, ReadError> {
         let (offsets, range) = self.wanted(spec)?;
         let Some(range) = range else { return Ok(ReadResult::empty(offsets)) };
-        let read = self.log.read(range).await?;
-        let aborted = match spec.has_aborted(&read) {
-            true => self.log.aborted(spec.from.0, read.until).await?,
-            false => Vec::new(),
+        let read = self.log.read(range).await;
+        let aborted = match &read {
+            Ok(read) if spec.has_aborted(read) => self.log.aborted(spec.from.0, read.until).await,
+            _ => Ok(Vec::new()),
         };
+        // If the local copy was dropped during the wait, the log may have gone on to later records.
+        if (self.log.log_start()..self.local_start().0).contains(&spec.from.0) {
+            return Err(RemoteError::NotLocal { asked: spec.from }.into());
+        }
+        let (read, aborted) = (read?, aborted?);
         self.log.note_read(&read, true);
         Ok(self.result(spec.up_to, offsets, read, aborted))
     }
@@ -138,7 +190,8 @@ impl Partition {
     /// within an index interval further back.
     ///
     /// # Errors
-    /// When the offset is outside of the log, or the log failed.
+    /// When the offset is outside of the log, or the log failed. `NotLocal` below the local start,
+    /// where [`Partition::prepare_read`] applies.
     pub fn available(&self, from: Offset, up_to: ReadBound) -> Result<usize, ReadError> {
         self.check_range(from)?;
         let below = self.visible(up_to);
@@ -152,13 +205,19 @@ impl Partition {
     /// its last record has `last_epoch`. `None` if no divergence is found.
     ///
     /// # Errors
-    /// `OutOfRange`, also if this log cannot determine where the epoch ends.
+    /// `OutOfRange`, also if this log cannot determine where the epoch ends. An offset below the local
+    /// start is no error.
     pub fn leaves(
         &self,
         from: Offset,
         last_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<EpochEnd>, ReadError> {
-        let Some(last_epoch) = last_epoch else { return self.check_range(from).map(|()| None) };
+        let Some(last_epoch) = last_epoch else {
+            return match self.check_range(from) {
+                Ok(()) | Err(ReadError::Remote(_)) => Ok(None),
+                Err(error) => Err(error),
+            };
+        };
         self.check_open()?;
         let Offsets { log_start, log_end, .. } = self.offsets();
         match self.epoch_end(last_epoch) {
@@ -169,12 +228,24 @@ impl Partition {
         }
     }
 
+    /// Checks that `from` is in the local log, or at its end.
     pub(super) fn check_range(&self, from: Offset) -> Result<(), ReadError> {
         self.check_open()?;
-        let (log_start, log_end) = (Offset(self.log.log_start()), Offset(self.log.log_end()));
-        if from < log_start || from > log_end {
-            return Err(ReadError::OutOfRange { asked: from, log_start, log_end });
+        match from < self.local_start() || from.0 > self.log.log_end() {
+            true => Err(self.not_local(from)),
+            false => Ok(()),
         }
-        Ok(())
+    }
+
+    #[cold]
+    fn not_local(&self, asked: Offset) -> ReadError {
+        let (log_start, log_end) = (Offset(self.log.log_start()), Offset(self.log.log_end()));
+        match asked < log_start || asked > log_end {
+            true => ReadError::OutOfRange { asked, log_start, log_end },
+            false => RemoteError::NotLocal { asked }.into(),
+        }
     }
 }
+
+/// How long [`Partition::read`] waits for the object store. The download continues for the next attempt.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(5);

@@ -73,7 +73,8 @@ impl Partition {
     }
 
     /// Reads the log backwards from `below`, and caches the last batches of the producer of
-    /// `retry`. The caller holds the append lock, so that nothing is truncated meanwhile.
+    /// `retry`. The caller holds the append lock, so that nothing is truncated meanwhile. Remote
+    /// segments are not searched, because appends would wait for the object store.
     pub(super) async fn remember_older_batches(
         self: &Rc<Self>,
         retry: &BatchHeader,
@@ -82,11 +83,11 @@ impl Partition {
         let (mut older, mut span, mut budget) =
             (Vec::<BatchHeader>::new(), 1_i64, SEARCH_BYTES_MAX);
         while budget > 0
-            && below.0 > self.log.local_start()
+            && below > self.local_start()
             && older.len() < MARKS - 1
             && older.last().is_none_or(|oldest| oldest.base_sequence != 0)
         {
-            let from = Offset(below.0.saturating_sub(span).max(self.log.local_start()));
+            let from = Offset(below.0.saturating_sub(span)).max(self.local_start());
             let (first, found) = match self.batches_of(retry, from, below, &mut budget).await {
                 Ok(found) => found,
                 Err(ReadError::Log(error)) => return Err(error.into()),
@@ -112,7 +113,8 @@ impl Partition {
         let (mut first, mut found) = (from, Vec::new());
         while from < below && *budget > 0 {
             let (max_bytes, up_to) = (READ_BYTES, ReadBound::LogEnd);
-            let read = self.read(ReadSpec { from, max_bytes, at_least_one: true, up_to }).await?;
+            let spec = ReadSpec { from, max_bytes, at_least_one: true, up_to };
+            let read = self.read_ready(spec).await?;
             *budget = budget.saturating_sub(read.bytes.max(READ_BYTES));
             let mut bytes = Vec::with_capacity(read.bytes);
             read.slices.iter().for_each(|slice| bytes.extend_from_slice(slice));

@@ -2,6 +2,8 @@
 
 pub mod catalog;
 mod chunks;
+#[cfg(test)]
+mod format_tests;
 pub mod due;
 pub mod manifest;
 mod memory;

@@ -1,10 +1,10 @@
 //! ListOffsets (2), v1–11: offsets by timestamp, and special offsets such as earliest and latest.
 //!
-//! There is no tiered storage, so the earliest local offset is the earliest offset, and there is no
-//! latest tiered offset. Runs on the owner cores: one call per core.
+//! Runs on the owner cores: one call per core. Only a search by time may wait for the object store.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::time::Duration;
 
 use engine::ids::LeaderEpoch;
 use engine::partition::{FoundOffset, Leadership, OffsetQuery, ReadBound};
@@ -24,6 +24,7 @@ use crate::broker::leadership::{self, Access};
 use crate::calls::logs::{FoundOffsets, ListOffset, ListOffsets};
 use crate::conn::reply::Reply;
 use crate::core::Serve;
+use crate::core::deadlines::millis;
 use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: ListOffsetsRequest<'_>) -> Reply {
@@ -33,6 +34,11 @@ pub(super) async fn handle(cx: &Cx, request: ListOffsetsRequest<'_>) -> Reply {
         _ => ReadBound::LogEnd,
     };
     let from_followers = request.replica_id == DEBUGGING_REPLICA;
+    let timeout = match request.timeout_ms {
+        timeout_ms @ 1.. if cx.version >= 10 => millis(timeout_ms.into()),
+        _ => millis(cx.core.config().remote_list_offsets_request_timeout_ms.into()),
+    };
+    let timeout = timeout.min(TIMEOUT_MAX);
     let named_twice = named_twice(&request);
     let mut found = Vec::new();
     let mut scatter = Scatter::new();
@@ -56,7 +62,7 @@ pub(super) async fn handle(cx: &Cx, request: ListOffsetsRequest<'_>) -> Reply {
                 Err(code) => Err(code),
                 Ok(((key, home), query)) => {
                     let epoch = LeaderEpoch(requested.current_leader_epoch);
-                    let part = ListOffset { key, epoch, query, up_to, from_followers };
+                    let part = ListOffset { key, epoch, query, up_to, from_followers, timeout };
                     scatter.add(home.core, slot, part);
                     Ok(None)
                 }
@@ -153,7 +159,7 @@ async fn find(core: &ApiCore, part: ListOffset) -> Result<Option<FoundOffset>, E
     let (current_epoch, from_followers) = (part.epoch, part.from_followers);
     let access = Access { current_epoch, from_followers, ..Access::LEADER };
     let partition = leadership::open(&core.broker, part.key, access)?;
-    let found = partition.list_offset(part.query, part.up_to).await;
+    let found = partition.list_offset_within(part.query, part.up_to, part.timeout).await;
     let found = found.map_err(|error| error.code())?;
     // A new leader may not know yet which of its predecessor's records were committed. It must not
     // return a lower offset than that leader did.
@@ -171,3 +177,6 @@ async fn find(core: &ApiCore, part: ListOffset) -> Result<Option<FoundOffset>, E
         false => Ok(found),
     }
 }
+
+/// The limit on a request's wait for the object store, as for a long poll.
+const TIMEOUT_MAX: Duration = Duration::from_secs(300);

@@ -114,12 +114,26 @@ pub(crate) struct Found {
     pub(crate) diverging: Option<EpochEnd>,
     /// The preferred read replica: nearer to the consumer, and has the fetch offset.
     pub(crate) preferred_read_replica: Option<BrokerId>,
+    pub(crate) source: Source,
+}
+
+/// Where the records at the fetch offset are.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Source {
+    #[default]
+    Local,
+    /// They are on their way from the object store.
+    Downloading,
+    /// They have arrived from the object store.
+    Downloaded,
+    /// They are only in the object store, from which a follower does not get them.
+    Moved,
 }
 
 impl Found {
-    /// Whether to return records, rather than a diverging epoch or a preferred read replica.
+    /// Whether to return records, rather than a diverging epoch, a preferred read replica or an error.
     pub(crate) fn is_readable(&self) -> bool {
-        self.diverging.is_none() && self.preferred_read_replica.is_none()
+        self.diverging.is_none() && self.preferred_read_replica.is_none() && self.source != Source::Moved
     }
 
     /// The offset up to which a reader with this bound may read.
@@ -154,6 +168,8 @@ pub(crate) struct WaitPart {
     pub(crate) epoch: LeaderEpoch,
     /// End of the available records.
     pub(crate) end: Offset,
+    /// Whether the records at `end` are being downloaded.
+    pub(crate) is_downloading: bool,
     /// How many bytes from this partition may count towards `need`.
     pub(crate) room: usize,
 }

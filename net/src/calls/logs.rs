@@ -22,6 +22,8 @@ pub(crate) struct ListOffset {
     pub(crate) up_to: ReadBound,
     /// Whether a follower may serve the lookup.
     pub(crate) from_followers: bool,
+    /// How long to wait for the object store.
+    pub(crate) timeout: std::time::Duration,
 }
 
 /// The result for each part, in order; none if no record matches.

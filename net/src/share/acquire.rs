@@ -9,9 +9,9 @@ use engine::batch::BatchHeader;
 use engine::batch::header::HEADER_BYTES;
 use engine::batch::legacy::{is_old, stored_header};
 use engine::buf::Slice;
-use engine::error::ReadError;
+use engine::error::{ReadError, RemoteError};
 use engine::ids::Offset;
-use engine::partition::{AbortedTxn, Partition, ReadResult, ReadSpec};
+use engine::partition::{AbortedTxn, Partition, ReadResult, ReadSpec, Readiness};
 use wire::error_code::ErrorCode;
 
 use super::owner::Owner;
@@ -49,7 +49,11 @@ impl Owner {
     /// The bytes from the next available record on.
     pub(super) fn available_bytes(&self, log: &Partition) -> usize {
         let next = Offset(self.awaited_offset()).max(log.offsets().log_start);
-        log.available(next, self.reads.bound.get()).unwrap_or(0)
+        match log.available(next, self.reads.bound.get()) {
+            // As in a Fetch, remote records do not wait for `min_bytes`.
+            Err(ReadError::Remote(_)) => i32::MAX as usize,
+            available => available.unwrap_or(0),
+        }
     }
 
     /// Acquires records for `holder`, and puts them into `outcome`.
@@ -105,10 +109,18 @@ impl Fetching<'_> {
             let wanted = usize::try_from(self.acquisition.wanted()).unwrap_or(0);
             let max_bytes = self.allowance.bytes.min(wanted * reads.record_bytes.get());
             let up_to = reads.bound.get();
-            match log
-                .read(ReadSpec { from: Offset(next), max_bytes, at_least_one: true, up_to })
-                .await
-            {
+            let spec = ReadSpec { from: Offset(next), max_bytes, at_least_one: true, up_to };
+            match log.read_ready(spec).await {
+                Ok(read) if read.bytes == 0 && spec.from < log.local_start() => {
+                    match log.prepare_read(spec).map_err(|error| error.code())? {
+                        Readiness::Downloading(arrival) => {
+                            reads.download.replace(Some((next, arrival)));
+                        }
+                        Readiness::Ready(0) => reads.exhausted.set(Some((next, end))),
+                        Readiness::Ready(_) => continue,
+                    }
+                    break;
+                }
                 Ok(read) if read.bytes == 0 => {
                     reads.exhausted.set(Some((next, end)));
                     break;
@@ -120,6 +132,7 @@ impl Fetching<'_> {
                 }
                 // The log start offset has moved during a disk read.
                 Err(ReadError::OutOfRange { .. }) => {}
+                Err(error @ ReadError::Remote(RemoteError::CatalogLoading)) => return Err(error.code()),
                 Err(error) => {
                     if let Some(suppressed) =
                         owner.core.log_limits.storage.pass(owner.core.rt.now())

@@ -10,6 +10,7 @@ use admin::families::ShareGroupMetrics;
 use coordinator::share_partition::{Holder, Members, SharePartition};
 use engine::ids::LeaderEpoch;
 use engine::partition::{Partition, ReadBound};
+use engine::tier::Arrival;
 use engine::rt::Instant;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
@@ -68,6 +69,8 @@ pub(super) struct Reads {
     pub(super) record_bytes: Cell<usize>,
     /// An offset at which a read found nothing, and the end of the log at that time.
     pub(super) exhausted: Cell<Option<(i64, i64)>>,
+    /// An offset whose records are on their way from the object store.
+    pub(super) download: RefCell<Option<(i64, Arrival)>>,
 }
 
 impl Owner {
@@ -92,6 +95,7 @@ impl Owner {
                 bound: Cell::new(ReadBound::HighWatermark),
                 record_bytes: Cell::new(0),
                 exhausted: Cell::new(None),
+                download: RefCell::default(),
             },
             waiters: RefCell::default(),
             promised_until: Cell::new(Instant::ZERO),

@@ -3,8 +3,10 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::task::Context;
 
 use engine::partition::Partition;
+use futures_util::FutureExt;
 
 use super::ShareCore;
 use super::owner::{Owner, Phase};
@@ -50,9 +52,21 @@ impl Owner {
         let next = self.with(|state| state.next_available(0)).flatten();
         match (next.filter(|_| self.phase.get() == Phase::Open), self.reads.exhausted.get()) {
             (None, _) => i64::MAX,
+            (Some(next), _) if self.is_downloading(next) => i64::MAX,
             (Some(next), Some((from, end))) if next == from => end,
             (Some(next), _) => next,
         }
+    }
+
+    fn is_downloading(&self, offset: i64) -> bool {
+        let download = self.reads.download.borrow();
+        download.as_ref().is_some_and(|(from, arrival)| *from == offset && !arrival.has_happened())
+    }
+
+    /// Whether the download that held up the fetches has ended. If not, its end wakes `task`.
+    pub(super) fn poll_download(&self, task: &mut Context<'_>) -> bool {
+        let mut download = self.reads.download.borrow_mut();
+        download.take_if(|(_, arrival)| arrival.poll_unpin(task).is_ready()).is_some()
     }
 }
 

@@ -104,10 +104,10 @@ fn open(core: &ApiCore, image: &Image, key: PartitionKey, partition: &Partition)
     }
 }
 
-/// The bytes that a follower lacks: all, until it has fetched.
+/// The local bytes that a follower lacks: all, until it has fetched.
 pub(super) fn bytes_left(partition: &Partition, follower: &Follower) -> i64 {
     let offsets = partition.offsets();
-    let from = follower.synced.unwrap_or(offsets.log_start).max(offsets.log_start);
+    let from = follower.synced.unwrap_or(offsets.log_start).max(partition.local_start());
     partition.available(from.min(offsets.log_end), ReadBound::LogEnd).map_or(-1, number)
 }
 
@@ -190,10 +190,7 @@ impl Serve<ApiCore> for FindAges {
         // dropped half way.
         let rt = core.rt.clone();
         let search = async move {
-            let mut ages = Vec::new();
-            for (key, offset) in parts.into_iter().take_while(|_| core.rt.now() < until) {
-                ages.push(age(&core, key, offset).await.unwrap_or(-1));
-            }
+            let ages = ages(&core, parts, until).await;
             core.meter.searches.set(core.meter.searches.get() - 1);
             drop(sender.try_send(ages));
         };
@@ -202,12 +199,38 @@ impl Serve<ApiCore> for FindAges {
     }
 }
 
-async fn age(core: &ApiCore, key: PartitionKey, offset: Offset) -> Option<i64> {
+/// Reads the local batches one by one. Remote ones come last and together, so that a slow store costs
+/// one wait and no local result.
+async fn ages(core: &ApiCore, parts: Vec<(PartitionKey, Offset)>, until: Instant) -> Vec<i64> {
+    let (mut ages, mut remote) = (Vec::new(), Vec::new());
+    for (key, offset) in parts.into_iter().take_while(|_| core.rt.now() < until) {
+        let is_remote = core.partitions.open(key).is_ok_and(|it| {
+            offset.max(it.offsets().log_start) < it.local_start()
+        });
+        if is_remote && remote.len() < REMOTE_AGES_MAX {
+            remote.push((ages.len(), key, offset));
+        }
+        let found = if is_remote { None } else { age(core, key, offset, until).await };
+        ages.push(found.unwrap_or(-1));
+    }
+    let now = core.rt.now();
+    let until = now + until.since(now) / 2;
+    let found = join_all(remote.iter().map(|&(_, key, offset)| age(core, key, offset, until))).await;
+    for ((at, ..), age) in remote.into_iter().zip(found) {
+        ages[at] = age.unwrap_or(-1);
+    }
+    ages
+}
+
+/// The remote batches that one search downloads on a core.
+const REMOTE_AGES_MAX: usize = 64;
+
+async fn age(core: &ApiCore, key: PartitionKey, offset: Offset, until: Instant) -> Option<i64> {
     let partition = core.partitions.open(key).ok()?;
     let offsets = partition.offsets();
     let mut from = Some(offset).filter(|it| *it <= offsets.log_end)?;
     for _ in 0..MARKERS_MAX {
-        let header = partition.header_from(from).await.ok()?;
+        let header = partition.header_within(from, until.since(core.rt.now())).await.ok()?;
         let Some(header) = header.filter(|it| it.next_offset() <= offsets.high_watermark) else {
             return Some(0);
         };

@@ -24,7 +24,7 @@ impl Plan {
                 None => self.locate(cx, over, may_read).await,
                 Some(watches) => self.locate_watched(cx, watches, over, may_read).await,
             };
-            if over || self.is_enough(&found) {
+            let Some(until) = self.wait_until(cx, &found, deadline, over) else {
                 let (found, charge) = self.read(cx, found, charge).await;
                 if self.has_missed_a_move(cx, &found) {
                     // A replica that was deleted and created again has a new owner without any pause.
@@ -33,10 +33,10 @@ impl Plan {
                 }
                 cx.conn.fetch_watches.set(watches);
                 return (found, charge);
-            }
+            };
             drop(charge);
             self.note_reported();
-            self.wait(cx, &found, watches.as_deref(), deadline).await;
+            self.wait(cx, &found, watches.as_deref(), until).await;
         }
     }
 

@@ -23,12 +23,14 @@
 //!
 //! A follower (replica id 0 or higher) reads up to the log end offset. Its fetch offset shows what
 //! it has on disk, which advances the high watermark and lets it join the ISR (`broker::replicas`).
-//! Responses to followers have their own memory budget.
+//! Responses to followers have their own memory budget. Below the local start, a consumer is
+//! served from the object store (`remote`), and a follower gets OFFSET_MOVED_TO_TIERED_STORAGE.
 
 mod cores;
 mod owner;
 mod plan;
 mod quorum;
+mod remote;
 mod response;
 pub(crate) mod session;
 mod wait;
@@ -73,12 +75,12 @@ impl Plan {
             let over = cx.core.rt.now() >= deadline || cx.is_hurried();
             let charge = self.pinned(cx).try_acquire(self.max_bytes);
             let found = self.locate(cx, over, charge.as_ref().map(Ticket::bytes)).await;
-            if over || self.is_enough(&found) {
+            let Some(until) = self.wait_until(cx, &found, deadline, over) else {
                 return self.read(cx, found, charge).await;
-            }
+            };
             drop(charge);
             self.note_reported();
-            self.wait(cx, &found, None, deadline).await;
+            self.wait(cx, &found, None, until).await;
         }
     }
 

@@ -2,17 +2,18 @@
 
 use std::rc::Rc;
 
-use engine::error::ReadError;
+use engine::error::{ReadError, RemoteError};
 use engine::ids::LeaderEpoch;
 use engine::partition::{ReadResult, ReadSpec};
 use futures_util::future::join_all;
 use wire::error_code::ErrorCode;
 use wire::plant::Plant;
 
+use super::remote;
 use crate::api::ApiCore;
 use crate::broker::leadership::{self, Access};
 use crate::calls::Parts;
-use crate::calls::fetch::{FetchCall, FetchPart, FetchStep, Fetched, Found, Grant};
+use crate::calls::fetch::{FetchCall, FetchPart, FetchStep, Fetched, Found, Grant, Source};
 use crate::core::replica_throttle::Side;
 use crate::core::{Core, Serve};
 use crate::error_codes::Coded;
@@ -91,16 +92,17 @@ async fn serve(
         }
         let Grant { max_bytes, at_least_one } = grant;
         let spec = ReadSpec { from: part.want.from, max_bytes, at_least_one, up_to: call.bound };
+        let source = found[slot].as_ref().map_or(Source::Local, |found| found.source);
         match core.partitions.open(part.key) {
             Err(error) => found[slot] = Err(error.code()),
             Ok(partition) => match partition.read_now(spec) {
-                Some(outcome) => found[slot] = read(core, outcome),
-                None => late.push(async move { (slot, partition.read(spec).await) }),
+                Some(outcome) => found[slot] = read(core, outcome, source),
+                None => late.push(async move { (slot, partition.read_ready(spec).await, source) }),
             },
         }
     }
-    for (slot, outcome) in join_all(late).await {
-        found[slot] = read(core, outcome);
+    for (slot, outcome, source) in join_all(late).await {
+        found[slot] = read(core, outcome, source);
     }
     found
 }
@@ -136,6 +138,9 @@ pub(super) fn locate_and_track_follower(
         if found.diverging.is_some() {
             return Ok(found);
         }
+        if replica.is_some() && part.want.from < partition.local_start() {
+            return Ok(Found { source: Source::Moved, ..found });
+        }
     }
     if let Some((replica, image)) = replica.filter(|(replica, _)| replica.is_news) {
         core.broker.isr.fetched(&core.broker, part, replica, &partition, &image);
@@ -153,8 +158,11 @@ pub(super) fn locate_and_track_follower(
             return Ok(found);
         }
     }
-    let available = partition.available(part.want.from, call.bound);
-    found.available = available.map_err(|error| error.code())?;
+    match partition.available(part.want.from, call.bound) {
+        Ok(available) => found.available = available,
+        Err(ReadError::Remote(_)) => return remote::locate(core, &partition, part, call, found),
+        Err(error) => return Err(error.code()),
+    }
     Ok(found)
 }
 
@@ -167,7 +175,7 @@ pub(super) fn compared(core: &Core, known: LeaderEpoch) -> LeaderEpoch {
     }
 }
 
-fn read(core: &Core, outcome: Result<ReadResult, ReadError>) -> Result<Found, ErrorCode> {
+fn read(core: &Core, outcome: Result<ReadResult, ReadError>, source: Source) -> Result<Found, ErrorCode> {
     match outcome {
         Ok(read) => Ok(Found {
             slices: read.slices,
@@ -177,19 +185,20 @@ fn read(core: &Core, outcome: Result<ReadResult, ReadError>) -> Result<Found, Er
             aborted: read.aborted,
             diverging: None,
             preferred_read_replica: None,
+            source,
         }),
-        Err(error) => {
-            if let ReadError::Log(error) = &error
-                && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
-            {
-                tracing::error!(
-                    suppressed,
-                    "failed to read a partition's log for a fetch: {error}"
-                );
-            }
-            Err(error.code())
-        }
+        Err(error) => Err(failed(core, &error)),
     }
+}
+
+/// The code for a failed read. Logs the failures that an operator must know of.
+pub(super) fn failed(core: &Core, error: &ReadError) -> ErrorCode {
+    if matches!(error, ReadError::Log(_) | ReadError::Remote(RemoteError::Unreadable { .. }))
+        && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
+    {
+        tracing::error!(suppressed, "failed to read a partition's log for a fetch: {error}");
+    }
+    error.code()
 }
 
 /// Whether to respond at once: there are enough bytes, or a result that cannot wait.
@@ -200,7 +209,8 @@ pub(super) fn has_enough<'a>(
     let mut bytes = 0;
     for (part, found) in seen {
         match found {
-            Ok(found) if found.is_readable() => {
+            // As in Kafka, remote records do not wait for `min_bytes`.
+            Ok(found) if found.is_readable() && found.source != Source::Downloaded => {
                 bytes += found.available.min(part.want.max_bytes);
             }
             _ => return true,

@@ -17,7 +17,7 @@ use crate::api::Cx;
 use crate::api::fetch::session;
 use crate::api::leaders::Leaders;
 use crate::calls::Parts;
-use crate::calls::fetch::{Fetched, Found};
+use crate::calls::fetch::{Fetched, Found, Source};
 use crate::calls::sessions::{Opening, PartitionStatus, SessionCall, SessionResponse, TopicRef};
 use crate::conn::budget::Ticket;
 use crate::conn::reply::{Records, Reply};
@@ -143,7 +143,7 @@ fn status_of(found: &Result<Found, ErrorCode>) -> PartitionStatus {
                 log_start: offsets.map_or(-1, |offsets| offsets.log_start.0),
                 records: found.bytes > 0,
                 urgent: !found.is_readable(),
-                failed: false,
+                failed: found.source == Source::Moved,
             }
         }
         Err(_) => PartitionStatus {
@@ -187,6 +187,11 @@ impl<'a> Assembly<'a> {
             ..PartitionData::default()
         };
         match found {
+            // The follower needs the offsets to start behind the remote segments.
+            Ok(found) if found.source == Source::Moved => PartitionData {
+                error_code: ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE.into(),
+                ..self.records(blank, found)
+            },
             Ok(found) => self.records(blank, found),
             Err(code) => {
                 let code = fetch_error_code(code, self.cx.version);

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::task::Poll;
 
 use engine::ids::{CoreId, LeaderEpoch, Offset};
-use engine::partition::{Partition, ReadBound};
+use engine::partition::{Partition, ReadBound, ReadSpec};
 use engine::rt::Instant;
 use futures_util::StreamExt;
 use futures_util::future::select;
@@ -22,7 +22,7 @@ use super::plan::Plan;
 use crate::api::ApiCore;
 use crate::api::Cx;
 use crate::broker::leadership::{self, Access};
-use crate::calls::fetch::{FetchWait, Found, WaitPart, end_of};
+use crate::calls::fetch::{FetchWait, Found, Source, WaitPart, end_of};
 use crate::conn::fetch_watches::FetchWatches;
 use crate::core::Serve;
 
@@ -63,10 +63,13 @@ impl Plan {
             let Ok(found) = &found[slot] else { continue };
             let seen = found.available.min(requested.want.max_bytes);
             have += seen;
+            let is_downloading = found.source == Source::Downloading;
+            let from = requested.want.from;
             let part = WaitPart {
                 key: requested.key,
                 epoch: requested.want.epoch,
-                end: found.end(self.bound).max(requested.want.from),
+                end: if is_downloading { from } else { found.end(self.bound).max(from) },
+                is_downloading,
                 // `room` is 0 for a partition that has reached its byte limit: it is then watched
                 // only for state changes, not for new records.
                 room: requested.want.max_bytes - seen,
@@ -94,13 +97,14 @@ impl Serve<ApiCore> for FetchWait {
         let mut grown = vec![0; parts.len()];
         for (slot, part) in parts.iter().enumerate() {
             let Some(partition) = served(&core, part, access) else { return };
-            waiting.push(readable(slot, partition, part.end, bound));
+            waiting.push(readable(slot, partition, part, part.end, bound));
         }
         let mut left = need;
         while let Some((slot, role)) = waiting.next().await {
             let part = &parts[slot];
             let Some(partition) = served(&core, part, access) else { return };
             let available = partition.available(part.end, bound);
+            // This also ends the wait for a download.
             let Ok(bytes) = available else { return };
             // Woken without new data: the partition's state has changed.
             if bytes == 0 || role != partition.leader_epoch() {
@@ -117,7 +121,7 @@ impl Serve<ApiCore> for FetchWait {
             // Bytes beyond the partition's limit do not count towards `min_bytes`.
             if counted < part.room {
                 let end = end_of(&partition.offsets(), bound);
-                waiting.push(readable(slot, partition, end, bound));
+                waiting.push(readable(slot, partition, part, end, bound));
             }
         }
         // All partitions are at their limits and `min_bytes` is not reached: only the deadline ends
@@ -136,10 +140,16 @@ fn served(core: &ApiCore, part: &WaitPart, access: Access) -> Option<Rc<Partitio
 async fn readable(
     slot: usize,
     partition: Rc<Partition>,
+    part: &WaitPart,
     from: Offset,
     bound: ReadBound,
 ) -> (usize, LeaderEpoch) {
     let epoch = partition.leader_epoch();
-    partition.readable(from, bound).await;
+    if part.is_downloading {
+        let spec = ReadSpec { from, max_bytes: part.room, at_least_one: true, up_to: bound };
+        Box::pin(partition.downloaded(spec)).await;
+    } else {
+        partition.readable(from, bound).await;
+    }
     (slot, epoch)
 }

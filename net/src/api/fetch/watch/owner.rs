@@ -18,7 +18,7 @@ use wire::error_code::ErrorCode;
 use super::notify;
 use crate::api::ApiCore;
 use crate::api::fetch::owner::{locate_and_track_follower, serve_call};
-use crate::calls::fetch::{FetchCall, FetchPart, Fetched, Found, end_of};
+use crate::calls::fetch::{FetchCall, FetchPart, Fetched, Found, Source, end_of};
 use crate::calls::fetch_watch::{
     FetchedAndWatched, WatchId, WatchNotice, WatchedFetch, WatchedPart,
 };
@@ -153,7 +153,7 @@ fn watchable(
     part: &FetchPart,
     found: &Result<Found, ErrorCode>,
 ) -> Option<Rc<Partition>> {
-    found.as_ref().ok().filter(|found| found.is_readable())?;
+    found.as_ref().ok().filter(|found| found.is_readable() && found.source == Source::Local)?;
     let partition = core.partitions.open(part.key).ok()?;
     // Each fetch of a follower outside the ISR may be the one that lets it join, or may be throttled.
     let is_known = call.replica.is_none_or(|it| core.broker.isr.has_member_at(part, it));

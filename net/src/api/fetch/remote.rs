@@ -1,0 +1,73 @@
+//! Fetches below a partition's local start.
+//!
+//! Checking such a partition starts its download, and it counts as empty until that has arrived. So
+//! the object store never delays the other partitions of a fetch, and a fetch that ends before its
+//! download leaves it for the next one.
+
+use engine::partition::{Partition, ReadSpec, Readiness};
+use engine::rt::Instant;
+use wire::error_code::ErrorCode;
+
+use super::owner::failed;
+use super::plan::{MAX_WAIT, Plan};
+use crate::api::Cx;
+use crate::calls::fetch::{FetchCall, FetchPart, Found, Source};
+use crate::core::Core;
+use crate::core::deadlines::millis;
+
+/// Completes the check of a partition whose fetch offset is only in the object store.
+#[cold]
+pub(super) fn locate(
+    core: &Core,
+    partition: &Partition,
+    part: &FetchPart,
+    call: &FetchCall,
+    found: Found,
+) -> Result<Found, ErrorCode> {
+    let (from, max_bytes, up_to) = (part.want.from, part.want.max_bytes, call.bound);
+    match partition.prepare_read(ReadSpec { from, max_bytes, at_least_one: true, up_to }) {
+        // The reader may not see these records yet, and waits as it would for local ones.
+        Ok(Readiness::Ready(0)) => Ok(found),
+        Ok(Readiness::Ready(available)) => Ok(Found { available, source: Source::Downloaded, ..found }),
+        Ok(Readiness::Downloading(_)) => Ok(Found { source: Source::Downloading, ..found }),
+        Err(error) => Err(failed(core, &error)),
+    }
+}
+
+impl Plan {
+    /// Until when to wait before the next check; `None` to respond now. `deadline` is the end of the
+    /// request's own wait, and `over` says whether that has ended.
+    #[inline]
+    pub(super) fn wait_until(
+        &self,
+        cx: &Cx,
+        found: &[Result<Found, ErrorCode>],
+        deadline: Instant,
+        over: bool,
+    ) -> Option<Instant> {
+        let own = (!over && !self.is_enough(found)).then_some(deadline);
+        match found.iter().flatten().any(|found| found.source == Source::Downloading) {
+            true => self.wait_for_downloads(cx, found, deadline, own),
+            false => own,
+        }
+    }
+
+    /// As in Kafka, a fetch with nothing to return waits for `remote.fetch.max.wait.ms`, whether its
+    /// own wait is longer or shorter.
+    #[cold]
+    fn wait_for_downloads(
+        &self,
+        cx: &Cx,
+        found: &[Result<Found, ErrorCode>],
+        deadline: Instant,
+        own: Option<Instant>,
+    ) -> Option<Instant> {
+        let wait = millis(cx.core.config().remote_fetch_max_wait_ms.into()).min(MAX_WAIT);
+        let until = deadline - self.max_wait + wait;
+        let is_empty = self.parts().all(|(slot, ..)| {
+            found[slot].as_ref().is_ok_and(|found| found.is_readable() && found.available == 0)
+        });
+        let until = if is_empty { until } else { own?.min(until) };
+        (cx.core.rt.now() < until && !cx.is_hurried()).then_some(until)
+    }
+}
