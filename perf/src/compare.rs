@@ -13,7 +13,7 @@ use crate::machine::Machine;
 use crate::result::RunResult;
 use crate::run::{RunOptions, run};
 use crate::start::{Broker, Places, StartSpec};
-use crate::workload::Workload;
+use crate::workload::{Tier, Workload};
 
 /// The results of a comparison.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -184,8 +184,13 @@ fn rounds(workload: &Workload, options: &CompareOptions, compared: &mut Compared
                 let settings = workload.brokers.get(spec.program.software());
                 let settings = settings.cloned().unwrap_or_default();
                 let nodes = options.nodes.unwrap_or(workload.nodes);
-                let broker = Broker::start(spec, nodes, &settings, &options.places)
-                    .with_context(|| format!("starting {}", spec.label))?;
+                let broker = match workload.topic.tier {
+                    None => Broker::start(spec, nodes, &settings, &options.places),
+                    Some(tier) => {
+                        Broker::start_tiered(spec, nodes, &settings, &options.places, tier)
+                    }
+                };
+                let broker = broker.with_context(|| format!("starting {}", spec.label))?;
                 Live::Started(Box::new(broker), spec.clone())
             }
         });
@@ -214,7 +219,10 @@ fn one(
     options: &CompareOptions,
 ) -> Result<RunResult> {
     let mut workload = workload.clone();
-    if round == 0 && workload.may_warm_up() {
+    if round == 0 && workload.topic.tier == Some(Tier::Upload) {
+        // A whole upload is the warm-up. It also creates the metadata topic.
+        one(&workload, live, 1, options)?;
+    } else if round == 0 && workload.may_warm_up() {
         workload.warmup.0 += live.first_warmup();
     }
     let mut run_options = RunOptions {

@@ -45,6 +45,7 @@ mod setup;
 mod stamp;
 pub mod start;
 mod startup;
+mod tier;
 pub mod units;
 mod verify;
 pub mod workload;

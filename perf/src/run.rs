@@ -23,8 +23,9 @@ use crate::progress::Progress;
 use crate::readback::read_back;
 use crate::result::{Direction, LoadResult, RunResult};
 use crate::setup::{Bounds, Setup, bounds, brokers};
+use crate::tier;
 use crate::verify::Lanes;
-use crate::workload::Workload;
+use crate::workload::{Tier, Workload};
 use watch::{Opening, Seen, Watch};
 
 /// How to run a workload.
@@ -87,7 +88,7 @@ pub(crate) fn run_observed(
         format!("perf-{}-{run:08x}", workload.name.replace(|c: char| !c.is_alphanumeric(), "-"));
     let mut progress = Progress::new(options.progress);
     progress.say(&format!("{name}: {} partitions", workload.topic.partitions));
-    let topic = control.create_topic(&name, &workload.topic)?;
+    let topic = control.create_topic(&name, &tier::configured(&workload.topic))?;
     let mut session = Session { workload, options, clock, run, topic, lanes: Lanes::default() };
     let outcome = session.go(&mut control, restart, observe, &mut progress);
     progress.end();
@@ -145,6 +146,10 @@ impl Session<'_> {
             let started = self.clock.now();
             lanes_used = self.prefill(control)?;
             result.prefill_s = (self.clock.now() - started) as f64 / 1e9;
+            if self.workload.topic.tier == Some(Tier::Replay) {
+                progress.say("moving to the store");
+                tier::await_remote(control, &self.topic)?;
+            }
             if self.workload.topic.cold {
                 progress.say("cooling down");
                 let started = restart()?;
@@ -158,9 +163,27 @@ impl Session<'_> {
         }
         let bounds = bounds(control, &self.topic)?;
         observe(Moment::Ready);
-        let (seen, outcomes) =
-            self.measure(control, &bounds, lanes_used, &pids, observe, progress)?;
-        self.report(seen, outcomes, &mut result)?;
+        if self.workload.topic.tier == Some(Tier::Upload) {
+            progress.say("upload");
+            result.started_ms = self.clock.now() / 1_000_000;
+            tier::measure_upload(control, (&self.topic, &self.workload.topic), &pids, &mut result)?;
+        } else {
+            let (seen, outcomes) =
+                self.measure(control, &bounds, lanes_used, &pids, observe, progress)?;
+            self.report(seen, outcomes, &mut result)?;
+        }
+        self.verify(control, progress, result)
+    }
+
+    fn verify(
+        &self,
+        control: &mut Control,
+        progress: &mut Progress,
+        mut result: RunResult,
+    ) -> Result<RunResult> {
+        if let Some(tier) = self.workload.topic.tier {
+            tier::check_uploads(control, &self.topic, tier)?;
+        }
         let limit = self.workload.truth.read_back.0;
         let wrote = !self.workload.produce.is_empty() || !self.workload.topic.prefill.is_empty();
         if limit > 0 && wrote {

@@ -281,10 +281,19 @@ impl Setup<'_> {
 /// The current start and end offset of every partition. Waits for leaders that are listed but not
 /// ready yet, as after topic creation.
 pub(crate) fn bounds(control: &mut Control, topic: &TopicView) -> Result<Bounds> {
+    Ok(Bounds { start: offsets(control, topic, -2)?, end: offsets(control, topic, -1)? })
+}
+
+/// What ListOffsets returns for `timestamp` in every partition. Waits as [`bounds`] does.
+pub(crate) fn offsets(
+    control: &mut Control,
+    topic: &TopicView,
+    timestamp: i64,
+) -> Result<Vec<i64>> {
     let deadline = Instant::now() + LEADERS_LIMIT;
     loop {
-        match list_bounds(control, topic)? {
-            Ok(bounds) => return Ok(bounds),
+        match list_offsets(control, topic, timestamp)? {
+            Ok(offsets) => return Ok(offsets),
             Err(code) if code.is_retriable() && Instant::now() < deadline => {
                 thread::sleep(Duration::from_millis(20));
             }
@@ -293,44 +302,44 @@ pub(crate) fn bounds(control: &mut Control, topic: &TopicView) -> Result<Bounds>
     }
 }
 
-/// One attempt of `bounds`. The inner error is a partition's error code.
-fn list_bounds(control: &mut Control, topic: &TopicView) -> Result<Result<Bounds, ErrorCode>> {
-    let mut bounds = Bounds::default();
-    for (timestamp, list) in [(-2, &mut bounds.start), (-1, &mut bounds.end)] {
-        list.resize(topic.leaders.len(), 0);
-        for (address, partitions) in brokers(topic) {
-            let mut other = None;
-            let control = match address == control.address() {
-                true => &mut *control,
-                false => other.insert(Control::open(&address.to_string(), control.access())?),
-            };
-            let asked: Vec<_> = partitions
-                .iter()
-                .map(|&partition| ListOffsetsPartition {
-                    partition_index: partition as i32,
-                    timestamp,
-                    ..Default::default()
-                })
-                .collect();
-            let topics = [ListOffsetsTopic { name: &topic.name, partitions: (&asked).into() }];
-            let request = ListOffsetsRequest {
-                replica_id: -1,
-                topics: (&topics).into(),
-                timeout_ms: 30_000,
+/// One attempt of `offsets`. The inner error is a partition's error code.
+fn list_offsets(
+    control: &mut Control,
+    topic: &TopicView,
+    timestamp: i64,
+) -> Result<Result<Vec<i64>, ErrorCode>> {
+    let mut list = vec![0; topic.leaders.len()];
+    for (address, partitions) in brokers(topic) {
+        let mut other = None;
+        let control = match address == control.address() {
+            true => &mut *control,
+            false => other.insert(Control::open(&address.to_string(), control.access())?),
+        };
+        let asked: Vec<_> = partitions
+            .iter()
+            .map(|&partition| ListOffsetsPartition {
+                partition_index: partition as i32,
+                timestamp,
                 ..Default::default()
-            };
-            let (answer, _) = control.call(&request)?;
-            for part in answer.topics.iter().flat_map(|topic| topic.partitions.to_vec()) {
-                if part.error_code != 0 {
-                    return Ok(Err(ErrorCode(part.error_code)));
-                }
-                let place = list.get_mut(part.partition_index as usize);
-                *place.context("ListOffsets returned a partition that does not exist")? =
-                    part.offset;
+            })
+            .collect();
+        let topics = [ListOffsetsTopic { name: &topic.name, partitions: (&asked).into() }];
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            topics: (&topics).into(),
+            timeout_ms: 30_000,
+            ..Default::default()
+        };
+        let (answer, _) = control.call(&request)?;
+        for part in answer.topics.iter().flat_map(|topic| topic.partitions.to_vec()) {
+            if part.error_code != 0 {
+                return Ok(Err(ErrorCode(part.error_code)));
             }
+            let place = list.get_mut(part.partition_index as usize);
+            *place.context("ListOffsets returned a partition that does not exist")? = part.offset;
         }
     }
-    Ok(Ok(bounds))
+    Ok(Ok(list))
 }
 
 /// Each broker that leads partitions of the topic, with those partitions.

@@ -3,6 +3,7 @@
 mod cleanup;
 mod kafka;
 mod node;
+mod store;
 mod tls;
 
 use std::net::TcpListener;
@@ -156,12 +157,15 @@ impl Broker {
         places: &Places,
         own: &dyn Fn(Option<usize>) -> Vec<String>,
     ) -> Result<Self> {
-        let mut broker = Self::prepare(spec, settings, places)?;
-        let started = Instant::now();
+        Self::prepare(spec, settings, places)?.launch(brokers, own)
+    }
+
+    fn launch(self, brokers: u32, own: &dyn Fn(Option<usize>) -> Vec<String>) -> Result<Self> {
+        let (mut broker, started) = (self, Instant::now());
         let start = |role, index| {
             let mut spec = broker.spec.clone();
             spec.settings.extend(own(index));
-            Node::start(role, spec, broker.home.path(), places)
+            Node::start(role, spec, broker.home.path(), &broker.places)
         };
         let nodes = match brokers {
             0 | 1 => vec![start(Role::Alone, Some(0))?],

@@ -108,6 +108,23 @@ pub struct Topic {
     /// dropped (needs root), and a broker that this program started is restarted.
     #[serde(default)]
     pub cold: bool,
+    /// How the topic uses tiered storage. Brokers that this program starts get a directory as their store.
+    #[serde(default)]
+    pub tier: Option<Tier>,
+}
+
+/// How a workload uses tiered storage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Tier {
+    /// Segments are uploaded while the loads run.
+    On,
+    /// The topic is tiered, but every request to the store fails.
+    Down,
+    /// The measurement is the upload of the prefill. There are no loads.
+    Upload,
+    /// The loads start when the prefill is only in the store.
+    Replay,
 }
 
 /// How a produce load builds its requests.
@@ -311,7 +328,13 @@ impl Workload {
 
     /// Validates the workload.
     pub fn check(&self) -> Result<()> {
-        ensure!(self.loads() > 0, "the workload has no load");
+        match self.topic.tier {
+            Some(Tier::Upload) => ensure!(self.loads() == 0, "tier = \"upload\" allows no load"),
+            _ => ensure!(self.loads() > 0, "the workload has no load"),
+        }
+        if matches!(self.topic.tier, Some(Tier::Upload | Tier::Replay)) {
+            ensure!(!self.topic.prefill.is_empty(), "this `tier` needs a prefill");
+        }
         ensure!(self.topic.partitions > 0, "the topic must have at least one partition");
         ensure!(self.duration.ns() > 0, "the duration must be above 0");
         for load in &self.produce {
@@ -412,6 +435,7 @@ impl Default for Topic {
             prefill_batch: prefill_batch(),
             prefill_record: record_bytes(),
             cold: false,
+            tier: None,
         }
     }
 }
@@ -553,6 +577,8 @@ mod tests {
     fn what_cannot_run_is_refused() {
         for (text, word) in [
             ("about = \"x\"", "no load"),
+            ("about = \"x\"\n[topic]\ntier = \"upload\"", "prefill"),
+            ("about = \"x\"\n[topic]\ntier = \"upload\"\n[[consume]]", "allows no load"),
             ("about = \"x\"\n[[produce]]\n", "depth"),
             ("about = \"x\"\n[[produce]]\nrate = 0.0", "rate"),
             ("about = \"x\"\n[[produce]]\ndepth = 1\nrecord = 10", "stamp"),

@@ -95,7 +95,9 @@ impl Partition {
         let (offsets, range) = match self.wanted(spec) {
             Ok((offsets, Some(range))) => (offsets, range),
             Ok((offsets, None)) => return Some(Ok(ReadResult::empty(offsets))),
-            Err(ReadError::Remote(_)) => return self.read_remote_now(spec).map(Step::done).transpose(),
+            Err(ReadError::Remote(_)) => {
+                return self.read_remote_now(spec).map(Step::done).transpose();
+            }
             Err(error) => return Some(Err(error)),
         };
         let read = match self.log.read_now(range)? {

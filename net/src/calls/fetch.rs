@@ -133,7 +133,9 @@ pub(crate) enum Source {
 impl Found {
     /// Whether to return records, rather than a diverging epoch, a preferred read replica or an error.
     pub(crate) fn is_readable(&self) -> bool {
-        self.diverging.is_none() && self.preferred_read_replica.is_none() && self.source != Source::Moved
+        self.diverging.is_none()
+            && self.preferred_read_replica.is_none()
+            && self.source != Source::Moved
     }
 
     /// The offset up to which a reader with this bound may read.

@@ -132,7 +132,9 @@ impl Fetching<'_> {
                 }
                 // The log start offset has moved during a disk read.
                 Err(ReadError::OutOfRange { .. }) => {}
-                Err(error @ ReadError::Remote(RemoteError::CatalogLoading)) => return Err(error.code()),
+                Err(error @ ReadError::Remote(RemoteError::CatalogLoading)) => {
+                    return Err(error.code());
+                }
                 Err(error) => {
                     if let Some(suppressed) =
                         owner.core.log_limits.storage.pass(owner.core.rt.now())

@@ -10,8 +10,8 @@ use admin::families::ShareGroupMetrics;
 use coordinator::share_partition::{Holder, Members, SharePartition};
 use engine::ids::LeaderEpoch;
 use engine::partition::{Partition, ReadBound};
-use engine::tier::Arrival;
 use engine::rt::Instant;
+use engine::tier::Arrival;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
 

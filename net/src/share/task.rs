@@ -79,7 +79,9 @@ impl Upkeep<'_> {
             };
             if timer.poll_unpin(task).is_ready() {
                 self.timer = None;
-            } else if !self.readable.as_mut().is_some_and(|it| it.poll_unpin(task).is_ready()) && !owner.poll_download(task) {
+            } else if !self.readable.as_mut().is_some_and(|it| it.poll_unpin(task).is_ready())
+                && !owner.poll_download(task)
+            {
                 return Poll::Pending;
             }
         }

@@ -93,6 +93,10 @@ pub(super) fn best<'a>(limits: &'a [Limit], kind: &str) -> Option<&'a Limit> {
 impl Demand {
     /// The hardware resource that limits the workload's main load; see `figure::main_load`.
     pub(super) fn of(workload: &Workload) -> Option<Self> {
+        // No limit of the object store is measured.
+        if workload.topic.tier.is_some() {
+            return None;
+        }
         let is_queued = workload.queue.iter().any(|load| load.end_to_end);
         if is_queued || workload.consume.iter().any(|load| load.end_to_end) {
             let durable = workload.produce.iter().all(|load| load.acks == Acks::All);

@@ -87,9 +87,28 @@ fn java(libs: &Path) -> Command {
     java
 }
 
-/// The directory of Kafka's jars, which are downloaded if missing. A lock serializes processes.
+/// The directory of Kafka's jars.
 pub(super) fn libs(cache: &Path, release: &str) -> Result<PathBuf> {
-    let folder = cache.join(format!("kafka-{release}"));
+    let artifacts = [
+        ("org.apache.kafka", "kafka_2.13", release),
+        ("org.apache.kafka", "kafka-tools", release),
+        ("org.slf4j", "slf4j-nop", "1.7.36"),
+    ];
+    jars(cache, &format!("kafka-{release}"), &artifacts)
+}
+
+/// The directory of the jars of Aiven's plug-in for tiered storage.
+pub(super) fn plugin(cache: &Path) -> Result<PathBuf> {
+    let artifacts = [
+        ("io.aiven", "tiered-storage-for-apache-kafka-core", PLUGIN_VERSION),
+        ("io.aiven", "tiered-storage-for-apache-kafka-storage-filesystem", PLUGIN_VERSION),
+    ];
+    jars(cache, &format!("tiered-storage-{PLUGIN_VERSION}"), &artifacts)
+}
+
+/// A directory with these artifacts, which are downloaded if missing. A lock serializes processes.
+fn jars(cache: &Path, name: &str, artifacts: &[(&str, &str, &str)]) -> Result<PathBuf> {
+    let folder = cache.join(name);
     fs::create_dir_all(&folder)?;
     let lock = File::create(folder.join("lock"))?;
     lock.lock()?;
@@ -97,26 +116,21 @@ pub(super) fn libs(cache: &Path, release: &str) -> Result<PathBuf> {
     if !libs.exists() {
         let project = folder.join("fetch");
         fs::create_dir_all(&project)?;
-        fs::write(project.join("pom.xml"), pom(release))?;
+        fs::write(project.join("pom.xml"), pom(artifacts))?;
         let mut maven = Command::new("mvn");
         maven.args(["-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=libs"]);
         let done = maven.current_dir(&project).stdin(Stdio::null()).output();
         let done = done.context("mvn is needed to fetch Kafka")?;
         let said = String::from_utf8_lossy(&done.stdout);
-        ensure!(done.status.success(), "mvn failed to fetch Kafka {release}: {said}");
+        ensure!(done.status.success(), "mvn failed to fetch {name}: {said}");
         // Rename last, so that an interrupted download is repeated.
         fs::rename(project.join("libs"), &libs)?;
     }
     fs::canonicalize(libs).context("the jars just fetched")
 }
 
-fn pom(release: &str) -> String {
-    let artifacts = [
-        ("org.apache.kafka", "kafka_2.13", release),
-        ("org.apache.kafka", "kafka-tools", release),
-        ("org.slf4j", "slf4j-nop", "1.7.36"),
-    ];
-    let dependencies = artifacts.map(|(group, artifact, version)| {
+fn pom(artifacts: &[(&str, &str, &str)]) -> String {
+    let dependencies = artifacts.iter().map(|(group, artifact, version)| {
         format!(
             "<dependency><groupId>{group}</groupId><artifactId>{artifact}</artifactId>\
              <version>{version}</version></dependency>"
@@ -126,7 +140,7 @@ fn pom(release: &str) -> String {
         "<project xmlns=\"http://maven.apache.org/POM/4.0.0\"><modelVersion>4.0.0</modelVersion>\
          <groupId>perf</groupId><artifactId>kafka-libs</artifactId><version>1</version>\
          <dependencies>{}</dependencies></project>\n",
-        dependencies.concat()
+        dependencies.collect::<String>()
     )
 }
 
@@ -140,3 +154,4 @@ pub(super) fn release(name: &str) -> Result<String> {
 
 /// The Kafka release to compare with, unless another is named.
 pub(super) const VERSION: &str = "4.3.1";
+const PLUGIN_VERSION: &str = "1.0.0";

@@ -204,9 +204,10 @@ impl Serve<ApiCore> for FindAges {
 async fn ages(core: &ApiCore, parts: Vec<(PartitionKey, Offset)>, until: Instant) -> Vec<i64> {
     let (mut ages, mut remote) = (Vec::new(), Vec::new());
     for (key, offset) in parts.into_iter().take_while(|_| core.rt.now() < until) {
-        let is_remote = core.partitions.open(key).is_ok_and(|it| {
-            offset.max(it.offsets().log_start) < it.local_start()
-        });
+        let is_remote = core
+            .partitions
+            .open(key)
+            .is_ok_and(|it| offset.max(it.offsets().log_start) < it.local_start());
         if is_remote && remote.len() < REMOTE_AGES_MAX {
             remote.push((ages.len(), key, offset));
         }
@@ -215,7 +216,8 @@ async fn ages(core: &ApiCore, parts: Vec<(PartitionKey, Offset)>, until: Instant
     }
     let now = core.rt.now();
     let until = now + until.since(now) / 2;
-    let found = join_all(remote.iter().map(|&(_, key, offset)| age(core, key, offset, until))).await;
+    let found =
+        join_all(remote.iter().map(|&(_, key, offset)| age(core, key, offset, until))).await;
     for ((at, ..), age) in remote.into_iter().zip(found) {
         ages[at] = age.unwrap_or(-1);
     }

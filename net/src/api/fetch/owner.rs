@@ -175,7 +175,11 @@ pub(super) fn compared(core: &Core, known: LeaderEpoch) -> LeaderEpoch {
     }
 }
 
-fn read(core: &Core, outcome: Result<ReadResult, ReadError>, source: Source) -> Result<Found, ErrorCode> {
+fn read(
+    core: &Core,
+    outcome: Result<ReadResult, ReadError>,
+    source: Source,
+) -> Result<Found, ErrorCode> {
     match outcome {
         Ok(read) => Ok(Found {
             slices: read.slices,

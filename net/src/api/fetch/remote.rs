@@ -28,7 +28,9 @@ pub(super) fn locate(
     match partition.prepare_read(ReadSpec { from, max_bytes, at_least_one: true, up_to }) {
         // The reader may not see these records yet, and waits as it would for local ones.
         Ok(Readiness::Ready(0)) => Ok(found),
-        Ok(Readiness::Ready(available)) => Ok(Found { available, source: Source::Downloaded, ..found }),
+        Ok(Readiness::Ready(available)) => {
+            Ok(Found { available, source: Source::Downloaded, ..found })
+        }
         Ok(Readiness::Downloading(_)) => Ok(Found { source: Source::Downloading, ..found }),
         Err(error) => Err(failed(core, &error)),
     }
