@@ -57,6 +57,18 @@ pub mod cause {
     pub const AWAITS_CONTROLLER: i8 = 4;
 }
 
+/// The values of [`TierFacts::hold`].
+pub mod hold {
+    /// Nothing holds the segments back, unless there is a `problem`.
+    pub const NONE: i8 = 0;
+    /// `remote.copy.lag.ms` or `remote.copy.lag.bytes` delays them.
+    pub const DELAY: i8 = 1;
+    /// They end above the last stable offset.
+    pub const UNSTABLE: i8 = 2;
+    /// The replica has not read `__remote_log_metadata` to its end.
+    pub const CATALOG: i8 = 3;
+}
+
 wire! {
     /// What to describe.
     request DescribeFactsRequest 21000, 0..=0, flexible 0 {
@@ -111,6 +123,10 @@ wire! {
         clients: Vec<ClientFacts> [0.., tag 4],
         /// The newest first.
         denials: Vec<DenialFacts> [0.., tag 5],
+        /// The node's object store, in words, if it has one. It comes with `dirs` or `replicas`.
+        store: Option<String> [0.., tag 6] = None,
+        /// Why requests to that store fail.
+        store_failure: Option<String> [0.., tag 7] = None,
     }
 
     /// Something that happened in the cluster.
@@ -353,6 +369,27 @@ wire! {
         followers: Vec<FollowerFacts>,
         /// The core that owns the replica.
         core: i32 [0.., tag 0] = -1,
+        /// Set if the topic is tiered. `size_bytes` then counts only the local segments.
+        tier: Option<TierFacts> [0.., tag 1] = None,
+    }
+
+    /// A replica's view of tiered storage. Only the leader uploads.
+    struct TierFacts {
+        /// The first offset on this disk.
+        local_start: i64 = -1,
+        /// The offset after the last uploaded record; −1 before the first upload.
+        uploaded_end: i64 = -1,
+        remote_segments: i64,
+        remote_bytes: i64,
+        /// The closed segments that are not uploaded yet.
+        waiting_segments: i64,
+        waiting_bytes: i64,
+        /// How long the oldest of them has waited, at most since the node's start; −1 if none waits.
+        waiting_ms: i64 = -1,
+        /// A value of [`hold`].
+        hold: i8,
+        /// Why uploads, deletions or a join fail, or what is wrong with the remote data.
+        problem: Option<String> = None,
     }
 
     /// A follower outside the ISR, as its leader sees it.
