@@ -153,7 +153,10 @@ fn reject_unbuilt(settings: &TierSettings, notes: &Notes) -> Result<(), Fault> {
     // To ignore these would send requests another way, or as somebody else, than the operator wants.
     for (prefix, why) in [
         ("rsm.config.storage.proxy.", "a proxy for the object store is not built"),
-        ("rsm.config.storage.aws.credentials.file", "use a config provider to read keys from a file"),
+        (
+            "rsm.config.storage.aws.credentials.file",
+            "use a config provider to read keys from a file",
+        ),
     ] {
         if let Some(key) = notes.idle.keys().find(|key| key.starts_with(prefix)) {
             return Err((BACKEND, format!("{key} cannot be set: {why}")));
@@ -249,10 +252,18 @@ fn credentials(
     let id = secret(&[KEY_ID, "rsm.config.storage.aws.access.key.id"]);
     let of_id = secret(&[KEY_SECRET, "rsm.config.storage.aws.secret.access.key"]);
     let keys = |id: String, secret: String, token: Option<String>| {
-        if !id.bytes().chain(token.iter().flat_map(|it| it.bytes())).all(|it| it.is_ascii_graphic()) {
-            return fault(key, "the access key's id or session token has a space or another character that a header cannot hold");
+        if !id.bytes().chain(token.iter().flat_map(|it| it.bytes())).all(|it| it.is_ascii_graphic())
+        {
+            return fault(
+                key,
+                "the access key's id or session token has a space or another character that a header cannot hold",
+            );
         }
-        Ok(Credentials::Keys { id: id.into(), secret: secret.into(), token: token.map(Secret::from) })
+        Ok(Credentials::Keys {
+            id: id.into(),
+            secret: secret.into(),
+            token: token.map(Secret::from),
+        })
     };
     match (source, id, of_id) {
         ("keys", Some(id), Some(of_id)) => {
@@ -301,7 +312,9 @@ fn source(settings: &TierSettings) -> Result<(&'static str, &str), Fault> {
         Some("WebIdentityTokenFileCredentialsProvider") => "web-identity",
         Some("ContainerCredentialsProvider") => "container",
         Some("InstanceProfileCredentialsProvider") => "instance",
-        _ => return fault(CLASS, &format!("{class} cannot be loaded; name one source in {SOURCE}")),
+        _ => {
+            return fault(CLASS, &format!("{class} cannot be loaded; name one source in {SOURCE}"));
+        }
     };
     Ok((CLASS, source))
 }

@@ -13,7 +13,8 @@ const BACKEND: &str = "rsm.config.storage.backend.class=io.aiven.kafka.tieredsto
 
 /// Settings with a `$` are environment variables.
 fn load(settings: &str) -> Result<Config, String> {
-    let variables = settings.split_whitespace().filter_map(|it| it.strip_prefix('$')?.split_once('='));
+    let variables =
+        settings.split_whitespace().filter_map(|it| it.strip_prefix('$')?.split_once('='));
     let builder = Config::builder().environment(variables.map(|(a, b)| (a.into(), b.into())));
     let keys = settings.split_whitespace().filter(|it| !it.starts_with('$'));
     keys.fold(builder, |all, it| all.set(it)).build().map_err(|error| error.to_string())
@@ -36,7 +37,10 @@ fn set(settings: &str) -> BTreeMap<String, String> {
 #[test]
 fn one_key_names_a_directory_and_so_do_the_plug_ins() {
     let directory = StoreConfig::Directory("/srv/tier".into());
-    assert_eq!(tier("odradek.tier.url=file:///srv/tier"), TierConfig::with_store(directory.clone(), ""));
+    assert_eq!(
+        tier("odradek.tier.url=file:///srv/tier"),
+        TierConfig::with_store(directory.clone(), "")
+    );
     let kafkas = tier(&format!(
         "{PLUG_IN} {BACKEND}.filesystem.FileSystemStorage rsm.config.storage.root=/srv/tier \
          rsm.config.key.prefix=a/b- rsm.config.upload.rate.limit.bytes.per.second=7 \
@@ -59,7 +63,9 @@ fn a_bucket_is_addressed_as_its_server_expects() {
         ("odradek.tier.url=s3://b".to_owned(), "https://b.s3.us-east-1.amazonaws.com"),
         ("odradek.tier.url=s3://b.c".to_owned(), "https://s3.us-east-1.amazonaws.com"),
         (
-            format!("{PLUG_IN} {BACKEND}.s3.S3Storage rsm.config.storage.s3.bucket.name=b rsm.config.storage.s3.region=r"),
+            format!(
+                "{PLUG_IN} {BACKEND}.s3.S3Storage rsm.config.storage.s3.bucket.name=b rsm.config.storage.s3.region=r"
+            ),
             "https://b.s3.r.amazonaws.com",
         ),
     ] {
@@ -72,10 +78,12 @@ fn credentials_come_only_from_the_named_source() {
     let variables = "$AWS_ACCESS_KEY_ID=a $AWS_SECRET_ACCESS_KEY=b $AWS_ROLE_ARN=r $AWS_WEB_IDENTITY_TOKEN_FILE=/t";
     let error = load(&format!("{S3} {variables}")).expect_err("no source is named");
     assert!(error.contains("has no credentials"), "{error}");
-    let named = |source| s3(&format!("{S3} {variables} odradek.tier.credentials={source}")).credentials;
+    let named =
+        |source| s3(&format!("{S3} {variables} odradek.tier.credentials={source}")).credentials;
     assert!(matches!(named("environment"), Credentials::Keys { id, .. } if id.reveal() == "a"));
     assert!(matches!(named("web-identity"), Credentials::WebIdentity { role, .. } if role == "r"));
-    let class = "rsm.config.storage.aws.credentials.provider.class=software.amazon.awssdk.auth.credentials";
+    let class =
+        "rsm.config.storage.aws.credentials.provider.class=software.amazon.awssdk.auth.credentials";
     let by_class = s3(&format!("{S3} {class}.InstanceProfileCredentialsProvider"));
     assert_eq!(by_class.credentials, Credentials::Instance);
     assert!(load(&format!("{S3} {class}.DefaultCredentialsProvider")).is_err());
@@ -87,7 +95,12 @@ fn mistakes_and_missing_features_are_named_without_secrets() {
     for (settings, why) in [
         (PLUG_IN.to_owned(), "no object store is named"),
         (format!("{PLUG_IN} {BACKEND}.gcs.GcsStorage"), "Google Cloud Storage is not built"),
-        (format!("{PLUG_IN} {BACKEND}.azure.AzureBlobStorage rsm.config.storage.azure.account.key=zebra7"), "Azure"),
+        (
+            format!(
+                "{PLUG_IN} {BACKEND}.azure.AzureBlobStorage rsm.config.storage.azure.account.key=zebra7"
+            ),
+            "Azure",
+        ),
         (format!("{PLUG_IN} {BACKEND}.a.Own"), "a.Own cannot be loaded"),
         (format!("{PLUG_IN} {BACKEND}.filesystem.FileSystemStorage"), "needs a directory"),
         (format!("{directory} {BACKEND}.s3.S3Storage"), "remove one"),
@@ -145,7 +158,10 @@ fn topics_are_validated_as_in_kafka() {
     for (more, why) in [
         ("cleanup.policy=compact,delete", "only supports topics with cleanup.policy=delete"),
         ("local.retention.ms=-1", "must not be -1 as retention.ms value is set as 604800000."),
-        ("retention.bytes=5 local.retention.bytes=6", "more than retention.bytes property value: 5"),
+        (
+            "retention.bytes=5 local.retention.bytes=6",
+            "more than retention.bytes property value: 5",
+        ),
         ("local.retention.ms=5 remote.copy.lag.ms=6", "not exceed local.retention.ms"),
         ("remote.log.copy.disable=true local.retention.bytes=1", "the identical value"),
     ] {
@@ -184,7 +200,8 @@ fn an_upload_waits_for_either_lag() {
     let topic = |overrides| TopicConfig::effective(&Config::default(), &set(overrides));
     assert!(!topic("").delays_upload(0, 0));
     let both = topic("remote.copy.lag.ms=10 remote.copy.lag.bytes=20");
-    let delays = [(9, 19), (10, 0), (0, 20), (-1, 0)].map(|(ms, bytes)| both.delays_upload(ms, bytes));
+    let delays =
+        [(9, 19), (10, 0), (0, 20), (-1, 0)].map(|(ms, bytes)| both.delays_upload(ms, bytes));
     assert_eq!(delays, [true, false, false, false]);
     let local = topic("remote.copy.lag.ms=-1 local.retention.ms=5");
     assert_eq!([4, 5].map(|ms| local.delays_upload(ms, u64::MAX)), [true, false]);

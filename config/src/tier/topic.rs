@@ -62,7 +62,9 @@ impl TopicConfig {
         // As in Kafka, a timestamp in the future does not hold a segment back.
         let is_old = |lag| lag == 0 || age_ms < 0 || age_ms >= lag;
         let is_due = ms.or(self.local_retention_ms_effective()).is_some_and(is_old)
-            || bytes.or(self.local_retention_bytes_effective()).is_some_and(|it| bytes_behind >= it);
+            || bytes
+                .or(self.local_retention_bytes_effective())
+                .is_some_and(|it| bytes_behind >= it);
         !is_due
     }
 }
@@ -95,7 +97,8 @@ pub(crate) fn check_change(
     let conflict = |text: &str| Err(ConfigError::Conflict(text.to_owned()));
     let topic = TopicConfig::effective(config, after);
     if !topic.remote_storage_enable {
-        let loses_data = TopicConfig::enables_tiering(before) && !topic.remote_log_delete_on_disable;
+        let loses_data =
+            TopicConfig::enables_tiering(before) && !topic.remote_log_delete_on_disable;
         return if loses_data { conflict(NEEDS_DELETION) } else { Ok(()) };
     }
     if topic.cleanup_policy.compact {

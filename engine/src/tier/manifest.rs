@@ -106,7 +106,9 @@ impl Manifest {
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         let reject = |why: &str| Err(FormatError(why.to_owned()));
         if bytes.starts_with(b"PFA1") {
-            return reject("the segment is in the plug-in's Iceberg format, which is not supported");
+            return reject(
+                "the segment is in the plug-in's Iceberg format, which is not supported",
+            );
         }
         if bytes.len() as u64 > Self::BYTES_MAX {
             return reject(&format!("the manifest has more than {} bytes", Self::BYTES_MAX));

@@ -91,7 +91,8 @@ impl Memory {
     fn grant(&self, purpose: Purpose, bytes: usize, ticket: u64) -> Option<Reservation> {
         let budget = &self.0;
         let (own, other) = (budget.share(purpose), &budget.shares[1 - purpose as usize]);
-        let goes_first = |(its, _): &(u64, usize)| *its < ticket && other.used.get() < budget.limit / 2;
+        let goes_first =
+            |(its, _): &(u64, usize)| *its < ticket && other.used.get() < budget.limit / 2;
         let claimed = other.used.get() + other.first.get().filter(goes_first).map_or(0, |it| it.1);
         let room = budget.limit.saturating_sub(claimed).clamp(budget.limit / 4, self.purpose_max());
         (own.used.get() + bytes <= room).then(|| {

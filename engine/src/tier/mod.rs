@@ -2,9 +2,9 @@
 
 pub mod catalog;
 mod chunks;
+pub mod due;
 #[cfg(test)]
 mod format_tests;
-pub mod due;
 pub mod manifest;
 mod memory;
 mod metrics;

@@ -120,10 +120,15 @@ pub(crate) fn run_adoption(config: &Config, adoption: Adoption) -> Result<(), Se
     run_cores(config, boot::core_starts_to_adopt(config.clone(), cores, adoption), config.cpus())
 }
 
-fn run_cores(config: &Config, mut starts: Vec<CoreStart>, cpus: &[usize]) -> Result<(), ServeError> {
+fn run_cores(
+    config: &Config,
+    mut starts: Vec<CoreStart>,
+    cpus: &[usize],
+) -> Result<(), ServeError> {
     let cores = starts.len();
     if let Some(tier) = config.tier() {
-        let ports = store::start(tier, cores, &cpus[..cores.min(cpus.len())]).map_err(ServeError::Store)?;
+        let ports =
+            store::start(tier, cores, &cpus[..cores.min(cpus.len())]).map_err(ServeError::Store)?;
         starts.iter_mut().zip(ports).for_each(|(start, port)| start.store = Some(port));
     }
     let specs: Vec<_> =

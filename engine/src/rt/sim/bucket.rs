@@ -183,7 +183,9 @@ impl Core {
         let key = request.key.clone();
         let failure = |kind, why| Err(StoreError::new(kind, format!("{key}: simulated {why}")));
         let there = one_way(match &request.action {
-            Action::Put { body } | Action::PutPart { body, .. } => body.iter().map(|it| it.len()).sum(),
+            Action::Put { body } | Action::PutPart { body, .. } => {
+                body.iter().map(|it| it.len()).sum()
+            }
             _ => 0,
         });
         if outage.is_some() || chance(options.fails_before) {
@@ -191,7 +193,8 @@ impl Core {
             return failure(outage.unwrap_or(StoreErrorKind::Transient), "failure of the store");
         }
         let is_late = chance(options.lands_late);
-        let arrival = self.now() + there + if is_late { up_to(options.late_by) } else { Duration::ZERO };
+        let arrival =
+            self.now() + there + if is_late { up_to(options.late_by) } else { Duration::ZERO };
         let ((later, deliver), world, faults) = (Later::new(), Rc::clone(shared), options.clone());
         shared.sched.call_at(arrival, move || deliver(world.arrive(node, request, &faults)));
         if is_late {

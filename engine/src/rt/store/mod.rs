@@ -83,16 +83,33 @@ pub struct Request {
 
 /// See the methods of [`Store`].
 pub enum Action {
-    Put { body: Vec<Slice> },
+    Put {
+        body: Vec<Slice>,
+    },
     BeginUpload,
-    PutPart { upload: String, index: usize, position: u64, body: Vec<Slice> },
-    CompleteUpload { upload: String, parts: Vec<String> },
-    AbortUpload { upload: String },
+    PutPart {
+        upload: String,
+        index: usize,
+        position: u64,
+        body: Vec<Slice>,
+    },
+    CompleteUpload {
+        upload: String,
+        parts: Vec<String>,
+    },
+    AbortUpload {
+        upload: String,
+    },
     /// The range is not empty.
-    Get { range: Range<u64>, then: Then },
+    Get {
+        range: Range<u64>,
+        then: Then,
+    },
     Head,
     Delete,
-    List { after: Option<String> },
+    List {
+        after: Option<String>,
+    },
 }
 
 /// Work on downloaded bytes that stays off the core.

@@ -101,7 +101,8 @@ impl Sender {
         // Otherwise every response would wake this task, from another thread.
         drop(self.window.next.take());
         self.window.open.fetch_add(1, Ordering::AcqRel);
-        let reply = Reply { slot: Arc::clone(&slot), window: Arc::clone(&self.window), is_sent: false };
+        let reply =
+            Reply { slot: Arc::clone(&slot), window: Arc::clone(&self.window), is_sent: false };
         let shared = &self.port.shared;
         assert!(shared.requests.push((request, reply)).is_ok(), "the queue holds all windows");
         shared.wake();

@@ -88,7 +88,10 @@ impl Tier {
         let promise = Promise::default();
         let (arrival, load) = (promise.arrival(), Load::Running(promise));
         let (end, used) = (job.kept.end, self.rt.now());
-        cache.insert_range(job.key(), CachedRange { load, end, used, is_passed: false, is_of_search });
+        cache.insert_range(
+            job.key(),
+            CachedRange { load, end, used, is_passed: false, is_of_search },
+        );
         cache.waiting += usize::from(granted.memory.is_none());
         self.rt.spawn("remote read", Rc::clone(self).load_range(job, granted)).detach();
         arrival
@@ -114,7 +117,8 @@ impl Tier {
             Ok(bytes) => {
                 memory.shrink_to(bytes.len());
                 let skipped = job.range.start;
-                let bytes = bytes.slice(size(job.kept.start - skipped)..size(job.kept.end - skipped));
+                let bytes =
+                    bytes.slice(size(job.kept.start - skipped)..size(job.kept.end - skipped));
                 let checked = job.layout.checked(&job.range);
                 Load::Done(Part { start: job.kept.start, bytes, checked }, memory)
             }
@@ -159,7 +163,8 @@ impl Tier {
         let (promise, now) = (Promise::default(), self.rt.now());
         let (arrival, load) = (promise.arrival(), Load::Running(promise));
         let bytes = layout_estimate(&segment);
-        let layout = CachedLayout { load, bytes, since: now, used: now, suspect: 0..0, is_stale: false };
+        let layout =
+            CachedLayout { load, bytes, since: now, used: now, suspect: 0..0, is_stale: false };
         cache.layouts.insert(key, layout);
         cache.layout_bytes += bytes;
         cache.waiting += usize::from(memory.is_none());

@@ -46,7 +46,8 @@ impl SegmentIndexes {
             return Err(damaged(&names.indexes, reason));
         }
         // The length alone decides, so that damage to the magic cannot switch the check off.
-        if (len - size(end)) % PAGE_BYTES == TRAILER_BYTES || bytes[..len.saturating_sub(4)].ends_with(MAGIC)
+        if (len - size(end)) % PAGE_BYTES == TRAILER_BYTES
+            || bytes[..len.saturating_sub(4)].ends_with(MAGIC)
         {
             let (body, crc) = bytes.split_at(len - 4);
             if crc != crc32c(body).to_be_bytes() {
@@ -113,7 +114,8 @@ impl Tier {
     ) -> Result<SegmentIndexes, StoreError> {
         let download = async || {
             let manifest = self.download(&names.manifest, 0..Manifest::BYTES_MAX as u64);
-            let (manifest, bytes) = join(manifest, self.download_all(&names.indexes, expected)).await;
+            let (manifest, bytes) =
+                join(manifest, self.download_all(&names.indexes, expected)).await;
             SegmentIndexes::decode(names, &manifest?, bytes?)
         };
         match download().await {

@@ -110,10 +110,9 @@ impl Layout {
     pub(super) fn floor(&self, offset: i64) -> Place {
         let after = self.marks.partition_point(|mark| self.offset_of(mark) <= offset);
         match after.checked_sub(1).map(|at| &self.marks[at]) {
-            Some(mark) => Place {
-                position: mark.1.into(),
-                expected: Expected::Indexed(self.offset_of(mark)),
-            },
+            Some(mark) => {
+                Place { position: mark.1.into(), expected: Expected::Indexed(self.offset_of(mark)) }
+            }
             None => Place { position: 0, expected: Expected::Base(self.first_offset) },
         }
     }
@@ -179,7 +178,8 @@ impl Layout {
         stored: Vec<u8>,
     ) -> Result<Vec<u8>, String> {
         let len = size(range.end - range.start);
-        let bytes = if self.compressed.is_some() { manifest::unpack(&stored, len)? } else { stored };
+        let bytes =
+            if self.compressed.is_some() { manifest::unpack(&stored, len)? } else { stored };
         if bytes.len() != len {
             let end = range.start + bytes.len() as u64;
             return Err(format!("it ends at byte {end}, not at {}", self.file_bytes));

@@ -138,7 +138,8 @@ impl<'a> Lookup<'a> {
         let (key, layout) = (self.key(&search.segment), self.layout(&search.segment)?);
         let (from, at_ms) = (search.from, search.at_ms);
         let offset = layout.offset_before(at_ms).max(from);
-        let mut walk = self.walk(key, &layout, search.place.unwrap_or_else(|| layout.floor(offset)));
+        let mut walk =
+            self.walk(key, &layout, search.place.unwrap_or_else(|| layout.floor(offset)));
         let is_before = |it: &BatchHeader| it.last_offset().0 < from || it.max_timestamp < at_ms;
         let found = self.skip(key, &mut walk, is_before);
         search.place = Some(walk.place);
@@ -184,7 +185,8 @@ impl<'a> Lookup<'a> {
             skipped = if layout.is_some() { 0 } else { skipped + 1 };
             // A transaction that a later segment aborts is open at the end of this one.
             let is_last = |layout: Arc<Layout>| {
-                layout.txns.collect(Offset(offset), Offset(until), found) || layout.open_since >= until
+                layout.txns.collect(Offset(offset), Offset(until), found)
+                    || layout.open_since >= until
             };
             if layout.is_some_and(is_last) {
                 return Ok(None);
@@ -206,7 +208,9 @@ impl<'a> Lookup<'a> {
     /// Where a range ends that reaches `position`: behind a batch if possible, so that all of it can be served.
     pub(super) fn range_end(&self, layout: &Layout, position: u64) -> u64 {
         let position = position.min(layout.file_bytes);
-        Some(layout.boundary(position)).filter(|it| it - position <= self.limits.range).unwrap_or(position)
+        Some(layout.boundary(position))
+            .filter(|it| it - position <= self.limits.range)
+            .unwrap_or(position)
     }
 
     pub(super) fn cached_layout(
@@ -277,7 +281,8 @@ impl<'a> Lookup<'a> {
         if self.cache.waiting >= WAITING_MAX {
             return Lack::Download(self.tier.keep_swept(&mut self.cache));
         }
-        let is_suspect = self.cache.layouts.get(&key).is_some_and(|it| it.suspect.contains(&rest.end));
+        let is_suspect =
+            self.cache.layouts.get(&key).is_some_and(|it| it.suspect.contains(&rest.end));
         let bytes = if is_suspect { 0 } else { wanted.bytes.clamp(RANGE_MIN, self.limits.range) };
         let behind_offset = layout.ceiling(wanted.offset).min(rest.start + self.limits.range);
         let end = self.range_end(layout, (rest.start + bytes).max(needed).max(behind_offset));
@@ -301,7 +306,8 @@ impl<'a> Lookup<'a> {
         self.tier.metrics.read_errors.inc();
         for part in self.cache.parts(key, walk.place.position) {
             if let Some((_, range)) = self.cache.range_at(key, part.start) {
-                (range.load, range.used) = (Load::Failed(error.clone(), Promise::default()), self.now);
+                (range.load, range.used) =
+                    (Load::Failed(error.clone(), Promise::default()), self.now);
             }
         }
         if let Some(cached) = self.cache.layouts.get_mut(&key) {
@@ -313,7 +319,12 @@ impl<'a> Lookup<'a> {
 
 /// Collects `first` and the following batches that `range` allows. Whatever stops the walk is
 /// reported to the reader that gets there.
-fn take(segment: SegmentKey, walk: &mut Walk<'_>, first: BatchHeader, range: ReadRange) -> RemoteBatches {
+fn take(
+    segment: SegmentKey,
+    walk: &mut Walk<'_>,
+    first: BatchHeader,
+    range: ReadRange,
+) -> RemoteBatches {
     let (start, mut until, mut next) = (walk.place.position, range.from, Some(first));
     while let Some(header) = next.filter(|header| header.base_offset.0 < range.below) {
         let taken = walk.place.position - start;

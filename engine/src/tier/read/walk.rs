@@ -104,7 +104,8 @@ impl<'a> Walk<'a> {
             return Err(damaged(at, &format!("has the impossible offset {base}")));
         }
         // A topic that was once compacted has gaps. The next batch shows whether this one is real.
-        let needs_next = !is_confirmed && !self.layout.has_sidecar() && end < self.layout.file_bytes;
+        let needs_next =
+            !is_confirmed && !self.layout.has_sidecar() && end < self.layout.file_bytes;
         match needs_next && self.header_at(end)?.0.base_offset.0 <= last {
             true => Err(damaged(at, &format!("has offset {base}, which overlaps the next batch"))),
             false => Ok(()),
@@ -135,7 +136,8 @@ impl<'a> Walk<'a> {
     /// The parts that overlap `range`, each with the overlap as a range of its bytes.
     fn pieces(&self, range: Range<u64>) -> impl Iterator<Item = (&Part, Range<usize>)> {
         let Range { start, end } = range;
-        let parts = self.parts_from(start).iter().take_while(move |part| part.start.max(start) < end);
+        let parts =
+            self.parts_from(start).iter().take_while(move |part| part.start.max(start) < end);
         parts.map(move |part| {
             (part, size(start.saturating_sub(part.start))..size(end.min(part.end()) - part.start))
         })

@@ -247,7 +247,9 @@ fn errors(core: &Core) -> Vec<((&'static str, &'static str), Snapshot)> {
 }
 
 fn tier(core: &Core) -> engine::meter::Snapshot {
-    let Some(tier) = core.engine.tier() else { return engine::tier::TierMetrics::default().snapshot() };
+    let Some(tier) = core.engine.tier() else {
+        return engine::tier::TierMetrics::default().snapshot();
+    };
     // This lets an old failure expire.
     drop(tier.store_failure());
     tier.metrics.snapshot()

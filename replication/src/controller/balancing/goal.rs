@@ -64,7 +64,7 @@ impl Goal {
         (lacks(OFFSETS, offsets)
             || lacks(TRANSACTIONS, transactions)
             || lacks(SHARE_STATE, share_state)
- || lacks(METADATA_TOPIC, tier))
+            || lacks(METADATA_TOPIC, tier))
         .then_some(Self::InternalTopics { offsets, transactions, share_state, tier })
     }
 
@@ -95,7 +95,7 @@ impl Goal {
                     OFFSETS => offsets,
                     TRANSACTIONS => transactions,
                     SHARE_STATE => share_state,
-METADATA_TOPIC => tier,
+                    METADATA_TOPIC => tier,
                     _ => 0,
                 };
                 Ok(balance::add_replicas(cluster, wanted))

@@ -13,8 +13,13 @@ fn register(world: &mut World, id: i32, names: &[(&str, i16)]) {
 
 fn create(world: &mut World, name: &str, is_tiered: bool) -> Result<(), String> {
     let configs = vec![(ON.to_owned(), Some(is_tiered.to_string()))];
-    let topic =
-        NewTopic { name: name.into(), partitions: 1, replication_factor: 1, configs, ..NewTopic::default() };
+    let topic = NewTopic {
+        name: name.into(),
+        partitions: 1,
+        replication_factor: 1,
+        configs,
+        ..NewTopic::default()
+    };
     world.create(vec![topic]).remove(0).result.map(drop).map_err(|it| parts(it).1)
 }
 
@@ -27,7 +32,9 @@ fn change(world: &mut World, topic: &str, keys: &[(&str, i8, Option<&str>)]) -> 
 fn tiering_is_switched_only_while_every_broker_can_serve_it() {
     let older = [(SERVES_ALL_GROUPS, 1)];
     let without_store = [(SERVES_ALL_GROUPS, 1), (SERVES_TIERS, 0)];
-    for (names, why) in [(&older[..], "broker 3 runs a release"), (&without_store, "url on broker 3")] {
+    for (names, why) in
+        [(&older[..], "broker 3 runs a release"), (&without_store, "url on broker 3")]
+    {
         let mut world = World::new(1);
         assert!(create(&mut world, "t", true).is_err_and(|it| it.contains("is disabled")));
         register(&mut world, 2, &[(SERVES_ALL_GROUPS, 1), (SERVES_TIERS, 1)]);
