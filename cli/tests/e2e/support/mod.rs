@@ -10,6 +10,7 @@ pub(crate) mod disks;
 pub(crate) mod fetched;
 pub(crate) mod java;
 pub(crate) mod kafka;
+pub(crate) mod minio;
 pub(crate) mod network;
 pub(crate) mod process;
 pub(crate) mod raw;

@@ -1,0 +1,114 @@
+//! What a failed request means for the engine, and how it is described without a secret.
+
+use std::error::Error;
+use std::fmt;
+
+use engine::rt::store::StoreErrorKind;
+use hyper::StatusCode;
+use object_store::RetryError;
+use object_store::client::{HttpError, HttpErrorKind};
+
+/// It travels through the library as the source of an [`HttpError`].
+#[derive(Clone, Debug)]
+pub(super) struct Failure {
+    pub(super) kind: StoreErrorKind,
+    message: String,
+}
+
+impl Failure {
+    pub(super) fn new(kind: StoreErrorKind, message: impl fmt::Display) -> Self {
+        Self { kind, message: message.to_string() }
+    }
+
+    pub(super) fn transient(message: impl fmt::Display) -> Self {
+        Self::new(StoreErrorKind::Transient, message)
+    }
+
+    /// A connection that could not be opened, or that broke.
+    pub(super) fn of_connection(server: &str, error: &(dyn Error + 'static)) -> Self {
+        let cause = chain(error).last().unwrap_or(error);
+        Self::transient(format!("the connection to {server} failed: {cause}"))
+    }
+
+    /// An error response of the S3 server. Its body may repeat the key's id and the session token, so only
+    /// a few fields are shown.
+    pub(super) fn of_response(status: StatusCode, body: &str) -> Self {
+        use StoreErrorKind::{Denied, NoBucket, NotFound, Other, Transient};
+        let code = field(body, "Code").unwrap_or_default();
+        let (kind, remedy) = match (status.as_u16(), code) {
+            (_, "NoSuchBucket") => (NoBucket, "create the bucket, or correct its name"),
+            (404, "") => (NoBucket, "this is no response of S3; check odradek.tier.endpoint"),
+            (404, _) | (_, "NoSuchKey" | "NoSuchUpload") => (NotFound, ""),
+            (300..=399, _) | (_, "AuthorizationHeaderMalformed") => (
+                NoBucket,
+                "redirects are not followed; check odradek.tier.region and odradek.tier.endpoint",
+            ),
+            (_, "RequestTimeTooSkewed") => (Denied, "set this machine's clock"),
+            (401 | 403, _) | (_, "ExpiredToken" | "InvalidToken") => {
+                (Denied, "check the credentials, and their permissions for the bucket")
+            }
+            (501, _) => (Other, ""),
+            (200 | 408 | 429 | 500..=599, _)
+            | (_, "RequestTimeout" | "IncompleteBody" | "OperationAborted")
+            | (_, "BadDigest" | "XAmzContentSHA256Mismatch") => (Transient, ""),
+            _ => (Other, ""),
+        };
+        let mut message = format!("the server responded with {} {code:.100}", status.as_u16());
+        message.truncate(message.trim_end().len());
+        if let Some(region) = field(body, "Region").filter(|_| kind == NoBucket) {
+            message += &format!(" (its region is {region:.100})");
+        }
+        match (remedy, field(body, "Message")) {
+            ("", None) => Self::new(kind, message),
+            ("", Some(text)) => Self::new(kind, format!("{message}: {text:.300}")),
+            (remedy, _) => Self::new(kind, format!("{message}; {remedy}")),
+        }
+    }
+
+    /// An error response of the source of credentials. It never means that an object is missing.
+    pub(super) fn of_source(source: &str, status: StatusCode) -> Self {
+        let is_transient = matches!(status.as_u16(), 408 | 429 | 500..=599);
+        let kind = if is_transient { StoreErrorKind::Transient } else { StoreErrorKind::Denied };
+        let status = status.as_u16();
+        Self::new(kind, format!("{source} gave no credentials: {status}; check the node's role"))
+    }
+}
+
+impl From<object_store::Error> for Failure {
+    fn from(error: object_store::Error) -> Self {
+        if let Some(ours) = chain(&error).find_map(|it| it.downcast_ref::<Self>()) {
+            return ours.clone();
+        }
+        // The library itself finds an error inside a response with status 200.
+        let inside = chain(&error).find_map(|it| it.downcast_ref::<RetryError>());
+        match inside.and_then(|it| Some((it.status()?, it.body()?))) {
+            Some((status, body)) => Self::of_response(status, body),
+            None => Self::new(StoreErrorKind::Other, format!("{:.500}", error.to_string())),
+        }
+    }
+}
+
+impl From<Failure> for HttpError {
+    fn from(failure: Failure) -> Self {
+        Self::new(HttpErrorKind::Unknown, failure)
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl Error for Failure {}
+
+fn chain<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |&it| it.source())
+}
+
+/// The text of an XML element, if it fits into a line of the log.
+fn field<'a>(body: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = body.split_once(&format!("<{name}>"))?;
+    let (text, _) = rest.split_once('<')?;
+    Some(text.trim()).filter(|it| !it.is_empty() && !it.contains(char::is_control))
+}
