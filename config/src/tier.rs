@@ -39,7 +39,6 @@ pub struct TierConfig {
     /// Whether backups include passwords and SCRAM credentials.
     pub backup_credentials: bool,
     pub sweep_interval_ms: i64,
-    pub remote_log_manager_task_interval_ms: i64,
     /// This field and the following ones can change while the broker runs.
     pub remote_fetch_max_wait_ms: i64,
     pub remote_list_offsets_request_timeout_ms: i64,
@@ -128,7 +127,6 @@ impl TierConfig {
             backup_interval_ms: settings.backup_interval_ms,
             backup_credentials: settings.backup_credentials,
             sweep_interval_ms: settings.sweep_interval_ms,
-            remote_log_manager_task_interval_ms: settings.task_interval_ms,
             remote_fetch_max_wait_ms: settings.fetch_max_wait_ms,
             remote_list_offsets_request_timeout_ms: settings.list_offsets_timeout_ms,
             remote_log_manager_copy_max_bytes_per_second: settings

@@ -227,7 +227,7 @@ pub(crate) const RULES: &[Rule] = &[
             "remote.log.manager.expiration.thread.pool.size",
             "remote.log.manager.fetch.quota.",
             "remote.log.manager.follower.thread.pool.size",
-            "remote.log.manager.task.retry.",
+            "remote.log.manager.task.",
             "remote.log.manager.thread.pool.size",
             "remote.log.metadata.custom.metadata.max.bytes",
             "remote.log.metadata.manager.class.path",

@@ -60,9 +60,6 @@ keys! {
         "remote.log.manager.fetch.max.bytes.per.second" fetch_bytes_per_second: Bytes = 9_223_372_036_854_775_807,
             min(1), dynamic,
             "Bytes per second that this broker may download for consumers.";
-        "remote.log.manager.task.interval.ms" task_interval_ms: Millis = 30_000, min(1), fixed,
-            "How often a leader checks the retention of its remote segments. Uploads do not wait \
-             for it.";
         "follower.fetch.last.tiered.offset.enable" follower_starts_at_upload: Bool = true, dynamic,
             "Whether a new replica copies only the records that are not uploaded yet. Kafka's \
              default is `false`, with which it copies all that the leader has on disk.";

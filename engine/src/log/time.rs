@@ -205,7 +205,7 @@ impl Log {
     }
 
     /// The maximum decompressed size of a batch in this log, the same limit as for appends.
-    pub(super) fn opened_bytes_max(&self) -> usize {
+    pub(crate) fn opened_bytes_max(&self) -> usize {
         opened_bytes_max(usize::try_from(self.config().max_message_bytes).unwrap_or(usize::MAX))
     }
 

@@ -19,6 +19,7 @@ use config::tier::TierConfig;
 
 pub use self::memory::{Memory, Purpose, Reservation};
 pub use self::metrics::TierMetrics;
+pub use self::read::Arrival;
 use crate::rt::Rt;
 use crate::rt::store::Store;
 
@@ -31,6 +32,7 @@ pub struct Tier {
     pub metrics: Rc<TierMetrics>,
     pub memory: Memory,
     health: retry::Health,
+    reader: read::Reader,
 }
 
 impl Tier {
@@ -40,6 +42,7 @@ impl Tier {
         Rc::new(Self {
             memory: Memory::new(config.memory_bytes, Rc::clone(&metrics)),
             health: retry::Health::default(),
+            reader: read::Reader::default(),
             rt,
             store,
             config,

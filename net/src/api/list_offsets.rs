@@ -36,7 +36,7 @@ pub(super) async fn handle(cx: &Cx, request: ListOffsetsRequest<'_>) -> Reply {
     let from_followers = request.replica_id == DEBUGGING_REPLICA;
     let timeout = match request.timeout_ms {
         timeout_ms @ 1.. if cx.version >= 10 => millis(timeout_ms.into()),
-        _ => millis(cx.core.config().remote_list_offsets_request_timeout_ms.into()),
+        _ => millis(cx.core.config().tier_settings().list_offsets_timeout_ms),
     };
     let timeout = timeout.min(TIMEOUT_MAX);
     let named_twice = named_twice(&request);

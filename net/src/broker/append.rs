@@ -45,7 +45,7 @@ impl Serve<BrokerCore> for AppendBatch {
             AppendOptions { acks: Acks::All, origin: Origin::Client, ..AppendOptions::default() };
         let appended = log.append_as_leader(Slice::from_vec(batch), options).await;
         let appended = appended.map_err(|error| Failure::from_error(&error))?;
-        let (first, end) = (appended.base_offset.0, appended.end());
+        let (first, end) = (appended.first.0, appended.end());
         match select(pin!(log.acked(end)), core.deadlines.at(core.rt.now() + TIMEOUT)).await {
             Either::Left((acked, _)) => {
                 acked.map(|()| first).map_err(|error| Failure::from_error(&error))

@@ -21,7 +21,7 @@ pub mod open_txns;
 pub(crate) mod records;
 pub(crate) mod share_state;
 mod state;
-mod topic;
+pub(crate) mod topic;
 mod topics;
 mod txns;
 mod write;

@@ -431,8 +431,14 @@ fn the_latest_offset_is_returned_once_it_cannot_decrease() {
         };
         let latest = async || {
             let (query, up_to) = (OffsetQuery::Latest, ReadBound::HighWatermark);
-            let requested =
-                ListOffset { key, epoch: LeaderEpoch::NONE, query, up_to, from_followers: false };
+            let requested = ListOffset {
+                key,
+                epoch: LeaderEpoch::NONE,
+                query,
+                up_to,
+                from_followers: false,
+                timeout: std::time::Duration::ZERO,
+            };
             let found = core.call(core.id(), ListOffsets(vec![requested])).await.expect("answered");
             found[0].map(|found| found.expect("there is an end").offset)
         };

@@ -66,6 +66,7 @@ impl Drop for Turn<'_> {
 
 /// Starts the jobs of a core, forever.
 pub(crate) async fn run(core: Rc<TierCore>) {
+    limit_downloads(&core);
     loop {
         let (partitions, deleted) = core.engine.tier_due.take().await;
         for (topic, partition) in partitions {
@@ -87,6 +88,25 @@ pub(crate) async fn run(core: Rc<TierCore>) {
             core.rt.spawn("deletion of remote segments", deleting).detach();
         }
     }
+}
+
+/// Applies `remote.log.manager.fetch.max.bytes.per.second`, which all cores share.
+fn limit_downloads(core: &Rc<TierCore>) {
+    let Some(tier) = core.engine.tier() else { return };
+    let core = Rc::downgrade(core);
+    tier.set_download_quota(move |bytes| {
+        let Some(core) = core.upgrade() else { return Duration::ZERO };
+        let (now, rate) = (core.rt.now(), core.config().tier_settings().fetch_bytes_per_second);
+        if rate >= i64::MAX as u64 {
+            return Duration::ZERO;
+        }
+        let limit = core.node.of_clients.accounts.of_replicas(now, rate as f64, "remote fetch");
+        let wait = limit.account.owed(now);
+        if wait.is_zero() {
+            limit.account.charge(now, limit.cost(bytes as f64));
+        }
+        wait
+    });
 }
 
 async fn work(core: Rc<TierCore>, key: PartitionKey, queued: flume::Receiver<()>) {

@@ -238,7 +238,9 @@ fn decode(
         if batch.attributes.is_control() {
             continue;
         }
-        batch.check_crc().map_err(|error| damaged(error.to_string()))?;
+        if !batch.checksum_holds() {
+            return Err(damaged("the batch does not match its checksum".to_owned()));
+        }
         let payload = records::open(&batch, &mut codecs, &mut opened).map_err(damaged)?;
         let all = BatchRecords::new(payload, batch.records_count);
         for record in all.map_err(|error| damaged(error.to_string()))? {

@@ -18,6 +18,5 @@ mod metadata_log;
 mod state;
 mod upload;
 
-pub(crate) use self::delete::delete_segment;
 pub(crate) use self::job::run;
 pub(crate) use self::state::TierCore;

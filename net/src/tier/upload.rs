@@ -15,6 +15,7 @@ use engine::partition::Partition;
 use engine::rt::store::{StoreError, StoreErrorKind};
 use engine::tier::manifest::{self, Chunks, Indexes, Manifest};
 use engine::tier::names::ObjectNames;
+use engine::tier::read::append_indexes_checksum;
 use engine::tier::record::{MetadataRecord, RemoteSegment, SegmentId, SegmentState, custom_bytes};
 use engine::tier::{Purpose, Reservation, Tier};
 use futures_util::future::try_join;
@@ -233,8 +234,7 @@ impl Upload<'_> {
 
     /// Reads within `remote.log.manager.copy.max.bytes.per.second`, which all cores share.
     async fn read(&self, bytes: Range<u64>) -> Result<Vec<Slice>, String> {
-        let (core, rate) =
-            (self.core, self.core.config().remote_log_manager_copy_max_bytes_per_second);
+        let (core, rate) = (self.core, self.core.config().tier_settings().copy_bytes_per_second);
         if rate < i64::MAX as u64 {
             let now = core.rt.now();
             let limit = core.node.of_clients.accounts.of_replicas(now, rate as f64, "remote copy");
@@ -277,6 +277,7 @@ fn join_indexes(files: SegmentFiles) -> (Vec<u8>, Indexes) {
         transaction: (!files.txn_index.is_empty()).then(|| push(&files.txn_index)),
     };
     push(&files.checksums);
+    append_indexes_checksum(&mut body);
     (body, indexes)
 }
 

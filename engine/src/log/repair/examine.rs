@@ -49,7 +49,7 @@ struct Findings {
 impl Log {
     /// Examines a segment. Returns false if it is the active segment and has a fault, in which case
     /// it must be closed first.
-    pub(super) async fn examine(
+    pub(in crate::log) async fn examine(
         self: &Rc<Self>,
         segment: &Rc<Segment>,
         throttle: &Throttle,

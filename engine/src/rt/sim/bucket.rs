@@ -196,7 +196,7 @@ impl Core {
         let arrival =
             self.now() + there + if is_late { up_to(options.late_by) } else { Duration::ZERO };
         let ((later, deliver), world, faults) = (Later::new(), Rc::clone(shared), options.clone());
-        shared.sched.call_at(arrival, move || deliver(world.arrive(node, request, &faults)));
+        shared.sched.call_at(arrival, move || deliver(world.reach_bucket(node, request, &faults)));
         if is_late {
             self.timer(self.now() + there).await;
             return failure(StoreErrorKind::Transient, "timeout");
@@ -223,7 +223,7 @@ impl Shared {
         self.options.wall_start_ms + since_start
     }
 
-    fn arrive(
+    fn reach_bucket(
         &self,
         node: NodeId,
         request: Request,

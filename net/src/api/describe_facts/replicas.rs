@@ -190,7 +190,7 @@ impl Serve<ApiCore> for FindAges {
         // dropped half way.
         let rt = core.rt.clone();
         let search = async move {
-            let ages = ages(&core, parts, until).await;
+            let ages = read_ages(&core, parts, until).await;
             core.meter.searches.set(core.meter.searches.get() - 1);
             drop(sender.try_send(ages));
         };
@@ -201,7 +201,7 @@ impl Serve<ApiCore> for FindAges {
 
 /// Reads the local batches one by one. Remote ones come last and together, so that a slow store costs
 /// one wait and no local result.
-async fn ages(core: &ApiCore, parts: Vec<(PartitionKey, Offset)>, until: Instant) -> Vec<i64> {
+async fn read_ages(core: &ApiCore, parts: Vec<(PartitionKey, Offset)>, until: Instant) -> Vec<i64> {
     let (mut ages, mut remote) = (Vec::new(), Vec::new());
     for (key, offset) in parts.into_iter().take_while(|_| core.rt.now() < until) {
         let is_remote = core

@@ -38,7 +38,8 @@ async fn local(cx: &Cx, keys: &[PartitionKey]) -> Vec<(PartitionKey, i64)> {
     for (slot, key) in keys.iter().enumerate() {
         let Ok((key, home)) = cx.home(key.topic, key.partition.0) else { continue };
         let (query, up_to) = (OffsetQuery::Latest, ReadBound::HighWatermark);
-        let part = ListOffset { key, epoch: LeaderEpoch(-1), query, up_to, from_followers: false };
+        let (epoch, timeout) = (LeaderEpoch(-1), std::time::Duration::ZERO);
+        let part = ListOffset { key, epoch, query, up_to, from_followers: false, timeout };
         scatter.add(home.core, slot, part);
     }
     let found = scatter.ask(cx, |parts| ListOffsets(parts.into_vec())).await.into_iter();

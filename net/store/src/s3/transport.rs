@@ -81,6 +81,7 @@ fn trusting(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
 }
 
 /// For plain HTTP, which must work on a system without certificates.
+#[expect(deprecated, reason = "no TLS connection uses it")]
 fn trusting_none() -> Result<ClientConfig, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider)

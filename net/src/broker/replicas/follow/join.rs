@@ -52,7 +52,7 @@ impl Joins {
         !is_tried
             && offsets.log_start == offsets.log_end
             && core.engine.tier().is_some()
-            && core.config().follower_fetch_last_tiered_offset_enable
+            && core.config().tier_settings().follower_starts_at_upload
     }
 
     /// Stops fetching the partition, joins in the background, and then follows again.
@@ -106,7 +106,7 @@ impl Join {
         let (core, partition) = (&self.core, &self.partition);
         let tier = core.engine.tier().ok_or("this node has no store; set odradek.tier.url")?;
         let mut until = None;
-        if core.config().follower_fetch_last_tiered_offset_enable {
+        if core.config().tier_settings().follower_starts_at_upload {
             // A leader older than Kafka 4.2 rejects this timestamp.
             until = self.list_offset(PENDING_UPLOAD).await.ok().filter(|offset| offset.0 >= 0);
         }
