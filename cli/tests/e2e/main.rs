@@ -59,6 +59,7 @@ mod start_up;
 mod status;
 mod streams_groups;
 mod support;
+mod tier;
 mod tokens;
 mod typed_input;
 mod upkeep;

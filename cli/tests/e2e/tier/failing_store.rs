@@ -1,0 +1,81 @@
+//! A store that hangs, loses an object or damages one: nothing is dropped, and no consumer skips records.
+
+use std::time::{Duration, Instant};
+
+use rdkafka::message::Message as _;
+use rdkafka::topic_partition_list::Offset;
+
+use super::{
+    TIERED, assert_records, await_offload, borrowed, fill, local_segments, metric, objects,
+    settings,
+};
+use crate::support::broker::Broker;
+use crate::support::client::{self, LIMIT, create_topic};
+use crate::support::eventually;
+use crate::support::minio::Minio;
+
+#[test]
+fn producers_and_local_reads_go_on_while_the_store_hangs() {
+    if !Minio::is_available() {
+        return;
+    }
+    let minio = Minio::start();
+    let broker =
+        Broker::own(&borrowed(&settings(&minio, &["odradek.tier.request.timeout.ms=1000"])));
+    let address = broker.address();
+    create_topic(address, "history", 1, &TIERED);
+    fill(address, "history", 0..150);
+    let local_start = await_offload(&broker, "history");
+    minio.pause();
+    fill(address, "history", 150..450);
+    eventually("requests to the store time out", LIMIT, || {
+        (metric(&broker, "odradek_tier_store_errors_total") > 0).then_some(())
+    });
+    assert_records(address, "history", local_start..450);
+    assert_eq!(local_segments(&broker.data(), "history")[0], local_start);
+    minio.resume();
+    assert!(await_offload(&broker, "history") > 300);
+    assert_records(address, "history", 0..450);
+}
+
+#[test]
+fn a_consumer_stops_at_a_missing_or_damaged_object_until_it_is_put_back() {
+    if !Minio::is_available() {
+        return;
+    }
+    let minio = Minio::start();
+    let broker = Broker::own(&borrowed(&settings(&minio, &[])));
+    let address = broker.address();
+    create_topic(address, "history", 1, &TIERED);
+    fill(address, "history", 0..400);
+    await_offload(&broker, "history");
+    let keys = objects(&minio, "history", ".log");
+    let (first, second) = (minio.get(&keys[0]), minio.get(&keys[1]));
+    let mut flipped = first.clone();
+    flipped[200] ^= 1;
+    minio.put(&keys[0], &flipped);
+    minio.delete(&keys[1]);
+    // With this setting, an OFFSET_OUT_OF_RANGE would make the consumer skip to the end.
+    let consumer =
+        client::consumer(address, &[("auto.offset.reset", "latest"), ("log_level", "0")]);
+    client::assign(&consumer, "history", 0, Offset::Offset(0));
+    let mut offsets: Vec<i64> = Vec::new();
+    let mut read_until = |what: &str, is_done: &dyn Fn(&[i64]) -> bool| {
+        let deadline = Instant::now() + LIMIT;
+        while !is_done(&offsets) {
+            assert!(Instant::now() < deadline, "{what}: {}", broker.log());
+            let polled = consumer.poll(Duration::from_millis(100)).and_then(Result::ok);
+            offsets.extend(polled.map(|message| message.offset()));
+        }
+        offsets.clone()
+    };
+    let alarm = format!("{} is damaged", keys[0]);
+    assert_eq!(read_until("the alarm", &|_| broker.log().contains(&alarm)).len(), 0);
+    minio.put(&keys[0], &first);
+    let errors = metric(&broker, "odradek_tier_read_errors_total");
+    let has_failed = || metric(&broker, "odradek_tier_read_errors_total") > errors + 1;
+    let read = read_until("the next error", &|read| !read.is_empty() && has_failed());
+    assert!(read.len() < 110, "{} records", read.len());
+    minio.put(&keys[1], &second);
+    assert_eq!(read_until("the rest", &|read| read.len() == 400), (0..400).collect::<Vec<_>>());
+}

@@ -1,0 +1,138 @@
+//! A cluster of Odradek and of Apache Kafka with Aiven's plug-in, on one directory. Both get the same
+//! settings. The leader moves between them, and each reads and joins from the other's segments.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use rdkafka::admin::{NewTopic, TopicReplication};
+use rdkafka::consumer::Consumer as _;
+use rdkafka::topic_partition_list::Offset;
+
+use super::replay::offset_at;
+use super::{PROMPT, TIERED, assert_records, borrowed, fill, local_segments, odradek, time_at};
+use crate::support::broker::{Broker, free_port, home};
+use crate::support::client::{self, LIMIT};
+use crate::support::eventually;
+use crate::support::fetched::fetched;
+use crate::support::java::Java;
+use crate::support::kafka::Kafka;
+
+const TOPIC: &str = "history";
+
+/// The directory with the plug-in's jars.
+fn plugin() -> PathBuf {
+    let dependency = |name: &str| {
+        format!(
+            "<dependency><groupId>io.aiven</groupId><version>1.0.0</version>\
+             <artifactId>tiered-storage-for-apache-kafka-{name}</artifactId></dependency>"
+        )
+    };
+    let steps = |folder: &Path| {
+        let pom = format!(
+            "<project><modelVersion>4.0.0</modelVersion><groupId>odradek</groupId>\
+             <artifactId>plugin</artifactId><version>1</version>\
+             <dependencies>{}{}</dependencies></project>",
+            dependency("core"),
+            dependency("storage-filesystem")
+        );
+        fs::write(folder.join("pom.xml"), pom).expect("a writable target directory");
+        let mut maven = Command::new("mvn");
+        maven.args(["-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=libs"]);
+        maven.current_dir(folder);
+        vec![maven]
+    };
+    fetched("aiven-plugin-1.0.0", steps).join("libs")
+}
+
+fn plugin_settings(bucket: &Path) -> Vec<String> {
+    let fixed = [
+        "remote.log.storage.system.enable=true",
+        "remote.log.storage.manager.class.name=io.aiven.kafka.tieredstorage.RemoteStorageManager",
+        "rsm.config.storage.backend.class=io.aiven.kafka.tieredstorage.storage.filesystem.FileSystemStorage",
+        "rsm.config.chunk.size=262144",
+        "remote.log.metadata.manager.listener.name=PLAINTEXT",
+        "rlmm.config.remote.log.metadata.topic.replication.factor=2",
+        "rlmm.config.remote.log.metadata.topic.min.isr=1",
+        "remote.log.manager.task.interval.ms=300",
+        "log.initial.task.delay.ms=300",
+    ];
+    let mut settings: Vec<_> = fixed.iter().chain(&PROMPT).map(|it| (*it).to_owned()).collect();
+    settings.push(format!("remote.log.storage.manager.class.path={}/*", plugin().display()));
+    settings.push(format!("rsm.config.storage.root={}", bucket.display()));
+    settings
+}
+
+/// Gives the partition these replicas, and the first as its leader.
+fn move_to(java: &Java, address: &str, folder: &Path, replicas: &[i32]) {
+    let plan = folder.join("plan.json");
+    let partition = format!(r#"{{"topic":"{TOPIC}","partition":0,"replicas":{replicas:?}}}"#);
+    fs::write(&plan, format!(r#"{{"version":1,"partitions":[{partition}]}}"#)).expect("written");
+    let file = ["--reassignment-json-file", plan.to_str().expect("text")];
+    let tool = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand";
+    java.run(tool, &[&["--bootstrap-server", address, "--execute"][..], &file].concat());
+    let probe = client::consumer(address, &[]);
+    eventually(&format!("the partition is on {replicas:?}"), LIMIT, || {
+        let metadata = probe.fetch_metadata(Some(TOPIC), Duration::from_secs(5)).ok()?;
+        let it = metadata.topics().first()?.partitions().first()?;
+        let is_moved = it.replicas() == replicas && it.isr().len() == replicas.len();
+        if is_moved && it.leader() != replicas[0] {
+            odradek(address, &format!("topic elect {TOPIC}"));
+        }
+        (is_moved && it.leader() == replicas[0]).then_some(())
+    });
+}
+
+fn await_local_start(data: &Path, above: i64) {
+    eventually(&format!("{} begins above offset {above}", data.display()), LIMIT, || {
+        local_segments(data, TOPIC).first().filter(|base| **base > above).map(drop)
+    });
+}
+
+fn remote_segments(bucket: &Path) -> usize {
+    let files = crate::support::directory::contents(bucket);
+    files.keys().filter(|name| name.ends_with(".rsm-manifest")).count()
+}
+
+#[test]
+fn leaders_move_between_kafka_and_odradek_and_each_reads_the_others_segments() {
+    let Some(java) = Java::get() else { return };
+    let (bucket, home) = (home(), home());
+    let settings = plugin_settings(bucket.path());
+    let settings = borrowed(&settings);
+    let (ours, controller) = Broker::with_controller(&settings);
+    let (voters, id) = (format!("1@{controller}"), ours.cluster_id());
+    let kafka = Kafka::join_with(java, home.path(), (2, free_port()), (&voters, &id), 2, &settings);
+    let (address, data) = (ours.address(), [ours.data(), home.path().join("data")]);
+    let topic = NewTopic::new(TOPIC, 1, TopicReplication::Variable(&[&[2]]));
+    client::create_in_cluster(address, &TIERED.iter().fold(topic, |it, (k, v)| it.set(k, v)));
+    fill(address, TOPIC, 0..300);
+    await_local_start(&data[1], 100);
+    // Each side joins from the other's segments, and then each takes over as a follower.
+    let mut end = 300;
+    for replicas in [&[1][..], &[2], &[1, 2], &[2, 1], &[1, 2]] {
+        // The old leader is still uploading these.
+        fill(address, TOPIC, end..end + 150);
+        move_to(java, address, home.path(), replicas);
+        fill(address, TOPIC, end + 150..end + 400);
+        end += 400;
+        for broker in replicas {
+            await_local_start(&data[usize::from(*broker == 2)], end - 220);
+        }
+        assert_records(address, TOPIC, 0..end);
+        assert_eq!(offset_at(address, TOPIC, time_at(end - 390)), Offset::Offset(end - 390));
+    }
+    // Each side's retention deletes segments of both.
+    for (replicas, bytes) in [([1, 2], 14_000_000), ([2, 1], 5_000_000)] {
+        move_to(java, address, home.path(), &replicas);
+        let before = remote_segments(bucket.path());
+        let limit = format!("topic alter {TOPIC} --config retention.bytes={bytes}");
+        odradek(address, &limit).expect_success();
+        eventually("retention deletes segments", LIMIT, || {
+            (remote_segments(bucket.path()) + 6 < before).then_some(())
+        });
+        assert_records(address, TOPIC, end - bytes / 12_000..end);
+    }
+    kafka.kill();
+}

@@ -1,0 +1,49 @@
+//! `kill -9` of brokers while they upload to MinIO: no record is lost, and no object is left behind.
+//! `ODRADEK_KILL_ROUNDS` sets the number of kills.
+
+use std::thread;
+use std::time::Duration;
+
+use super::{TIERED, borrowed, objects, odradek, settings};
+use crate::kill_brokers::{Load, PARTITIONS, TOPIC, number, rounds, verify};
+use crate::kill_nine::Random;
+use crate::support::client::LIMIT;
+use crate::support::cluster::Cluster;
+use crate::support::eventually;
+use crate::support::minio::Minio;
+
+#[test]
+fn no_record_is_lost_and_no_object_leaks_when_brokers_are_killed() {
+    if !Minio::is_available() {
+        return;
+    }
+    let mut random = Random(number("ODRADEK_KILL_SEED").unwrap_or(0x2545_f491_4f6c_dd1d) | 1);
+    let minio = Minio::start();
+    let settings = settings(&minio, &["odradek.tier.sweep.interval.ms=500"]);
+    let mut cluster = Cluster::start(&borrowed(&settings));
+    // A segment a second in each partition, so that kills meet uploads.
+    let configs = [&TIERED[..], &[("segment.ms", "1000")]].concat();
+    cluster.create_topic(TOPIC, i32::try_from(PARTITIONS).expect("few"), &configs);
+    let load = Load::start(&cluster.addresses(), Random(random.below(u64::MAX) | 1));
+    eventually("uploads run", LIMIT, || objects(&minio, TOPIC, ".log").pop());
+    let kills = rounds().unwrap_or(2);
+    for _ in 0..kills {
+        let victim = &mut cluster.brokers[usize::try_from(random.below(3)).expect("few")];
+        victim.kill();
+        load.killed();
+        thread::sleep(Duration::from_millis(random.below(2) * random.below(3_000)));
+        victim.restart();
+        cluster.in_sync(TOPIC);
+        thread::sleep(Duration::from_millis(random.below(1_000)));
+        eventually("every partition is written to", LIMIT, || load.pause());
+    }
+    let sent = load.finish();
+    verify(&cluster, &sent);
+    let segments = objects(&minio, TOPIC, ".rsm-manifest").len();
+    println!("{} records in {segments} remote segments, {kills} kills", sent.iter().sum::<u64>());
+    // An object that no record of the metadata topic names would stay.
+    odradek(&cluster.addresses(), &format!("topic delete {TOPIC} --yes")).expect_success();
+    eventually("all objects are deleted", LIMIT * 2, || {
+        objects(&minio, TOPIC, "").is_empty().then_some(())
+    });
+}
