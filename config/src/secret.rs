@@ -29,9 +29,14 @@ pub fn redact(text: &str) -> String {
 /// `key = value`, with the value only if the key is known to be public.
 #[must_use]
 pub fn setting(key: &str, value: &str) -> String {
-    let is_public = kind(key).is_some_and(|kind| kind != Kind::Password);
-    let value = if is_public { redact(value) } else { HIDDEN.to_owned() };
+    let value = if is_public(key) { redact(value) } else { HIDDEN.to_owned() };
     format!("{} = {value}", redact(key))
+}
+
+/// Whether this is a known broker key whose value is no secret.
+#[must_use]
+pub fn is_public(key: &str) -> bool {
+    kind(key).is_some_and(|kind| kind != Kind::Password)
 }
 
 /// Whether the key is or contains the name of a secret key.

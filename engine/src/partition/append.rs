@@ -129,6 +129,22 @@ impl Partition {
         self.end_append(appends, appended)
     }
 
+    /// Like [`Partition::append_as_leader`], but appends only if the log ends at `end`. So the caller has
+    /// read every record before its own.
+    pub async fn append_at(
+        self: &Rc<Self>,
+        records: Slice,
+        end: Offset,
+    ) -> Option<Result<Appended, AppendError>> {
+        let appends = self.log.append_lock.lock().await;
+        self.begin_pending_role();
+        if self.log.log_end() != end.0 {
+            return None;
+        }
+        let appended = self.append_admitted(&records, AppendOptions::default()).await;
+        Some(self.end_append(appends, appended))
+    }
+
     /// Like [`Partition::append_as_leader`], but never waits. Returns `None`, having done nothing,
     /// if the append would have to wait for a new segment, file growth, a full device queue,
     /// another append, or a search of the log.

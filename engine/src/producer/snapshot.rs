@@ -96,6 +96,13 @@ pub fn decode(file: &[u8]) -> Result<Vec<(ProducerId, ProducerEntry)>, SnapshotE
     Ok(entries.iter().map(entry).collect())
 }
 
+/// A snapshot with only those producers of `file` that have an open transaction.
+pub(crate) fn of_open_transactions(file: &[u8]) -> Result<Vec<u8>, SnapshotError> {
+    let mut entries = decode(file)?;
+    entries.retain(|(_, entry)| entry.current_txn_first.is_some());
+    Ok(encode(entries.iter().map(|(id, entry)| (id, entry))))
+}
+
 fn entry(bytes: &[u8; ENTRY_BYTES]) -> (ProducerId, ProducerEntry) {
     let mut rest = bytes.as_slice();
     let id = ProducerId(i64::from_be_bytes(take(&mut rest)));

@@ -1,5 +1,6 @@
 //! Tiered storage: closed segments in an object store, in the format of Aiven's plug-in for Kafka.
 
+pub mod backup;
 pub mod catalog;
 mod chunks;
 pub mod due;

@@ -132,6 +132,7 @@ pub(crate) mod list_offsets;
 mod list_partition_reassignments;
 pub(crate) mod list_transactions;
 mod loggers;
+mod manage_tier;
 mod metadata;
 pub(crate) mod offset_commit;
 pub(crate) mod offset_delete;
@@ -144,6 +145,7 @@ pub(crate) mod read_share_group_state;
 pub(crate) mod read_share_group_state_summary;
 mod remove_raft_voter;
 mod renew_delegation_token;
+mod restore_metadata;
 mod sasl_authenticate;
 mod sasl_handshake;
 pub(crate) mod share_acknowledge;
@@ -404,4 +406,6 @@ apis! {
     DescribeFacts: describe_facts(whole) ordered, on(Both), needs(either(Describe, ClusterAction)), budget(256 KiB);
     JoinCluster: join_cluster(JoinClusterRequest) ordered, on(Both), needs(cluster(ClusterAction)), budget(16 KiB);
     ShareInspect: share_inspect(ShareInspectRequest) ordered, needs(each(Describe, Group)), budget(16 KiB);
+    ManageTier: manage_tier(whole) ordered, needs(cluster(Describe)), budget(16 KiB);
+    RestoreMetadata: restore_metadata(whole) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(64 KiB);
 }

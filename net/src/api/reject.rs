@@ -114,6 +114,8 @@ fn with_one_code(cx: &Cx, code: ErrorCode) -> Option<Reply> {
         AddRaftVoter: add_raft_voter::AddRaftVoterResponse { throttle_time_ms, error_message },
         RemoveRaftVoter: remove_raft_voter::RemoveRaftVoterResponse { throttle_time_ms, error_message },
         JoinCluster: join_cluster::JoinClusterResponse { throttle_time_ms, error_message },
+        ManageTier: manage_tier::ManageTierResponse { throttle_time_ms },
+        RestoreMetadata: restore_metadata::RestoreMetadataResponse { throttle_time_ms },
         UpdateRaftVoter: update_raft_voter::UpdateRaftVoterResponse { throttle_time_ms },
         UnregisterController: unregister_controller::UnregisterControllerResponse { throttle_time_ms, error_message },
     }

@@ -14,11 +14,13 @@ use std::sync::Arc;
 use config::TopicConfig;
 use engine::error::{LogError, OpenError};
 use engine::ids::{PartitionId, TopicId};
+use engine::log::RemoteStart;
 use engine::log::dir::LogDir;
 use engine::partition::{Partition, PartitionSpec};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use replication::controller::restore;
 use replication::cores::PartitionKey;
 use replication::fact::Fact;
 use replication::image::{self, ConfigResource, Delta, Image, ResourceKind, Topic, directory};
@@ -68,6 +70,10 @@ impl Serve<BrokerCore> for ApplyChange {
             }
         }
         core.publish(change.published.clone());
+        if restore::is_changed_by(&change.delta) {
+            // The ids that this core holds may be those of the lost cluster's producers.
+            core.controller.producer_ids.discard();
+        }
         if can_refill {
             let own = Rc::clone(&core);
             core.rt.spawn("refill", async move { reopen::retry(&own).await }).detach();
@@ -121,7 +127,7 @@ pub(super) async fn open_all(
         let Some(topic) = image.topics().get(key.topic) else { continue };
         let config = configs.of(topic);
         let topic = Arc::clone(topic);
-        opening.push(async move { (key, open_log(core, key, home, topic, config).await) });
+        opening.push(async move { (key, open_log(core, image, key, home, topic, config).await) });
         if opening.len() == OPENING_MAX {
             found.extend(opening.next().await);
         }
@@ -224,6 +230,7 @@ fn reopen_after(error: &OpenError) -> Reopen {
 
 async fn open_log(
     core: &Rc<BrokerCore>,
+    image: &Image,
     key: PartitionKey,
     home: Home,
     topic: Arc<Topic>,
@@ -263,6 +270,10 @@ async fn open_log(
             if let Err(error) = check_tail(&partition, &topic, key).await {
                 partition.give_up();
                 return Err(reject(core, key, &topic, &error.to_string(), Reopen::Never));
+            }
+            if let Err(reason) = begin_restored(&partition, image, key).await {
+                partition.give_up();
+                return Err(reject(core, key, &topic, &reason, Reopen::Later));
             }
             Ok(OpenedLog { topic, partition, new_in: is_new.then_some(dir) })
         }
@@ -325,6 +336,18 @@ async fn check_tail(
         partition.check_uncommitted().await;
     }
     Ok(())
+}
+
+/// Lets a partition that was restored from the object store begin behind its remote segments.
+async fn begin_restored(
+    partition: &Rc<Partition>,
+    image: &Image,
+    key: PartitionKey,
+) -> Result<(), String> {
+    let text = restore::start_of(image, key.topic, key.partition);
+    let Some(text) = text.filter(|_| partition.is_tiered()) else { return Ok(()) };
+    let start = RemoteStart::from_text(&text).ok_or("the restore gave it a malformed start")?;
+    partition.begin_restored(&start).await.map_err(|error| error.to_string())
 }
 
 /// Starts serving a partition, unless it is new and its creation could not be synced to disk (see `kept`).

@@ -34,6 +34,11 @@ impl Failure {
         Self { code, message: None }
     }
 
+    /// Fails unless the `error_code` of a response is NONE.
+    pub(crate) fn check(error_code: i16) -> Result<(), Self> {
+        if error_code == 0 { Ok(()) } else { Err(Self::bare(ErrorCode(error_code))) }
+    }
+
     /// The `error_code` of a response. Without a failure it is NONE.
     pub(crate) fn code_of(failure: Option<&Self>) -> i16 {
         failure.map_or(ErrorCode::NONE, |failure| failure.code).into()

@@ -18,6 +18,7 @@ use replication::controller::tokens::TokenMade;
 use replication::controller::{Refusal, TooLarge};
 use replication::quorum::QuorumDescription;
 use wire::error_code::ErrorCode;
+use wire::msg::restore_metadata::RestoreMetadataRequest;
 
 /// The controller's result, or why the request had no effect.
 pub(crate) type Decided<T> = Result<T, ProposeError>;
@@ -67,6 +68,11 @@ pub(crate) type HeartbeatTaken = Decided<Result<HeartbeatReply, Refusal>>;
 pub(crate) type IsrsAltered = Decided<Result<Vec<AlterIsrOutcome>, Refusal>>;
 pub(crate) type DirectoriesAssigned = Decided<Result<Vec<AssignOutcome>, Refusal>>;
 pub(crate) type ProducerIds = Decided<Result<ProducerIdBlock, Refusal>>;
+/// The settings that were left out.
+pub(crate) type MetadataRestored = Decided<Result<Vec<String>, Refusal>>;
+
+/// One step of a restore from the object store.
+pub(crate) struct RestoreMetadata(pub(crate) Box<RestoreMetadataRequest>);
 
 /// A client's request, to be forwarded unchanged to the controller on another node.
 pub(crate) struct Forward {

@@ -71,7 +71,7 @@ use self::logs::{
 };
 use self::metadata::{
     AllocateProducerIds, DeleteTopics, DescribeQuorum, ElectLeaders, Forward, ListReassignments,
-    UnregisterBroker, UnregisterController,
+    RestoreMetadata, UnregisterBroker, UnregisterController,
 };
 use self::node::{ClosePartitions, DrainConnections};
 use self::produce::ProduceCall;
@@ -88,7 +88,10 @@ use self::share_state::ShareStateCall;
 use self::streams::{
     BeginTopicCreation, DescribeStreamsGroups, EndTopicCreation, StreamsGroupBeat,
 };
-use self::tier::{ReadRemoteMetadata, SubscribeCatalog, UpdateCatalog};
+use self::tier::{
+    AppendRemoteMetadata, CheckFence, ManageTier, ReadRemoteMetadata, SubscribeCatalog,
+    TrimRemoteMetadata, UpdateCatalog,
+};
 use self::transactions::{
     AddToTxn, CommitTxnOffsets, DescribeTxns, EndTransactions, EndTxn, FindOpenTransactions,
     InitTxnProducer, ListTxns, MarkPartitions,
@@ -154,6 +157,10 @@ macro_rules! every_call {
             SubscribeCatalog -> Result<(), String>;
             UpdateCatalog -> bool;
             ReadRemoteMetadata -> tier::RemoteMetadataRead, cancellable;
+            AppendRemoteMetadata -> Result<bool, crate::calls::Failure>;
+            TrimRemoteMetadata -> Result<(), crate::calls::Failure>;
+            CheckFence -> tier::FenceChecked;
+            ManageTier -> tier::TierManaged;
             ListOffsets -> logs::FoundOffsets;
             FindEpochEnds -> logs::EpochEnds;
             ListProducers -> logs::Producers;
@@ -185,6 +192,7 @@ macro_rules! every_call {
             AlterPartition -> metadata::IsrsAltered;
             AssignDirectories -> metadata::DirectoriesAssigned;
             AllocateProducerIds -> metadata::ProducerIds;
+            RestoreMetadata -> metadata::MetadataRestored;
             Forward -> metadata::Forwarded;
             RegisterController -> metadata::Accepted;
             GetAclState -> acls::AclState;

@@ -16,6 +16,7 @@
 mod admission;
 mod auto_join;
 mod balance;
+mod catch_up;
 pub(crate) mod check;
 mod fast_fencing;
 mod incidents;

@@ -33,6 +33,11 @@ impl ProducerIds {
         })
     }
 
+    /// Gives up the rest of the block.
+    pub(crate) fn discard(&self) {
+        self.next.set(self.end.get());
+    }
+
     fn is_empty(&self) -> bool {
         self.next.get() >= self.end.get()
     }

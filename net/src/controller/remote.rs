@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, PartitionId, ProducerId, TopicId};
+use replication::controller::Refusal;
 use replication::controller::acls::{CreateAcls, DeleteAcls};
 use replication::controller::activate::RegisterController;
 use replication::controller::brokers::RegisterBroker;
@@ -42,6 +43,7 @@ use wire::msg::create_topics::{
     CreateTopicsResponse,
 };
 use wire::msg::envelope::{EnvelopeRequest, EnvelopeResponse};
+use wire::msg::restore_metadata::RestoreMetadataResponse;
 use wire::schema::Message;
 
 use super::ActiveController;
@@ -49,8 +51,8 @@ use super::ControllerCore;
 use crate::calls::Call;
 use crate::calls::metadata::{
     AllocateProducerIds, DeleteTopics, DirectoriesAssigned, ElectLeaders, Forward, Forwarded,
-    HeartbeatTaken, IsrsAltered, ProducerIds, ProposeError, Registered, TopicsCreated,
-    UnregisterBroker, UnregisterController,
+    HeartbeatTaken, IsrsAltered, MetadataRestored, ProducerIds, ProposeError, Registered,
+    RestoreMetadata, TopicsCreated, UnregisterBroker, UnregisterController,
 };
 use crate::core::{Core, Serve};
 use crate::error_codes::rejection_of;
@@ -65,7 +67,7 @@ pub(super) trait RemoteCall: Call {
 
 /// Timeouts for a controller request: for each attempt, and for all attempts together.
 #[derive(Clone, Copy)]
-struct Timeouts {
+pub(super) struct Timeouts {
     each: Duration,
     all: Duration,
 }
@@ -79,7 +81,7 @@ pub(super) fn active_controller(core: &ControllerCore) -> Option<Rc<ActiveContro
 }
 
 /// Sends a request to the active controller, retrying until it responds or the timeout expires.
-async fn exchange<'q, Q: Message<'q>, T>(
+pub(super) async fn exchange<'q, Q: Message<'q>, T>(
     core: &ControllerCore,
     peers: &Peers,
     timeouts: Timeouts,
@@ -370,6 +372,21 @@ fn new_topic(topic: &NewTopic) -> CreatableTopic<'_> {
     }
 }
 
+impl RemoteCall for RestoreMetadata {
+    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> MetadataRestored {
+        let read = |frame: &PeerResponse| {
+            let response = frame.read::<RestoreMetadataResponse>()?;
+            Ok(match (ErrorCode(response.error_code), response.error_message) {
+                (ErrorCode::NONE | ErrorCode::NOT_CONTROLLER, _) | (_, None) => {
+                    (response.error_code, Ok(response.rejections))
+                }
+                (code, message) => (0, Err(Refusal { message, ..rejection_of(code) })),
+            })
+        };
+        exchange(core, &core.peers.controllers, LONG, &*call.0, read).await
+    }
+}
+
 impl Serve<ControllerCore> for Forward {
     async fn serve(core: Rc<ControllerCore>, call: Self) -> Forwarded {
         let request = EnvelopeRequest {
@@ -418,7 +435,8 @@ forwarded!(
 /// Delay before a request is retried.
 const AGAIN: Duration = Duration::from_millis(20);
 /// Timeouts for requests that the controller decides at once.
-const SHORT: Timeouts = Timeouts { each: Duration::from_secs(2), all: Duration::from_secs(4) };
+pub(super) const SHORT: Timeouts =
+    Timeouts { each: Duration::from_secs(2), all: Duration::from_secs(4) };
 /// Timeouts for clients' requests. Clients wait 30 s by default.
 const LONG: Timeouts = Timeouts { each: Duration::from_secs(20), all: Duration::from_secs(25) };
 /// How long to wait for a committed change to reach this node.

@@ -24,9 +24,10 @@ use super::voters::endpoint;
 use crate::calls::metadata::{
     Accepted, AclsCreated, AclsDeleted, AllocateProducerIds, ConfigsAltered, CredentialsAltered,
     DeleteTopics, DescribeQuorum, DirectoriesAssigned, ElectLeaders, HeartbeatTaken, IsrsAltered,
-    LeadersElected, ListReassignments, PartitionsCreated, ProducerIds, ProposeError, Quorum,
-    QuotasAltered, Reassignments, ReassignmentsAltered, Registered, TokenChanged, TokenCreated,
-    TopicsCreated, TopicsDeleted, UnregisterBroker, UnregisterController,
+    LeadersElected, ListReassignments, MetadataRestored, PartitionsCreated, ProducerIds,
+    ProposeError, Quorum, QuotasAltered, Reassignments, ReassignmentsAltered, Registered,
+    RestoreMetadata, TokenChanged, TokenCreated, TopicsCreated, TopicsDeleted, UnregisterBroker,
+    UnregisterController,
 };
 use crate::calls::quorum::{GetQuorumLeader, Leader};
 use crate::core::Serve;
@@ -86,6 +87,8 @@ decided! { propose:
     };
     AlterReassignments => ReassignmentsAltered =
         |controller, _turn, request| controller.alter_reassignments(&request);
+    RestoreMetadata => MetadataRestored =
+        |controller, turn, request| controller.restore(turn, &request.0);
 }
 
 decided! { propose_only:

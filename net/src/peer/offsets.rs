@@ -71,6 +71,23 @@ impl Leaders<'_> {
         listed.filter(|it| it.code.is_ok()).map(|it| it.offset)
     }
 
+    /// The log start offsets of `keys`, which are sorted. Partitions are left out if their leader does not
+    /// report them in time.
+    pub(crate) async fn log_starts(
+        &self,
+        keys: impl Iterator<Item = PartitionKey>,
+    ) -> BTreeMap<PartitionKey, i64> {
+        let mut by_leader: BTreeMap<BrokerId, Vec<PartitionKey>> = BTreeMap::new();
+        for (key, leader) in keys.filter_map(|key| Some((key, self.leader(key)?))) {
+            by_leader.entry(leader).or_default().push(key);
+        }
+        let requests = by_leader
+            .iter()
+            .map(|(leader, keys)| self.list_offsets(*leader, keys, EARLIEST, CONSUMER));
+        let found = join_all(requests).await.into_iter().flatten();
+        found.filter(|it| it.code.is_ok() && it.offset >= 0).map(|it| (it.key, it.offset)).collect()
+    }
+
     async fn ends(&self, leader: BrokerId, keys: &[PartitionKey]) -> Vec<Listed> {
         let mut found = self.list_offsets(leader, keys, LATEST, CONSUMER).await;
         if found.iter().any(|it| it.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED) {

@@ -32,7 +32,10 @@ fn the_request_is_announced_by_a_capability_and_not_by_its_key() {
         let mut client = Client::connect(&rt, addr).await;
         let checked = client.ask(ApiKey::ApiVersions, 4, &request, |cur| {
             let response = ApiVersionsResponse::decode(cur, 4).expect("valid");
-            assert_eq!(response.capabilities.to_vec(), ["facts", "join", "queues"]);
+            assert_eq!(
+                response.capabilities.to_vec(),
+                ["facts", "join", "queues", "tier", "restore"]
+            );
             assert!(response.api_keys.iter().all(|it| it.api_key != ApiKey::DescribeFacts.key()));
         });
         checked.await.expect("a response");

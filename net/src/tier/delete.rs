@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use engine::tier::Tier;
 use engine::tier::due::DeletedPartition;
 use engine::tier::names::ObjectNames;
 use engine::tier::record::{MetadataRecord, RemoteSegment, SegmentId, SegmentState};
@@ -34,15 +35,22 @@ pub(crate) async fn delete_segment(
     segment: &RemoteSegment,
 ) -> Result<i64, String> {
     let tier = core.tier()?;
-    if !core.may_delete() {
-        return Err(
-            "deletions are suspended because of a restore; see `odradek tier status`".into()
-        );
-    }
+    core.check_fence().await?;
     if segment.state != SegmentState::DeleteStarted {
         metadata_log::append(core, &[update(core, id, segment, SegmentState::DeleteStarted)])
             .await?;
     }
+    delete_objects(&tier, id, segment).await?;
+    tier.metrics.deleted_segments.inc();
+    metadata_log::append(core, &[update(core, id, segment, SegmentState::DeleteFinished)]).await
+}
+
+/// Deletes the objects of a segment whose DELETE_STARTED is committed, and aborts its upload.
+pub(super) async fn delete_objects(
+    tier: &Tier,
+    id: &SegmentId,
+    segment: &RemoteSegment,
+) -> Result<(), String> {
     let names = ObjectNames::of(&tier.config.prefix, &id.topic, id.topic_id, id.partition, segment);
     let delete =
         async |key: &str| tier.retry(ATTEMPTS, async |store| store.delete(key).await).await;
@@ -56,9 +64,7 @@ pub(crate) async fn delete_segment(
         try_join(delete(&names.manifest), abort).await?;
         try_join(delete(&names.log), delete(&names.indexes)).await
     };
-    deleted.await.map_err(|error| format!("cannot delete {}: {error}", names.log))?;
-    tier.metrics.deleted_segments.inc();
-    metadata_log::append(core, &[update(core, id, segment, SegmentState::DeleteFinished)]).await
+    deleted.await.map(drop).map_err(|error| format!("cannot delete {}: {error}", names.log))
 }
 
 /// Deletes segments of one partition, several at a time. Returns the offset after the last record.
@@ -92,4 +98,4 @@ pub(super) async fn delete_partition(core: &Rc<TierCore>, deleted: DeletedPartit
 
 /// Attempts of one request to the store, before the work fails and begins again later.
 pub(super) const ATTEMPTS: u32 = 5;
-const DELETIONS_MAX: usize = 8;
+pub(super) const DELETIONS_MAX: usize = 8;

@@ -14,7 +14,7 @@ use replication::cores::PartitionKey;
 
 use super::delete::{delete_all, delete_partition};
 use super::upload::{segment_id, upload};
-use super::{TierCore, metadata_log};
+use super::{TierCore, backup, fence, metadata_log, sweep};
 use crate::calls::tier::SubscribeCatalog;
 use crate::core::Floor;
 
@@ -66,6 +66,11 @@ impl Drop for Turn<'_> {
 
 /// Starts the jobs of a core, forever.
 pub(crate) async fn run(core: Rc<TierCore>) {
+    if let Some(tier) = core.engine.tier().filter(|_| core.id() == CoreId(0)) {
+        core.rt.spawn("fence", fence::run(Rc::clone(&core), Rc::clone(&tier))).detach();
+        core.rt.spawn("backups", backup::run(Rc::clone(&core), Rc::clone(&tier))).detach();
+        core.rt.spawn("sweeper", sweep::run(Rc::clone(&core), tier)).detach();
+    }
     limit_downloads(&core);
     loop {
         let (partitions, deleted) = core.engine.tier_due.take().await;
@@ -214,11 +219,7 @@ impl Job<'_> {
             }
             NextUpload::Segment(_) => {}
         }
-        if !core.may_write() {
-            return Err(
-                "uploads are suspended because of a restore; see `odradek tier status`".into()
-            );
-        }
+        core.check_fence().await?;
         let _busy = partition.occupy();
         let _turn = core.jobs.uploads.take().await;
         let NextUpload::Segment(segment) = next().await? else { return Ok(Next::Now) };
@@ -235,9 +236,6 @@ impl Job<'_> {
 
     async fn delete(&self) -> Result<Next, String> {
         let (core, partition) = (self.core, self.partition);
-        if !core.may_delete() {
-            return Ok(Next::WhenQueued);
-        }
         let doomed = async || {
             partition
                 .segments_to_delete(DELETIONS_PER_STEP)
@@ -247,6 +245,7 @@ impl Job<'_> {
         if doomed().await?.0.is_empty() {
             return Ok(Next::WhenQueued);
         }
+        core.check_fence().await?;
         let _busy = partition.occupy();
         let _turn = core.jobs.deletions.take().await;
         let (segments, log_start) = doomed().await?;

@@ -75,16 +75,20 @@ pub(crate) async fn append(core: &Rc<TierCore>, records: &[MetadataRecord]) -> R
     let of = PartitionKey { topic: id.topic_id, partition: PartitionId(id.partition) };
     let key = partition_for(core, of).await?;
     let leader = leader_of(core, key)?;
+    let batch = batch_of(core, records);
+    match append_batch(&core.broker, METADATA_TOPIC, key, leader, batch).await {
+        Ok(first) => Ok(first + records.len() as i64),
+        Err(failure) => Err(describe("write to", key, leader, &failure)),
+    }
+}
+
+pub(super) fn batch_of(core: &TierCore, records: &[MetadataRecord]) -> Vec<u8> {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     for record in records {
         let (timestamp, value) = (core.rt.wall_ms(), record.encode());
         batch.push(&NewRecord { timestamp, value: Some(&value), ..NewRecord::default() });
     }
-    let batch = batch.build(&mut Codecs::default());
-    match append_batch(&core.broker, METADATA_TOPIC, key, leader, batch).await {
-        Ok(first) => Ok(first + records.len() as i64),
-        Err(failure) => Err(describe("write to", key, leader, &failure)),
-    }
+    batch.build(&mut Codecs::default())
 }
 
 fn describe(verb: &str, key: PartitionKey, leader: BrokerId, failure: &Failure) -> String {

@@ -9,13 +9,25 @@
 //!
 //! A replica trusts only what it has read back from the metadata topic, even for its own uploads. A new
 //! replica's [join](crate::broker::replicas) is a part of following.
+//!
+//! Core 0 also runs what concerns no single replica: the [sweeper](sweep), the [backup], the [fence], and
+//! the [jobs](manage) of `odradek tier`.
 
+mod backup;
+mod check;
 mod delete;
 mod feed;
 mod fence;
+mod folder;
+mod inventory;
 mod job;
+mod ledger;
+mod manage;
 mod metadata_log;
+mod report;
+mod restore;
 mod state;
+mod sweep;
 mod upload;
 
 pub(crate) use self::job::run;

@@ -118,6 +118,8 @@ impl Upload<'_> {
         let index_bytes = body.len() as u64;
         let put_indexes = self.put(&self.names.indexes, vec![Slice::from_vec(body)]);
         let ((chunks, log_bytes), ()) = try_join(self.write_log(), put_indexes).await?;
+        // The manifest would add the segment to a restore that has begun meanwhile.
+        self.core.check_fence().await?;
         self.check()?;
         let segment = Some((self.id.clone(), self.remote.clone()));
         let is_compressed = self.is_compressed();
@@ -147,7 +149,7 @@ impl Upload<'_> {
 
     fn check(&self) -> Result<(), String> {
         self.local.check().map_err(|error| error.to_string())?;
-        match self.partition.may_upload() && self.core.may_write() && !self.core.is_draining() {
+        match self.partition.may_upload() && !self.core.is_draining() {
             true => Ok(()),
             false => Err("this broker has stopped uploading the partition".to_owned()),
         }

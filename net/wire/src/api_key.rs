@@ -13,7 +13,8 @@
 //! - **InitProducerId** 6 is unstable in 4.4 and not offered.
 //! - Keys 4–7 (LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown) were removed and are
 //!   reserved.
-//! - **DescribeFacts**, **JoinCluster** and **ShareInspect** are Odradek's own. Each is announced by a
+//! - **DescribeFacts**, **JoinCluster**, **ShareInspect**, **ManageTier** and **RestoreMetadata** are
+//!   Odradek's own. Each is announced by a
 //!   [capability](ApiKey::capability), so Kafka's clients never see its key.
 
 use std::fmt;
@@ -123,6 +124,8 @@ impl ApiKey {
             Self::DescribeFacts => Some(crate::msg::describe_facts::CAPABILITY),
             Self::JoinCluster => Some(crate::msg::join_cluster::CAPABILITY),
             Self::ShareInspect => Some(crate::msg::share_inspect::CAPABILITY),
+            Self::ManageTier => Some(crate::msg::manage_tier::CAPABILITY),
+            Self::RestoreMetadata => Some(crate::msg::restore_metadata::CAPABILITY),
             _ => None,
         }
     }
@@ -264,6 +267,8 @@ api_keys! {
     21000 DescribeFacts 0..=0 flexible 0;
     21001 JoinCluster 0..=0 flexible 0;
     21002 ShareInspect 0..=0 flexible 0;
+    21003 ManageTier 0..=0 flexible 0;
+    21004 RestoreMetadata 0..=0 flexible 0;
 }
 
 #[cfg(test)]
@@ -272,7 +277,7 @@ mod tests {
 
     #[test]
     fn keys_come_back() {
-        assert_eq!(ApiKey::ALL.len(), 94);
+        assert_eq!(ApiKey::ALL.len(), 96);
         for api in ApiKey::ALL {
             assert_eq!(ApiKey::from_key(api.key()), Some(*api));
             assert!(api.min_version() <= api.max_version(), "{api}");

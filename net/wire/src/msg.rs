@@ -285,4 +285,6 @@ apis! {
     describe_facts DescribeFacts DescribeFactsRequest => DescribeFactsResponse;
     join_cluster JoinCluster JoinClusterRequest<'a> => JoinClusterResponse<'b>;
     share_inspect ShareInspect ShareInspectRequest<'a> => ShareInspectResponse;
+    manage_tier ManageTier ManageTierRequest => ManageTierResponse;
+    restore_metadata RestoreMetadata RestoreMetadataRequest => RestoreMetadataResponse;
 }

@@ -170,9 +170,11 @@ fn record_budget(len: usize) -> usize {
     2 * 16 * 1024 + 64 * len
 }
 
-/// Messages borrow from their frame. Only two of Odradek's own hold their data, because callers keep it.
+/// Messages borrow from their frame. Only some of Odradek's own hold their data, because callers keep it.
 fn message_budget(api: ApiKey, len: usize) -> usize {
-    if matches!(api, ApiKey::DescribeFacts | ApiKey::ShareInspect) { record_budget(len) } else { 0 }
+    use ApiKey::{DescribeFacts, ManageTier, RestoreMetadata, ShareInspect};
+    let holds_data = matches!(api, DescribeFacts | ShareInspect | ManageTier | RestoreMetadata);
+    if holds_data { record_budget(len) } else { 0 }
 }
 
 fn request(bytes: &[u8], api: ApiKey, version: i16) -> bool {

@@ -210,7 +210,7 @@ impl Controller {
         }));
     }
 
-    fn place_new_topic(
+    pub(super) fn place_new_topic(
         &self,
         turn: &mut Turn<'_>,
         topic: &NewTopic,

@@ -70,7 +70,9 @@ impl Controller {
             }
         }
         let remove = |id: TopicId| RemoveTopicRecord { topic_id: id.0 };
-        let records = gone.into_iter().map(remove).map(MetadataRecord::from).collect();
+        let starts = gone.iter().flat_map(|id| super::restore::removal_of_starts(&self.image, *id));
+        let records =
+            gone.iter().copied().map(remove).map(MetadataRecord::from).chain(starts).collect();
         self.decide(records, outcomes)
     }
 

@@ -46,6 +46,7 @@ mod random;
 pub mod reassign;
 pub mod recovery;
 mod refusal;
+pub mod restore;
 mod sessions;
 mod tiering;
 pub mod tokens;

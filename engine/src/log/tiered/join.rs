@@ -21,11 +21,11 @@ use crate::rt::{DirFiles, OpenMode, Rt};
 /// What a log has when all its records are in the object store.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct RemoteStart {
-    log_start: i64,
-    end: i64,
-    epochs: Vec<(i32, i64)>,
+    pub(super) log_start: i64,
+    pub(super) end: i64,
+    pub(super) epochs: Vec<(i32, i64)>,
     /// A producer snapshot at `end`.
-    producers: Vec<u8>,
+    pub(super) producers: Vec<u8>,
 }
 
 impl RemoteStart {
@@ -58,7 +58,8 @@ impl RemoteStart {
     }
 
     /// A log without any records or history.
-    pub(crate) fn empty(at: i64) -> Self {
+    #[must_use]
+    pub fn empty(at: i64) -> Self {
         let producers = ProducerStates::new(ProducerLimits::default(), Offset(at)).snapshot();
         Self { log_start: at, end: at, epochs: Vec::new(), producers }
     }

@@ -10,6 +10,7 @@
 
 mod join;
 pub(super) mod note;
+mod restored;
 mod retention;
 mod upload;
 

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use crate::error::FollowError;
+use crate::error::{FollowError, LogError};
 use crate::ids::LeaderEpoch;
 use crate::log::RemoteStart;
 use crate::partition::Partition;
@@ -21,5 +21,25 @@ impl Partition {
         let me = Rc::clone(self);
         let starting = async move { me.restart(epoch, start.log_start(), Some(&start)).await };
         self.finish("start from remote segments", starting).await
+    }
+
+    /// Gives a log of a restored cluster its start, unless it has got that far. Call this before the
+    /// partition has a role, each time it is opened: so a crash in between does no harm.
+    ///
+    /// # Errors
+    /// When the log cannot be written.
+    pub async fn begin_restored(self: &Rc<Self>, start: &RemoteStart) -> Result<(), LogError> {
+        let offsets = start.offsets();
+        if (self.log.log_end(), self.log.log_start()) >= (offsets.end, offsets.start) {
+            return Ok(());
+        }
+        self.note_log_start(offsets.start).await?;
+        let _segments = self.log.segments.lock.lock().await;
+        let _appends = self.log.append_lock.lock().await;
+        self.log.start_from(start).await?;
+        self.noted_start.set(self.log.log_start());
+        self.log_dir().checkpoint_soon();
+        self.changed();
+        Ok(())
     }
 }

@@ -224,6 +224,7 @@ fn on_cluster(api: Api) -> Option<Operation> {
         | Api::DescribeLogDirs
         | Api::ListPartitionReassignments
         | Api::DescribeUserScramCredentials
+        | Api::ManageTier
         | Api::DescribeQuorum => Describe,
         Api::CreateAcls
         | Api::DeleteAcls

@@ -49,6 +49,8 @@ pub const AHEAD: &[(ApiKey, i16)] = &[
     (ApiKey::DescribeFacts, 0),
     (ApiKey::JoinCluster, 0),
     (ApiKey::ShareInspect, 0),
+    (ApiKey::ManageTier, 0),
+    (ApiKey::RestoreMetadata, 0),
 ];
 
 /// A SplitMix64 generator. A failing test prints the seed, which is enough to reproduce it.

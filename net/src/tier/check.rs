@@ -1,0 +1,289 @@
+//! `odradek tier check`: compares the store with the metadata topic, while uploads and deletions go on.
+//!
+//! ```text
+//! list the store ─ read the topic ─ ask for each object that differs ─ read the topic's new records
+//! ```
+//!
+//! A record is committed before its objects are written or deleted. So in this order, work that is under way
+//! never shows as a fault.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use engine::ids::{PartitionId, TopicId};
+use engine::rt::store::StoreErrorKind;
+use engine::tier::catalog::Catalog;
+use engine::tier::names::{ObjectKind, ObjectNames, ParsedName};
+use engine::tier::record::{Custom, METADATA_TOPIC, RemoteSegment, SegmentId, SegmentState};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use replication::cores::PartitionKey;
+
+use super::delete::ATTEMPTS;
+use super::inventory::{self, Inventory, Sizes, StoredTopic};
+use super::ledger::{Ledger, Segment};
+use super::manage::Job;
+use super::{backup, folder};
+
+/// The ledgers of all partitions of the metadata topic.
+#[derive(Default)]
+struct Ledgers(BTreeMap<PartitionKey, Ledger>);
+
+impl Ledgers {
+    async fn read(&mut self, Job { core, report, .. }: Job<'_>) -> Result<(), String> {
+        report.progress(format!("reading {METADATA_TOPIC}"));
+        let image = core.image();
+        let Some(topic) = image.topics().named(METADATA_TOPIC) else { return Ok(()) };
+        for (partition, _) in topic.partitions() {
+            let key = PartitionKey { topic: topic.id, partition };
+            self.0.entry(key).or_default().read(core, key).await?;
+        }
+        Ok(())
+    }
+
+    fn catalog(&self, topic: TopicId, partition: i32) -> Option<&Catalog> {
+        let key = PartitionKey { topic, partition: PartitionId(partition) };
+        self.0.values().find_map(|it| Some(&it.partitions.get(&key)?.1))
+    }
+
+    fn state(&self, id: &SegmentId) -> Option<SegmentState> {
+        Some(self.catalog(id.topic_id, id.partition)?.get(id.id)?.state)
+    }
+
+    fn partitions(&self) -> impl Iterator<Item = (&PartitionKey, &(String, Catalog))> {
+        self.0.values().flat_map(|it| &it.partitions)
+    }
+}
+
+pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
+    let Job { core, tier, request, report } = job;
+    if request.deletes_unknown {
+        core.check_fence().await?;
+    }
+    let inventory = Inventory::take(job).await?;
+    let mut ledgers = Ledgers::default();
+    ledgers.read(job).await?;
+    // Read after the records: a leader raises the log start offset before it deletes a segment.
+    let log_starts = backup::log_starts(core, &core.image(), TIMEOUT).await;
+    for (key, (name, catalog)) in ledgers.partitions() {
+        let gaps = log_starts.get(key).map(|start| gaps(catalog, *start));
+        for gap in gaps.into_iter().flatten() {
+            let (partition, first, last) = (key.partition.0, gap.start, gap.end - 1);
+            report.problem(
+                "gap",
+                format!("{name}-{partition}: no remote segment has offsets {first} to {last}"),
+            );
+        }
+    }
+    find_missing(job, &inventory, &mut ledgers).await?;
+    let folders = folder::survey(tier).await?;
+    let claims = inventory::claims(job, &folders, folder::own_name(core).as_deref()).await?;
+    for (id, topic) in &inventory.topics {
+        let unknown = unknown_segments(*id, topic, &ledgers);
+        let objects = format!("the objects under {}{}-{id}/", tier.config.prefix, topic.name);
+        match (core.with_image(|it| it.topics().get(*id).is_some()), claims.get(id)) {
+            _ if unknown.is_empty() => {}
+            (true, None) => {
+                let handle = |it| handle_unknown(job, it, &ledgers, &log_starts);
+                stream::iter(unknown).map(handle).buffer_unordered(REQUESTS_MAX).try_collect::<()>().await?;
+            }
+            (_, Some(name)) => report.note("other_cluster", format!("{objects} belong to cluster {name}")),
+            // The listing may show a deleted topic whose segments have gone since.
+            (false, None) if !exists(job, &unknown[unknown.len() - 1]).await? => {}
+            (false, None) => report.note(
+                "unknown_topic",
+                format!("{objects} belong to no topic of this cluster; if no other cluster has it, delete them with the store's tools"),
+            ),
+        }
+    }
+    if let Some((count, key)) = &inventory.strangers {
+        report.note(
+            "foreign_objects",
+            format!("{count} objects are not those of segments, such as {key}"),
+        );
+    }
+    let (segments, objects) =
+        (report.count("segments", 0), report.count("objects", inventory.objects));
+    Ok(format!("Compared {segments} remote segments with {objects} objects."))
+}
+
+/// The offsets from `log_start` on that no finished segment has, although a later one exists.
+fn gaps(catalog: &Catalog, log_start: i64) -> Vec<std::ops::Range<i64>> {
+    let (mut gaps, mut next) = (Vec::new(), log_start);
+    for segment in catalog.iter().filter(|it| it.state == SegmentState::CopyFinished) {
+        gaps.extend((segment.start > next).then_some(next..segment.start));
+        next = next.max(segment.end + 1);
+    }
+    gaps
+}
+
+/// Whether a finished segment has its three objects, with the size that its record gives.
+fn is_whole(segment: &RemoteSegment, sizes: Sizes) -> bool {
+    let recorded = segment.custom.as_deref().and_then(|it| Custom::of(it).stored_size);
+    sizes.total().is_some_and(|total| recorded.is_none_or(|it| it == total))
+}
+
+async fn find_missing(
+    job: Job<'_>,
+    inventory: &Inventory,
+    ledgers: &mut Ledgers,
+) -> Result<(), String> {
+    let Job { core, tier, report, .. } = job;
+    let mut suspects: Vec<Segment> = Vec::new();
+    for (key, (name, catalog)) in ledgers.partitions() {
+        let (topic_id, partition) = (key.topic, key.partition.0);
+        for segment in catalog.iter().filter(|it| it.state == SegmentState::CopyFinished) {
+            report.count("segments", 1);
+            let id = SegmentId { topic: name.clone(), topic_id, partition, id: segment.id };
+            if !is_whole(&segment, inventory.sizes(&id, segment.start)) {
+                suspects.push((id, segment));
+            }
+        }
+        core.rt.yield_now().await;
+    }
+    report.progress(format!("looking for the objects of {} segments", suspects.len()));
+    let look = async |(id, segment): Segment| {
+        let (names, mut sizes) =
+            (ObjectNames::of_id(&tier.config.prefix, &id, &segment), Sizes::default());
+        for kind in ObjectKind::ALL {
+            sizes.0[kind as usize] = size_of(job, names.key(kind)).await?;
+        }
+        Ok::<_, String>((!is_whole(&segment, sizes)).then_some((id, segment, names, sizes)))
+    };
+    let found: Vec<_> =
+        stream::iter(suspects).map(look).buffered(REQUESTS_MAX).try_collect().await?;
+    ledgers.read(job).await?;
+    for (id, segment, names, sizes) in found.into_iter().flatten() {
+        if ledgers.state(&id) != Some(SegmentState::CopyFinished) {
+            continue;
+        }
+        let what =
+            format!("{}-{}, offsets {} to {}", id.topic, id.partition, segment.start, segment.end);
+        for kind in ObjectKind::ALL.into_iter().filter(|it| sizes.of(*it).is_none()) {
+            report.problem("missing_object", format!("{what}: {} is missing", names.key(kind)));
+        }
+        if let Some(total) = sizes.total() {
+            let text = format!(
+                "{what}: {} and its indexes have {total} bytes, which is not what was uploaded",
+                names.log
+            );
+            report.problem("wrong_size", text);
+        }
+    }
+    Ok(())
+}
+
+/// A segment in the store that no record names. The kind in its name means nothing.
+type Unknown = (ParsedName, Sizes);
+
+fn unknown_segments(topic_id: TopicId, topic: &StoredTopic, ledgers: &Ledgers) -> Vec<Unknown> {
+    let mut unknown = Vec::new();
+    for (&partition, segments) in &topic.partitions {
+        let catalog = ledgers.catalog(topic_id, partition);
+        for (&(start, id), sizes) in segments {
+            if catalog.is_none_or(|it| it.get(id).is_none()) {
+                let id = SegmentId { topic: topic.name.clone(), topic_id, partition, id };
+                unknown.push((ParsedName { id, start, kind: ObjectKind::Log }, *sizes));
+            }
+        }
+    }
+    unknown
+}
+
+/// Whether a whole segment that begins at `start` may have records of the log that no recorded one has.
+/// That is so after the metadata topic was lost.
+fn may_be_needed(catalog: Option<&Catalog>, start: i64, log_start: Option<i64>) -> bool {
+    catalog.zip(log_start).is_none_or(|(catalog, log_start)| {
+        catalog.holding(start.max(log_start)).next().is_none()
+            || !gaps(catalog, log_start).is_empty()
+    })
+}
+
+async fn handle_unknown(
+    job: Job<'_>,
+    (name, sizes): Unknown,
+    ledgers: &Ledgers,
+    log_starts: &BTreeMap<PartitionKey, i64>,
+) -> Result<(), String> {
+    let Job { core, tier, request, report } = job;
+    let SegmentId { topic_id: topic, partition, .. } = name.id;
+    let log_start = log_starts.get(&PartitionKey { topic, partition: PartitionId(partition) });
+    let is_kept = sizes.total().is_some()
+        && may_be_needed(ledgers.catalog(topic, partition), name.start, log_start.copied());
+    // The manifest goes first, as in every deletion.
+    for kind in ObjectKind::ALL.into_iter().rev().filter(|it| sizes.of(*it).is_some()) {
+        let key = &name.key(&tier.config.prefix, kind);
+        if size_of(job, key).await?.is_none() {
+            continue;
+        }
+        if is_kept {
+            let text = format!(
+                "no record names {key}; it is kept, as it may be the only copy of its records"
+            );
+            report.problem("unknown_object", text);
+        } else if request.deletes_unknown {
+            core.check_fence().await?;
+            let delete = tier.retry(ATTEMPTS, async |store| store.delete(key).await);
+            delete.await.map_err(|error| folder::failed("delete", key, &error))?;
+            report.note("deleted_object", format!("deleted {key}"));
+        } else {
+            report.problem(
+                "unknown_object",
+                format!("no record names {key}; --delete-unknown deletes it"),
+            );
+        }
+    }
+    Ok(())
+}
+
+async fn exists(job: Job<'_>, (name, sizes): &Unknown) -> Result<bool, String> {
+    let Some(kind) = ObjectKind::ALL.into_iter().find(|it| sizes.of(*it).is_some()) else {
+        return Ok(false);
+    };
+    Ok(size_of(job, &name.key(&job.tier.config.prefix, kind)).await?.is_some())
+}
+
+/// `None` if the object is missing.
+async fn size_of(Job { tier, .. }: Job<'_>, key: &str) -> Result<Option<u64>, String> {
+    match tier.retry(ATTEMPTS, async |store| store.head(key).await).await {
+        Err(error) if error.kind == StoreErrorKind::NotFound => Ok(None),
+        size => size.map(Some).map_err(|error| folder::failed("read", key, &error)),
+    }
+}
+
+const REQUESTS_MAX: usize = 16;
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use super::super::ledger::tests::{finished, segment};
+    use super::*;
+
+    fn catalog(ranges: &[(i64, i64)]) -> Catalog {
+        let mut catalog = Catalog::default();
+        for (nth, (start, end)) in (1..).zip(ranges) {
+            for record in finished(&segment(nth, *start..*end, &[(0, *start)]), 0) {
+                catalog.apply(&record);
+            }
+        }
+        catalog
+    }
+
+    #[test]
+    fn gaps_count_from_the_log_start_offset() {
+        let catalog = catalog(&[(10, 20), (15, 30), (40, 50)]);
+        assert_eq!(gaps(&catalog, 0), [0..10, 30..40]);
+        assert_eq!(gaps(&catalog, 35).first(), Some(&(35..40)));
+        assert!(gaps(&catalog, 40).is_empty());
+    }
+
+    #[test]
+    fn an_unknown_segment_goes_only_if_recorded_ones_have_its_records() {
+        let (whole, torn) = (catalog(&[(10, 20), (20, 30)]), catalog(&[(10, 20), (25, 30)]));
+        assert!(!may_be_needed(Some(&whole), 15, Some(10)));
+        assert!(!may_be_needed(Some(&whole), 0, Some(10)), "it lies before the log start offset");
+        assert!(may_be_needed(Some(&whole), 30, Some(10)), "it follows the recorded ones");
+        assert!(may_be_needed(Some(&torn), 15, Some(10)), "it may fill the gap");
+        assert!(may_be_needed(Some(&whole), 15, None), "the partition has no leader");
+        assert!(may_be_needed(None, 15, Some(10)), "the metadata topic was lost");
+    }
+}

@@ -1,0 +1,205 @@
+//! All that one partition of the metadata topic says, and what the sweeper concludes from it. No I/O but
+//! for [`Ledger::read`].
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::rc::Rc;
+
+use engine::ids::{PartitionId, TopicId};
+use engine::tier::catalog::Catalog;
+use engine::tier::record::{MetadataRecord, RemoteSegment, SegmentId, SegmentState};
+use replication::cores::PartitionKey;
+use wire::primitives::Uuid;
+
+use super::TierCore;
+use super::metadata_log::{Read, Reader};
+
+#[cfg(test)]
+pub(super) mod tests;
+
+/// A segment with the names of its topic and partition.
+pub(super) type Segment = (SegmentId, RemoteSegment);
+
+/// The state after the records before [`Ledger::next`].
+#[derive(Default)]
+pub(super) struct Ledger {
+    pub(super) next: i64,
+    /// The partitions that have segments, each with the name of its topic.
+    pub(super) partitions: BTreeMap<PartitionKey, (String, Catalog)>,
+    /// The offset of each of those segments' first record.
+    first_offsets: BTreeMap<Uuid, i64>,
+    /// Copies that were deleted before they had finished, by their first offset.
+    abandoned: BTreeMap<i64, Abandoned>,
+    /// For each hour, the first offset whose record or an earlier one has a time in that hour.
+    hours: VecDeque<(i64, i64)>,
+    /// Topics that are deleted or no longer tiered: when that was first seen, and `next` at that time.
+    untiered: BTreeMap<TopicId, (i64, i64)>,
+}
+
+/// A write of its uploader may land after the deletion, so that is repeated.
+struct Abandoned {
+    segment: Segment,
+    deleted_ms: i64,
+    is_repeated: bool,
+}
+
+impl Ledger {
+    /// Reads to the end of the partition.
+    pub(super) async fn read(
+        &mut self,
+        core: &Rc<TierCore>,
+        key: PartitionKey,
+    ) -> Result<(), String> {
+        let (mut reader, mut restarts) = (Reader::new(key), 0);
+        loop {
+            match reader.read(core, self.next, false).await? {
+                Read::OutOfRange { log_start } if restarts < RESTARTS_MAX => {
+                    *self = Self { next: log_start, ..Self::default() };
+                    restarts += 1;
+                }
+                Read::OutOfRange { .. } => return Err("the log start offset keeps moving".into()),
+                Read::Records { records, until, high_watermark } => {
+                    records.iter().for_each(|(offset, record)| self.apply(*offset, record));
+                    let has_advanced = std::mem::replace(&mut self.next, until) < until;
+                    if until >= high_watermark || !has_advanced {
+                        return Ok(());
+                    }
+                }
+            }
+            core.rt.yield_now().await;
+        }
+    }
+
+    fn apply(&mut self, offset: i64, record: &MetadataRecord) {
+        let (id, event_ms) = match record {
+            MetadataRecord::Segment { id, segment } => (id, segment.event_ms),
+            MetadataRecord::Update { id, event_ms, .. } => (id, *event_ms),
+        };
+        if self.hours.back().is_none_or(|(hour, _)| *hour < event_ms / HOUR_MS) {
+            self.hours.push_back((event_ms / HOUR_MS, offset));
+        }
+        let key = PartitionKey { topic: id.topic_id, partition: PartitionId(id.partition) };
+        let (_, catalog) =
+            self.partitions.entry(key).or_insert_with(|| (id.topic.clone(), Catalog::default()));
+        let unfinished = catalog.get(id.id).filter(|it| it.state == SegmentState::CopyStarted);
+        if catalog.apply(record) {
+            let first = *self.first_offsets.entry(id.id).or_insert(offset);
+            match (record.state(), unfinished) {
+                (SegmentState::DeleteStarted, Some(it)) if self.abandoned.len() < ABANDONED_MAX => {
+                    let (segment, deleted_ms) = ((id.clone(), it), event_ms);
+                    self.abandoned
+                        .insert(first, Abandoned { segment, deleted_ms, is_repeated: false });
+                }
+                (SegmentState::DeleteFinished, _) => drop(self.first_offsets.remove(&id.id)),
+                _ => {}
+            }
+        }
+        if catalog.is_empty() {
+            self.partitions.remove(&key);
+        }
+        self.next = offset + 1;
+    }
+
+    /// Up to `count` segments that the sweeper should delete. It leaves the others to the partitions'
+    /// leaders, which have `grace_ms` for their work.
+    ///
+    /// `is_tiered` must come from metadata that the controller has confirmed since the records were read.
+    /// As a deposed controller may have done that, a topic must be missing from it twice.
+    pub(super) fn doomed(
+        &mut self,
+        is_tiered: impl Fn(TopicId) -> bool,
+        now_ms: i64,
+        grace_ms: i64,
+        count: usize,
+    ) -> Vec<Segment> {
+        let before = std::mem::take(&mut self.untiered);
+        let mut doomed = Vec::new();
+        for (key, (name, catalog)) in &self.partitions {
+            let since = before.get(&key.topic).copied().unwrap_or((now_ms, self.next));
+            let is_untiered = !is_tiered(key.topic);
+            let is_old = |it: &RemoteSegment| {
+                is_untiered && self.first_offsets.get(&it.id).is_some_and(|first| *first < since.1)
+            };
+            // Once the older segments are gone, the next look begins anew for those that came later.
+            if catalog.iter().take_while(|_| is_untiered).any(|it| is_old(&it)) {
+                self.untiered.insert(key.topic, since);
+            }
+            let is_doomed = |it: &RemoteSegment| {
+                let is_stale = now_ms.saturating_sub(it.event_ms) >= grace_ms;
+                match it.state {
+                    _ if is_old(it) && now_ms - since.0 >= grace_ms.max(DEPOSED_MS) => true,
+                    SegmentState::CopyStarted => is_stale && is_covered(it, catalog),
+                    SegmentState::DeleteStarted => is_stale,
+                    _ => false,
+                }
+            };
+            let (topic_id, partition) = (key.topic, key.partition.0);
+            let named = |it: RemoteSegment| {
+                (SegmentId { topic: name.clone(), topic_id, partition, id: it.id }, it)
+            };
+            let room = count - doomed.len();
+            doomed.extend(catalog.iter().filter(is_doomed).take(room).map(named));
+        }
+        doomed
+    }
+
+    /// The abandoned copies whose deletion is to be repeated: after `grace_ms`, and again after a day.
+    pub(super) fn late(&self, now_ms: i64, grace_ms: i64) -> impl Iterator<Item = (i64, &Segment)> {
+        let is_due = move |it: &Abandoned| {
+            let wait_ms = if it.is_repeated { DAY_MS } else { grace_ms.max(DEPOSED_MS) };
+            now_ms.saturating_sub(it.deleted_ms) >= wait_ms
+        };
+        self.abandoned.iter().filter(move |(_, it)| is_due(it)).map(|(at, it)| (*at, &it.segment))
+    }
+
+    /// Notes that a deletion which [`Self::late`] listed was repeated.
+    pub(super) fn repeated(&mut self, at: i64, now_ms: i64) {
+        let Some(it) = self.abandoned.get_mut(&at) else { return };
+        it.is_repeated = true;
+        if now_ms.saturating_sub(it.deleted_ms) >= DAY_MS {
+            self.abandoned.remove(&at);
+        }
+    }
+
+    /// The offset before which all records are more than a day old, and about segments that are gone.
+    pub(super) fn needed_from(&mut self, now_ms: i64) -> i64 {
+        // The last old hour stays, so that later records of that hour do not count as a new one.
+        let is_old = |(hour, _): &(i64, i64)| *hour < (now_ms - DAY_MS) / HOUR_MS;
+        while self.hours.get(1).is_some_and(is_old) {
+            self.hours.pop_front();
+        }
+        let recent = self.hours.iter().find(|it| !is_old(it)).map(|(_, offset)| offset);
+        let needed = self.first_offsets.values().chain(self.abandoned.keys().next()).chain(recent);
+        needed.copied().min().unwrap_or(self.next)
+    }
+}
+
+/// Whether finished segments have all of the copy's offsets, in the same epochs.
+fn is_covered(copy: &RemoteSegment, catalog: &Catalog) -> bool {
+    spans(copy).all(|(epoch, mut offsets)| {
+        while !offsets.is_empty() {
+            let holders = catalog.holding(offsets.start);
+            let ends = holders.filter_map(|it| {
+                let found = spans(&it).find(|(of, it)| *of == epoch && it.contains(&offsets.start));
+                found.map(|(_, span)| span.end)
+            });
+            let Some(end) = ends.max() else { return false };
+            offsets.start = end;
+        }
+        true
+    })
+}
+
+/// The offsets of each leader epoch in a segment.
+fn spans(segment: &RemoteSegment) -> impl Iterator<Item = (i32, Range<i64>)> {
+    let ends = segment.epochs.iter().skip(1).map(|(_, start)| *start).chain([segment.end + 1]);
+    segment.epochs.iter().zip(ends).map(|((epoch, start), end)| (*epoch, *start..end))
+}
+
+const HOUR_MS: i64 = 3_600_000;
+const DAY_MS: i64 = 24 * HOUR_MS;
+/// Longer than a controller takes to notice that it has lost its voters.
+const DEPOSED_MS: i64 = 5_000;
+/// Beyond this many, late writes are left to `odradek tier check`.
+const ABANDONED_MAX: usize = 10_000;
+const RESTARTS_MAX: u32 = 3;

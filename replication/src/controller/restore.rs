@@ -1,0 +1,262 @@
+//! Restores the metadata of a lost cluster, whose records are in the object store. Kafka has no API for
+//! this.
+//!
+//! Where each log begins is committed together with its topic, so no replica ever serves a restored
+//! partition as an empty one. That and the state of the restore are configs of broker -2, for the reasons
+//! given for the [notes](super::notes).
+
+use config::TopicConfig;
+use engine::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
+use wire::msg::restore_metadata::{RestoreMetadataRequest, RestoredTopic, phase};
+use wire::record::metadata::{ConfigRecord, MetadataRecord, ProducerIdsRecord, TopicRecord};
+
+use super::create::{NewTopic, TOO_MANY};
+use super::{Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, Refusal, STRING_LEN_MAX, Turn};
+use crate::features::SERVES_TIERS;
+use crate::image::{ConfigMap, ConfigResource, Delta, Image, partition_record};
+
+mod settings;
+
+/// The restore that made this cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Restore {
+    /// The lost cluster's folder in the store.
+    pub source: String,
+    pub is_drill: bool,
+    pub with_unlisted: bool,
+    /// One of [`phase`].
+    pub phase: i8,
+}
+
+impl Restore {
+    /// `None` if the cluster was never restored.
+    #[must_use]
+    pub fn of(image: &Image) -> Option<Self> {
+        let mut words = image.configs().value(&resource(), STATE)?.splitn(4, ' ');
+        Some(Self {
+            phase: words.next()?.parse().ok()?,
+            is_drill: words.next()?.parse().ok()?,
+            with_unlisted: words.next()?.parse().ok()?,
+            source: words.next()?.to_owned(),
+        })
+    }
+
+    /// The request that moves this restore to `phase`, and adds nothing.
+    #[must_use]
+    pub fn step(&self, phase: i8) -> RestoreMetadataRequest {
+        let Self { source, is_drill, with_unlisted, .. } = self.clone();
+        RestoreMetadataRequest { source, is_drill, with_unlisted, phase, ..Default::default() }
+    }
+
+    fn text(&self) -> String {
+        format!("{} {} {} {}", self.phase, self.is_drill, self.with_unlisted, self.source)
+    }
+}
+
+/// Where the log of a restored partition begins, as the text of an `engine::log::RemoteStart`.
+#[must_use]
+pub fn start_of(image: &Image, topic: TopicId, partition: PartitionId) -> Option<String> {
+    let notes = image.configs().get(&resource())?;
+    let pieces = (0..).map_while(|piece| notes.get(&format!("{topic}.{partition}.{piece}")));
+    Some(pieces.map(String::as_str).collect::<String>()).filter(|text| !text.is_empty())
+}
+
+/// Whether the change includes a step of a restore.
+#[must_use]
+pub fn is_changed_by(delta: &Delta) -> bool {
+    delta.configs_changed.iter().any(|change| change.resource == resource())
+}
+
+/// The records that delete the starts of a topic's partitions.
+pub(super) fn removal_of_starts(image: &Image, topic: TopicId) -> Vec<MetadataRecord> {
+    let (notes, prefix) = (image.configs().get(&resource()), format!("{topic}."));
+    let keys = notes.into_iter().flat_map(|it| it.range(prefix.clone()..).map(|(key, _)| key));
+    keys.take_while(|key| key.starts_with(&prefix)).map(|key| note(key.clone(), None)).collect()
+}
+
+impl Controller {
+    /// Carries out one step of a restore. The result lists the settings that were left out.
+    pub fn restore(
+        &mut self,
+        turn: &mut Turn<'_>,
+        request: &RestoreMetadataRequest,
+    ) -> Decision<Result<Vec<String>, Refusal>> {
+        let before = self.mark();
+        match self.restore_step(turn, request) {
+            Ok(decision) if !request.validate_only => decision.map(Ok),
+            undone => {
+                self.return_to(before);
+                Decision::unchanged(undone.map(|decision| decision.outcome))
+            }
+        }
+    }
+
+    fn restore_step(
+        &mut self,
+        turn: &mut Turn<'_>,
+        request: &RestoreMetadataRequest,
+    ) -> Result<Decision<Vec<String>>, Refusal> {
+        let mut records = Vec::from_iter(self.enter_phase(request)?);
+        if self.image.next_producer_id().map_or(0, |next| next.0) < request.next_producer_id {
+            let next_producer_id = request.next_producer_id;
+            let record = ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id };
+            records.push(record.into());
+        }
+        let partitions: usize = request.topics.iter().map(|it| it.partitions.len()).sum();
+        if partitions > NEW_PARTITIONS_MAX {
+            return Err(Refusal::new(ErrorKind::PolicyViolation, TOO_MANY));
+        }
+        let (mut decision, mut rejections) = (self.decide(records, ()), Vec::new());
+        for setting in &request.settings {
+            let restored = self.restore_setting(turn, &setting.record);
+            decision = decision.then(restored.map(|outcome| rejections.extend(outcome.err())));
+        }
+        for topic in &request.topics {
+            let records = self.restore_topic(turn, topic, &mut rejections).map_err(|refusal| {
+                Refusal::new(refusal.kind, format!("topic {}: {refusal}", topic.name))
+            })?;
+            decision = decision.then(self.decide(records, ()));
+        }
+        Ok(decision.map(|()| rejections))
+    }
+
+    /// Checks that the step may follow the earlier ones. Returns the record of the new state.
+    fn enter_phase(
+        &self,
+        request: &RestoreMetadataRequest,
+    ) -> Result<Option<MetadataRecord>, Refusal> {
+        let reject = |text: &str| Err(Refusal::new(ErrorKind::InvalidRequest, text.to_owned()));
+        let RestoreMetadataRequest { is_drill, with_unlisted, phase, .. } = *request;
+        let next = Restore { source: request.source.clone(), is_drill, with_unlisted, phase };
+        let adds = !request.topics.is_empty() || !request.settings.is_empty();
+        if next.source.len() > SOURCE_LEN_MAX || adds && phase != phase::RUNNING {
+            return reject("the step of the restore is malformed");
+        }
+        match Restore::of(&self.image) {
+            None if phase == phase::RUNNING => self.check_restorable()?,
+            None => return reject("this cluster was not restored"),
+            Some(now) if now == next => return Ok(None),
+            Some(now) if phase == phase::RUNNING && now.phase != phase::RUNNING => {
+                return reject("this cluster has been restored already; start an empty one");
+            }
+            Some(now) if (Restore { phase, ..now.clone() }) != next => {
+                return reject(
+                    "a restore with another --from, --drill or --unlisted was begun here; repeat \
+                     that command, or start an empty cluster",
+                );
+            }
+            Some(now) => match (now.phase, phase) {
+                (phase::RUNNING, phase::DONE) => {}
+                (phase::DONE, phase::CONFIRMED) if !is_drill => {}
+                (_, phase::CONFIRMED) if is_drill => return reject("a drill cannot be confirmed"),
+                _ => return reject("the restore is not finished; repeat `odradek tier restore`"),
+            },
+        }
+        Ok(Some(note(STATE.to_owned(), Some(next.text()))))
+    }
+
+    fn check_restorable(&self) -> Result<(), Refusal> {
+        let reject = |text: String| Err(Refusal::new(ErrorKind::InvalidRequest, text));
+        for broker in self.image.brokers().iter() {
+            if !broker.features.get(SERVES_TIERS).is_some_and(|levels| levels.contains(1)) {
+                return reject(format!(
+                    "broker {} is Apache Kafka, an older Odradek, or has no odradek.tier.url; a \
+                     restore needs that setting on all brokers",
+                    broker.id
+                ));
+            }
+        }
+        // A restore stops all uploads and deletions of its cluster until it is confirmed.
+        let configs = |name: &str| self.image.configs().get(&ConfigResource::topic(name));
+        let mut names = self.image.topics().iter().map(|topic| &topic.name);
+        match names.find(|name| configs(name).is_some_and(|it| TopicConfig::enables_tiering(it))) {
+            Some(name) => reject(format!(
+                "this cluster has the tiered topic {name}; restore into a cluster without any"
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn restore_topic(
+        &self,
+        turn: &mut Turn<'_>,
+        topic: &RestoredTopic,
+        rejections: &mut Vec<String>,
+    ) -> Result<Vec<MetadataRecord>, Refusal> {
+        let (id, name) = (TopicId(topic.topic_id), &topic.name);
+        match self.image.topics().get(id) {
+            Some(known) if *known.name == **name => return Ok(Vec::new()),
+            None if !id.0.is_zero() && id.0 != wire::primitives::Uuid::ONE => {}
+            _ => return Err(Refusal::new(ErrorKind::InvalidRequest, "its id is taken")),
+        }
+        if self.image.topics().named(name).is_some() {
+            let text =
+                "this cluster has another topic of that name; stop its clients and delete it";
+            return Err(Refusal::new(ErrorKind::TopicAlreadyExists, text));
+        }
+        self.check_name(name)?;
+        let configs = self.restored_configs(topic, rejections)?;
+        let new = NewTopic {
+            partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
+            replication_factor: topic.replication_factor,
+            ..NewTopic::default()
+        };
+        let placed = self.place_new_topic(turn, &new)?;
+        let mut records = vec![TopicRecord { name: name.clone(), topic_id: id.0 }.into()];
+        self.write_configs(name, &configs, &mut records);
+        let min_isr = TopicConfig::effective(&self.config, &configs).min_insync_replicas;
+        for ((index, mut partition), restored) in (0..).zip(placed).zip(&topic.partitions) {
+            if !restored.start.is_ascii() || !(0..=EPOCH_MAX).contains(&restored.leader_epoch) {
+                let text = format!("the start of partition {index} is malformed");
+                return Err(Refusal::new(ErrorKind::InvalidRequest, text));
+            }
+            partition.leader_epoch = LeaderEpoch(restored.leader_epoch);
+            self.make_absent_replicas_eligible(&mut partition, min_isr);
+            let version = self.metadata_version();
+            records.push(partition_record(id, PartitionId(index), &partition, version).into());
+            for (piece, text) in restored.start.as_bytes().chunks(STRING_LEN_MAX).enumerate() {
+                let text = String::from_utf8_lossy(text).into_owned();
+                records.push(note(format!("{id}.{index}.{piece}"), Some(text)));
+            }
+        }
+        Ok(records)
+    }
+
+    /// The topic's configs, without those that this release does not know.
+    fn restored_configs(
+        &self,
+        topic: &RestoredTopic,
+        rejections: &mut Vec<String>,
+    ) -> Result<ConfigMap, Refusal> {
+        let mut sent = Vec::new();
+        for config in &topic.configs {
+            let key = config::keys::topic_key(&config.name);
+            let value = key.and_then(|key| key.parse(&config.value).ok());
+            match key.zip(value).is_some_and(|(key, value)| key.supports(&value).is_ok()) {
+                true => sent.push((config.name.clone(), Some(config.value.clone()))),
+                false => rejections.push(format!(
+                    "{}={} of topic {} is not supported",
+                    config.name, config.value, topic.name
+                )),
+            }
+        }
+        let configs = self.check_configs(&sent, false)?;
+        self.allow_tiering(&topic.name, &ConfigMap::new(), &configs)?;
+        Ok(configs)
+    }
+}
+
+fn resource() -> ConfigResource {
+    ConfigResource::broker(BrokerId(-2))
+}
+
+fn note(name: String, value: Option<String>) -> MetadataRecord {
+    let ConfigResource { kind, name: resource } = resource();
+    ConfigRecord { resource_type: kind.code(), resource_name: resource.to_string(), name, value }
+        .into()
+}
+
+const STATE: &str = "odradek.restore";
+const SOURCE_LEN_MAX: usize = 1024;
+/// Leaves room for the elections to come.
+const EPOCH_MAX: i32 = i32::MAX / 2;
