@@ -29,6 +29,7 @@ mod rolls;
 mod sequences;
 mod shared_journal;
 mod side_faults;
+mod tiered;
 mod trim;
 mod txn_check;
 mod upkeep;

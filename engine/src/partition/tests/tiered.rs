@@ -1,0 +1,227 @@
+//! Tests of a tiered partition's files and offsets. The catalog is fed by hand, so they need no store.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use config::TopicConfig;
+use wire::primitives::Uuid;
+
+use super::journal::crash;
+use super::kit::*;
+use super::restart::{on, world};
+use crate::error::ReadError;
+use crate::ids::{CoreId, LeaderEpoch, Offset, TopicId};
+use crate::log::RemoteStart;
+use crate::partition::*;
+use crate::rt::Rt;
+use crate::rt::sim::{Crash, NodeId, World};
+use crate::tier::catalog::Position;
+use crate::tier::record::{MetadataRecord, RemoteSegment, SegmentId, SegmentState};
+
+const METADATA: TopicId = TopicId(Uuid([8; 16]));
+const NOW: i64 = 10_000;
+
+fn tiered() -> TopicConfig {
+    TopicConfig {
+        remote_storage_enable: true,
+        segment_bytes: 10_000,
+        local_retention_bytes: 1,
+        retention_ms: None,
+        ..TopicConfig::default()
+    }
+}
+
+/// Leads a log whose segments begin at 0, 2, 4, 6 and 8, and which ends at 10.
+async fn five_segments(kit: &Kit, config: TopicConfig) -> Rc<Partition> {
+    let partition = kit.lead(config, 0).await;
+    for tag in 0..10 {
+        produce(&partition, batch_at(tag, 1, 4_000, tag as i64, Some((7, 0, tag as i32)))).await;
+    }
+    partition
+}
+
+/// Tells the catalog of uploads: first offset, last offset, leader epoch, and whether it has finished.
+async fn announce(partition: &Partition, uploads: &[(i64, i64, i32, bool)]) {
+    partition.unsubscribe();
+    let subscription = partition.subscribe(Some(METADATA)).await.expect("a new one").id;
+    let mut records = Vec::new();
+    for &(start, end, epoch, is_finished) in uploads {
+        let uuid = Uuid([(1 + start + 20 * i64::from(epoch)) as u8; 16]);
+        let id = SegmentId { topic: "t".to_owned(), topic_id: TOPIC, partition: 0, id: uuid };
+        let segment = RemoteSegment {
+            id: uuid,
+            start,
+            end,
+            broker: 1,
+            max_timestamp_ms: end,
+            event_ms: 0,
+            epochs: [(epoch, start)].into(),
+            size: 8_000,
+            custom: None,
+            state: SegmentState::CopyStarted,
+            has_no_txns: true,
+            upload: None,
+        };
+        let finished = segment.update(&id, SegmentState::CopyFinished, 1, 0);
+        records.push(MetadataRecord::Segment { id, segment });
+        records.extend(is_finished.then_some(finished));
+    }
+    let until = Position { topic: METADATA, next: 100 };
+    let update =
+        CatalogUpdate { subscription, is_from_start: true, records, until, is_at_end: true };
+    assert!(partition.update_catalog(&update));
+}
+
+const THREE: [(i64, i64, i32, bool); 3] = [(0, 1, 0, true), (2, 3, 0, true), (4, 5, 0, true)];
+
+fn starts(partition: &Partition) -> (i64, i64) {
+    (partition.offsets().log_start.0, partition.local_start().0)
+}
+
+/// Runs `life`, and crashes the node `micros` after `life` has called its second argument.
+fn crash_within<Fut: Future<Output = ()> + 'static>(
+    (world, node): (&World, NodeId),
+    (micros, kind): (u64, Crash),
+    life: impl FnOnce(Rt, flume::Sender<()>) -> Fut,
+) {
+    let (rt, (begin, has_begun)) = (world.rt(node, CoreId(0)), flume::bounded(1));
+    rt.spawn("life", life(rt.clone(), begin)).detach();
+    drop(rt);
+    assert!(world.run_until(Duration::from_secs(1000), || !has_begun.is_empty()));
+    world.run_until(Duration::from_micros(micros), || false);
+    crash(world, node, kind);
+}
+
+/// Moments from before the first write of an operation until after its last, with both kinds of crash.
+fn moments() -> impl Iterator<Item = (u64, Crash)> {
+    (0..120_u64).map(|step| (step * step * 20, [Crash::Kill, Crash::PowerLoss][step as usize % 2]))
+}
+
+#[test]
+fn a_segment_is_dropped_only_if_a_finished_upload_of_this_history_has_it() {
+    let (world, node) = world(1);
+    on(&world, node, async |rt| {
+        let partition = five_segments(&Kit::start(&rt).await, tiered()).await;
+        let cases: [(&[_], i64); 5] = [
+            (&[], 0),
+            (&[(0, 1, 0, false)], 0),
+            (&[(0, 1, 3, true)], 0),
+            // Another replica rolled at other offsets, and there is a hole at offset 3.
+            (&[(0, 2, 0, true), (4, 5, 0, true)], 2),
+            (&THREE, 6),
+        ];
+        for (uploads, local_start) in cases {
+            announce(&partition, uploads).await;
+            partition.housekeep(NOW).await.expect("kept");
+            assert_eq!(starts(&partition), (0, local_start), "{uploads:?}");
+        }
+        let read = partition.read(from(3, 1000)).await;
+        assert!(matches!(read, Err(ReadError::Remote(_))), "never out of range: {read:?}");
+    });
+}
+
+#[test]
+fn retention_counts_each_offset_once_and_only_then_are_objects_deleted() {
+    let (world, node) = world(2);
+    on(&world, node, async |rt| {
+        let config = TopicConfig { retention_bytes: Some(30_000), ..tiered() };
+        let partition = five_segments(&Kit::start(&rt).await, config).await;
+        announce(&partition, &[&THREE[..], &[(1, 3, 0, true)]].concat()).await;
+        partition.apply_local_retention(NOW).await.expect("dropped");
+        assert_eq!(starts(&partition), (0, 6));
+        assert_eq!(partition.segments_to_delete(9).await.expect("listed").0.len(), 0);
+        partition.housekeep(NOW).await.expect("kept");
+        assert_eq!(starts(&partition), (2, 6));
+        let (segments, log_start) = partition.segments_to_delete(9).await.expect("listed");
+        let offsets: Vec<_> = segments.iter().map(|it| (it.start, it.end)).collect();
+        assert_eq!((offsets, log_start), (vec![(0, 1)], Offset(2)));
+    });
+}
+
+#[test]
+fn a_crash_while_segments_are_dropped_keeps_the_log_start_and_the_epochs() {
+    let mut outcomes = std::collections::BTreeSet::new();
+    for moment in moments() {
+        let (world, node) = world(moment.0);
+        crash_within((&world, node), moment, async |rt, begin| {
+            let partition = five_segments(&Kit::start(&rt).await, tiered()).await;
+            announce(&partition, &THREE).await;
+            begin.send(()).expect("the test waits");
+            partition.housekeep(NOW).await.expect("kept");
+        });
+        outcomes.insert(on(&world, node, async |rt| {
+            let partition = Kit::start(&rt).await.lead(tiered(), 1).await;
+            let (log_start, local_start) = starts(&partition);
+            assert_eq!((log_start, partition.catalog(|_, history, _| history[0])), (0, (0, 0)));
+            assert_eq!(read_all(&partition, local_start).await.len() as i64, 10 - local_start);
+            local_start
+        }));
+    }
+    assert_eq!((outcomes.first(), outcomes.last()), (Some(&0), Some(&6)));
+}
+
+#[test]
+fn a_lost_first_segment_is_not_taken_for_an_uploaded_one() {
+    let (world, node) = world(3);
+    on(&world, node, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = five_segments(&kit, tiered()).await;
+        announce(&partition, &THREE).await;
+        partition.housekeep(NOW).await.expect("kept");
+        partition.close().await.expect("closes");
+        kit.stop(1).await;
+        for file in rt.list_dir(&partition_dir()).await.expect("listable") {
+            if file.name.to_string_lossy().starts_with("00000000000000000006.") {
+                rt.remove_file(&partition_dir().join(file.name)).await.expect("there");
+            }
+        }
+    });
+    crash(&world, node, Crash::Kill);
+    on(&world, node, async |rt| {
+        let partition = Kit::start(&rt).await.lead(tiered(), 1).await;
+        assert_eq!(starts(&partition), (0, 6));
+        assert!(partition.read(from(6, 1000)).await.is_err(), "it waits for a repair");
+    });
+}
+
+#[test]
+fn a_crash_during_a_join_leaves_the_old_log_or_the_whole_new_one() {
+    let (source, node) = world(4);
+    let start = on(&source, node, async |rt| {
+        let partition = five_segments(&Kit::start(&rt).await, tiered()).await;
+        announce(&partition, &THREE).await;
+        let Ok(NextUpload::Segment(segment)) = partition.next_upload().await else {
+            panic!("none")
+        };
+        let files = segment.files().await.expect("readable");
+        RemoteStart::new(Offset(1), Offset(8), &files.leader_epochs, &files.producer_snapshot)
+    });
+    let (start, mut outcomes) = (start.expect("sound"), std::collections::BTreeSet::new());
+    for moment in moments() {
+        let ((world, node), start) = (world(moment.0), start.clone());
+        crash_within((&world, node), moment, async |rt, begin| {
+            let partition = Kit::start(&rt).await.lead(tiered(), 0).await;
+            for tag in 0..3 {
+                produce(&partition, batch(tag, 1, 4_000)).await;
+            }
+            partition.become_follower(FollowerSpec { epoch: LeaderEpoch(1) });
+            partition.settled().await;
+            begin.send(()).expect("the test waits");
+            partition.start_from_remote(LeaderEpoch(1), start).await.expect("joined");
+        });
+        outcomes.insert(on(&world, node, async |rt| {
+            let partition = Kit::start(&rt).await.lead(tiered(), 2).await;
+            let (log_start, local_start) = starts(&partition);
+            if local_start < 8 {
+                assert_eq!(read_all(&partition, log_start).await.len() as i64, 3 - log_start);
+                return false;
+            }
+            assert_eq!((log_start, local_start, partition.offsets().log_end), (1, 8, Offset(8)));
+            assert_eq!(partition.catalog(|_, history, _| history[0]), (0, 1));
+            let retry = produce(&partition, batch_at(7, 1, 4_000, 7, Some((7, 0, 7)))).await;
+            assert_eq!((retry.duplicate, retry.first), (true, Offset(7)), "it knows the producer");
+            true
+        }));
+    }
+    assert_eq!(outcomes.len(), 2, "both outcomes occur");
+}
