@@ -39,14 +39,6 @@ pub struct TierConfig {
     /// Whether backups include passwords and SCRAM credentials.
     pub backup_credentials: bool,
     pub sweep_interval_ms: i64,
-    /// This field and the following ones can change while the broker runs.
-    pub remote_fetch_max_wait_ms: i64,
-    pub remote_list_offsets_request_timeout_ms: i64,
-    /// For the whole broker; `i64::MAX` is no limit.
-    pub remote_log_manager_copy_max_bytes_per_second: u64,
-    /// For the whole broker; `i64::MAX` is no limit.
-    pub remote_log_manager_fetch_max_bytes_per_second: u64,
-    pub follower_fetch_last_tiered_offset_enable: bool,
 }
 
 /// The settings with which [`METADATA_TOPIC`] is created.
@@ -127,13 +119,6 @@ impl TierConfig {
             backup_interval_ms: settings.backup_interval_ms,
             backup_credentials: settings.backup_credentials,
             sweep_interval_ms: settings.sweep_interval_ms,
-            remote_fetch_max_wait_ms: settings.fetch_max_wait_ms,
-            remote_list_offsets_request_timeout_ms: settings.list_offsets_timeout_ms,
-            remote_log_manager_copy_max_bytes_per_second: settings
-                .copy_bytes_per_second
-                .min(settings.upload_bytes_per_second),
-            remote_log_manager_fetch_max_bytes_per_second: settings.fetch_bytes_per_second,
-            follower_fetch_last_tiered_offset_enable: settings.follower_starts_at_upload,
         }
     }
 }
@@ -143,6 +128,12 @@ impl TierSettings {
     #[must_use]
     pub fn is_on(&self) -> bool {
         self.system_enable || !self.url.is_empty()
+    }
+
+    /// The bytes per second that the broker may upload; `i64::MAX` is no limit.
+    #[must_use]
+    pub fn copy_limit(&self) -> u64 {
+        self.copy_bytes_per_second.min(self.upload_bytes_per_second)
     }
 }
 

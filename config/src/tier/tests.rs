@@ -43,11 +43,10 @@ fn one_key_names_a_directory_and_so_do_the_plug_ins() {
     );
     let kafkas = tier(&format!(
         "{PLUG_IN} {BACKEND}.filesystem.FileSystemStorage rsm.config.storage.root=/srv/tier \
-         rsm.config.key.prefix=a/b- rsm.config.upload.rate.limit.bytes.per.second=7 \
+         rsm.config.key.prefix=a/b- \
          rlmm.config.remote.log.metadata.topic.replication.factor=1"
     ));
     assert_eq!((kafkas.store, &*kafkas.prefix, kafkas.chunk_bytes), (directory, "a/b-", 262_144));
-    assert_eq!(kafkas.remote_log_manager_copy_max_bytes_per_second, 7);
     assert_eq!(kafkas.metadata_topic.replication_factor, 1);
 }
 
@@ -141,11 +140,13 @@ fn without_a_broker_that_tiers_no_store_is_needed() {
 
 #[test]
 fn quotas_change_while_the_broker_runs() {
-    let config = load("odradek.tier.url=file:///d").expect("valid");
+    let config = load("odradek.tier.url=file:///d rsm.config.upload.rate.limit.bytes.per.second=7")
+        .expect("valid");
     let quota = set("remote.log.manager.fetch.max.bytes.per.second=5");
     let (config, errors) = config.with_dynamic(&quota, &set(""));
     assert_eq!(errors, []);
-    assert_eq!(config.tier().expect("on").remote_log_manager_fetch_max_bytes_per_second, 5);
+    let settings = config.tier_settings();
+    assert_eq!((settings.fetch_bytes_per_second, settings.copy_limit()), (5, 7));
 }
 
 #[test]

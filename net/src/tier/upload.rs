@@ -236,7 +236,7 @@ impl Upload<'_> {
 
     /// Reads within `remote.log.manager.copy.max.bytes.per.second`, which all cores share.
     async fn read(&self, bytes: Range<u64>) -> Result<Vec<Slice>, String> {
-        let (core, rate) = (self.core, self.core.config().tier_settings().copy_bytes_per_second);
+        let (core, rate) = (self.core, self.core.config().tier_settings().copy_limit());
         if rate < i64::MAX as u64 {
             let now = core.rt.now();
             let limit = core.node.of_clients.accounts.of_replicas(now, rate as f64, "remote copy");
