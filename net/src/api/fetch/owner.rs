@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use engine::error::{ReadError, RemoteError};
+use engine::error::ReadError;
 use engine::ids::LeaderEpoch;
 use engine::partition::{ReadResult, ReadSpec};
 use futures_util::future::join_all;
@@ -195,9 +195,10 @@ fn read(
     }
 }
 
-/// The code for a failed read. Logs the failures that an operator must know of.
+/// The code for a failed read. Logs the failures that an operator must know of; the engine has
+/// logged those of the object store.
 pub(super) fn failed(core: &Core, error: &ReadError) -> ErrorCode {
-    if matches!(error, ReadError::Log(_) | ReadError::Remote(RemoteError::Unreadable { .. }))
+    if matches!(error, ReadError::Log(_))
         && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
     {
         tracing::error!(suppressed, "failed to read a partition's log for a fetch: {error}");
