@@ -172,14 +172,16 @@ impl Broker {
         self.address.parse().expect("a bound address")
     }
 
-    /// The address of the admin port. Call this only once per start.
+    /// The address of the admin port.
     pub(crate) fn admin(&self) -> SocketAddr {
         let admin = self.admin.as_ref().expect("a broker of our own");
-        admin
-            .lock()
-            .expect("no holder panics")
-            .recv_timeout(START_LIMIT)
-            .expect("it has said where")
+        let mut said = admin.lock().expect("no holder panics");
+        let address = said.recv_timeout(START_LIMIT).expect("it has said where");
+        // Keep it for the next call.
+        let (again, kept) = mpsc::channel();
+        again.send(address).expect("the receiver is here");
+        *said = kept;
+        address
     }
 
     /// The broker's settings, as `KEY=VALUE`.

@@ -90,9 +90,12 @@ fn await_local_start(data: &Path, above: i64) {
     });
 }
 
-fn remote_segments(bucket: &Path) -> usize {
-    let files = crate::support::directory::contents(bucket);
-    files.keys().filter(|name| name.ends_with(".rsm-manifest")).count()
+/// Counts the manifests below `path`, while files come and go.
+fn remote_segments(path: &Path) -> usize {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| remote_segments(&entry.path())).sum(),
+        Err(_) => usize::from(path.extension().is_some_and(|it| it == "rsm-manifest")),
+    }
 }
 
 #[test]

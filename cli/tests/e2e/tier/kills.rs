@@ -42,7 +42,7 @@ fn no_record_is_lost_and_no_object_leaks_when_brokers_are_killed() {
     let segments = objects(&minio, TOPIC, ".rsm-manifest").len();
     println!("{} records in {segments} remote segments, {kills} kills", sent.iter().sum::<u64>());
     // An object that no record of the metadata topic names would stay.
-    odradek(&cluster.addresses(), &format!("topic delete {TOPIC} --yes")).expect_success();
+    odradek(&cluster.addresses(), &format!("topic delete {TOPIC}")).expect_success();
     eventually("all objects are deleted", LIMIT * 2, || {
         objects(&minio, TOPIC, "").is_empty().then_some(())
     });

@@ -10,6 +10,8 @@ use std::fs;
 use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
+use std::sync::LazyLock;
+use std::time::{Duration, UNIX_EPOCH};
 
 use rdkafka::message::Message as _;
 use rdkafka::topic_partition_list::Offset;
@@ -61,8 +63,10 @@ fn value_at(offset: i64) -> Vec<u8> {
     value
 }
 
+/// Recent, because a segment with old records is due to roll.
 fn time_at(offset: i64) -> i64 {
-    1_700_000_000_000 + 1000 * offset
+    static BEGAN: LazyLock<Duration> = LazyLock::new(|| UNIX_EPOCH.elapsed().expect("a clock"));
+    i64::try_from(BEGAN.as_millis()).expect("fits") + 10 * offset
 }
 
 /// Writes the records with these offsets to partition 0.

@@ -72,7 +72,7 @@ fn records_move_to_the_bucket_and_are_read_by_offset_and_by_time() {
     let (log_start, _) = watermarks(&address, "history");
     assert!((1..=280).contains(&log_start), "the log starts at {log_start}");
     assert_records(&address, "history", log_start..500);
-    odradek(&address, "topic delete history --yes").expect_success();
+    odradek(&address, "topic delete history").expect_success();
     eventually("the topic's objects are deleted", LIMIT, || {
         objects(&minio, "history", "").is_empty().then_some(())
     });
