@@ -92,7 +92,9 @@ impl ClosedSegment {
     pub fn check(&self) -> Result<(), LogError> {
         let (log, segment) = (&self.log, &self.segment);
         log.check_open()?;
-        if !log.segments.contains(segment) || log.truncations.get() != self.truncations {
+        // Below the log start offset a segment has no epochs, and Kafka cannot read a record without any.
+        let is_gone = !log.segments.contains(segment) || self.end <= log.log_start();
+        if is_gone || log.truncations.get() != self.truncations {
             return Err(LogError::Retry);
         }
         match segment.health.has_holes() {
