@@ -185,7 +185,7 @@ impl Health {
         self.needs_care.get()
     }
 
-    pub(super) fn needs_repair(&self) -> bool {
+    pub(crate) fn needs_repair(&self) -> bool {
         self.is_suspect.get() || self.has_holes()
     }
 

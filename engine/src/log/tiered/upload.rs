@@ -97,7 +97,8 @@ impl ClosedSegment {
         if is_gone || log.truncations.get() != self.truncations {
             return Err(LogError::Retry);
         }
-        match segment.health.has_holes() {
+        // A marked segment may have a wrong transaction index until its replay.
+        match segment.health.needs_repair() || log.marks.contains(segment.base) {
             true => Err(segment.corrupt(0, "it waits for a repair from another replica")),
             false => Ok(()),
         }
@@ -113,8 +114,10 @@ impl ClosedSegment {
         // The roll may still be writing them.
         drop(log.side_files_lock.lock().await);
         segment.load_sidecar(cx).await?;
-        if segment.checksums().covered() < segment.size() {
-            // Apache Kafka wrote the segment. Check its batches, which also gives it checksums.
+        // Only the batches show that a transaction index is missing, and the copy replaces all replicas'.
+        let is_from_files = segment.txns_now().is_none() && !segment.health.is_examined();
+        if is_from_files || segment.checksums().covered() < segment.size() {
+            // This also gives checksums to a segment that Apache Kafka wrote.
             log.examine(segment, &self.throttle).await?;
             segment.load_sidecar(cx).await?;
         }
