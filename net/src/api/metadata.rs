@@ -164,7 +164,7 @@ async fn create_missing(cx: &Cx, request: &MetadataRequest<'_>) -> BTreeMap<Stri
             {
                 Some(topic) => topics.push(topic),
                 // Other internal topics are created by their coordinators, with their own configs.
-                None if names::is_internal(&name) => {}
+                None if names::is_internal(&name) || name == config::tier::METADATA_TOPIC => {}
                 None => topics.push(NewTopic {
                     name,
                     partitions,
