@@ -44,7 +44,9 @@ impl Controller {
         let (mut places, mut gone) = (BTreeMap::new(), BTreeSet::new());
         for topic in topics {
             let result = match counts.insert(topic, 0) {
-                Some(1) => self.resolve(topic),
+                Some(1) => self.resolve(topic).and_then(|id| {
+                    self.keep_remote_metadata(&self.topic(id).name, "be deleted").map(|()| id)
+                }),
                 Some(0) | None => continue,
                 Some(_) => Err(duplicate(topic)),
             };

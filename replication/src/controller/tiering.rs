@@ -4,10 +4,11 @@
 //! `remote.log.storage.system.enable` decides, as in Kafka.
 
 use config::TopicConfig;
+use config::tier::METADATA_TOPIC;
 
 use super::{Controller, ErrorKind, Refusal};
 use crate::features::{SERVES_ALL_GROUPS, SERVES_TIERS};
-use crate::image::ConfigMap;
+use crate::image::{ConfigMap, ConfigResource};
 
 impl Controller {
     /// Checks a change of `remote.storage.enable`. Other changes of a tiered topic need no object store.
@@ -33,6 +34,26 @@ impl Controller {
             _ => None,
         };
         rejection.map_or(Ok(()), |why| Err(Refusal::new(ErrorKind::InvalidConfig, why)))
+    }
+
+    /// Rejects a `change` of `topic` with which the replicas would lose the list of their remote segments.
+    pub(super) fn keep_remote_metadata(&self, topic: &str, change: &str) -> Result<(), Refusal> {
+        if topic != METADATA_TOPIC {
+            return Ok(());
+        }
+        let is_tiered = |name: &str| {
+            let overrides = self.image.configs().get(&ConfigResource::topic(name));
+            overrides.is_some_and(|it| TopicConfig::enables_tiering(it))
+        };
+        let Some(tiered) = self.image.topics().iter().find(|it| is_tiered(&it.name)) else {
+            return Ok(());
+        };
+        let why = format!(
+            "{METADATA_TOPIC} cannot {change}, because the remote records of {} would be lost. \
+             Delete the tiered topics first, or switch their tiering off.",
+            tiered.name
+        );
+        Err(Refusal::new(ErrorKind::PolicyViolation, why))
     }
 
     fn obstacle_to_tiering(&self) -> Option<String> {
