@@ -172,10 +172,13 @@ impl TopicConfigs<'_> {
 /// A topic's effective configuration under the given metadata.
 pub(crate) fn effective(published: &Published, topic: &Topic) -> TopicConfig {
     let overrides = published.image.configs().get(&ConfigResource::topic(&topic.name));
-    match overrides {
+    let mut config = match overrides {
         Some(overrides) => TopicConfig::effective(&published.config, overrides),
         None => TopicConfig::effective(&published.config, &BTreeMap::new()),
-    }
+    };
+    // Kafka accepts the key on internal topics, and ignores it.
+    config.remote_storage_enable &= TopicConfig::can_be_tiered(&topic.name);
+    config
 }
 
 /// Applies the current configuration and role to a partition. They may have changed while it was

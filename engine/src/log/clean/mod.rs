@@ -118,7 +118,8 @@ impl Log {
         self.check_open()?;
         let config = self.config();
         let is_held_back = self.uncleanable.get() || self.moving.get() || self.needs_repair();
-        if !config.cleanup_policy.compact || is_held_back {
+        // A broker's default can make a tiered topic compacted. A tombstone must outlive its remote records.
+        if !config.cleanup_policy.compact || config.remote_storage_enable || is_held_back {
             return Ok(None);
         }
         let segments = self.segments.all();
