@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use config::TopicConfig;
+use config::tier::METADATA_TOPIC;
+use config::{Durability, TopicConfig};
 use engine::error::{LogError, OpenError};
 use engine::ids::{PartitionId, TopicId};
 use engine::log::RemoteStart;
@@ -178,6 +179,10 @@ pub(crate) fn effective(published: &Published, topic: &Topic) -> TopicConfig {
     };
     // Kafka accepts the key on internal topics, and ignores it.
     config.remote_storage_enable &= TopicConfig::can_be_tiered(&topic.name);
+    if &*topic.name == METADATA_TOPIC {
+        // Replicas drop their segment files when they read its records.
+        config.odradek_durability = Durability::Sync;
+    }
     config
 }
 

@@ -87,6 +87,7 @@ pub(crate) fn remote_log_metadata(
             set("retention.ms", &topic.retention_ms),
             set("retention.bytes", &-1),
             set("remote.storage.enable", &false),
+            set("unclean.leader.election.enable", &false),
             set("min.insync.replicas", &topic.min_isr.min(replicas.into())),
         ],
         ..NewTopic::default()
