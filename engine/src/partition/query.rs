@@ -95,7 +95,9 @@ impl Partition {
                 // Without an upload the whole log waits, unless the local start says otherwise.
                 let is_local = self.is_tiered() && self.local_start().0 == log_start;
                 let end = self.known_uploaded_end()?.or(is_local.then_some(log_start));
-                Ok(end.map(|end| self.place_of(end.max(log_start), -1)))
+                // A new replica begins here, so it must not lie behind records that only this disk has.
+                let pending = self.first_to_upload();
+                Ok(end.map(|end| self.place_of(end.min(pending).max(log_start), -1)))
             }
             OffsetQuery::AtTime(at_ms) => {
                 let found = self.record_at_time(at_ms, up_to, timeout).await?;

@@ -98,7 +98,7 @@ impl Partition {
     }
 
     /// The first offset on this disk that is in no finished remote segment.
-    fn first_to_upload(&self) -> i64 {
+    pub(super) fn first_to_upload(&self) -> i64 {
         let from = self.log.local_start();
         self.catalog(|catalog, history, end| catalog.covered_until(from, history, end))
     }
