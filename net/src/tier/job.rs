@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use engine::ids::CoreId;
 use engine::partition::{NextUpload, Partition, ReadBound};
+use engine::tier::record::{RemoteSegment, SegmentState};
 use futures_util::future::{Either, select};
 use replication::backoff::Backoff;
 use replication::cores::PartitionKey;
 
-use super::delete::{delete_all, delete_partition};
+use super::delete::{delete_all, delete_partition, update};
 use super::upload::{segment_id, upload};
 use super::{TierCore, backup, fence, metadata_log, sweep};
 use crate::calls::tier::SubscribeCatalog;
@@ -253,8 +254,14 @@ impl Job<'_> {
         if !partition.is_leader() || !core.broker.isr.members_start_at(self.key, log_start) {
             return Ok(Next::Soon);
         }
-        let id_of = |segment: &_| segment_id(partition, segment);
-        self.read_back(delete_all(core, id_of, segments.into_iter()).await?).await?;
+        let id_of = |segment: &RemoteSegment| segment_id(partition, segment);
+        // All at once: if tiering is switched on again, replicas must not count on those that are left.
+        let state = SegmentState::DeleteStarted;
+        let started = segments.iter().filter(|it| it.state != state);
+        let started: Vec<_> = started.map(|it| update(core, &id_of(it), it, state)).collect();
+        metadata_log::append(core, &started).await?;
+        let segments = segments.into_iter().map(|it| RemoteSegment { state, ..it });
+        self.read_back(delete_all(core, id_of, segments).await?).await?;
         Ok(Next::Now)
     }
 
