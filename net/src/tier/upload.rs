@@ -240,9 +240,15 @@ impl Upload<'_> {
         if rate < i64::MAX as u64 {
             let now = core.rt.now();
             let limit = core.node.of_clients.accounts.of_replicas(now, rate as f64, "remote copy");
-            let wait = limit.account.owed(now);
+            let until = now + limit.account.owed(now);
             limit.account.charge(now, limit.cost((bytes.end - bytes.start) as f64));
-            core.rt.sleep(wait).await;
+            // A low quota can mean hours, in which it may be raised or the leader may change.
+            while core.rt.now() < until
+                && core.config().tier_settings().copy_limit() == rate
+            {
+                self.check()?;
+                core.rt.sleep_until(until.min(core.rt.now() + QUOTA_CHECK)).await;
+            }
         }
         self.local.read(bytes).await.map_err(|error| error.to_string())
     }
@@ -293,4 +299,5 @@ fn failed(key: &str, error: &StoreError) -> String {
 
 /// The parts of one segment that travel at a time.
 const PARTS_MAX: usize = 4;
+const QUOTA_CHECK: std::time::Duration = std::time::Duration::from_secs(1);
 const FINISH_PAUSE: std::time::Duration = std::time::Duration::from_millis(200);
