@@ -46,13 +46,16 @@ impl Partition {
             state.is_loaded = true;
         }
         let mut state = self.remote.state.borrow_mut();
-        let is_outdated = state.is_current && state.position.map(|it| it.topic) != metadata_topic;
+        let is_outdated = match state.is_current {
+            true => state.position.map(|it| it.topic) != metadata_topic,
+            false => state.subscribed_to.is_some() && state.subscribed_to != metadata_topic,
+        };
         if state.subscription.is_some() && !is_outdated {
             return None;
         }
         state.is_current &= !is_outdated;
         let id = self.cx.rt.random_u64();
-        state.subscription = Some(id);
+        (state.subscription, state.subscribed_to) = (Some(id), metadata_topic);
         Some(Subscription { id, from: state.position })
     }
 

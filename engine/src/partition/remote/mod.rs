@@ -13,7 +13,7 @@ pub use self::feed::{CatalogUpdate, Subscription};
 pub use self::status::TierStatus;
 pub use self::upload::NextUpload;
 use super::Partition;
-use crate::ids::Offset;
+use crate::ids::{Offset, TopicId};
 use crate::rt::Instant;
 use crate::tier::catalog::{Catalog, Position};
 use crate::tier::due::DeletedPartition;
@@ -46,6 +46,8 @@ pub(super) struct RemoteState {
     is_current: bool,
     /// The only subscription whose updates are accepted.
     pub(super) subscription: Option<u64>,
+    /// The metadata topic that existed when that subscription began.
+    subscribed_to: Option<TopicId>,
     /// The highest end of a finished segment whose deletion has begun. A leader had raised the log start
     /// offset that far.
     deleted_until: i64,
