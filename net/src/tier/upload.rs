@@ -243,9 +243,7 @@ impl Upload<'_> {
             let until = now + limit.account.owed(now);
             limit.account.charge(now, limit.cost((bytes.end - bytes.start) as f64));
             // A low quota can mean hours, in which it may be raised or the leader may change.
-            while core.rt.now() < until
-                && core.config().tier_settings().copy_limit() == rate
-            {
+            while core.rt.now() < until && core.config().tier_settings().copy_limit() == rate {
                 self.check()?;
                 core.rt.sleep_until(until.min(core.rt.now() + QUOTA_CHECK)).await;
             }

@@ -1,6 +1,7 @@
 //! Tiered storage against MinIO, and beside Apache Kafka on a shared directory.
 
 mod failing_store;
+mod guards;
 mod kafka;
 mod kills;
 mod replay;

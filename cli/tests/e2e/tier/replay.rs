@@ -10,7 +10,7 @@ use super::{
     TIERED, assert_records, await_offload, borrowed, fill, objects, odradek, settings, time_at,
     value_at,
 };
-use crate::support::broker::{Broker, home};
+use crate::support::broker::Broker;
 use crate::support::client::{self, LIMIT, create_topic};
 use crate::support::minio::Minio;
 use crate::support::{eventually, process};
@@ -98,13 +98,8 @@ fn a_large_segment_is_uploaded_in_parts_and_may_be_compressed() {
     }
 }
 
-#[test]
-fn aborted_records_stay_hidden_from_consumers_and_queues() {
-    let bucket = home();
-    let url = format!("odradek.tier.url=file://{}", bucket.path().display());
-    let broker = Broker::own(&[&super::PROMPT[..], &[&*url]].concat());
-    let address = broker.address();
-    create_topic(address, "transfers", 1, &TIERED);
+/// Writes three transactions, of which the second is aborted. Returns the values of the other two.
+pub(super) fn transact(address: &str, topic: &str) -> Vec<Vec<u8>> {
     let config = client::config(address, &[("transactional.id", "t"), ("batch.size", "100000")]);
     let producer: BaseProducer = config.create().expect("a producer");
     producer.init_transactions(client::timeout()).expect("a coordinator");
@@ -112,7 +107,7 @@ fn aborted_records_stay_hidden_from_consumers_and_queues() {
     for (numbers, commits) in [(0..20, true), (20..270, false), (270..500, true)] {
         producer.begin_transaction().expect("a transaction");
         for value in numbers.map(value_at) {
-            producer.send(BaseRecord::<(), _>::to("transfers").payload(&value)).expect("queued");
+            producer.send(BaseRecord::<(), _>::to(topic).payload(&value)).expect("queued");
         }
         producer.flush(client::timeout()).expect("sent");
         match commits {
@@ -120,8 +115,16 @@ fn aborted_records_stay_hidden_from_consumers_and_queues() {
             false => producer.abort_transaction(client::timeout()).expect("aborted"),
         }
     }
+    (0..20).chain(270..500).map(value_at).collect()
+}
+
+#[test]
+fn aborted_records_stay_hidden_from_consumers_and_queues() {
+    let (broker, _bucket) = super::guards::on_a_directory();
+    let address = broker.address();
+    create_topic(address, "transfers", 1, &TIERED);
+    let committed = transact(address, "transfers");
     assert!(await_offload(&broker, "transfers") > 272);
-    let committed: Vec<_> = (0..20).chain(270..500).map(value_at).collect();
     let consumer = client::consumer(address, &[("isolation.level", "read_committed")]);
     client::assign(&consumer, "transfers", 0, Offset::Beginning);
     assert!(client::payloads(&client::take(&consumer, committed.len())) == committed);

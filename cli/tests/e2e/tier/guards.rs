@@ -1,0 +1,74 @@
+//! What must not make remote records unreadable or wrong: changes of the metadata topic, a quota, and a
+//! transaction index that was lost before its upload.
+
+use std::fs;
+
+use rdkafka::consumer::Consumer as _;
+use rdkafka::topic_partition_list::Offset;
+use tempfile::TempDir;
+
+use super::replay::transact;
+use super::{PROMPT, TIERED, assert_records, await_offload, fill, local_segments, odradek};
+use crate::support::broker::{Broker, home};
+use crate::support::client::{self, LIMIT, create_topic};
+
+const METADATA: &str = "__remote_log_metadata";
+
+/// A broker with a directory as its store, and that directory.
+pub(super) fn on_a_directory() -> (Broker, TempDir) {
+    let bucket = home();
+    let url = format!("odradek.tier.url=file://{}", bucket.path().display());
+    (Broker::own(&[&PROMPT[..], &[&*url]].concat()), bucket)
+}
+
+#[test]
+fn clients_cannot_create_grow_or_delete_the_metadata_topic_by_accident() {
+    let (broker, _bucket) = on_a_directory();
+    let address = broker.address();
+    let curious = client::consumer(address, &[("allow.auto.create.topics", "true")]);
+    curious.fetch_metadata(Some(METADATA), LIMIT).expect("a response");
+    create_topic(address, "history", 1, &TIERED);
+    fill(address, "history", 0..150);
+    await_offload(&broker, "history");
+    let described = odradek(address, &format!("topic describe {METADATA}")).expect_success();
+    assert!(described.contains("retention.ms"), "it has its own configs: {described}");
+    for line in
+        [format!("topic delete {METADATA}"), format!("topic alter {METADATA} --partitions 9")]
+    {
+        let said = odradek(address, &line).expect_failure();
+        assert!(said.contains("the remote records of history would be lost"), "{said}");
+    }
+    assert_records(address, "history", 0..150);
+}
+
+#[test]
+fn uploads_go_on_when_a_low_quota_is_removed() {
+    let (broker, _bucket) = on_a_directory();
+    let address = broker.address();
+    let alter = "kafka-configs --entity-type brokers --entity-default --alter";
+    let key = "remote.log.manager.copy.max.bytes.per.second";
+    odradek(address, &format!("{alter} --add-config {key}=1")).expect_success();
+    create_topic(address, "history", 1, &TIERED);
+    fill(address, "history", 0..450);
+    assert!(local_segments(&broker.data(), "history").len() >= 4);
+    odradek(address, &format!("{alter} --delete-config {key}")).expect_success();
+    assert!(await_offload(&broker, "history") > 300);
+}
+
+#[test]
+fn a_lost_transaction_index_is_rebuilt_before_the_upload() {
+    let (mut broker, _bucket) = on_a_directory();
+    let address = broker.address().to_owned();
+    create_topic(&address, "transfers", 1, &TIERED[1..]);
+    let committed = transact(&address, "transfers");
+    assert!(broker.stop().success());
+    let files = fs::read_dir(broker.data().join("transfers-0")).expect("a partition").flatten();
+    let indexes = files.filter(|file| file.path().extension().is_some_and(|it| it == "txnindex"));
+    assert_eq!(indexes.map(|file| fs::remove_file(file.path()).expect("removed")).count(), 1);
+    broker.restart();
+    odradek(&address, "topic alter transfers --config remote.storage.enable=true").expect_success();
+    assert!(await_offload(&broker, "transfers") > 272);
+    let consumer = client::consumer(&address, &[("isolation.level", "read_committed")]);
+    client::assign(&consumer, "transfers", 0, Offset::Beginning);
+    assert!(client::payloads(&client::take(&consumer, committed.len())) == committed);
+}
