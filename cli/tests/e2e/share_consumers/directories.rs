@@ -26,7 +26,8 @@ const SETTINGS: [&str; 10] = [
     "group.streams.min.heartbeat.interval.ms=500",
     "group.streams.heartbeat.interval.ms=500",
     "group.streams.min.session.timeout.ms=6000",
-    "group.streams.session.timeout.ms=6000",
+    // Kafka's tool prints nothing of a group without members, so the killed one must outlast its start.
+    "group.streams.session.timeout.ms=40000",
 ];
 const JOBS: [&str; 4] = ["a", "b", "c", "d"];
 
