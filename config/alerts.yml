@@ -137,3 +137,30 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has found damage on its disk"
           description: "The node repairs it from other replicas. Replace the disk if this repeats."
+      - alert: OdradekStoreFailing
+        expr: odradek_tier_store_failing > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its object store"
+          description: "Segments stay on disk, and remote records cannot be read. `odradek status` shows the store's error."
+      - alert: OdradekTierFailing
+        expr: odradek_tier_replicas_failing > 0 unless odradek_tier_store_failing > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Replicas on {{ $labels.instance }} whose uploads, deletions or join fail: {{ $value }}"
+          description: "`odradek status` names them and the cause."
+      - alert: OdradekUploadsWaiting
+        expr: odradek_tier_waiting_seconds > 900
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A segment on {{ $labels.instance }} has waited {{ $value | humanizeDuration }} for its upload"
+          description: "The disk fills meanwhile. `odradek status` says why it waits."
+      - alert: OdradekRemoteUnreadable
+        expr: odradek_tier_replicas_unreadable > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has found a missing or damaged remote segment"
+          description: "Consumers stop there. `odradek status` names the object, and `odradek tier check` finds all such objects."

@@ -1,5 +1,5 @@
 # Tests of the alerts, recorded from real nodes. Do not edit; record them again with
-# UPDATE_DOCS=1 cargo test -p odradek --test e2e alarms
+# UPDATE_DOCS=1 cargo test -p odradek --test e2e -- alarms tier::seen
 rule_files: ['../alerts.yml']
 tests:
   - name: values that the test has set

@@ -477,6 +477,12 @@ pub(crate) enum LogCommand {
         /// Decode keys and values as records of `__share_group_state`.
         #[arg(long, conflicts_with_all = ["cluster_metadata_decoder", "offsets_decoder"])]
         share_group_state_decoder: bool,
+        /// Decode the values as records of `__remote_log_metadata`.
+        #[arg(
+            long,
+            conflicts_with_all = ["cluster_metadata_decoder", "offsets_decoder", "share_group_state_decoder"]
+        )]
+        remote_log_metadata_decoder: bool,
     },
     /// Check every checksum, offset and index of partition directories.
     Verify {

@@ -47,7 +47,8 @@ struct Options {
     skip_record_metadata: bool,
     #[arg(long, hide = true)]
     transaction_log_decoder: bool,
-    #[arg(long, hide = true)]
+    /// Decode the values as records of `__remote_log_metadata`.
+    #[arg(long)]
     remote_log_metadata_decoder: bool,
     #[arg(long, hide = true)]
     max_message_size: Option<u64>,
@@ -70,13 +71,13 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
         ("key-decoder-class", other(&options.key_decoder_class), "decoders are Java classes"),
         ("value-decoder-class", other(&options.value_decoder_class), "decoders are Java classes"),
         ("transaction-log-decoder", options.transaction_log_decoder, decoders),
-        ("remote-log-metadata-decoder", options.remote_log_metadata_decoder, decoders),
         ("max-message-size", options.max_message_size.is_some(), "messages have no limit here"),
     ])?;
     let decoder = match (options.cluster_metadata_decoder, options.offsets_decoder) {
         (true, _) => Decoder::Metadata,
         (_, true) => Decoder::Groups,
         _ if options.share_group_state_decoder => Decoder::ShareStates,
+        _ if options.remote_log_metadata_decoder => Decoder::RemoteSegments,
         _ => Decoder::Text,
     };
     let contents = options.print_data_log || decoder != Decoder::Text;

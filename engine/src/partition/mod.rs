@@ -61,7 +61,7 @@ pub use moving::{FutureReplica, Move, MoveOutcome};
 pub use query::{FoundOffset, OffsetQuery};
 pub use read::{AbortedTxn, ReadBound, ReadResult, ReadSpec};
 pub use read_remote::Readiness;
-pub use remote::{CatalogUpdate, NextUpload, Subscription, TierStatus};
+pub use remote::{CatalogUpdate, NextUpload, Subscription, TierStatus, UploadHold};
 pub use role::{AckLimit, FollowerSpec, LeaderSpec, Shortage};
 pub use state::{Leadership, Offsets};
 pub use traffic::Traffic;

@@ -16,6 +16,10 @@ pub struct CoreReport {
     pub failed_dirs: Vec<(String, Arc<str>)>,
     /// Replicas whose logs could not be opened, or have stopped after a failure.
     pub unserved: Vec<PartitionKey>,
+    /// Whether the node has an object store.
+    pub has_store: bool,
+    /// Why requests to the object store fail, or else the problem of one tiered replica.
+    pub tier_problem: Option<String>,
     pub counts: Option<Box<Counts>>,
 }
 
@@ -91,6 +95,23 @@ pub struct PartitionCounts {
     pub failed: bool,
     /// The log is damaged, and is no longer compacted.
     pub uncleanable: bool,
+    /// Set if the topic is tiered.
+    pub tier: Option<TierCounts>,
+}
+
+/// The metrics of one tiered replica.
+#[derive(Clone, Copy, Debug)]
+pub struct TierCounts {
+    pub remote_segments: usize,
+    pub remote_bytes: u64,
+    pub waiting_segments: usize,
+    pub waiting_bytes: u64,
+    /// How long the oldest closed segment has waited; 0 if the topic's settings delay it.
+    pub waiting_seconds: i64,
+    /// Uploads, deletions or a join fail.
+    pub is_failing: bool,
+    /// Readers cannot get some remote records.
+    pub is_unreadable: bool,
 }
 
 /// A group's committed offsets in one topic.

@@ -10,7 +10,7 @@ use engine::meter::{Metrics, Snapshot};
 use super::families::{
     BuildMetrics, CertificateMetrics, ControllerMetrics, CoordinatorMetrics, DiskMetrics,
     IoMetrics, LagMetrics, NodeMetrics, OffsetsMetrics, PartitionMetrics, ProcessMetrics,
-    QuorumMetrics, TopicMetrics,
+    QuorumMetrics, TierMetrics, TopicMetrics,
 };
 use super::text::{Form, Page, Row};
 use super::{Report, health};
@@ -93,6 +93,7 @@ fn page(
     page.table(&by_core().map(|(core, counts)| (core, &counts.mesh)).collect::<Vec<_>>());
     one(&mut page, all().map(|counts| &counts.log));
     one(&mut page, all().map(|counts| &counts.tier));
+    page.one(&tiered(all().flat_map(|counts| &counts.partitions)).snapshot());
     one(&mut page, all().map(|counts| &counts.journal));
     one(&mut page, all().map(|counts| &counts.cache));
     let held: Vec<PartitionCounts> =
@@ -228,6 +229,8 @@ fn add(topic: &TopicMetrics, held: &PartitionCounts) {
     topic.follower_bytes_out.add(held.replica_bytes_out);
     topic.partitions.inc();
     topic.log_bytes.add(level(held.log_bytes));
+    let remote = held.tier.filter(|_| held.leads).map_or(0, |tier| tier.remote_bytes);
+    topic.remote_bytes.add(level(remote));
     topic.log_offsets.add(held.log_end.0 - held.log_start.0);
     topic.uncompacted_bytes.add(level(held.uncompacted_bytes));
     topic.under_min_isr.add(i64::from(held.under_min_isr));
@@ -251,6 +254,22 @@ fn partitions<'a>(
     let failed = report.cores.iter().flatten().flat_map(|shot| shot.failed_dirs.iter());
     let failed: BTreeSet<_> = failed.map(|(path, _)| path).collect();
     metrics.log_dirs_offline.set(level(failed.len() as u64));
+    metrics
+}
+
+fn tiered<'a>(held: impl Iterator<Item = &'a PartitionCounts>) -> TierMetrics {
+    let metrics = TierMetrics::default();
+    for (leads, tier) in held.filter_map(|held| Some((held.leads, held.tier?))) {
+        metrics.replicas_failing.add(i64::from(tier.is_failing));
+        metrics.replicas_unreadable.add(i64::from(tier.is_unreadable));
+        if leads {
+            metrics.remote_segments.add(level(tier.remote_segments as u64));
+            metrics.remote_bytes.add(level(tier.remote_bytes));
+            metrics.waiting_segments.add(level(tier.waiting_segments as u64));
+            metrics.waiting_bytes.add(level(tier.waiting_bytes));
+            metrics.waiting_seconds.set(metrics.waiting_seconds.get().max(tier.waiting_seconds));
+        }
+    }
     metrics
 }
 

@@ -107,6 +107,7 @@ engine::metrics! {
         follower_bytes_out: Counter "Bytes of batches read by followers, or by this broker itself, as when it loads a coordinator",
         partitions: Gauge "Partitions open here",
         log_bytes: Gauge "Bytes of the logs",
+        remote_bytes: Gauge "Bytes of the remote segments of partitions led here, before compression",
         log_offsets: Gauge "Log end offset minus log start offset, summed over the logs",
         uncompacted_bytes: Gauge "Bytes of logs due for compaction that were never compacted, as of the cleaner's last check",
         under_min_isr: Gauge "Partitions led here with fewer replicas in sync than min.insync.replicas",
@@ -124,6 +125,19 @@ engine::metrics! {
         under_replicated: Gauge "Partitions led here with replicas that are not in sync, not counting those that a reassignment adds",
         under_min_isr: Gauge "Partitions led here with fewer replicas in sync than min.insync.replicas",
         log_dirs_offline: Gauge "Log directories that are offline",
+    }
+}
+
+engine::metrics! {
+    /// The tiered partitions of this broker. Only leaders count segments, so brokers can be summed.
+    pub(crate) TierMetrics {
+        remote_segments: Gauge "Remote segments of partitions led here",
+        remote_bytes: Gauge "Bytes of those segments, before compression",
+        waiting_segments: Gauge "Closed segments of partitions led here that are not uploaded yet",
+        waiting_bytes: Gauge "Bytes of those segments",
+        waiting_seconds: Gauge "Longest wait of such a segment, at most since the node's start; those that remote.copy.lag.ms or remote.copy.lag.bytes delay do not count",
+        replicas_failing: Gauge "Replicas whose uploads, deletions or join keep failing",
+        replicas_unreadable: Gauge "Replicas that lack a remote segment, or whose readers met a missing or damaged object in the last ten minutes",
     }
 }
 
@@ -294,6 +308,7 @@ const FAMILIES: &[(&str, &[Description])] = &[
     ("Messages between cores", MeshMetrics::DESCRIPTIONS),
     ("Logs", LogMetrics::DESCRIPTIONS),
     ("Tiered storage", engine::tier::TierMetrics::DESCRIPTIONS),
+    ("Tiered partitions", TierMetrics::DESCRIPTIONS),
     ("Commit journals", JournalMetrics::DESCRIPTIONS),
     ("Caches", CacheMetrics::DESCRIPTIONS),
     ("Topics", TopicMetrics::DESCRIPTIONS),

@@ -85,6 +85,14 @@ pub fn missing_to_catch_up(report: &Report) -> Vec<String> {
     missing
 }
 
+/// A line that fails no check. All nodes share the object store, so its outage must not take them out
+/// of service, or stop a rolling restart that corrects its settings.
+#[must_use]
+pub fn warning(report: &Report) -> Option<String> {
+    let problem = report.cores.iter().flatten().find_map(|shot| shot.tier_problem.as_deref())?;
+    Some(format!("warning: tiered storage {}\n", problem.replace(char::is_control, " ")))
+}
+
 fn no_controller(report: &Report) -> String {
     match &report.standing.reach {
         Some(reach) => format!("no active controller: {}", reach.summary()),
@@ -100,8 +108,8 @@ fn lost_replicas(report: &Report) -> Option<String> {
     Some(line + "; the node's log says why")
 }
 
-/// Counts replicas and names the first. Replicas of tiered topics are skipped: they never serve, and would
-/// fail the check forever.
+/// Counts replicas and names the first. On a node without an object store, replicas of tiered topics are
+/// skipped: they never serve, and would fail the check forever.
 fn count<'a>(
     report: &Report,
     what: &str,
@@ -112,7 +120,8 @@ fn count<'a>(
         let value = configs.and_then(|configs| configs.get("remote.storage.enable"));
         value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     };
-    let mut replicas = replicas.filter(|(topic, _)| !is_tiered(topic));
+    let has_store = report.cores.iter().flatten().any(|shot| shot.has_store);
+    let mut replicas = replicas.filter(|(topic, _)| has_store || !is_tiered(topic));
     let (topic, partition) = replicas.next()?;
     Some(format!("{what}: {}, such as {}-{partition}", replicas.count() + 1, topic.name))
 }

@@ -128,14 +128,15 @@ impl Reporter {
 
     async fn check(&self, what: &str, missing: fn(&Report) -> Vec<String>) -> Verdict {
         let (report, ever) = self.health().await;
+        let warning = report.as_deref().and_then(health::warning).unwrap_or_default();
         let missing = match report {
             None if ever => vec![SILENT.to_owned()],
             None => vec![EARLY.to_owned()],
             Some(report) => missing(&report),
         };
         match missing.is_empty() {
-            true => Ok(format!("{what}\n")),
-            false => Err(describe(&format!("not {what}"), &missing)),
+            true => Ok(format!("{what}\n{warning}")),
+            false => Err(describe(&format!("not {what}"), &missing) + &warning),
         }
     }
 

@@ -136,6 +136,18 @@ fn what_is_missing_is_named() {
 }
 
 #[test]
+fn a_failing_store_is_named_but_fails_no_check() {
+    let tier_problem = Some("cannot use the bucket b: 403\nForbidden".to_owned());
+    let failing = CoreReport { tier_problem, ..CoreReport::default() };
+    let mut report = bare(Phase::Serving, vec![well(), Some(failing)]);
+    report.standing.is_controller_only = true;
+    assert_eq!(health::missing_to_catch_up(&report), Vec::<String>::new());
+    let line = "warning: tiered storage cannot use the bucket b: 403 Forbidden\n";
+    assert_eq!(health::warning(&report).as_deref(), Some(line));
+    assert_eq!(health::warning(&bare(Phase::Serving, vec![well()])), None);
+}
+
+#[test]
 fn a_controller_is_ready_once_it_serves_and_caught_up_once_it_can_vote() {
     let mut report = bare(Phase::Serving, vec![well()]);
     report.standing.is_controller_only = true;

@@ -26,6 +26,8 @@ pub(crate) struct CoreFacts {
     pub(crate) groups: Vec<GroupFacts>,
     pub(crate) clients: Vec<ClientFacts>,
     pub(crate) denials: Vec<DenialFacts>,
+    /// Why this core's requests to the object store fail.
+    pub(crate) store_failure: Option<String>,
     /// A size limit was reached.
     pub(crate) is_partial: bool,
 }

@@ -15,7 +15,7 @@ use net::adopt::{AdoptedPartition, AdoptedTopic, Adoption};
 use wire::primitives::Uuid;
 
 use super::log_dir_state::{Root, Roots, read};
-use super::verify::{first_offset, partition_dirs, verify_partition};
+use super::verify::{first_offset, partition_dirs, verify_partition, was_tiered};
 use crate::args::AdoptArgs;
 use crate::loggers::Levels;
 use crate::serve::{Settings, configure};
@@ -223,21 +223,25 @@ fn newest_epoch(dir: &Path) -> Result<i32> {
 fn refuse_tiered(topic: &str, partition: i32, dir: &Path, root: &Root) -> Result<()> {
     if root.tiered.contains(topic) {
         bail!(
-            "{topic} has remote.storage.enable=true, and tiered storage is not built yet: leave \
-             the topic where it is, or switch tiered storage off for it in Apache Kafka first; \
-             name the directories of other topics' partitions to import those"
+            "{topic} has remote.storage.enable=true, and an import would lack its remote segments: \
+             {TIERED_REMEDY}"
         );
     }
     let noted = root.log_starts.get(&(topic.to_owned(), partition)).copied();
+    // A crash may have come before the first checkpoint.
+    let noted = noted.or(was_tiered(dir).then_some(0));
     let first = first_offset(dir)?;
     if let Some(start) = noted.filter(|start| *start < first && root.knows_no_metadata) {
         bail!(
-            "{topic}-{partition} starts at offset {start}, its oldest segment here at {first}: the records \
-             between are in remote storage (remote.storage.enable=true), which is not built yet"
+            "{topic}-{partition} starts at offset {start}, its oldest segment here at {first}: the \
+             records between are in remote storage (remote.storage.enable=true), and an import \
+             would lack them: {TIERED_REMEDY}"
         );
     }
     Ok(())
 }
 
+const TIERED_REMEDY: &str = "move it with `odradek tier restore`, or start a node on the whole log \
+    directory; name the directories of other topics' partitions to import those";
 /// Suffixes of the directories to skip: deleted topics, stray partitions and unfinished moves.
 const PASSED_OVER: [&str; 3] = ["-delete", "-stray", "-future"];

@@ -10,8 +10,8 @@ use engine::compress::Codecs;
 use engine::ids::Offset;
 use engine::producer::txn_index::TxnIndex;
 
-use super::records;
 use super::segment::{SegmentReader, Tail, base_offset, extension, read_index, read_time_index};
+use super::{records, remote};
 use crate::client::batches::open;
 
 /// How much to print.
@@ -39,6 +39,8 @@ pub(crate) enum Decoder {
     Groups,
     /// As records of `__share_group_state`.
     ShareStates,
+    /// As records of `__remote_log_metadata`.
+    RemoteSegments,
 }
 
 /// Prints files, or every known file of a directory.
@@ -67,6 +69,7 @@ pub(crate) fn dump(path: &Path, options: DumpOptions) -> Result<()> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     match extension(path) {
         "odradek" if name.contains(".log.truncated") => dump_batches(path, options),
+        "odradek" if name == "remote-segments.odradek" => dump_remote_segments(path),
         "log" | "checkpoint" if base_offset(path).is_ok() || extension(path) == "checkpoint" => {
             dump_batches(path, options)
         }
@@ -215,6 +218,7 @@ fn contents_of(
         Decoder::Metadata => records::of_metadata(offset, value),
         Decoder::Groups => records::of_groups(offset, key, value),
         Decoder::ShareStates => records::of_share_states(offset, key, value),
+        Decoder::RemoteSegments => (None, Some(remote::of_record(offset, value))),
     };
     let key = key.map(|key| format!("key: {key}"));
     key.into_iter().chain(value.map(|value| format!("payload: {value}")))
@@ -240,6 +244,15 @@ fn dump_aborted(path: &Path) -> Result<()> {
     let bytes = fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
     for entry in TxnIndex::decode(&bytes, Offset(base_offset(path)?))?.entries() {
         println!("{entry:?}");
+    }
+    Ok(())
+}
+
+fn dump_remote_segments(path: &Path) -> Result<()> {
+    let bytes = fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
+    match remote::of_catalog(&bytes) {
+        Ok(lines) => lines.iter().for_each(|line| println!("{line}")),
+        Err(error) => println!("Unusable, so the broker reads __remote_log_metadata: {error:#}"),
     }
     Ok(())
 }

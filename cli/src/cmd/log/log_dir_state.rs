@@ -124,7 +124,8 @@ fn note_tiered(record: &MetadataRecord, tiered: &mut BTreeSet<String>) {
         MetadataRecord::Config(config)
             if config.resource_type == TOPIC && config.name == "remote.storage.enable" =>
         {
-            (&config.resource_name, config.value.as_deref() == Some("true"))
+            let value = config.value.as_deref().unwrap_or_default();
+            (&config.resource_name, value.trim().eq_ignore_ascii_case("true"))
         }
         _ => return,
     };

@@ -6,6 +6,7 @@ mod gaps;
 mod json;
 mod log_dir_state;
 pub(crate) mod records;
+mod remote;
 pub(crate) mod segment;
 pub(crate) mod verify;
 
@@ -24,11 +25,13 @@ pub(crate) fn run(command: LogCommand) -> Result<ExitCode> {
             cluster_metadata_decoder,
             offsets_decoder,
             share_group_state_decoder,
+            remote_log_metadata_decoder,
         } => {
             let decoder = match (cluster_metadata_decoder, offsets_decoder) {
                 (true, _) => dump::Decoder::Metadata,
                 (_, true) => dump::Decoder::Groups,
                 _ if share_group_state_decoder => dump::Decoder::ShareStates,
+                _ if remote_log_metadata_decoder => dump::Decoder::RemoteSegments,
                 _ => dump::Decoder::Text,
             };
             let options = dump::DumpOptions {

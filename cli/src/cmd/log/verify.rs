@@ -24,6 +24,11 @@ pub(crate) fn run(paths: &[PathBuf]) -> Result<()> {
             for fault in report.faults.iter().chain(&unexplained) {
                 println!("{}: {fault}", dir.display());
             }
+            let first = first_offset(&dir)?;
+            if first > 0 && was_tiered(&dir) {
+                let check = "`odradek tier check` checks those in the object store";
+                println!("{}: offsets below {first} are not on this disk; {check}", dir.display());
+            }
             println!(
                 "{}: {} segments, {} batches, {} records, {} bytes, offsets {} to {}: {}",
                 dir.display(),
@@ -31,7 +36,7 @@ pub(crate) fn run(paths: &[PathBuf]) -> Result<()> {
                 report.batches,
                 report.records,
                 report.bytes,
-                report.first_offset.unwrap_or(0),
+                report.first_offset.unwrap_or(first),
                 report.next_offset,
                 if report.faults.is_empty() { "sound" } else { "NOT SOUND" }
             );
@@ -76,6 +81,11 @@ fn segments(dir: &Path) -> Result<Vec<PathBuf>> {
 /// The offset in the name of a partition's oldest segment.
 pub(super) fn first_offset(dir: &Path) -> Result<i64> {
     segments(dir)?.first().map_or(Ok(0), |file| base_offset(file))
+}
+
+/// Whether Odradek has kept the partition in `dir` as a tiered one.
+pub(super) fn was_tiered(dir: &Path) -> bool {
+    dir.join("local-start.odradek").exists()
 }
 
 #[derive(Debug, Default)]

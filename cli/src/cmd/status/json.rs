@@ -6,6 +6,7 @@ use wire::msg::describe_facts::RegisteredNode;
 use super::Status;
 use super::nodes::{Node, Vote};
 use super::screen::{fullest, ms_until_any_full, traffic};
+use super::tier::{Totals, led};
 use super::warnings::{ms_until_full, percent_used, version};
 use crate::client::facts::Survey;
 
@@ -44,6 +45,7 @@ pub(crate) fn of(survey: &Survey, status: &Status) -> Value {
             "under_replicated": counts.under_replicated, "single_copy": counts.single_copy,
             "moving": counts.moving,
         },
+        "tier": Totals::of(led(survey)).map(|it| it.json()),
         "transfers": transfers.collect::<Value>(),
         "groups": groups.collect::<Value>(),
     })
@@ -82,6 +84,8 @@ fn node(survey: &Survey, (node, registered): (&Node, &RegisteredNode)) -> Value 
         "dirs": dirs.collect::<Value>(),
         "bytes_in_per_second": traffic.map(|it| it.0), "bytes_out_per_second": traffic.map(|it| it.1),
         "throttle_bytes_per_second": known(registered.throttle),
+        "store": facts.and_then(|it| it.store.as_ref()),
+        "store_failure": facts.and_then(|it| it.store_failure.as_ref()),
         "may_stop": node.breaks.is_empty(), "stopping_breaks": node.breaks,
     })
 }

@@ -1,7 +1,7 @@
 //! `odradek status`: whether the cluster is well, and what the next failure would break.
 //!
-//! [`Status::of`] is a pure function of the nodes' facts. `nodes`, `partitions`, `groups` and
-//! `warnings` each judge their part, and `screen` and `json` show the result.
+//! [`Status::of`] is a pure function of the nodes' facts. `nodes`, `partitions`, `groups`,
+//! `tier` and `warnings` each judge their part, and `screen` and `json` show the result.
 
 pub(crate) mod groups;
 pub(crate) mod json;
@@ -10,6 +10,7 @@ mod partitions;
 pub(crate) mod screen;
 #[cfg(test)]
 mod tests;
+pub(crate) mod tier;
 mod warnings;
 pub(crate) mod words;
 
@@ -88,6 +89,7 @@ impl Status {
         let mut groups = groups::furthest_behind(survey, ages);
         let mut problems = nodes::problems(survey, &nodes, &quorum);
         problems.extend(of_partitions);
+        problems.extend(tier::problems(survey));
         problems.extend(warnings::of(survey, &nodes, &counts, now_ms));
         problems.extend(groups.iter().filter_map(GroupLag::problem));
         groups.retain(|it| it.records > 0 || it.unknown > 0);

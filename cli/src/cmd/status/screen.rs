@@ -3,6 +3,7 @@
 use wire::msg::describe_facts::{DirFacts, RegisteredNode, section};
 
 use super::nodes::Node;
+use super::tier::{Totals, led};
 pub(crate) use super::warnings::{lowest_throttle, ms_until_full, percent_used, version};
 use super::words::{count, printable, size, some, span};
 use super::{Level, Status};
@@ -99,6 +100,7 @@ fn summary(survey: &Survey, status: &Status) -> Vec<String> {
             counts.moving
         ),
     ];
+    lines.extend(Totals::of(led(survey)).map(|it| it.line()));
     if !survey.has_controller {
         let age = Some(survey.quorum.leader_silent_ms).filter(|ms| *ms >= 0);
         let age = age.map(|ms| format!(" {} ago", span(ms))).unwrap_or_default();

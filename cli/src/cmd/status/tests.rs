@@ -3,7 +3,7 @@
 use wire::msg::describe_facts::{
     CertificateFacts, CommitFacts, DirFacts, FollowerFacts, GroupFacts, IgnoredSettings,
     MemberFacts, PartitionFacts, QuorumFacts, QuorumMember, RegisteredNode, ReplicaFacts,
-    TopicFacts, cause,
+    TierFacts, TopicFacts, cause, hold,
 };
 use wire::primitives::Uuid;
 
@@ -388,4 +388,71 @@ fn a_stalled_group_is_found_behind_busier_ones() {
     assert_eq!(timed, [0, 0, 0, 0, 0, 899]);
     let status = Status::of(&survey, &Ages::from([(("orders".into(), 0, 899), 90_000)]), NOW_MS);
     assert_eq!((kinds(&status), status.groups.len()), (vec!["stalled-members"; 2], 5));
+}
+
+/// A cluster in which all replicas of `orders-0` report `tier`.
+fn tiered(tier: &TierFacts) -> Survey {
+    let mut survey = healthy();
+    for id in 1..=3 {
+        let (facts, tier) = (facts_of(&mut survey, id), Some(tier.clone()));
+        facts.store = Some("the bucket b".into());
+        facts.replicas = vec![ReplicaFacts { topic: "orders".into(), tier, ..Default::default() }];
+    }
+    survey
+}
+
+fn waiting(waiting_ms: i64, hold: i8) -> TierFacts {
+    let remote = TierFacts { remote_segments: 3, remote_bytes: 3 << 20, ..TierFacts::default() };
+    TierFacts { waiting_segments: 1, waiting_bytes: 1 << 20, waiting_ms, hold, ..remote }
+}
+
+#[test]
+fn only_a_long_wait_for_an_upload_that_nobody_configured_is_reported() {
+    let survey = tiered(&waiting(5_000, hold::NONE));
+    let line = "Tiered partitions: 1; 3.0 MiB in 3 segments uploaded; 1.0 MiB in 1 segment waiting \
+                for upload, for up to 5 s\n";
+    assert!(screen::of(&survey, &judge(&survey)).contains(line), "followers do not count");
+    assert_eq!(json::of(&survey, &judge(&survey))["tier"]["waiting_seconds"], 5);
+    assert!(json::of(&healthy(), &judge(&healthy()))["tier"].is_null());
+    for (ms, hold, why) in [
+        (5_000, hold::UNSTABLE, None),
+        (3_600_000, hold::DELAY, None),
+        (3_600_000, hold::NONE, Some("orders-0 on broker 1: the uploads do not keep up")),
+        (3_600_000, hold::UNSTABLE, Some("a transaction is open")),
+        (3_600_000, hold::CATALOG, Some("__remote_log_metadata")),
+    ] {
+        let status = judge(&tiered(&waiting(ms, hold)));
+        assert_eq!(kinds(&status), Vec::from_iter(why.map(|_| "uploads-waiting")));
+        assert!(status.is_well() && why.is_none_or(|it| status.problems[0].text.contains(it)));
+    }
+}
+
+#[test]
+fn a_failing_store_is_one_problem_and_explains_the_waiting_uploads() {
+    let problem = Some("cannot upload".to_owned());
+    let mut survey = tiered(&TierFacts { problem, ..waiting(3_600_000, hold::NONE) });
+    let status = judge(&survey);
+    assert_eq!((status.verdict(), kinds(&status)), ("at risk", vec!["tier-failing"]));
+    assert!(status.reason().ends_with("3 replicas, such as orders-0 on broker 1: cannot upload"));
+    (1..=3).for_each(|id| facts_of(&mut survey, id).store_failure = Some("403".into()));
+    let status = judge(&survey);
+    assert_eq!((status.verdict(), kinds(&status)), ("at risk", vec!["store-failing"]));
+    let reason = "brokers 1, 2, 3 cannot use the bucket b: 403; 1.0 MiB in 1 segment waiting for \
+                  upload, for up to 60 min";
+    assert_eq!(status.reason(), reason);
+    (1..=3).for_each(|id| facts_of(&mut survey, id).replicas.clear());
+    let status = judge(&survey);
+    assert_eq!((status.verdict(), kinds(&status)), ("well", vec!["store-failing"]));
+}
+
+#[test]
+fn a_missing_object_fails_the_cluster() {
+    let problem = Some("x.log does not exist".to_owned());
+    let mut survey = tiered(&TierFacts { problem, is_unreadable: true, ..TierFacts::default() });
+    let status = judge(&survey);
+    assert_eq!((status.verdict(), kinds(&status)), ("failing", vec!["remote-unreadable"]));
+    assert!(status.reason().starts_with("remote records of 1 partition cannot be read"));
+    assert_eq!(status.problems[0].fix, "odradek tier check");
+    facts_of(&mut survey, 1).store = None;
+    assert!(judge(&survey).problems[0].fix.contains("odradek.tier.url"));
 }

@@ -8,6 +8,7 @@ mod nodes;
 mod overview;
 mod records;
 mod security;
+mod tier;
 mod topics;
 
 use anyhow::Result;

@@ -11,6 +11,7 @@ use super::events::{self, Past};
 use super::{groups, nodes};
 use crate::cmd::status::json;
 use crate::cmd::status::nodes::live_isr;
+use crate::cmd::status::tier::{Totals, led};
 use crate::console::request::Request;
 use crate::console::response::Response;
 use crate::console::snapshot::Snapshot;
@@ -139,6 +140,10 @@ fn figures(snapshot: &Snapshot) -> Vec<(&'static str, &'static str, Cell)> {
     if snapshot.status.is_some() {
         let size = replicas().map(|it| it.size_bytes.max(0)).sum::<i64>();
         figures.push(("size_bytes", "On disk", cell::bytes(size)));
+    }
+    if let Some(tier) = Totals::of(led(survey)) {
+        figures.push(("remote_bytes", "Uploaded", cell::bytes(tier.remote_bytes)));
+        figures.push(("waiting_bytes", "Waits for upload", cell::bytes(tier.waiting_bytes)));
     }
     if replicas().any(|it| it.is_leader) {
         let rate = replicas().map(|it| it.records_in_per_s.max(0.0)).sum();

@@ -1,7 +1,7 @@
 //! What nodes report by themselves, in health and in failure: probes, metrics, alerts and log lines.
 
 mod full_disk;
-mod recording;
+pub(crate) mod recording;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

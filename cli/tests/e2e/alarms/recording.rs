@@ -12,11 +12,11 @@ use crate::support::{broker, process, skip};
 
 /// The series of all nodes at one time, as Prometheus would store them.
 #[derive(Clone, Default)]
-pub(super) struct Moment(BTreeMap<String, f64>);
+pub(crate) struct Moment(BTreeMap<String, f64>);
 
 impl Moment {
     /// Adds the series that the alerts use from one node's scrape; `None` if the node is down.
-    pub(super) fn add(&mut self, node: usize, scraped: Option<BTreeMap<String, f64>>) {
+    pub(crate) fn add(&mut self, node: usize, scraped: Option<BTreeMap<String, f64>>) {
         let target = format!(r#"job="odradek",instance="node{node}""#);
         self.0.insert(format!("up{{{target}}}"), f64::from(scraped.is_some()));
         let rules = rules();
@@ -36,7 +36,7 @@ impl Moment {
     }
 
     /// This moment with other values for node 1, for failures that take too long to cause.
-    pub(super) fn with(&self, changes: &[(&str, f64)]) -> Self {
+    pub(crate) fn with(&self, changes: &[(&str, f64)]) -> Self {
         let mut changed = self.clone();
         for (name, value) in changes {
             let prefix = format!(r#"{name}{{job="odradek",instance="node1""#);
@@ -48,19 +48,19 @@ impl Moment {
 }
 
 /// A test file for `promtool test rules`.
-pub(super) struct Recording {
+pub(crate) struct Recording {
     healthy: Moment,
     tests: String,
 }
 
 impl Recording {
-    pub(super) fn new(healthy: Moment) -> Self {
+    pub(crate) fn new(healthy: Moment) -> Self {
         Self { healthy, tests: String::new() }
     }
 
     /// Adds a test in which five healthy minutes are followed by `failed` for fifteen. No alert may fire
     /// before, and exactly these after.
-    pub(super) fn fires(&mut self, what: &str, failed: &Moment, alerts: &[&str]) {
+    pub(crate) fn fires(&mut self, what: &str, failed: &Moment, alerts: &[&str]) {
         let mut test = format!("  - name: {what}\n    interval: 1m\n    input_series:\n");
         for series in self.healthy.0.keys().chain(failed.0.keys()).collect::<BTreeSet<_>>() {
             let before =
@@ -86,7 +86,7 @@ impl Recording {
     }
 
     /// Runs the tests. With `UPDATE_DOCS` set, also saves them as `config/recorded/NAME.yml`.
-    pub(super) fn check(&self, name: &str) {
+    pub(crate) fn check(&self, name: &str) {
         let file = |rules: &str| format!("{HEAD}rule_files: ['{rules}']\ntests:\n{}", self.tests);
         let home = broker::home();
         fs::write(home.path().join("alerts.yml"), rules()).expect("writable");
@@ -121,7 +121,7 @@ fn promtool(arguments: &[&str], file: &Path) {
 fn the_saved_recordings_pass_and_fire_every_alert() {
     promtool(&["check", "config"], &config("prometheus.yml"));
     let mut tests = String::new();
-    for name in ["recorded/cluster.yml", "recorded/disk.yml"] {
+    for name in ["recorded/cluster.yml", "recorded/disk.yml", "recorded/tier.yml"] {
         promtool(&["test", "rules"], &config(name));
         tests += &fs::read_to_string(config(name)).expect("it is there");
     }
@@ -131,4 +131,4 @@ fn the_saved_recordings_pass_and_fire_every_alert() {
 }
 
 const HEAD: &str = "# Tests of the alerts, recorded from real nodes. Do not edit; record them again with\n\
-                    # UPDATE_DOCS=1 cargo test -p odradek --test e2e alarms\n";
+                    # UPDATE_DOCS=1 cargo test -p odradek --test e2e -- alarms tier::seen\n";

@@ -16,14 +16,14 @@ const LIMIT: Duration = Duration::from_secs(120);
 
 /// A console, as curl reaches it.
 #[derive(Clone)]
-struct Console {
+pub(crate) struct Console {
     url: String,
     options: Vec<String>,
 }
 
 impl Console {
     /// A console on a free port, and the setting that puts a node's there.
-    fn reserve() -> (Self, String) {
+    pub(crate) fn reserve() -> (Self, String) {
         let address = format!("127.0.0.1:{}", free_port());
         let console = Self { url: format!("http://{address}"), options: Vec::new() };
         (console, format!("odradek.console.listener={address}"))
@@ -36,7 +36,7 @@ impl Console {
     }
 
     /// The status and the body.
-    fn text(&self, path: &str) -> (u16, String) {
+    pub(crate) fn text(&self, path: &str) -> (u16, String) {
         let mut curl = Command::new("curl");
         curl.args(["--disable", "--silent", "--show-error", "--noproxy", "*"]);
         curl.args(["--write-out", "%{http_code}"]).args(&self.options);
@@ -46,7 +46,7 @@ impl Console {
         (status, body)
     }
 
-    fn get(&self, path: &str) -> (u16, Value) {
+    pub(crate) fn get(&self, path: &str) -> (u16, Value) {
         let (status, body) = self.with(&["--header", "Accept: application/json"]).text(path);
         (status, serde_json::from_str(&body).unwrap_or_else(|_| panic!("{status}: {body}")))
     }

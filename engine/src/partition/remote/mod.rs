@@ -10,7 +10,7 @@ mod upload;
 use std::cell::{Cell, RefCell};
 
 pub use self::feed::{CatalogUpdate, Subscription};
-pub use self::status::TierStatus;
+pub use self::status::{TierStatus, UploadHold};
 pub use self::upload::NextUpload;
 use super::Partition;
 use crate::ids::{Offset, TopicId};

@@ -19,8 +19,23 @@ pub struct TierStatus {
     pub waiting_bytes: u64,
     /// When the oldest of them was closed, or the node started if that was later.
     pub waiting_since_ms: Option<i64>,
-    /// What keeps them waiting, or what is wrong with the remote data.
+    /// What holds them back although nothing fails.
+    pub hold: Option<UploadHold>,
+    /// Why uploads, deletions or a join fail, or what is wrong with the remote data.
     pub problem: Option<String>,
+    /// Whether `problem` is that readers cannot get remote records.
+    pub is_unreadable: bool,
+}
+
+/// Why the oldest closed segment is not uploaded yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UploadHold {
+    /// `remote.copy.lag.ms` or `remote.copy.lag.bytes` delays it.
+    Delay,
+    /// It ends above the last stable offset.
+    Unstable,
+    /// The catalog has not reached the end of the metadata topic.
+    Catalog,
 }
 
 impl Partition {
@@ -39,6 +54,7 @@ impl Partition {
                 true => (0, 0, None),
                 false => self.log.closed_backlog(self.first_to_upload()),
             };
+        let unreadable = self.tier_alarm().or_else(|| self.hole_in_catalog());
         Some(TierStatus {
             local_start: self.local_start(),
             uploaded_end: self.uploaded_end(),
@@ -47,19 +63,44 @@ impl Partition {
             waiting_segments,
             waiting_bytes,
             waiting_since_ms,
-            problem: self.tier_problem(),
+            hold: waiting_since_ms.and_then(|since_ms| self.upload_hold(since_ms)),
+            is_unreadable: unreadable.is_some(),
+            problem: unreadable.or_else(|| self.tier_failure()),
         })
     }
 
-    fn tier_problem(&self) -> Option<String> {
+    /// The time since the segment was closed stands in for the age of its records, which may need a read.
+    fn upload_hold(&self, closed_ms: i64) -> Option<UploadHold> {
+        if !self.catalog_is_current() {
+            return Some(UploadHold::Catalog);
+        }
+        let segment = self.log.closed_segment(self.first_to_upload())?;
+        let age_ms = self.cx.rt.wall_ms().saturating_sub(closed_ms).max(0);
+        if self.config().delays_upload(age_ms, segment.bytes_behind()) {
+            return Some(UploadHold::Delay);
+        }
+        (self.offsets().last_stable.0 < segment.offsets().end).then_some(UploadHold::Unstable)
+    }
+
+    /// The problem that a reader or the tier's task has met. Unlike the status, it costs no search.
+    #[must_use]
+    pub fn known_tier_problem(&self) -> Option<String> {
+        self.is_tiered().then(|| self.tier_alarm().or_else(|| self.tier_failure()))?
+    }
+
+    fn tier_alarm(&self) -> Option<String> {
+        if self.cx.tier().is_none() && self.log.log_start() < self.log.local_start() {
+            return Some(NO_STORE.to_owned());
+        }
+        let (alarm, now) = (self.remote.alarm.borrow(), self.cx.rt.now());
+        alarm.as_ref().filter(|(_, at)| now.since(*at) < ALARM_SHOWN).map(|(why, _)| why.clone())
+    }
+
+    fn tier_failure(&self) -> Option<String> {
         if self.cx.tier().is_none() {
             return Some(NO_STORE.to_owned());
         }
-        let (state, now) = (self.remote.state.borrow(), self.cx.rt.now());
-        let alarm = self.remote.alarm.borrow();
-        let alarm = alarm.as_ref().filter(|(_, at)| now.since(*at) < ALARM_SHOWN);
-        let known = alarm.map(|(reason, _)| reason).or(state.failure.as_ref()).cloned();
-        known.or_else(|| self.hole_in_catalog())
+        self.remote.state.borrow().failure.clone()
     }
 
     /// Describes the first offset of the log that neither this disk nor the catalog has.

@@ -97,6 +97,9 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
     if wants(section::NODE) {
         response.node = node(&cx.core);
     }
+    if wants(section::DIRS | section::REPLICAS) {
+        response.store = cx.core.engine.tier().map(|tier| tier.config.store.to_string());
+    }
     response.throttle_time_ms = cx.throttle_ms();
     cx.reply(&response)
 }
@@ -217,6 +220,9 @@ async fn volumes(cx: &Cx, is_wanted: bool, until: Instant) -> Vec<DirFacts> {
 fn add_core(viewer: &Viewer<'_>, core: CoreFacts, response: &mut DescribeFactsResponse) {
     let sees_topic = |name: &str| viewer.sees(ResourceKind::Topic, name);
     response.is_partial |= core.is_partial;
+    if response.store_failure.is_none() {
+        response.store_failure = core.store_failure;
+    }
     for (dir, part) in response.dirs.iter_mut().zip(core.dirs) {
         dir.error = dir.error.take().or(part.error);
         dir.replica_bytes += part.replica_bytes;
@@ -275,6 +281,10 @@ impl Serve<ApiCore> for GatherFacts {
             let mut room = Room::new(REPLICA_BYTES_MAX / core.cores());
             facts.replicas = replicas::describe(&core, &topics, &mut room).await;
             facts.is_partial |= room.is_exceeded;
+        }
+        if sections & (section::DIRS | section::REPLICAS) != 0 {
+            let failure = core.engine.tier().and_then(|tier| tier.store_failure());
+            facts.store_failure = failure.map(replicas::short);
         }
         if sections & section::GROUPS != 0 {
             let mut room = Room::new(GROUP_BYTES_MAX / core.cores());

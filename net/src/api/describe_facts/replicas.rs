@@ -5,13 +5,15 @@ use std::rc::Rc;
 
 use engine::ids::{BrokerId, CoreId, Offset, PartitionId};
 use engine::log::dir::LogDir;
-use engine::partition::{Partition, ReadBound};
+use engine::partition::{Partition, ReadBound, TierStatus, UploadHold};
 use engine::rt::Instant;
 use futures_util::future::join_all;
 use replication::cores::PartitionKey;
 use replication::image::Image;
 use replication::isr::Follower;
-use wire::msg::describe_facts::{DirFacts, FollowerFacts, Position, ReplicaFacts, cause};
+use wire::msg::describe_facts::{
+    DirFacts, FollowerFacts, Position, ReplicaFacts, TierFacts, cause, hold,
+};
 
 use super::{PARTITIONS_A_TURN, Room, Viewer, by, number};
 use crate::api::ApiCore;
@@ -67,7 +69,8 @@ pub(super) async fn describe(
             }
         };
         let more = facts.error.as_ref().map_or(0, String::len) + 40 * facts.followers.len();
-        if !room.take(topic.len() + more) {
+        let tier = facts.tier.as_ref().map(|it| 64 + it.problem.as_ref().map_or(0, String::len));
+        if !room.take(topic.len() + more + tier.unwrap_or(0)) {
             break;
         }
         replicas.push(ReplicaFacts {
@@ -100,7 +103,28 @@ fn open(core: &ApiCore, image: &Image, key: PartitionKey, partition: &Partition)
         future_dir: future.as_ref().and_then(|it| index(&it.log_dir)).unwrap_or(-1),
         future_bytes: future.map_or(0, |it| number(it.size_bytes)),
         followers: outside.map(|it| follower(core, image, key, partition, &it)).collect(),
+        tier: partition.tier_status().map(|status| tier(status, core.rt.wall_ms())),
         ..ReplicaFacts::default()
+    }
+}
+
+fn tier(status: TierStatus, now_ms: i64) -> TierFacts {
+    TierFacts {
+        local_start: status.local_start.0,
+        uploaded_end: status.uploaded_end.map_or(-1, |it| it.0),
+        remote_segments: number(status.remote_segments),
+        remote_bytes: number(status.remote_bytes),
+        waiting_segments: number(status.waiting_segments),
+        waiting_bytes: number(status.waiting_bytes),
+        waiting_ms: status.waiting_since_ms.map_or(-1, |ms| now_ms.saturating_sub(ms).max(0)),
+        hold: match status.hold {
+            None => hold::NONE,
+            Some(UploadHold::Delay) => hold::DELAY,
+            Some(UploadHold::Unstable) => hold::UNSTABLE,
+            Some(UploadHold::Catalog) => hold::CATALOG,
+        },
+        problem: status.problem.map(short),
+        is_unreadable: status.is_unreadable,
     }
 }
 
@@ -120,7 +144,7 @@ fn follower(
 ) -> FollowerFacts {
     let (now, offsets) = (core.rt.now(), partition.offsets());
     let silent = now.since(Instant::ZERO).saturating_sub(state.heard);
-    let records_left = state.synced.map(|it| offsets.log_end.0 - it.max(offsets.log_start).0);
+    let records_left = state.synced.map(|it| offsets.log_end.0 - it.max(partition.local_start()).0);
     let cause = if !image.brokers().is_active(*id) {
         cause::BROKER_DOWN
     } else if records_left.is_some_and(|left| left <= 0) && silent < SILENCE {
@@ -247,7 +271,7 @@ async fn age(core: &ApiCore, key: PartitionKey, offset: Offset, until: Instant) 
 }
 
 /// An error's text, cut to a length that any response can hold.
-fn short(error: impl ToString) -> String {
+pub(super) fn short(error: impl ToString) -> String {
     error.to_string().chars().take(500).collect()
 }
 

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use admin::counts::{CoreReport, Counts, Disk, Lag, PartitionCounts, ShareCounts};
+use admin::counts::{CoreReport, Counts, Disk, Lag, PartitionCounts, ShareCounts, TierCounts};
 use admin::families::{
     CacheMetrics, CoreMetrics, GroupMetrics, JournalMetrics, MeshMetrics, ReplicationMetrics,
     TransactionMetrics,
@@ -12,7 +12,7 @@ use admin::families::{
 use admin::{NodeRequest, Phase, RESPONSE_TIMEOUT, Report, SURVEY_TIMEOUT};
 use coordinator::txn::TxnState;
 use engine::meter::{Metrics, Snapshot};
-use engine::partition::Partition;
+use engine::partition::{Partition, TierStatus, UploadHold};
 use engine::rt::Inbox;
 use futures_util::future::{OptionFuture, join_all, join3};
 use replication::cores::PartitionKey;
@@ -142,8 +142,22 @@ impl Serve<ApiCore> for GatherCounts {
             Owned::Offline { .. } => Some(()),
         });
         let unserved = unserved.into_iter().map(|(key, ())| key).collect();
-        CoreReport { failed_dirs, unserved, counts }
+        let (has_store, tier_problem) = (core.engine.tier().is_some(), tier_problem(&core));
+        CoreReport { failed_dirs, unserved, has_store, tier_problem, counts }
     }
+}
+
+fn tier_problem(core: &Core) -> Option<String> {
+    if let Some(tier) = core.engine.tier()
+        && let Some(error) = tier.store_failure()
+    {
+        return Some(format!("cannot use {}: {error}", tier.config.store));
+    }
+    let problems = core.partitions.select(|_, owned| match owned {
+        Owned::Open(it) => it.known_tier_problem().map(|why| (it.name(), why)),
+        Owned::Offline { .. } => None,
+    });
+    problems.first().map(|(_, (name, why))| format!("fails for {name}: {why}"))
 }
 
 async fn count(core: &ApiCore, lags_max: usize) -> Counts {
@@ -156,6 +170,7 @@ async fn count(core: &ApiCore, lags_max: usize) -> Counts {
         let uncompacted_bytes = core.broker.uncompacted.borrow().get(&key).copied().unwrap_or(0);
         held.push(PartitionCounts {
             uncompacted_bytes,
+            tier: partition.tier_status().map(|status| tier_counts(&status, core.rt.wall_ms())),
             ..partition_counts(&image, key, &partition)
         });
         if at % PARTITIONS_A_TURN == PARTITIONS_A_TURN - 1 {
@@ -217,6 +232,20 @@ fn partition_counts(image: &Image, key: PartitionKey, partition: &Partition) -> 
         under_replicated: leads.is_some() && registered.is_some_and(|known| lacks_replica(known)),
         failed: partition.failure().is_some(),
         uncleanable: partition.is_uncleanable(),
+        tier: None,
+    }
+}
+
+fn tier_counts(status: &TierStatus, now_ms: i64) -> TierCounts {
+    let since_ms = status.waiting_since_ms.filter(|_| status.hold != Some(UploadHold::Delay));
+    TierCounts {
+        remote_segments: status.remote_segments,
+        remote_bytes: status.remote_bytes,
+        waiting_segments: status.waiting_segments,
+        waiting_bytes: status.waiting_bytes,
+        waiting_seconds: since_ms.map_or(0, |ms| now_ms.saturating_sub(ms).max(0) / 1000),
+        is_failing: status.problem.is_some() && !status.is_unreadable,
+        is_unreadable: status.is_unreadable,
     }
 }
 

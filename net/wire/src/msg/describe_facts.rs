@@ -390,6 +390,8 @@ wire! {
         hold: i8,
         /// Why uploads, deletions or a join fail, or what is wrong with the remote data.
         problem: Option<String> = None,
+        /// Whether `problem` is that readers cannot get remote records.
+        is_unreadable: bool,
     }
 
     /// A follower outside the ISR, as its leader sees it.

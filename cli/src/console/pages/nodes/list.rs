@@ -8,6 +8,7 @@ use crate::client::facts::{Facts, Survey};
 use crate::cmd::status::Status;
 use crate::cmd::status::nodes::{Node, State, Vote};
 use crate::cmd::status::screen::{YEAR_MS, fullest, ms_until_any_full, traffic, version};
+use crate::console::pages::tier::store_state;
 use crate::console::request::Request;
 use crate::console::response::Response;
 use crate::console::snapshot::Snapshot;
@@ -57,6 +58,7 @@ pub(in crate::console) fn table<'a>(
     status: &'a Status,
 ) -> Table<'a, impl Sized + use<'a>> {
     let has_racks = snapshot.survey.cluster.nodes.iter().any(|it| it.rack.is_some());
+    let has_stores = snapshot.survey.nodes.values().flatten().any(|it| it.store.is_some());
     Table::new("nodes", "Nodes", rows(&snapshot.survey, status))
         .column("id", "Node", |it| cell::node(it.node.id).note(&it.registered.address))
         .column("address", "", |it| cell::text(&it.registered.address))
@@ -71,6 +73,9 @@ pub(in crate::console) fn table<'a>(
         .number("fair_replicas", "", |it| cell::len(it.node.fair_share.1))
         .column("disk_used_percent", "Disk", |it| it.disk())
         .number("full_in_ms", "Full in", |it| full_in(it.facts.and_then(ms_until_any_full)))
+        .column("store_state", if has_stores { "Store" } else { "" }, |it| {
+            cell::maybe(it.facts, store_state)
+        })
         .number("in_bytes_per_s", "In", |it| cell::bytes_per_s(it.traffic.map(|it| it.0)))
         .number("out_bytes_per_s", "Out", |it| cell::bytes_per_s(it.traffic.map(|it| it.1)))
         .column("may_stop", "May stop", |it| it.may_stop())

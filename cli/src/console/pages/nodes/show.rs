@@ -9,6 +9,7 @@ use super::load::{self, Core};
 use super::map::{self, Area};
 use crate::client::facts::Facts;
 use crate::cmd::status::screen::{ms_until_full, percent_used};
+use crate::console::pages::tier;
 use crate::console::request::Request;
 use crate::console::response::{Response, not_found};
 use crate::console::view::{Cell, Page, Table, Tone, Url, cell};
@@ -20,7 +21,7 @@ pub(in crate::console) fn show(request: &Request<'_>, id: &str) -> Result<Respon
     let row = row.ok_or_else(|| not_found(format!("The cluster has no node {id}")))?;
     let mut page = summary(heading(&row), &row);
     if let Some(facts) = row.facts {
-        page = page.table(request, disks(facts));
+        page = tier::of_node(page, &snapshot, facts).table(request, disks(facts));
     }
     let cores = load::cores(&snapshot, Some(id), None);
     if cores.iter().any(|it| !it.replicas.is_empty()) {

@@ -52,8 +52,10 @@ impl Health {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Figures {
     pub(super) health: Health,
-    /// Of one replica.
+    /// Of one replica, on its disk.
     pub(super) size_bytes: Option<i64>,
+    /// In the object store, if the topic is tiered.
+    pub(super) remote_bytes: Option<i64>,
     pub(super) bytes_in_per_s: Option<i64>,
     pub(super) bytes_out_per_s: Option<i64>,
     pub(super) records_in_per_s: Option<f64>,
@@ -69,6 +71,7 @@ impl Figures {
         Self {
             health: Health::of(partition, topic.min_isr, nodes),
             size_bytes: replica.map(|it| it.size_bytes),
+            remote_bytes: replica.and_then(|it| it.tier.as_ref()).map(|it| it.remote_bytes),
             bytes_in_per_s: rates.map(|it| it.bytes_in_per_s),
             bytes_out_per_s: rates.map(|it| it.bytes_out_per_s),
             records_in_per_s: rates.map(|it| it.records_in_per_s),
@@ -81,6 +84,7 @@ impl Figures {
         all.fold(Self::default(), |a, b| Self {
             health: a.health.max(b.health),
             size_bytes: sum(a.size_bytes, b.size_bytes),
+            remote_bytes: sum(a.remote_bytes, b.remote_bytes),
             bytes_in_per_s: sum(a.bytes_in_per_s, b.bytes_in_per_s),
             bytes_out_per_s: sum(a.bytes_out_per_s, b.bytes_out_per_s),
             records_in_per_s: sum(a.records_in_per_s, b.records_in_per_s),

@@ -48,6 +48,8 @@ pub(in crate::console) fn list(request: &Request<'_>) -> Result<Response> {
 }
 
 fn table<'a>(request: &Request<'_>, rows: Vec<Row<'a>>) -> Table<'a, Row<'a>> {
+    let has_tiers = rows.iter().any(|it| it.figures.remote_bytes.is_some());
+    let [size, remote] = if has_tiers { ["On disk", "Uploaded"] } else { ["Size", ""] };
     Table::new("topics", "Topics", rows)
         .filtered_by(|it| it.topic.name.clone())
         .column("name", "Name", |it| match is_internal(&it.topic.name) {
@@ -60,7 +62,8 @@ fn table<'a>(request: &Request<'_>, rows: Vec<Row<'a>>) -> Table<'a, Row<'a>> {
         .number("replication_factor", "Replicas", |it| {
             cell::maybe(it.topic.partitions.first().map(replication_factor), cell::len)
         })
-        .number("size_bytes", "Size", |it| cell::bytes(it.figures.size_bytes))
+        .number("size_bytes", size, |it| cell::bytes(it.figures.size_bytes))
+        .number("remote_bytes", remote, |it| cell::bytes(it.figures.remote_bytes))
         .number("bytes_in_per_s", "In", |it| cell::bytes_per_s(it.figures.bytes_in_per_s))
         .number("bytes_out_per_s", "Out", |it| cell::bytes_per_s(it.figures.bytes_out_per_s))
         .number("group_count", "Groups", |it| cell::maybe(it.groups, cell::len))

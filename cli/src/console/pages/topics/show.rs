@@ -7,7 +7,7 @@ use wire::msg::describe_facts::{PartitionFacts, TopicFacts};
 use super::figures::{Figures, is_hot, replication_factor};
 use super::frame;
 use crate::client::offsets::{self, EARLIEST, LATEST};
-use crate::console::pages::groups;
+use crate::console::pages::{groups, tier};
 use crate::console::request::Request;
 use crate::console::response::Response;
 use crate::console::snapshot::Snapshot;
@@ -37,6 +37,8 @@ pub(in crate::console) fn show(request: &Request<'_>, name: &str) -> Result<Resp
     let known = rows.iter().filter(|it| it.log_start >= 0 && it.high_watermark >= 0);
     let offsets = known.map(|it| it.high_watermark - it.log_start).reduce(i64::saturating_add);
     let factor = topic.partitions.first().map(replication_factor);
+    let is_tiered = rows.iter().any(|it| it.figures.remote_bytes.is_some());
+    let size = if is_tiered { "On disk, one replica" } else { "Size of one replica" };
     let mut page = frame(name)
         .live()
         .button("Send a record", Url::of(&["topics", name, "send"]))
@@ -48,7 +50,7 @@ pub(in crate::console) fn show(request: &Request<'_>, name: &str) -> Result<Resp
             ("health", "Health", total.health.cell()),
             ("replication_factor", "Replication factor", cell::maybe(factor, cell::len)),
             ("retained_offsets", "Retained offsets", cell::count(offsets)),
-            ("size_bytes", "Size of one replica", cell::bytes(total.size_bytes)),
+            ("size_bytes", size, cell::bytes(total.size_bytes)),
             ("bytes_in_per_s", "In", cell::bytes_per_s(total.bytes_in_per_s)),
             ("bytes_out_per_s", "Out, with replication", cell::bytes_per_s(total.bytes_out_per_s)),
         ]);
@@ -65,7 +67,7 @@ pub(in crate::console) fn show(request: &Request<'_>, name: &str) -> Result<Resp
     if let Some(groups) = request.optional("Groups", groups::of_topic(request, name)) {
         page = page.table(request, groups);
     }
-    let page = page.table(request, table(name, rows));
+    let page = tier::of_topic(page.table(request, table(name, rows)), request, &snapshot, name);
     Ok(page.command(request.command_on(&["topic", "describe"], name, &[])).into())
 }
 
