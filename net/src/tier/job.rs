@@ -133,7 +133,7 @@ async fn work(core: Rc<TierCore>, key: PartitionKey, queued: flume::Receiver<()>
             }
             Ok(next) => {
                 backoff.reset();
-                if partition.is_leader() && partition.set_tier_failure(None) {
+                if partition.set_tier_failure(None) {
                     tracing::info!(partition = &*partition.name(), "tiered storage works again");
                 }
                 match next {

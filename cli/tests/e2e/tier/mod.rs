@@ -6,6 +6,7 @@ mod kafka;
 mod kills;
 mod replay;
 mod replicas;
+mod seen;
 
 use std::fs;
 use std::ops::Range;

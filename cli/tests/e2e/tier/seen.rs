@@ -124,7 +124,8 @@ fn all_name_the_cause(node: &Broker, console: &Console, cause: &str) {
 }
 
 fn lose_an_object(node: &Broker, store: &Path) {
-    let entries = |dir: &Path| fs::read_dir(dir).expect("it is there").flatten().map(|it| it.path());
+    let entries =
+        |dir: &Path| fs::read_dir(dir).expect("it is there").flatten().map(|it| it.path());
     let name = |path: &Path| path.file_name().expect("a name").to_string_lossy().into_owned();
     let topic = entries(store).find(|it| name(it).starts_with("history-")).expect("its folder");
     let logs = entries(&topic.join("0")).filter(|it| name(it).ends_with(".log"));

@@ -13,7 +13,7 @@ pub use self::feed::{CatalogUpdate, Subscription};
 pub use self::status::{TierStatus, UploadHold};
 pub use self::upload::NextUpload;
 use super::Partition;
-use crate::ids::{Offset, TopicId};
+use crate::ids::{LeaderEpoch, Offset, TopicId};
 use crate::rt::Instant;
 use crate::tier::catalog::{Catalog, Position};
 use crate::tier::due::DeletedPartition;
@@ -57,6 +57,8 @@ pub(super) struct RemoteState {
     keeps_files_until: Instant,
     /// Why the last upload or deletion failed.
     failure: Option<String>,
+    /// Why the last join failed, and in which epoch.
+    join_failure: Option<(LeaderEpoch, String)>,
 }
 
 impl Partition {

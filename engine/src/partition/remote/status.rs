@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::ids::Offset;
+use crate::ids::{LeaderEpoch, Offset};
 use crate::partition::Partition;
 
 /// A replica's state of tiered storage.
@@ -100,7 +100,10 @@ impl Partition {
         if self.cx.tier().is_none() {
             return Some(NO_STORE.to_owned());
         }
-        self.remote.state.borrow().failure.clone()
+        let state = self.remote.state.borrow();
+        let of_join =
+            state.join_failure.as_ref().filter(|(epoch, _)| *epoch == self.leader_epoch());
+        of_join.map(|(_, why)| why).or(state.failure.as_ref()).cloned()
     }
 
     /// Describes the first offset of the log that neither this disk nor the catalog has.
@@ -125,8 +128,16 @@ impl Partition {
         *alarm = Some((reason.to_owned(), now));
     }
 
-    /// Records why uploads, deletions or a join do not advance, or that they do again. Returns whether
-    /// that is a change between the two.
+    /// Records why the join in `epoch` fails, or that it has succeeded. A later epoch ends the failure
+    /// too. Returns whether the join had not failed before.
+    pub fn set_join_failure(&self, epoch: LeaderEpoch, failure: Option<String>) -> bool {
+        let known = &mut self.remote.state.borrow_mut().join_failure;
+        let before = std::mem::replace(known, failure.map(|why| (epoch, why)));
+        before.is_none_or(|(failed_in, _)| failed_in != epoch)
+    }
+
+    /// Records why uploads or deletions do not advance, or that they do again. Returns whether that is a
+    /// change between the two.
     pub fn set_tier_failure(&self, failure: Option<String>) -> bool {
         let mut state = self.remote.state.borrow_mut();
         let is_change = state.failure.is_some() != failure.is_some();

@@ -87,7 +87,7 @@ impl Join {
             Err(reason) if self.is_required => {
                 let reason = format!("cannot begin behind the remote segments: {reason}");
                 if self.partition.leader_epoch() == self.epoch
-                    && self.partition.set_tier_failure(Some(reason.clone()))
+                    && self.partition.set_join_failure(self.epoch, Some(reason.clone()))
                     && let Some(suppressed) = core.log_limits.replicas.pass(core.rt.now())
                 {
                     tracing::warn!(partition = &*name, suppressed, "{reason}; will retry");
@@ -97,7 +97,7 @@ impl Join {
             Err(reason) => {
                 tracing::debug!(partition = &*name, "fetching instead of joining: {reason}")
             }
-            Ok(()) => drop(self.partition.set_tier_failure(None)),
+            Ok(()) => drop(self.partition.set_join_failure(self.epoch, None)),
         }
         Ok(())
     }
