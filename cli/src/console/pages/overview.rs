@@ -143,7 +143,6 @@ fn figures(snapshot: &Snapshot) -> Vec<(&'static str, &'static str, Cell)> {
     }
     if let Some(tier) = Totals::of(led(survey)) {
         figures.push(("remote_bytes", "Uploaded", cell::bytes(tier.remote_bytes)));
-        figures.push(("waiting_bytes", "Waits for upload", cell::bytes(tier.waiting_bytes)));
     }
     if replicas().any(|it| it.is_leader) {
         let rate = replicas().map(|it| it.records_in_per_s.max(0.0)).sum();

@@ -4,16 +4,19 @@ use maud::html;
 
 use crate::client::facts::Facts;
 use crate::cmd::status::tier::{Tiered, Totals, led, why_waiting};
-use crate::console::request::Request;
 use crate::console::snapshot::Snapshot;
 use crate::console::view::{Cell, Page, Table, Tone, cell};
 
-/// Adds a topic's tiered partitions, as far as their leaders report them.
-pub(super) fn of_topic(page: Page, request: &Request<'_>, snapshot: &Snapshot, name: &str) -> Page {
+/// A topic's tiered partitions, as far as their leaders report them.
+pub(super) fn of_topic<'a>(snapshot: &'a Snapshot, name: &str) -> Vec<Tiered<'a>> {
     let mut rows: Vec<_> = led(&snapshot.survey).filter(|it| it.replica.topic == name).collect();
     rows.sort_by_key(|it| it.replica.partition);
+    rows
+}
+
+/// Adds the sums of a topic's partitions, and the worst of their failures.
+pub(super) fn summary(mut page: Page, rows: &[Tiered<'_>]) -> Page {
     let Some(totals) = Totals::of(rows.iter().copied()) else { return page };
-    let mut page = page;
     let failures = rows.iter().filter_map(|it| Some((it, failure(it)?)));
     if let Some((first, why)) = failures.min_by_key(|(it, _)| !it.tier.is_unreadable) {
         let tone = if first.tier.is_unreadable { Tone::Bad } else { Tone::Warn };
@@ -22,7 +25,7 @@ pub(super) fn of_topic(page: Page, request: &Request<'_>, snapshot: &Snapshot, n
             html! { "Tiered storage fails for partition " (index) ": " (cell::shown(why)) "." };
         page = page.notice(tone, text);
     }
-    page.facts("Tiered storage", figures(Some(totals))).table(request, partitions(rows))
+    page.facts("Tiered storage", figures(Some(totals)))
 }
 
 /// Adds a node's store, and the sums of the partitions that it leads.
@@ -77,7 +80,7 @@ fn state(it: &Tiered<'_>) -> Cell {
     Cell::new(word, html! { span.badge.(tone.class()) title=[title] { (word) } })
 }
 
-fn partitions(rows: Vec<Tiered<'_>>) -> Table<'_, Tiered<'_>> {
+pub(super) fn uploads(rows: Vec<Tiered<'_>>) -> Table<'_, Tiered<'_>> {
     Table::new("uploads", "Uploads", rows)
         .column("partition", "Partition", |it| cell::plain(i64::from(it.replica.partition)))
         .column("state", "State", state)

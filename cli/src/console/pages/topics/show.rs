@@ -37,8 +37,8 @@ pub(in crate::console) fn show(request: &Request<'_>, name: &str) -> Result<Resp
     let known = rows.iter().filter(|it| it.log_start >= 0 && it.high_watermark >= 0);
     let offsets = known.map(|it| it.high_watermark - it.log_start).reduce(i64::saturating_add);
     let factor = topic.partitions.first().map(replication_factor);
-    let is_tiered = rows.iter().any(|it| it.figures.remote_bytes.is_some());
-    let size = if is_tiered { "On disk, one replica" } else { "Size of one replica" };
+    let tiered = tier::of_topic(&snapshot, name);
+    let size = if tiered.is_empty() { "Size of one replica" } else { "On disk, one replica" };
     let mut page = frame(name)
         .live()
         .button("Send a record", Url::of(&["topics", name, "send"]))
@@ -64,10 +64,14 @@ pub(in crate::console) fn show(request: &Request<'_>, name: &str) -> Result<Resp
         let text = "These partitions get over three times the traffic of the others: ";
         page = page.notice(Tone::Warn, html! { (text) (list.html) "." });
     }
+    page = tier::summary(page, &tiered);
     if let Some(groups) = request.optional("Groups", groups::of_topic(request, name)) {
         page = page.table(request, groups);
     }
-    let page = tier::of_topic(page.table(request, table(name, rows)), request, &snapshot, name);
+    page = page.table(request, table(name, rows));
+    if !tiered.is_empty() {
+        page = page.table(request, tier::uploads(tiered));
+    }
     Ok(page.command(request.command_on(&["topic", "describe"], name, &[])).into())
 }
 
