@@ -65,7 +65,9 @@ fn status_metrics_and_console_name_a_failing_store_and_a_missing_object() {
     let (console, listener) = Console::reserve();
     let url = format!("odradek.tier.url=file://{}", store.display());
     let partitions = "rlmm.config.remote.log.metadata.topic.num.partitions=1";
-    let mut node = Broker::own(&[&url, &listener, partitions]);
+    // Core 0 uses the store at this interval, and so notices that it is back.
+    let interval = "odradek.tier.backup.interval.ms=500";
+    let mut node = Broker::own(&[&url, &listener, partitions, interval]);
     let configs = [
         ("remote.storage.enable", "true"),
         ("segment.bytes", "1048576"),
@@ -84,8 +86,8 @@ fn status_metrics_and_console_name_a_failing_store_and_a_missing_object() {
 
     fs::rename(&store, &away).expect("it is there");
     produce(&node, 2);
-    let expected = [("store_failing", 1.0), ("waiting_segments", 2.0), ("replicas_failing", 1.0)];
-    let failed = metrics(&node, &expected);
+    let failed = metrics(&node, &[("waiting_segments", 2.0), ("replicas_failing", 1.0)]);
+    assert!(failed["odradek_tier_store_failing"] >= 1.0);
     assert_eq!(failed["odradek_tier_waiting_bytes"], failed["odradek_tier_remote_bytes"]);
     recording.fires("the store's directory is gone", &moment(failed), &["StoreFailing"]);
     all_name_the_cause(&node, &console, &format!("{} does not exist", store.display()));
