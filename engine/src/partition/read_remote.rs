@@ -32,6 +32,7 @@ pub enum Readiness {
 }
 
 /// How far a read has come without waiting.
+#[expect(clippy::large_enum_variant, reason = "the usual result should need no allocation")]
 pub(super) enum Step {
     Done(ReadResult),
     Download(Arrival),

@@ -232,7 +232,7 @@ mod tests {
 
     #[test]
     fn the_default_port_counts_as_used_by_the_admin_port_and_by_a_listener() {
-        let config = |set: &str| Config::builder().set(set).build().ok().expect("valid");
+        let config = |set: &str| Config::builder().set(set).build().expect("valid");
         let plain = config("odradek.admin.listener=127.0.0.1:9644");
         assert_eq!(plain.odradek_console_listener, DEFAULT_ADDRESS.to_string());
         assert!(!uses_default_port(&plain));

@@ -113,7 +113,10 @@ pub enum Action {
 }
 
 /// Work on downloaded bytes that stays off the core.
-pub struct Then(Box<dyn FnOnce(Vec<u8>) -> Result<Vec<u8>, String> + Send>);
+pub struct Then(Box<dyn FnOnce(Vec<u8>) -> Checked + Send>);
+
+/// The bytes that [`Then`] has made, or what is wrong with the download.
+type Checked = Result<Vec<u8>, String>;
 
 /// What a request returns.
 #[derive(Debug)]

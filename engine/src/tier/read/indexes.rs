@@ -113,7 +113,7 @@ impl Tier {
         expected: usize,
     ) -> Result<SegmentIndexes, StoreError> {
         let download = async || {
-            let manifest = self.download(&names.manifest, 0..Manifest::BYTES_MAX as u64);
+            let manifest = self.download(&names.manifest, 0..Manifest::BYTES_MAX);
             let (manifest, bytes) =
                 join(manifest, self.download_all(&names.indexes, expected)).await;
             SegmentIndexes::decode(names, &manifest?, bytes?)

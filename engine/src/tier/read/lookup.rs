@@ -68,6 +68,9 @@ struct Wanted {
     is_search: bool,
 }
 
+/// A batch that a search has found: its header and its bytes.
+type FoundBatch = (BatchHeader, SmallVec<[Slice; 4]>);
+
 impl Search {
     pub(crate) fn new(segment: RemoteSegment, from: i64, at_ms: i64) -> Self {
         Self { segment, from, at_ms, place: None }
@@ -131,10 +134,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// The next batch that matches the search, and its bytes; `None` at the segment's end.
-    pub(crate) fn search(
-        &mut self,
-        search: &mut Search,
-    ) -> Result<Option<(BatchHeader, SmallVec<[Slice; 4]>)>, Lack> {
+    pub(crate) fn search(&mut self, search: &mut Search) -> Result<Option<FoundBatch>, Lack> {
         let (key, layout) = (self.key(&search.segment), self.layout(&search.segment)?);
         let (from, at_ms) = (search.from, search.at_ms);
         let offset = layout.offset_before(at_ms).max(from);

@@ -64,7 +64,7 @@ impl Plan {
         deadline: Instant,
         own: Option<Instant>,
     ) -> Option<Instant> {
-        let wait = millis(cx.core.config().tier_settings().fetch_max_wait_ms.into()).min(MAX_WAIT);
+        let wait = millis(cx.core.config().tier_settings().fetch_max_wait_ms).min(MAX_WAIT);
         let until = deadline - self.max_wait + wait;
         let is_empty = self.parts().all(|(slot, ..)| {
             found[slot].as_ref().is_ok_and(|found| found.is_readable() && found.available == 0)
