@@ -56,6 +56,7 @@ fn run(command: Command) -> ExitCode {
         Command::Move(command) => cmd::moves::run(command),
         Command::Balance(args) => cmd::balance::run(&args),
         Command::Scrub(args) => cmd::scrub::run(&args),
+        Command::Tier(command) => cmd::tier::run(command),
         Command::Secure(command) => cmd::secure::run(command),
         Command::User(command) => cmd::user::run(command),
         Command::Acl(command) => cmd::acl::run(command),

@@ -15,6 +15,7 @@ mod reset;
 mod scrub;
 mod security;
 mod status;
+mod tier;
 mod tune;
 mod txn;
 
@@ -37,6 +38,7 @@ pub(crate) use reset::ResetTo;
 pub(crate) use scrub::ScrubArgs;
 pub(crate) use security::{AclAction, AclCommand, QuotaCommand, Rule, SecureCommand, UserCommand};
 pub(crate) use status::{Nodes, ReportArgs, StatusArgs};
+pub(crate) use tier::{RestoreArgs, TierCommand, TierJob};
 pub(crate) use tune::{CpuList, TuneArgs};
 pub(crate) use txn::TxnCommand;
 
@@ -93,6 +95,9 @@ pub(crate) enum Command {
     /// Make every replica check its files and repair them from other replicas; report remaining
     /// damage.
     Scrub(ScrubArgs),
+    /// Show and check the object store of tiered topics, and restore a lost cluster from it.
+    #[command(subcommand)]
+    Tier(TierCommand),
     /// Create certificates, an admin user and settings for a broker with TLS and authentication.
     #[command(subcommand)]
     Secure(SecureCommand),

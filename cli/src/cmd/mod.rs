@@ -28,6 +28,7 @@ pub(crate) mod secure;
 pub(crate) mod sim;
 pub(crate) mod status;
 mod table;
+pub(crate) mod tier;
 pub(crate) mod topic;
 pub(crate) mod tune;
 pub(crate) mod txn;

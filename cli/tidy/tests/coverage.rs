@@ -124,6 +124,8 @@ const REAL_CLIENTS: &[(&str, &str)] = &[
     ("share_fetch", "share_consumers::java_workers_share_a_queue"),
     ("share_acknowledge", "share_consumers::java_workers_share_a_queue"),
     ("share_inspect", "share_consumers::commands::a_stuck_record_is_shown_released_and_rejected"),
+    ("manage_tier", "tier::sweeper::a_check_finds_missing_and_unknown_objects"),
+    ("restore_metadata", "tier::restore::a_cluster_whose_disks_were_deleted_is_restored"),
     ("sync_group", "librdkafka::groups::two_members_share_a_group"),
     ("txn_offset_commit", "librdkafka::transactions::offsets_take_effect_with_their_transaction"),
     ("unregister_broker", "kafka_programs::cluster::brokers_are_unregistered_but_not_this_one"),

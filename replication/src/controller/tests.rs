@@ -3,6 +3,7 @@ mod dead_letters;
 mod joining;
 mod leave;
 mod recovery;
+mod restore;
 mod tiering;
 
 use super::adopt::{AdoptPartition, AdoptTopic, AdoptTopics};

@@ -52,7 +52,7 @@ impl Totals {
         )
     }
 
-    pub(super) fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         json!({
             "partitions": self.partitions,
             "remote_segments": self.remote_segments, "remote_bytes": self.remote_bytes,

@@ -138,4 +138,10 @@ fn leaders_move_between_kafka_and_odradek_and_each_reads_the_others_segments() {
         assert_records(address, TOPIC, end - bytes / 12_000..end);
     }
     kafka.kill();
+    // A restore needs only the manifests, whoever wrote them.
+    let copy = Broker::own(&settings);
+    odradek(copy.address(), "tier restore --drill --replication-factor 1").expect_success();
+    let (start, restored) = client::watermarks(&client::consumer(copy.address(), &[]), TOPIC, 0);
+    assert!(start <= end - 400 && restored > end - 220, "{start} to {restored} of {end}");
+    assert_records(copy.address(), TOPIC, start..restored);
 }

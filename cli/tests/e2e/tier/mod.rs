@@ -6,7 +6,9 @@ mod kafka;
 mod kills;
 mod replay;
 mod replicas;
+mod restore;
 mod seen;
+mod sweeper;
 
 use std::fs;
 use std::ops::Range;

@@ -1,0 +1,283 @@
+//! A lost cluster comes back from its store, and neither it nor its copy harms the other.
+
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use rdkafka::consumer::{CommitMode, Consumer as _};
+use rdkafka::message::Message as _;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
+use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
+use serde_json::Value;
+
+use super::{
+    PROMPT, TIERED, assert_records, await_offload, borrowed, fill, objects, odradek, settings,
+    time_at, value_at,
+};
+use crate::support::broker::{Broker, home};
+use crate::support::client::{self, ENDLESS, LIMIT, Record, create_topic};
+use crate::support::cluster::Cluster;
+use crate::support::directory::contents;
+use crate::support::eventually;
+use crate::support::minio::Minio;
+
+/// With this a cluster counts as stopped after two and a half seconds.
+pub(super) const BACKUPS: &str = "odradek.tier.backup.interval.ms=500";
+
+/// Runs `odradek tier LINE --json`. Returns whether it succeeded, and its report.
+pub(super) fn tier(address: &str, line: &str) -> (bool, Value) {
+    let run = odradek(address, &format!("tier {line} --json"));
+    let report = serde_json::from_str(&run.out);
+    (run.status.success(), report.unwrap_or_else(|_| panic!("tier {line}: {}{}", run.out, run.err)))
+}
+
+/// The kinds of a report's findings, sorted.
+pub(super) fn kinds(report: &Value) -> Vec<&str> {
+    let findings = report["findings"].as_array().expect("findings");
+    let mut kinds: Vec<_> =
+        findings.iter().map(|it| it["kind"].as_str().expect("a kind")).collect();
+    kinds.sort_unstable();
+    kinds
+}
+
+fn assert_rejected(address: &str, line: &str, reason: &str) {
+    let said = odradek(address, line).expect_failure();
+    assert!(said.contains(reason), "{line}: {said}");
+}
+
+fn watermarks(address: &str, topic: &str, partition: i32) -> (i64, i64) {
+    client::watermarks(&client::consumer(address, &[]), topic, partition)
+}
+
+fn position(offset: Offset) -> TopicPartitionList {
+    let mut list = TopicPartitionList::new();
+    list.add_partition_offset("history", 0, offset).expect("an offset");
+    list
+}
+
+/// Commits 20 records, and then a transaction whose marker stays in the active segment.
+fn write_transactions(address: &str, topic: &str) {
+    let config = client::config(address, &[("transactional.id", "t"), ("batch.size", "100000")]);
+    let producer: BaseProducer = config.create().expect("a producer");
+    producer.init_transactions(client::timeout()).expect("a coordinator");
+    for numbers in [0..20, 20..150] {
+        producer.begin_transaction().expect("a transaction");
+        for value in numbers.map(value_at) {
+            producer.send(BaseRecord::<(), _>::to(topic).payload(&value)).expect("queued");
+        }
+        producer.flush(client::timeout()).expect("sent");
+        producer.commit_transaction(client::timeout()).expect("committed");
+    }
+}
+
+/// Gives a cluster records, groups and settings, and a backup. Returns where the uploads of `history` end.
+fn populate(old: &Broker) -> i64 {
+    let address = old.address();
+    create_topic(address, "history", 2, &TIERED);
+    create_topic(address, "transfers", 1, &TIERED);
+    create_topic(address, "plain", 3, &[("cleanup.policy", "compact")]);
+    fill(address, "history", 0..450);
+    write_transactions(address, "transfers");
+    for (group, offset) in [("behind", 42), ("ahead", 450)] {
+        let consumer = client::consumer(address, &[("group.id", group)]);
+        consumer.commit(&position(Offset::Offset(offset)), CommitMode::Sync).expect("committed");
+    }
+    odradek(address, "quota set user:alice produce=10MiB").expect_success();
+    let line = "kafka-configs --entity-type groups --entity-name workers --alter --add-config";
+    odradek(address, &format!("{line} share.auto.offset.reset=earliest")).expect_success();
+    odradek(address, "consume history --share-group workers --max-messages 1").expect_success();
+    await_offload(old, "transfers");
+    let uploaded = await_offload(old, "history");
+    odradek(address, "tier backup").expect_success();
+    uploaded
+}
+
+#[test]
+fn a_cluster_whose_disks_were_deleted_is_restored() {
+    if !Minio::is_available() {
+        return;
+    }
+    let minio = Minio::start();
+    let settings = settings(&minio, &[BACKUPS, "offsets.topic.num.partitions=3"]);
+    let mut old = Broker::own(&borrowed(&settings));
+    let end = populate(&old);
+    let mut new = Cluster::start(&borrowed(&settings));
+    let address = &new.addresses();
+    let segments = || [objects(&minio, "history", ""), objects(&minio, "transfers", "")].concat();
+    let before = segments();
+    assert_rejected(address, "tier restore", "still writes");
+    let (is_ok, planned) = tier(address, "restore --dry-run");
+    assert!(is_ok && kinds(&planned).contains(&"still_writing"), "{planned}");
+    assert!(!odradek(address, "topic list").expect_success().contains("history"));
+    old.kill();
+    drop(old);
+
+    let (is_ok, report) = tier(address, "restore --replication-factor 3");
+    assert!(is_ok, "{report}");
+    assert_eq!(kinds(&report), ["aborted_transaction", "offsets_cut", "untiered_topic"]);
+    assert_eq!(report["counts"]["segments"], before.len() / 3);
+    assert_eq!(watermarks(address, "history", 0), (0, end));
+    assert_records(address, "history", 0..end);
+    assert_eq!([watermarks(address, "history", 1), watermarks(address, "plain", 2)], [(0, 0); 2]);
+    for (group, offset) in [("behind", 42), ("ahead", end)] {
+        let consumer = client::consumer(address, &[("group.id", group)]);
+        let found = consumer.committed_offsets(position(Offset::Invalid), LIMIT).expect("offsets");
+        assert_eq!(found.elements()[0].offset(), Offset::Offset(offset), "{group}");
+    }
+    for (line, wanted) in
+        [("quota list", "alice"), ("topic describe plain", "compact"), ("queue list", "workers")]
+    {
+        assert!(odradek(address, line).expect_success().contains(wanted), "{line}");
+    }
+    client::produce(address, &ENDLESS, "transfers", &[Record::of("new").to(0)]);
+    let consumer = client::consumer(address, &[("isolation.level", "read_committed")]);
+    client::assign(&consumer, "transfers", 0, Offset::Beginning);
+    let committed: Vec<_> = (0..20).map(value_at).chain([b"new".to_vec()]).collect();
+    assert!(client::payloads(&client::take(&consumer, 21)) == committed);
+
+    // Until it is confirmed, the store stays as it is.
+    fill(address, "history", end..end + 150);
+    odradek(address, "topic delete transfers").expect_success();
+    eventually("the status says why the upload waits", LIMIT, || {
+        (kinds(&tier(address, "status").1) == ["replica", "unconfirmed_restore"]).then_some(())
+    });
+    assert_eq!(segments(), before);
+    assert_rejected(address, "tier restore", "restored already");
+    odradek(address, "tier confirm").expect_success();
+    new.brokers.iter().for_each(|broker| {
+        eventually("the new segment leaves the disk", LIMIT, || {
+            (await_offload(broker, "history") > end).then_some(())
+        })
+    });
+    new.brokers[0].kill();
+    new.brokers[0].restart();
+    new.in_sync("history");
+    assert_records(address, "history", 0..end + 150);
+    odradek(address, "tier check").expect_success();
+}
+
+fn node_on(store: &Path) -> Broker {
+    let url = format!("odradek.tier.url=file://{}", store.display());
+    Broker::own(&[&PROMPT[..], &[BACKUPS, &*url]].concat())
+}
+
+#[test]
+fn only_one_of_a_cluster_and_its_copies_changes_the_store() {
+    let store = home();
+    let segments = || contents(store.path()).into_keys().filter(|it| it.ends_with(".log")).count();
+    let mut old = node_on(store.path());
+    let address = &old.address().to_owned();
+    create_topic(address, "history", 1, &TIERED);
+    fill(address, "history", 0..250);
+    let end = await_offload(&old, "history");
+    odradek(address, "tier backup").expect_success();
+
+    let drill = node_on(store.path());
+    odradek(drill.address(), "tier restore --drill").expect_success();
+    assert_records(drill.address(), "history", 0..end);
+    assert_rejected(drill.address(), "tier confirm", "a drill cannot be confirmed");
+    assert_rejected(drill.address(), "tier check --delete-unknown", "it is a drill");
+    odradek(drill.address(), "topic delete history").expect_success();
+    odradek(address, "tier status").expect_success();
+
+    // The original was only down, and comes back after the restore.
+    old.kill();
+    let copy = node_on(store.path());
+    odradek(copy.address(), "tier restore").expect_success();
+    old.restart();
+    fill(address, "history", 250..400);
+    eventually("the original says why its upload waits", LIMIT, || {
+        (kinds(&tier(address, "status").1) == ["replica", "restored_elsewhere"]).then_some(())
+    });
+    assert_eq!(segments(), 2);
+    odradek(address, "tier resume").expect_success();
+    assert_rejected(copy.address(), "tier confirm", "cannot be confirmed");
+    await_offload(&old, "history");
+    assert_records(address, "history", 0..400);
+
+    old.kill();
+    let heir = node_on(store.path());
+    odradek(heir.address(), "tier restore").expect_success();
+    odradek(heir.address(), "tier confirm").expect_success();
+    old.restart();
+    assert_rejected(address, "tier resume", "is confirmed");
+    assert_rejected(address, "tier backup", "was restored from them");
+}
+
+#[test]
+fn segments_without_a_backup_are_restored_after_their_last_gap() {
+    let store = home();
+    let old = node_on(store.path());
+    create_topic(old.address(), "history", 1, &TIERED);
+    fill(old.address(), "history", 0..450);
+    let end = await_offload(&old, "history");
+    drop(old);
+    // That is what Apache Kafka leaves.
+    fs::remove_dir_all(store.path().join("odradek")).expect("the cluster's own folder");
+    let logs: Vec<_> =
+        contents(store.path()).into_keys().filter(|it| it.ends_with(".log")).collect();
+    fs::remove_file(store.path().join(&logs[1])).expect("the second segment");
+    let third: i64 =
+        logs[2].rsplit('/').next().and_then(|it| it[..20].parse().ok()).expect("an offset");
+
+    let new = node_on(store.path());
+    let (is_ok, report) = tier(new.address(), "restore");
+    assert_eq!((is_ok, kinds(&report)), (false, vec!["gap", "no_backup"]));
+    assert_eq!(watermarks(new.address(), "history", 0), (third, end));
+    assert_records(new.address(), "history", third..end);
+    assert!(
+        odradek(new.address(), "topic describe history").expect_success().contains("retention.ms")
+    );
+}
+
+/// The goal is 30 s. `ODRADEK_SEGMENTS` changes the number for each partition.
+#[test]
+fn figure_a_hundred_partitions_are_restored() {
+    if !crate::figures::is_wanted() || !Minio::is_available() {
+        return;
+    }
+    let each = crate::kill_brokers::number("ODRADEK_SEGMENTS").unwrap_or(100) as i64;
+    let minio = Minio::start();
+    let settings = settings(&minio, &[BACKUPS]);
+    let mut old = Broker::own(&borrowed(&settings));
+    // Each record is 10 ms younger than the one before, and so begins a segment.
+    create_topic(
+        old.address(),
+        "history",
+        100,
+        &[TIERED[0], ("segment.ms", "5"), TIERED[2], TIERED[3]],
+    );
+    let producer = client::Producer::new(old.address(), &ENDLESS);
+    for offset in 0..each {
+        let record = Record { timestamp_ms: Some(time_at(offset)), ..Record::of(value_at(offset)) };
+        let records: Vec<_> = (0..100).map(|partition| record.clone().to(partition)).collect();
+        assert!(producer.send_all("history", &records).iter().all(Result::is_ok));
+    }
+    eventually("all segments are uploaded", Duration::from_secs(900), || {
+        let (_, status) = tier(old.address(), "status");
+        (status["topics"][0]["remote_segments"] == 100 * each).then_some(())
+    });
+    old.kill();
+    let new = Broker::own(&borrowed(&settings));
+    let began = Instant::now();
+    let (is_ok, report) = tier(new.address(), "restore");
+    assert!(is_ok && report["counts"]["segments"] == 100 * each, "{report}");
+    let restored = began.elapsed();
+    let (consumer, mut firsts) = (client::consumer(new.address(), &[]), TopicPartitionList::new());
+    for partition in 0..100 {
+        firsts.add_partition_offset("history", partition, Offset::Beginning).expect("an offset");
+    }
+    consumer.assign(&firsts).expect("assigned");
+    let (mut unread, mut readable) = ((0..100).collect::<Vec<_>>(), None);
+    for _ in 0..100 * each {
+        let message = &client::take(&consumer, 1)[0];
+        assert!(message.payload() == Some(&value_at(message.offset())));
+        unread.retain(|it| *it != message.partition());
+        readable = readable.or(unread.is_empty().then(|| began.elapsed()));
+    }
+    let (segments, readable) = (100 * each, readable.expect("every partition was read"));
+    println!(
+        "{segments} segments are restored after {restored:.2?}; each partition has been read from after {readable:.2?}, and all records after {:.2?}",
+        began.elapsed()
+    );
+}

@@ -1,0 +1,81 @@
+use wire::msg::restore_metadata::{
+    RestoreMetadataRequest, RestoredConfig, RestoredPartition, RestoredTopic, phase,
+};
+
+use super::*;
+use crate::controller::restore::{Restore, start_of};
+use crate::features::SERVES_TIERS;
+
+const ID: TopicId = TopicId(Uuid([7; 16]));
+
+/// A cluster of one broker that has a store.
+fn with_store() -> World {
+    let (mut world, mut broker) = (World::new(0), World::registration(1, 1, -1));
+    broker.features.extend([(SERVES_TIERS.to_owned(), LevelRange { min: 0, max: 1 })]);
+    assert!(world.turn(|it, turn| it.register_broker(turn, &broker)).outcome.is_ok());
+    let beat = world.beat(1);
+    assert!(world.turn(|it, turn| it.heartbeat(turn, &beat)).outcome.is_ok());
+    world
+}
+
+fn step(phase: i8) -> RestoreMetadataRequest {
+    RestoreMetadataRequest { source: "old.1".to_owned(), phase, ..Default::default() }
+}
+
+fn with_topic(start: &str) -> RestoreMetadataRequest {
+    let config = |name: &str| RestoredConfig { name: name.to_owned(), value: "true".to_owned() };
+    let topic = RestoredTopic {
+        name: "t".to_owned(),
+        topic_id: ID.0,
+        replication_factor: 1,
+        configs: vec![config("remote.storage.enable"), config("of.a.newer.release")],
+        partitions: vec![RestoredPartition { leader_epoch: 40, start: start.to_owned() }],
+    };
+    RestoreMetadataRequest { topics: vec![topic], next_producer_id: 9_000, ..step(phase::RUNNING) }
+}
+
+/// The number of records, and of the settings that were left out.
+fn take(world: &mut World, step: &RestoreMetadataRequest) -> Result<(usize, usize), String> {
+    let decision = world.turn(|it, turn| it.restore(turn, step));
+    let records = decision.records.len();
+    decision.outcome.map(|left_out| (records, left_out.len())).map_err(|it| parts(it).1)
+}
+
+#[test]
+fn a_topic_comes_back_with_its_id_its_epoch_and_its_start_and_only_once() {
+    let (mut world, start) = (with_store(), "x".repeat(40_000));
+    let dry = RestoreMetadataRequest { validate_only: true, ..with_topic(&start) };
+    assert_eq!(take(&mut world, &dry), Ok((0, 1)));
+    assert_eq!(Restore::of(world.controller.image()), None);
+    assert_eq!(take(&mut world, &with_topic(&start)), Ok((7, 1)));
+    assert_eq!(take(&mut world, &with_topic(&start)), Ok((0, 0)));
+    assert_eq!((world.topic_id("t"), world.partition("t", 0).leader_epoch.0), (ID, 40));
+    assert_eq!(world.controller.image().next_producer_id().map(|it| it.0), Some(9_000));
+    assert!(start_of(world.controller.image(), ID, PartitionId(0)) == Some(start));
+    drop(world.controller.delete_topics(&[TopicRef { name: None, id: Some(ID) }]));
+    assert_eq!(start_of(world.controller.image(), ID, PartitionId(0)), None);
+}
+
+#[test]
+fn a_restore_takes_its_steps_in_order_in_a_cluster_that_can_bear_it() {
+    let assert_rejected = |world: &mut World, step: RestoreMetadataRequest, why: &str| {
+        let outcome = take(world, &step);
+        assert!(outcome.as_ref().is_err_and(|it| it.contains(why)), "{outcome:?}");
+    };
+    assert_rejected(&mut World::new(1), step(phase::RUNNING), "has no odradek.tier.url");
+    let mut world = with_store();
+    world.create(vec![configured("used", "remote.storage.enable", Some("true"))]);
+    assert_rejected(&mut world, step(phase::RUNNING), "has the tiered topic used");
+
+    let mut world = with_store();
+    world.create(vec![topic("t", 1, 1)]);
+    assert_rejected(&mut world, with_topic(""), "another topic of that name");
+    assert_rejected(&mut world, step(phase::CONFIRMED), "was not restored");
+    assert_eq!(take(&mut world, &step(phase::RUNNING)), Ok((1, 0)));
+    let drill = RestoreMetadataRequest { is_drill: true, ..step(phase::RUNNING) };
+    assert_rejected(&mut world, drill, "was begun here");
+    assert_rejected(&mut world, step(phase::CONFIRMED), "is not finished");
+    assert_eq!(take(&mut world, &step(phase::DONE)), Ok((1, 0)));
+    assert_rejected(&mut world, step(phase::RUNNING), "restored already");
+    assert_eq!(take(&mut world, &step(phase::CONFIRMED)), Ok((1, 0)));
+}
