@@ -53,7 +53,7 @@ impl Inventory {
         report.progress("listing the store");
         let visit = |object| {
             inventory.add(prefix, object);
-            if inventory.objects % 1_000 == 0 {
+            if inventory.objects.is_multiple_of(1_000) {
                 report.progress(format!("listing the store: {} objects", inventory.objects));
             }
             match inventory.objects <= OBJECTS_MAX {
