@@ -150,6 +150,8 @@ const REAL_CLIENTS: &[(&str, &str)] = &[
         "remove_raft_voter",
         "quorum::a_node_becomes_the_first_of_three_and_one_returns_without_its_disk",
     ),
+    ("manage_tier", "tier::restore::a_cluster_whose_disks_were_deleted_is_restored"),
+    ("restore_metadata", "tier::restore::a_cluster_whose_disks_were_deleted_is_restored"),
     ("join_cluster", "growing::one_node_becomes_three_and_survives_new_disks"),
     ("update_raft_voter", "migration::three_kafka_nodes_are_replaced_one_by_one_and_come_back"),
     ("write_txn_markers", "kafka_programs::transactions::an_open_one_is_found_and_aborted"),

@@ -13,7 +13,13 @@ pub(super) fn glommio(tree: &Tree) -> Vec<Finding> {
 /// Tokio and the crates built on it may be used only on the side thread, the store threads and the console's server,
 /// not on the cores.
 pub(super) fn tokio(tree: &Tree) -> Vec<Finding> {
-    let users = ["net/src/node/side", "net/admin", "net/store", "cli/src/console/server"];
+    let users = [
+        "net/src/node/side",
+        "net/admin",
+        "net/store",
+        "cli/src/console/server",
+        "cli/src/console/claim",
+    ];
     let outside = product(tree).filter(|s| !s.is_in(&users));
     named(outside, &["tokio", "axum", "object_store"], "belongs to net::node::side and admin")
 }
@@ -53,6 +59,8 @@ pub(super) fn error_codes(tree: &Tree) -> Vec<Finding> {
             && !source.is_in(&["net/src/broker/leadership", "net/src/broker/moves/begin"])
             // These pass on what share coordinators and the leaders of dead-letter topics respond.
             && !source.is_in(&["net/src/coordinator/share_state", "net/src/share"])
+            // These act as clients of leaders and coordinators, and read their responses.
+            && !source.is_in(&["net/src/broker/append", "net/src/tier"])
             && !source.is_in(&["net/src/coordinator/features"])
             && source.product_hits(&["peer"]).next().is_none()
     }) {

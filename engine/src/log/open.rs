@@ -143,11 +143,7 @@ impl Log {
         cx.metrics.set_aside_bytes.add(report.cut_bytes);
         let reread = found.reread.clone();
         let log = assemble(site, spec, found, marks).await?;
-        log.noted_local_start.set(noted_local_start);
-        if noted_local_start.is_some() {
-            // Apache Kafka may have dropped more segments since.
-            drop(log.note_local_start(log.segments.first_base()).await);
-        }
+        log.renew_note(noted_local_start).await;
         if stray {
             // A snapshot beyond the log end would be wrongly trusted once the log has grown.
             log.rebuild_producers(log.log_end()).await?;

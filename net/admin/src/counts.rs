@@ -48,15 +48,19 @@ pub struct Counts {
     pub unopened: usize,
     /// Groups by kind and state.
     pub groups: BTreeMap<(&'static str, &'static str), i64>,
-    /// Partitions of `__consumer_offsets` whose groups are being loaded.
-    pub groups_loading: usize,
-    /// Partitions of `__consumer_offsets` whose groups could not be loaded.
-    pub groups_unreadable: usize,
+    pub unloaded: UnloadedGroups,
     pub committed: Vec<CommittedCounts>,
     /// The number of offsets in `committed`.
     pub offsets: usize,
     /// The number of (group, topic) pairs left out of `committed` because of the limits.
     pub committed_omitted: usize,
+}
+
+/// The partitions of `__consumer_offsets` whose groups are not served.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct UnloadedGroups {
+    pub loading: usize,
+    pub unreadable: usize,
 }
 
 /// The metrics of a core's share partitions.

@@ -296,8 +296,8 @@ fn lags<'a>(
 ) {
     let metrics = OffsetsMetrics::default();
     for counts in counts {
-        metrics.partitions_loading.add(level(counts.groups_loading as u64));
-        metrics.partitions_unreadable.add(level(counts.groups_unreadable as u64));
+        metrics.partitions_loading.add(level(counts.unloaded.loading as u64));
+        metrics.partitions_unreadable.add(level(counts.unloaded.unreadable as u64));
         metrics.lags_untold.add(level(counts.committed_omitted as u64));
     }
     let lags = report.lags.iter().map(|Lag { group, topic, records, seconds, unknown }| {

@@ -14,6 +14,7 @@ use replication::controller::isr::AlterIsrOutcome;
 use replication::controller::producer_ids::ProducerIdBlock;
 use replication::controller::quotas::QuotaAltered;
 use replication::controller::reassign::{Ongoing, ReassignOutcome};
+use replication::controller::restore::RestoreStep;
 use replication::controller::tokens::TokenMade;
 use replication::controller::{Refusal, TooLarge};
 use replication::quorum::QuorumDescription;
@@ -73,6 +74,35 @@ pub(crate) type MetadataRestored = Decided<Result<Vec<String>, Refusal>>;
 
 /// One step of a restore from the object store.
 pub(crate) struct RestoreMetadata(pub(crate) Box<RestoreMetadataRequest>);
+
+impl RestoreMetadata {
+    pub(crate) fn of(step: RestoreStep) -> Self {
+        Self(Box::new(RestoreMetadataRequest {
+            source: step.source,
+            is_drill: step.is_drill,
+            with_unlisted: step.with_unlisted,
+            phase: step.phase,
+            validate_only: step.validate_only,
+            next_producer_id: step.next_producer_id,
+            settings: step.settings,
+            topics: step.topics,
+        }))
+    }
+
+    pub(crate) fn step(&self) -> RestoreStep {
+        let request = (*self.0).clone();
+        RestoreStep {
+            source: request.source,
+            is_drill: request.is_drill,
+            with_unlisted: request.with_unlisted,
+            phase: request.phase,
+            validate_only: request.validate_only,
+            next_producer_id: request.next_producer_id,
+            settings: request.settings,
+            topics: request.topics,
+        }
+    }
+}
 
 /// A client's request, to be forwarded unchanged to the controller on another node.
 pub(crate) struct Forward {

@@ -88,7 +88,7 @@ decided! { propose:
     AlterReassignments => ReassignmentsAltered =
         |controller, _turn, request| controller.alter_reassignments(&request);
     RestoreMetadata => MetadataRestored =
-        |controller, turn, request| controller.restore(turn, &request.0);
+        |controller, turn, request| controller.restore(turn, &request.step());
 }
 
 decided! { propose_only:

@@ -20,7 +20,7 @@ use engine::tier::Tier;
 use futures_util::lock::Mutex;
 use replication::controller::restore::Restore;
 use replication::image::Image;
-use wire::msg::restore_metadata::phase;
+use wire::record::backup::phase;
 
 use super::TierCore;
 use super::folder::{self, ALIVE, Folder, RESTORED};

@@ -7,7 +7,7 @@
 
 use config::TopicConfig;
 use engine::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
-use wire::msg::restore_metadata::{RestoreMetadataRequest, RestoredTopic, phase};
+use wire::record::backup::{RestoredSetting, RestoredTopic, phase};
 use wire::record::metadata::{ConfigRecord, MetadataRecord, ProducerIdsRecord, TopicRecord};
 
 use super::create::{NewTopic, TOO_MANY};
@@ -16,6 +16,22 @@ use crate::features::SERVES_TIERS;
 use crate::image::{ConfigMap, ConfigResource, Delta, Image, partition_record};
 
 mod settings;
+
+/// One step of a restore. Repeating it changes nothing.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RestoreStep {
+    /// The lost cluster's folder in the store.
+    pub source: String,
+    pub is_drill: bool,
+    pub with_unlisted: bool,
+    /// One of [`phase`]: the state after this step.
+    pub phase: i8,
+    pub validate_only: bool,
+    /// No lower id is given to a producer from now on.
+    pub next_producer_id: i64,
+    pub settings: Vec<RestoredSetting>,
+    pub topics: Vec<RestoredTopic>,
+}
 
 /// The restore that made this cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,9 +59,9 @@ impl Restore {
 
     /// The request that moves this restore to `phase`, and adds nothing.
     #[must_use]
-    pub fn step(&self, phase: i8) -> RestoreMetadataRequest {
+    pub fn step(&self, phase: i8) -> RestoreStep {
         let Self { source, is_drill, with_unlisted, .. } = self.clone();
-        RestoreMetadataRequest { source, is_drill, with_unlisted, phase, ..Default::default() }
+        RestoreStep { source, is_drill, with_unlisted, phase, ..Default::default() }
     }
 
     fn text(&self) -> String {
@@ -79,7 +95,7 @@ impl Controller {
     pub fn restore(
         &mut self,
         turn: &mut Turn<'_>,
-        request: &RestoreMetadataRequest,
+        request: &RestoreStep,
     ) -> Decision<Result<Vec<String>, Refusal>> {
         let before = self.mark();
         match self.restore_step(turn, request) {
@@ -94,7 +110,7 @@ impl Controller {
     fn restore_step(
         &mut self,
         turn: &mut Turn<'_>,
-        request: &RestoreMetadataRequest,
+        request: &RestoreStep,
     ) -> Result<Decision<Vec<String>>, Refusal> {
         let mut records = Vec::from_iter(self.enter_phase(request)?);
         if self.image.next_producer_id().map_or(0, |next| next.0) < request.next_producer_id {
@@ -121,12 +137,9 @@ impl Controller {
     }
 
     /// Checks that the step may follow the earlier ones. Returns the record of the new state.
-    fn enter_phase(
-        &self,
-        request: &RestoreMetadataRequest,
-    ) -> Result<Option<MetadataRecord>, Refusal> {
+    fn enter_phase(&self, request: &RestoreStep) -> Result<Option<MetadataRecord>, Refusal> {
         let reject = |text: &str| Err(Refusal::new(ErrorKind::InvalidRequest, text.to_owned()));
-        let RestoreMetadataRequest { is_drill, with_unlisted, phase, .. } = *request;
+        let RestoreStep { is_drill, with_unlisted, phase, .. } = *request;
         let next = Restore { source: request.source.clone(), is_drill, with_unlisted, phase };
         let adds = !request.topics.is_empty() || !request.settings.is_empty();
         if next.source.len() > SOURCE_LEN_MAX || adds && phase != phase::RUNNING {

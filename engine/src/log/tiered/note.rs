@@ -45,6 +45,15 @@ impl Note {
 }
 
 impl Log {
+    /// Takes over the note that was found when the log was opened.
+    pub(in crate::log) async fn renew_note(&self, noted: Option<i64>) {
+        self.noted_local_start.set(noted);
+        if noted.is_some() {
+            // Apache Kafka may have dropped more segments since.
+            drop(self.note_local_start(self.segments.first_base()).await);
+        }
+    }
+
     /// Records that the segments begin at `local_start`, if there is room: dropping segments must not
     /// need any. The caller holds the segments lock, or is opening the log.
     pub(in crate::log) async fn note_local_start(&self, local_start: i64) -> Result<(), LogError> {

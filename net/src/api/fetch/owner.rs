@@ -4,12 +4,11 @@ use std::rc::Rc;
 
 use engine::error::ReadError;
 use engine::ids::LeaderEpoch;
-use engine::partition::{ReadResult, ReadSpec};
+use engine::partition::{Partition, ReadResult, ReadSpec, Readiness};
 use futures_util::future::join_all;
 use wire::error_code::ErrorCode;
 use wire::plant::Plant;
 
-use super::remote;
 use crate::api::ApiCore;
 use crate::broker::leadership::{self, Access};
 use crate::calls::Parts;
@@ -160,7 +159,7 @@ pub(super) fn locate_and_track_follower(
     }
     match partition.available(part.want.from, call.bound) {
         Ok(available) => found.available = available,
-        Err(ReadError::Remote(_)) => return remote::locate(core, &partition, part, call, found),
+        Err(ReadError::Remote(_)) => return locate_remote(core, &partition, part, call, found),
         Err(error) => return Err(error.code()),
     }
     Ok(found)
@@ -191,6 +190,27 @@ fn read(
             preferred_read_replica: None,
             source,
         }),
+        Err(error) => Err(failed(core, &error)),
+    }
+}
+
+/// Completes the check of a partition whose fetch offset is only in the object store.
+#[cold]
+fn locate_remote(
+    core: &Core,
+    partition: &Partition,
+    part: &FetchPart,
+    call: &FetchCall,
+    found: Found,
+) -> Result<Found, ErrorCode> {
+    let (from, max_bytes, up_to) = (part.want.from, part.want.max_bytes, call.bound);
+    match partition.prepare_read(ReadSpec { from, max_bytes, at_least_one: true, up_to }) {
+        // The reader may not see these records yet, and waits as it would for local ones.
+        Ok(Readiness::Ready(0)) => Ok(found),
+        Ok(Readiness::Ready(available)) => {
+            Ok(Found { available, source: Source::Downloaded, ..found })
+        }
+        Ok(Readiness::Downloading(_)) => Ok(Found { source: Source::Downloading, ..found }),
         Err(error) => Err(failed(core, &error)),
     }
 }

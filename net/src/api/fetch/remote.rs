@@ -4,37 +4,13 @@
 //! the object store never delays the other partitions of a fetch, and a fetch that ends before its
 //! download leaves it for the next one.
 
-use engine::partition::{Partition, ReadSpec, Readiness};
 use engine::rt::Instant;
 use wire::error_code::ErrorCode;
 
-use super::owner::failed;
 use super::plan::{MAX_WAIT, Plan};
 use crate::api::Cx;
-use crate::calls::fetch::{FetchCall, FetchPart, Found, Source};
-use crate::core::Core;
+use crate::calls::fetch::{Found, Source};
 use crate::core::deadlines::millis;
-
-/// Completes the check of a partition whose fetch offset is only in the object store.
-#[cold]
-pub(super) fn locate(
-    core: &Core,
-    partition: &Partition,
-    part: &FetchPart,
-    call: &FetchCall,
-    found: Found,
-) -> Result<Found, ErrorCode> {
-    let (from, max_bytes, up_to) = (part.want.from, part.want.max_bytes, call.bound);
-    match partition.prepare_read(ReadSpec { from, max_bytes, at_least_one: true, up_to }) {
-        // The reader may not see these records yet, and waits as it would for local ones.
-        Ok(Readiness::Ready(0)) => Ok(found),
-        Ok(Readiness::Ready(available)) => {
-            Ok(Found { available, source: Source::Downloaded, ..found })
-        }
-        Ok(Readiness::Downloading(_)) => Ok(Found { source: Source::Downloading, ..found }),
-        Err(error) => Err(failed(core, &error)),
-    }
-}
 
 impl Plan {
     /// Until when to wait before the next check; `None` to respond now. `deadline` is the end of the

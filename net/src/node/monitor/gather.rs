@@ -194,8 +194,7 @@ async fn count(core: &ApiCore, lags_max: usize) -> Counts {
         partitions: held,
         unopened: core.partitions.offline(),
         groups: BTreeMap::new(),
-        groups_loading: 0,
-        groups_unreadable: 0,
+        unloaded: admin::counts::UnloadedGroups::default(),
         committed: Vec::new(),
         offsets: 0,
         committed_omitted: 0,
@@ -253,8 +252,8 @@ async fn count_groups(core: &ApiCore, lags_max: usize, counts: &mut Counts) {
     let (image, mut commits) = (core.image(), Commits::new(lags_max));
     for host in core.coordinator.groups.all() {
         match host.check_serving() {
-            Err(NoHost::Loading) => counts.groups_loading += 1,
-            Err(NoHost::Elsewhere) => counts.groups_unreadable += usize::from(!host.is_gone()),
+            Err(NoHost::Loading) => counts.unloaded.loading += 1,
+            Err(NoHost::Elsewhere) => counts.unloaded.unreadable += usize::from(!host.is_gone()),
             Ok(()) | Err(NoHost::CutOff) => host.with(|shard, _| {
                 for (_, kind, state) in shard.states() {
                     *counts.groups.entry((kind, state)).or_default() += 1;

@@ -14,8 +14,8 @@ use engine::rt::Instant;
 use engine::tier::{Tier, backup};
 use replication::cores::PartitionKey;
 use replication::image::{ConfigResource, Image, ResourceKind, Topic};
-use wire::msg::restore_metadata::{RestoredConfig, RestoredSetting};
 use wire::record::backup::{Backup, BackupPartition, BackupTopic};
+use wire::record::backup::{RestoredConfig, RestoredSetting};
 use wire::record::metadata::MetadataRecord;
 
 use super::folder::{self, Contents, Folder, backup_name};

@@ -5,15 +5,15 @@ use std::time::Duration;
 use engine::ids::{BrokerId, PartitionId, TopicId};
 use engine::tier::record::{MetadataRecord, RemoteSegment, SegmentId, SegmentState};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use replication::controller::restore::Restore;
+use replication::controller::restore::{Restore, RestoreStep};
 use replication::cores::PartitionKey;
 use replication::image::Image;
 use wire::error_code::ErrorCode;
-use wire::msg::restore_metadata::{RestoreMetadataRequest, RestoredTopic, phase};
 use wire::msg::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 use wire::primitives::Uuid;
+use wire::record::backup::{RestoredTopic, phase};
 
 use super::groups;
 use super::partition::Log;
@@ -28,20 +28,20 @@ use crate::tier::metadata_log;
 type Part<'a> = (&'a RestoredTopic, i32, &'a Log);
 
 /// Asks the controller whether it would take a step.
-pub(super) async fn validate(job: Job<'_>, step: RestoreMetadataRequest) -> Result<(), String> {
-    send(job, RestoreMetadataRequest { validate_only: true, ..step }).await.map(drop)
+pub(super) async fn validate(job: Job<'_>, step: RestoreStep) -> Result<(), String> {
+    send(job, RestoreStep { validate_only: true, ..step }).await.map(drop)
 }
 
-pub(super) async fn commit(job: Job<'_>, step: RestoreMetadataRequest) -> Result<(), String> {
+pub(super) async fn commit(job: Job<'_>, step: RestoreStep) -> Result<(), String> {
     for rejection in send(job, step).await? {
         job.report.problem("setting_left_out", rejection);
     }
     Ok(())
 }
 
-async fn send(job: Job<'_>, step: RestoreMetadataRequest) -> Result<Vec<String>, String> {
+async fn send(job: Job<'_>, step: RestoreStep) -> Result<Vec<String>, String> {
     let link = ControllerLink::of(&job.core.broker.controller);
-    let sent = persist(job, async || link.forward(RestoreMetadata(Box::new(step.clone()))).await);
+    let sent = persist(job, async || link.forward(RestoreMetadata::of(step.clone())).await);
     match sent.await.and_then(|outcome| outcome.map_err(Failure::from)) {
         Err(failure) if failure.code == ErrorCode::INVALID_REPLICATION_FACTOR => {
             Err(format!("{failure} Start more brokers, or give --replication-factor."))
@@ -89,15 +89,15 @@ pub(super) fn leader(job: Job<'_>, topic: TopicId, partition: i32) -> Result<Bro
 }
 
 /// The steps that create the topics. Each fits into one batch of the metadata log.
-fn topic_steps(restore: &Restore, plan: &Plan) -> Vec<RestoreMetadataRequest> {
-    let (mut steps, mut room) = (Vec::<RestoreMetadataRequest>::new(), 0);
+fn topic_steps(restore: &Restore, plan: &Plan) -> Vec<RestoreStep> {
+    let (mut steps, mut room) = (Vec::<RestoreStep>::new(), 0);
     for topic in plan.topics.iter().map(|it| &it.new) {
         let starts = topic.partitions.iter().map(|it| 2 + it.start.len() / 1_000);
         let weight = 1 + topic.configs.len() + starts.sum::<usize>();
         match steps.last_mut().filter(|_| weight <= room) {
             Some(step) => step.topics.push(topic.clone()),
             None => {
-                steps.push(RestoreMetadataRequest {
+                steps.push(RestoreStep {
                     topics: vec![topic.clone()],
                     ..restore.step(phase::RUNNING)
                 });
@@ -124,8 +124,7 @@ pub(super) async fn validate_topics(
 pub(super) async fn begin(job: Job<'_>, restore: &Restore, plan: &Plan) -> Result<(), String> {
     job.report.progress("beginning the restore");
     let next_producer_id = plan.next_producer_id;
-    commit(job, RestoreMetadataRequest { next_producer_id, ..restore.step(phase::RUNNING) })
-        .await?;
+    commit(job, RestoreStep { next_producer_id, ..restore.step(phase::RUNNING) }).await?;
     until_published(job, |image| Restore::of(image).is_some()).await?;
     let any = PartitionKey { topic: TopicId(Uuid::ZERO), partition: PartitionId(0) };
     let created = persist(job, async || {
@@ -167,11 +166,8 @@ pub(super) async fn finish(job: Job<'_>, restore: &Restore, plan: &Plan) -> Resu
     groups::restore(job, &plan.groups).await?;
     job.report.progress("restoring configs, ACLs and quotas");
     for settings in plan.settings.chunks(SETTINGS_PER_STEP) {
-        commit(
-            job,
-            RestoreMetadataRequest { settings: settings.to_vec(), ..restore.step(phase::RUNNING) },
-        )
-        .await?;
+        commit(job, RestoreStep { settings: settings.to_vec(), ..restore.step(phase::RUNNING) })
+            .await?;
     }
     commit(job, restore.step(phase::DONE)).await?;
     until_published(job, |image| Restore::of(image).is_some_and(|it| it.phase != phase::RUNNING))

@@ -18,7 +18,7 @@ mod tests;
 
 use replication::controller::restore::Restore;
 use wire::msg::manage_tier::TierTopic;
-use wire::msg::restore_metadata::phase;
+use wire::record::backup::phase;
 
 use self::plan::Plan;
 use self::source::Source;

@@ -7,11 +7,9 @@ use engine::ids::TopicId;
 use engine::tier::record::SegmentId;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use wire::msg::manage_tier::ManageTierRequest;
-use wire::msg::restore_metadata::{
-    RestoredConfig, RestoredPartition, RestoredSetting, RestoredTopic,
-};
 use wire::primitives::Uuid;
 use wire::record::backup::{BackupGroup, BackupTopic};
+use wire::record::backup::{RestoredConfig, RestoredPartition, RestoredSetting, RestoredTopic};
 
 use super::partition::Log;
 use super::source::Source;

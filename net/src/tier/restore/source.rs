@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use engine::ids::TopicId;
 use replication::controller::restore::Restore;
-use wire::msg::restore_metadata::phase;
+use wire::record::backup::phase;
 
 use super::apply;
 use crate::core::deadlines::millis;

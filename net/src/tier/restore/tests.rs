@@ -11,8 +11,8 @@ use engine::tier::manifest::{Chunks, Indexes, Manifest};
 use engine::tier::names::{ObjectKind, ParsedName};
 use engine::tier::record::RemoteSegment;
 use wire::msg::manage_tier::ManageTierRequest;
-use wire::msg::restore_metadata::RestoredConfig;
 use wire::primitives::Uuid;
+use wire::record::backup::RestoredConfig;
 use wire::record::backup::{BackupGroup, BackupOffset, BackupPartition, BackupTopic};
 
 use super::partition::{Log, segment_in};

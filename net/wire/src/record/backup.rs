@@ -1,9 +1,18 @@
 //! The backup that a cluster writes to its object store: what a restore needs besides the segments.
 //! The format is Odradek's own.
 
-use crate::msg::restore_metadata::{RestoredConfig, RestoredSetting};
 use crate::primitives::Uuid;
 use crate::schema::wire;
+
+/// How far a restore is.
+pub mod phase {
+    /// Topics and settings may be added.
+    pub const RUNNING: i8 = 0;
+    /// Everything is restored.
+    pub const DONE: i8 = 1;
+    /// The operator has given this cluster the store.
+    pub const CONFIRMED: i8 = 2;
+}
 
 wire! {
     /// A cluster's topics, settings and groups.
@@ -12,6 +21,34 @@ wire! {
         settings: Vec<RestoredSetting>,
         topics: Vec<BackupTopic>,
         groups: Vec<BackupGroup>,
+    }
+
+    /// A record of the metadata log.
+    struct RestoredSetting {
+        record: Vec<u8>,
+    }
+
+    /// A topic with its old id.
+    struct RestoredTopic {
+        name: String,
+        topic_id: Uuid,
+        replication_factor: i16,
+        configs: Vec<RestoredConfig>,
+        /// All partitions, in order.
+        partitions: Vec<RestoredPartition>,
+    }
+
+    /// A config override of a topic.
+    struct RestoredConfig {
+        name: String,
+        value: String,
+    }
+
+    /// How a partition begins.
+    struct RestoredPartition {
+        leader_epoch: i32,
+        /// The log before its first local record, as text; empty for a log that begins at offset 0.
+        start: String,
     }
 
     /// A topic that is not internal.

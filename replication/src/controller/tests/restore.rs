@@ -1,9 +1,7 @@
-use wire::msg::restore_metadata::{
-    RestoreMetadataRequest, RestoredConfig, RestoredPartition, RestoredTopic, phase,
-};
+use wire::record::backup::{RestoredConfig, RestoredPartition, RestoredTopic, phase};
 
 use super::*;
-use crate::controller::restore::{Restore, start_of};
+use crate::controller::restore::{Restore, RestoreStep, start_of};
 use crate::features::SERVES_TIERS;
 
 const ID: TopicId = TopicId(Uuid([7; 16]));
@@ -18,11 +16,11 @@ fn with_store() -> World {
     world
 }
 
-fn step(phase: i8) -> RestoreMetadataRequest {
-    RestoreMetadataRequest { source: "old.1".to_owned(), phase, ..Default::default() }
+fn step(phase: i8) -> RestoreStep {
+    RestoreStep { source: "old.1".to_owned(), phase, ..Default::default() }
 }
 
-fn with_topic(start: &str) -> RestoreMetadataRequest {
+fn with_topic(start: &str) -> RestoreStep {
     let config = |name: &str| RestoredConfig { name: name.to_owned(), value: "true".to_owned() };
     let topic = RestoredTopic {
         name: "t".to_owned(),
@@ -31,11 +29,11 @@ fn with_topic(start: &str) -> RestoreMetadataRequest {
         configs: vec![config("remote.storage.enable"), config("of.a.newer.release")],
         partitions: vec![RestoredPartition { leader_epoch: 40, start: start.to_owned() }],
     };
-    RestoreMetadataRequest { topics: vec![topic], next_producer_id: 9_000, ..step(phase::RUNNING) }
+    RestoreStep { topics: vec![topic], next_producer_id: 9_000, ..step(phase::RUNNING) }
 }
 
 /// The number of records, and of the settings that were left out.
-fn take(world: &mut World, step: &RestoreMetadataRequest) -> Result<(usize, usize), String> {
+fn take(world: &mut World, step: &RestoreStep) -> Result<(usize, usize), String> {
     let decision = world.turn(|it, turn| it.restore(turn, step));
     let records = decision.records.len();
     decision.outcome.map(|left_out| (records, left_out.len())).map_err(|it| parts(it).1)
@@ -44,7 +42,7 @@ fn take(world: &mut World, step: &RestoreMetadataRequest) -> Result<(usize, usiz
 #[test]
 fn a_topic_comes_back_with_its_id_its_epoch_and_its_start_and_only_once() {
     let (mut world, start) = (with_store(), "x".repeat(40_000));
-    let dry = RestoreMetadataRequest { validate_only: true, ..with_topic(&start) };
+    let dry = RestoreStep { validate_only: true, ..with_topic(&start) };
     assert_eq!(take(&mut world, &dry), Ok((0, 1)));
     assert_eq!(Restore::of(world.controller.image()), None);
     assert_eq!(take(&mut world, &with_topic(&start)), Ok((7, 1)));
@@ -58,7 +56,7 @@ fn a_topic_comes_back_with_its_id_its_epoch_and_its_start_and_only_once() {
 
 #[test]
 fn a_restore_takes_its_steps_in_order_in_a_cluster_that_can_bear_it() {
-    let assert_rejected = |world: &mut World, step: RestoreMetadataRequest, why: &str| {
+    let assert_rejected = |world: &mut World, step: RestoreStep, why: &str| {
         let outcome = take(world, &step);
         assert!(outcome.as_ref().is_err_and(|it| it.contains(why)), "{outcome:?}");
     };
@@ -72,7 +70,7 @@ fn a_restore_takes_its_steps_in_order_in_a_cluster_that_can_bear_it() {
     assert_rejected(&mut world, with_topic(""), "another topic of that name");
     assert_rejected(&mut world, step(phase::CONFIRMED), "was not restored");
     assert_eq!(take(&mut world, &step(phase::RUNNING)), Ok((1, 0)));
-    let drill = RestoreMetadataRequest { is_drill: true, ..step(phase::RUNNING) };
+    let drill = RestoreStep { is_drill: true, ..step(phase::RUNNING) };
     assert_rejected(&mut world, drill, "was begun here");
     assert_rejected(&mut world, step(phase::CONFIRMED), "is not finished");
     assert_eq!(take(&mut world, &step(phase::DONE)), Ok((1, 0)));
