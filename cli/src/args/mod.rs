@@ -206,6 +206,9 @@ pub(crate) struct SimArgs {
     /// Type of the groups whose members take part: consumer, share or streams.
     #[arg(long, value_name = "TYPE", default_value = "consumer", value_parser = group_type)]
     pub(crate) groups: sim::GroupType,
+    /// Use tiered storage, with a simulated bucket that has faults of its own.
+    #[arg(long)]
+    pub(crate) tiered: bool,
     /// Number of completed requests in each run.
     #[arg(long, default_value_t = 500)]
     pub(crate) operations: u32,

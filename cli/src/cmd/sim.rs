@@ -23,6 +23,7 @@ pub(crate) fn run(args: &SimArgs) -> Result<()> {
         controllers: args.controllers,
         fault: args.fault,
         groups: args.groups,
+        is_tiered: args.tiered,
         trace,
         ..Options::new(args.nodes, args.operations)
     };
@@ -73,6 +74,9 @@ fn summarize(summary: &Summary, seconds: f64) {
     println!("{:>9} moves of partitions between cores", summary.core_moves);
     for (fault, times) in &summary.faults {
         println!("{times:>9} {fault}");
+    }
+    for (what, times) in &summary.tiered {
+        println!("{times:>9} {what}");
     }
 }
 

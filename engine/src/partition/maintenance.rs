@@ -112,6 +112,7 @@ impl Partition {
     /// Persists `to` as the log start offset before it takes effect, so that no client sees a start
     /// offset that a crash could undo.
     pub(super) async fn note_log_start(&self, to: i64) -> Result<(), LogError> {
+        self.report_raised_start(to);
         if to > self.noted_start.get() {
             self.log.intend_log_start(to);
             let withdrawals = self.start_withdrawals.get();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use smallvec::SmallVec;
+use wire::plant::Plant;
 
 use super::Partition;
 use super::read::{AbortedTxn, ReadBound, ReadResult, ReadSpec};
@@ -173,6 +174,9 @@ impl Partition {
                         true => lookup.aborted(range.from, batches.until, &mut aborted)?,
                         false => None,
                     };
+                    if self.cx.rt.planted(Plant::ForgottenRemoteAborts) {
+                        aborted.clear();
+                    }
                     return Ok(Ok((batches, aborted, local)));
                 }
             }
@@ -191,7 +195,8 @@ impl Partition {
         let mut visited = 0_usize;
         while let Some(segment) = self.next_remote(&mut from)? {
             let next = segment.end + 1;
-            if segment.max_timestamp_ms >= at_ms {
+            if segment.max_timestamp_ms >= at_ms && !self.cx.rt.planted(Plant::SkippedRemoteSearch)
+            {
                 let mut search = Search::new(segment, from, at_ms);
                 while let Some((header, slices)) = self.search(&mut search, deadline).await? {
                     let from = Offset(from.max(self.log.log_start()));
@@ -308,6 +313,10 @@ impl Partition {
         Err(match lack {
             Lack::Download(arrival) => return Ok(arrival),
             Lack::Segment(offset) => self.hole(offset),
+            Lack::Failed(_) if self.cx.rt.planted(Plant::RemoteOutOfRange) => {
+                let (log_start, log_end) = (self.local_start(), self.offsets().log_end);
+                ReadError::OutOfRange { asked: self.offsets().log_start, log_start, log_end }
+            }
             Lack::Failed(error) => match error.kind {
                 // The saved catalog may name a segment that has been deleted since.
                 StoreErrorKind::NotFound if !self.catalog_is_current() => {

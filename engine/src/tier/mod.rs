@@ -4,6 +4,7 @@ pub mod backup;
 pub mod catalog;
 mod chunks;
 pub mod due;
+pub mod fact;
 #[cfg(test)]
 mod format_tests;
 pub mod manifest;

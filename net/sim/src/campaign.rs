@@ -23,6 +23,8 @@ pub struct Summary {
     pub role_changes: u64,
     /// Moves of partitions between cores, over all runs.
     pub core_moves: u64,
+    /// The sums of [`Outcome::tiered`].
+    pub tiered: BTreeMap<&'static str, u64>,
     /// The violations of the runs that failed, by seed.
     pub failed: BTreeMap<u64, Vec<Violation>>,
 }
@@ -68,6 +70,7 @@ fn fenced(seed: u64, options: Options) -> Outcome {
             faults: BTreeMap::new(),
             role_changes: 0,
             core_moves: 0,
+            tiered: BTreeMap::new(),
             polls: 0,
             virtual_time: std::time::Duration::ZERO,
             violations: vec![violation],
@@ -83,6 +86,9 @@ impl Summary {
         self.core_moves += outcome.core_moves as u64;
         for (fault, times) in outcome.faults {
             *self.faults.entry(fault).or_default() += u64::from(times);
+        }
+        for (what, times) in outcome.tiered {
+            *self.tiered.entry(what).or_default() += times;
         }
         if !outcome.violations.is_empty() {
             self.failed.insert(outcome.seed, outcome.violations);
@@ -103,8 +109,11 @@ pub fn replay_command(seed: u64, options: Options) -> String {
         GroupType::Consumer => String::new(),
         groups => format!("--groups {groups} "),
     };
+    let tiered = if options.is_tiered { "--tiered " } else { "" };
     let operations = options.operations;
-    format!("odradek sim {nodes}{fault}{groups}--seed {seed} --operations {operations} --trace")
+    format!(
+        "odradek sim {nodes}{fault}{groups}{tiered}--seed {seed} --operations {operations} --trace"
+    )
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use wire::primitives::Uuid;
 use crate::deliveries::Deliveries;
 use crate::faults::Fault;
 use crate::record::RecordId;
+use crate::tier::history::TierHistory;
 
 /// A partition of one incarnation of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +36,8 @@ pub(crate) struct Batch {
     pub producer: Option<(i64, i16, i32)>,
     /// Its records, in order.
     pub records: Vec<RecordId>,
+    /// The timestamp of all its records.
+    pub timestamp: i64,
     /// How often it was sent.
     pub attempts: u32,
     /// When it was first sent.
@@ -173,6 +176,8 @@ pub(crate) enum Event {
         /// The offset in the response.
         offset: i64,
     },
+    /// A fetch got `OFFSET_OUT_OF_RANGE`. The fields are those of [`Read`].
+    OutOfRange { place: Place, sent: Duration, from: i64, known_epoch: i32 },
     /// An offset commit was sent.
     CommitSent {
         /// The group id.
@@ -321,6 +326,8 @@ pub(crate) struct History {
     pub copies: Vec<Copy>,
     /// What share consumers have received.
     pub deliveries: Deliveries,
+    /// What the nodes did with the object store.
+    pub tier: TierHistory,
     /// Prints trace lines, if tracing is on.
     pub(crate) trace: Option<fn(&str)>,
 }
@@ -387,6 +394,16 @@ impl History {
         if let Some(print) = self.trace {
             print(&format!("{:>12.6} {}", now.as_secs_f64(), line()));
         }
+    }
+
+    /// Each record that was read from a partition: its offset, its timestamp, and when it was read.
+    pub(crate) fn timestamps(&self, place: Place) -> impl Iterator<Item = (i64, i64, Duration)> {
+        self.reads.iter().filter(move |read| read.place == place).flat_map(move |read| {
+            let records = read.batches.iter().flat_map(|batch| (batch.base..).zip(&batch.records));
+            records.filter_map(move |(offset, id)| {
+                Some((offset, self.batches.get(id.batch())?.timestamp, read.got))
+            })
+        })
     }
 
     /// The last audit of each partition.

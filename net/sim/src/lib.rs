@@ -12,6 +12,8 @@
 //! `run` simulates one node. `cluster` simulates several that replicate, elect leaders and fail
 //! over; its clients find leaders and coordinators as Kafka's do, and the replicas are compared.
 //!
+//! `tier` adds tiered storage to either: a bucket with faults of its own, and tiered topics.
+//!
 //! In both, nodes have up to 8 cores, and partitions move between them throughout and right before
 //! faults.
 //!
@@ -34,6 +36,7 @@ mod node;
 mod record;
 mod rng;
 mod run;
+mod tier;
 mod workload;
 
 pub use campaign::{Summary, campaign, replay_command};

@@ -24,6 +24,7 @@ use crate::history::{Event, History, Place, Violation};
 use crate::invariants;
 use crate::node::{Node, draw_cores, start_moves};
 use crate::rng::Rng;
+use crate::tier::Tiering;
 use crate::workload::member::{SimGroups, settle};
 use crate::workload::transactions;
 use crate::workload::{Client, Scene};
@@ -40,6 +41,8 @@ pub struct Options {
     pub operations: u32,
     /// The type of the groups whose members take part.
     pub groups: GroupType,
+    /// Whether the nodes have tiered storage, with a bucket that has faults of its own.
+    pub is_tiered: bool,
     /// A bug to plant, to check that the invariants find it.
     pub plant: Option<Plant>,
     /// In a cluster, a fault that replaces all that the seed plans. Use it for a bug that needs a
@@ -80,7 +83,16 @@ impl Options {
     #[must_use]
     pub const fn new(nodes: u16, operations: u32) -> Self {
         let groups = GroupType::Consumer;
-        Self { nodes, controllers: None, operations, groups, plant: None, fault: None, trace: None }
+        Self {
+            nodes,
+            controllers: None,
+            operations,
+            groups,
+            is_tiered: false,
+            plant: None,
+            fault: None,
+            trace: None,
+        }
     }
 }
 
@@ -99,6 +111,8 @@ pub struct Outcome {
     pub role_changes: u32,
     /// Times that a partition moved to another core while its node served.
     pub core_moves: usize,
+    /// With tiered storage: the faults of the store and the work of the nodes, with their counts.
+    pub tiered: BTreeMap<&'static str, u64>,
     /// Task polls: the simulation's measure of work.
     pub polls: u64,
     /// Virtual time that passed.
@@ -123,6 +137,7 @@ struct Run {
     node: Node,
     scene: Rc<Scene>,
     crews: SimGroups,
+    tiering: Option<Tiering>,
     clients: NodeId,
     /// The kind of crash applied to a node that exits by itself, before it is restarted.
     end: Crash,
@@ -146,6 +161,8 @@ impl Run {
         let mut crews = SimGroups::draw(seed, options.groups);
         let mut settings = node_settings(&mut rng);
         settings.extend(crews.settings());
+        let mut tiering = options.is_tiered.then(|| Tiering::new(&world, seed, options.plant));
+        settings.extend(tiering.iter_mut().flat_map(|it| it.settings(1)));
         let node = Node::new(Rc::clone(&world), seed, settings);
         let core_moves = Rc::new(Cell::new(0));
         let history = History { trace: options.trace, ..History::default() };
@@ -157,6 +174,7 @@ impl Run {
                 scene.history.borrow_mut().deliveries.observe(BrokerId(machine.0.into()), &fact);
             }
         });
+        tiering.iter().for_each(|it| it.observe(&scene));
         Self {
             seed,
             rng,
@@ -164,6 +182,7 @@ impl Run {
             node,
             scene,
             crews,
+            tiering,
             clients,
             end: Crash::Kill,
             faults: BTreeMap::new(),
@@ -179,6 +198,7 @@ impl Run {
         scene.populate(&mut self.rng);
         self.crews.start(&scene);
         transactions::start(&scene, self.seed);
+        self.tiering.iter_mut().for_each(|it| it.start(&scene, vec![self.node.machine]));
         for (at, fault) in plan {
             self.drive(|| scene.operations.get() >= at || scene.busy.get() == 0);
             self.inject(fault);
@@ -186,11 +206,23 @@ impl Run {
         self.drive(|| scene.busy.get() == 0);
         self.calm();
         self.audit();
+        let (world, machines) = (Rc::clone(&self.world), vec![self.node.machine]);
+        if self.tiering.is_some() {
+            self.check(&[], |client, _| Tiering::audit(Rc::clone(&world), client));
+        }
         self.crash(Crash::PowerLoss);
         self.start();
         self.come_up();
         self.settle();
         self.audit();
+        if self.tiering.is_some() {
+            self.check(&[], |client, _| Tiering::settle(world, machines, client));
+            self.crash(Crash::PowerLoss);
+            self.start();
+            self.come_up();
+            self.audit();
+        }
+        self.tiering.iter_mut().for_each(|it| it.finish(&scene));
         self.scene.close();
         let panics = self.world.panics();
         let mut history = self.scene.history.borrow_mut();
@@ -203,6 +235,7 @@ impl Run {
             faults: self.faults,
             role_changes: self.role_changes,
             core_moves: self.core_moves.get(),
+            tiered: history.tier.counts.clone(),
             polls: self.world.polls(),
             virtual_time: self.scene.now(),
             violations: invariants::check(&history),

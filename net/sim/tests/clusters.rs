@@ -37,6 +37,18 @@ fn the_cluster_survives_the_faults_of_one_voter_or_disk() {
 }
 
 #[test]
+fn seeds_with_tiered_storage_hold() {
+    for (nodes, seeds) in [(1, 4), (3, 3)] {
+        let options = Options { is_tiered: true, ..Options::new(nodes, 300) };
+        let summary = campaign(1, seeds, options, |_| ());
+        assert!(summary.failed.is_empty(), "{nodes} nodes: {:#?}", summary.failed);
+        for work in ["segments uploaded", "segments deleted", "downloads of records"] {
+            assert!(summary.tiered.contains_key(work), "{nodes} nodes: {:?}", summary.tiered);
+        }
+    }
+}
+
+#[test]
 fn the_same_seed_gives_the_same_history() {
     let (one, other) = (run(1, OPTIONS), run(1, OPTIONS));
     assert_eq!((one.hash, one.operations), (other.hash, other.operations));

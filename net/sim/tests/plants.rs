@@ -20,6 +20,11 @@ fn bugs_that_only_clusters_show_are_found() {
     find(&Plant::OF_CLUSTERS, Options::new(3, 300));
 }
 
+#[test]
+fn bugs_of_tiered_storage_are_found() {
+    find(&Plant::OF_TIERS, Options { is_tiered: true, ..Options::new(1, 400) });
+}
+
 fn find(plants: &[Plant], options: Options) {
     let queue = Mutex::new(plants.to_vec());
     let missed = Mutex::new(Vec::new());
@@ -49,6 +54,11 @@ fn find(plants: &[Plant], options: Options) {
 fn hunt(plant: Plant, options: Options) -> Option<Outcome> {
     let groups =
         if plant == Plant::EarlyTaskHandover { GroupType::Streams } else { options.groups };
+    // Only a follower joins.
+    let options = match plant {
+        Plant::JoinWithoutProducers => Options { nodes: 3, operations: 300, ..options },
+        _ => options,
+    };
     let options = Options { plant: Some(plant), fault: needed_fault(plant), groups, ..options };
     let first = first_seed(plant);
     (first..=SEEDS).chain(1..first).map(|seed| run(seed, options)).find(|outcome| {
@@ -63,8 +73,10 @@ fn first_seed(plant: Plant) -> u64 {
     match plant {
         Plant::CleanAfterLoss => 93,
         Plant::LateEpoch => 10,
-        Plant::UncommittedChanges => 8,
+        Plant::UncommittedChanges | Plant::JoinWithoutProducers => 8,
         Plant::EarlyIsr => 7,
+        Plant::UnannouncedDeletions | Plant::UnstableUploads | Plant::ForgottenRemoteAborts => 3,
+        Plant::LeftIndexes | Plant::RemoteOutOfRange => 3,
         _ => 1,
     }
 }
@@ -97,6 +109,17 @@ fn watcher(plant: Plant) -> Option<&'static str> {
         Plant::ForgottenVotes | Plant::MinorityMetadata | Plant::LateVoters => Some("quorum"),
         Plant::UncommittedChanges | Plant::StaleAddresses => Some("quorum"),
         Plant::InheritedWatermark => Some("kafka_nodes"),
+        Plant::EarlyLocalRetention => Some("covered"),
+        Plant::RemoteOutOfRange | Plant::SkippedRemoteSearch => Some("remote_reads"),
+        Plant::ForgottenRemoteAborts => Some("transactions"),
+        Plant::UnannouncedUploads | Plant::UnstableUploads => Some("uploads"),
+        Plant::UnannouncedDeletions => Some("deletions"),
+        Plant::LocalStartAsLogStart => Some("log_start"),
+        Plant::JoinWithoutProducers => Some("joins"),
+        Plant::ForgottenCatalog => Some("catalogs"),
+        Plant::LeftIndexes => Some("leftovers"),
+        Plant::AppendsAwaitStore => Some("store_budget"),
+        Plant::ShortRestore => Some("restores"),
         _ => None,
     }
 }

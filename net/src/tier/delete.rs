@@ -8,6 +8,7 @@ use engine::tier::names::ObjectNames;
 use engine::tier::record::{MetadataRecord, RemoteSegment, SegmentId, SegmentState};
 use futures_util::future::try_join;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use wire::plant::Plant;
 
 use super::{TierCore, metadata_log};
 
@@ -36,7 +37,8 @@ pub(crate) async fn delete_segment(
 ) -> Result<i64, String> {
     let tier = core.tier()?;
     core.check_fence().await?;
-    if segment.state != SegmentState::DeleteStarted {
+    if segment.state != SegmentState::DeleteStarted && !core.rt.planted(Plant::UnannouncedDeletions)
+    {
         metadata_log::append(core, &[update(core, id, segment, SegmentState::DeleteStarted)])
             .await?;
     }
@@ -62,7 +64,8 @@ pub(super) async fn delete_objects(
         // Without its manifest a restore no longer counts on the segment. The abort comes before the
         // deletion, because a late completion would create the object again.
         try_join(delete(&names.manifest), abort).await?;
-        try_join(delete(&names.log), delete(&names.indexes)).await
+        let indexes = if tier.rt.planted(Plant::LeftIndexes) { &names.log } else { &names.indexes };
+        try_join(delete(&names.log), delete(indexes)).await
     };
     deleted.await.map(drop).map_err(|error| format!("cannot delete {}: {error}", names.log))
 }

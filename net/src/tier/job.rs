@@ -12,6 +12,7 @@ use engine::tier::record::{RemoteSegment, SegmentState};
 use futures_util::future::{Either, select};
 use replication::backoff::Backoff;
 use replication::cores::PartitionKey;
+use wire::plant::Plant;
 
 use super::delete::{delete_all, delete_partition, update};
 use super::upload::{segment_id, upload};
@@ -259,7 +260,9 @@ impl Job<'_> {
         let state = SegmentState::DeleteStarted;
         let started = segments.iter().filter(|it| it.state != state);
         let started: Vec<_> = started.map(|it| update(core, &id_of(it), it, state)).collect();
-        metadata_log::append(core, &started).await?;
+        if !core.rt.planted(Plant::UnannouncedDeletions) {
+            metadata_log::append(core, &started).await?;
+        }
         let segments = segments.into_iter().map(|it| RemoteSegment { state, ..it });
         self.read_back(delete_all(core, id_of, segments).await?).await?;
         Ok(Next::Now)

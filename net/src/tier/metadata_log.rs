@@ -13,6 +13,7 @@ use engine::compress::Codecs;
 use engine::error::ReadError;
 use engine::ids::{BrokerId, Offset, PartitionId, TopicId};
 use engine::partition::{ReadBound, ReadSpec};
+use engine::tier::fact::TierFact;
 use engine::tier::record::{METADATA_TOPIC, MetadataRecord, metadata_partition};
 use futures_util::future::select;
 use replication::cores::PartitionKey;
@@ -77,7 +78,10 @@ pub(crate) async fn append(core: &Rc<TierCore>, records: &[MetadataRecord]) -> R
     let leader = leader_of(core, key)?;
     let batch = batch_of(core, records);
     match append_batch(&core.broker, METADATA_TOPIC, key, leader, batch).await {
-        Ok(first) => Ok(first + records.len() as i64),
+        Ok(first) => {
+            (first..).zip(records).for_each(|(offset, record)| report(core, offset, record));
+            Ok(first + records.len() as i64)
+        }
         Err(failure) => Err(describe("write to", key, leader, &failure)),
     }
 }
@@ -89,6 +93,11 @@ pub(super) fn batch_of(core: &TierCore, records: &[MetadataRecord]) -> Vec<u8> {
         batch.push(&NewRecord { timestamp, value: Some(&value), ..NewRecord::default() });
     }
     batch.build(&mut Codecs::default())
+}
+
+/// Tells the simulator that a record is committed.
+pub(super) fn report(core: &TierCore, offset: i64, record: &MetadataRecord) {
+    core.rt.report(|| TierFact::Committed { offset, record: record.clone() });
 }
 
 fn describe(verb: &str, key: PartitionKey, leader: BrokerId, failure: &Failure) -> String {
@@ -138,6 +147,7 @@ impl Reader {
             RemoteMetadata::OutOfRange { log_start } => Ok(Read::OutOfRange { log_start }),
             RemoteMetadata::Batches { bytes, high_watermark } => {
                 let (records, until) = decode(core, key, &bytes, from)?;
+                records.iter().for_each(|(offset, record)| report(core, *offset, record));
                 Ok(Read::Records { records, until, high_watermark })
             }
         }

@@ -131,6 +131,7 @@ impl Sweeper {
             if !call_home(core, key, AppendRemoteMetadata { key, end, batch }).await? {
                 return Ok(());
             }
+            (end..).zip(&started).for_each(|(at, record)| metadata_log::report(core, at, record));
         }
         let delete = async |(id, segment): Segment| {
             delete_segment(core, &id, &RemoteSegment { state, ..segment }).await.map(drop)

@@ -20,6 +20,7 @@ use engine::tier::record::{MetadataRecord, RemoteSegment, SegmentId, SegmentStat
 use engine::tier::{Purpose, Reservation, Tier};
 use futures_util::future::try_join;
 use futures_util::{TryStreamExt, stream};
+use wire::plant::Plant;
 use wire::primitives::Uuid;
 
 use super::delete::{ATTEMPTS, delete_segment, update};
@@ -103,6 +104,9 @@ impl Upload<'_> {
                 }
                 _ => {}
             }
+        }
+        if self.core.rt.planted(Plant::UnannouncedUploads) {
+            self.put(&self.names.indexes, Vec::new()).await?;
         }
         let started = MetadataRecord::Segment { id: self.id.clone(), segment: self.remote.clone() };
         let appended = metadata_log::append(self.core, &[started]).await;

@@ -90,6 +90,32 @@ pub enum Plant {
     IgnoredLocks,
     /// A share partition archives the records that a member holds when its session ends.
     ArchivedOnClose,
+    /// A replica drops segment files that are not uploaded yet.
+    EarlyLocalRetention,
+    /// A failed download makes the offset out of range.
+    RemoteOutOfRange,
+    /// A search by time skips the remote segments.
+    SkippedRemoteSearch,
+    /// A read of remote records names no aborted transactions.
+    ForgottenRemoteAborts,
+    /// An object is written before its segment's COPY_STARTED.
+    UnannouncedUploads,
+    /// A segment is uploaded although it ends beyond the last stable offset.
+    UnstableUploads,
+    /// A segment's objects are deleted without DELETE_STARTED.
+    UnannouncedDeletions,
+    /// Local retention moves the log start offset.
+    LocalStartAsLogStart,
+    /// A replica that begins behind the remote segments knows no producers.
+    JoinWithoutProducers,
+    /// A saved catalog keeps its position, and loses its segments.
+    ForgottenCatalog,
+    /// The deletion of a remote segment leaves its indexes.
+    LeftIndexes,
+    /// An upload blocks appends while it waits for the store.
+    AppendsAwaitStore,
+    /// A restore overlooks the last segment of each partition.
+    ShortRestore,
 }
 
 impl Plant {
@@ -114,6 +140,23 @@ impl Plant {
     /// Bugs that only share consumers show.
     pub const OF_QUEUES: [Self; 3] =
         [Self::UnstoredAcknowledgements, Self::IgnoredLocks, Self::ArchivedOnClose];
+
+    /// Bugs of tiered storage.
+    pub const OF_TIERS: [Self; 13] = [
+        Self::EarlyLocalRetention,
+        Self::RemoteOutOfRange,
+        Self::SkippedRemoteSearch,
+        Self::ForgottenRemoteAborts,
+        Self::UnannouncedUploads,
+        Self::UnstableUploads,
+        Self::UnannouncedDeletions,
+        Self::LocalStartAsLogStart,
+        Self::JoinWithoutProducers,
+        Self::ForgottenCatalog,
+        Self::LeftIndexes,
+        Self::AppendsAwaitStore,
+        Self::ShortRestore,
+    ];
 
     /// The other bugs that the simulator finds on a single node.
     pub const ALL: [Self; 20] = [
@@ -181,6 +224,19 @@ impl fmt::Display for Plant {
             Self::UnstoredAcknowledgements => "unstored-acknowledgements",
             Self::IgnoredLocks => "ignored-locks",
             Self::ArchivedOnClose => "archived-on-close",
+            Self::EarlyLocalRetention => "early-local-retention",
+            Self::RemoteOutOfRange => "remote-out-of-range",
+            Self::SkippedRemoteSearch => "skipped-remote-search",
+            Self::ForgottenRemoteAborts => "forgotten-remote-aborts",
+            Self::UnannouncedUploads => "unannounced-uploads",
+            Self::UnstableUploads => "unstable-uploads",
+            Self::UnannouncedDeletions => "unannounced-deletions",
+            Self::LocalStartAsLogStart => "local-start-as-log-start",
+            Self::JoinWithoutProducers => "join-without-producers",
+            Self::ForgottenCatalog => "forgotten-catalog",
+            Self::LeftIndexes => "left-indexes",
+            Self::AppendsAwaitStore => "appends-await-store",
+            Self::ShortRestore => "short-restore",
         })
     }
 }

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use rkyv::{Archive, Deserialize, Serialize};
+use wire::plant::Plant;
 
 use super::note::Note;
 use crate::error::LogError;
@@ -108,7 +109,9 @@ impl Log {
         let (cx, mut state) = (&self.site.cx, self.state.borrow_mut());
         let (limits, end) = (cx.producer_limits(), Offset(start.end));
         let producers = ProducerStates::load(limits, &start.producers, end, cx.rt.wall_ms());
-        state.producers = producers.expect("it was decoded when the start was made");
+        if !cx.rt.planted(Plant::JoinWithoutProducers) {
+            state.producers = producers.expect("it was decoded when the start was made");
+        }
         state.epochs = EpochCache::from_entries(start.epochs.iter().copied());
         state.log_start = start.log_start;
         self.intended_start.set(start.log_start);

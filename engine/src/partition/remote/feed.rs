@@ -5,6 +5,7 @@
 
 use std::io;
 
+use wire::plant::Plant;
 use wire::primitives::Uuid;
 
 use super::RemoteState;
@@ -71,6 +72,9 @@ impl Partition {
         let path = self.log.site.path().join(FILE);
         let why = match self.cx.rt.read_file(&path, FILE_MAX).await {
             Ok(bytes) => match Catalog::decode(&bytes) {
+                Ok((_, position)) if self.cx.rt.planted(Plant::ForgottenCatalog) => {
+                    return Some((Catalog::default(), position));
+                }
                 Ok(saved) => return Some(saved),
                 Err(error) => error.to_string(),
             },

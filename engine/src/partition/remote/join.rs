@@ -6,6 +6,7 @@ use crate::error::{FollowError, LogError};
 use crate::ids::LeaderEpoch;
 use crate::log::RemoteStart;
 use crate::partition::Partition;
+use crate::tier::fact::Occasion;
 
 impl Partition {
     /// Replaces the log of a follower by an empty one that continues `start`. Completes even if the caller
@@ -19,7 +20,11 @@ impl Partition {
         start: RemoteStart,
     ) -> Result<(), FollowError> {
         let me = Rc::clone(self);
-        let starting = async move { me.restart(epoch, start.log_start(), Some(&start)).await };
+        let starting = async move {
+            me.restart(epoch, start.log_start(), Some(&start)).await?;
+            me.report_replica(|| Occasion::Join(me.log.producers(|it| it.snapshot())));
+            Ok(())
+        };
         self.finish("start from remote segments", starting).await
     }
 

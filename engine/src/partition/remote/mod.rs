@@ -3,6 +3,7 @@
 
 mod feed;
 mod join;
+mod report;
 mod retention;
 mod status;
 mod upload;

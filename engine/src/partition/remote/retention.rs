@@ -5,10 +5,13 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use wire::plant::Plant;
+
 use crate::error::LogError;
 use crate::ids::Offset;
 use crate::log::Uploaded;
 use crate::partition::Partition;
+use crate::tier::fact::Occasion;
 use crate::tier::record::{RemoteSegment, SegmentState};
 
 /// A run of offsets that only the store has.
@@ -53,9 +56,12 @@ impl Partition {
             // An older catalog may list segments that were deleted when tiering was switched off.
             let is_trusted = state.is_current && self.cx.rt.now() >= state.keeps_files_until;
             let until = if is_trusted && self.is_tiered() { self.first_to_upload() } else { 0 };
-            Uploaded { until, lacks_room }
+            let is_early = self.cx.rt.planted(Plant::EarlyLocalRetention);
+            Uploaded { until: if is_early { i64::MAX } else { until }, lacks_room }
         };
-        self.log.drop_uploaded(uploaded, now_ms).await
+        let dropped = self.log.drop_uploaded(uploaded, now_ms).await;
+        self.report_replica(|| Occasion::Retention);
+        dropped
     }
 
     /// Notes that tiering was switched on.
@@ -71,7 +77,7 @@ impl Partition {
     /// leader's, for example by an unclean election.
     fn first_not_deleted(&self) -> i64 {
         let remote = self.log.log_start()..self.log.local_start();
-        if !self.is_tiered() {
+        if !self.is_tiered() || self.cx.rt.planted(Plant::LocalStartAsLogStart) {
             return remote.end;
         }
         let deleted_until = self.remote.state.borrow().deleted_until.min(remote.end);

@@ -1,9 +1,12 @@
 //! Chooses the segment that a leader uploads next.
 
+use wire::plant::Plant;
+
 use crate::error::LogError;
 use crate::ids::Offset;
 use crate::log::ClosedSegment;
 use crate::partition::Partition;
+use crate::tier::fact::Occasion;
 
 /// What an uploader does next.
 pub enum NextUpload {
@@ -24,7 +27,7 @@ impl Partition {
         let segment = self.log.closed_segment(from).filter(|_| self.may_upload());
         let Some(segment) = segment else { return Ok(NextUpload::Nothing) };
         let end = segment.offsets().end;
-        if self.offsets().last_stable.0 < end {
+        if self.offsets().last_stable.0 < end && !self.cx.rt.planted(Plant::UnstableUploads) {
             return Ok(NextUpload::AfterStable(Offset(end - 1)));
         }
         let age_ms = self.cx.rt.wall_ms().saturating_sub(segment.newest_ms().await?);
@@ -41,6 +44,12 @@ impl Partition {
                     .into(),
             });
         }
+        if let Some(tier) = self.cx.tier().filter(|_| self.cx.rt.planted(Plant::AppendsAwaitStore))
+        {
+            let _appends = self.log.append_lock.lock().await;
+            drop(tier.store.head("probe").await);
+        }
+        self.report_replica(|| Occasion::Upload(end));
         Ok(NextUpload::Segment(segment))
     }
 

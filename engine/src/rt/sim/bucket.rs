@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use super::{Core, Later, NodeId, Shared, World};
 use crate::buf::Slice;
+use crate::ids::CoreId;
 use crate::rt::store::{Action, Listing, Object, Request, Response, StoreError, StoreErrorKind};
 
 /// A handle for inspecting the bucket and for injecting faults.
@@ -64,10 +65,17 @@ pub(super) struct State {
     cut_off: BTreeSet<NodeId>,
     requests: BTreeMap<&'static str, u64>,
     downloaded_bytes: u64,
+    /// The sizes of each core's open requests for records.
+    open: BTreeMap<(NodeId, CoreId), Vec<u64>>,
+    peak_bytes: u64,
     changed: Vec<String>,
     pub(super) observer: Option<Observer>,
 }
 
+/// The objects of a bucket at one moment.
+pub struct BucketCopy(BTreeMap<String, Stored>);
+
+#[derive(Clone)]
 struct Stored {
     bytes: Rc<[u8]>,
     modified_ms: i64,
@@ -77,6 +85,9 @@ struct Part {
     position: u64,
     bytes: Vec<u8>,
 }
+
+/// Counts a request's bytes until it is dropped.
+struct Open<'a>(&'a Core, u64);
 
 impl World {
     /// The world's object store.
@@ -122,6 +133,17 @@ impl Bucket {
         self.0.bucket.borrow_mut().objects.insert(key.to_owned(), stored);
     }
 
+    /// Copies all objects, with their times.
+    #[must_use]
+    pub fn copy(&self) -> BucketCopy {
+        BucketCopy(self.0.bucket.borrow().objects.clone())
+    }
+
+    /// Replaces all objects by those of a copy, which may come from another world.
+    pub fn load(&self, copy: BucketCopy) {
+        self.0.bucket.borrow_mut().objects = copy.0;
+    }
+
     /// Deletes an object without a request, and returns whether it existed.
     pub fn remove(&self, key: &str) -> bool {
         self.0.bucket.borrow_mut().objects.remove(key).is_some()
@@ -146,6 +168,13 @@ impl Bucket {
         self.0.bucket.borrow().downloaded_bytes
     }
 
+    /// The most bytes of `.log` objects that one core has had in open requests. Its largest request does not
+    /// count, because a single one may exceed any budget.
+    #[must_use]
+    pub fn peak_bytes(&self) -> u64 {
+        self.0.bucket.borrow().peak_bytes
+    }
+
     /// The keys of the objects that a request has replaced with other bytes.
     #[must_use]
     pub fn changed(&self) -> Vec<String> {
@@ -165,6 +194,7 @@ impl Core {
     ) -> Result<Response, StoreError> {
         let (shared, node) = (&self.shared, self.node());
         shared.notify(node, BucketStep::Sent, &request);
+        let _open = request.key.ends_with(".log").then(|| Open::new(self, &request.action));
         let (options, outage) = {
             let mut state = shared.bucket.borrow_mut();
             *state.requests.entry(request.action.name()).or_default() += 1;
@@ -208,6 +238,31 @@ impl Core {
             true => failure(StoreErrorKind::Transient, "loss of the response"),
             false => outcome,
         }
+    }
+}
+
+impl<'a> Open<'a> {
+    fn new(core: &'a Core, action: &Action) -> Self {
+        let bytes = match action {
+            Action::Put { body } | Action::PutPart { body, .. } => {
+                body.iter().map(|it| it.len() as u64).sum()
+            }
+            Action::Get { range, .. } => range.end - range.start,
+            _ => 0,
+        };
+        let state = &mut *core.shared.bucket.borrow_mut();
+        let sizes = state.open.entry((core.node(), core.id)).or_default();
+        sizes.insert(sizes.partition_point(|it| *it > bytes), bytes);
+        state.peak_bytes = state.peak_bytes.max(sizes[1..].iter().sum());
+        Self(core, bytes)
+    }
+}
+
+impl Drop for Open<'_> {
+    fn drop(&mut self) {
+        let mut state = self.0.shared.bucket.borrow_mut();
+        let sizes = state.open.entry((self.0.node(), self.0.id)).or_default();
+        sizes.remove(sizes.partition_point(|it| *it > self.1));
     }
 }
 

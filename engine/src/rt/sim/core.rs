@@ -33,7 +33,7 @@ use crate::{
 pub(in crate::rt) struct Core {
     pub(super) shared: Rc<Shared>,
     node: NodeId,
-    id: CoreId,
+    pub(super) id: CoreId,
     incarnation: u32,
     rng: RefCell<Rng>,
     pub(super) pool: DmaPool,

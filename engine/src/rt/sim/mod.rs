@@ -36,7 +36,7 @@ mod sched;
 mod tests;
 
 pub(super) use self::core::{Core, Timer};
-pub use bucket::{Bucket, BucketOptions, BucketStep};
+pub use bucket::{Bucket, BucketCopy, BucketOptions, BucketStep};
 pub use disk::{Crash, DiskOp, DiskOptions};
 pub use net::LinkOptions;
 pub use resolver::ResolverOptions;
@@ -282,12 +282,14 @@ impl World {
         self.shared.sched.random(Rng::next)
     }
 
-    /// Calls `observer` with every fact of type `T` that a node passes to [`Rt::report`].
+    /// Calls `observer` with every fact of type `T` that a node passes to [`Rt::report`]. Earlier observers
+    /// still get the other types.
     pub fn observe<T: 'static>(&self, observer: impl Fn(NodeId, T) + 'static) {
-        let of_any = move |node, fact: Box<dyn Any>| {
-            if let Ok(fact) = fact.downcast() {
-                observer(node, *fact);
-            }
+        let earlier = self.shared.observer.take();
+        let of_any = move |node, fact: Box<dyn Any>| match (fact.downcast::<T>(), &earlier) {
+            (Ok(fact), _) => observer(node, *fact),
+            (Err(other), Some(earlier)) => earlier(node, other),
+            (Err(_), None) => {}
         };
         self.shared.observer.replace(Some(Box::new(of_any)));
     }

@@ -88,12 +88,29 @@ async fn damage(rt: Rt, mut rng: Rng) -> io::Result<String> {
             _ => ".log",
         };
         done.extend(damage_one(&rt, &dir, suffix, &mut rng).await?);
+        // Only tiered partitions have these files.
+        match suffix {
+            ".index" | ".snapshot" => done.extend(damage_one(&rt, &dir, CATALOG, &mut rng).await?),
+            ".timeindex" => {
+                done.extend(damage_one(&rt, &dir, "local-start.odradek", &mut rng).await?)
+            }
+            _ => {}
+        }
     }
     if rng.one_in(3) {
         let suffix = *rng.pick(&[".journal", ".journal", ".checkpoint", "offset-checkpoint"]);
         done.extend(damage_one(&rt, root, suffix, &mut rng).await?);
     }
     rt.sync_dir(root).await.map(|()| done.join(", "))
+}
+
+/// Removes the saved catalogs of remote segments.
+pub(super) async fn forget_catalogs(rt: Rt) -> io::Result<String> {
+    for dir in partition_dirs(&rt).await? {
+        // An untiered partition has none.
+        drop(rt.remove_file(&dir.join(CATALOG)).await);
+    }
+    Ok("the saved catalogs are removed".to_owned())
 }
 
 /// Picks a file that ends in `suffix`, and flips a bit in it, truncates it or removes it.
@@ -144,5 +161,6 @@ async fn partition_dirs(rt: &Rt) -> io::Result<Vec<PathBuf>> {
     Ok(dirs.iter().map(|dir| faults::data_dir().join(&dir.name)).collect())
 }
 
+const CATALOG: &str = "remote-segments.odradek";
 const DAMAGE_MAX: Duration = Duration::from_secs(60);
 const FILE_BYTES_MAX: usize = 1 << 30;

@@ -224,6 +224,7 @@ impl Run {
         let most = *self.rng.pick(&[1_000, 60_000, 1_000_000]);
         let by_ms = self.rng.below(2 * most) as i64 - most as i64;
         self.scene.say(|| format!("the clock of node {} jumps by {by_ms} ms", place + 1));
+        self.scene.history.borrow_mut().tier.has_clock_jumped = true;
         self.world.jump_wall_clock(self.machine(place), by_ms);
         self.last(2_000);
         self.world.jump_wall_clock(self.machine(place), -by_ms);

@@ -13,6 +13,7 @@ mod members;
 mod permanent;
 mod resolver;
 mod settings;
+mod tiered;
 mod voters;
 
 use std::cell::Cell;
@@ -33,6 +34,7 @@ use crate::invariants;
 use crate::node::{Node, draw_cores};
 use crate::rng::Rng;
 use crate::run::{Options, Outcome};
+use crate::tier::Tiering;
 use crate::workload::member::{SimGroups, settle};
 use crate::workload::{Client, Scene, transactions};
 
@@ -49,6 +51,7 @@ struct Run {
     nodes: Vec<Node>,
     scene: Rc<Scene>,
     crews: SimGroups,
+    tiering: Option<Tiering>,
     clients: NodeId,
     faults: BTreeMap<Fault, u32>,
     layout: Layout,
@@ -78,6 +81,8 @@ impl Run {
         let mut crews = SimGroups::draw(seed, options.groups);
         let mut common = settings::common(&mut rng, options);
         common.extend(crews.settings());
+        let mut tiering = options.is_tiered.then(|| Tiering::new(&world, seed, options.plant));
+        common.extend(tiering.iter_mut().flat_map(|it| it.settings(options.nodes)));
         let layout = Layout::draw(&mut rng, options);
         let nodes = layout.nodes().map(|_| Node::new(Rc::clone(&world), seed, common.clone()));
         let mut nodes: Vec<Node> = nodes.collect();
@@ -95,6 +100,7 @@ impl Run {
             history.deliveries.observe(node, &fact);
             history.steps.push(Step::Reported(node, fact));
         });
+        tiering.iter().for_each(|it| it.observe(&scene));
         Self {
             seed,
             plant: options.plant,
@@ -103,6 +109,7 @@ impl Run {
             nodes,
             scene,
             crews,
+            tiering,
             clients: NodeId(0),
             faults: BTreeMap::new(),
             layout,
@@ -130,6 +137,10 @@ impl Run {
         scene.populate(&mut self.rng);
         self.crews.start(&scene);
         transactions::start(&scene, self.seed);
+        let brokers = self.brokers();
+        if let Some(tiering) = &mut self.tiering {
+            tiering.start(&scene, brokers);
+        }
         for (at, fault) in plan {
             self.work_until(|| scene.operations.get() >= at || scene.busy.get() == 0);
             self.inject(self.only.unwrap_or(fault));
@@ -139,6 +150,7 @@ impl Run {
         self.come_up();
         self.scene.history.borrow_mut().calm_since = Some(self.scene.now());
         self.audit();
+        self.audit_tiering();
         for place in 0..self.nodes.len() {
             self.crash(place, Crash::PowerLoss);
         }
@@ -149,6 +161,7 @@ impl Run {
             settle(scene).await;
         });
         self.audit();
+        self.settle_tiering();
         match self.rng.below(8) {
             // Only one fault exposes each of these planted bugs, so always inject it.
             _ if self.plant == Some(Plant::EndlessSessions) => self.cut_off_for_good(),
@@ -161,7 +174,8 @@ impl Run {
         self.outcome()
     }
 
-    fn outcome(self) -> Outcome {
+    fn outcome(mut self) -> Outcome {
+        self.tiering.iter_mut().for_each(|it| it.finish(&self.scene));
         self.scene.close();
         let panics = self.world.panics();
         let mut history = self.scene.history.borrow_mut();
@@ -181,6 +195,7 @@ impl Run {
             faults: self.faults,
             role_changes,
             core_moves: history.steps.iter().filter(is_move).count(),
+            tiered: history.tier.counts.clone(),
             polls: self.world.polls(),
             virtual_time: self.scene.now(),
             violations: invariants::check(&history),

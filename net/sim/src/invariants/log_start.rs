@@ -1,10 +1,12 @@
 //! Records are deleted only on request: the log start offset never exceeds the highest offset that
-//! DeleteRecords named. (The workload's topics have no retention limit that would delete more.)
+//! DeleteRecords named. Only some tiered topics have a retention that deletes more, or are switched off.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::Report;
-use crate::history::{Event, History, Place};
+use crate::history::{Batch, Event, History, Place};
+use crate::tier::history::Expiry;
 
 pub(super) fn check(history: &History, report: &mut Report) {
     let mut highest: BTreeMap<Place, i64> = BTreeMap::new();
@@ -15,15 +17,30 @@ pub(super) fn check(history: &History, report: &mut Report) {
             *known = before.max(*known);
         }
     }
-    let starts = history.reads.iter().map(|read| (read.place, read.log_start));
-    let trims = history.events.iter().filter_map(|(_, event)| match event {
-        Event::Trimmed { place, log_start, .. } => Some((*place, *log_start)),
+    let starts = history.reads.iter().map(|read| (read.place, read.log_start, read.got));
+    let trims = history.events.iter().filter_map(|(at, event)| match event {
+        Event::Trimmed { place, log_start, .. } => Some((*place, *log_start, *at)),
         _ => None,
     });
-    for (place, log_start) in starts.chain(trims) {
+    for (place, log_start, at) in starts.chain(trims) {
         let asked = highest.get(&place).copied().unwrap_or(0);
-        if log_start > asked {
+        if log_start > asked && !has_expired(history, place, log_start - 1, at) {
             report.violated(format!("{place} starts at {log_start}, deleted were {asked}"));
         }
+    }
+}
+
+/// Whether the topic's configs allow the record at `offset` to be gone at that time.
+fn has_expired(history: &History, place: Place, offset: i64, at: Duration) -> bool {
+    let is_young = |batch: &Batch| {
+        let offsets = batch.acked.map_or(0..0, |base| base..base + batch.records.len() as i64);
+        let now_ms = history.tier.wall_start_ms + at.as_millis() as i64;
+        let has_time_left = now_ms + 1 < batch.timestamp + Expiry::AGE.as_millis() as i64;
+        batch.place == place && batch.acks == -1 && offsets.contains(&offset) && has_time_left
+    };
+    match history.tier.expiry_of(place) {
+        None => false,
+        Some(Expiry::Age) => history.tier.has_clock_jumped || !history.batches.iter().any(is_young),
+        Some(Expiry::Size | Expiry::SwitchedOff) => true,
     }
 }

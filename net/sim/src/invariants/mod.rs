@@ -4,27 +4,36 @@
 mod acked;
 mod alive;
 mod bounded;
+mod catalogs;
 mod committed;
 mod contiguous;
+mod covered;
+mod deletions;
 mod epochs;
 mod exactly_once;
 mod fenced;
 mod images;
 mod in_sync;
+mod joins;
 mod kafka_nodes;
 mod leaders;
+pub(crate) mod leftovers;
 mod liveness;
 mod log_start;
 mod offsets;
 mod owned;
 mod quorum;
+mod remote_reads;
 mod removals;
 mod replicas;
+mod restores;
 mod share_holders;
 mod share_losses;
 mod share_returns;
 mod stable;
+mod store_budget;
 mod topics;
+mod uploads;
 mod visible;
 mod watermark;
 
@@ -62,13 +71,17 @@ const TABLE: &[(&str, Check)] = &[
     ("acked", acked::check),
     ("alive", alive::check),
     ("bounded", bounded::check),
+    ("catalogs", catalogs::check),
     ("committed", committed::check),
     ("contiguous", contiguous::check),
+    ("covered", covered::check),
+    ("deletions", deletions::check),
     ("epochs", epochs::check),
     ("exactly_once", exactly_once::check),
     ("fenced", fenced::check),
     ("images", images::check),
     ("in_sync", in_sync::check),
+    ("joins", joins::check),
     ("kafka_nodes", kafka_nodes::check),
     ("leaders", leaders::check),
     ("liveness", liveness::check),
@@ -76,13 +89,17 @@ const TABLE: &[(&str, Check)] = &[
     ("offsets", offsets::check),
     ("owned", owned::check),
     ("quorum", quorum::check),
+    ("remote_reads", remote_reads::check),
     ("removals", removals::check),
     ("replicas", replicas::check),
+    ("restores", restores::check),
     ("share_holders", share_holders::check),
     ("share_losses", share_losses::check),
     ("share_returns", share_returns::check),
     ("stable", stable::check),
+    ("store_budget", store_budget::check),
     ("topics", topics::check),
+    ("uploads", uploads::check),
     ("visible", visible::check),
     ("watermark", watermark::check),
 ];

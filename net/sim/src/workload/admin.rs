@@ -1,5 +1,6 @@
 //! The admin client: creates, deletes and lists topics, and deletes records.
 
+use engine::tier::record::METADATA_TOPIC;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 use wire::msg::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
@@ -124,6 +125,7 @@ impl Client {
             name,
             num_partitions: partitions,
             replication_factor: self.scene.replicas(),
+            configs: self.topic_configs(name).into(),
             ..CreatableTopic::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic].into(), ..Default::default() };
@@ -182,7 +184,7 @@ impl Client {
             let response = MetadataResponse::decode(cur, version)?;
             // Skip internal topics and the transactions' ledger topic: they have their own checks.
             let others = |topic: &MetadataResponseTopic<'_>| {
-                !topic.is_internal && topic.name != Some(LEDGER)
+                !topic.is_internal && !matches!(topic.name, Some(LEDGER | METADATA_TOPIC))
             };
             let users = response.topics.iter().filter(others);
             let led = response.topics.iter().filter(|topic| !is_alone || others(topic));

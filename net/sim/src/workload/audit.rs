@@ -80,7 +80,7 @@ impl Client {
         }
     }
 
-    async fn append(&mut self, place: Place) -> bool {
+    pub(super) async fn append(&mut self, place: Place) -> bool {
         let deadline = self.scene.now() + PATIENCE;
         loop {
             let batch = prepare(&self.scene, &mut self.rng, place, -1, None, Size::Any);
@@ -117,12 +117,12 @@ impl Client {
     }
 
     /// The offset of the partition's newest batch, if that was acknowledged.
-    fn last_acknowledged(&self, place: Place) -> Option<i64> {
+    pub(super) fn last_acknowledged(&self, place: Place) -> Option<i64> {
         let history = self.scene.history.borrow();
         history.batches.iter().rev().find(|batch| batch.place == place)?.acked
     }
 
-    async fn read_all(&mut self, place: Place) -> bool {
+    pub(super) async fn read_all(&mut self, place: Place) -> bool {
         let deadline = self.scene.now() + PATIENCE;
         let (mut from, appended) = (0, self.last_acknowledged(place));
         let visible_by = self.scene.now() + NEW_LEADER;
@@ -136,6 +136,8 @@ impl Client {
                 && let Some(start) = self.list_offset(place, EARLIEST).await
                 && start > from
             {
+                // Retention may have passed the records that were read so far.
+                audit.records.clear();
                 from = start;
                 continue;
             }
@@ -176,7 +178,7 @@ impl Client {
 }
 
 /// A fetch of as much as one response may hold.
-fn whole(place: Place, from: i64) -> FetchSpec {
+pub(super) fn whole(place: Place, from: i64) -> FetchSpec {
     FetchSpec {
         places: vec![(place, from)],
         max_wait_ms: 0,

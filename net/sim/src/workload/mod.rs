@@ -20,6 +20,7 @@ mod reading;
 pub(crate) mod reassign;
 mod routes;
 mod share;
+pub(crate) mod tiered;
 pub(crate) mod transactions;
 
 use std::cell::{Cell, RefCell};
@@ -63,6 +64,8 @@ pub(crate) struct Scene {
     numbers: Cell<u64>,
     pub(crate) ledger: transactions::Ledger,
     has_share_group: Cell<bool>,
+    /// Whether the nodes have tiered storage.
+    pub(crate) is_tiered: Cell<bool>,
 }
 
 /// A topic that was created, as far as the clients know.
@@ -108,6 +111,7 @@ impl Scene {
             numbers: Cell::new(0),
             ledger: transactions::Ledger::default(),
             has_share_group: Cell::new(false),
+            is_tiered: Cell::new(false),
         })
     }
 

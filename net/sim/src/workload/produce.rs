@@ -72,9 +72,9 @@ pub(super) fn prepare(
         base_sequence,
         ..BatchOptions::default()
     });
+    let timestamp = scene.rt.wall_ms();
     for record in &records {
         let value = record.value(filler);
-        let timestamp = scene.rt.wall_ms();
         builder.push(&NewRecord { timestamp, value: Some(&value), ..NewRecord::default() });
     }
     let bytes = Rc::new(builder.build(&mut Codecs::default()));
@@ -84,6 +84,7 @@ pub(super) fn prepare(
         acks,
         producer,
         records,
+        timestamp,
         attempts: 0,
         sent: None,
         acked,

@@ -10,7 +10,7 @@ use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use wire::primitives::Records;
 
 use super::Client;
-use crate::history::{Place, Read, ReadBatch};
+use crate::history::{Event, Place, Read, ReadBatch};
 use crate::record::RecordId;
 
 /// The parameters of a fetch.
@@ -109,6 +109,8 @@ impl Client {
             let mut history = self.scene.history.borrow_mut();
             history.say(got, || format!("{read:?}"));
             history.reads.push(read);
+        } else if code == ErrorCode::OFFSET_OUT_OF_RANGE {
+            self.scene.note(Event::OutOfRange { place, sent, from, known_epoch });
         }
         Part { place, code, high_watermark, log_start, next }
     }

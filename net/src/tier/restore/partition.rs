@@ -11,6 +11,7 @@ use engine::tier::manifest::Manifest;
 use engine::tier::names::{ObjectKind, ObjectNames, ParsedName};
 use engine::tier::record::{RemoteSegment, SegmentId, custom_bytes};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use wire::plant::Plant;
 
 use crate::tier::delete::ATTEMPTS;
 use crate::tier::folder::failed;
@@ -83,6 +84,9 @@ impl Log {
         let mut segments: Vec<RemoteSegment> = read.into_iter().flatten().collect();
         // The latest leader's segments count, even if an earlier one had got further.
         segments.sort_by_key(|it| (it.epochs.last().map(|(epoch, _)| *epoch), it.end, it.id));
+        if tier.rt.planted(Plant::ShortRestore) {
+            segments.pop();
+        }
         while let Some(last) = segments.last() {
             let names = ObjectNames::of_id(&tier.config.prefix, of, last);
             match read_end(job, &names, last).await {

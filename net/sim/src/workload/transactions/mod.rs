@@ -233,6 +233,7 @@ impl Client {
             name: LEDGER,
             num_partitions: PARTITIONS,
             replication_factor: self.scene.replicas(),
+            configs: self.topic_configs(LEDGER).into(),
             ..CreatableTopic::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic].into(), ..Default::default() };
