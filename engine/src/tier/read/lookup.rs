@@ -292,7 +292,9 @@ impl<'a> Lookup<'a> {
         let mut job = RangeJob::new(&self.cache, key, layout, rest.end..end);
         let memory = self.tier.try_reserve(&mut self.cache, job.memory_bytes());
         if memory.is_none() {
-            let kept_max = self.share() / 2;
+            // Otherwise the download would wait for the eviction of the very bytes that it continues.
+            let room = self.limits.reservation.saturating_sub(job.memory_bytes());
+            let kept_max = (self.share() / 2).min(room as u64);
             let start = self.cache.release(key, rest, kept_max);
             job = RangeJob::new(&self.cache, key, layout, start..end);
         }
