@@ -19,6 +19,7 @@ pub(crate) use retention::Uploaded;
 pub use upload::{ClosedSegment, SegmentFiles};
 
 use super::Log;
+use super::epochs::EpochCache;
 use super::segment::Segment;
 use crate::error::LogError;
 
@@ -30,6 +31,13 @@ impl Log {
 
     pub(crate) fn is_tiered(&self) -> bool {
         self.config.borrow().remote_storage_enable
+    }
+
+    /// Replaces the leader epochs by others that differ only in the remote part.
+    pub(crate) fn replace_epochs(&self, entries: Vec<(i32, i64)>) {
+        let mut epochs = EpochCache::from_entries(entries);
+        epochs.truncate_start(self.log_start());
+        self.state.borrow_mut().epochs = epochs;
     }
 
     /// Fails if the segment with `offset` has become remote during a read. The read may then have

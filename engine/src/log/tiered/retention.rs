@@ -28,6 +28,10 @@ impl Log {
         self.check_open()?;
         let mut gone = self.unwanted(uploaded(), now_ms).await?;
         let local_start = gone.last().map_or(self.segments.first_base(), |(_, end)| *end);
+        if !gone.is_empty() {
+            // Recovery could no longer read their epochs. On a full disk this fails, and the catalog has them.
+            self.keep_epochs().await;
+        }
         self.note_local_start(local_start).await?;
         // Tiering may have been switched off meanwhile.
         let safe_until = uploaded().until.max(self.log_start());

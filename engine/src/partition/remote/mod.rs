@@ -1,6 +1,7 @@
 //! A replica's view of its remote segments: the [catalog](crate::tier::catalog), and what follows from it
 //! for uploads, retention and joins. `net` feeds the catalog and does the work that needs the cluster.
 
+mod epochs;
 mod feed;
 mod join;
 mod report;
@@ -45,6 +46,8 @@ pub(super) struct RemoteState {
     is_loaded: bool,
     /// Whether the catalog has reached the end of the metadata topic since the partition was opened.
     is_current: bool,
+    /// Whether the leader epochs were compared with the catalog.
+    has_checked_epochs: bool,
     /// The only subscription whose updates are accepted.
     pub(super) subscription: Option<u64>,
     /// The metadata topic that existed when that subscription began.

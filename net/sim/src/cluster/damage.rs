@@ -104,13 +104,15 @@ async fn damage(rt: Rt, mut rng: Rng) -> io::Result<String> {
     rt.sync_dir(root).await.map(|()| done.join(", "))
 }
 
-/// Removes the saved catalogs of remote segments.
+/// Removes the saved catalogs of remote segments, and the leader epochs of their partitions.
 pub(super) async fn forget_catalogs(rt: Rt) -> io::Result<String> {
     for dir in partition_dirs(&rt).await? {
         // An untiered partition has none.
-        drop(rt.remove_file(&dir.join(CATALOG)).await);
+        if rt.remove_file(&dir.join(CATALOG)).await.is_ok() {
+            drop(rt.remove_file(&dir.join("leader-epoch-checkpoint")).await);
+        }
     }
-    Ok("the saved catalogs are removed".to_owned())
+    Ok("the saved catalogs and leader epochs are removed".to_owned())
 }
 
 /// Picks a file that ends in `suffix`, and flips a bit in it, truncates it or removes it.

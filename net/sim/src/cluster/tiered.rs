@@ -21,8 +21,8 @@ impl Run {
         }
     }
 
-    /// Waits until the bucket is tidy. Then a broker loses its saved catalogs, and must serve all records from
-    /// what is left of the metadata topic.
+    /// Waits until the bucket is tidy. Then a broker loses its saved catalogs and leader epochs, and must serve
+    /// all records from what is left of the metadata topic.
     pub(super) fn settle_tiering(&mut self) {
         if self.tiering.is_none() {
             return;

@@ -30,7 +30,8 @@ pub(super) fn check(history: &History, report: &mut Report) {
         if history.tier.expiry_of(place) == Some(Expiry::SwitchedOff) {
             return;
         }
-        for (node, it) in &remote.replicas {
+        // Until its catalog is current, a replica may lack the epochs that a damaged disk has lost.
+        for (node, it) in remote.replicas.iter().filter(|(_, it)| it.catalog.is_some()) {
             let hole = remote.catalog.covered_until(remote.highest_start, &it.epochs, it.log_end);
             if hole < it.local_start && !is_deleted(place.topic) {
                 report.violated(format!(
