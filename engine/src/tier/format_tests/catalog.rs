@@ -67,7 +67,7 @@ fn states_change_by_kafkas_rules() {
 #[test]
 fn only_segments_of_the_logs_history_belong_to_it() {
     let it = segment(1, 14, 150, &[(5, 10), (6, 15), (7, 15), (9, 100)]);
-    let cases: [(&[(i32, i64)], i64, bool); 11] = [
+    let cases: [(&[_], i64, bool); 11] = [
         (&[(5, 10), (7, 15), (9, 100)], 151, true),
         (&[(5, 10), (7, 15), (8, 100), (9, 100), (10, 151)], 151, true),
         (&[(7, 51), (9, 100)], 200, true),
@@ -121,7 +121,10 @@ fn a_damaged_file_is_rejected() {
 
 /// For each epoch, Kafka's finished segments by their first offset, and its highest offset.
 #[derive(Default)]
-struct Kafka(BTreeMap<i32, (BTreeMap<i64, (Uuid, i64)>, i64)>);
+struct Kafka(BTreeMap<i32, (ByStart, i64)>);
+
+/// The id and the end of each segment.
+type ByStart = BTreeMap<i64, (Uuid, i64)>;
 
 impl Kafka {
     fn finish(&mut self, segment: &RemoteSegment) {

@@ -161,8 +161,7 @@ impl Client {
             ..ManageTierRequest::default()
         };
         loop {
-            let response =
-                self.ask(0, &request, |cur, version| ManageTierResponse::decode(cur, version));
+            let response = self.ask(0, &request, ManageTierResponse::decode);
             match response.await {
                 Some(it) if it.error_code != 0 => {
                     let why = it.error_message.unwrap_or_default();
