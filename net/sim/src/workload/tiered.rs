@@ -161,7 +161,9 @@ impl Client {
             ..ManageTierRequest::default()
         };
         loop {
-            let response = self.ask(0, &request, ManageTierResponse::decode);
+            #[expect(clippy::redundant_closure, reason = "the function fits only one lifetime")]
+            let response =
+                self.ask(0, &request, |cur, version| ManageTierResponse::decode(cur, version));
             match response.await {
                 Some(it) if it.error_code != 0 => {
                     let why = it.error_message.unwrap_or_default();
