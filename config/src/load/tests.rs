@@ -265,7 +265,7 @@ fn settings_that_need_no_missing_feature_are_listed() {
         "broker.id.generation.enable=false",
         "offsets.commit.required.acks=-1",
         "replication.quota.window.num=12",
-        "rsm.config.chunk.size=1",
+        "rsm.config.fetch.chunk.cache.size=1",
         "zookeeper.connection.timeout.ms=18000",
         "zookeeper.connect=old:2181\nprocess.roles=broker,controller",
     ] {

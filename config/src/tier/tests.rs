@@ -133,6 +133,7 @@ fn without_a_broker_that_tiers_no_store_is_needed() {
     let off = format!("{BACKEND}.gcs.GcsStorage rsm.config.encryption.enabled=true remote.any=1");
     assert_eq!(load(&off).expect("earlier releases accepted it").tier(), None);
     let controller = "remote.log.storage.system.enable=true process.roles=controller \
+        controller.listener.names=CONTROLLER \
         listeners=CONTROLLER://127.0.0.1:9093 controller.quorum.voters=1@127.0.0.1:9093";
     let config = load(controller).expect("as in Kafka");
     assert!(config.tier().is_none() && config.tier_settings().is_on());
