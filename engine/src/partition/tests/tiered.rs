@@ -124,7 +124,7 @@ fn a_segment_is_dropped_only_if_a_finished_upload_of_this_history_has_it() {
 fn retention_counts_each_offset_once_and_only_then_are_objects_deleted() {
     let (world, node) = world(2);
     on(&world, node, async |rt| {
-        let config = TopicConfig { retention_bytes: Some(30_000), ..tiered() };
+        let config = TopicConfig { retention_bytes: Some(28_000), ..tiered() };
         let partition = five_segments(&Kit::start(&rt).await, config).await;
         announce(&partition, &[&THREE[..], &[(1, 3, 0, true)]].concat()).await;
         partition.apply_local_retention(NOW).await.expect("dropped");
