@@ -225,10 +225,10 @@ impl DirError {
 #[non_exhaustive]
 pub enum ReadError {
     /// The offset is before the log start offset or after the log end offset.
-    #[error("offset {asked} is outside of {log_start}..={log_end}")]
+    #[error("offset {requested} is outside of {log_start}..={log_end}")]
     OutOfRange {
         /// The requested offset.
-        asked: Offset,
+        requested: Offset,
         /// The log start offset.
         log_start: Offset,
         /// The offset the next record will get.
@@ -238,18 +238,18 @@ pub enum ReadError {
     #[error("not the leader")]
     NotLeader,
     /// The caller's leader epoch is older than this broker's.
-    #[error("leader epoch {asked} is older than {current}")]
+    #[error("leader epoch {requested} is older than {current}")]
     OldEpoch {
         /// The leader epoch in the request.
-        asked: LeaderEpoch,
+        requested: LeaderEpoch,
         /// This broker's leader epoch.
         current: LeaderEpoch,
     },
     /// The caller's leader epoch is newer than this broker's.
-    #[error("leader epoch {asked} is newer than {current}")]
+    #[error("leader epoch {requested} is newer than {current}")]
     NewEpoch {
         /// The leader epoch in the request.
-        asked: LeaderEpoch,
+        requested: LeaderEpoch,
         /// This broker's leader epoch.
         current: LeaderEpoch,
     },
@@ -266,10 +266,10 @@ pub enum ReadError {
 #[non_exhaustive]
 pub enum RemoteError {
     /// The operation covers only local records.
-    #[error("offset {asked} is only in the object store")]
+    #[error("offset {requested} is only in the object store")]
     NotLocal {
         /// The requested offset.
-        asked: Offset,
+        requested: Offset,
     },
     /// The replica does not know all of its remote segments yet.
     #[error("the list of remote segments is still being loaded")]
@@ -310,12 +310,12 @@ pub enum AckError {
 /// This broker may not lead the partition in this epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "cannot lead in epoch {asked}: the log holds epoch {held}, and may have lost records of it that \
+    "cannot lead in epoch {requested}: the log holds epoch {held}, and may have lost records of it that \
      other replicas have; it can lead once the controller has raised the epoch"
 )]
 pub struct EpochHeld {
     /// The leader epoch that the controller assigned to this broker.
-    pub asked: LeaderEpoch,
+    pub requested: LeaderEpoch,
     /// The newest epoch that this broker knows of.
     pub held: LeaderEpoch,
 }
@@ -326,11 +326,11 @@ pub struct EpochHeld {
 pub enum FollowError {
     /// This broker no longer follows that leader, so the response is stale.
     #[error(
-        "this replica does not follow the leader of epoch {asked}; the current leader epoch is {current}"
+        "this replica does not follow the leader of epoch {requested}; the current leader epoch is {current}"
     )]
     OtherRole {
         /// The epoch of the leader that responded.
-        asked: LeaderEpoch,
+        requested: LeaderEpoch,
         /// This broker's leader epoch.
         current: LeaderEpoch,
     },

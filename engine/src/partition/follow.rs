@@ -209,7 +209,7 @@ impl Partition {
         self.check_open()?;
         match *self.role.borrow() {
             Role::Follower(following) if following.epoch == epoch => Ok(()),
-            _ => Err(FollowError::OtherRole { asked: epoch, current: self.leader_epoch() }),
+            _ => Err(FollowError::OtherRole { requested: epoch, current: self.leader_epoch() }),
         }
     }
 

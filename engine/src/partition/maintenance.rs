@@ -92,7 +92,7 @@ impl Partition {
         if to > high_watermark || to < 0 {
             let offsets = self.offsets();
             return Err(ReadError::OutOfRange {
-                asked: before,
+                requested: before,
                 log_start: offsets.log_start,
                 log_end: offsets.high_watermark,
             });

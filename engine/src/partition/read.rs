@@ -154,7 +154,7 @@ impl Partition {
         };
         // If the local copy was dropped during the wait, the log may have gone on to later records.
         if (self.log.log_start()..self.local_start().0).contains(&spec.from.0) {
-            return Err(RemoteError::NotLocal { asked: spec.from }.into());
+            return Err(RemoteError::NotLocal { requested: spec.from }.into());
         }
         let (read, aborted) = (read?, aborted?);
         self.log.note_read(&read, true);
@@ -226,7 +226,7 @@ impl Partition {
             Some(end) if from >= log_start => {
                 Ok((end.epoch < last_epoch || end.end < from).then_some(end))
             }
-            _ => Err(ReadError::OutOfRange { asked: from, log_start, log_end }),
+            _ => Err(ReadError::OutOfRange { requested: from, log_start, log_end }),
         }
     }
 
@@ -240,11 +240,11 @@ impl Partition {
     }
 
     #[cold]
-    fn not_local(&self, asked: Offset) -> ReadError {
+    fn not_local(&self, requested: Offset) -> ReadError {
         let (log_start, log_end) = (Offset(self.log.log_start()), Offset(self.log.log_end()));
-        match asked < log_start || asked > log_end {
-            true => ReadError::OutOfRange { asked, log_start, log_end },
-            false => RemoteError::NotLocal { asked }.into(),
+        match requested < log_start || requested > log_end {
+            true => ReadError::OutOfRange { requested, log_start, log_end },
+            false => RemoteError::NotLocal { requested }.into(),
         }
     }
 }

@@ -315,7 +315,7 @@ impl Partition {
             Lack::Segment(offset) => self.hole(offset),
             Lack::Failed(_) if self.cx.rt.planted(Plant::RemoteOutOfRange) => {
                 let (log_start, log_end) = (self.local_start(), self.offsets().log_end);
-                ReadError::OutOfRange { asked: self.offsets().log_start, log_start, log_end }
+                ReadError::OutOfRange { requested: self.offsets().log_start, log_start, log_end }
             }
             Lack::Failed(error) => match error.kind {
                 // The saved catalog may name a segment that has been deleted since.

@@ -119,7 +119,7 @@ impl Partition {
         let newest = self.log.epochs(|epochs| epochs.latest());
         let held = newest.map_or(LeaderEpoch::NONE, LeaderEpoch).max(self.leader_epoch());
         if spec.epoch <= held {
-            return Err(EpochHeld { asked: spec.epoch, held });
+            return Err(EpochHeld { requested: spec.epoch, held });
         }
         self.change_role(NextRole::Leader(spec));
         Ok(())
