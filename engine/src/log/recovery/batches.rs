@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use super::Recovery;
+use crate::batch::header::BatchHeader;
 use crate::error::{LogError, OpenError};
 use crate::log::FileKind;
 use crate::log::relearn::replay;
@@ -129,6 +130,7 @@ impl Recovery<'_> {
         let after = scanner.peek().await;
         match after.map_err(|error| LogError::io("read", &segment.path(FileKind::Log), &error))? {
             Some(after) => Ok(is_contradicted(header, &after, self.next, epoch)),
+            None if self.is_contradicted_later(header, epoch).await => Ok(true),
             None => Ok(match self.successor {
                 Some(successor) => base > self.next && header.next_offset().0 > successor,
                 None => {
@@ -140,6 +142,16 @@ impl Recovery<'_> {
                 }
             }),
         }
+    }
+
+    /// Whether the first batch of a later segment contradicts the last batch of this one. Otherwise the
+    /// damaged epoch would count, and the intact batches after it would seem stale.
+    async fn is_contradicted_later(&self, header: &BatchHeader, epoch: i32) -> bool {
+        // A segment that cannot be read fails when its turn comes.
+        let Some(later) = &self.next_filled else { return false };
+        let Ok(file) = later.file(&self.site.cx).await else { return false };
+        let first = Scanner::new(&self.site.cx.rt, file, 0, later.size()).peek().await;
+        first.ok().flatten().is_some_and(|it| is_contradicted(header, &it, self.next, epoch))
     }
 
     /// Starts new block checksums for a segment that is rescanned from its beginning.

@@ -98,6 +98,8 @@ pub(super) struct Recovery<'a> {
     bad_epochs: Option<String>,
     /// Base offset of the segment after the one that is being read.
     successor: Option<i64>,
+    /// The first later segment that has records.
+    next_filled: Option<Rc<Segment>>,
     /// The epochs from the leader epoch file, if that file may be older than the last closed
     /// segment.
     old_epochs: Option<EpochCache>,
@@ -127,6 +129,7 @@ impl<'a> Recovery<'a> {
             trusts_hints: true,
             bad_epochs: None,
             successor: None,
+            next_filled: None,
             old_epochs: None,
         }
     }

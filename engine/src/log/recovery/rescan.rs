@@ -30,6 +30,7 @@ impl Recovery<'_> {
         for (index, segment) in todo.iter().enumerate() {
             let first = segment.base == start.base;
             self.successor = todo.get(index + 1).map(|next| next.base);
+            self.next_filled = todo[index + 1..].iter().find(|next| next.size() > 0).cloned();
             if !whole || (!first && segment.base < self.next) {
                 whole &= segment.size() == 0;
                 aside::keep_segment(self.site, segment, &mut self.report).await?;

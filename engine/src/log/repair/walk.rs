@@ -161,8 +161,10 @@ impl<'a> Walk<'a> {
         // If the known leader epochs disagree with several batches in a row, the epochs are wrong,
         // not the batches.
         let mut neighbours = self.before.iter().chain(&after).peekable();
+        // A batch that is alone in its segment has no neighbours, but it cannot be newer than the log.
+        let is_too_new = self.epochs.latest().is_some_and(|it| it < header.leader_epoch.0);
         let is_odd_one = !(self.has_known_epoch(header) || is_in_order && blocks == Blocks::Good)
-            && neighbours.peek().is_some()
+            && (neighbours.peek().is_some() || is_too_new)
             && neighbours.all(|neighbour| self.has_known_epoch(neighbour));
         Ok((is_anchored || !overlaps) && !is_odd_one)
     }

@@ -7,6 +7,7 @@ use config::TopicConfig;
 use super::kit::*;
 use super::repair::unthrottled;
 use super::restart::{on, world};
+use crate::batch::header::BatchHeader;
 use crate::error::{LogError, ReadError};
 use crate::partition::*;
 use crate::rt::Rt;
@@ -69,6 +70,66 @@ fn a_flipped_epoch_is_not_served() {
             assert!(kit.cx.metrics.damage_found.get() > 0);
         });
     }
+}
+
+#[test]
+fn a_flipped_epoch_costs_only_its_batch_whatever_survives_the_crash() {
+    for each in [1, 3] {
+        for damaged in 2..8 {
+            for [has_checkpoint, has_checksums] in [[true; 2], [true, false], [false; 2]] {
+                let served = served_after_flip(each, damaged, has_checkpoint, has_checksums);
+                let intact = (0..9).filter(|it| *it != damaged).map(|it| (it, 0));
+                let case = (each, damaged, has_checkpoint, has_checksums);
+                assert_eq!(served, intact.collect::<Vec<_>>(), "{case:?}");
+            }
+        }
+    }
+}
+
+/// Writes nine batches in segments of `each`, and raises the epoch of one. Returns the offsets and epochs
+/// that are served after a restart. With a checkpoint, recovery reads all segments but the first.
+fn served_after_flip(
+    each: i64,
+    damaged: i64,
+    has_checkpoint: bool,
+    has_checksums: bool,
+) -> Vec<(i64, i32)> {
+    let (size, (world, node)) = (batch(0, 1, 5_000).len() as i64, world(13));
+    let segment_bytes = (each * size + 1).try_into().expect("small");
+    let config = move || TopicConfig { segment_bytes, ..TopicConfig::default() };
+    on(&world, node, async move |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(config(), 0).await;
+        for tag in 0..9 {
+            produce(&partition, batch(tag, 1, 5_000)).await;
+            if has_checkpoint && tag == 1 {
+                kit.dir.checkpoint().await.expect("written");
+            }
+        }
+    });
+    world.crash(node, Crash::Kill);
+    let base = damaged / each * each;
+    let position = (damaged - base) * size + 13;
+    let file = move |suffix: &str| partition_dir().join(format!("{base:020}.{suffix}"));
+    world.flip_bit(node, &file("log"), position as u64, 0).expect("there");
+    world.restart(node);
+    on(&world, node, async move |rt| {
+        if !has_checksums {
+            drop(rt.remove_file(&file("blocks.odradek")).await);
+        }
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        drop(partition.read(from(damaged, 100)).await);
+        partition.examine(&unthrottled(&rt)).await.expect("examined");
+        partition.scrub(&unthrottled(&rt)).await.expect("scrubbed");
+        partition.examine(&unthrottled(&rt)).await.expect("examined");
+        let mut served = Vec::new();
+        for offset in 0..9 {
+            let Ok(read) = partition.read(from(offset, 100)).await else { continue };
+            let header = BatchHeader::decode(&joined(&read)).expect("a batch");
+            served.push((header.base_offset.0, header.leader_epoch.0));
+        }
+        served
+    })
 }
 
 #[test]
