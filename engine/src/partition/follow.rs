@@ -22,6 +22,15 @@ use crate::error::FollowError;
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::{EpochEnd, Load, RemoteStart};
 
+/// How a follower's log begins again.
+#[derive(Clone, Copy)]
+pub(super) enum Restart<'a> {
+    /// Without records. `old_end` is the log end offset for which that was decided.
+    Empty { old_end: i64 },
+    /// Behind the remote segments.
+    Behind(&'a RemoteStart),
+}
+
 /// The state of the leader's log, from a fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderLog {
@@ -61,8 +70,14 @@ impl Partition {
         if let Some(base) = self.begins_inside(&records, leader.log_start) {
             self.restart_at(leader.epoch, base).await?;
         }
+        let fetched_from = self.log.log_end();
         let appends = self.log.append_lock.lock().await;
         self.begin_pending_role();
+        if self.log.log_end() < fetched_from {
+            // The log was cut or restarted meanwhile. The missing records would pass for a compacted gap.
+            self.check_following(leader.epoch)?;
+            return Ok(Offset(self.log.log_end()));
+        }
         let appended = self.append_replicated(&records, leader.epoch).await;
         drop(appends);
         self.readers[ReadBound::LogEnd as usize].wake_below(self.log.log_end());
@@ -351,8 +366,8 @@ impl Partition {
         epoch: LeaderEpoch,
         offset: Offset,
     ) -> Result<(), FollowError> {
-        let me = Rc::clone(self);
-        self.finish("restart of a log", async move { me.restart(epoch, offset.0, None).await })
+        let (me, restart) = (Rc::clone(self), Restart::Empty { old_end: self.log.log_end() });
+        self.finish("restart of a log", async move { me.restart(epoch, offset.0, restart).await })
             .await
     }
 
@@ -378,12 +393,12 @@ impl Partition {
         self.truncate_to(epoch, leader.end.min(log_end)).await
     }
 
-    /// Restarts the log with the log start offset `offset`. With a `history` it ends later than that.
+    /// Restarts the log with the log start offset `offset`.
     pub(super) async fn restart(
         self: &Rc<Self>,
         epoch: LeaderEpoch,
         offset: i64,
-        history: Option<&RemoteStart>,
+        restart: Restart<'_>,
     ) -> Result<(), FollowError> {
         self.settled().await;
         self.check_following(epoch)?;
@@ -394,7 +409,7 @@ impl Partition {
             false => Ok(()),
         };
         let restarted = match noted {
-            Ok(()) => self.restart_locked(epoch, offset, history).await,
+            Ok(()) => self.restart_locked(epoch, offset, restart).await,
             Err(error) => Err(error.into()),
         };
         if restarted.is_err() {
@@ -410,18 +425,26 @@ impl Partition {
         self: &Rc<Self>,
         epoch: LeaderEpoch,
         offset: i64,
-        history: Option<&RemoteStart>,
+        restart: Restart<'_>,
     ) -> Result<(), FollowError> {
         let _segments = self.log.segments.lock.lock().await;
         let _appends = self.log.append_lock.lock().await;
         self.begin_pending_role();
         self.check_following(epoch)?;
+        let expected = Offset(self.log.log_end());
+        if matches!(restart, Restart::Empty { old_end } if self.is_tiered() && old_end < expected.0)
+        {
+            // A join from the remote segments has come first, and the reason for this restart is gone.
+            return Err(FollowError::Misplaced { found: Offset(offset), expected });
+        }
         let unfinished = Unfinished::begin(&self.log, "a restart");
-        let restarted = match history {
-            Some(history) => self.log.start_from(history).await,
+        let restarted = match restart {
+            Restart::Behind(history) => self.log.start_from(history).await,
             // Recovery takes a tiered log's start from the checkpoint alone, so it needs the atomic way.
-            None if self.is_tiered() => self.log.start_from(&RemoteStart::empty(offset)).await,
-            None => self.log.restart_at(offset).await,
+            Restart::Empty { .. } if self.is_tiered() => {
+                self.log.start_from(&RemoteStart::empty(offset)).await
+            }
+            Restart::Empty { .. } => self.log.restart_at(offset).await,
         };
         unfinished.done();
         restarted?;

@@ -6,6 +6,7 @@ use crate::error::{FollowError, LogError};
 use crate::ids::LeaderEpoch;
 use crate::log::RemoteStart;
 use crate::partition::Partition;
+use crate::partition::follow::Restart;
 use crate::tier::fact::Occasion;
 
 impl Partition {
@@ -21,7 +22,7 @@ impl Partition {
     ) -> Result<(), FollowError> {
         let me = Rc::clone(self);
         let starting = async move {
-            me.restart(epoch, start.log_start(), Some(&start)).await?;
+            me.restart(epoch, start.log_start(), Restart::Behind(&start)).await?;
             me.report_replica(|| Occasion::Join(me.log.producers(|it| it.snapshot())));
             Ok(())
         };

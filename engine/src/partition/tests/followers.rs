@@ -537,3 +537,24 @@ fn positions_out_of_order_are_noticed() {
         partition.become_follower(FollowerSpec { epoch: LeaderEpoch(1) });
     });
 }
+
+#[test]
+fn records_that_were_fetched_before_a_restart_of_the_log_leave_no_gap() {
+    let (world, node) = world(71);
+    on(&world, node, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let leader = kit.lead(TopicConfig::default(), 1).await;
+        let replica = follower(&kit, 1, 1, TopicConfig::default()).await;
+        produce(&leader, batch(0, 1, 100)).await;
+        copy(&leader, &replica).await;
+        produce(&leader, batch(1, 1, 100)).await;
+        let (records, leader_log) = fetch(&leader, 1).await;
+        let appends = replica.log.append_lock.lock().await;
+        let mut append = Box::pin(replica.append_as_follower(records, leader_log));
+        assert!(append.as_mut().now_or_never().is_none());
+        replica.log.truncate_to(0).await.expect("truncated");
+        drop(appends);
+        assert_eq!(append.await.expect("ignored"), Offset(0));
+        assert_catches_up(&rt, &leader, &replica).await;
+    });
+}
