@@ -3,7 +3,7 @@
 //! The last segment is the active one, and all before it are closed. Readers take no lock: they
 //! hold on to the segments that they read, which may leave the log meanwhile.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::rc::Rc;
@@ -17,13 +17,18 @@ use crate::waiters::FifoLock;
 /// The segments of one log. There is always at least one.
 pub(crate) struct Segments {
     by_base: RefCell<BTreeMap<i64, Rc<Segment>>>,
+    /// The first key of `by_base`, which every read needs.
+    first_base: Cell<i64>,
     /// Held while closed segments are removed or replaced; taken before `append_lock`.
     pub(crate) lock: FifoLock,
 }
 
 impl Segments {
     pub(super) fn new(by_base: BTreeMap<i64, Rc<Segment>>) -> Self {
-        Self { by_base: RefCell::new(by_base), lock: FifoLock::default() }
+        let (first_base, lock) = (Cell::new(0), FifoLock::default());
+        let segments = Self { by_base: RefCell::default(), first_base, lock };
+        segments.replace_all(by_base);
+        segments
     }
 
     /// All segments, oldest first.
@@ -49,7 +54,7 @@ impl Segments {
 
     /// The base offset of the oldest segment.
     pub(super) fn first_base(&self) -> i64 {
-        self.by_base.borrow().first_key_value().map_or(0, |(base, _)| *base)
+        self.first_base.get()
     }
 
     /// The segment whose base offset is `base`.
@@ -90,30 +95,37 @@ impl Segments {
 
     /// Adds the new active segment of a roll. The caller holds the append lock.
     pub(super) fn push(&self, active: &Rc<Segment>) {
-        self.by_base.borrow_mut().insert(active.base, Rc::clone(active));
+        self.change(|by_base| drop(by_base.insert(active.base, Rc::clone(active))));
     }
 
     /// Removes a closed segment. The caller holds the lock.
     pub(super) fn remove(&self, closed: &Segment) {
-        self.by_base.borrow_mut().remove(&closed.base);
+        self.change(|by_base| drop(by_base.remove(&closed.base)));
     }
 
     /// Replaces closed segments by the one that was written from them. The caller holds the lock.
     pub(super) fn replace(&self, closed: &[Rc<Segment>], fresh: &Rc<Segment>) {
-        let mut by_base = self.by_base.borrow_mut();
-        for segment in closed {
-            by_base.remove(&segment.base);
-        }
-        by_base.insert(fresh.base, Rc::clone(fresh));
+        self.change(|by_base| {
+            for segment in closed {
+                by_base.remove(&segment.base);
+            }
+            by_base.insert(fresh.base, Rc::clone(fresh));
+        });
     }
 
     /// Removes the segments after `active`, for a truncation.
     pub(super) fn remove_after(&self, active: &Segment) {
-        self.by_base.borrow_mut().split_off(&(active.base + 1));
+        self.change(|by_base| drop(by_base.split_off(&(active.base + 1))));
     }
 
     /// Replaces all segments, when the log restarts at another offset or moves to another directory.
     pub(super) fn replace_all(&self, by_base: BTreeMap<i64, Rc<Segment>>) {
-        *self.by_base.borrow_mut() = by_base;
+        self.change(|old| *old = by_base);
+    }
+
+    fn change(&self, change: impl FnOnce(&mut BTreeMap<i64, Rc<Segment>>)) {
+        let mut by_base = self.by_base.borrow_mut();
+        change(&mut by_base);
+        self.first_base.set(by_base.first_key_value().map_or(0, |(base, _)| *base));
     }
 }
