@@ -229,6 +229,21 @@ impl Partition {
         Ok(None)
     }
 
+    /// Batches of a remote segment, beginning with the one that reaches `from`. `None` if no segment has
+    /// that offset, or the store fails.
+    pub(super) async fn uploaded_batches(&self, from: i64) -> Option<Vec<u8>> {
+        let segment =
+            self.segment_at(from).filter(|_| self.is_tiered() && self.cx.tier().is_some())?;
+        let (mut search, mut bytes) = (Search::new(segment, from, i64::MIN), Vec::new());
+        let deadline = self.cx.rt.now() + REPAIR_TIMEOUT;
+        while bytes.len() < REPAIR_BYTES
+            && let Ok(Some((_, slices))) = self.search(&mut search, deadline).await
+        {
+            slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
+        }
+        (!bytes.is_empty()).then_some(bytes)
+    }
+
     /// Raises `from` to the log start, and returns its segment if it is not local.
     fn next_remote(&self, from: &mut i64) -> Result<Option<RemoteSegment>, ReadError> {
         *from = self.log.log_start().max(*from);
@@ -350,9 +365,12 @@ impl Partition {
     }
 }
 
-const REMEDY: &str = "consumers stop there; run `odradek tier check`, and put the object back or \
-                      delete the records up to its end";
+const REMEDY: &str = "consumers stop there; put the object back, or delete the records before the \
+                      next segment with kafka-delete-records. `odradek tier check` finds all missing objects";
 /// The remote segments that a search by time passes before it yields to other tasks.
 const SEGMENTS_A_TURN: usize = 256;
+/// The size and the time limit of one download for a repair.
+const REPAIR_BYTES: usize = 1 << 20;
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a waiting lookup shows that it still needs its download.
 const RENEW_INTERVAL: Duration = Duration::from_secs(1);

@@ -3,10 +3,12 @@
 use std::ops::Range;
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
+
 use super::Partition;
 use crate::error::LogError;
 use crate::ids::{LeaderEpoch, Offset};
-use crate::log::{OtherReplicas, ReadRange, Throttle};
+use crate::log::{Fetched, OtherReplicas, ReadRange, Throttle};
 
 impl Partition {
     /// Whether damage is known or suspected.
@@ -94,7 +96,7 @@ impl Partition {
         self.log.examine_suspects(throttle).await
     }
 
-    /// Replaces damaged ranges with data from other replicas. Appends and reads continue meanwhile,
+    /// Replaces damaged ranges with data from other replicas or remote segments. Appends and reads continue meanwhile,
     /// in any role.
     ///
     /// # Errors
@@ -104,7 +106,7 @@ impl Partition {
         replicas: &dyn OtherReplicas,
         throttle: &Throttle,
     ) -> Result<(), LogError> {
-        let repaired = self.log.repair(replicas, throttle).await;
+        let repaired = self.log.repair(&WithStore { partition: self, replicas }, throttle).await;
         // The last stable offset may have moved.
         self.changed();
         repaired
@@ -120,6 +122,39 @@ impl Partition {
         replicas: &dyn OtherReplicas,
         throttle: &Throttle,
     ) -> Result<Vec<Range<Offset>>, LogError> {
-        self.log.discard_damaged(replicas, throttle).await
+        self.log.discard_damaged(&WithStore { partition: self, replicas }, throttle).await
+    }
+}
+
+/// Takes from the remote segments what a replica cannot supply: it may have dropped its copy.
+struct WithStore<'a> {
+    partition: &'a Partition,
+    replicas: &'a dyn OtherReplicas,
+}
+
+impl OtherReplicas for WithStore<'_> {
+    fn count(&self) -> usize {
+        let has_uploads = self.partition.is_tiered() && self.partition.uploaded_end().is_some();
+        self.replicas.count().max(has_uploads.into())
+    }
+
+    fn fetch(
+        &self,
+        replica: usize,
+        from: Offset,
+        uncommitted: bool,
+    ) -> LocalBoxFuture<'_, Fetched> {
+        Box::pin(async move {
+            let fetched = match replica < self.replicas.count() {
+                true => self.replicas.fetch(replica, from, uncommitted).await,
+                false => Fetched::Unavailable,
+            };
+            match fetched {
+                Fetched::Batches(_) => fetched,
+                _ => {
+                    self.partition.uploaded_batches(from.0).await.map_or(fetched, Fetched::Batches)
+                }
+            }
+        })
     }
 }

@@ -59,15 +59,18 @@ impl Log {
         let safe_until = uploaded.until.min(self.high_watermark.get()).max(log_start);
         let mut closed = self.closed_from(i64::MIN);
         closed.retain(|(_, end)| *end <= safe_until);
-        // A damaged segment needs no repair if the store has its records.
-        let damaged = closed.iter().rposition(|(segment, _)| segment.health.has_holes());
+        // The producer state may lack what a hole has hidden, such as the end of a transaction. Only the
+        // replay after the repair corrects that, and it needs the segments from there on.
+        let is_unrepaired = |(segment, end): &(Rc<Segment>, i64)| {
+            *end > log_start && (segment.health.needs_repair() || self.marks.contains(segment.base))
+        };
+        closed.truncate(closed.iter().position(is_unrepaired).unwrap_or(closed.len()));
         let limit = config.local_retention_bytes_effective();
         let mut surplus = limit.map_or(0, |limit| self.size_bytes().saturating_sub(limit));
         let mut gone = 0;
         for (segment, end) in &closed {
             let is_unwanted = *end <= log_start
                 || uploaded.lacks_room
-                || damaged.is_some_and(|last| gone <= last)
                 || (surplus > 0 && surplus >= segment.size())
                 || self.is_past_local_retention(segment, now_ms).await?;
             if !is_unwanted {
@@ -93,8 +96,12 @@ impl Log {
     /// uploaded, and a quiet topic has no append that would close it.
     pub(crate) async fn roll_if_due(self: &Rc<Self>, now_ms: i64) -> Result<(), LogError> {
         let active = self.active();
+        // A first record that is dated in the future must not delay the upload until then.
+        let is_overdue = active.first_timestamp_ms().is_some_and(|first| first > now_ms)
+            && now_ms.saturating_sub(active.created_ms()) > self.config().segment_ms;
         let is_due = active.size() > 0
-            && (self.is_time_to_roll(now_ms)
+            && (is_overdue
+                || self.is_time_to_roll(now_ms)
                 || self.log_end() <= self.log_start()
                 || self.config().local_retention_bytes_effective() == Some(0)
                 || self.is_past_local_retention(&active, now_ms).await?);
