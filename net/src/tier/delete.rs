@@ -12,21 +12,14 @@ use wire::plant::Plant;
 
 use super::{TierCore, metadata_log};
 
-/// The record that puts a segment into `state`.
+/// The record with which this broker puts a segment into `state` now.
 pub(super) fn update(
     core: &TierCore,
     id: &SegmentId,
     segment: &RemoteSegment,
     state: SegmentState,
 ) -> MetadataRecord {
-    let (broker, event_ms) = (core.node.id.0, core.rt.wall_ms());
-    MetadataRecord::Update {
-        id: id.clone(),
-        broker,
-        event_ms,
-        custom: segment.custom.clone(),
-        state,
-    }
+    segment.update(id, state, core.node.id.0, core.rt.wall_ms())
 }
 
 /// Deletes a segment's objects, between the two records that say so. Returns the offset after the second.

@@ -1,7 +1,7 @@
 //! All that one partition of the metadata topic says, and what the sweeper concludes from it. No I/O but
 //! for [`Ledger::read`].
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -28,8 +28,11 @@ pub(super) struct Ledger {
     pub(super) partitions: BTreeMap<PartitionKey, (String, Catalog)>,
     /// The offset of each of those segments' first record.
     first_offsets: BTreeMap<Uuid, i64>,
-    /// Copies that were deleted before they had finished, by their first offset.
+    /// Copies that were deleted before they had finished or soon after, by their first offset.
     abandoned: BTreeMap<i64, Abandoned>,
+    /// Unfinished copies that repeat an abandoned one, although finished segments seem to cover them.
+    /// After an unclean election those may belong to another history, which only the leader can tell.
+    insisted: BTreeSet<Uuid>,
     /// For each hour, the first offset whose record or an earlier one has a time in that hour.
     hours: VecDeque<(i64, i64)>,
     /// Topics that are deleted or no longer tiered: when that was first seen, and `next` at that time.
@@ -59,8 +62,9 @@ impl Ledger {
                 }
                 Read::OutOfRange { .. } => return Err("the log start offset keeps moving".into()),
                 Read::Records { records, until, high_watermark } => {
+                    let has_advanced = self.next < until;
                     records.iter().for_each(|(offset, record)| self.apply(*offset, record));
-                    let has_advanced = std::mem::replace(&mut self.next, until) < until;
+                    self.next = until;
                     if until >= high_watermark || !has_advanced {
                         return Ok(());
                     }
@@ -81,10 +85,30 @@ impl Ledger {
         let key = PartitionKey { topic: id.topic_id, partition: PartitionId(id.partition) };
         let (_, catalog) =
             self.partitions.entry(key).or_insert_with(|| (id.topic.clone(), Catalog::default()));
-        let unfinished = catalog.get(id.id).filter(|it| it.state == SegmentState::CopyStarted);
+        let may_be_written = catalog.get(id.id).filter(|it| match it.state {
+            SegmentState::CopyStarted => true,
+            // The first attempt of a retried write may still be on its way. This is much rarer, so it
+            // gets only half of the places.
+            SegmentState::CopyFinished => {
+                event_ms.saturating_sub(it.event_ms) < LATE_WRITE_MS
+                    && self.abandoned.len() < ABANDONED_MAX / 2
+            }
+            _ => false,
+        });
         if catalog.apply(record) {
             let first = *self.first_offsets.entry(id.id).or_insert(offset);
-            match (record.state(), unfinished) {
+            match (record.state(), may_be_written) {
+                (SegmentState::CopyStarted, _) => {
+                    let is_insisted = |copy: RemoteSegment| {
+                        let repeats = |Abandoned { segment: (of, it), .. }: &Abandoned| {
+                            (of.topic_id, of.partition, it.start)
+                                == (id.topic_id, id.partition, copy.start)
+                        };
+                        is_covered(&copy, catalog) && self.abandoned.values().any(repeats)
+                    };
+                    self.insisted
+                        .extend(catalog.get(id.id).is_some_and(is_insisted).then_some(id.id));
+                }
                 (SegmentState::DeleteStarted, Some(it)) if self.abandoned.len() < ABANDONED_MAX => {
                     let (segment, deleted_ms) = ((id.clone(), it), event_ms);
                     self.abandoned
@@ -93,6 +117,9 @@ impl Ledger {
                 (SegmentState::DeleteFinished, _) => drop(self.first_offsets.remove(&id.id)),
                 _ => {}
             }
+        }
+        if record.state() != SegmentState::CopyStarted {
+            self.insisted.remove(&id.id);
         }
         if catalog.is_empty() {
             self.partitions.remove(&key);
@@ -125,7 +152,8 @@ impl Ledger {
                 self.untiered.insert(key.topic, since);
             }
             let is_doomed = |it: &RemoteSegment| {
-                let is_stale = now_ms.saturating_sub(it.event_ms) >= grace_ms;
+                let wait_ms = if self.insisted.contains(&it.id) { DAY_MS } else { grace_ms };
+                let is_stale = now_ms.saturating_sub(it.event_ms) >= wait_ms;
                 match it.state {
                     _ if is_old(it) && now_ms - since.0 >= grace_ms.max(DEPOSED_MS) => true,
                     SegmentState::CopyStarted => is_stale && is_covered(it, catalog),
@@ -174,14 +202,20 @@ impl Ledger {
     }
 }
 
-/// Whether finished segments have all of the copy's offsets, in the same epochs.
+/// Whether finished segments have all of the copy's offsets in the same epochs, except those that the log
+/// start offset had passed when they were uploaded.
 fn is_covered(copy: &RemoteSegment, catalog: &Catalog) -> bool {
+    let finished = catalog.iter().find(|it| it.state == SegmentState::CopyFinished);
+    let Some(oldest) = finished else { return false };
     spans(copy).all(|(epoch, mut offsets)| {
+        offsets.start = offsets.start.max(oldest.start);
         while !offsets.is_empty() {
             let holders = catalog.holding(offsets.start);
             let ends = holders.filter_map(|it| {
                 let found = spans(&it).find(|(of, it)| *of == epoch && it.contains(&offsets.start));
-                found.map(|(_, span)| span.end)
+                // A segment's epochs begin at the log start offset, if that lay inside it.
+                let log_start = it.epochs.first().map(|(_, start)| *start);
+                found.map(|(_, span)| span.end).or(log_start.filter(|it| *it > offsets.start))
             });
             let Some(end) = ends.max() else { return false };
             offsets.start = end;
@@ -200,6 +234,8 @@ const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;
 /// Longer than a controller takes to notice that it has lost its voters.
 const DEPOSED_MS: i64 = 5_000;
+/// Longer than a store works on a request whose sender has given up.
+const LATE_WRITE_MS: i64 = 600_000;
 /// Beyond this many, late writes are left to `odradek tier check`.
 const ABANDONED_MAX: usize = 10_000;
 const RESTARTS_MAX: u32 = 3;

@@ -14,10 +14,11 @@ use engine::ids::{LeaderEpoch, Offset, TopicId};
 use engine::tier::Tier;
 use engine::tier::record::{METADATA_TOPIC, RemoteSegment, SegmentState};
 use futures_util::future::{Either, select};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use replication::cores::PartitionKey;
 use replication::image::{ConfigResource, Image};
 use wire::error_code::ErrorCode;
+use wire::primitives::Uuid;
 
 use super::delete::{DELETIONS_MAX, delete_objects, delete_segment, update};
 use super::ledger::{Ledger, Segment};
@@ -89,6 +90,8 @@ impl Sweeper {
         key: PartitionKey,
     ) -> Result<(), String> {
         let grace_ms = tier.config.sweep_interval_ms;
+        // An object that cannot be deleted must not hold back the others.
+        let mut failed = BTreeMap::new();
         for _ in 0..ROUNDS_MAX {
             self.ledger.read(core, key).await?;
             let mut image = Image::clone(&core.image());
@@ -101,25 +104,30 @@ impl Sweeper {
                 return Ok(());
             }
             let now_ms = core.rt.wall_ms();
-            let doomed =
-                self.ledger.doomed(|it| is_tiered(&image, it), now_ms, grace_ms, BATCH_MAX);
+            let count = BATCH_MAX + failed.len();
+            let mut doomed =
+                self.ledger.doomed(|it| is_tiered(&image, it), now_ms, grace_ms, count);
+            doomed.retain(|(id, _)| !failed.contains_key(&id.id));
+            doomed.truncate(BATCH_MAX);
             if doomed.is_empty() || core.is_draining() {
                 break;
             }
-            self.delete(core, key, doomed).await?;
+            failed.extend(self.delete(core, key, doomed).await?);
         }
-        self.repeat_deletions(core, tier).await?;
-        self.trim(core, key).await
+        let repeated = self.repeat_deletions(core, tier).await;
+        self.trim(core, key).await?;
+        failed.into_values().next().map_or(repeated, Err)
     }
 
     /// Does nothing if the partition has a record that the ledger lacks: it could be a COPY_FINISHED, after
-    /// which a replica drops its local segment.
+    /// which a replica drops its local segment. Returns the segments that remain, each with the reason.
     async fn delete(
         &self,
         core: &Rc<TierCore>,
         key: PartitionKey,
         doomed: Vec<Segment>,
-    ) -> Result<(), String> {
+    ) -> Result<Vec<(Uuid, String)>, String> {
+        core.check_fence().await?;
         let state = SegmentState::DeleteStarted;
         let started: Vec<_> = doomed
             .iter()
@@ -129,14 +137,16 @@ impl Sweeper {
         if !started.is_empty() {
             let (end, batch) = (self.ledger.next, metadata_log::batch_of(core, &started));
             if !call_home(core, key, AppendRemoteMetadata { key, end, batch }).await? {
-                return Ok(());
+                return Ok(Vec::new());
             }
             (end..).zip(&started).for_each(|(at, record)| metadata_log::report(core, at, record));
         }
         let delete = async |(id, segment): Segment| {
-            delete_segment(core, &id, &RemoteSegment { state, ..segment }).await.map(drop)
+            let deleted = delete_segment(core, &id, &RemoteSegment { state, ..segment }).await;
+            deleted.err().map(|reason| (id.id, reason))
         };
-        stream::iter(doomed).map(delete).buffer_unordered(DELETIONS_MAX).try_collect().await
+        let deletions = stream::iter(doomed).map(delete).buffer_unordered(DELETIONS_MAX);
+        Ok(deletions.filter_map(std::future::ready).collect().await)
     }
 
     async fn repeat_deletions(&mut self, core: &Rc<TierCore>, tier: &Tier) -> Result<(), String> {

@@ -85,13 +85,47 @@ fn an_unfinished_copy_goes_only_if_finished_ones_have_its_offsets_in_its_epochs(
 }
 
 #[test]
+fn offsets_before_the_log_start_need_no_other_copy() {
+    for replacement in [segment(2, 0..20, &[(2, 12)]), segment(2, 11..20, &[(2, 11)])] {
+        let mut ledger = Ledger::default();
+        ledger.append(records(&segment(1, 0..20, &[(0, 0), (2, 10)]), &[CopyStarted], 0));
+        assert_eq!(ledger.doomed_ids(true, GRACE_MS), [0; 0]);
+        ledger.append(finished(&replacement, 0));
+        assert_eq!(ledger.doomed_ids(true, GRACE_MS), [1]);
+    }
+}
+
+#[test]
+fn a_deletion_soon_after_the_upload_is_repeated() {
+    let (mut ledger, whole) = (Ledger::default(), segment(1, 0..10, &[(0, 0)]));
+    ledger.append(records(&whole, &[CopyStarted, CopyFinished, DeleteStarted, DeleteFinished], 0));
+    assert_eq!(ledger.late(GRACE_MS, GRACE_MS).count(), 1);
+}
+
+#[test]
+fn a_covered_copy_that_the_leader_repeats_gets_a_day() {
+    let mut ledger = Ledger::default();
+    // An unclean election has cut this epoch at offset 15.
+    ledger.append(finished(&segment(1, 0..20, &[(0, 0)]), 0));
+    let [first, second] = [2, 3].map(|nth| segment(nth, 0..15, &[(0, 0)]));
+    ledger.append(records(&first, &[CopyStarted], 0));
+    assert_eq!(ledger.doomed_ids(true, GRACE_MS), [2]);
+    ledger.append(records(&first, &[DeleteStarted, DeleteFinished], 0));
+    ledger.append(records(&second, &[CopyStarted], 0));
+    assert_eq!([DAY_MS - 1, DAY_MS].map(|now| ledger.doomed_ids(true, now)), [vec![], vec![3]]);
+    ledger.append(records(&second, &[CopyFinished], 0));
+    assert!(ledger.insisted.is_empty());
+}
+
+#[test]
 fn a_deletion_is_finished_and_that_of_an_unfinished_copy_is_repeated_twice() {
     let (mut ledger, copy) = (Ledger::default(), segment(1, 0..10, &[(0, 0)]));
     ledger.append(records(&copy, &[CopyStarted, DeleteStarted], 0));
     assert_eq!([1, GRACE_MS].map(|now| ledger.doomed_ids(true, now)), [vec![], vec![1]]);
     ledger.append(records(&copy, &[DeleteFinished], 0));
     let whole = segment(2, 0..10, &[(0, 0)]);
-    ledger.append(records(&whole, &[CopyStarted, CopyFinished, DeleteStarted, DeleteFinished], 0));
+    ledger.append(finished(&whole, 0));
+    ledger.append(records(&whole, &[DeleteStarted, DeleteFinished], LATE_WRITE_MS));
     assert_eq!(ledger.needed_from(2 * DAY_MS), 0, "the record names what must be deleted again");
     let repeats = [1, GRACE_MS, DAY_MS - 1, DAY_MS, 2 * DAY_MS].map(|now| {
         let late: Vec<_> = ledger.late(now, GRACE_MS).map(|(at, _)| at).collect();
@@ -108,7 +142,7 @@ fn the_topic_keeps_a_day_and_every_record_of_a_segment_that_exists() {
     let [a, b, c] = [1, 2, 3].map(|nth| segment(nth, 0..10, &[(0, 0)]));
     ledger.append(finished(&a, 0));
     ledger.append(finished(&b, 0));
-    ledger.append(records(&a, &[DeleteStarted, DeleteFinished], 0));
+    ledger.append(records(&a, &[DeleteStarted, DeleteFinished], LATE_WRITE_MS));
     assert_eq!(ledger.needed_from(DAY_MS - 1), 0);
     assert_eq!(ledger.needed_from(2 * DAY_MS), 2);
     ledger.append(records(&b, &[DeleteStarted, DeleteFinished], 2 * DAY_MS));
