@@ -151,6 +151,13 @@ groups:
         annotations:
           summary: "Replicas on {{ $labels.instance }} whose uploads, deletions or join fail: {{ $value }}"
           description: "`odradek status` names them and the cause."
+      - alert: OdradekBackupFailing
+        expr: odradek_tier_backup_failing > 0 unless odradek_tier_store_failing > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot bring the backup of the cluster's metadata up to date"
+          description: "A restore would give older topics, configs or group offsets. `odradek status` shows the cause."
       - alert: OdradekUploadsWaiting
         expr: odradek_tier_waiting_seconds > 900
         for: 10m

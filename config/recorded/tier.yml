@@ -23,6 +23,7 @@ tests:
       - {series: 'odradek_quorum_vote_lost{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_quorum_voters_reachable{job="odradek",instance="node1"}', values: '1+0x4 1+0x15'}
       - {series: 'odradek_quorum_voters{job="odradek",instance="node1"}', values: '1+0x4 1+0x15'}
+      - {series: 'odradek_tier_backup_failing{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_tier_replicas_failing{job="odradek",instance="node1"}', values: '0+0x4 1+0x15'}
       - {series: 'odradek_tier_replicas_unreadable{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_tier_store_failing{job="odradek",instance="node1"}', values: '0+0x4 1+0x15'}
@@ -57,6 +58,7 @@ tests:
       - {series: 'odradek_quorum_vote_lost{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_quorum_voters_reachable{job="odradek",instance="node1"}', values: '1+0x4 1+0x15'}
       - {series: 'odradek_quorum_voters{job="odradek",instance="node1"}', values: '1+0x4 1+0x15'}
+      - {series: 'odradek_tier_backup_failing{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_tier_replicas_failing{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_tier_replicas_unreadable{job="odradek",instance="node1"}', values: '0+0x4 1+0x15'}
       - {series: 'odradek_tier_store_failing{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
@@ -91,6 +93,7 @@ tests:
       - {series: 'odradek_quorum_vote_lost{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_quorum_voters_reachable{job="odradek",instance="node1"}', values: '1+0x4 1+0x15'}
       - {series: 'odradek_quorum_voters{job="odradek",instance="node1"}', values: '1+0x4 1+0x15'}
+      - {series: 'odradek_tier_backup_failing{job="odradek",instance="node1"}', values: '0+0x4 1+0x15'}
       - {series: 'odradek_tier_replicas_failing{job="odradek",instance="node1"}', values: '0+0x4 1+0x15'}
       - {series: 'odradek_tier_replicas_unreadable{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_tier_store_failing{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
@@ -105,3 +108,4 @@ tests:
         exp_samples:
           - {labels: '{alertname="OdradekUploadsWaiting"}', value: 1}
           - {labels: '{alertname="OdradekTierFailing"}', value: 1}
+          - {labels: '{alertname="OdradekBackupFailing"}', value: 1}

@@ -258,8 +258,12 @@ pub(crate) fn why_inert(name: &str, text: &str) -> Option<&'static str> {
 /// A hint for a user who typed an unknown key: why Odradek does not have this Kafka key, or the
 /// most similar name in `keys`.
 pub(crate) fn hint(name: &str, keys: impl Iterator<Item = &'static Key>) -> Option<String> {
+    let keys: Vec<_> = keys.collect();
     if let Some(why) = foreign::why(name) {
-        return Some(why.to_owned());
+        // Some reasons cover all names with a prefix, and so the typos of our own keys too.
+        let meant =
+            keys.iter().find(|key| name.starts_with("remote.") && is_typo_of(key.name, name));
+        return Some(meant.map_or(why.to_owned(), |key| format!("did you mean {}?", key.name)));
     }
     // A name this long is not a typo, and comparing costs the product of the two lengths.
     if name.len() > HINTED_LEN_MAX {
@@ -268,7 +272,8 @@ pub(crate) fn hint(name: &str, keys: impl Iterator<Item = &'static Key>) -> Opti
     // Up to a third of the name may differ: enough for a typo or a missing word, but not for an
     // unrelated key.
     let most = name.len().div_ceil(3);
-    keys.map(|key| (distance(name, key.name), key.name))
+    keys.into_iter()
+        .map(|key| (distance(name, key.name), key.name))
         .filter(|(distance, _)| *distance <= most)
         .min()
         .map(|(_, near)| format!("did you mean {near}?"))

@@ -39,6 +39,8 @@ pub struct TierConfig {
     /// Whether backups include passwords and SCRAM credentials.
     pub backup_credentials: bool,
     pub sweep_interval_ms: i64,
+    /// How long one request to a directory may take.
+    pub request_timeout_ms: i64,
 }
 
 /// The settings with which [`METADATA_TOPIC`] is created.
@@ -91,6 +93,15 @@ pub enum Credentials {
 }
 
 impl TierConfig {
+    /// The store and the prefix, in words.
+    #[must_use]
+    pub fn place(&self) -> String {
+        match self.prefix.as_str() {
+            "" => self.store.to_string(),
+            prefix => format!("{}, under {prefix}", self.store),
+        }
+    }
+
     /// The default settings with this store and prefix.
     #[must_use]
     pub fn with_store(store: StoreConfig, prefix: &str) -> Self {
@@ -119,6 +130,7 @@ impl TierConfig {
             backup_interval_ms: settings.backup_interval_ms,
             backup_credentials: settings.backup_credentials,
             sweep_interval_ms: settings.sweep_interval_ms,
+            request_timeout_ms: settings.request_timeout_ms,
         }
     }
 }

@@ -85,6 +85,8 @@ pub(crate) struct Fetcher {
     stale: bool,
     /// The connection to a broker was lost. This is reported only once until a poll succeeds again.
     lost: bool,
+    /// The position at which a storage error was last reported, by partition.
+    unreadable: BTreeMap<TopicPartition, i64>,
 }
 
 impl Fetcher {
@@ -100,6 +102,7 @@ impl Fetcher {
             waits_for_topics: false,
             stale: false,
             lost: false,
+            unreadable: BTreeMap::new(),
         }
     }
 
@@ -220,8 +223,8 @@ impl Fetcher {
         wait_ms: i32,
         visit: &mut impl FnMut(&RecordView<'_>) -> Result<ControlFlow<()>>,
     ) -> Result<ControlFlow<()>> {
-        let opened_bytes_max =
-            if self.cluster.is_brief() { BRIEF_OPENED_BYTES_MAX } else { OPENED_BYTES_MAX };
+        let is_brief = self.cluster.is_brief();
+        let opened_bytes_max = if is_brief { BRIEF_OPENED_BYTES_MAX } else { OPENED_BYTES_MAX };
         let conn = self.cluster.broker(leader)?;
         // Version 13 identifies topics only by id, and older versions only by name.
         let by_id = conn.version::<FetchRequest<'_>>()? >= 13;
@@ -248,7 +251,7 @@ impl Fetcher {
         };
         let answer: FetchResponse<'_> = conn.call(&request)?;
         check(answer.error_code, "Fetch")?;
-        let mut outside = Vec::new();
+        let (mut outside, mut unreadable) = (Vec::new(), Vec::new());
         for topic in &answer.responses {
             let known = match by_id {
                 true => self.topics.values().find(|known| known.id == topic.topic_id),
@@ -263,6 +266,8 @@ impl Fetcher {
                     continue;
                 }
                 if code.is_retriable() {
+                    let is_shown = code == ErrorCode::KAFKA_STORAGE_ERROR && !is_brief;
+                    unreadable.extend(is_shown.then_some(at));
                     self.stale = true;
                     continue;
                 }
@@ -278,7 +283,19 @@ impl Fetcher {
                 }
             }
         }
+        self.report_unreadable(unreadable);
         self.seek_again(&outside)
+    }
+
+    /// Says once for each position why the reader waits there.
+    fn report_unreadable(&mut self, partitions: Vec<TopicPartition>) {
+        for at in partitions {
+            if let Some(&offset) = self.positions.get(&at)
+                && self.unreadable.insert(at.clone(), offset) != Some(offset)
+            {
+                eprintln!("odradek: offset {offset} of {at}: {UNREADABLE}; trying again");
+            }
+        }
     }
 
     /// Resets out-of-range positions: retention deleted the records, or the log was truncated.
@@ -300,6 +317,9 @@ impl Fetcher {
 #[error("the output is closed")]
 pub(crate) struct OutputGone;
 
+/// What KAFKA_STORAGE_ERROR means to a reader. Kafka's text speaks only of disks.
+pub(crate) const UNREADABLE: &str =
+    "the broker cannot read it from its disk or object store, and `odradek status` says why";
 const RESPONSE_BYTES_MAX: i32 = 50 << 20;
 const PARTITION_BYTES_MAX: i32 = 1 << 20;
 /// The limit on a decompressed batch with a brief cluster. The console has one, in a broker's process.

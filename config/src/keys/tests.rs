@@ -156,6 +156,7 @@ fn what_a_refused_key_says_by_default_is_known() {
 #[test]
 fn near_misses_are_named() {
     let near = |name| hint(name, topic_keys());
+    assert_eq!(near("remote.storage.enabled").unwrap(), "did you mean remote.storage.enable?");
     assert_eq!(near("retention.mss").as_deref(), Some("did you mean retention.ms?"));
     assert_eq!(near("segment.byte").as_deref(), Some("did you mean segment.bytes?"));
     assert_eq!(near("zzz"), None);

@@ -30,7 +30,7 @@ keys! {
             "PEM file with the authorities that may sign the S3 server's certificate. If it is \
              empty, the system's are used.";
         "odradek.tier.request.timeout.ms" request_timeout_ms: IntMillis = 30_000, min(1), fixed,
-            "How long one request to the S3 server may take before it is retried.";
+            "How long one request to the object store may take before it is retried.";
         "odradek.tier.threads" threads: Count = 0, range(0, 256), fixed,
             "Threads that send requests to the object store. 0 is one for every four cores.";
         "odradek.tier.memory.bytes" memory_bytes: Bytes = 67_108_864, min(65_536), fixed,

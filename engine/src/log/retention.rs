@@ -142,7 +142,11 @@ impl Log {
             }
         }
         self.site.cx.metrics.segments_deleted.inc();
-        tracing::info!(log = &*self.site.name, segment = segment.base, "deleted a segment");
+        let what = match self.is_tiered() && self.log_start() < self.segments.first_base() {
+            true => "the local copy of an uploaded segment",
+            false => "a segment",
+        };
+        tracing::info!(log = &*self.site.name, segment = segment.base, "deleted {what}");
         let delay = u64::try_from(self.config().file_delete_delay_ms).unwrap_or(0);
         self.site.dir().delete_later(deleted, Duration::from_millis(delay));
         Ok(())

@@ -58,6 +58,7 @@ impl Log {
             self.save_epochs().await;
             return Ok(());
         }
+        self.report_lost_remote(end.max(self.log_start()), committed);
         let end = end.max(self.local_start());
         self.clear_leftover().await?;
         self.appender().drain().await?;
@@ -92,6 +93,20 @@ impl Log {
             self.report_lost_commits(new_end, committed);
         }
         self.cut(&floor, position, new_end, Later::SetAside).await.map_err(failed)
+    }
+
+    fn report_lost_remote(&self, end: i64, committed: i64) {
+        let until = self.local_start().min(committed);
+        if end < until {
+            self.site.cx.metrics.committed_truncations.inc();
+            tracing::error!(
+                partition = &*self.site.name,
+                "the leader lacks the committed offsets {end} to {}, which this replica has only in the object \
+                 store. The cause is an unclean election or data loss on the leader. Their `.log` objects stay \
+                 until retention passes them: read them with `odradek log dump`, and produce again what you need",
+                until - 1,
+            );
+        }
     }
 
     fn report_lost_commits(&self, end: i64, committed: i64) {

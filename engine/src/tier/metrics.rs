@@ -9,6 +9,7 @@ metrics! {
         store_errors: Counter "Attempts that failed because the object store was down, throttled or denied them",
         store_time: Histogram "Duration of such an attempt",
         store_failing: Gauge "Cores whose last request to the object store failed in spite of retries",
+        backup_failing: Gauge "1 if this broker writes the backup of the cluster's metadata, and keeps failing",
         uploaded_segments: Counter "Segments that were copied to the object store",
         uploaded_bytes: Counter "Bytes of records that were sent to the object store",
         deleted_segments: Counter "Remote segments that were deleted",

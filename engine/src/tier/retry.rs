@@ -14,6 +14,7 @@ pub(super) struct Health {
     logged_at: Cell<Option<Instant>>,
     /// Whether the last log line reported a failure.
     is_reported: Cell<bool>,
+    backup_failure: RefCell<Option<String>>,
 }
 
 impl Tier {
@@ -56,13 +57,25 @@ impl Tier {
         failure.as_ref().map(|(_, error)| error.clone())
     }
 
+    /// Why the backup of the cluster's metadata is not up to date, if this core writes it.
+    #[must_use]
+    pub fn backup_failure(&self) -> Option<String> {
+        self.health.backup_failure.borrow().clone()
+    }
+
+    /// Sets [`Tier::backup_failure`].
+    pub fn set_backup_failure(&self, reason: Option<String>) {
+        self.metrics.backup_failing.set(reason.is_some().into());
+        self.health.backup_failure.replace(reason);
+    }
+
     /// Reads from the store until it responds, so that a wrong setting is logged before a topic needs it.
     pub async fn try_store(&self) {
         let key = format!("{}odradek/probe", self.config.prefix);
         loop {
             match self.retry(3, async |store| store.get(&key, 0..1).await).await {
                 Err(error) if error.kind != StoreErrorKind::NotFound => {}
-                _ => return tracing::info!("tiered storage uses {}", self.config.store),
+                _ => return tracing::info!("tiered storage uses {}", self.config.place()),
             }
             self.rt.sleep(PROBE_PAUSE).await;
         }

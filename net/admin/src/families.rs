@@ -135,7 +135,7 @@ engine::metrics! {
         remote_bytes: Gauge "Bytes of those segments, before compression",
         waiting_segments: Gauge "Closed segments of partitions led here that are not uploaded yet",
         waiting_bytes: Gauge "Bytes of those segments",
-        waiting_seconds: Gauge "Longest wait of such a segment, at most since the node's start; those that remote.copy.lag.ms or remote.copy.lag.bytes delay do not count",
+        waiting_seconds: Gauge "How long the oldest of these segments has waited, counted from the node's start at the earliest. A delay by remote.copy.lag.ms or remote.copy.lag.bytes does not count",
         replicas_failing: Gauge "Replicas whose uploads, deletions or join keep failing",
         replicas_unreadable: Gauge "Replicas that lack a remote segment, or whose readers met a missing or damaged object in the last ten minutes",
     }

@@ -28,6 +28,8 @@ pub(crate) struct CoreFacts {
     pub(crate) denials: Vec<DenialFacts>,
     /// Why this core's requests to the object store fail.
     pub(crate) store_failure: Option<String>,
+    /// Why the backup that this core writes is not up to date.
+    pub(crate) backup_failure: Option<String>,
     /// A size limit was reached.
     pub(crate) is_partial: bool,
 }

@@ -8,13 +8,15 @@ use std::time::Duration;
 
 use engine::ids::CoreId;
 use engine::partition::{NextUpload, Partition, ReadBound};
+use engine::rt::store::StoreErrorKind;
+use engine::tier::names::ObjectNames;
 use engine::tier::record::{RemoteSegment, SegmentState};
 use futures_util::future::{Either, select};
 use replication::backoff::Backoff;
 use replication::cores::PartitionKey;
 use wire::plant::Plant;
 
-use super::delete::{delete_all, delete_partition, update};
+use super::delete::{ATTEMPTS, delete_all, delete_partition, update};
 use super::upload::{segment_id, upload};
 use super::{TierCore, backup, fence, metadata_log, sweep};
 use crate::calls::tier::SubscribeCatalog;
@@ -225,6 +227,7 @@ impl Job<'_> {
         let _busy = partition.occupy();
         let _turn = core.jobs.uploads.take().await;
         let NextUpload::Segment(segment) = next().await? else { return Ok(Next::Now) };
+        self.check_same_store().await?;
         self.read_back(upload(core, partition, &segment).await?).await?;
         let last = segment.offsets().end - 1;
         let is_listed = partition.catalog(|it, history, end| it.find(last, history, end).is_some());
@@ -234,6 +237,33 @@ impl Job<'_> {
                 Err(format!("the metadata topic has not accepted the segment that ends at {last}"))
             }
         }
+    }
+
+    /// Fails unless this broker's store has one of the partition's latest segments. A mistyped folder or a
+    /// missing mount accepts uploads too, after which all replicas would drop their copies.
+    async fn check_same_store(&self) -> Result<(), String> {
+        let (tier, partition) = (self.core.tier()?, self.partition);
+        let latest: Vec<_> = partition.catalog(|catalog, history, end| {
+            let live = catalog.in_history_from(partition.offsets().log_start.0, history, end);
+            live.rev().take(LATEST_MAX).collect()
+        });
+        let mut missing = None;
+        for segment in &latest {
+            let Some(ObjectNames { log: key, .. }) = partition.object_names(segment) else { break };
+            match tier.retry(ATTEMPTS, async |store| store.head(&key).await).await {
+                Ok(_) => return Ok(()),
+                Err(error) if error.kind == StoreErrorKind::NotFound => {
+                    missing.get_or_insert((key, segment.broker));
+                }
+                Err(error) => return Err(format!("cannot upload: {error}")),
+            }
+        }
+        let Some((key, broker)) = missing else { return Ok(()) };
+        Err(format!(
+            "{} lacks the latest remote segments, such as {key} from broker {broker}; give all brokers \
+             the same store and folder, or put the objects back",
+            tier.config.place()
+        ))
     }
 
     async fn delete(&self) -> Result<Next, String> {
@@ -282,6 +312,8 @@ impl Job<'_> {
 
 /// The partitions of a core that upload at a time. Memory limits them too.
 const UPLOADS_MAX: usize = 8;
+/// The segments that are looked for before an upload. One lost object must not stop the uploads.
+const LATEST_MAX: usize = 3;
 const DELETING_MAX: usize = 2;
 /// Keeps a long deletion from delaying the partition's uploads.
 const DELETIONS_PER_STEP: usize = 64;

@@ -103,12 +103,13 @@ pub(super) fn report(core: &TierCore, offset: i64, record: &MetadataRecord) {
 fn describe(verb: &str, key: PartitionKey, leader: BrokerId, failure: &Failure) -> String {
     let remedy = match failure.code {
         ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
-            " Allow the brokers' principal to read and write it."
+            "; allow the brokers' principal to read and write it"
         }
         _ => "",
     };
-    let partition = key.partition.0;
-    format!("cannot {verb} {METADATA_TOPIC}-{partition} on broker {leader}: {failure}{remedy}")
+    let (partition, why) =
+        (key.partition.0, failure.message.as_deref().unwrap_or(failure.code.name()));
+    format!("cannot {verb} {METADATA_TOPIC}-{partition} on broker {leader}: {why}{remedy}")
 }
 
 /// Reads one partition of the metadata topic, on a connection of its own.

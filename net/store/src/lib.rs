@@ -9,12 +9,15 @@ mod s3;
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
+use std::time::Duration;
 
 use config::tier::{StoreConfig, TierConfig};
-use engine::rt::store::{Intake, Reply, Request, StorePort, queues};
+use engine::rt::store::{Intake, Reply, Request, Response, StoreError, StoreErrorKind};
+use engine::rt::store::{StorePort, queues};
 use rustix::thread::{sched_getaffinity, sched_setaffinity};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
+use tokio::sync::Semaphore;
 
 use self::directory::Directory;
 use self::s3::S3;
@@ -34,7 +37,11 @@ pub fn start(
     let mut ports = Vec::with_capacity(cores);
     for thread in 0..threads {
         let backend = match &config.store {
-            StoreConfig::Directory(root) => Backend::Directory(Arc::new(Directory::new(root))),
+            StoreConfig::Directory(root) => {
+                let timeout = Duration::from_millis(config.request_timeout_ms.unsigned_abs());
+                let threads = Arc::new(Semaphore::new(BLOCKING_THREADS_MAX));
+                Backend::Directory { directory: Arc::new(Directory::new(root)), threads, timeout }
+            }
             StoreConfig::S3(s3) => Backend::S3(Arc::new(S3::new(s3)?)),
         };
         let served = cores / threads + usize::from(thread < cores % threads);
@@ -45,7 +52,12 @@ pub fn start(
 }
 
 enum Backend {
-    Directory(Arc<Directory>),
+    Directory {
+        directory: Arc<Directory>,
+        /// A call that hangs keeps its thread. Later ones wait here, where their timeout can end them.
+        threads: Arc<Semaphore>,
+        timeout: Duration,
+    },
     S3(Arc<S3>),
 }
 
@@ -63,7 +75,7 @@ fn spawn(
         .build()?;
     std::thread::Builder::new().name(format!("store-{index}")).spawn(move || {
         avoid(&pinned);
-        if let (0, Backend::Directory(directory)) = (index, &backend) {
+        if let (0, Backend::Directory { directory, .. }) = (index, &backend) {
             let directory = Arc::clone(directory);
             drop(runtime.spawn_blocking(move || directory.delete_stale_uploads()));
         }
@@ -105,9 +117,10 @@ async fn serve(intake: &Intake, backend: &Backend) -> io::Result<()> {
 impl Backend {
     fn begin(&self, request: Request, reply: Reply) {
         match self {
-            Self::Directory(directory) => {
-                let directory = Arc::clone(directory);
-                drop(tokio::task::spawn_blocking(move || reply.send(directory.call(request))));
+            Self::Directory { directory, threads, timeout } => {
+                let call =
+                    call_within(*timeout, Arc::clone(directory), Arc::clone(threads), request);
+                drop(tokio::spawn(async move { reply.send(call.await) }));
             }
             Self::S3(s3) => {
                 let s3 = Arc::clone(s3);
@@ -117,5 +130,52 @@ impl Backend {
     }
 }
 
+/// A file call can hang, for example on NFS, and cannot be cancelled.
+async fn call_within(
+    timeout: Duration,
+    directory: Arc<Directory>,
+    threads: Arc<Semaphore>,
+    request: Request,
+) -> Result<Response, StoreError> {
+    let call = async {
+        let thread = threads.acquire_owned().await;
+        let call = move || {
+            let _held = thread;
+            directory.call(request)
+        };
+        tokio::task::spawn_blocking(call).await
+    };
+    let failed = |why: String| Err(StoreError::new(StoreErrorKind::Transient, why));
+    match tokio::time::timeout(timeout, call).await {
+        Ok(outcome) => outcome.unwrap_or_else(|error| failed(error.to_string())),
+        Err(_) => failed(format!(
+            "the file system has not responded within {} ms (odradek.tier.request.timeout.ms)",
+            timeout.as_millis()
+        )),
+    }
+}
+
 /// For each store thread. They do a directory's file calls, and resolve host names.
 const BLOCKING_THREADS_MAX: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use engine::rt::store::Action;
+
+    use super::*;
+
+    #[test]
+    fn a_request_to_a_directory_times_out_while_all_threads_hang() {
+        let root = tempfile::tempdir().expect("a directory");
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+        let runtime = runtime.expect("a runtime");
+        let kinds = [(0, 1), (1, 60_000)].map(|(free_threads, ms)| {
+            let (directory, threads) = (Directory::new(root.path()), Semaphore::new(free_threads));
+            let request = Request { key: "a".into(), action: Action::Head };
+            let call =
+                call_within(Duration::from_millis(ms), directory.into(), threads.into(), request);
+            runtime.block_on(call).err().map(|error| error.kind)
+        });
+        assert_eq!(kinds, [Some(StoreErrorKind::Transient), Some(StoreErrorKind::NotFound)]);
+    }
+}

@@ -36,6 +36,26 @@ impl Controller {
         rejection.map_or(Ok(()), |why| Err(Refusal::new(ErrorKind::InvalidConfig, why)))
     }
 
+    /// Rejects a change of configs with which the metadata topic would drop records earlier.
+    pub(super) fn keep_remote_metadata_records(
+        &self,
+        topic: &str,
+        before: &ConfigMap,
+        after: &ConfigMap,
+    ) -> Result<(), Refusal> {
+        if topic != METADATA_TOPIC {
+            return Ok(());
+        }
+        let [before, after] = [before, after].map(|it| TopicConfig::effective(&self.config, it));
+        let time = |it: &TopicConfig| it.retention_ms.unwrap_or(i64::MAX);
+        let bytes = |it: &TopicConfig| it.retention_bytes.unwrap_or(u64::MAX);
+        let is_compacted_now = after.cleanup_policy.compact && !before.cleanup_policy.compact;
+        match time(&after) < time(&before) || bytes(&after) < bytes(&before) || is_compacted_now {
+            true => self.keep_remote_metadata(topic, "be compacted or get a shorter retention"),
+            false => Ok(()),
+        }
+    }
+
     /// Rejects a `change` of `topic` with which the replicas would lose the list of their remote segments.
     pub(super) fn keep_remote_metadata(&self, topic: &str, change: &str) -> Result<(), Refusal> {
         if topic != METADATA_TOPIC {

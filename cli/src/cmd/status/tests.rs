@@ -428,6 +428,27 @@ fn only_a_long_wait_for_an_upload_that_nobody_configured_is_reported() {
 }
 
 #[test]
+fn brokers_that_name_different_stores_are_reported() {
+    let mut survey = tiered(&waiting(0, hold::NONE));
+    (1..=3).for_each(|id| facts_of(&mut survey, id).node.is_broker = true);
+    facts_of(&mut survey, 3).store = Some("the bucket b, under prdo/".into());
+    let status = judge(&survey);
+    assert_eq!(kinds(&status), ["stores-differ"]);
+    assert!(status.problems[0].text.ends_with("but broker 3 uses the bucket b, under prdo/"));
+}
+
+#[test]
+fn a_failing_backup_is_a_warning_unless_the_store_explains_it() {
+    let mut survey = tiered(&waiting(0, hold::NONE));
+    facts_of(&mut survey, 2).backup_failure = Some("it is too large".into());
+    let status = judge(&survey);
+    assert_eq!((status.verdict(), kinds(&status)), ("well", vec!["backup-failing"]));
+    assert!(status.problems[0].text.starts_with("broker 2 cannot"));
+    facts_of(&mut survey, 2).store_failure = Some("403".into());
+    assert_eq!(kinds(&judge(&survey)), ["store-failing"]);
+}
+
+#[test]
 fn a_failing_store_is_one_problem_and_explains_the_waiting_uploads() {
     let problem = Some("cannot upload".to_owned());
     let mut survey = tiered(&TierFacts { problem, ..waiting(3_600_000, hold::NONE) });

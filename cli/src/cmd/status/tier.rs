@@ -83,7 +83,7 @@ fn replicas(survey: &Survey) -> impl Iterator<Item = Tiered<'_>> {
     })
 }
 
-/// The leaders' replicas. The metadata names them, so a deposed leader does not count.
+/// The replicas that lead according to the metadata, so that a former leader is not counted.
 pub(crate) fn led(survey: &Survey) -> impl Iterator<Item = Tiered<'_>> {
     replicas(survey).filter(|Tiered { node, replica, .. }| {
         let partition = survey.partition(&replica.topic, replica.partition);
@@ -105,6 +105,8 @@ pub(super) fn problems(survey: &Survey) -> Vec<Problem> {
     let mut problems = Vec::from_iter(unreadable(survey));
     problems.extend(failing_store(survey));
     problems.extend(failing_replicas(survey));
+    problems.extend(failing_backup(survey));
+    problems.extend(different_stores(survey));
     problems.extend(SLOW.iter().filter_map(|&(hold, fix)| slow_uploads(survey, hold, fix)));
     problems
 }
@@ -164,6 +166,30 @@ fn failing_replicas(survey: &Survey) -> Option<Problem> {
     Some(Level::AtRisk.problem("tier-failing", text, fix))
 }
 
+fn different_stores(survey: &Survey) -> Option<Problem> {
+    let brokers = survey.nodes.values().flatten().filter(|it| it.node.is_broker);
+    let mut stores = brokers.filter_map(|it| Some((it.node_id, it.store.as_ref()?)));
+    let (first, store) = stores.next()?;
+    let (other, its) = stores.find(|(_, it)| *it != store)?;
+    let text = format!("broker {first} uses {store}, but broker {other} uses {its}");
+    let fix = "unless both name the same objects, correct odradek.tier.url, restart that broker, and \
+               move what it has uploaded to the right place";
+    Some(Level::Warning.problem("stores-differ", text, fix))
+}
+
+/// Why the backup is not up to date, unless a failing store explains it.
+pub(crate) fn backup_failure(survey: &Survey) -> Option<String> {
+    let mut nodes = survey.nodes.values().flatten().filter(|it| it.store_failure.is_none());
+    let (id, why) = nodes.find_map(|it| Some((it.node_id, it.backup_failure.as_ref()?)))?;
+    Some(format!("broker {id} cannot bring the backup of the cluster's metadata up to date: {why}"))
+}
+
+fn failing_backup(survey: &Survey) -> Option<Problem> {
+    let fix = "remove that cause, and the broker retries. Until then a restore would give older \
+               topics, configs or group offsets";
+    Some(Level::Warning.problem("backup-failing", backup_failure(survey)?, fix))
+}
+
 fn slow_uploads(survey: &Survey, hold: i8, fix: &str) -> Option<Problem> {
     let slow = || {
         led(survey).filter(move |Tiered { node, tier, .. }| {
@@ -181,7 +207,7 @@ fn amount(number: i64, one: &str, many: &str) -> String {
     count(usize::try_from(number).unwrap_or(0), one, many)
 }
 
-/// The holds that nobody has asked for, with their remedies.
+/// The reasons for a wait that no topic config causes, with their remedies.
 const SLOW: [(i8, &str); 3] = [
     (
         hold::NONE,

@@ -93,7 +93,11 @@ impl Partition {
             return Some(NO_STORE.to_owned());
         }
         let (alarm, now) = (self.remote.alarm.borrow(), self.cx.rt.now());
-        alarm.as_ref().filter(|(_, at)| now.since(*at) < ALARM_SHOWN).map(|(why, _)| why.clone())
+        let (why, at) = alarm.as_ref().filter(|(_, at)| now.since(*at) < ALARM_SHOWN)?;
+        Some(match now.since(*at).as_secs() {
+            ..10 => why.clone(),
+            age => format!("{why} (last seen {age} s ago, and reported for ten minutes)"),
+        })
     }
 
     fn tier_failure(&self) -> Option<String> {

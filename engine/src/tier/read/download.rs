@@ -151,7 +151,9 @@ impl Tier {
             Err(error) if error.kind == StoreErrorKind::Damaged => download().await,
             outcome => outcome,
         };
-        outcome.map_err(|error| naming(key, error))
+        outcome.map_err(|error| {
+            at(job.layout.first_offset, job.layout.last_offset, naming(key, error))
+        })
     }
 
     pub(super) fn start_layout(
@@ -187,6 +189,7 @@ impl Tier {
         };
         let indexes = self.download_indexes(&names, expected).await;
         let layout = indexes.and_then(|indexes| Layout::new(&segment, names, indexes));
+        let layout = layout.map_err(|error| at(segment.start, segment.end, error));
         let (bytes, load) = match layout {
             Ok(layout) => {
                 memory.shrink_to(layout.bytes());
@@ -245,6 +248,14 @@ impl Tier {
             }
         }
     }
+}
+
+/// Adds the offsets of its segment to a fault of an object, because the remedy needs them.
+fn at(first: i64, last: i64, mut error: StoreError) -> StoreError {
+    if matches!(error.kind, StoreErrorKind::NotFound | StoreErrorKind::Damaged) {
+        error.message = format!("offsets {first} to {last}: {}", error.message);
+    }
+    error
 }
 
 /// About the size of the segment's [`Layout`].

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::ids::BrokerId;
+use engine::ids::{BrokerId, LeaderEpoch};
 use replication::image::Image;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_share_group_offsets::{
@@ -43,7 +43,18 @@ pub(super) async fn gather(
             failure = Some(format!("broker {broker}: {error}"));
         }
     }
+    // A broker lists no group of a partition that it has just lost, and reports no error.
+    match core.broker.controller.current_image().await {
+        Ok(now) if leader_epochs(&now) == leader_epochs(image) => {}
+        Ok(_) => failure = Some(format!("a leader of {CONSUMER_OFFSETS} has changed meanwhile")),
+        Err(error) => failure = Some(error.to_string()),
+    }
     (groups, failure)
+}
+
+fn leader_epochs(image: &Image) -> Vec<LeaderEpoch> {
+    let topic = image.topics().named(CONSUMER_OFFSETS);
+    topic.into_iter().flat_map(|it| it.partitions()).map(|(_, it)| it.leader_epoch).collect()
 }
 
 impl Gathering<'_> {

@@ -40,8 +40,20 @@ pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
     let (mut due, mut saved_topics) = (Instant::default(), Vec::new());
     let (mut failures, mut neighbours) = (0u32, Vec::new());
     while !core.is_draining() {
-        core.rt.sleep(fence::period(&tier)).await;
-        if !has_turn(&core) || core.check_fence().await.is_err() {
+        core.rt
+            .sleep(if failures > 0 { fence::period(&tier) } else { fence::period(&tier).min(POLL) })
+            .await;
+        if !has_turn(&core) {
+            failures = 0;
+            tier.set_backup_failure(None);
+            continue;
+        }
+        // This is how `odradek status` learns of a restore that holds the cluster back.
+        let checked = core.check_fence().await;
+        if checked.is_err() || failures == 0 {
+            tier.set_backup_failure(checked.clone().err());
+        }
+        if checked.is_err() {
             continue;
         }
         // A restore leaves out a topic that is in no backup, so a new one does not wait for the interval.
@@ -62,7 +74,8 @@ pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
         };
         failures = if failure.is_some() { failures.saturating_add(1) } else { 0 };
         // A single failure is usual while a broker restarts.
-        if let Some(reason) = failure.filter(|_| failures > 1 && !core.is_draining())
+        tier.set_backup_failure(failure.filter(|_| failures > 1 && !core.is_draining()));
+        if let Some(reason) = tier.backup_failure()
             && let Some(suppressed) = core.log_limit.pass(core.rt.now())
         {
             tracing::warn!(
@@ -110,6 +123,8 @@ async fn write(core: &Rc<TierCore>, tier: &Tier) -> Result<Written, String> {
     let mut times = folders.remove(name).unwrap_or_default().backups;
     let mut is_newest = true;
     let before = folder.load(&times, |_| is_newest = false).await?.map(|it| it.backup);
+    // A restore takes objects that are newer than this time as a sign that the backup is behind.
+    let began_ms = core.rt.wall_ms();
     let (new, stale_groups) = gather(core, tier, before.as_ref()).await?;
     if !is_newest || before.as_ref() != Some(&new) {
         let encoded = core.rt.blocking(move || backup::encode(&new)).await;
@@ -117,7 +132,7 @@ async fn write(core: &Rc<TierCore>, tier: &Tier) -> Result<Written, String> {
             .map_err(|it| it.to_string())?
             .map_err(|it| format!("cannot encode it: {it}"))?;
         // The clock of the broker that wrote the last one may be ahead.
-        let time = core.rt.wall_ms().max(times.last().map_or(0, |last| last.saturating_add(1)));
+        let time = began_ms.max(times.last().map_or(0, |last| last.saturating_add(1)));
         folder.write(&backup_name(time), object).await?;
         times.push(time);
     }
@@ -245,6 +260,8 @@ fn is_saved(record: &MetadataRecord, with_secrets: bool) -> bool {
 
 /// The number of backups that stay, in case the newest is damaged.
 const KEPT: usize = 3;
+/// How soon a new topic or a confirmed restore is noticed.
+const POLL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]

@@ -27,7 +27,9 @@ impl Failure {
     /// A connection that could not be opened, or that broke.
     pub(super) fn of_connection(server: &str, error: &(dyn Error + 'static)) -> Self {
         let cause = chain(error).last().unwrap_or(error);
-        Self::transient(format!("the connection to {server} failed: {cause}"))
+        let is_plain = cause.to_string().contains("InvalidContentType");
+        let hint = if is_plain { "; it does not seem to use TLS, so try http://" } else { "" };
+        Self::transient(format!("the connection to {server} failed: {cause}{hint}"))
     }
 
     /// An error response of the S3 server. Its body may repeat the key's id and the session token, so only
@@ -78,6 +80,10 @@ impl From<object_store::Error> for Failure {
     fn from(error: object_store::Error) -> Self {
         if let Some(ours) = chain(&error).find_map(|it| it.downcast_ref::<Self>()) {
             return ours.clone();
+        }
+        if let object_store::Error::InvalidPath { source } = &error {
+            let text = format!("{:.500}; move that object out of the prefix", source.to_string());
+            return Self::new(StoreErrorKind::Other, text.escape_debug());
         }
         // The library itself finds an error inside a response with status 200.
         let inside = chain(&error).find_map(|it| it.downcast_ref::<RetryError>());

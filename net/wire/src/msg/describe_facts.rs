@@ -127,6 +127,8 @@ wire! {
         store: Option<String> [0.., tag 6] = None,
         /// Why requests to that store fail.
         store_failure: Option<String> [0.., tag 7] = None,
+        /// Why the backup in that store is not up to date, if this node writes it.
+        backup_failure: Option<String> [0.., tag 8] = None,
     }
 
     /// Something that happened in the cluster.

@@ -63,3 +63,17 @@ fn for_kafkas_brokers_the_controllers_own_key_decides() {
     let off = [(ON, 1, None), ("remote.log.delete.on.disable", 0, Some("true"))];
     assert_eq!(change(&mut world, "t", &off), Ok(()));
 }
+
+#[test]
+fn the_metadata_topic_keeps_its_records_while_a_topic_is_tiered() {
+    let (mut world, topic) = (World::new(1), "__remote_log_metadata");
+    register(&mut world, 2, &[(SERVES_ALL_GROUPS, 1), (SERVES_TIERS, 1)]);
+    assert_eq!([create(&mut world, topic, false), create(&mut world, "t", true)], [Ok(()), Ok(())]);
+    assert_eq!(change(&mut world, topic, &[("retention.ms", 0, Some("-1"))]), Ok(()));
+    for (key, value) in
+        [("retention.ms", "9"), ("retention.bytes", "9"), ("cleanup.policy", "compact")]
+    {
+        let outcome = change(&mut world, topic, &[(key, 0, Some(value))]);
+        assert!(outcome.is_err_and(|it| it.contains("records of t would be lost")), "{key}");
+    }
+}

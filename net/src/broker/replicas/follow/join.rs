@@ -11,7 +11,7 @@ use std::time::Duration;
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::log::RemoteStart;
 use engine::partition::Partition;
-use engine::tier::record::{RemoteSegment, SegmentState};
+use engine::tier::record::RemoteSegment;
 use replication::cores::PartitionKey;
 use replication::fetcher::RESPONSE_TIMEOUT;
 use wire::error_code::ErrorCode;
@@ -146,12 +146,9 @@ impl Join {
         let give_up = rt.now() + CATALOG_TIMEOUT;
         while rt.now() < give_up && self.partition.leader_epoch() == self.epoch {
             let candidates: Vec<_> = self.partition.catalog(|catalog, _, _| {
-                let has_it = |it: &RemoteSegment| {
-                    it.state == SegmentState::CopyFinished && (it.start..=it.end).contains(&offset)
-                };
-                catalog.iter().filter(has_it).filter(|it| !checked.contains(&it.id)).collect()
+                catalog.holding(offset).filter(|it| !checked.contains(&it.id)).collect()
             });
-            for segment in candidates.into_iter().rev() {
+            for segment in candidates {
                 if self.leader_has(&segment).await? {
                     return Ok(segment);
                 }
