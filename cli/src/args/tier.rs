@@ -70,7 +70,7 @@ pub(crate) struct RestoreArgs {
     /// Also restore topics that have segments but are not in the backup.
     #[arg(long)]
     pub(crate) unlisted: bool,
-    /// Also restore the segments before a missing one.
+    /// If a segment is missing, restore the older ones too. Consumers stop at the gap.
     #[arg(long)]
     pub(crate) keep_gaps: bool,
     /// Give the tiered topics unlimited retention, so that old records do not expire at once.

@@ -16,6 +16,7 @@ use engine::tier::catalog::Catalog;
 use engine::tier::names::{ObjectKind, ObjectNames, ParsedName};
 use engine::tier::record::{Custom, METADATA_TOPIC, RemoteSegment, SegmentId, SegmentState};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use replication::controller::restore::Restore;
 use replication::cores::PartitionKey;
 
 use super::delete::ATTEMPTS;
@@ -74,6 +75,7 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
             );
         }
     }
+    find_undeleted(job, &ledgers);
     find_missing(job, &inventory, &mut ledgers).await?;
     let folders = folder::survey(tier).await?;
     let claims = inventory::claims(job, &folders, folder::own_name(core).as_deref()).await?;
@@ -103,7 +105,8 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     }
     let (segments, objects) =
         (report.count("segments", 0), report.count("objects", inventory.objects));
-    Ok(format!("Compared {segments} remote segments with {objects} objects."))
+    let verdict = if report.has_problems() { "" } else { " No problem was found." };
+    Ok(format!("Compared {segments} remote segments with {objects} objects.{verdict}"))
 }
 
 /// The offsets from `log_start` on that no finished segment has, although a later one exists.
@@ -114,6 +117,24 @@ fn gaps(catalog: &Catalog, log_start: i64) -> Vec<std::ops::Range<i64>> {
         next = next.max(segment.end + 1);
     }
     gaps
+}
+
+/// Reports the deletions that the sweeper should have finished by now.
+fn find_undeleted(Job { core, tier, report, .. }: Job<'_>, ledgers: &Ledgers) {
+    let patience_ms = tier.config.sweep_interval_ms.saturating_mul(3).max(DELETION_MS);
+    let is_stuck = |it: &RemoteSegment| {
+        it.state == SegmentState::DeleteStarted
+            && core.rt.wall_ms().saturating_sub(it.event_ms) > patience_ms
+    };
+    for (key, (name, catalog)) in ledgers.partitions() {
+        for segment in catalog.iter().filter(is_stuck) {
+            let names =
+                ObjectNames::of(&tier.config.prefix, name, key.topic, key.partition.0, &segment);
+            let text =
+                format!("the deletion of {} does not finish; the brokers' logs say why", names.log);
+            report.problem("undeleted_segment", text);
+        }
+    }
 }
 
 /// Whether a finished segment has its three objects, with the size that its record gives.
@@ -189,7 +210,7 @@ fn unknown_segments(topic_id: TopicId, topic: &StoredTopic, ledgers: &Ledgers) -
     unknown
 }
 
-/// Whether a whole segment that begins at `start` may have records of the log that no recorded one has.
+/// Whether a segment that begins at `start` may have records of the log that no recorded one has.
 /// That is so after the metadata topic was lost.
 fn may_be_needed(catalog: Option<&Catalog>, start: i64, log_start: Option<i64>) -> bool {
     catalog.zip(log_start).is_none_or(|(catalog, log_start)| {
@@ -207,8 +228,10 @@ async fn handle_unknown(
     let Job { core, tier, request, report } = job;
     let SegmentId { topic_id: topic, partition, .. } = name.id;
     let log_start = log_starts.get(&PartitionKey { topic, partition: PartitionId(partition) });
-    let is_kept = sizes.total().is_some()
-        && may_be_needed(ledgers.catalog(topic, partition), name.start, log_start.copied());
+    // A restore leaves out the segments before a gap and those that lack an object.
+    let is_left_out = core.with_image(Restore::of).is_some() && sizes.of(ObjectKind::Log).is_some();
+    let is_kept = is_left_out
+        || may_be_needed(ledgers.catalog(topic, partition), name.start, log_start.copied());
     // The manifest goes first, as in every deletion.
     for kind in ObjectKind::ALL.into_iter().rev().filter(|it| sizes.of(*it).is_some()) {
         let key = &name.key(&tier.config.prefix, kind);
@@ -217,7 +240,8 @@ async fn handle_unknown(
         }
         if is_kept {
             let text = format!(
-                "no record names {key}; it is kept, as it may be the only copy of its records"
+                "no record names {key}; its segment may be the only copy of its records, so only the \
+                 store's own tools delete it"
             );
             report.problem("unknown_object", text);
         } else if request.deletes_unknown {
@@ -250,6 +274,8 @@ async fn size_of(Job { tier, .. }: Job<'_>, key: &str) -> Result<Option<u64>, St
     }
 }
 
+/// Longer than a deletion takes while the store works.
+const DELETION_MS: i64 = 600_000;
 const REQUESTS_MAX: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(10);
 

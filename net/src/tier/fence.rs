@@ -81,7 +81,7 @@ impl Serve<TierCore> for CheckFence {
         let _turn = core.fence.looking.lock().await;
         let (now, closed) = (core.rt.now(), core.fence.closed.borrow().clone());
         match closed {
-            Some((at, reason)) if now.since(at) < CLOSED_FOR => Err(reason),
+            Some((at, reason)) if now.since(at) < SHARED_FOR => Err(reason),
             _ if now < core.fence.open_until.get() => Ok(core.fence.open_until.get()),
             _ => look(&core).await,
         }
@@ -93,9 +93,13 @@ async fn look(core: &TierCore) -> FenceChecked {
     let (tier, fence, began) = (&core.tier()?, &core.fence, core.rt.now());
     let name = &folder::own_name(core).ok_or("the cluster has no tiered topic yet")?;
     let folder = Folder { tier, name };
-    if !fence.is_marked.get() {
-        // A full store rejects this, but deletions must go on to make room.
-        drop(folder.write(ALIVE, period(tier).as_millis().to_string()).await);
+    let mut open_until = began + period(tier) * 2;
+    if !fence.is_marked.get()
+        && folder.write(ALIVE, period(tier).as_millis().to_string()).await.is_err()
+    {
+        // A full store rejects this, but deletions must go on to make room. A restore then takes this
+        // cluster for stopped and does not wait, so its marker has to be noticed at once.
+        open_until = core.rt.now() + SHARED_FOR;
     }
     let reason = match folder.text(RESTORED).await {
         Ok(None) => {
@@ -104,8 +108,8 @@ async fn look(core: &TierCore) -> FenceChecked {
                 return Box::pin(look(core)).await;
             }
             fence.closed.take();
-            fence.open_until.set(began + period(tier) * 2);
-            return Ok(fence.open_until.get());
+            fence.open_until.set(open_until);
+            return Ok(open_until);
         }
         Ok(Some(successor)) => {
             let reason = marked(&successor);
@@ -146,4 +150,4 @@ pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
 const PERIOD_MIN: Duration = Duration::from_millis(500);
 const PERIOD_MAX: Duration = Duration::from_secs(20);
 /// Lets the partitions that wait share one look.
-const CLOSED_FOR: Duration = Duration::from_millis(500);
+const SHARED_FOR: Duration = Duration::from_millis(500);

@@ -7,6 +7,7 @@
 //! | `backup-<time>` | a [backup](super::backup) |
 //! | `restored` | the folder of a cluster that was restored from this one, which must now [stop](super::fence) |
 //! | `confirmed` | the same, once that is final |
+//! | `clock` | nothing; a restore writes it for a moment, to learn the store's time |
 
 use std::collections::BTreeMap;
 
@@ -26,6 +27,7 @@ pub(super) const CONFIRMED: &str = "confirmed";
 pub(super) const KAFKA: &str = "kafka";
 /// The folder of all folders.
 pub(super) const ROOT: &str = "odradek/";
+const CLOCK: &str = "clock";
 const BACKUP: &str = "backup-";
 
 /// One cluster's folder.
@@ -145,6 +147,19 @@ impl Folder<'_> {
         let key = &self.key(file);
         let delete = self.tier.retry(ATTEMPTS, async |store| store.delete(key).await);
         delete.await.map_err(|error| failed("delete", key, &error))
+    }
+
+    /// The time by the store's clock, as it dates an object that is written now.
+    pub(super) async fn clock_ms(self) -> Result<i64, String> {
+        let (key, mut found) = (self.key(CLOCK), None);
+        self.write(CLOCK, "").await?;
+        let visit = |object: Object| {
+            found = Some(object.modified_ms);
+            Ok(())
+        };
+        list(self.tier, &key, visit).await?;
+        self.delete(CLOCK).await?;
+        found.ok_or_else(|| format!("the store does not list {key}, which was just written"))
     }
 
     /// The newest of the `backups` that can be read. `skipped` is told why each newer one cannot.

@@ -9,6 +9,7 @@ use engine::tier::Tier;
 use futures_channel::oneshot;
 use futures_util::FutureExt;
 use futures_util::future::{Either, Shared, select};
+use replication::controller::restore::Restore;
 use wire::error_code::ErrorCode;
 use wire::msg::manage_tier::{ManageTierRequest, action};
 use wire::primitives::Uuid;
@@ -26,9 +27,21 @@ pub(super) struct Latest(RefCell<Option<Running>>);
 
 #[derive(Clone)]
 struct Running {
-    id: Uuid,
+    request: Rc<ManageTierRequest>,
+    /// The id of a later command with the same options, which waits for this job instead of failing.
+    repeated_by: Option<Uuid>,
     report: Rc<Report>,
     ended: Shared<oneshot::Receiver<Result<(), String>>>,
+}
+
+impl Running {
+    fn is_running(&self) -> bool {
+        self.ended.clone().now_or_never().is_none()
+    }
+
+    fn has_options_of(&self, other: &ManageTierRequest) -> bool {
+        *self.request == ManageTierRequest { job_id: self.request.job_id, ..other.clone() }
+    }
 }
 
 /// What a job works with.
@@ -51,8 +64,14 @@ impl Serve<TierCore> for ManageTier {
         }
         let latest = core.managed.0.borrow().clone();
         let running = match latest {
-            Some(it) if it.id == request.job_id => it,
-            Some(it) if it.ended.clone().now_or_never().is_none() => {
+            Some(it) if it.request.job_id == request.job_id => it,
+            Some(it) if it.repeated_by == Some(request.job_id) => it,
+            Some(it) if it.is_running() && it.has_options_of(&request) => {
+                let repeated = Running { repeated_by: Some(request.job_id), ..it };
+                core.managed.0.replace(Some(repeated.clone()));
+                repeated
+            }
+            Some(it) if it.is_running() => {
                 let doing = it.report.response().summary;
                 return Err(failed(format!(
                     "this broker is busy with an earlier command: {doing}"
@@ -70,7 +89,9 @@ impl Serve<TierCore> for ManageTier {
 
 fn start(core: &Rc<TierCore>, tier: Rc<Tier>, request: Box<ManageTierRequest>) -> Running {
     let (end, ended) = oneshot::channel();
-    let running = Running { id: request.job_id, report: Rc::default(), ended: ended.shared() };
+    let (request, ended) = (Rc::<ManageTierRequest>::from(request), ended.shared());
+    let running =
+        Running { request: Rc::clone(&request), repeated_by: None, report: Rc::default(), ended };
     let (own, report) = (Rc::clone(core), Rc::clone(&running.report));
     let working = async move {
         let job = Job { core: &own, tier: &tier, request: &request, report: &report };
@@ -82,6 +103,10 @@ fn start(core: &Rc<TierCore>, tier: Rc<Tier>, request: Box<ManageTierRequest>) -
             action::RESUME => restore::resume(job).await,
             other => Err(format!("action {other} is unknown")),
         };
+        // The command may have ended, and would then never show this.
+        if let Err(reason) = &summary {
+            tracing::warn!("a job of `odradek tier` has failed: {reason}");
+        }
         drop(end.send(summary.map(|summary| report.finish(summary))));
     };
     core.rt.spawn("job of tiered storage", working).detach();
@@ -93,7 +118,8 @@ fn start(core: &Rc<TierCore>, tier: Rc<Tier>, request: Box<ManageTierRequest>) -
 async fn describe(job: Job<'_>) {
     let Job { core, tier, report, .. } = job;
     if let Err(reason) = core.with_image(fence::check_confirmed) {
-        report.problem("unconfirmed_restore", reason);
+        let is_drill = core.with_image(Restore::of).is_some_and(|it| it.is_drill);
+        report.add("unconfirmed_restore", !is_drill, reason);
     }
     match select(pin!(describe_folders(job)), core.rt.sleep(DESCRIBE_TIMEOUT)).await {
         Either::Left((Ok(()), _)) => {}
@@ -102,17 +128,21 @@ async fn describe(job: Job<'_>) {
             report.problem("store_failure", format!("{} does not respond", tier.config.store));
         }
     }
-    report.finish(match tier.config.prefix.as_str() {
-        "" => tier.config.store.to_string(),
-        prefix => format!("{}, under {prefix}", tier.config.store),
-    });
+    report.finish(tier.config.place());
 }
 
 async fn describe_folders(Job { core, tier, report, .. }: Job<'_>) -> Result<(), String> {
     let (folders, own) = (folder::survey(tier).await?, folder::own_name(core));
+    let source = core.with_image(Restore::of).map(|it| it.source);
     for (name, contents) in &folders {
         if Some(name) != own.as_ref() {
-            if backup::is_running(contents, core.rt.wall_ms()) {
+            if own.is_none() && !contents.backups.is_empty() && !contents.is_confirmed {
+                let text =
+                    format!("the store has a backup of cluster {name}; see `odradek tier restore`");
+                report.note("other_backup", text);
+            } else if Some(name) != source.as_ref()
+                && backup::is_running(contents, core.rt.wall_ms())
+            {
                 report.note("other_cluster", backup::shared_with(name));
             }
             continue;

@@ -35,11 +35,25 @@ impl Report {
         self.add(kind, false, message);
     }
 
-    fn add(&self, kind: &str, is_problem: bool, mut message: String) {
+    pub(super) fn add(&self, kind: &str, is_problem: bool, mut message: String) {
         if self.count(kind, 1) <= FINDINGS_MAX {
             message.truncate(message.floor_char_boundary(MESSAGE_LEN_MAX));
             let finding = TierFinding { kind: kind.to_owned(), is_problem, message };
             self.0.borrow_mut().findings.push(finding);
+        }
+    }
+
+    pub(super) fn has_problems(&self) -> bool {
+        self.0.borrow().findings.iter().any(|it| it.is_problem)
+    }
+
+    /// Logs the findings, for an operator whose command has ended before the job.
+    pub(super) fn log(&self) {
+        for TierFinding { kind, is_problem, message } in &self.0.borrow().findings {
+            match is_problem {
+                true => tracing::warn!(kind, "{message}"),
+                false => tracing::info!(kind, "{message}"),
+            }
         }
     }
 

@@ -198,7 +198,9 @@ impl Controller {
     ) -> Result<Vec<MetadataRecord>, Refusal> {
         let (id, name) = (TopicId(topic.topic_id), &topic.name);
         match self.image.topics().get(id) {
-            Some(known) if *known.name == **name => return Ok(Vec::new()),
+            Some(known) if *known.name == **name => {
+                return self.check_repeated(topic).map(|()| Vec::new());
+            }
             None if !id.0.is_zero() && id.0 != wire::primitives::Uuid::ONE => {}
             _ => return Err(Refusal::new(ErrorKind::InvalidRequest, "its id is taken")),
         }
@@ -233,6 +235,24 @@ impl Controller {
             }
         }
         Ok(records)
+    }
+
+    /// A topic keeps what an earlier attempt gave it. So a repeated restore must not promise more.
+    fn check_repeated(&self, topic: &RestoredTopic) -> Result<(), Refusal> {
+        let id = TopicId(topic.topic_id);
+        let has_same_logs = (0..).zip(&topic.partitions).all(|(index, it)| {
+            start_of(&self.image, id, PartitionId(index)).unwrap_or_default() == it.start
+        });
+        let now = self.image.configs().of_topic(&self.config, &topic.name);
+        let lifts = |key: &str| topic.configs.iter().any(|it| it.name == key && it.value == "-1");
+        let expires_earlier = lifts("retention.ms") && now.retention_ms.is_some()
+            || lifts("retention.bytes") && now.retention_bytes.is_some();
+        if has_same_logs && !expires_earlier {
+            return Ok(());
+        }
+        let text = "an earlier attempt has restored it with other offsets or another retention; repeat \
+                    the same options, or start an empty cluster";
+        Err(Refusal::new(ErrorKind::InvalidRequest, text))
     }
 
     /// The topic's configs, without those that this release does not know.

@@ -54,9 +54,12 @@ fn carry_out(job: &TierJob, request: ManageTierRequest) -> Result<()> {
         if report.is_done {
             break report;
         }
-        if report.summary != shown && io::stderr().is_terminal() {
+        // A log file gets each step once, without the changes of its numbers.
+        let is_terminal = io::stderr().is_terminal();
+        let step = report.summary.replace(|it: char| it.is_ascii_digit() && !is_terminal, "");
+        if step != shown {
             eprintln!("{}", printable(&report.summary));
-            shown = report.summary;
+            shown = step;
         }
     };
     match job.json {
@@ -97,7 +100,7 @@ fn show(report: &ManageTierResponse) {
                 it.offsets.to_string(),
             ]
         });
-        print(&["TOPIC", "PARTITIONS", "REPLICAS", "SEGMENTS", "SIZE", "OFFSETS"], rows.collect());
+        print(&["TOPIC", "PARTITIONS", "REPLICAS", "SEGMENTS", "SIZE", "RECORDS"], rows.collect());
         println!();
     }
     show_findings(&report.findings);

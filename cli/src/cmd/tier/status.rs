@@ -11,7 +11,7 @@ use super::{fail_for, figure, findings_json, send, show_findings};
 use crate::args::Nodes;
 use crate::client::facts::{self, Survey};
 use crate::client::times::now_ms;
-use crate::cmd::status::tier::{Tiered, Totals, led, why_waiting};
+use crate::cmd::status::tier::{Tiered, Totals, backup_failure, led, why_waiting};
 use crate::cmd::status::words::{printable, size, span};
 use crate::cmd::table::print;
 
@@ -31,6 +31,11 @@ pub(super) fn run(nodes: &Nodes, is_json: bool) -> Result<()> {
         ManageTierResponse::default()
     });
     findings.extend(store.findings.iter().cloned());
+    // A restore also stops the backups, and is reported by itself.
+    if !findings.iter().any(|it| ["unconfirmed_restore", "restored_elsewhere"].contains(&&*it.kind))
+    {
+        findings.extend(backup_failure(&survey).map(|text| finding("backup_failure", true, text)));
+    }
     let (topics, backup_ms) = (topics(&survey), figure(&store, "backup_time_ms"));
     if is_json {
         let store = Some(&store.summary).filter(|it| !it.is_empty());
@@ -41,12 +46,13 @@ pub(super) fn run(nodes: &Nodes, is_json: bool) -> Result<()> {
         );
     } else {
         if !store.summary.is_empty() {
+            let is_listed = !store.findings.iter().any(|it| it.kind == "store_failure");
             let age = backup_ms
                 .map(|at| format!("last changed {} ago", span(now_ms().saturating_sub(at).max(0))));
             println!(
                 "Store:  {}\nBackup: {}\n",
                 printable(&store.summary),
-                age.as_deref().unwrap_or("none")
+                age.as_deref().unwrap_or(if is_listed { "none yet" } else { "unknown" })
             );
         }
         show(&topics);
@@ -105,7 +111,9 @@ fn of_nodes(survey: &Survey) -> Vec<TierFinding> {
 
 fn show(topics: &Topics<'_>) {
     if topics.is_empty() {
-        return println!("No tiered partition has a leader that reports it.");
+        return println!(
+            "No broker that responds leads a tiered partition. To tier a topic, set remote.storage.enable=true."
+        );
     }
     let rows = topics.iter().map(|(name, (it, local_bytes))| {
         vec![

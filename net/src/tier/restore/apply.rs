@@ -1,5 +1,6 @@
 //! Carries out a [`Plan`].
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use engine::ids::{BrokerId, PartitionId, TopicId};
@@ -13,7 +14,8 @@ use wire::msg::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 use wire::primitives::Uuid;
-use wire::record::backup::{RestoredTopic, phase};
+use wire::record::backup::{RestoredSetting, RestoredTopic, phase};
+use wire::record::metadata;
 
 use super::groups;
 use super::partition::Log;
@@ -109,6 +111,24 @@ fn topic_steps(restore: &Restore, plan: &Plan) -> Vec<RestoreStep> {
     steps
 }
 
+/// The settings of each step. A user that this cluster has gets no old password, not even for another
+/// mechanism. So the passwords of one user share a step, or a repeated restore would leave one out.
+fn setting_steps(image: &Image, settings: &[RestoredSetting]) -> Vec<Vec<RestoredSetting>> {
+    let (mut others, mut users) = (Vec::new(), BTreeMap::<String, Vec<_>>::new());
+    for setting in settings.iter().cloned() {
+        match metadata::MetadataRecord::decode(&setting.record) {
+            Ok((metadata::MetadataRecord::UserScramCredential(it), _)) => {
+                users.entry(it.name).or_default().push(setting);
+            }
+            _ => others.push(setting),
+        }
+    }
+    image.scram().iter().for_each(|(_, name, _)| drop(users.remove(&**name)));
+    let users: Vec<_> = users.into_values().collect();
+    let users = users.chunks(SETTINGS_PER_STEP / 2).map(<[_]>::concat);
+    users.chain(others.chunks(SETTINGS_PER_STEP).map(<[_]>::to_vec)).collect()
+}
+
 pub(super) async fn validate_topics(
     job: Job<'_>,
     restore: &Restore,
@@ -165,9 +185,8 @@ pub(super) async fn finish(job: Job<'_>, restore: &Restore, plan: &Plan) -> Resu
         .await?;
     groups::restore(job, &plan.groups).await?;
     job.report.progress("restoring configs, ACLs and quotas");
-    for settings in plan.settings.chunks(SETTINGS_PER_STEP) {
-        commit(job, RestoreStep { settings: settings.to_vec(), ..restore.step(phase::RUNNING) })
-            .await?;
+    for settings in job.core.with_image(|image| setting_steps(image, &plan.settings)) {
+        commit(job, RestoreStep { settings, ..restore.step(phase::RUNNING) }).await?;
     }
     commit(job, restore.step(phase::DONE)).await?;
     until_published(job, |image| Restore::of(image).is_some_and(|it| it.phase != phase::RUNNING))

@@ -23,6 +23,7 @@ use wire::record::backup::phase;
 use self::plan::Plan;
 use self::source::Source;
 pub(super) use self::source::{confirm, resume};
+use super::folder::KAFKA;
 use super::inventory::Inventory;
 use super::manage::Job;
 
@@ -33,7 +34,10 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     let restore =
         Restore { source: source.name.clone(), is_drill, with_unlisted, phase: phase::RUNNING };
     match apply::validate(job, restore.step(phase::RUNNING)).await {
-        Err(reason) if request.is_dry_run => report.problem("rejected", reason),
+        // A cluster that cannot be restored into would take its own segments for Kafka's.
+        Err(reason) if request.is_dry_run && source.name != KAFKA => {
+            report.problem("rejected", reason)
+        }
         validated => validated?,
     }
     let inventory = source.inventory_at_rest(job).await?;
@@ -54,6 +58,7 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
         source.mark(job).await?;
     }
     apply::finish(job, &restore, &plan).await?;
+    report.log();
     tracing::info!("restored {what}");
     Ok(match is_drill {
         true => format!("Restored {what}, as a drill: this cluster will never change the store."),

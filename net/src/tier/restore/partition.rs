@@ -12,6 +12,7 @@ use engine::tier::names::{ObjectKind, ObjectNames, ParsedName};
 use engine::tier::record::{RemoteSegment, SegmentId, custom_bytes};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use wire::plant::Plant;
+use wire::primitives::Uuid;
 
 use crate::tier::delete::ATTEMPTS;
 use crate::tier::folder::failed;
@@ -67,6 +68,39 @@ impl Log {
 
     /// Reads the manifests of a partition's segments. `of` names the partition, by the id of any segment.
     pub(super) async fn read(
+        job: Job<'_>,
+        of: &SegmentId,
+        stored: &StoredSegments,
+        log_start: i64,
+    ) -> Result<Self, String> {
+        let log = Self::of_whole_segments(job, of, stored, log_start).await?;
+        // A manifest is written last and deleted first. Only a drill's listing can race with that.
+        for (&(start, id), sizes) in stored.range((log_start, Uuid::ZERO)..) {
+            let missing = ObjectKind::ALL.into_iter().find(|it| sizes.of(*it).is_none());
+            if let Some(kind) = missing
+                && sizes.of(ObjectKind::Manifest).is_some()
+                && !log.segments.iter().any(|it| (it.start..=it.end).contains(&start))
+            {
+                let name = ParsedName { id: SegmentId { id, ..of.clone() }, start, kind };
+                let key = name.key(&job.tier.config.prefix, kind);
+                let text = format!("{key} is missing, so its segment is left out");
+                job.report.add("damaged_segment", !job.request.is_drill, text);
+            } else if sizes.of(ObjectKind::Manifest).is_none()
+                && sizes.of(ObjectKind::Log).is_some()
+                && start >= log.start.offsets().end
+            {
+                let id = SegmentId { id, ..of.clone() };
+                let name = ParsedName { id, start, kind: ObjectKind::Log };
+                let key = name.key(&job.tier.config.prefix, name.kind);
+                let text =
+                    format!("{key} has later records, but is left out for lack of a manifest");
+                job.report.note("unfinished_segment", text);
+            }
+        }
+        Ok(log)
+    }
+
+    async fn of_whole_segments(
         job: Job<'_>,
         of: &SegmentId,
         stored: &StoredSegments,

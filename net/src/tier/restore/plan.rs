@@ -10,6 +10,7 @@ use wire::msg::manage_tier::ManageTierRequest;
 use wire::primitives::Uuid;
 use wire::record::backup::{BackupGroup, BackupTopic};
 use wire::record::backup::{RestoredConfig, RestoredPartition, RestoredSetting, RestoredTopic};
+use wire::record::metadata::MetadataRecord;
 
 use super::partition::Log;
 use super::source::Source;
@@ -45,11 +46,13 @@ impl Plan {
         let written_ms = source.backup.as_ref().map_or(0, |it| it.written_ms);
         let with_unlisted = request.with_unlisted || source.name == KAFKA;
         let is_claimed = |id| source.claims.contains_key(&id);
-        let chosen =
+        let mut chosen =
             choose_topics(backup.topics, written_ms, &inventory, is_claimed, with_unlisted, report);
+        if request.keeps_everything {
+            adopt_local_retention(&mut chosen, &backup.settings);
+        }
         if chosen.is_empty() {
-            return Err("the store has neither a backup nor segments to restore under this prefix"
-                .to_owned());
+            return Err(format!("{} has neither a backup nor segments", job.tier.config.place()));
         }
         if source.name == KAFKA {
             report.note("no_backup", NO_BACKUP.to_owned());
@@ -131,6 +134,22 @@ pub(super) fn choose_topics(
     chosen.into_values().map(|(_, topic)| topic).collect()
 }
 
+/// Gives the tiered topics the local retention that was the brokers' default. That default is restored
+/// after the topics, too late for [`restored_configs`] to see it.
+fn adopt_local_retention(topics: &mut [BackupTopic], settings: &[RestoredSetting]) {
+    for setting in settings {
+        if let Ok((MetadataRecord::Config(it), _)) = MetadataRecord::decode(&setting.record)
+            && let Some(key) = it.name.strip_prefix("log.")
+            && key.starts_with("local.retention.")
+            && let Some(value) = &it.value
+        {
+            let lacks_it =
+                |it: &&mut BackupTopic| is_tiered(it) && !configs_of(it).contains_key(key);
+            topics.iter_mut().filter(lacks_it).for_each(|it| it.configs.push(config(key, value)));
+        }
+    }
+}
+
 fn config(name: &str, value: &str) -> RestoredConfig {
     RestoredConfig { name: name.to_owned(), value: value.to_owned() }
 }
@@ -196,6 +215,9 @@ pub(super) fn plan_topic(
     if !is_tiered {
         report
             .note("untiered_topic", format!("topic {name} was not tiered, so it comes back empty"));
+    } else if logs.values().all(|log| log.segments.is_empty()) {
+        let text = format!("topic {name} has no uploaded segment, so it comes back empty");
+        report.note("empty_topic", text);
     }
     let mut partitions = Vec::with_capacity(count);
     for index in 0..count as i32 {
@@ -205,6 +227,16 @@ pub(super) fn plan_topic(
             let log =
                 logs.entry(index).or_insert_with(|| Log::empty(saved.log_start_offset.max(0)));
             describe_losses(&format!("{name}-{index}"), log, report);
+            let (before, now) = (saved.log_start_offset, log.start.offsets().start);
+            let is_unlimited = (old.retention_ms, old.retention_bytes) == (-1, -1);
+            if is_unlimited && before < now && log.gaps.is_empty() && !old.partitions.is_empty() {
+                let text = format!(
+                    "{name}-{index}: offsets {before} to {} have no segment; unless they were deleted \
+                     after the backup, their objects are lost",
+                    now - 1
+                );
+                report.note("later_start", text);
+            }
             epoch = log.start.epochs().last().map_or(epoch, |(last, _)| epoch.max(*last));
             start = if log.start.offsets().end > 0 { log.start.to_text() } else { start };
         }
@@ -256,16 +288,20 @@ fn restored_configs(old: &BackupTopic, node: &Config, keeps_everything: bool) ->
     let mut configs = configs_of(old);
     let here = TopicConfig::effective(node, &configs);
     let bytes_here = here.retention_bytes.map_or(-1, |it| i64::try_from(it).unwrap_or(i64::MAX));
-    for (key, before, here_is) in [
-        ("retention.ms", old.retention_ms, here.retention_ms.unwrap_or(-1)),
-        ("retention.bytes", old.retention_bytes, bytes_here),
+    for (key, before, here_is, local_here) in [
+        (
+            "retention.ms",
+            old.retention_ms,
+            here.retention_ms.unwrap_or(-1),
+            here.local_retention_ms,
+        ),
+        ("retention.bytes", old.retention_bytes, bytes_here, here.local_retention_bytes),
     ] {
         let local = format!("local.{key}");
         if keeps_everything && here.remote_log_copy_disable {
             // Without uploads, the local retention must equal the full one.
             configs.remove(&local);
-        } else if keeps_everything && before >= 0 && configs.get(&local).is_none_or(|it| it == "-2")
-        {
+        } else if keeps_everything && before >= 0 && local_here == AS_FULL {
             // The disks must not keep everything too.
             configs.insert(local, before.to_string());
         }
@@ -276,7 +312,7 @@ fn restored_configs(old: &BackupTopic, node: &Config, keeps_everything: bool) ->
     configs
 }
 
-/// An offset beyond the end would later skip new records.
+/// An offset beyond the end would later skip new records, and one before the start may reset to the end.
 pub(super) fn cut_offsets(
     mut groups: Vec<BackupGroup>,
     topics: &[Topic],
@@ -284,20 +320,25 @@ pub(super) fn cut_offsets(
 ) -> Vec<BackupGroup> {
     let topics: BTreeMap<_, _> = topics.iter().map(|it| (it.new.topic_id, it)).collect();
     for group in &mut groups {
-        let mut cut = 0;
+        let (mut cut, mut example) = (0, None);
         group.offsets.retain_mut(|it| {
             let has_it = |topic: &&&Topic| {
                 usize::try_from(it.partition).is_ok_and(|it| it < topic.new.partitions.len())
             };
             let Some(topic) = topics.get(&it.topic_id).filter(has_it) else { return false };
-            let end = topic.logs.get(&it.partition).map_or(0, |log| log.start.offsets().end);
-            cut += usize::from(it.offset > end);
-            it.offset = it.offset.min(end);
+            let log = topic.logs.get(&it.partition).map_or(0..0, |log| log.start.offsets());
+            let inside = it.offset.max(log.start).min(log.end);
+            if inside != it.offset {
+                cut += 1;
+                example = example.or(Some((&topic.new.name, it.partition, it.offset, inside)));
+            }
+            it.offset = inside;
             true
         });
-        if cut > 0 {
+        if let Some((topic, partition, saved, inside)) = example {
             let text = format!(
-                "group {} had read past the restored end of {cut} partitions, and goes on there",
+                "{cut} of the offsets of group {} lay outside the restored logs and are moved, for example \
+                 in {topic}-{partition} from {saved} to {inside}",
                 group.group_id
             );
             report.note("offsets_cut", text);
@@ -312,6 +353,8 @@ const EPOCH_STEP: i32 = 10_000;
 const PRODUCER_ID_STEP: i64 = 1_000_000_000;
 /// For a topic whose configs are unknown: a day.
 const LOCAL_RETENTION_MS: &str = "86400000";
+/// The local retention that equals the full one.
+const AS_FULL: i64 = -2;
 const PARTITIONS_AT_ONCE: usize = 4;
 const NO_BACKUP: &str = "the store has no backup, as after Apache Kafka: topics get unlimited retention and \
     only the partitions up to the last that has segments, and no configs, ACLs or offsets come back. Kafka \

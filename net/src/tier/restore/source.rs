@@ -36,7 +36,10 @@ impl Source {
         folders.retain(|name, _| Some(name) != own.as_ref());
         let begun = core.with_image(Restore::of).map(|it| it.source);
         let wanted = Some(&*request.source).filter(|it| !it.is_empty()).or(begun.as_deref());
-        let name = choose(&folders, wanted)?.to_owned();
+        let name = match choose(&folders, wanted) {
+            Ok(name) => name.to_owned(),
+            Err(why) => return Err(why + &describe_backups(job, &folders).await?),
+        };
         let (folder, contents) =
             (Folder { tier, name: &name }, folders.get(&name).cloned().unwrap_or_default());
         if let Some(successor) = folder.text(CONFIRMED).await? {
@@ -89,7 +92,12 @@ impl Source {
             }
             None => newest_upload(inventory.insert(Inventory::take(job).await?)),
         };
-        let age = last_ms.map_or(Duration::MAX, |at| millis(core.rt.wall_ms().saturating_sub(at)));
+        // The store's clock has set those times, and may be behind this broker's. A dry run writes nothing.
+        let now_ms = match request.is_dry_run {
+            true => core.rt.wall_ms(),
+            false => Folder { tier, name: &self.name }.clock_ms().await?,
+        };
+        let age = last_ms.map_or(Duration::MAX, |at| millis(now_ms.saturating_sub(at)));
         let (wait, name) = (fence::silence(period).saturating_sub(age), &self.name);
         if request.is_dry_run && !wait.is_zero() {
             let text = format!(
@@ -151,6 +159,24 @@ impl Source {
     }
 }
 
+/// Tells the clusters apart for an operator who no longer knows their ids.
+async fn describe_backups(
+    Job { core, tier, .. }: Job<'_>,
+    folders: &BTreeMap<String, Contents>,
+) -> Result<String, String> {
+    let mut text = String::new();
+    for (name, contents) in folders.iter().filter(|(_, it)| !it.is_confirmed).take(DESCRIBED_MAX) {
+        let Some(loaded) = Folder { tier, name }.load(&contents.backups, drop).await? else {
+            continue;
+        };
+        let topics = loaded.backup.topics.iter().take(DESCRIBED_MAX);
+        let topics = topics.map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
+        let minutes = core.rt.wall_ms().saturating_sub(loaded.written_ms).max(0) / 60_000;
+        text += &format!(". {name} was saved {minutes} min ago, with topics such as {topics}");
+    }
+    Ok(text)
+}
+
 fn own_name(job: Job<'_>) -> Result<String, String> {
     folder::own_name(job.core).ok_or_else(|| "this cluster has no tiered topic".to_owned())
 }
@@ -166,9 +192,10 @@ pub(super) fn choose<'a>(
     if let Some((name, _)) = wanted.and_then(|it| folders.get_key_value(it)) {
         return Ok(name);
     }
-    let current = folders
-        .iter()
-        .filter(|(name, it)| *name != KAFKA && !it.is_confirmed && !it.backups.is_empty());
+    // A cluster that was lost before its first backup needs the marker too, so it must not pass for Kafka.
+    let has_run = |it: &Contents| it.alive_ms.is_some() || !it.backups.is_empty();
+    let current =
+        folders.iter().filter(|(name, it)| *name != KAFKA && !it.is_confirmed && has_run(it));
     let current: Vec<&str> = current.map(|(name, _)| name.as_str()).collect();
     let has_id =
         |name: &&str| wanted.is_none() || name.rsplit_once('.').map(|(id, _)| id) == wanted;
@@ -222,7 +249,7 @@ pub(in crate::tier) async fn confirm(job: Job<'_>) -> Result<String, String> {
     backup::on_request(job)
         .await
         .map_err(|why| format!("the restore is confirmed, but its first backup failed: {why}"))?;
-    Ok("The restore is confirmed: this cluster now uploads and deletes remote segments.".to_owned())
+    Ok("The restore is confirmed: uploads and deletions begin within 15 seconds.".to_owned())
 }
 
 /// `odradek tier resume`: takes the objects back from a restore that was not confirmed.
@@ -249,4 +276,5 @@ pub(in crate::tier) async fn resume(job: Job<'_>) -> Result<String, String> {
     ))
 }
 
+const DESCRIBED_MAX: usize = 4;
 const SILENCE_POLL: Duration = Duration::from_secs(1);

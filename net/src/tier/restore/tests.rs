@@ -96,6 +96,8 @@ fn the_source_is_the_only_cluster_without_a_successor_or_the_named_one() {
         [Ok("b.3"), Ok("b.3"), Ok("kafka")]
     );
     assert!(choose(&folders, Some("c")).is_err_and(|it| it.ends_with("but of a.2, b.3")));
+    let without_backup = Contents { alive_ms: Some(1), ..Contents::default() };
+    assert_eq!(choose(&BTreeMap::from([("c.4".to_owned(), without_backup)]), None), Ok("c.4"));
 }
 
 fn listed(name: &str, id: u8, configs: &[(&str, &str)]) -> BackupTopic {
@@ -164,6 +166,9 @@ fn a_topic_keeps_its_retention_whatever_the_default_of_the_new_cluster() {
     assert_eq!(retention(604_800_000, false), [0, 0]);
     assert_eq!(retention(-1, false), [-1, 0]);
     assert_eq!(retention(9_000, true), [-1, 9_000]);
+    let local = listed("t", 1, &[TIERED, ("local.retention.ms", "50")]);
+    let topic = planned(&BackupTopic { retention_ms: 9_000, ..local }, BTreeMap::new(), true);
+    assert!(topic.new.configs.iter().any(|it| it.name == "local.retention.ms" && it.value == "50"));
 }
 
 #[test]
@@ -192,12 +197,15 @@ fn epochs_begin_above_the_old_ones_and_offsets_end_with_the_logs() {
         offsets: offsets.iter().copied().map(offset).collect(),
         ..BackupGroup::default()
     };
-    let groups =
-        vec![group(&[(1, 2, 20), (1, 3, 5)]), group(&[(1, 2, 45), (2, 0, 8)]), group(&[(3, 0, 1)])];
+    let groups = vec![
+        group(&[(1, 0, 3), (1, 2, 20), (1, 3, 5)]),
+        group(&[(1, 2, 45), (2, 0, 8)]),
+        group(&[(3, 0, 1)]),
+    ];
     let report = Report::default();
     assert_eq!(
         cut_offsets(groups, &topics, &report),
-        [group(&[(1, 2, 20)]), group(&[(1, 2, 30), (2, 0, 0)])]
+        [group(&[(1, 0, 7), (1, 2, 20)]), group(&[(1, 2, 30), (2, 0, 0)])]
     );
-    assert_eq!(kinds(&report), ["offsets_cut"]);
+    assert_eq!(kinds(&report), ["offsets_cut"; 2]);
 }

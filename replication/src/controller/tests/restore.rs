@@ -47,6 +47,13 @@ fn a_topic_comes_back_with_its_id_its_epoch_and_its_start_and_only_once() {
     assert_eq!(Restore::of(world.controller.image()), None);
     assert_eq!(take(&mut world, &with_topic(&start)), Ok((7, 1)));
     assert_eq!(take(&mut world, &with_topic(&start)), Ok((0, 0)));
+    let mut for_ever = with_topic(&start);
+    for_ever.topics[0]
+        .configs
+        .push(RestoredConfig { name: "retention.ms".into(), value: "-1".into() });
+    for other in [with_topic("y"), for_ever] {
+        assert!(take(&mut world, &other).is_err_and(|it| it.contains("an earlier attempt")));
+    }
     assert_eq!((world.topic_id("t"), world.partition("t", 0).leader_epoch.0), (ID, 40));
     assert_eq!(world.controller.image().next_producer_id().map(|it| it.0), Some(9_000));
     assert!(start_of(world.controller.image(), ID, PartitionId(0)) == Some(start));
