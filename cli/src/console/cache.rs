@@ -24,6 +24,11 @@ pub(super) trait Source: Sized + Send + Sync + 'static {
     fn gaps(&self) -> Vec<String> {
         Vec::new()
     }
+
+    /// The number of partitions or offsets that the nodes had to describe for it.
+    fn elements(&self) -> usize {
+        0
+    }
 }
 
 pub(super) struct Entry<T> {
@@ -55,14 +60,17 @@ impl<T> Default for Cache<T> {
 
 impl<T: Send + Sync + 'static> Cache<T> {
     /// Returns the value, and has it collected again if it is due. Waits for that if it is quick, or if
-    /// the value is too old to show.
+    /// the value is too old to show. A value with many `elements` is kept for longer.
     pub(super) fn get(
         self: &Arc<Self>,
+        elements: fn(&T) -> usize,
         collect: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<Entry<T>> {
         let mut state = lock(&self.state);
         let (age, took) = state.last.map_or((Duration::MAX, QUICK), |it| (it.0.elapsed(), it.1));
-        let rest = (took * REST_PER_WORK).clamp(REST_MIN, REST_MAX);
+        let elements = state.value.as_ref().map_or(0, |(value, _)| elements(value));
+        let of_size = REST_PER_ELEMENT.saturating_mul(u32::try_from(elements).unwrap_or(u32::MAX));
+        let rest = (took * REST_PER_WORK).max(of_size).clamp(REST_MIN, REST_MAX);
         if age >= rest && !state.is_collecting {
             let cache = Arc::clone(self);
             thread::Builder::new().spawn(move || cache.collect(collect))?;
@@ -137,6 +145,9 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 const QUICK: Duration = Duration::from_millis(80);
 /// The nodes spend at most about a twentieth of their time on a user's open pages.
 const REST_PER_WORK: u32 = 20;
+/// Each element keeps a core from its clients for some microseconds. With this rest, fewer than 1% of
+/// their requests meet a collection, so it stays out of their p99.
+const REST_PER_ELEMENT: Duration = Duration::from_millis(1);
 const REST_MIN: Duration = Duration::from_secs(1);
 const REST_MAX: Duration = Duration::from_secs(10);
 /// An older value is shown only if there is no way to refresh it.
@@ -157,14 +168,14 @@ mod tests {
     #[test]
     fn an_error_keeps_the_last_value_unless_the_user_may_not_see_it() {
         let cache = Arc::new(Cache::default());
-        assert_eq!(*cache.get(|| Ok(1)).expect("collected").value, 1);
+        assert_eq!(*cache.get(|_| 0, || Ok(1)).expect("collected").value, 1);
         expire(&cache);
-        let entry = cache.get(|| Err(anyhow!("down"))).expect("the last value");
+        let entry = cache.get(|_| 0, || Err(anyhow!("down"))).expect("the last value");
         assert_eq!((*entry.value, entry.error.as_deref()), (1, Some("down")));
         expire(&cache);
-        let denied = cache.get(|| Err(forbidden("denied"))).err().expect("no value");
+        let denied = cache.get(|_| 0, || Err(forbidden("denied"))).err().expect("no value");
         assert_eq!(status_of(&denied), StatusCode::FORBIDDEN);
         expire(&cache);
-        assert!(cache.get(|| Ok(2)).is_ok_and(|it| *it.value == 2 && it.error.is_none()));
+        assert!(cache.get(|_| 0, || Ok(2)).is_ok_and(|it| *it.value == 2 && it.error.is_none()));
     }
 }

@@ -51,6 +51,10 @@ impl Source for Snapshot {
         Ok(Self { survey, status })
     }
 
+    fn elements(&self) -> usize {
+        self.survey.cluster.topics.iter().map(|it| it.partitions.len()).sum()
+    }
+
     fn gaps(&self) -> Vec<String> {
         let survey = &self.survey;
         let is_broker = |id: i32| survey.registered(id).is_some_and(|it| it.is_broker);

@@ -67,7 +67,7 @@ impl Viewer {
     pub(super) fn cached<T: Source>(self: &Arc<Self>) -> Result<Entry<T>> {
         *lock(&self.used) = Instant::now();
         let viewer = Arc::clone(self);
-        self.caches.get::<Cache<T>>().get(move || T::collect(&viewer))
+        self.caches.get::<Cache<T>>().get(T::elements, move || T::collect(&viewer))
     }
 
     /// Makes the next page wait for new data.

@@ -73,6 +73,7 @@ fn state(it: &Tiered<'_>) -> Cell {
         _ if it.tier.is_unreadable => ("unreadable", Tone::Bad),
         (Some(_), _) => ("failing", Tone::Warn),
         (None, Some(why)) => return cell::text("waiting").badge(Tone::Plain).note(why),
+        _ if it.node.store_failure.is_some() => ("store fails", Tone::Warn),
         _ if it.tier.waiting_segments > 0 => ("uploading", Tone::Plain),
         _ => ("idle", Tone::Good),
     };
@@ -85,9 +86,11 @@ pub(super) fn uploads(rows: Vec<Tiered<'_>>) -> Table<'_, Tiered<'_>> {
         .column("partition", "Partition", |it| cell::plain(i64::from(it.replica.partition)))
         .column("state", "State", state)
         .column("reason", "", |it| cell::maybe(failure(it).or(why_waiting(it.tier)), cell::text))
-        .number("local_start_offset", "On disk from", |it| cell::plain(it.tier.local_start))
-        .number("uploaded_end_offset", "Uploaded before", |it| cell::plain(it.tier.uploaded_end))
+        .number("local_start_offset", "First local offset", |it| cell::plain(it.tier.local_start))
+        .number("uploaded_end_offset", "Next offset to upload", |it| {
+            cell::plain(it.tier.uploaded_end)
+        })
         .number("remote_bytes", "Uploaded", |it| cell::bytes(it.tier.remote_bytes))
-        .number("waiting_bytes", "Waits", |it| cell::bytes(it.tier.waiting_bytes))
-        .number("waiting_ms", "For", |it| cell::duration(it.tier.waiting_ms))
+        .number("waiting_bytes", "Waiting", |it| cell::bytes(it.tier.waiting_bytes))
+        .number("waiting_ms", "Longest wait", |it| cell::duration(it.tier.waiting_ms))
 }

@@ -15,15 +15,22 @@ pub(super) async fn describe(core: &ApiCore, room: &mut Room) -> Vec<GroupFacts>
         if host.check_serving().is_err() {
             continue;
         }
-        host.with(|shard, now| {
-            for (name, _, state) in shard.states() {
-                let Some(group) = group(shard, now, name, room) else { break };
-                let records_per_s = core.meter.consumption(core.rt.now(), shard, name);
-                let (name, state) = (name.to_owned(), state.to_owned());
-                groups.push(GroupFacts { name, state, records_per_s, ..group });
-            }
+        let mut listed = Vec::new();
+        host.with(|shard, _| {
+            listed
+                .extend(shard.states().map(|(name, _, state)| (name.to_owned(), state.to_owned())));
         });
-        core.rt.yield_now().await;
+        for (name, state) in listed {
+            if host.check_serving().is_err() || room.is_exceeded {
+                break;
+            }
+            host.with(|shard, now| {
+                let Some(group) = group(shard, now, &name, room) else { return };
+                let records_per_s = core.meter.consumption(core.rt.now(), shard, &name);
+                groups.push(GroupFacts { name, state, records_per_s, ..group });
+            });
+            core.rt.yield_now().await;
+        }
     }
     groups
 }

@@ -77,10 +77,11 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
             Some(core) => add_core(&viewer, *core, &mut response),
             None => response.is_partial = true,
         }
+        cx.core.rt.yield_now().await;
     }
-    response
-        .replicas
-        .sort_unstable_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    // Each core has sorted its part, and a stable sort only merges those.
+    response.replicas.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    cx.core.rt.yield_now().await;
     response.groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
     clients::merge(&mut response.clients);
     denials::merge(&mut response.denials);
@@ -98,8 +99,9 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
         response.node = node(&cx.core);
     }
     if wants(section::DIRS | section::REPLICAS) {
-        response.store = cx.core.engine.tier().map(|tier| tier.config.store.to_string());
+        response.store = cx.core.engine.tier().map(|tier| tier.config.place());
     }
+    cx.core.rt.yield_now().await;
     response.throttle_time_ms = cx.throttle_ms();
     cx.reply(&response)
 }
@@ -220,9 +222,8 @@ async fn volumes(cx: &Cx, is_wanted: bool, until: Instant) -> Vec<DirFacts> {
 fn add_core(viewer: &Viewer<'_>, core: CoreFacts, response: &mut DescribeFactsResponse) {
     let sees_topic = |name: &str| viewer.sees(ResourceKind::Topic, name);
     response.is_partial |= core.is_partial;
-    if response.store_failure.is_none() {
-        response.store_failure = core.store_failure;
-    }
+    response.store_failure = response.store_failure.take().or(core.store_failure);
+    response.backup_failure = response.backup_failure.take().or(core.backup_failure);
     for (dir, part) in response.dirs.iter_mut().zip(core.dirs) {
         dir.error = dir.error.take().or(part.error);
         dir.replica_bytes += part.replica_bytes;
@@ -275,16 +276,18 @@ impl Serve<ApiCore> for GatherFacts {
     async fn serve(core: Rc<ApiCore>, Self { sections, topics }: Self) -> Box<CoreFacts> {
         let mut facts = Box::new(CoreFacts::default());
         if sections & section::DIRS != 0 {
-            facts.dirs = replicas::dirs(&core);
+            facts.dirs = replicas::dirs(&core).await;
         }
         if sections & section::REPLICAS != 0 {
             let mut room = Room::new(REPLICA_BYTES_MAX / core.cores());
             facts.replicas = replicas::describe(&core, &topics, &mut room).await;
             facts.is_partial |= room.is_exceeded;
         }
-        if sections & (section::DIRS | section::REPLICAS) != 0 {
-            let failure = core.engine.tier().and_then(|tier| tier.store_failure());
-            facts.store_failure = failure.map(replicas::short);
+        if sections & (section::DIRS | section::REPLICAS) != 0
+            && let Some(tier) = core.engine.tier()
+        {
+            facts.store_failure = tier.store_failure().map(replicas::short);
+            facts.backup_failure = tier.backup_failure().map(replicas::short);
         }
         if sections & section::GROUPS != 0 {
             let mut room = Room::new(GROUP_BYTES_MAX / core.cores());
@@ -326,7 +329,7 @@ const GROUP_ELEMENTS: usize = 4096;
 const TIMEOUT_MIN: Duration = Duration::from_millis(10);
 const TIMEOUT_MAX: Duration = Duration::from_secs(30);
 /// Partitions to visit before yielding to other tasks.
-const PARTITIONS_A_TURN: usize = 256;
+const PARTITIONS_A_TURN: usize = 64;
 
 #[cfg(test)]
 mod tests {

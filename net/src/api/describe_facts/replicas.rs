@@ -24,14 +24,17 @@ use crate::core::partitions::Owned;
 use crate::core::replica_throttle::Side;
 
 /// This core's part of each log directory.
-pub(super) fn dirs(core: &ApiCore) -> Vec<DirFacts> {
+pub(super) async fn dirs(core: &ApiCore) -> Vec<DirFacts> {
     let part = |(index, dir): (usize, &Rc<LogDir>)| {
         let (growth_bytes_per_s, window) = core.meter.growth(index);
         let (error, growth_window_ms) = (dir.failure().map(short), number(window.as_millis()));
         DirFacts { error, growth_bytes_per_s, growth_window_ms, ..DirFacts::default() }
     };
     let mut dirs: Vec<_> = core.dirs.iter().enumerate().map(part).collect();
-    for (_, partition) in core.partitions.all_open() {
+    for (at, (_, partition)) in core.partitions.all_open().into_iter().enumerate() {
+        if at % PARTITIONS_A_TURN == PARTITIONS_A_TURN - 1 {
+            core.rt.yield_now().await;
+        }
         let future = partition.future().map(|it| (it.log_dir, it.size_bytes));
         for (dir, bytes) in
             future.into_iter().chain([(partition.log_dir(), partition.size_bytes())])
@@ -54,14 +57,17 @@ pub(super) async fn describe(
     room: &mut Room,
 ) -> Vec<ReplicaFacts> {
     let (image, mut replicas) = (core.image(), Vec::new());
-    for (at, (key, owned)) in core.partitions.select(|_, it| Some(it.clone())).iter().enumerate() {
+    let all = core.partitions.select(|_, it| Some(it.clone()));
+    let named = all.chunk_by(|a, b| a.0.topic == b.0.topic).filter_map(|of_topic| {
+        let name = &*image.topics().get(of_topic[0].0.topic)?.name;
+        (wanted.is_empty() || wanted.contains(name)).then_some((name, of_topic))
+    });
+    let named: BTreeMap<_, _> = named.collect();
+    let in_order = named.into_iter().flat_map(|(name, all)| all.iter().map(move |it| (name, it)));
+    for (at, (topic, (key, owned))) in in_order.enumerate() {
         if at % PARTITIONS_A_TURN == PARTITIONS_A_TURN - 1 {
             core.rt.yield_now().await;
         }
-        let topic = image.topics().get(key.topic).map(|it| &*it.name);
-        let Some(topic) = topic.filter(|it| wanted.is_empty() || wanted.contains(*it)) else {
-            continue;
-        };
         let facts = match owned {
             Owned::Open(partition) => open(core, &image, *key, partition),
             Owned::Offline { reason, .. } => {

@@ -154,6 +154,10 @@ impl Source for Lags {
         Ok(Self { groups, gaps: [snapshot.gaps(), gaps.list().to_vec()].concat() })
     }
 
+    fn elements(&self) -> usize {
+        self.groups.iter().map(|it| it.partitions.len()).sum()
+    }
+
     fn gaps(&self) -> Vec<String> {
         self.gaps.clone()
     }

@@ -228,6 +228,8 @@ impl Found {
                     a href=(Url::of(&["topics", topic, "send"])) { "Send the first one" } ", or run:"
                 }
                 .body { (command_line(&format!("echo hello | {}", request.command_on(&["produce"], topic, &[])))) }
+            } @else if self.lanes.iter().any(|it| it.error.is_some()) {
+                p.empty { "No record could be read." }
             } @else if self.scan.filter.is_set() {
                 p.empty { @if self.scan.is_cut { "No match so far." } @else { "No record matches." } }
             } @else { p.empty { "There are no records from here on." } }

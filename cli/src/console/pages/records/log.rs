@@ -15,6 +15,7 @@ use super::scan::Scan;
 use crate::client::batches::Aborted;
 use crate::client::cluster::{Cluster, Topic};
 use crate::client::conn::{Conn, check, code_of, is_broken};
+use crate::client::fetcher::UNREADABLE;
 use crate::client::offsets::{self, EARLIEST, LATEST};
 use crate::console::readers::Turn;
 use crate::console::request::Request;
@@ -182,7 +183,9 @@ fn fetch(conn: &mut Conn, topic: &Topic, scan: &mut Scan, lanes: &mut [&mut Lane
         let Some(lane) = lanes.iter_mut().find(|it| it.partition == index) else { continue };
         let code = ErrorCode(data.error_code);
         if code.is_retriable() || code == ErrorCode::OFFSET_OUT_OF_RANGE {
-            (lane.error, has_advanced) = (Some(code.message().to_owned()), true);
+            let why =
+                if code == ErrorCode::KAFKA_STORAGE_ERROR { UNREADABLE } else { code.message() };
+            (lane.error, has_advanced) = (Some(why.to_owned()), true);
             continue;
         }
         check(code.0, &format!("{}-{index}", topic.name))?;
