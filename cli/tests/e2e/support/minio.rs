@@ -57,6 +57,11 @@ impl Minio {
         settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
     }
 
+    /// `host:port`.
+    pub(crate) fn address(&self) -> &str {
+        self.endpoint.trim_start_matches("http://")
+    }
+
     /// The keys of all objects, in order.
     pub(crate) fn objects(&self) -> Vec<String> {
         let mut keys: Vec<String> = Vec::new();

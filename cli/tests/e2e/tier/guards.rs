@@ -8,9 +8,10 @@ use rdkafka::topic_partition_list::Offset;
 use tempfile::TempDir;
 
 use super::replay::transact;
-use super::{PROMPT, TIERED, assert_records, await_offload, fill, local_segments, odradek};
+use super::{PROMPT, TIERED, assert_records, await_offload, fill, local_segments, metric, odradek};
 use crate::support::broker::{Broker, home};
 use crate::support::client::{self, LIMIT, create_topic};
+use crate::support::eventually;
 
 const METADATA: &str = "__remote_log_metadata";
 
@@ -71,4 +72,57 @@ fn a_lost_transaction_index_is_rebuilt_before_the_upload() {
     let consumer = client::consumer(&address, &[("isolation.level", "read_committed")]);
     client::assign(&consumer, "transfers", 0, Offset::Beginning);
     assert!(client::payloads(&client::take(&consumer, committed.len())) == committed);
+}
+
+#[test]
+fn nothing_is_uploaded_to_a_store_that_lacks_the_earlier_segments() {
+    let (broker, bucket) = on_a_directory();
+    create_topic(broker.address(), "history", 1, &TIERED);
+    fill(broker.address(), "history", 0..250);
+    let local_start = await_offload(&broker, "history");
+    // That is what a missing mount looks like.
+    let entries = fs::read_dir(bucket.path()).expect("it is there").flatten();
+    let mut paths = entries.filter(|it| it.file_name().to_string_lossy().starts_with("history-"));
+    let (folder, away) = (paths.next().expect("the topic's folder").path(), home());
+    fs::rename(&folder, away.path().join("moved")).expect("one file system");
+    fill(broker.address(), "history", 250..400);
+    eventually("the broker names the cause", LIMIT, || {
+        broker.log().contains("lacks the latest remote segments").then_some(())
+    });
+    assert!(!folder.exists());
+    assert_eq!(local_segments(&broker.data(), "history")[0], local_start);
+    fs::rename(away.path().join("moved"), &folder).expect("one file system");
+    assert!(await_offload(&broker, "history") > local_start);
+    assert_records(broker.address(), "history", 0..400);
+}
+
+#[test]
+fn the_only_replica_repairs_a_damaged_segment_from_the_store() {
+    let (mut broker, _bucket) = on_a_directory();
+    create_topic(broker.address(), "history", 1, &[TIERED[0], TIERED[1], TIERED[3]]);
+    fill(broker.address(), "history", 0..150);
+    eventually("the first segment is uploaded", LIMIT, || {
+        (metric(&broker, "odradek_tier_uploaded_segments_total") == 1).then_some(())
+    });
+    assert!(broker.stop().success());
+    let path = broker.data().join(format!("history-0/{:020}.log", 0));
+    let intact = fs::read(&path).expect("it is still on the disk");
+    let mut damaged = intact.clone();
+    damaged[300_000] ^= 1;
+    fs::write(&path, damaged).expect("writable");
+    broker.restart();
+    assert_records(broker.address(), "history", 0..150);
+    assert!(fs::read(&path).expect("it is there") == intact);
+}
+
+#[test]
+fn a_check_reads_every_segment_of_the_metadata_topic() {
+    let (broker, _bucket) = on_a_directory();
+    let address = broker.address();
+    create_topic(address, METADATA, 1, &[("retention.ms", "-1"), ("segment.ms", "1")]);
+    create_topic(address, "history", 1, &TIERED);
+    fill(address, "history", 0..350);
+    await_offload(&broker, "history");
+    assert!(local_segments(&broker.data(), METADATA).len() > 2);
+    assert!(odradek(address, "tier check").expect_success().contains("Compared 3 remote segments"));
 }

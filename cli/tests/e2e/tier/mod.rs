@@ -1,6 +1,7 @@
 //! Tiered storage against MinIO, and beside Apache Kafka on a shared directory.
 
 mod failing_store;
+mod figures;
 mod guards;
 mod kafka;
 mod kills;
@@ -90,6 +91,10 @@ fn assert_records(addresses: &str, topic: &str, offsets: Range<i64>) {
         assert_eq!(message.offset(), offset);
         assert!(message.payload() == Some(&value_at(offset)), "the value at offset {offset}");
     }
+}
+
+fn watermarks(address: &str, topic: &str, partition: i32) -> (i64, i64) {
+    client::watermarks(&client::consumer(address, &[]), topic, partition)
 }
 
 /// The base offsets of the segment files of partition 0 in a data directory.

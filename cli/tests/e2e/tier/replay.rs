@@ -8,7 +8,7 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 use super::{
     TIERED, assert_records, await_offload, borrowed, fill, objects, odradek, settings, time_at,
-    value_at,
+    value_at, watermarks,
 };
 use crate::support::broker::Broker;
 use crate::support::client::{self, LIMIT, create_topic};
@@ -20,10 +20,6 @@ pub(super) fn offset_at(addresses: &str, topic: &str, time: i64) -> Offset {
     times.add_partition_offset(topic, 0, Offset::Offset(time)).expect("a time");
     let found = client::consumer(addresses, &[]).offsets_for_times(times, LIMIT);
     found.expect("a response").elements()[0].offset()
-}
-
-fn watermarks(address: &str, topic: &str) -> (i64, i64) {
-    client::watermarks(&client::consumer(address, &[]), topic, 0)
 }
 
 #[test]
@@ -43,7 +39,7 @@ fn records_move_to_the_bucket_and_are_read_by_offset_and_by_time() {
     for restart in [Broker::kill, |broker: &mut Broker| assert!(broker.stop().success())] {
         restart(&mut broker);
         broker.restart();
-        assert_eq!(watermarks(&address, "history"), (0, 500));
+        assert_eq!(watermarks(&address, "history", 0), (0, 500));
         assert_records(&address, "history", 0..500);
     }
     for offset in [0, 137, local_start - 1, local_start, 499] {
@@ -69,7 +65,7 @@ fn records_move_to_the_bucket_and_are_read_by_offset_and_by_time() {
     eventually("retention deletes objects", LIMIT, || {
         (objects(&minio, "history", "").len() <= 3 * (segments - 2)).then_some(())
     });
-    let (log_start, _) = watermarks(&address, "history");
+    let (log_start, _) = watermarks(&address, "history", 0);
     assert!((1..=280).contains(&log_start), "the log starts at {log_start}");
     assert_records(&address, "history", log_start..500);
     odradek(&address, "topic delete history").expect_success();

@@ -1,19 +1,19 @@
 //! A replica begins behind the remote segments, and then serves them as the leader.
 
-use std::time::Instant;
-
 use rdkafka::admin::{NewTopic, TopicReplication};
+use rdkafka::consumer::Consumer as _;
 
 use super::{
-    TIERED, assert_records, await_offload, borrowed, fill, local_segments, metric, odradek,
-    settings,
+    RECORD_BYTES, TIERED, assert_records, await_offload, borrowed, fill, local_segments, metric,
+    odradek, settings,
 };
-use crate::support::client::{self, ENDLESS, LIMIT, Producer, Record};
+use crate::support::broker::home;
+use crate::support::client::{self, ENDLESS, LIMIT, Record};
 use crate::support::cluster::Cluster;
+use crate::support::eventually;
 use crate::support::minio::Minio;
-use crate::support::{broker::home, eventually};
 
-fn create_on_first(cluster: &Cluster, configs: &[(&str, &str)]) {
+pub(super) fn create_on_first(cluster: &Cluster, configs: &[(&str, &str)]) {
     let topic = NewTopic::new("history", 1, TopicReplication::Variable(&[&[1]]));
     let topic = configs.iter().fold(topic, |topic, (key, value)| topic.set(key, value));
     client::create_in_cluster(&cluster.addresses(), &topic);
@@ -54,28 +54,40 @@ fn a_new_or_returning_replica_copies_only_the_tail() {
     }
 }
 
-/// A figure of perf/CLUSTERS.md. `ODRADEK_HISTORY_GIB` changes the size.
 #[test]
-fn figure_a_replica_joins_a_long_history() {
-    if !crate::figures::is_wanted() {
-        return;
-    }
-    let gib = crate::kill_brokers::number("ODRADEK_HISTORY_GIB").unwrap_or(10);
-    let bucket = home();
-    let url = format!("odradek.tier.url=file://{}", bucket.path().display());
-    let cluster = Cluster::start(&[&super::PROMPT[..], &[&*url]].concat());
+fn remote_segments_that_an_unclean_election_has_lost_stay_invisible() {
+    let store = home();
+    let url = format!("odradek.tier.url=file://{}", store.path().display());
+    let sweeps = "odradek.tier.sweep.interval.ms=500";
+    let mut cluster = Cluster::start(&[&super::PROMPT[..], &[&*url, sweeps]].concat());
     let addresses = cluster.addresses();
-    create_on_first(&cluster, &[TIERED[0], TIERED[2], TIERED[3]]);
-    let producer = Producer::new(&addresses, &ENDLESS);
-    let records = vec![Record::of(vec![7; 1 << 19]).to(0); 128];
-    // Half a segment more, which is the average tail.
-    for _ in 0..=gib * 16 {
-        assert!(producer.send_all("history", &records).iter().all(Result::is_ok));
-    }
-    await_offload(&cluster.brokers[0], "history");
-    let began = Instant::now();
-    odradek(&addresses, "topic alter history --replication-factor 2 --yes").expect_success();
-    println!("a replica of {gib} GiB of history is in sync after {:.2?}", began.elapsed());
-    let joins = || cluster.brokers.iter().map(|it| metric(it, "odradek_tier_joins_total"));
-    eventually("the join is counted", LIMIT, || (joins().sum::<u64>() == 1).then_some(()));
+    let topic = NewTopic::new("history", 1, TopicReplication::Variable(&[&[1, 2]]));
+    let topic = TIERED.iter().fold(topic, |topic, (key, value)| topic.set(key, value));
+    client::create_in_cluster(&addresses, &topic.set("min.insync.replicas", "1"));
+    fill(&addresses, "history", 0..150);
+    await_offload(&cluster.brokers[1], "history");
+    assert!(cluster.brokers[1].stop().success());
+    let lost = vec![Record::of(vec![b'!'; RECORD_BYTES]).to(0); 300];
+    let small_batches = [&ENDLESS[..], &[("batch.size", "100000")]].concat();
+    client::produce(&addresses, &small_batches, "history", &lost);
+    assert!(await_offload(&cluster.brokers[0], "history") > 300);
+
+    cluster.brokers[0].kill();
+    cluster.brokers[1].restart();
+    let second = cluster.brokers[1].address().to_owned();
+    odradek(&second, "topic alter history --config unclean.leader.election.enable=true")
+        .expect_success();
+    fill(&second, "history", 150..600);
+    assert!(await_offload(&cluster.brokers[1], "history") > 450);
+    assert_records(&second, "history", 0..600);
+
+    cluster.brokers[0].restart();
+    eventually("the former leader is in sync", LIMIT, || {
+        let metadata =
+            client::consumer(&second, &[]).fetch_metadata(Some("history"), LIMIT).ok()?;
+        (metadata.topics().first()?.partitions().first()?.isr().len() == 2).then_some(())
+    });
+    assert!(cluster.brokers[0].log().contains("the leader lacks the committed offsets 150 to"));
+    assert!(cluster.brokers[1].stop().success());
+    assert_records(cluster.brokers[0].address(), "history", 0..600);
 }

@@ -2,17 +2,15 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use rdkafka::consumer::{CommitMode, Consumer as _};
-use rdkafka::message::Message as _;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use serde_json::Value;
 
 use super::{
     PROMPT, TIERED, assert_records, await_offload, borrowed, fill, objects, odradek, settings,
-    time_at, value_at,
+    value_at, watermarks,
 };
 use crate::support::broker::{Broker, home};
 use crate::support::client::{self, ENDLESS, LIMIT, Record, create_topic};
@@ -43,10 +41,6 @@ pub(super) fn kinds(report: &Value) -> Vec<&str> {
 fn assert_rejected(address: &str, line: &str, reason: &str) {
     let said = odradek(address, line).expect_failure();
     assert!(said.contains(reason), "{line}: {said}");
-}
-
-fn watermarks(address: &str, topic: &str, partition: i32) -> (i64, i64) {
-    client::watermarks(&client::consumer(address, &[]), topic, partition)
 }
 
 fn position(offset: Offset) -> TopicPartitionList {
@@ -222,7 +216,7 @@ fn segments_without_a_backup_are_restored_after_their_last_gap() {
 
     let new = node_on(store.path());
     let (is_ok, report) = tier(new.address(), "restore");
-    assert_eq!((is_ok, kinds(&report)), (false, vec!["gap", "no_backup"]));
+    assert_eq!((is_ok, kinds(&report)), (false, vec!["damaged_segment", "gap", "no_backup"]));
     assert_eq!(watermarks(new.address(), "history", 0), (third, end));
     assert_records(new.address(), "history", third..end);
     assert!(
@@ -230,54 +224,47 @@ fn segments_without_a_backup_are_restored_after_their_last_gap() {
     );
 }
 
-/// The goal is 30 s. `ODRADEK_SEGMENTS` changes the number for each partition.
 #[test]
-fn figure_a_hundred_partitions_are_restored() {
-    if !crate::figures::is_wanted() || !Minio::is_available() {
-        return;
+fn users_and_acls_come_back_and_damaged_segments_are_named_and_kept() {
+    let store = home();
+    let url = format!("odradek.tier.url=file://{}", store.path().display());
+    let more = [
+        BACKUPS,
+        &url,
+        "odradek.tier.backup.credentials=true",
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:ANONYMOUS",
+    ];
+    let [old, new] = [(); 2].map(|()| Broker::own(&[&PROMPT[..], &more].concat()));
+    let users = "kafka-configs --entity-type users";
+    for (node, user, bits) in [(&old, "alice", 256), (&old, "bob", 256), (&new, "bob", 512)] {
+        let password = format!("--add-config SCRAM-SHA-{bits}=[password=secret]");
+        let line = format!("{users} --entity-name {user} --alter {password}");
+        odradek(node.address(), &line).expect_success();
     }
-    let each = crate::kill_brokers::number("ODRADEK_SEGMENTS").unwrap_or(100) as i64;
-    let minio = Minio::start();
-    let settings = settings(&minio, &[BACKUPS]);
-    let mut old = Broker::own(&borrowed(&settings));
-    // Each record is 10 ms younger than the one before, and so begins a segment.
-    create_topic(
-        old.address(),
-        "history",
-        100,
-        &[TIERED[0], ("segment.ms", "5"), TIERED[2], TIERED[3]],
-    );
-    let producer = client::Producer::new(old.address(), &ENDLESS);
-    for offset in 0..each {
-        let record = Record { timestamp_ms: Some(time_at(offset)), ..Record::of(value_at(offset)) };
-        let records: Vec<_> = (0..100).map(|partition| record.clone().to(partition)).collect();
-        assert!(producer.send_all("history", &records).iter().all(Result::is_ok));
+    odradek(old.address(), "acl allow alice describe cluster").expect_success();
+    create_topic(old.address(), "history", 1, &TIERED);
+    fill(old.address(), "history", 0..450);
+    await_offload(&old, "history");
+    odradek(old.address(), "tier backup").expect_success();
+    drop(old);
+    let logs = || contents(store.path()).into_keys().filter(|it| it.ends_with(".log"));
+    let before: Vec<_> = logs().collect();
+    let last = before.last().expect("a segment");
+    fs::remove_file(store.path().join(last.replace(".log", ".indexes"))).expect("it is there");
+    let end = last.rsplit('/').next().and_then(|it| it[..20].parse().ok()).expect("an offset");
+
+    let address = new.address();
+    let (is_ok, report) = tier(address, "restore");
+    assert_eq!((is_ok, kinds(&report)), (false, vec!["damaged_segment"]));
+    assert_eq!(watermarks(address, "history", 0), (0, end));
+    assert!(odradek(address, "acl list").expect_success().contains("alice"));
+    for (user, has_old_password) in [("alice", true), ("bob", false)] {
+        let line = format!("{users} --entity-name {user} --describe");
+        let described = odradek(address, &line).expect_success();
+        assert_eq!(described.contains("SCRAM-SHA-256"), has_old_password, "{described}");
     }
-    eventually("all segments are uploaded", Duration::from_secs(900), || {
-        let (_, status) = tier(old.address(), "status");
-        (status["topics"][0]["remote_segments"] == 100 * each).then_some(())
-    });
-    old.kill();
-    let new = Broker::own(&borrowed(&settings));
-    let began = Instant::now();
-    let (is_ok, report) = tier(new.address(), "restore");
-    assert!(is_ok && report["counts"]["segments"] == 100 * each, "{report}");
-    let restored = began.elapsed();
-    let (consumer, mut firsts) = (client::consumer(new.address(), &[]), TopicPartitionList::new());
-    for partition in 0..100 {
-        firsts.add_partition_offset("history", partition, Offset::Beginning).expect("an offset");
-    }
-    consumer.assign(&firsts).expect("assigned");
-    let (mut unread, mut readable) = ((0..100).collect::<Vec<_>>(), None);
-    for _ in 0..100 * each {
-        let message = &client::take(&consumer, 1)[0];
-        assert!(message.payload() == Some(&value_at(message.offset())));
-        unread.retain(|it| *it != message.partition());
-        readable = readable.or(unread.is_empty().then(|| began.elapsed()));
-    }
-    let (segments, readable) = (100 * each, readable.expect("every partition was read"));
-    println!(
-        "{segments} segments are restored after {restored:.2?}; each partition has been read from after {readable:.2?}, and all records after {:.2?}",
-        began.elapsed()
-    );
+    odradek(address, "tier confirm").expect_success();
+    assert_eq!(kinds(&tier(address, "check --delete-unknown").1), ["unknown_object"; 2]);
+    assert_eq!(logs().collect::<Vec<_>>(), before);
 }

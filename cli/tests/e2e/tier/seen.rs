@@ -100,8 +100,12 @@ fn status_metrics_and_console_name_a_failing_store_and_a_missing_object() {
     lose_an_object(&node, &store);
     let lost = moment(metrics(&node, &[("replicas_unreadable", 1.0)]));
     recording.fires("a remote segment is gone", &lost, &["RemoteUnreadable"]);
-    let slow = [("odradek_tier_waiting_seconds", 3600.0), ("odradek_tier_replicas_failing", 1.0)];
-    let alerts = ["UploadsWaiting", "TierFailing"];
+    let slow = [
+        ("odradek_tier_waiting_seconds", 3600.0),
+        ("odradek_tier_replicas_failing", 1.0),
+        ("odradek_tier_backup_failing", 1.0),
+    ];
+    let alerts = ["UploadsWaiting", "TierFailing", "BackupFailing"];
     recording.fires("values that the test has set", &healthy.with(&slow), &alerts);
     recording.check("tier");
 
