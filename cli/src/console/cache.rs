@@ -145,8 +145,8 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 const QUICK: Duration = Duration::from_millis(80);
 /// The nodes spend at most about a twentieth of their time on a user's open pages.
 const REST_PER_WORK: u32 = 20;
-/// Each element keeps a core from its clients for some microseconds. With this rest, fewer than 1% of
-/// their requests meet a collection, so it stays out of their p99.
+/// Each element keeps a core from its clients for some microseconds. This pause makes collections rare in
+/// a large cluster, so that few client requests wait for one.
 const REST_PER_ELEMENT: Duration = Duration::from_millis(1);
 const REST_MIN: Duration = Duration::from_secs(1);
 const REST_MAX: Duration = Duration::from_secs(10);

@@ -229,8 +229,8 @@ impl Partition {
         Ok(None)
     }
 
-    /// Batches of a remote segment, beginning with the one that reaches `from`. `None` if no segment has
-    /// that offset, or the store fails.
+    /// Downloads batches for a repair, beginning with the batch that contains offset `from`. Returns `None`
+    /// if no remote segment has that offset, or the download fails.
     pub(super) async fn uploaded_batches(&self, from: i64) -> Option<Vec<u8>> {
         let segment =
             self.segment_at(from).filter(|_| self.is_tiered() && self.cx.tier().is_some())?;

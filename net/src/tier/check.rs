@@ -228,7 +228,7 @@ async fn handle_unknown(
     let Job { core, tier, request, report } = job;
     let SegmentId { topic_id: topic, partition, .. } = name.id;
     let log_start = log_starts.get(&PartitionKey { topic, partition: PartitionId(partition) });
-    // A restore leaves out the segments before a gap and those that lack an object.
+    // A restore skips incomplete segments and those before a gap, so this may be their only copy.
     let is_left_out = core.with_image(Restore::of).is_some() && sizes.of(ObjectKind::Log).is_some();
     let is_kept = is_left_out
         || may_be_needed(ledgers.catalog(topic, partition), name.start, log_start.copied());

@@ -202,8 +202,8 @@ impl Ledger {
     }
 }
 
-/// Whether finished segments have all of the copy's offsets in the same epochs, except those that the log
-/// start offset had passed when they were uploaded.
+/// Whether finished segments contain all offsets of an unfinished `copy`, in the same leader epochs. Offsets
+/// below the log start offset do not count.
 fn is_covered(copy: &RemoteSegment, catalog: &Catalog) -> bool {
     let finished = catalog.iter().find(|it| it.state == SegmentState::CopyFinished);
     let Some(oldest) = finished else { return false };
