@@ -30,6 +30,8 @@ pub(crate) struct Site {
     pub(crate) cx: Rc<EngineCx>,
     /// The log directory. Like `place`, it is replaced when the log moves.
     dir: RefCell<Rc<LogDir>>,
+    /// The records of uploads are no clients' records: uploads would take turns with themselves.
+    has_clients: bool,
     /// Name of the directory, for messages.
     pub(crate) name: Arc<str>,
     pub(crate) topic: String,
@@ -58,7 +60,19 @@ impl Site {
         let (dir, place) = (RefCell::new(dir), RefCell::new(CurrentPath::new(path)));
         let tail = Tail::new(&cx.tails);
         let repairs = Cell::new(0);
-        Self { cx: Rc::clone(cx), name, dir, topic, topic_id, partition, place, tail, repairs }
+        let has_clients = topic != config::tier::METADATA_TOPIC;
+        Self {
+            cx: Rc::clone(cx),
+            has_clients,
+            name,
+            dir,
+            topic,
+            topic_id,
+            partition,
+            place,
+            tail,
+            repairs,
+        }
     }
 
     /// The log directory.
@@ -69,7 +83,9 @@ impl Site {
     /// Notes that a client uses the drive of the log directory.
     #[inline]
     pub(crate) fn note_clients(&self, now: crate::rt::Instant) {
-        self.dir.borrow().contents().drive.note_clients(now);
+        if self.has_clients {
+            self.dir.borrow().contents().drive.note_clients(now);
+        }
     }
 
     /// The shared path of the partition's directory. The directory may be renamed at any time, so do not keep

@@ -164,7 +164,9 @@ impl Upload<'_> {
     }
 
     async fn put(&self, key: &str, body: Vec<Slice>) -> Result<(), String> {
-        let put = self.tier.retry(ATTEMPTS, async |store| store.put(key, body.clone()).await);
+        let put = self.tier.retry(ATTEMPTS, async |store| {
+            store.paced(self.local.pace()).put(key, body.clone()).await
+        });
         put.await.map_err(|error| failed(key, &error))
     }
 
@@ -262,6 +264,7 @@ impl Upload<'_> {
             None => self.put(key, part.body).await.map(|()| String::new())?,
             Some(upload) => {
                 let put = self.tier.retry(ATTEMPTS, async |store| {
+                    let store = store.paced(self.local.pace());
                     store.put_part(key, upload, part.index, part.position, part.body.clone()).await
                 });
                 put.await.map_err(|error| failed(key, &error))?

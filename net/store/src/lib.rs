@@ -40,7 +40,11 @@ pub fn start(
             StoreConfig::Directory(root) => {
                 let timeout = Duration::from_millis(config.request_timeout_ms.unsigned_abs());
                 let threads = Arc::new(Semaphore::new(BLOCKING_THREADS_MAX));
-                Backend::Directory { directory: Arc::new(Directory::new(root)), threads, timeout }
+                Backend::Directory {
+                    directory: Arc::new(Directory::new(root, timeout)),
+                    threads,
+                    timeout,
+                }
             }
             StoreConfig::S3(s3) => Backend::S3(Arc::new(S3::new(s3)?)),
         };
@@ -170,8 +174,9 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
         let runtime = runtime.expect("a runtime");
         let kinds = [(0, 1), (1, 60_000)].map(|(free_threads, ms)| {
-            let (directory, threads) = (Directory::new(root.path()), Semaphore::new(free_threads));
-            let request = Request { key: "a".into(), action: Action::Head };
+            let (directory, threads) =
+                (Directory::new(root.path(), Duration::ZERO), Semaphore::new(free_threads));
+            let request = Request { key: "a".into(), action: Action::Head, pace: None };
             let call =
                 call_within(Duration::from_millis(ms), directory.into(), threads.into(), request);
             runtime.block_on(call).err().map(|error| error.kind)

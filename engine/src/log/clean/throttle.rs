@@ -35,6 +35,8 @@ pub struct Throttle {
     worked: Cell<Duration>,
     /// The drive that the work takes turns on, and as which kind.
     drive: RefCell<Option<(Arc<Drive>, Work)>>,
+    /// How many times longer than its pieces the work's turns are.
+    stretch: Cell<u32>,
     /// The bytes and the time of the work since the last turn, without the pauses.
     piece: Cell<(usize, Duration)>,
     /// When the last pause ended.
@@ -74,6 +76,7 @@ impl Throttle {
             paid_at: Cell::new(rt.now()),
             worked: Cell::default(),
             drive: RefCell::default(),
+            stretch: Cell::new(1),
             piece: Cell::default(),
             resumed_at: Cell::new(rt.now()),
         }
@@ -89,6 +92,11 @@ impl Throttle {
     /// Changes the rate.
     pub fn set_rate(&self, bytes_per_second: f64) {
         self.bytes_per_second.set(bytes_per_second);
+    }
+
+    /// Makes each turn this many times as long as its piece, which leaves the drive idle in between.
+    pub(in crate::log) fn set_stretch(&self, stretch: u32) {
+        self.stretch.set(stretch);
     }
 
     /// Sets the allowed share of the core's time, which is at most one half.
@@ -148,7 +156,7 @@ impl Throttle {
         let took = took.max(Duration::from_nanos(bytes as u64)).min(Drive::TURN_MAX);
         // Compaction that falls behind fills the drive, so an urgent one gets up to four times the turns.
         let urgency = if work == Work::Compaction { self.share.get() / SHARE_MIN } else { 1.0 };
-        let turn_at = drive.book_turn(work, now, took.div_f64(urgency));
+        let turn_at = drive.book_turn(work, now, took.div_f64(urgency) * self.stretch.get());
         Some((drive, turn_at))
     }
 

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use futures_util::future::try_join_all;
 use smallvec::SmallVec;
@@ -12,6 +13,7 @@ use crate::error::LogError;
 use crate::log::segment::Segment;
 use crate::log::sidecar::PageOwner;
 use crate::log::{Log, Throttle, Work, text};
+use crate::rt::store::Pace;
 
 /// A closed segment of a log.
 pub struct ClosedSegment {
@@ -156,11 +158,14 @@ impl ClosedSegment {
     /// # Errors
     /// As [`Self::check`], or if the bytes cannot be read or are damaged.
     pub async fn read(&self, bytes: Range<u64>) -> Result<Vec<Slice>, LogError> {
-        let cx = &self.log.site.cx;
+        let (cx, is_paced) = (&self.log.site.cx, self.is_paced());
+        // The wait since the last part is no time that the drive took.
+        self.throttle.use_drive(&self.log.site.dir().contents().drive, Work::Upload);
+        self.throttle.set_stretch(if is_paced { PACED_STRETCH } else { 1 });
         let windows: Vec<u64> =
             (bytes.start / WINDOW..bytes.end.div_ceil(WINDOW)).map(|it| it * WINDOW).collect();
         let mut slices = Vec::with_capacity(windows.len());
-        for together in windows.chunks(READS_MAX) {
+        for together in windows.chunks(if is_paced { 1 } else { READS_MAX }) {
             self.check()?;
             let read = |start: &u64| Rc::clone(&self.segment).read_window(Rc::clone(cx), *start);
             for chunk in try_join_all(together.iter().map(read)).await? {
@@ -172,7 +177,26 @@ impl ClosedSegment {
         self.check()?;
         Ok(slices)
     }
+
+    /// The turns for writing what was read, since a directory store may be on the same disk.
+    #[must_use]
+    pub fn pace(&self) -> Option<Pace> {
+        let drive = self.is_paced().then(|| Arc::clone(&self.log.site.dir().contents().drive))?;
+        Some(Pace::new(&self.log.site.cx.rt, move |now, took| {
+            drive.book_turn(Work::Upload, now, took * PACED_STRETCH).min(drive.clients_until())
+        }))
+    }
+
+    /// Whether the upload goes in small pieces with pauses, for the sake of the drive's clients. It stops
+    /// doing so when the next segment waits too, or the disk might fill up.
+    fn is_paced(&self) -> bool {
+        let site = &self.log.site;
+        site.cx.rt.now() < site.dir().contents().drive.clients_until()
+            && self.log.closed_segment(self.end).is_none()
+    }
 }
 
 /// Reads of one upload that the disk has at a time. More would delay the syncs of producers.
 const READS_MAX: usize = 4;
+/// A paced upload leaves the drive idle for half of the time, so that a sync rarely meets two of its pieces.
+const PACED_STRETCH: u32 = 2;

@@ -225,3 +225,34 @@ fn a_crash_during_a_join_leaves_the_old_log_or_the_whole_new_one() {
     }
     assert_eq!(outcomes.len(), 2, "both outcomes occur");
 }
+
+#[test]
+fn an_upload_is_paced_only_while_clients_use_the_drive_and_no_other_segment_waits() {
+    let (world, node) = world(1);
+    on(&world, node, async |rt| {
+        let partition = five_segments(&Kit::start(&rt).await, tiered()).await;
+        let are_paced = || {
+            [4, 6].map(|base| partition.log.closed_segment(base).expect("closed").pace().is_some())
+        };
+        partition.note_clients(rt.now());
+        assert_eq!(are_paced(), [false, true]);
+        rt.sleep(Duration::from_secs(2)).await;
+        assert_eq!(are_paced(), [false, false]);
+    });
+}
+
+#[test]
+fn a_segment_whose_first_record_is_dated_in_the_future_is_closed_in_time() {
+    let (world, node) = world(1);
+    on(&world, node, async |rt| {
+        let config = TopicConfig { segment_ms: 60_000, ..tiered() };
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(config, 0).await;
+        let now_ms = rt.wall_ms();
+        produce(&partition, batch_at(0, 1, 100, now_ms + 3_000_000, None)).await;
+        for (later_ms, is_closed) in [(30_000, false), (90_000, true)] {
+            partition.housekeep(now_ms + later_ms).await.expect("kept");
+            assert_eq!(partition.log.closed_segment(0).is_some(), is_closed, "{later_ms} ms");
+        }
+    });
+}

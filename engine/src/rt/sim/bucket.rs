@@ -285,7 +285,7 @@ impl Shared {
         faults: &BucketOptions,
     ) -> Result<Response, StoreError> {
         self.notify(node, BucketStep::Arrived, &request);
-        let Request { key, action } = request;
+        let Request { key, action, .. } = request;
         let mut state = self.bucket.borrow_mut();
         let missing = || StoreError::new(StoreErrorKind::NotFound, format!("{key}: not found"));
         let joined = |body: Vec<Slice>| body.iter().map(|it| &**it).collect::<Vec<_>>().concat();

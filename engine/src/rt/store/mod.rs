@@ -8,19 +8,24 @@
 //! Each call is one attempt; [`crate::tier::Tier::retry`] repeats it. Dropping a future does not recall its
 //! request, and a write that failed or was dropped may still take effect later.
 
+mod pace;
 mod queue;
 
 use std::fmt;
 use std::ops::Range;
 use std::rc::Rc;
 
+pub use self::pace::Pace;
 pub use self::queue::{Intake, Reply, StorePort, queues};
 use super::{Rt, RtForm, sim};
 use crate::buf::Slice;
 
 /// One core's handle of the object store. Cheap to clone.
 #[derive(Clone)]
-pub struct Store(StoreForm);
+pub struct Store {
+    form: StoreForm,
+    pace: Option<Pace>,
+}
 
 #[derive(Clone)]
 enum StoreForm {
@@ -79,6 +84,8 @@ pub struct Request {
     /// The object's key, or the prefix of a listing. No folder in it is empty, `.` or `..`.
     pub key: String,
     pub action: Action,
+    /// Only a directory follows it, in its large writes.
+    pub pace: Option<Pace>,
 }
 
 /// See the methods of [`Store`].
@@ -133,7 +140,13 @@ impl Store {
     /// The handle of the core that `port` was made for. It needs no runtime, so a command can use it too.
     #[must_use]
     pub fn real(port: StorePort) -> Self {
-        Self(StoreForm::Real(Rc::new(queue::Sender::new(port))))
+        Self { form: StoreForm::Real(Rc::new(queue::Sender::new(port))), pace: None }
+    }
+
+    /// A handle whose writes follow `pace`.
+    #[must_use]
+    pub fn paced(&self, pace: Option<Pace>) -> Self {
+        Self { form: self.form.clone(), pace }
     }
 
     /// Stores an object whole or not at all.
@@ -221,8 +234,8 @@ impl Store {
 
     async fn call(&self, key: &str, action: Action) -> Result<Response, StoreError> {
         check_key(key, matches!(action, Action::List { .. }))?;
-        let request = Request { key: key.to_owned(), action };
-        match &self.0 {
+        let request = Request { key: key.to_owned(), action, pace: self.pace.clone() };
+        match &self.form {
             StoreForm::Real(sender) => sender.call(request).await,
             StoreForm::Sim(core) => core.call_bucket(request).await,
         }
@@ -235,7 +248,7 @@ impl Rt {
     pub fn simulated_store(&self) -> Option<Store> {
         match &self.0 {
             RtForm::Real(_) => None,
-            RtForm::Sim(core) => Some(Store(StoreForm::Sim(Rc::clone(core)))),
+            RtForm::Sim(core) => Some(Store { form: StoreForm::Sim(Rc::clone(core)), pace: None }),
         }
     }
 }

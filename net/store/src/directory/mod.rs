@@ -3,41 +3,46 @@
 //! An object is written in a staging folder, synced, and renamed. So it is complete or absent, and durable
 //! when the request returns. The root is never created, because a missing one may be a missing mount.
 
+mod direct;
 #[cfg(test)]
 mod tests;
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use engine::buf::Slice;
-use engine::rt::store::{Action, Listing, Object, Request, Response, StoreError, StoreErrorKind};
+use engine::rt::store::{
+    Action, Listing, Object, Pace, Request, Response, StoreError, StoreErrorKind,
+};
 
 pub(crate) struct Directory {
     root: PathBuf,
+    /// For how long one write may pause between its pieces.
+    paced_for: Duration,
 }
 
 impl Directory {
-    pub(crate) fn new(root: &Path) -> Self {
-        Self { root: root.to_owned() }
+    pub(crate) fn new(root: &Path, timeout: Duration) -> Self {
+        Self { root: root.to_owned(), paced_for: timeout / 10 }
     }
 
     /// Blocks until the request is done.
     pub(crate) fn call(&self, request: Request) -> Result<Response, StoreError> {
-        let Request { key, action } = request;
+        let Request { key, action, pace } = request;
         let path = self.root.join(&key);
         let done = |()| Response::Done;
         let outcome = match action {
             _ if key.split('/').next() == Some(STAGING) => {
                 Err(io::Error::new(ErrorKind::InvalidInput, "that folder is reserved for uploads"))
             }
-            Action::Put { body } => self.put(&path, &body).map(done),
+            Action::Put { body } => self.put(&path, &body, pace.as_ref()).map(done),
             Action::BeginUpload => self.begin().map(Response::Id),
             Action::PutPart { upload, position, body, .. } => {
-                self.put_part(&upload, position, &body).map(Response::Id)
+                self.put_part(&upload, position, &body, pace.as_ref()).map(Response::Id)
             }
             Action::CompleteUpload { upload, parts } => {
                 self.complete(&path, &upload, &parts).map(done)
@@ -67,10 +72,11 @@ impl Directory {
         }
     }
 
-    fn put(&self, path: &Path, body: &[Slice]) -> io::Result<()> {
+    fn put(&self, path: &Path, body: &[Slice], pace: Option<&Pace>) -> io::Result<()> {
         let upload = self.begin()?;
         let staged = self.staged(&upload)?;
-        let outcome = self.put_part(&upload, 0, body).and_then(|_| self.publish(&staged, path));
+        let outcome =
+            self.put_part(&upload, 0, body, pace).and_then(|_| self.publish(&staged, path));
         outcome.inspect_err(|_| drop(fs::remove_file(&staged)))
     }
 
@@ -90,15 +96,16 @@ impl Directory {
     }
 
     /// The part's id is its range in the object.
-    fn put_part(&self, upload: &str, position: u64, body: &[Slice]) -> io::Result<String> {
-        let file = File::options().write(true).open(self.staged(upload)?)?;
-        let mut end = position;
-        for slice in body {
-            file.write_all_at(slice, end)?;
-            end += slice.len() as u64;
-        }
-        file.sync_data()?;
-        Ok(format!("{position}-{end}"))
+    fn put_part(
+        &self,
+        upload: &str,
+        position: u64,
+        body: &[Slice],
+        pace: Option<&Pace>,
+    ) -> io::Result<String> {
+        direct::write(&self.staged(upload)?, position, body, pace.map(|it| (it, self.paced_for)))?;
+        let length: usize = body.iter().map(|slice| slice.len()).sum();
+        Ok(format!("{position}-{}", position + length as u64))
     }
 
     fn complete(&self, path: &Path, upload: &str, parts: &[String]) -> io::Result<()> {
@@ -237,6 +244,9 @@ fn open(path: &Path) -> io::Result<(File, u64)> {
 fn read(path: &Path, range: &Range<u64>) -> io::Result<Vec<u8>> {
     let (mut file, size) = open(path)?;
     let length = range.end.min(size).saturating_sub(range.start);
+    if let Some(bytes) = direct::read(path, &(range.start..range.start + length))? {
+        return Ok(bytes);
+    }
     let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
     file.seek(SeekFrom::Start(range.start.min(size)))?;
     file.take(length).read_to_end(&mut bytes)?;

@@ -1,4 +1,8 @@
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use config::tier::{StoreConfig, TierConfig};
+use engine::rt::sim::{SimOptions, World};
 use engine::rt::store::Store;
 
 use super::*;
@@ -59,6 +63,60 @@ async fn parts_are_invisible_until_all_are_there_and_an_abort_leaves_nothing()
     Ok(())
 }
 
+/// `length` bytes that differ from block to block, and begin `shift` bytes after a block's start in memory.
+fn pattern(length: usize, shift: usize) -> Slice {
+    let all = Slice::from_vec((0..length + 8_192).map(|at| (at % 251) as u8).collect());
+    let start = all.as_ptr().addr().wrapping_neg() % 4_096 + shift;
+    all.slice(start..start + length)
+}
+
+#[tokio::test]
+async fn large_parts_and_ranges_are_whole_however_they_are_aligned() -> Result<(), StoreError> {
+    const PIECE: usize = 128 << 10;
+    let root = tempfile::tempdir().expect("a directory");
+    let store = store(root.path());
+    let parts = [
+        vec![pattern(2 * PIECE, 0), pattern(40 * PIECE, 0)],
+        vec![pattern(PIECE, 0), pattern(PIECE, 1), pattern(PIECE, 0)],
+        vec![pattern(2 * PIECE + 100, 0), pattern(PIECE, 0)],
+        vec![pattern(3 * PIECE, 0)],
+    ];
+    let (upload, mut all, mut ids) = (store.begin_upload("t/a").await?, Vec::new(), Vec::new());
+    for (index, part) in parts.iter().enumerate() {
+        ids.push(store.put_part("t/a", &upload, index, all.len() as u64, part.clone()).await?);
+        part.iter().for_each(|slice| all.extend_from_slice(slice));
+    }
+    store.complete_upload("t/a", &upload, ids).await?;
+    assert!(fs::read(root.path().join("t/a")).expect("a file") == all);
+    for (start, end) in
+        [(0, 8 * PIECE), (1, 17 * PIECE + 5), (4_097, usize::MAX), (48 * PIECE, usize::MAX)]
+    {
+        let read = store.get("t/a", start as u64..end as u64).await?;
+        assert!(*read == all[start..end.min(all.len())], "from {start} to {end}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_paced_write_takes_a_turn_for_each_piece_and_ends_in_time() -> Result<(), StoreError> {
+    // The folder for temporary files may be in memory, and have no direct I/O.
+    let program = std::env::current_exe().expect("a path");
+    let root = tempfile::tempdir_in(program.parent().expect("a folder")).expect("a directory");
+    let (world, turns) = (World::new(1, SimOptions::default()), Arc::new(AtomicUsize::new(0)));
+    let counted = Arc::clone(&turns);
+    let pace = Pace::new(&world.client_rt(), move |now, _| {
+        counted.fetch_add(1, Ordering::Relaxed);
+        now + Duration::from_secs(3_600)
+    });
+    let body = pattern(1 << 20, 0);
+    let action = Action::Put { body: vec![body.clone()] };
+    let directory = Directory::new(root.path(), Duration::from_millis(100));
+    directory.call(Request { key: "a".into(), action, pace: Some(pace) })?;
+    assert!(fs::read(root.path().join("a")).expect("a file") == *body);
+    assert_eq!(turns.load(Ordering::Relaxed), 8);
+    Ok(())
+}
+
 #[tokio::test]
 async fn a_listing_comes_in_pages_in_the_order_of_bytes() -> Result<(), StoreError> {
     let root = tempfile::tempdir().expect("a directory");
@@ -96,7 +154,7 @@ async fn a_missing_root_is_neither_created_nor_taken_for_an_empty_one() {
 #[test]
 fn only_old_uploads_are_deleted_at_a_start() -> io::Result<()> {
     let root = tempfile::tempdir()?;
-    let directory = Directory::new(root.path());
+    let directory = Directory::new(root.path(), Duration::ZERO);
     let [old, new] =
         [directory.staged(&directory.begin()?)?, directory.staged(&directory.begin()?)?];
     File::options().write(true).open(&old)?.set_modified(std::time::UNIX_EPOCH)?;

@@ -78,7 +78,7 @@ impl S3 {
     }
 
     pub(crate) async fn call(&self, request: Request) -> Result<Response, StoreError> {
-        let Request { key, action } = request;
+        let Request { key, action, .. } = request;
         let name = action.name();
         let failure = match tokio::time::timeout(self.timeout, self.send(&key, action)).await {
             Ok(Ok(outcome)) => return outcome,

@@ -53,7 +53,7 @@ impl Mock {
             request_timeout_ms: if self.status == 0 { 1 } else { 60_000 },
         };
         let s3 = S3::with_transport(&config, |_, _| Ok(HttpClient::new(self.clone())));
-        let request = Request { key: "t/a".to_owned(), action };
+        let request = Request { key: "t/a".to_owned(), action, pace: None };
         s3.expect("a client").call(request).await.expect_err("a failure")
     }
 }

@@ -1,0 +1,116 @@
+//! Reads and writes large ranges past the page cache. An upload or a replay uses each byte once, so the
+//! cache would only cost CPU time, and its writeback comes in bursts that delay the producers' syncs.
+//!
+//! What is small or not aligned goes through the cache, as does everything on a file system without direct I/O.
+
+use std::fs::File;
+use std::io::{self, IoSlice};
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use engine::buf::Slice;
+use engine::rt::store::Pace;
+use rustix::fs::OFlags;
+use rustix::io::{Errno, pread, pwritev};
+
+/// Writes `body` at `position` of an existing file, and syncs it. Pauses as `pace` says, but only for the
+/// given time, so that pauses never cause a timeout.
+pub(super) fn write(
+    path: &Path,
+    position: u64,
+    body: &[Slice],
+    pace: Option<(&Pace, Duration)>,
+) -> io::Result<()> {
+    let file = File::options().write(true).open(path)?;
+    let (mut skip, mut at) = (write_direct(path, position, body, pace)?, position);
+    for slice in body {
+        let done = skip.min(slice.len());
+        file.write_all_at(&slice[done..], at + done as u64)?;
+        (skip, at) = (skip - done, at + slice.len() as u64);
+    }
+    file.sync_data()
+}
+
+/// Returns how many bytes at the start of `body` it has written.
+fn write_direct(
+    path: &Path,
+    position: u64,
+    body: &[Slice],
+    pace: Option<(&Pace, Duration)>,
+) -> io::Result<usize> {
+    let pieces = aligned_pieces(position, body);
+    if pieces.is_empty() {
+        return Ok(0);
+    }
+    let Ok(file) = File::options().write(true).custom_flags(DIRECT).open(path) else {
+        return Ok(0);
+    };
+    let (began, mut written) = (Instant::now(), 0);
+    for together in pieces.chunks(if pace.is_some() { 1 } else { PIECES_MAX }) {
+        let (piece_began, length) =
+            (Instant::now(), together.iter().map(|it| it.len()).sum::<usize>());
+        match pwritev(&file, together, position + written as u64) {
+            Ok(count) if count == length => written += count,
+            // The ordinary write either succeeds or says why not.
+            Ok(_) | Err(Errno::INVAL | Errno::INTR) => break,
+            Err(error) => return Err(error.into()),
+        }
+        if let Some((pace, limit)) = pace {
+            let left = limit.saturating_sub(began.elapsed());
+            std::thread::sleep(pace.pause_after(piece_began.elapsed()).min(left));
+        }
+    }
+    Ok(written)
+}
+
+/// The start of `body` that direct I/O accepts.
+fn aligned_pieces(position: u64, body: &[Slice]) -> Vec<IoSlice<'_>> {
+    let is_aligned = |it: &&[u8]| {
+        position.is_multiple_of(PIECE_BYTES as u64)
+            && it.len() == PIECE_BYTES
+            && it.as_ptr().addr().is_multiple_of(BLOCK_BYTES)
+    };
+    let pieces = body.iter().flat_map(|slice| slice.chunks(PIECE_BYTES));
+    pieces.take_while(is_aligned).map(IoSlice::new).collect()
+}
+
+/// The bytes of `range`, or `None` if they should be read through the cache.
+pub(super) fn read(path: &Path, range: &Range<u64>) -> io::Result<Option<Vec<u8>>> {
+    let length = usize::try_from(range.end - range.start).unwrap_or(0);
+    if length < READ_BYTES_MIN {
+        return Ok(None);
+    }
+    let Ok(file) = File::options().read(true).custom_flags(DIRECT).open(path) else {
+        return Ok(None);
+    };
+    let mut buffer = Vec::<u8>::with_capacity(READ_BYTES + BLOCK_BYTES);
+    let padding = buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
+    let aligned = &mut buffer.spare_capacity_mut()[padding..];
+    let mut bytes = Vec::with_capacity(length);
+    while bytes.len() < length {
+        let (at, left) = (range.start + bytes.len() as u64, length - bytes.len());
+        let before = (at % BLOCK_BYTES as u64) as usize;
+        let wanted = (before + left).next_multiple_of(BLOCK_BYTES).min(READ_BYTES);
+        match pread(&file, &mut aligned[..wanted], at - before as u64) {
+            Ok((read, _)) if read.len() > before => {
+                bytes.extend_from_slice(&read[before..read.len().min(before + left)]);
+            }
+            Ok(_) | Err(Errno::INVAL | Errno::INTR) => return Ok(None),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(Some(bytes))
+}
+
+const DIRECT: i32 = OFlags::DIRECT.bits().cast_signed();
+const BLOCK_BYTES: usize = 4 << 10;
+/// What a producer's sync may have to wait for. It is a multiple of every page size, so no page is written
+/// both ways.
+const PIECE_BYTES: usize = 128 << 10;
+/// The pieces of one call, if it is not paced.
+const PIECES_MAX: usize = 32;
+/// Manifests and indexes are smaller, and are read more than once.
+const READ_BYTES_MIN: usize = 256 << 10;
+const READ_BYTES: usize = 1 << 20;
