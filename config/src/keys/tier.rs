@@ -42,6 +42,9 @@ keys! {
         "odradek.tier.segment.ms" segment_ms: Millis = 3_600_000, min(1), dynamic,
             "Upper limit for the default `segment.ms` of tiered topics. It bounds how long a \
              record waits for its upload.";
+        "odradek.tier.store.check" checks_store: Bool = true, dynamic,
+            "Whether a broker uploads and deletes only if its store has the partition's latest \
+             segments, and discards damaged records only if the store can be read.";
         "odradek.tier.sweep.interval.ms" sweep_interval_ms: Millis = 300_000, min(1), fixed,
             "How often the remote segments of deleted topics and of failed uploads are deleted.";
         "odradek.tier.backup.interval.ms" backup_interval_ms: Millis = 300_000, min(1), fixed,

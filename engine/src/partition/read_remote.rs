@@ -230,18 +230,25 @@ impl Partition {
     }
 
     /// Downloads batches for a repair, beginning with the batch that contains offset `from`. Returns `None`
-    /// if no remote segment has that offset, or the download fails.
-    pub(super) async fn uploaded_batches(&self, from: i64) -> Option<Vec<u8>> {
-        let segment =
-            self.segment_at(from).filter(|_| self.is_tiered() && self.cx.tier().is_some())?;
+    /// if no remote segment has that offset.
+    pub(super) async fn uploaded_batches(&self, from: i64) -> Result<Option<Vec<u8>>, ReadError> {
+        let Some(segment) = self.segment_at(from) else {
+            return if self.catalog_is_current() {
+                Ok(None)
+            } else {
+                Err(RemoteError::CatalogLoading.into())
+            };
+        };
         let (mut search, mut bytes) = (Search::new(segment, from, i64::MIN), Vec::new());
         let deadline = self.cx.rt.now() + REPAIR_TIMEOUT;
-        while bytes.len() < REPAIR_BYTES
-            && let Ok(Some((_, slices))) = self.search(&mut search, deadline).await
-        {
-            slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
+        while bytes.len() < REPAIR_BYTES {
+            match self.search(&mut search, deadline).await {
+                Ok(Some((_, slices))) => slices.iter().for_each(|it| bytes.extend_from_slice(it)),
+                Err(error) if bytes.is_empty() => return Err(error),
+                Ok(None) | Err(_) => break,
+            }
         }
-        (!bytes.is_empty()).then_some(bytes)
+        Ok((!bytes.is_empty()).then_some(bytes))
     }
 
     /// Raises `from` to the log start, and returns its segment if it is not local.

@@ -1,12 +1,13 @@
 //! Damage in a partition's files, and its repair. The steps are in [`crate::log`]'s `repair`.
 
+use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
 
 use super::Partition;
-use crate::error::LogError;
+use crate::error::{LogError, ReadError, RemoteError};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::{Fetched, OtherReplicas, ReadRange, Throttle};
 
@@ -106,7 +107,15 @@ impl Partition {
         replicas: &dyn OtherReplicas,
         throttle: &Throttle,
     ) -> Result<(), LogError> {
-        let repaired = self.log.repair(&WithStore { partition: self, replicas }, throttle).await;
+        let damaged = self.damaged_ranges();
+        let sources = WithStore::new(self, replicas);
+        let repaired = self.log.repair(&sources, throttle).await;
+        if sources.has_supplied.get() && self.damaged_ranges() != damaged {
+            tracing::warn!(
+                partition = &*self.name(),
+                "repaired damaged records from the object store; check this broker's disk"
+            );
+        }
         // The last stable offset may have moved.
         self.changed();
         repaired
@@ -122,7 +131,8 @@ impl Partition {
         replicas: &dyn OtherReplicas,
         throttle: &Throttle,
     ) -> Result<Vec<Range<Offset>>, LogError> {
-        self.log.discard_damaged(&WithStore { partition: self, replicas }, throttle).await
+        let sources = WithStore::new(self, replicas);
+        self.log.discard_damaged(&sources, throttle).await
     }
 }
 
@@ -130,12 +140,27 @@ impl Partition {
 struct WithStore<'a> {
     partition: &'a Partition,
     replicas: &'a dyn OtherReplicas,
+    has_supplied: Cell<bool>,
+    /// A store that hangs must not hold up the core's other repairs once for each hole.
+    has_timed_out: Cell<bool>,
+    failure: RefCell<Option<String>>,
+}
+
+impl<'a> WithStore<'a> {
+    fn new(partition: &'a Partition, replicas: &'a dyn OtherReplicas) -> Self {
+        let (has_supplied, has_timed_out, failure) = Default::default();
+        Self { partition, replicas, has_supplied, has_timed_out, failure }
+    }
+
+    fn has_store(&self) -> bool {
+        let partition = self.partition;
+        partition.config().is_tiered(partition.topic()) && partition.cx.tier().is_some()
+    }
 }
 
 impl OtherReplicas for WithStore<'_> {
     fn count(&self) -> usize {
-        let has_uploads = self.partition.is_tiered() && self.partition.uploaded_end().is_some();
-        self.replicas.count().max(has_uploads.into())
+        self.replicas.count().max(self.has_store().into())
     }
 
     fn fetch(
@@ -147,14 +172,31 @@ impl OtherReplicas for WithStore<'_> {
         Box::pin(async move {
             let fetched = match replica < self.replicas.count() {
                 true => self.replicas.fetch(replica, from, uncommitted).await,
-                false => Fetched::Unavailable,
+                // The store alone, which cannot object to a gap in what was never uploaded.
+                false => Fetched::Deleted,
             };
-            match fetched {
-                Fetched::Batches(_) => fetched,
-                _ => {
-                    self.partition.uploaded_batches(from.0).await.map_or(fetched, Fetched::Batches)
+            if matches!(fetched, Fetched::Batches(_)) || !self.has_store() {
+                return fetched;
+            } else if self.has_timed_out.get() {
+                return Fetched::Unavailable;
+            }
+            match self.partition.uploaded_batches(from.0).await {
+                Ok(None) => fetched,
+                Ok(Some(batches)) => {
+                    self.has_supplied.set(true);
+                    Fetched::Batches(batches)
+                }
+                Err(error) => {
+                    self.has_timed_out
+                        .set(matches!(error, ReadError::Remote(RemoteError::Timeout)));
+                    self.failure.replace(Some(error.to_string()));
+                    Fetched::Unavailable
                 }
             }
         })
+    }
+
+    fn store_failure(&self) -> Option<String> {
+        self.failure.borrow().clone().filter(|_| self.replicas.waits_for_store())
     }
 }

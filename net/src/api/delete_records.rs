@@ -7,11 +7,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use config::TopicConfig;
 use engine::ids::Offset;
 use engine::rt::Instant;
 use futures_util::future::join_all;
 use replication::controller::names::is_internal;
 use replication::cores::PartitionKey;
+use replication::image::ConfigResource;
 use wire::error_code::ErrorCode;
 use wire::msg::delete_records::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
@@ -37,6 +39,7 @@ pub(super) async fn handle(cx: &Cx, request: DeleteRecordsRequest<'_>) -> Reply 
     for topic in &request.topics {
         let id = match is_internal(topic.name) {
             true => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
+            false if lists_remote_segments(cx, topic.name) => Err(ErrorCode::POLICY_VIOLATION),
             false => cx.topic_id(topic.name, Uuid::ZERO, i16::MAX),
         };
         for requested in &topic.partitions {
@@ -74,6 +77,16 @@ pub(super) async fn handle(cx: &Cx, request: DeleteRecordsRequest<'_>) -> Reply 
     });
     let topics = topics.collect();
     cx.reply(&DeleteRecordsResponse { throttle_time_ms: cx.throttle_ms(), topics })
+}
+
+/// Whether replicas learn of their remote segments from this topic. The sweeper trims what they do not need.
+fn lists_remote_segments(cx: &Cx, topic: &str) -> bool {
+    topic == config::tier::METADATA_TOPIC && {
+        let image = cx.image();
+        let overrides = |name: &str| image.configs().get(&ConfigResource::topic(name));
+        let mut topics = image.topics().iter();
+        topics.any(|it| overrides(&it.name).is_some_and(|it| TopicConfig::enables_tiering(it)))
+    }
 }
 
 /// Deletes the records of one partition below an offset, as a client's request would.

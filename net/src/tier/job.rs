@@ -9,7 +9,7 @@ use std::time::Duration;
 use engine::ids::CoreId;
 use engine::partition::{NextUpload, Partition, ReadBound};
 use engine::rt::store::StoreErrorKind;
-use engine::tier::names::ObjectNames;
+use engine::tier::names::ObjectKind;
 use engine::tier::record::{RemoteSegment, SegmentState};
 use futures_util::future::{Either, select};
 use replication::backoff::Backoff;
@@ -227,7 +227,7 @@ impl Job<'_> {
         let _busy = partition.occupy();
         let _turn = core.jobs.uploads.take().await;
         let NextUpload::Segment(segment) = next().await? else { return Ok(Next::Now) };
-        self.check_same_store().await?;
+        self.check_same_store(partition.offsets().log_start.0).await?;
         self.read_back(upload(core, partition, &segment).await?).await?;
         let last = segment.offsets().end - 1;
         let is_listed = partition.catalog(|it, history, end| it.find(last, history, end).is_some());
@@ -239,29 +239,37 @@ impl Job<'_> {
         }
     }
 
-    /// Fails unless this broker's store has one of the partition's latest segments. A mistyped folder or a
-    /// missing mount accepts uploads too, after which all replicas would drop their copies.
-    async fn check_same_store(&self) -> Result<(), String> {
+    /// Fails unless this broker's store has an object of the latest segments from offset `from` on. A
+    /// mistyped folder or a missing mount accepts uploads and deletions too, after which all replicas would
+    /// drop their copies.
+    async fn check_same_store(&self, from: i64) -> Result<(), String> {
         let (tier, partition) = (self.core.tier()?, self.partition);
-        let latest: Vec<_> = partition.catalog(|catalog, history, end| {
-            let live = catalog.in_history_from(partition.offsets().log_start.0, history, end);
-            live.rev().take(LATEST_MAX).collect()
+        if !self.core.config().tier_settings().checks_store {
+            return Ok(());
+        }
+        let known: Vec<_> = partition.catalog(|catalog, _, _| {
+            // An expired segment has no epoch in the log's history any more, and any segment shows the store.
+            let is_sought =
+                |it: &RemoteSegment| it.state == SegmentState::CopyFinished && it.end >= from;
+            catalog.iter().rev().filter(is_sought).take(LATEST_MAX).collect()
         });
         let mut missing = None;
-        for segment in &latest {
-            let Some(ObjectNames { log: key, .. }) = partition.object_names(segment) else { break };
-            match tier.retry(ATTEMPTS, async |store| store.head(&key).await).await {
-                Ok(_) => return Ok(()),
-                Err(error) if error.kind == StoreErrorKind::NotFound => {
-                    missing.get_or_insert((key, segment.broker));
+        for segment in &known {
+            let Some(names) = partition.object_names(segment) else { break };
+            for key in ObjectKind::ALL.map(|kind| names.key(kind)) {
+                match tier.retry(ATTEMPTS, async |store| store.head(key).await).await {
+                    Ok(_) => return Ok(()),
+                    Err(error) if error.kind == StoreErrorKind::NotFound => {}
+                    Err(error) => return Err(format!("cannot read {key}: {error}")),
                 }
-                Err(error) => return Err(format!("cannot upload: {error}")),
             }
+            missing.get_or_insert((names.log, segment.broker));
         }
         let Some((key, broker)) = missing else { return Ok(()) };
         Err(format!(
             "{} lacks the latest remote segments, such as {key} from broker {broker}; give all brokers \
-             the same store and folder, or put the objects back",
+             the same store and folder, or put the objects back. If they are lost, set \
+             odradek.tier.store.check=false until this failure has ended",
             tier.config.place()
         ))
     }
@@ -280,6 +288,7 @@ impl Job<'_> {
         core.check_fence().await?;
         let _busy = partition.occupy();
         let _turn = core.jobs.deletions.take().await;
+        self.check_same_store(0).await?;
         let (segments, log_start) = doomed().await?;
         // Otherwise the next leader could have a log that begins in the deleted segments.
         if !partition.is_leader() || !core.broker.isr.members_start_at(self.key, log_start) {
@@ -312,7 +321,7 @@ impl Job<'_> {
 
 /// The partitions of a core that upload at a time. Memory limits them too.
 const UPLOADS_MAX: usize = 8;
-/// The segments that are looked for before an upload. One lost object must not stop the uploads.
+/// The latest segments that are looked for in the store. One that is lost must not stop the uploads.
 const LATEST_MAX: usize = 3;
 const DELETING_MAX: usize = 2;
 /// Keeps a long deletion from delaying the partition's uploads.

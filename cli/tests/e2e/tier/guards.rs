@@ -2,9 +2,12 @@
 //! transaction index that was lost before its upload.
 
 use std::fs;
+use std::path::PathBuf;
 
 use rdkafka::consumer::Consumer as _;
-use rdkafka::topic_partition_list::Offset;
+use rdkafka::error::RDKafkaErrorCode;
+use rdkafka::message::Message;
+use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use tempfile::TempDir;
 
 use super::replay::transact;
@@ -20,6 +23,12 @@ pub(super) fn on_a_directory() -> (Broker, TempDir) {
     let bucket = home();
     let url = format!("odradek.tier.url=file://{}", bucket.path().display());
     (Broker::own(&[&PROMPT[..], &[&*url]].concat()), bucket)
+}
+
+fn folder_of_history(bucket: &TempDir) -> PathBuf {
+    let entries = fs::read_dir(bucket.path()).expect("it is there").flatten();
+    let mut paths = entries.filter(|it| it.file_name().to_string_lossy().starts_with("history-"));
+    paths.next().expect("the topic's folder").path()
 }
 
 #[test]
@@ -39,6 +48,12 @@ fn clients_cannot_create_grow_or_delete_the_metadata_topic_by_accident() {
         let said = odradek(address, &line).expect_failure();
         assert!(said.contains("the remote records of history would be lost"), "{said}");
     }
+    let admin = client::admin(address);
+    let mut ends = TopicPartitionList::new();
+    ends.add_partition_offset(METADATA, 0, Offset::End).expect("an offset");
+    let deleted = client::block_on(admin.delete_records(&ends, &client::options()));
+    let error = deleted.expect("a response").elements()[0].error().expect_err("it is rejected");
+    assert_eq!(error.rdkafka_error_code(), Some(RDKafkaErrorCode::PolicyViolation));
     assert_records(address, "history", 0..150);
 }
 
@@ -81,9 +96,7 @@ fn nothing_is_uploaded_to_a_store_that_lacks_the_earlier_segments() {
     fill(broker.address(), "history", 0..250);
     let local_start = await_offload(&broker, "history");
     // That is what a missing mount looks like.
-    let entries = fs::read_dir(bucket.path()).expect("it is there").flatten();
-    let mut paths = entries.filter(|it| it.file_name().to_string_lossy().starts_with("history-"));
-    let (folder, away) = (paths.next().expect("the topic's folder").path(), home());
+    let (folder, away) = (folder_of_history(&bucket), home());
     fs::rename(&folder, away.path().join("moved")).expect("one file system");
     fill(broker.address(), "history", 250..400);
     eventually("the broker names the cause", LIMIT, || {
@@ -97,8 +110,52 @@ fn nothing_is_uploaded_to_a_store_that_lacks_the_earlier_segments() {
 }
 
 #[test]
-fn the_only_replica_repairs_a_damaged_segment_from_the_store() {
+fn nothing_is_deleted_from_a_store_that_lacks_the_segments_until_the_operator_allows_it() {
+    let (broker, bucket) = on_a_directory();
+    let address = broker.address();
+    create_topic(address, "history", 1, &TIERED);
+    fill(address, "history", 0..250);
+    await_offload(&broker, "history");
+    fs::remove_dir_all(folder_of_history(&bucket)).expect("it is there");
+    odradek(address, "topic alter history --config retention.bytes=1").expect_success();
+    let deleted = || metric(&broker, "odradek_tier_deleted_segments_total");
+    eventually("the broker names the remedy", LIMIT, || {
+        broker.log().contains("odradek.tier.store.check=false").then_some(())
+    });
+    assert_eq!(deleted(), 0);
+    let alter = "kafka-configs --entity-type brokers --entity-default --alter --add-config";
+    odradek(address, &format!("{alter} odradek.tier.store.check=false")).expect_success();
+    eventually("the segments are deleted", LIMIT, || (deleted() == 2).then_some(()));
+}
+
+#[test]
+fn a_gap_in_what_was_never_uploaded_is_accepted_as_without_tiering() {
     let (mut broker, _bucket) = on_a_directory();
+    create_topic(broker.address(), "history", 1, &[TIERED[0], TIERED[1], TIERED[3]]);
+    fill(broker.address(), "history", 0..150);
+    eventually("the first segment is uploaded", LIMIT, || {
+        (metric(&broker, "odradek_tier_uploaded_segments_total") == 1).then_some(())
+    });
+    let line = "topic alter history --config remote.log.copy.disable=true";
+    odradek(broker.address(), line).expect_success();
+    fill(broker.address(), "history", 150..450);
+    assert!(broker.stop().success());
+    let bases = local_segments(&broker.data(), "history");
+    let files = fs::read_dir(broker.data().join("history-0")).expect("a partition").flatten();
+    let name = format!("{:020}.", bases[2]);
+    for file in files.filter(|it| it.file_name().to_string_lossy().starts_with(&name)) {
+        fs::remove_file(file.path()).expect("it is there");
+    }
+    broker.restart();
+    let consumer = client::consumer(broker.address(), &[]);
+    client::assign(&consumer, "history", 0, Offset::Offset(bases[2] - 1));
+    let offsets: Vec<_> = client::take(&consumer, 2).iter().map(Message::offset).collect();
+    assert_eq!(offsets, [bases[2] - 1, bases[3]]);
+}
+
+#[test]
+fn the_only_replica_repairs_a_damaged_segment_from_the_store_and_discards_nothing_before() {
+    let (mut broker, bucket) = on_a_directory();
     create_topic(broker.address(), "history", 1, &[TIERED[0], TIERED[1], TIERED[3]]);
     fill(broker.address(), "history", 0..150);
     eventually("the first segment is uploaded", LIMIT, || {
@@ -110,9 +167,19 @@ fn the_only_replica_repairs_a_damaged_segment_from_the_store() {
     let mut damaged = intact.clone();
     damaged[300_000] ^= 1;
     fs::write(&path, damaged).expect("writable");
+    let away = home();
+    fs::rename(bucket.path(), away.path().join("moved")).expect("one file system");
     broker.restart();
+    odradek(broker.address(), "scrub history").expect_failure();
+    let run = odradek(broker.address(), "scrub history --partition 0 --discard-damaged");
+    let said = format!("{}{}", run.out, run.err);
+    assert!(!run.status.success() && said.contains("none are discarded"), "{said}");
+    fs::rename(away.path().join("moved"), bucket.path()).expect("one file system");
     assert_records(broker.address(), "history", 0..150);
     assert!(fs::read(&path).expect("it is there") == intact);
+    eventually("the repair is logged", LIMIT, || {
+        broker.log().contains("repaired damaged records from the object store").then_some(())
+    });
 }
 
 #[test]

@@ -19,6 +19,16 @@ pub trait OtherReplicas {
     /// also beyond it if `uncommitted` allows.
     fn fetch(&self, replica: usize, from: Offset, uncommitted: bool)
     -> LocalBoxFuture<'_, Fetched>;
+
+    /// Whether records count as lost only once the object store has been searched for them.
+    fn waits_for_store(&self) -> bool {
+        true
+    }
+
+    /// Why the object store could not be searched for records that were fetched in vain.
+    fn store_failure(&self) -> Option<String> {
+        None
+    }
 }
 
 /// The response of one replica.

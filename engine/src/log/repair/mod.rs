@@ -134,7 +134,25 @@ impl Log {
             }
         }
         self.replay_marked(throttle).await?;
-        self.save_marks().await
+        self.save_marks().await?;
+        self.check_store_searched(replicas)
+    }
+
+    /// Fails if the object store may have records that are still missing.
+    fn check_store_searched(&self, replicas: &dyn OtherReplicas) -> Result<(), LogError> {
+        match replicas.store_failure().filter(|_| !self.segments_with_holes().is_empty()) {
+            None => Ok(()),
+            Some(why) => Err(LogError::Io {
+                action: "repair",
+                path: self.site.path(),
+                kind: std::io::ErrorKind::Other,
+                message: format!(
+                    "the object store may have the damaged records, so none are discarded until it can be \
+                     read, or odradek.tier.store.check is false: {why}"
+                )
+                .into(),
+            }),
+        }
     }
 
     /// Schedules a segment for re-examination if a previously unreadable block can now be read. I/O
@@ -162,6 +180,7 @@ impl Log {
         for segment in self.segments_with_holes() {
             self.patch(&segment, replicas, throttle).await?;
         }
+        self.check_store_searched(replicas)?;
         self.marks.set_must_refetch(false);
         let ranges = self.damaged_ranges();
         for segment in self.segments_with_holes() {

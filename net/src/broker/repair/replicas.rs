@@ -237,6 +237,10 @@ impl OtherReplicas for Replicas<'_> {
         self.others.len()
     }
 
+    fn waits_for_store(&self) -> bool {
+        self.core.config().tier_settings().checks_store
+    }
+
     fn fetch(
         &self,
         replica: usize,
