@@ -13,6 +13,7 @@ use std::time::Duration;
 use engine::ids::{PartitionId, TopicId};
 use engine::rt::store::StoreErrorKind;
 use engine::tier::catalog::Catalog;
+use engine::tier::manifest::Manifest;
 use engine::tier::names::{ObjectKind, ObjectNames, ParsedName};
 use engine::tier::record::{Custom, METADATA_TOPIC, RemoteSegment, SegmentId, SegmentState};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -210,11 +211,15 @@ fn unknown_segments(topic_id: TopicId, topic: &StoredTopic, ledgers: &Ledgers) -
     unknown
 }
 
-/// Whether a segment that begins at `start` may have records of the log that no recorded one has.
+/// Whether a segment with the offsets `start` to `end` may have records of the log that no recorded one has.
 /// That is so after the metadata topic was lost.
-fn may_be_needed(catalog: Option<&Catalog>, start: i64, log_start: Option<i64>) -> bool {
+fn may_be_needed(
+    catalog: Option<&Catalog>,
+    (start, end): (i64, i64),
+    log_start: Option<i64>,
+) -> bool {
     catalog.zip(log_start).is_none_or(|(catalog, log_start)| {
-        catalog.holding(start.max(log_start)).next().is_none()
+        [start, end].iter().any(|it| catalog.holding(log_start.max(*it)).next().is_none())
             || !gaps(catalog, log_start).is_empty()
     })
 }
@@ -230,8 +235,9 @@ async fn handle_unknown(
     let log_start = log_starts.get(&PartitionKey { topic, partition: PartitionId(partition) });
     // A restore skips incomplete segments and those before a gap, so this may be their only copy.
     let is_left_out = core.with_image(Restore::of).is_some() && sizes.of(ObjectKind::Log).is_some();
+    let offsets = (name.start, last_needed(job, &name).await?);
     let is_kept = is_left_out
-        || may_be_needed(ledgers.catalog(topic, partition), name.start, log_start.copied());
+        || may_be_needed(ledgers.catalog(topic, partition), offsets, log_start.copied());
     // The manifest goes first, as in every deletion.
     for kind in ObjectKind::ALL.into_iter().rev().filter(|it| sizes.of(*it).is_some()) {
         let key = &name.key(&tier.config.prefix, kind);
@@ -257,6 +263,20 @@ async fn handle_unknown(
         }
     }
     Ok(())
+}
+
+/// The last offset for which replicas may count on an unknown segment. One without a manifest was never
+/// finished, so they count on none after its first.
+async fn last_needed(Job { tier, .. }: Job<'_>, name: &ParsedName) -> Result<i64, String> {
+    let key = &name.key(&tier.config.prefix, ObjectKind::Manifest);
+    match tier.retry(ATTEMPTS, async |store| store.get(key, 0..Manifest::BYTES_MAX).await).await {
+        Ok(bytes) => {
+            let segment = Manifest::decode(&bytes).ok().and_then(|it| it.segment);
+            Ok(segment.map_or(i64::MAX, |(_, it)| it.end))
+        }
+        Err(error) if error.kind == StoreErrorKind::NotFound => Ok(name.start),
+        Err(error) => Err(folder::failed("read", key, &error)),
+    }
 }
 
 async fn exists(job: Job<'_>, (name, sizes): &Unknown) -> Result<bool, String> {
@@ -305,11 +325,15 @@ mod tests {
     #[test]
     fn an_unknown_segment_goes_only_if_recorded_ones_have_its_records() {
         let (whole, torn) = (catalog(&[(10, 20), (20, 30)]), catalog(&[(10, 20), (25, 30)]));
-        assert!(!may_be_needed(Some(&whole), 15, Some(10)));
-        assert!(!may_be_needed(Some(&whole), 0, Some(10)), "it lies before the log start offset");
-        assert!(may_be_needed(Some(&whole), 30, Some(10)), "it follows the recorded ones");
-        assert!(may_be_needed(Some(&torn), 15, Some(10)), "it may fill the gap");
-        assert!(may_be_needed(Some(&whole), 15, None), "the partition has no leader");
-        assert!(may_be_needed(None, 15, Some(10)), "the metadata topic was lost");
+        assert!(!may_be_needed(Some(&whole), (15, 19), Some(10)));
+        assert!(
+            !may_be_needed(Some(&whole), (0, 4), Some(10)),
+            "it lies before the log start offset"
+        );
+        assert!(may_be_needed(Some(&whole), (30, 34), Some(10)), "it follows the recorded ones");
+        assert!(may_be_needed(Some(&whole), (25, 30), Some(10)), "it ends after the recorded ones");
+        assert!(may_be_needed(Some(&torn), (15, 19), Some(10)), "it may fill the gap");
+        assert!(may_be_needed(Some(&whole), (15, 19), None), "the partition has no leader");
+        assert!(may_be_needed(None, (15, 19), Some(10)), "the metadata topic was lost");
     }
 }
