@@ -129,6 +129,12 @@ impl Shard {
         self.groups.iter().map(|(name, group)| (&**name, group.kind(), group.state()))
     }
 
+    /// The state of a group, if it exists.
+    #[must_use]
+    pub fn state_of(&self, group: &str) -> Option<&'static str> {
+        self.groups.get(group).map(|group| group.state())
+    }
+
     /// The offsets that a group has committed: topic, partition, offset.
     pub fn committed(&self, group: &str) -> impl Iterator<Item = (&str, i32, i64)> {
         let offsets = self.groups.get(group).into_iter().flat_map(|group| group.offsets.iter());

@@ -16,15 +16,18 @@ pub(super) async fn describe(core: &ApiCore, room: &mut Room) -> Vec<GroupFacts>
             continue;
         }
         let mut listed = Vec::new();
-        host.with(|shard, _| {
-            listed
-                .extend(shard.states().map(|(name, _, state)| (name.to_owned(), state.to_owned())));
-        });
-        for (name, state) in listed {
-            if host.check_serving().is_err() || room.is_exceeded {
+        host.with(|shard, _| listed.extend(shard.states().map(|(name, ..)| name.to_owned())));
+        let before = groups.len();
+        for name in listed {
+            if host.check_serving().is_err() {
+                // They have a new coordinator, which reports all of them.
+                groups.truncate(before);
+                break;
+            } else if room.is_exceeded {
                 break;
             }
             host.with(|shard, now| {
+                let Some(state) = shard.state_of(&name).map(str::to_owned) else { return };
                 let Some(group) = group(shard, now, &name, room) else { return };
                 let records_per_s = core.meter.consumption(core.rt.now(), shard, &name);
                 groups.push(GroupFacts { name, state, records_per_s, ..group });
