@@ -101,7 +101,7 @@ fn a_broker_with_many_remote_segments_restarts() {
     }
     let (each, store) = (number("ODRADEK_SEGMENTS").unwrap_or(1_000) as i64, home());
     let url = format!("odradek.tier.url=file://{}", store.path().display());
-    let mut broker = Broker::own(&[PROMPT[0], &url]);
+    let mut broker = Broker::own(&[PROMPT[0], &url, "odradek.tier.sweep.interval.ms=15000"]);
     create_topic(broker.address(), "history", 100, &SMALL_SEGMENTS);
     let mut memory = Vec::new();
     for offsets in [0..1, 1..each] {
@@ -126,10 +126,14 @@ fn a_broker_with_many_remote_segments_restarts() {
         assert!(broker.stop().success());
         broker.restart();
         await_status(&broker, "history", "remote_segments", segments);
-        thread::sleep(Duration::from_secs(5));
-        memory.push(broker.memory_allocated() as i64);
+        // Before the first sweep, and after it.
+        memory.push([5, 25].map(|seconds| {
+            thread::sleep(Duration::from_secs(seconds));
+            broker.memory_allocated() as i64
+        }));
     }
-    println!("each takes {} bytes of memory", (memory[1] - memory[0]) / (100 * (each - 1)));
+    let [replica, both] = [0, 1].map(|at| (memory[1][at] - memory[0][at]) / (100 * (each - 1)));
+    println!("each takes {replica} bytes of memory, and {both} with the sweeper's share");
 }
 
 #[test]
