@@ -8,6 +8,9 @@ use crate::keys::TopicConfig;
 use crate::node::Config;
 
 impl TopicConfig {
+    /// The local retention that equals the full one.
+    pub const LOCAL_AS_FULL: i64 = -2;
+
     /// Whether the topic of this name is tiered. Kafka ignores `remote.storage.enable` on internal and on
     /// compacted topics, so its metadata may have the key there.
     #[must_use]
@@ -39,7 +42,7 @@ impl TopicConfig {
     #[must_use]
     pub fn local_retention_ms_effective(&self) -> Option<i64> {
         match self.local_retention_ms {
-            AS_FULL => self.retention_ms,
+            Self::LOCAL_AS_FULL => self.retention_ms,
             ms => (ms >= 0).then_some(ms),
         }
     }
@@ -48,7 +51,7 @@ impl TopicConfig {
     #[must_use]
     pub fn local_retention_bytes_effective(&self) -> Option<u64> {
         match self.local_retention_bytes {
-            AS_FULL => self.retention_bytes,
+            Self::LOCAL_AS_FULL => self.retention_bytes,
             bytes => u64::try_from(bytes).ok(),
         }
     }
@@ -145,7 +148,7 @@ impl Retention {
             let why = format!("Value must not be more than {full_key} property value: {full}");
             return invalid(local_key, local, why);
         }
-        let effective = if local == AS_FULL { full } else { local };
+        let effective = if local == TopicConfig::LOCAL_AS_FULL { full } else { local };
         if effective >= 0 && lag > effective {
             let why = format!("Value must not exceed {local_key} (effective value: {effective})");
             return invalid(lag_key, lag, why);
@@ -160,9 +163,6 @@ impl Retention {
         Ok(())
     }
 }
-
-/// The local retention that equals the full one.
-const AS_FULL: i64 = -2;
 
 /// The keys that [`check_change`] reads. A change of other keys is never rejected because of them.
 const RELATED: [&str; 9] = [

@@ -58,7 +58,7 @@ impl Log {
             self.save_epochs().await;
             return Ok(());
         }
-        self.report_lost_remote(end.max(self.log_start()), committed);
+        let is_counted = self.report_lost_remote(end.max(self.log_start()), committed);
         let end = end.max(self.local_start());
         self.clear_leftover().await?;
         self.appender().drain().await?;
@@ -90,12 +90,14 @@ impl Log {
         }
         // Report before truncating, so that a crash cannot leave the loss unreported.
         if new_end < committed {
+            self.site.cx.metrics.committed_truncations.add((!is_counted).into());
             self.report_lost_commits(new_end, committed);
         }
         self.cut(&floor, position, new_end, Later::SetAside).await.map_err(failed)
     }
 
-    fn report_lost_remote(&self, end: i64, committed: i64) {
+    /// Returns whether there was a loss.
+    fn report_lost_remote(&self, end: i64, committed: i64) -> bool {
         let until = self.local_start().min(committed);
         if end < until {
             self.site.cx.metrics.committed_truncations.inc();
@@ -107,10 +109,10 @@ impl Log {
                 until - 1,
             );
         }
+        end < until
     }
 
     fn report_lost_commits(&self, end: i64, committed: i64) {
-        self.site.cx.metrics.committed_truncations.inc();
         tracing::error!(
             partition = &*self.site.name,
             "the leader lacks the committed offsets {end} to {}, so this replica truncates from {} to {end}. \

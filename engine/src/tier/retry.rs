@@ -24,7 +24,7 @@ impl Tier {
         attempts: u32,
         mut op: impl AsyncFnMut(&Store) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
-        let (mut left, mut backoff) = (attempts, BACKOFF_MIN);
+        let (mut left, mut backoff, first_began) = (attempts, BACKOFF_MIN, self.rt.now());
         loop {
             let began = self.rt.now();
             let outcome = op(&self.store).await;
@@ -39,6 +39,10 @@ impl Tier {
             if left == 0 || failure.is_none_or(|error| error.kind != StoreErrorKind::Transient) {
                 self.note_outcome(failure);
                 return outcome;
+            }
+            // With a store that hangs, the attempts take minutes.
+            if self.rt.now().since(first_began) >= REPORTED_AFTER {
+                self.note_outcome(failure);
             }
             // The jitter keeps the partitions from returning to a throttling store all at once.
             let share = u32::try_from(500 + self.rt.random_u64() % 501).unwrap_or(1_000);
@@ -103,6 +107,7 @@ impl Tier {
 
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
+const REPORTED_AFTER: Duration = Duration::from_secs(10);
 const PROBE_PAUSE: Duration = Duration::from_secs(10);
 const LOG_PAUSE: Duration = Duration::from_secs(60);
 /// Longer than any task pauses between two of its requests to a failing store.
@@ -134,5 +139,21 @@ mod tests {
         }
         world.run_for(FAILURE_LASTS * 2);
         assert_eq!((tier.store_failure(), tier.metrics.store_errors.get()), (None, 5));
+    }
+
+    #[test]
+    fn a_long_failure_is_reported_before_the_last_attempt() {
+        let world = World::new(1, SimOptions::default());
+        let rt = world.client_rt();
+        let config = TierConfig::with_store(StoreConfig::Directory("/tier".into()), "");
+        let tier = Tier::new(rt.clone(), rt.simulated_store().expect("simulated"), config);
+        world.bucket().set(|options| options.outage = Some(StoreErrorKind::Transient));
+        let own = tier.clone();
+        let head = async move { own.retry(100, async |store| store.head("a").await).await };
+        rt.spawn("head", async move { drop(head.await) }).detach();
+        world.run_for(REPORTED_AFTER / 2);
+        assert_eq!(tier.store_failure(), None);
+        world.run_for(REPORTED_AFTER + BACKOFF_MAX);
+        assert!(tier.store_failure().is_some() && world.bucket().requests("head") < 100);
     }
 }

@@ -28,8 +28,8 @@ pub(super) struct Latest(RefCell<Option<Running>>);
 #[derive(Clone)]
 struct Running {
     request: Rc<ManageTierRequest>,
-    /// The id of a later command with the same options, which waits for this job instead of failing.
-    repeated_by: Option<Uuid>,
+    /// The ids of later commands with the same options, which wait for this job instead of failing.
+    repeated_by: Vec<Uuid>,
     report: Rc<Report>,
     ended: Shared<oneshot::Receiver<Result<(), String>>>,
 }
@@ -39,8 +39,11 @@ impl Running {
         self.ended.clone().now_or_never().is_none()
     }
 
-    fn has_options_of(&self, other: &ManageTierRequest) -> bool {
-        *self.request == ManageTierRequest { job_id: self.request.job_id, ..other.clone() }
+    /// A backup that has begun may lack what was changed before the later command.
+    fn can_serve(&self, other: &ManageTierRequest) -> bool {
+        other.action != action::BACKUP
+            && self.repeated_by.len() < REPEATS_MAX
+            && *self.request == ManageTierRequest { job_id: self.request.job_id, ..other.clone() }
     }
 }
 
@@ -65,11 +68,11 @@ impl Serve<TierCore> for ManageTier {
         let latest = core.managed.0.borrow().clone();
         let running = match latest {
             Some(it) if it.request.job_id == request.job_id => it,
-            Some(it) if it.repeated_by == Some(request.job_id) => it,
-            Some(it) if it.is_running() && it.has_options_of(&request) => {
-                let repeated = Running { repeated_by: Some(request.job_id), ..it };
-                core.managed.0.replace(Some(repeated.clone()));
-                repeated
+            Some(it) if it.repeated_by.contains(&request.job_id) => it,
+            Some(mut it) if it.is_running() && it.can_serve(&request) => {
+                it.repeated_by.push(request.job_id);
+                core.managed.0.replace(Some(it.clone()));
+                it
             }
             Some(it) if it.is_running() => {
                 let doing = it.report.response().summary;
@@ -90,8 +93,12 @@ impl Serve<TierCore> for ManageTier {
 fn start(core: &Rc<TierCore>, tier: Rc<Tier>, request: Box<ManageTierRequest>) -> Running {
     let (end, ended) = oneshot::channel();
     let (request, ended) = (Rc::<ManageTierRequest>::from(request), ended.shared());
-    let running =
-        Running { request: Rc::clone(&request), repeated_by: None, report: Rc::default(), ended };
+    let running = Running {
+        request: Rc::clone(&request),
+        repeated_by: Vec::new(),
+        report: Rc::default(),
+        ended,
+    };
     let (own, report) = (Rc::clone(core), Rc::clone(&running.report));
     let working = async move {
         let job = Job { core: &own, tier: &tier, request: &request, report: &report };
@@ -159,4 +166,5 @@ async fn describe_folders(Job { core, tier, report, .. }: Job<'_>) -> Result<(),
 
 /// How long a request waits for its job.
 const POLL_WAIT: Duration = Duration::from_secs(1);
+const REPEATS_MAX: usize = 64;
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -251,7 +251,8 @@ impl Controller {
             return Ok(());
         }
         let text = "an earlier attempt has restored it with other offsets or another retention; repeat \
-                    the same options, or start an empty cluster";
+                    the same options, or start an empty cluster, as a drill must once the original has \
+                    uploaded more";
         Err(Refusal::new(ErrorKind::InvalidRequest, text))
     }
 

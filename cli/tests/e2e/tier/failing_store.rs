@@ -1,5 +1,6 @@
 //! A store that hangs, loses an object or damages one: nothing is dropped, and no consumer skips records.
 
+use std::thread;
 use std::time::{Duration, Instant};
 
 use rdkafka::message::Message as _;
@@ -7,7 +8,7 @@ use rdkafka::topic_partition_list::Offset;
 
 use super::{
     TIERED, assert_records, await_offload, borrowed, fill, local_segments, metric, objects,
-    settings,
+    odradek, settings,
 };
 use crate::support::broker::Broker;
 use crate::support::client::{self, LIMIT, create_topic};
@@ -78,4 +79,24 @@ fn a_consumer_stops_at_a_missing_or_damaged_object_until_it_is_put_back() {
     assert!(read.len() < 110, "{} records", read.len());
     minio.put(&keys[1], &second);
     assert_eq!(read_until("the rest", &|read| read.len() == 400), (0..400).collect::<Vec<_>>());
+}
+
+#[test]
+fn repeated_commands_wait_for_the_job_that_runs() {
+    if !Minio::is_available() {
+        return;
+    }
+    let minio = Minio::start();
+    let broker = Broker::own(&borrowed(&settings(&minio, &[])));
+    let address = broker.address();
+    minio.pause();
+    thread::scope(|scope| {
+        let checks = [(); 3].map(|()| scope.spawn(|| odradek(address, "tier check")));
+        // The first one cannot end meanwhile.
+        thread::sleep(Duration::from_secs(2));
+        minio.resume();
+        for check in checks {
+            assert!(check.join().expect("it ends").expect_success().contains("No problem"));
+        }
+    });
 }

@@ -98,6 +98,9 @@ fn status_metrics_and_console_name_a_failing_store_and_a_missing_object() {
     assert_eq!(get(node.admin(), "/readyz").body, "ready\n");
 
     lose_an_object(&node, &store);
+    eventually("the console shows it", LIMIT, || {
+        console.text("/topics").1.contains("history unreadable").then_some(())
+    });
     let lost = moment(metrics(&node, &[("replicas_unreadable", 1.0)]));
     recording.fires("a remote segment is gone", &lost, &["RemoteUnreadable"]);
     let slow = [

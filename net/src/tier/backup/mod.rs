@@ -38,23 +38,28 @@ struct Written {
 /// Writes backups while it is this broker's turn, forever.
 pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
     let (mut due, mut saved_topics) = (Instant::default(), Vec::new());
-    let (mut failures, mut neighbours) = (0u32, Vec::new());
+    let (mut failures, mut failed_checks, mut neighbours) = (0u32, 0u32, Vec::new());
     while !core.is_draining() {
         core.rt
             .sleep(if failures > 0 { fence::period(&tier) } else { fence::period(&tier).min(POLL) })
             .await;
         if !has_turn(&core) {
-            failures = 0;
+            (failures, failed_checks) = (0, 0);
             tier.set_backup_failure(None);
             continue;
         }
         // This is how `odradek status` learns of a restore that holds the cluster back.
-        let checked = core.check_fence().await;
-        if checked.is_err() || failures == 0 {
-            tier.set_backup_failure(checked.clone().err());
-        }
-        if checked.is_err() {
+        if let Err(reason) = core.check_fence().await {
+            failed_checks = failed_checks.saturating_add(1);
+            // A single failure is usual while a broker restarts.
+            if failed_checks > 1 {
+                tier.set_backup_failure(Some(reason));
+            }
             continue;
+        }
+        failed_checks = 0;
+        if failures == 0 {
+            tier.set_backup_failure(None);
         }
         // A restore leaves out a topic that is in no backup, so a new one does not wait for the interval.
         let topics: Vec<_> = core.with_image(|image| tiered(image).map(|it| it.id).collect());
@@ -73,7 +78,6 @@ pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
             Err(reason) => Some(reason),
         };
         failures = if failure.is_some() { failures.saturating_add(1) } else { 0 };
-        // A single failure is usual while a broker restarts.
         tier.set_backup_failure(failure.filter(|_| failures > 1 && !core.is_draining()));
         if let Some(reason) = tier.backup_failure()
             && let Some(suppressed) = core.log_limit.pass(core.rt.now())

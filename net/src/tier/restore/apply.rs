@@ -113,7 +113,11 @@ fn topic_steps(restore: &Restore, plan: &Plan) -> Vec<RestoreStep> {
 
 /// The settings of each step. A user that this cluster has gets no old password, not even for another
 /// mechanism. So the passwords of one user share a step, or a repeated restore would leave one out.
-fn setting_steps(image: &Image, settings: &[RestoredSetting]) -> Vec<Vec<RestoredSetting>> {
+fn setting_steps(
+    job: Job<'_>,
+    image: &Image,
+    settings: &[RestoredSetting],
+) -> Vec<Vec<RestoredSetting>> {
     let (mut others, mut users) = (Vec::new(), BTreeMap::<String, Vec<_>>::new());
     for setting in settings.iter().cloned() {
         match metadata::MetadataRecord::decode(&setting.record) {
@@ -123,7 +127,14 @@ fn setting_steps(image: &Image, settings: &[RestoredSetting]) -> Vec<Vec<Restore
             _ => others.push(setting),
         }
     }
-    image.scram().iter().for_each(|(_, name, _)| drop(users.remove(&**name)));
+    for (_, name, _) in image.scram().iter() {
+        if users.remove(&**name).is_some() {
+            let text = format!(
+                "user {name} exists here and keeps its passwords, but gets the ACLs of the old one"
+            );
+            job.report.note("existing_user", text);
+        }
+    }
     let users: Vec<_> = users.into_values().collect();
     let users = users.chunks(SETTINGS_PER_STEP / 2).map(<[_]>::concat);
     users.chain(others.chunks(SETTINGS_PER_STEP).map(<[_]>::to_vec)).collect()
@@ -185,7 +196,7 @@ pub(super) async fn finish(job: Job<'_>, restore: &Restore, plan: &Plan) -> Resu
         .await?;
     groups::restore(job, &plan.groups).await?;
     job.report.progress("restoring configs, ACLs and quotas");
-    for settings in job.core.with_image(|image| setting_steps(image, &plan.settings)) {
+    for settings in job.core.with_image(|image| setting_steps(job, image, &plan.settings)) {
         commit(job, RestoreStep { settings, ..restore.step(phase::RUNNING) }).await?;
     }
     commit(job, restore.step(phase::DONE)).await?;

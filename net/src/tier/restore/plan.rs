@@ -301,7 +301,7 @@ fn restored_configs(old: &BackupTopic, node: &Config, keeps_everything: bool) ->
         if keeps_everything && here.remote_log_copy_disable {
             // Without uploads, the local retention must equal the full one.
             configs.remove(&local);
-        } else if keeps_everything && before >= 0 && local_here == AS_FULL {
+        } else if keeps_everything && before >= 0 && local_here == TopicConfig::LOCAL_AS_FULL {
             // The disks must not keep everything too.
             configs.insert(local, before.to_string());
         }
@@ -353,8 +353,6 @@ const EPOCH_STEP: i32 = 10_000;
 const PRODUCER_ID_STEP: i64 = 1_000_000_000;
 /// For a topic whose configs are unknown: a day.
 const LOCAL_RETENTION_MS: &str = "86400000";
-/// The local retention that equals the full one.
-const AS_FULL: i64 = -2;
 const PARTITIONS_AT_ONCE: usize = 4;
 const NO_BACKUP: &str = "the store has no backup, as after Apache Kafka: topics get unlimited retention and \
     only the partitions up to the last that has segments, and no configs, ACLs or offsets come back. Kafka \

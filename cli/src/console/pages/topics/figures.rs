@@ -15,6 +15,7 @@ pub(super) enum Health {
     Reassigning,
     UnderReplicated,
     UnderMinIsr,
+    RemoteUnreadable,
     Offline,
 }
 
@@ -42,6 +43,7 @@ impl Health {
             Self::Reassigning => ("reassigning", "reassigning", Tone::Plain),
             Self::UnderReplicated => ("under_replicated", "under-replicated", Tone::Warn),
             Self::UnderMinIsr => ("under_min_isr", "under min ISR", Tone::Bad),
+            Self::RemoteUnreadable => ("remote_unreadable", "history unreadable", Tone::Bad),
             Self::Offline => ("offline", "offline", Tone::Bad),
         };
         Cell::new(key, html! { (label) }).badge(tone)
@@ -68,10 +70,15 @@ impl Figures {
         let replica = leader.and_then(|it| it.replica(&topic.name, partition.index));
         // Kafka's brokers report only sizes.
         let rates = replica.filter(|_| leader.is_some_and(|it| it.has(section::NODE)));
+        let (tier, mut health) =
+            (replica.and_then(|it| it.tier.as_ref()), Health::of(partition, topic.min_isr, nodes));
+        if tier.is_some_and(|it| it.is_unreadable) {
+            health = health.max(Health::RemoteUnreadable);
+        }
         Self {
-            health: Health::of(partition, topic.min_isr, nodes),
+            health,
             size_bytes: replica.map(|it| it.size_bytes),
-            remote_bytes: replica.and_then(|it| it.tier.as_ref()).map(|it| it.remote_bytes),
+            remote_bytes: tier.map(|it| it.remote_bytes),
             bytes_in_per_s: rates.map(|it| it.bytes_in_per_s),
             bytes_out_per_s: rates.map(|it| it.bytes_out_per_s),
             records_in_per_s: rates.map(|it| it.records_in_per_s),
