@@ -1,11 +1,11 @@
-//! Reads and writes large ranges past the page cache. An upload or a replay uses each byte once, so the
-//! cache would only cost CPU time, and its writeback comes in bursts that delay the producers' syncs.
+//! Writes large parts past the page cache. Filling it would take most of an upload's CPU time, and its
+//! writeback comes in bursts that delay the producers' syncs.
 //!
-//! What is small or not aligned goes through the cache, as does everything on a file system without direct I/O.
+//! What is small or not aligned goes through the cache, as does everything on a file system without direct
+//! I/O. So do reads, since several consumers often replay the same records.
 
 use std::fs::File;
 use std::io::{self, IoSlice};
-use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use engine::buf::Slice;
 use engine::rt::store::Pace;
 use rustix::fs::OFlags;
-use rustix::io::{Errno, pread, pwritev};
+use rustix::io::{Errno, pwritev};
 
 /// Writes `body` at `position` of an existing file, and syncs it. Pauses as `pace` says, but only for the
 /// given time, so that pauses never cause a timeout.
@@ -76,34 +76,6 @@ fn aligned_pieces(position: u64, body: &[Slice]) -> Vec<IoSlice<'_>> {
     pieces.take_while(is_aligned).map(IoSlice::new).collect()
 }
 
-/// The bytes of `range`, or `None` if they should be read through the cache.
-pub(super) fn read(path: &Path, range: &Range<u64>) -> io::Result<Option<Vec<u8>>> {
-    let length = usize::try_from(range.end - range.start).unwrap_or(0);
-    if length < READ_BYTES_MIN {
-        return Ok(None);
-    }
-    let Ok(file) = File::options().read(true).custom_flags(DIRECT).open(path) else {
-        return Ok(None);
-    };
-    let mut buffer = Vec::<u8>::with_capacity(READ_BYTES + BLOCK_BYTES);
-    let padding = buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
-    let aligned = &mut buffer.spare_capacity_mut()[padding..];
-    let mut bytes = Vec::with_capacity(length);
-    while bytes.len() < length {
-        let (at, left) = (range.start + bytes.len() as u64, length - bytes.len());
-        let before = (at % BLOCK_BYTES as u64) as usize;
-        let wanted = (before + left).next_multiple_of(BLOCK_BYTES).min(READ_BYTES);
-        match pread(&file, &mut aligned[..wanted], at - before as u64) {
-            Ok((read, _)) if read.len() > before => {
-                bytes.extend_from_slice(&read[before..read.len().min(before + left)]);
-            }
-            Ok(_) | Err(Errno::INVAL | Errno::INTR) => return Ok(None),
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(Some(bytes))
-}
-
 const DIRECT: i32 = OFlags::DIRECT.bits().cast_signed();
 const BLOCK_BYTES: usize = 4 << 10;
 /// What a producer's sync may have to wait for. It is a multiple of every page size, so no page is written
@@ -111,6 +83,3 @@ const BLOCK_BYTES: usize = 4 << 10;
 const PIECE_BYTES: usize = 128 << 10;
 /// The pieces of one call, if it is not paced.
 const PIECES_MAX: usize = 32;
-/// Manifests and indexes are smaller, and are read more than once.
-const READ_BYTES_MIN: usize = 256 << 10;
-const READ_BYTES: usize = 1 << 20;

@@ -244,9 +244,6 @@ fn open(path: &Path) -> io::Result<(File, u64)> {
 fn read(path: &Path, range: &Range<u64>) -> io::Result<Vec<u8>> {
     let (mut file, size) = open(path)?;
     let length = range.end.min(size).saturating_sub(range.start);
-    if let Some(bytes) = direct::read(path, &(range.start..range.start + length))? {
-        return Ok(bytes);
-    }
     let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
     file.seek(SeekFrom::Start(range.start.min(size)))?;
     file.take(length).read_to_end(&mut bytes)?;
