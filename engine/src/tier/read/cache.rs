@@ -182,6 +182,15 @@ impl Cache {
         }
     }
 
+    /// Evicts a partition's downloaded ranges, read or not.
+    pub(super) fn evict_ranges_of(&mut self, log: LogKey) {
+        let own = self.ranges.range(((log, Uuid::ZERO), 0)..).take_while(|(key, _)| key.0.0 == log);
+        let done: Vec<_> = own.filter(|(_, it)| it.load.is_done()).map(|(key, _)| *key).collect();
+        for key in done {
+            self.remove_range(key);
+        }
+    }
+
     /// Releases the ranges that hold `rest`, the beginning of a batch, because its reader has to
     /// wait for memory: readers that held their ranges meanwhile could wait for each other for
     /// ever. Up to `kept_max` bytes are copied out instead. Returns the first missing position.

@@ -180,7 +180,7 @@ impl<'a> Lookup<'a> {
             let segment = self.log.segment_at(offset).ok_or(Lack::Segment(offset))?;
             let layout = match segment.has_no_txns && skipped < SKIPPED_MAX {
                 true => self.cached_layout(&segment).and_then(Result::ok),
-                false => Some(self.layout(&segment)?),
+                false => Some(self.later_layout(&segment)?),
             };
             skipped = if layout.is_some() { 0 } else { skipped + 1 };
             // A transaction that a later segment aborts is open at the end of this one.
@@ -221,6 +221,17 @@ impl<'a> Lookup<'a> {
         let cached = self.cache.layouts.get_mut(&key)?;
         cached.used = self.now;
         Some(cached.load.get().cloned())
+    }
+
+    /// A layout that a reader needs before it gets the batches that it holds. If the download has to wait for
+    /// memory, those go: the reader would otherwise keep that very memory for ever.
+    fn later_layout(&mut self, segment: &RemoteSegment) -> Result<Arc<Layout>, Lack> {
+        let waiting = self.cache.waiting;
+        let layout = self.layout(segment);
+        if self.cache.waiting > waiting {
+            self.cache.evict_ranges_of(self.log.key());
+        }
+        layout
     }
 
     fn layout(&mut self, segment: &RemoteSegment) -> Result<Arc<Layout>, Lack> {
