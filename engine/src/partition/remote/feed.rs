@@ -103,6 +103,8 @@ impl Partition {
         state.position = Some(update.until);
         state.is_current |= update.is_at_end;
         drop(state);
+        // At once, or a reader would find a hole in a catalog that is current.
+        self.relearn_remote_epochs();
         self.remote.changed.wake_all();
         self.wake_tier();
         true

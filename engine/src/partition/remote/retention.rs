@@ -45,7 +45,6 @@ impl Partition {
     /// # Errors
     /// On a file system error. The partition keeps serving.
     pub async fn apply_local_retention(self: &Rc<Self>, now_ms: i64) -> Result<(), LogError> {
-        self.relearn_remote_epochs();
         self.move_log_start(self.first_not_deleted()).await?;
         if !self.is_tiered() {
             return Ok(());
