@@ -1,6 +1,7 @@
 //! Rebuilds a log's indexes and producer state from its records.
 
 use std::io;
+use std::iter::once;
 use std::path::Path;
 use std::rc::Rc;
 
@@ -168,6 +169,25 @@ impl Log {
             }
         }
         Ok(producers)
+    }
+
+    /// Makes sure of a producer snapshot at `end`, before the segments are dropped from which it could be
+    /// rebuilt. Returns false if it cannot be written, and a transaction is open there: without its first
+    /// offset, consumers could get its records although it aborts.
+    pub(super) async fn keep_producers_at(&self, end: i64) -> Result<bool, LogError> {
+        let (rt, limits) = (&self.site.cx.rt, self.site.cx.producer_limits());
+        let saved =
+            load_snapshot(rt, &self.site.path(), once(end), limits, self.local_start()).await?;
+        if saved.end().0 == end {
+            return Ok(true);
+        }
+        let producers = self.producers_at(end).await?;
+        let _files = self.side_files_lock.lock().await;
+        let is_saved = self.save_txns_left_behind().await.is_ok() && {
+            let path = FileKind::Snapshot.path(&self.site.path(), end);
+            rt.replace_file(&path, &producers.snapshot()).await.is_ok()
+        };
+        Ok(is_saved || !producers.has_open_transactions())
     }
 }
 

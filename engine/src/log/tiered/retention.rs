@@ -27,6 +27,12 @@ impl Log {
         let _segments = self.segments.lock.lock().await;
         self.check_open()?;
         let mut gone = self.unwanted(uploaded(), now_ms).await?;
+        while let Some(&(_, end)) = gone.last()
+            && end > self.log_start()
+            && !self.keep_producers_at(end).await?
+        {
+            gone.pop();
+        }
         let local_start = gone.last().map_or(self.segments.first_base(), |(_, end)| *end);
         if !gone.is_empty() {
             // Recovery could no longer read their epochs. On a full disk this fails, and the catalog has them.

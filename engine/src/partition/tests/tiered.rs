@@ -1,20 +1,23 @@
 //! Tests of a tiered partition's files and offsets. The catalog is fed by hand, so they need no store.
 
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
 use config::TopicConfig;
 use wire::primitives::Uuid;
 
+use super::compaction_txns::{append, records};
 use super::journal::crash;
 use super::kit::*;
 use super::restart::{on, world};
+use crate::batch::BatchOptions;
 use crate::error::ReadError;
-use crate::ids::{CoreId, LeaderEpoch, Offset, TopicId};
+use crate::ids::{CoreId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId};
 use crate::log::RemoteStart;
 use crate::partition::*;
 use crate::rt::Rt;
-use crate::rt::sim::{Crash, NodeId, World};
+use crate::rt::sim::{Crash, DiskOp, NodeId, World};
 use crate::tier::catalog::Position;
 use crate::tier::record::{MetadataRecord, RemoteSegment, SegmentId, SegmentState};
 
@@ -254,5 +257,58 @@ fn a_segment_whose_first_record_is_dated_in_the_future_is_closed_in_time() {
             partition.housekeep(now_ms + later_ms).await.expect("kept");
             assert_eq!(partition.log.closed_segment(0).is_some(), is_closed, "{later_ms} ms");
         }
+    });
+}
+
+#[test]
+fn an_open_transaction_outlives_the_segment_in_which_it_began() {
+    let (world, node) = world(1);
+    let world = Rc::new(world);
+    let disk = Rc::clone(&world);
+    on(&world, node, async move |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(tiered(), 0).await;
+        let snapshot = partition_dir().join(format!("{:020}.snapshot.tmp", 3));
+        // At the roll, and at the first attempt to drop the segment.
+        (0..2).for_each(|_| disk.fail_next(node, &snapshot, DiskOp::Meta, libc::ENOSPC));
+        let options = BatchOptions {
+            producer_id: ProducerId(7),
+            producer_epoch: ProducerEpoch(0),
+            transactional: true,
+            base_sequence: 0,
+            ..BatchOptions::default()
+        };
+        append(&partition, records(options, &[(1, 1)]), Origin::Client).await.expect("taken");
+        for tag in 1..6 {
+            produce(&partition, batch_at(tag, 1, 4_000, 1, None)).await;
+        }
+        announce(&partition, &[(0, 2, 0, true)]).await;
+        for local_start in [0, 3] {
+            partition.apply_local_retention(NOW).await.expect("kept");
+            assert_eq!(starts(&partition), (0, local_start));
+        }
+        assert!(
+            rt.read_file(&snapshot.with_extension(""), 1_000).await.is_ok_and(|it| it.len() > 20)
+        );
+    });
+}
+
+#[test]
+fn a_start_on_a_full_disk_keeps_the_log_start_offset() {
+    let (world, node) = world(1);
+    on(&world, node, async |rt| {
+        let partition = five_segments(&Kit::start(&rt).await, tiered()).await;
+        announce(&partition, &THREE).await;
+        partition.housekeep(NOW).await.expect("kept");
+        partition.delete_records(Offset(3)).await.expect("deleted");
+    });
+    crash(&world, node, Crash::PowerLoss);
+    let state = Path::new(ROOT).join("odradek.state.tmp");
+    world.fail_next(node, &state, DiskOp::Meta, libc::ENOSPC);
+    on(&world, node, async |rt| drop(Kit::start(&rt).await));
+    crash(&world, node, Crash::PowerLoss);
+    on(&world, node, async |rt| {
+        let partition = Kit::start(&rt).await.lead(tiered(), 1).await;
+        assert_eq!(starts(&partition), (3, 6));
     });
 }
