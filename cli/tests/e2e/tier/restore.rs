@@ -256,7 +256,7 @@ fn users_and_acls_come_back_and_damaged_segments_are_named_and_kept() {
 
     let address = new.address();
     let (is_ok, report) = tier(address, "restore");
-    assert_eq!((is_ok, kinds(&report)), (false, vec!["damaged_segment"]));
+    assert_eq!((is_ok, kinds(&report)), (false, vec!["damaged_segment", "existing_user"]));
     assert_eq!(watermarks(address, "history", 0), (0, end));
     assert!(odradek(address, "acl list").expect_success().contains("alice"));
     for (user, has_old_password) in [("alice", true), ("bob", false)] {
