@@ -62,6 +62,8 @@ pub(super) struct CachedLayout {
     pub(super) suspect: Range<u64>,
     /// The indexes do not match the batches, and either may have been damaged on the way.
     pub(super) is_stale: bool,
+    /// Its download waits for memory.
+    pub(super) lacks_memory: bool,
 }
 
 pub(super) struct CachedRange {

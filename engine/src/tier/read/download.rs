@@ -165,8 +165,15 @@ impl Tier {
         let (promise, now) = (Promise::default(), self.rt.now());
         let (arrival, load) = (promise.arrival(), Load::Running(promise));
         let bytes = layout_estimate(&segment);
-        let layout =
-            CachedLayout { load, bytes, since: now, used: now, suspect: 0..0, is_stale: false };
+        let layout = CachedLayout {
+            load,
+            bytes,
+            since: now,
+            used: now,
+            suspect: 0..0,
+            is_stale: false,
+            lacks_memory: memory.is_none(),
+        };
         cache.layouts.insert(key, layout);
         cache.layout_bytes += bytes;
         cache.waiting += usize::from(memory.is_none());
@@ -187,6 +194,9 @@ impl Tier {
             Some(memory) => memory,
             None => self.wait_for_memory(expected).await,
         };
+        if let Some(cached) = self.reader.cache.borrow_mut().layouts.get_mut(&key) {
+            cached.lacks_memory = false;
+        }
         let indexes = self.download_indexes(&names, expected).await;
         let layout = indexes.and_then(|indexes| Layout::new(&segment, names, indexes));
         let layout = layout.map_err(|error| at(segment.start, segment.end, error));

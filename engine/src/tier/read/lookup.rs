@@ -226,9 +226,10 @@ impl<'a> Lookup<'a> {
     /// A layout that a reader needs before it gets the batches that it holds. If the download has to wait for
     /// memory, those go: the reader would otherwise keep that very memory for ever.
     fn later_layout(&mut self, segment: &RemoteSegment) -> Result<Arc<Layout>, Lack> {
-        let waiting = self.cache.waiting;
         let layout = self.layout(segment);
-        if self.cache.waiting > waiting {
+        if layout.is_err()
+            && self.cache.layouts.get(&self.key(segment)).is_some_and(|it| it.lacks_memory)
+        {
             self.cache.evict_ranges_of(self.log.key());
         }
         layout
