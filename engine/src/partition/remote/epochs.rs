@@ -7,7 +7,7 @@ use crate::partition::Partition;
 use crate::tier::catalog::Catalog;
 
 impl Partition {
-    /// Does that once, when the catalog is current, and only if the log has a hole that it makes smaller.
+    /// Does that once, when the catalog is current, and only if the result gives an epoch to more records.
     pub(super) fn relearn_remote_epochs(&self) {
         if !self.catalog_is_current()
             || std::mem::replace(&mut self.remote.state.borrow_mut().has_checked_epochs, true)
@@ -16,13 +16,19 @@ impl Partition {
         }
         let remote = self.log.log_start()..self.log.local_start();
         let better = self.catalog(|catalog, history, end| {
-            if catalog.covered_until(remote.start, history, end) >= remote.end {
+            // A late first epoch hides no segment, but uploads would carry it, and a restore would begin there.
+            let first = |epochs: &[(i32, i64)]| {
+                epochs.first().map_or(i64::MAX, |(_, start)| remote.start.max(*start))
+            };
+            let is_covered = catalog.covered_until(remote.start, history, end) >= remote.end;
+            if remote.is_empty() || is_covered && first(history) == remote.start {
                 return None;
             }
             let relearned = relearn(catalog, history, remote.start, remote.end);
             let count =
                 |epochs: &[(i32, i64)]| catalog.in_history_from(remote.start, epochs, end).count();
-            let is_better = count(&relearned) > count(history);
+            let is_better =
+                (count(&relearned), -first(&relearned)) > (count(history), -first(history));
             is_better.then_some(relearned)
         });
         if let Some(epochs) = better {

@@ -164,6 +164,24 @@ fn a_crash_while_segments_are_dropped_keeps_the_log_start_and_the_epochs() {
 }
 
 #[test]
+fn a_first_epoch_that_begins_too_late_is_restored_from_the_catalog() {
+    let (world, node) = world(1);
+    on(&world, node, async |rt| {
+        let partition = five_segments(&Kit::start(&rt).await, tiered()).await;
+        announce(&partition, &THREE).await;
+        partition.housekeep(NOW).await.expect("kept");
+    });
+    crash(&world, node, Crash::PowerLoss);
+    on(&world, node, async |rt| {
+        let partition = Kit::start(&rt).await.lead(tiered(), 1).await;
+        // What recovery finds in the segments if the epochs could not be saved.
+        partition.log.replace_epochs(vec![(0, 6), (1, 10)]);
+        announce(&partition, &THREE).await;
+        assert_eq!(partition.catalog(|_, history, _| history.to_vec()), [(0, 0), (1, 10)]);
+    });
+}
+
+#[test]
 fn a_lost_first_segment_is_not_taken_for_an_uploaded_one() {
     let (world, node) = world(3);
     on(&world, node, async |rt| {
