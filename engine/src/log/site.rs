@@ -30,7 +30,7 @@ pub(crate) struct Site {
     pub(crate) cx: Rc<EngineCx>,
     /// The log directory. Like `place`, it is replaced when the log moves.
     dir: RefCell<Rc<LogDir>>,
-    /// The records of uploads are no clients' records: uploads would take turns with themselves.
+    /// False for `__remote_log_metadata`. Uploads write to it, and would otherwise throttle themselves.
     has_clients: bool,
     /// Name of the directory, for messages.
     pub(crate) name: Arc<str>,

@@ -172,7 +172,8 @@ impl OtherReplicas for WithStore<'_> {
         Box::pin(async move {
             let fetched = match replica < self.replicas.count() {
                 true => self.replicas.fetch(replica, from, uncommitted).await,
-                // The store alone, which cannot object to a gap in what was never uploaded.
+                // The partition has no other replica. With `Deleted`, the repair accepts an offset gap
+                // unless the store has those records.
                 false => Fetched::Deleted,
             };
             if matches!(fetched, Fetched::Batches(_)) || !self.has_store() {

@@ -321,7 +321,7 @@ impl Job<'_> {
 
 /// The partitions of a core that upload at a time. Memory limits them too.
 const UPLOADS_MAX: usize = 8;
-/// The latest segments that are looked for in the store. One that is lost must not stop the uploads.
+/// The leader looks for this many of the latest segments in the store, so one lost segment stops no upload.
 const LATEST_MAX: usize = 3;
 const DELETING_MAX: usize = 2;
 /// Keeps a long deletion from delaying the partition's uploads.

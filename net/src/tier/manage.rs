@@ -39,7 +39,8 @@ impl Running {
         self.ended.clone().now_or_never().is_none()
     }
 
-    /// A backup that has begun may lack what was changed before the later command.
+    /// Whether `other` can get this job's result. A backup request cannot, because the running backup may
+    /// miss changes that were made after it started.
     fn can_serve(&self, other: &ManageTierRequest) -> bool {
         other.action != action::BACKUP
             && self.repeated_by.len() < REPEATS_MAX

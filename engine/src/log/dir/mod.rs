@@ -318,7 +318,8 @@ impl DirContents {
             // Replacing the file also syncs the log directory itself, which a killed process may not have
             // done.
             match running.write(rt, &self.path).await {
-                // After a crash it says so already, and only checkpoints have the latest log start offsets.
+                // After a crash the file is already correct. Removing it would invalidate the checkpoints,
+                // and only they have the latest log start offsets.
                 Err(error) if is_full(&error) && self.own == Some(running) => {
                     rt.sync_dir(&self.path).await?;
                 }

@@ -159,7 +159,7 @@ impl ClosedSegment {
     /// As [`Self::check`], or if the bytes cannot be read or are damaged.
     pub async fn read(&self, bytes: Range<u64>) -> Result<Vec<Slice>, LogError> {
         let (cx, is_paced) = (&self.log.site.cx, self.is_paced());
-        // The wait since the last part is no time that the drive took.
+        // This restarts the throttle's clock, so the wait since the last part does not count as I/O time.
         self.throttle.use_drive(&self.log.site.dir().contents().drive, Work::Upload);
         self.throttle.set_stretch(if is_paced { PACED_STRETCH } else { 1 });
         let windows: Vec<u64> =
@@ -178,7 +178,8 @@ impl ClosedSegment {
         Ok(slices)
     }
 
-    /// The turns for writing what was read, since a directory store may be on the same disk.
+    /// Returns how the store should throttle this upload's writes, or `None` for full speed. A directory
+    /// store may share its disk with the log.
     #[must_use]
     pub fn pace(&self) -> Option<Pace> {
         let drive = self.is_paced().then(|| Arc::clone(&self.log.site.dir().contents().drive))?;
@@ -187,8 +188,8 @@ impl ClosedSegment {
         }))
     }
 
-    /// Whether the upload goes in small pieces with pauses, for the sake of the drive's clients. It stops
-    /// doing so when the next segment waits too, or the disk might fill up.
+    /// The upload is throttled while clients use the drive, unless the next segment is closed too: uploads
+    /// that fall behind would fill the disk.
     fn is_paced(&self) -> bool {
         let site = &self.log.site;
         site.cx.rt.now() < site.dir().contents().drive.clients_until()

@@ -223,8 +223,8 @@ impl<'a> Lookup<'a> {
         Some(cached.load.get().cloned())
     }
 
-    /// A layout that a reader needs before it gets the batches that it holds. If the download has to wait for
-    /// memory, those go: the reader would otherwise keep that very memory for ever.
+    /// Loads a layout for its aborted transactions. If that waits for memory, the partition's cached ranges
+    /// are evicted: the reader cannot pass them without this layout, so it would hold their memory for ever.
     fn later_layout(&mut self, segment: &RemoteSegment) -> Result<Arc<Layout>, Lack> {
         let layout = self.layout(segment);
         if layout.is_err()

@@ -1,8 +1,8 @@
 //! Writes large parts past the page cache. Filling it would take most of an upload's CPU time, and its
 //! writeback comes in bursts that delay the producers' syncs.
 //!
-//! What is small or not aligned goes through the cache, as does everything on a file system without direct
-//! I/O. So do reads, since several consumers often replay the same records.
+//! Small or unaligned writes use the page cache, and all writes do if the file system has no direct I/O.
+//! Reads use it too, because several consumers often replay the same records.
 
 use std::fs::File;
 use std::io::{self, IoSlice};
