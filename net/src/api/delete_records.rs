@@ -39,8 +39,10 @@ pub(super) async fn handle(cx: &Cx, request: DeleteRecordsRequest<'_>) -> Reply 
     for topic in &request.topics {
         let id = match is_internal(topic.name) {
             true => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
-            false if lists_remote_segments(cx, topic.name) => Err(ErrorCode::POLICY_VIOLATION),
-            false => cx.topic_id(topic.name, Uuid::ZERO, i16::MAX),
+            false => match cx.topic_id(topic.name, Uuid::ZERO, i16::MAX) {
+                Ok(_) if lists_remote_segments(cx, topic.name) => Err(ErrorCode::POLICY_VIOLATION),
+                id => id,
+            },
         };
         for requested in &topic.partitions {
             let slot = starts.len();
