@@ -160,6 +160,8 @@ pub(crate) struct Log {
     pub(crate) append_error: Cell<Option<Box<LogError>>>,
     /// The offset in `local-start.odradek`, if it is known.
     noted_local_start: Cell<Option<i64>>,
+    /// The offset of `log-start-<offset>.odradek`, if it is known to be durable.
+    start_file: Cell<Option<i64>>,
 }
 
 /// Fields are ordered by use for cache locality, as in [`Log`].

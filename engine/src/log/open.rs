@@ -20,6 +20,7 @@ use super::segment::{Indexes, Segment, read_index_file};
 use super::segments::Segments;
 use super::site::{INDEXES, Site, SiteSpec};
 use super::tiered::note::{self, Note};
+use super::tiered::start_file;
 use super::{FileKind, Log, State, names};
 use crate::batch::legacy::stored_header;
 use crate::buf::BLOCK;
@@ -58,9 +59,16 @@ pub(crate) struct LogSpec {
 
 /// Removes leftovers from a log's directory: files that awaited removal when the last process
 /// ended, and side files of segments that no longer exist.
-async fn sweep(cx: &EngineCx, path: &Path, listing: &Listing) {
+async fn sweep(cx: &EngineCx, spec: &LogSpec, log_start: i64, listing: &Listing) {
+    // Checkpoint the log start offset before removing the `.deleted` files: until then, only they show
+    // why the first segments are missing.
+    let is_noted =
+        spec.entries.is_empty() || spec.entries.iter().any(|entry| entry.log_start >= log_start);
+    if !is_noted && !listing.leftovers.is_empty() {
+        drop(spec.dir.checkpoint().await);
+    }
     for name in &listing.leftovers {
-        let gone = path.join(name);
+        let gone = spec.path.join(name);
         match cx.rt.remove_file(&gone).await {
             Ok(()) => {
                 tracing::debug!(path = %gone.display(), "removed a leftover file from the partition directory")
@@ -124,7 +132,11 @@ impl Log {
         let (mut files, fresh) = list_or_create(cx, spec).await?;
         let noted_local_start = read_local_start(cx, spec, &mut files).await?;
         let marks = Marks::decode(files.file(marks::FILE));
-        create_lost_segments(&site, spec, &mut files, &marks, noted_local_start).await?;
+        let named_start = start_file::offset_in(&files.entries);
+        // A clean shutdown has saved the offset, and Apache Kafka may have lowered it before its own.
+        let start_floor = named_start.filter(|_| !spec.had_clean_shutdown);
+        let files_start = noted_local_start.map(|noted| noted.max(start_floor.unwrap_or(0)));
+        create_lost_segments(&site, spec, &mut files, &marks, files_start).await?;
         let listing = Listing::of(files);
         if listing.segments.is_empty() {
             fail_if_checkpointed(spec)?;
@@ -135,7 +147,7 @@ impl Log {
         if fresh || untouched {
             recovery.forget_hints();
         }
-        let found = recovery.run(&listing).await?;
+        let found = recovery.run(&listing, start_floor).await?;
         let is_saved = listing.is_complete(&found, spec);
         let report = found.report.clone();
         let stray = listing.snapshots.iter().any(|&snapshot| snapshot > found.end);
@@ -144,6 +156,9 @@ impl Log {
         let reread = found.reread.clone();
         let log = assemble(site, spec, found, marks).await?;
         log.renew_note(noted_local_start).await;
+        if named_start > Some(log.log_start()) {
+            log.lower_start_file(log.log_start()).await?;
+        }
         if stray {
             // A snapshot beyond the log end would be wrongly trusted once the log has grown.
             log.rebuild_producers(log.log_end()).await?;
@@ -166,14 +181,7 @@ impl Log {
         log.active().close_file_unless_pinned();
         spec.dir.register(&log);
         log.continue_repairs();
-        // Checkpoint the log start offset before removing the `.deleted` files: until then, only they show
-        // why the first segments are missing.
-        let is_noted = spec.entries.is_empty()
-            || spec.entries.iter().any(|entry| entry.log_start >= log.log_start());
-        if !is_noted && !listing.leftovers.is_empty() {
-            drop(spec.dir.checkpoint().await);
-        }
-        sweep(cx, &spec.path, &listing).await;
+        sweep(cx, spec, log.log_start(), &listing).await;
         Ok((log, report))
     }
 
@@ -281,6 +289,7 @@ pub(super) fn build(
             is_long: Cell::new(false),
             append_error: Cell::new(None),
             noted_local_start: Cell::new(None),
+            start_file: Cell::new(None),
         }
     })
 }

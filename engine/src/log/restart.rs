@@ -17,6 +17,7 @@ impl Log {
     /// After `DiskFull` the log continues with its records below `offset`. Any other error fails
     /// the log, because its content is then unknown.
     pub(crate) async fn restart_at(self: &Rc<Self>, offset: i64) -> Result<(), LogError> {
+        self.lower_start_file(offset).await?;
         self.stop_appends_at(offset).await?;
         match self.begin_anew(offset, None).await {
             Ok(()) => Ok(()),

@@ -79,7 +79,7 @@ impl Partition {
 
     /// Raises the log start offset to `before` (−1 for the high watermark) and returns it. Older
     /// records are no longer readable, even after a crash, and the next housekeeping deletes their
-    /// segments. On a full disk the new offset applies, but may not survive a crash.
+    /// segments. On a full disk the new offset applies, but an untiered log may lose it in a crash.
     ///
     /// # Errors
     /// `OutOfRange` for an offset above the high watermark; `NotLeader` on a follower.
@@ -127,10 +127,13 @@ impl Partition {
     }
 
     /// Like `note_log_start`, but succeeds without persisting on a full disk: deleting frees space,
-    /// so it must not need any.
+    /// so it must not need any. A tiered log then persists the offset that it has now.
     pub(super) async fn note_log_start_if_room(&self, to: i64) -> Result<(), LogError> {
         match self.note_log_start(to).await {
-            Err(LogError::Io { kind: ErrorKind::StorageFull, .. }) => Ok(()),
+            Err(LogError::Io { kind: ErrorKind::StorageFull, .. }) => match self.is_tiered() {
+                true => self.log.keep_log_start().await,
+                false => Ok(()),
+            },
             noted => noted,
         }
     }

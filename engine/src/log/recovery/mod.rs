@@ -139,7 +139,12 @@ impl<'a> Recovery<'a> {
         self.trusts_hints = false;
     }
 
-    pub(super) async fn run(mut self, listing: &Listing) -> Result<Recovered, OpenError> {
+    /// The log starts at `start_floor` or later, whatever the checkpoints say.
+    pub(super) async fn run(
+        mut self,
+        listing: &Listing,
+        start_floor: Option<i64>,
+    ) -> Result<Recovered, OpenError> {
         if !self.spec.settled {
             // A killed process may have left file names that are not durable yet.
             let synced = self.site.cx.rt.sync_dir(&self.spec.path).await;
@@ -157,13 +162,7 @@ impl<'a> Recovery<'a> {
         }
         self.drop_misplaced(&mut segments).await?;
         let first = segments.first_key_value().map_or(0, |(base, _)| *base);
-        let noted = self.spec.entries.iter().map(|entry| entry.log_start).max();
-        let noted = self.spec.log_start.max(noted).filter(|_| self.trusts_hints);
-        let log_start = match self.spec.config.remote_storage_enable {
-            // The first segments may be remote, and a leader deletes those below its log start offset.
-            true => noted.or(self.epochs.entries().first().map(|(_, start)| *start)).unwrap_or(0),
-            false => noted.unwrap_or(first).max(first),
-        };
+        let log_start = self.log_start(first).max(start_floor.unwrap_or(0));
         if segments.is_empty() {
             self.next = log_start;
             self.producers = ProducerStates::new(self.site.cx.producer_limits(), Offset(log_start));
@@ -205,6 +204,17 @@ impl<'a> Recovery<'a> {
             report: self.report,
             leftover: self.leftover,
         })
+    }
+
+    /// The checkpointed log start offset, given the base offset of the `first` segment.
+    fn log_start(&self, first: i64) -> i64 {
+        let noted = self.spec.entries.iter().map(|entry| entry.log_start).max();
+        let noted = self.spec.log_start.max(noted).filter(|_| self.trusts_hints);
+        match self.spec.config.remote_storage_enable {
+            // The first segments may be remote, and a leader deletes those below its log start offset.
+            true => noted.or(self.epochs.entries().first().map(|(_, start)| *start)).unwrap_or(0),
+            false => noted.unwrap_or(first).max(first),
+        }
     }
 }
 

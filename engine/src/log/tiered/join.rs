@@ -90,6 +90,7 @@ impl Log {
     /// If the log could not be prepared, it keeps its records below the new end. Later errors fail it.
     pub(crate) async fn start_from(self: &Rc<Self>, start: &RemoteStart) -> Result<(), LogError> {
         let (rt, dir) = (&self.site.cx.rt, self.site.path());
+        self.lower_start_file(start.log_start).await?;
         self.stop_appends_at(start.end).await?;
         let joined = async {
             self.appender().leave_journal().await?;

@@ -12,6 +12,7 @@ mod join;
 pub(super) mod note;
 mod restored;
 mod retention;
+pub(super) mod start_file;
 mod upload;
 
 pub use join::RemoteStart;

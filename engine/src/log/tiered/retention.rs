@@ -39,8 +39,10 @@ impl Log {
             self.keep_epochs().await;
         }
         self.note_local_start(local_start).await?;
+        let log_start = self.log_start();
+        self.raise_start_file(log_start).await?;
         // Tiering may have been switched off meanwhile.
-        let safe_until = uploaded().until.max(self.log_start());
+        let safe_until = uploaded().until.max(log_start);
         gone.retain(|(_, end)| *end <= safe_until);
         if gone.is_empty() {
             return Ok(());

@@ -330,3 +330,51 @@ fn a_start_on_a_full_disk_keeps_the_log_start_offset() {
         assert_eq!(starts(&partition), (3, 6));
     });
 }
+
+#[test]
+fn records_that_were_deleted_on_a_full_disk_stay_deleted_after_a_crash() {
+    for is_dropped in [false, true] {
+        let (world, node) = world(1);
+        let world = Rc::new(world);
+        let disk = Rc::clone(&world);
+        on(&world, node, async move |rt| {
+            let partition = five_segments(&Kit::start(&rt).await, tiered()).await;
+            partition.log_dir().checkpoint().await.expect("there is room");
+            disk.set_disk(node, Path::new(ROOT), |disk| disk.total_bytes = 0);
+            partition.delete_records(Offset(5)).await.expect("deleted");
+            if is_dropped {
+                partition.housekeep(NOW).await.expect("kept");
+                assert_eq!(partition.log.closed_segment(2).map(drop), None);
+            }
+        });
+        crash(&world, node, Crash::PowerLoss);
+        world.set_disk(node, Path::new(ROOT), |disk| disk.total_bytes = 1 << 40);
+        on(&world, node, async |rt| {
+            let partition = Kit::start(&rt).await.lead(tiered(), 1).await;
+            assert_eq!(starts(&partition), (5, 5));
+            assert_eq!(read_all(&partition, 5).await.len(), 5);
+        });
+    }
+}
+
+#[test]
+fn a_log_that_restarts_below_its_old_start_keeps_its_new_records_in_a_crash() {
+    let (world, node) = world(1);
+    on(&world, node, async |rt| {
+        let partition = five_segments(&Kit::start(&rt).await, tiered()).await;
+        partition.delete_records(Offset(7)).await.expect("deleted");
+        partition.housekeep(NOW).await.expect("kept");
+        partition.become_follower(FollowerSpec { epoch: LeaderEpoch(1) });
+        partition.restart_at(LeaderEpoch(1), Offset(2)).await.expect("restarted");
+        partition.become_leader(alone(2)).expect("a new epoch");
+        partition.settled().await;
+        produce(&partition, batch(0, 1, 100)).await;
+        partition.log_dir().checkpoint().await.expect("written");
+    });
+    crash(&world, node, Crash::PowerLoss);
+    on(&world, node, async |rt| {
+        let partition = Kit::start(&rt).await.lead(tiered(), 3).await;
+        assert_eq!(starts(&partition), (2, 2));
+        assert_eq!(read_all(&partition, 2).await.len(), 1);
+    });
+}

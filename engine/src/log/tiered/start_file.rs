@@ -1,0 +1,78 @@
+//! `log-start-<offset>.odradek`: an empty file whose name is a lower bound of a tiered log's start offset.
+//!
+//! The checkpoint has that offset too, but a full disk has no room for a checkpoint, and deleting must work
+//! there. If the offset went back in a crash, it would point at records that are neither on disk nor in the
+//! store. An untiered log needs no such file, because it starts no earlier than its first segment. A rename
+//! needs no space.
+
+use std::io::ErrorKind;
+
+use crate::error::LogError;
+use crate::log::Log;
+use crate::rt::{DirEntry, OpenMode};
+
+/// The offset of the file among the `entries` of a log's directory.
+pub(in crate::log) fn offset_in(entries: &[DirEntry]) -> Option<i64> {
+    let offset = |entry: &DirEntry| {
+        let text = entry.name.to_str()?.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?;
+        text.parse().ok().filter(|offset| *name(*offset) == *entry.name)
+    };
+    entries.iter().filter_map(offset).max()
+}
+
+fn name(offset: i64) -> String {
+    format!("{PREFIX}{offset}{SUFFIX}")
+}
+
+impl Log {
+    /// Makes the log start offset durable on a full disk.
+    pub(crate) async fn keep_log_start(&self) -> Result<(), LogError> {
+        let _segments = self.segments.lock.lock().await;
+        self.check_open()?;
+        self.raise_start_file(self.log_start()).await
+    }
+
+    /// Gives the file this `offset`, and creates it if there is room. The caller holds the segments lock.
+    pub(super) async fn raise_start_file(&self, offset: i64) -> Result<(), LogError> {
+        if self.start_file.get() == Some(offset) {
+            return Ok(());
+        }
+        match self.name_start_file(self.find_start_file().await?, offset).await {
+            Err(LogError::Io { kind: ErrorKind::StorageFull, .. }) => Ok(()),
+            named => named,
+        }
+    }
+
+    /// Lowers the file's offset before the log starts earlier, or a crash would hide the records in between.
+    /// The caller holds the segments lock, or is opening the log.
+    pub(in crate::log) async fn lower_start_file(&self, offset: i64) -> Result<(), LogError> {
+        match self.find_start_file().await? {
+            Some(old) if old > offset => self.name_start_file(Some(old), offset).await,
+            _ => Ok(()),
+        }
+    }
+
+    async fn find_start_file(&self) -> Result<Option<i64>, LogError> {
+        let dir = self.site.path();
+        let listed = self.site.cx.rt.list_dir(&dir).await;
+        Ok(offset_in(&listed.map_err(|error| LogError::io("list", &dir, &error))?))
+    }
+
+    async fn name_start_file(&self, old: Option<i64>, offset: i64) -> Result<(), LogError> {
+        let (rt, dir) = (&self.site.cx.rt, self.site.path());
+        let path = dir.join(name(offset));
+        self.start_file.set(None);
+        let named = match old {
+            Some(old) if old == offset => Ok(()),
+            Some(old) => rt.rename(&dir.join(name(old)), &path).await,
+            None => rt.open(&path, OpenMode::Create).await.map(drop),
+        };
+        named.map_err(|error| LogError::io("create", &path, &error))?;
+        rt.sync_dir(&dir).await.map_err(|error| LogError::io("sync", &dir, &error))?;
+        self.start_file.set(Some(offset));
+        Ok(())
+    }
+}
+
+const PREFIX: &str = "log-start-";
+const SUFFIX: &str = ".odradek";
