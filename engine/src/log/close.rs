@@ -209,12 +209,14 @@ impl Log {
         saved
     }
 
-    /// Writes the producers' state as of `offset`.
-    pub(super) async fn save_snapshot(&self, offset: i64, producers: &[u8]) {
+    /// Writes the producers' state as of `offset`. Returns whether that succeeded.
+    pub(super) async fn save_snapshot(&self, offset: i64, producers: &[u8]) -> bool {
         let path = FileKind::Snapshot.path(&self.site.path(), offset);
-        if let Err(error) = self.site.cx.rt.replace_file(&path, producers).await {
+        let written = self.site.cx.rt.replace_file(&path, producers).await;
+        if let Err(error) = &written {
             tracing::warn!(path = %path.display(), %error, "failed to write a producer snapshot");
         }
+        written.is_ok()
     }
 
     /// Writes the leader epochs if the file is out of date. Epochs without records are omitted,

@@ -152,9 +152,24 @@ impl Log {
     /// The producer state as of `end`, which is the end of the log or of a segment: that of the newest
     /// intact snapshot, and the batches after it.
     pub(super) async fn producers_at(&self, end: i64) -> Result<ProducerStates, LogError> {
+        // Usually there is one at `end`, and a directory with a backlog of uploads is slow to list.
+        match self.snapshot_at(end).await? {
+            Some(producers) => Ok(producers),
+            None => self.replay_producers_until(end).await,
+        }
+    }
+
+    /// The state in the snapshot at exactly `end`, if that is intact.
+    async fn snapshot_at(&self, end: i64) -> Result<Option<ProducerStates>, LogError> {
+        let (cx, dir) = (&self.site.cx, self.site.path());
+        let found = load_snapshot(&cx.rt, &dir, once(end), cx.producer_limits(), -1).await?;
+        Ok(Some(found).filter(|it| it.end().0 == end))
+    }
+
+    async fn replay_producers_until(&self, end: i64) -> Result<ProducerStates, LogError> {
         let (rt, dir) = (&self.site.cx.rt, self.site.path());
         let (snapshots, limits) = (self.snapshots().await?, self.site.cx.producer_limits());
-        let known = snapshots_at_most(&snapshots, end).iter().copied();
+        let known = snapshots_at_most(&snapshots, end - 1).iter().copied();
         let mut producers = load_snapshot(rt, &dir, known, limits, self.local_start()).await?;
         let from = producers.end().0;
         for segment in self.segments.starting_at(from).iter().take_while(|it| it.base < end) {
@@ -175,18 +190,13 @@ impl Log {
     /// rebuilt. Returns false if it cannot be written, and a transaction is open there: without its first
     /// offset, consumers could get its records although it aborts.
     pub(super) async fn keep_producers_at(&self, end: i64) -> Result<bool, LogError> {
-        let (rt, limits) = (&self.site.cx.rt, self.site.cx.producer_limits());
-        let saved =
-            load_snapshot(rt, &self.site.path(), once(end), limits, self.local_start()).await?;
-        if saved.end().0 == end {
+        if self.snapshot_at(end).await?.is_some() {
             return Ok(true);
         }
-        let producers = self.producers_at(end).await?;
+        let producers = self.replay_producers_until(end).await?;
         let _files = self.side_files_lock.lock().await;
-        let is_saved = self.save_txns_left_behind().await.is_ok() && {
-            let path = FileKind::Snapshot.path(&self.site.path(), end);
-            rt.replace_file(&path, &producers.snapshot()).await.is_ok()
-        };
+        let is_saved = self.save_txns_left_behind().await.is_ok()
+            && self.save_snapshot(end, &producers.snapshot()).await;
         Ok(is_saved || !producers.has_open_transactions())
     }
 }
