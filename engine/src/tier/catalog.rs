@@ -189,12 +189,16 @@ impl Catalog {
         let payload = own::decode(FILE, file).map_err(|error| FormatError(error.to_string()))?;
         let cur = &mut Cursor::new(payload);
         let position = Position { topic: TopicId(cur.uuid()?), next: cur.i64()? };
-        let mut catalog = Self::default();
-        while !cur.is_empty() {
-            let id = cur.uuid()?;
-            catalog.insert(RemoteSegment::read(cur, id)?);
+        let body = cur.rest();
+        // Counted first, because the allocator keeps what a growing list leaves behind.
+        let mut entries = Vec::with_capacity(saved_segments(body).count());
+        for segment in saved_segments(body) {
+            entries.push(Entry::of(segment?));
         }
-        Ok((catalog, position))
+        entries.sort_unstable_by_key(Entry::key);
+        let starts = entries.iter().map(Entry::start_of).collect();
+        let span_max = entries.iter().map(|it| it.end - it.start).fold(0, i64::max);
+        Ok((Self { entries: entries.into(), starts, span_max }, position))
     }
 
     /// An upper bound of the memory that the segments take.
@@ -236,6 +240,20 @@ impl Catalog {
             self.entries.shrink_to(len + len / 16);
         }
     }
+}
+
+/// The segments in the `body` of a catalog file, up to the first error.
+fn saved_segments(body: &[u8]) -> impl Iterator<Item = Result<RemoteSegment, FormatError>> {
+    let (mut cur, mut has_failed) = (Cursor::new(body), false);
+    std::iter::from_fn(move || {
+        if has_failed || cur.is_empty() {
+            return None;
+        }
+        let id = cur.uuid().map_err(FormatError::from);
+        let segment = id.and_then(|id| RemoteSegment::read(&mut cur, id));
+        has_failed = segment.is_err();
+        Some(segment)
+    })
 }
 
 /// Whether `segment` holds records of the log with this history: Kafka's

@@ -129,7 +129,8 @@ fn a_broker_with_many_remote_segments_restarts() {
         // Before the first sweep, and after it.
         memory.push([5, 25].map(|seconds| {
             thread::sleep(Duration::from_secs(seconds));
-            broker.memory_allocated() as i64
+            // The sweeper's reads fill this cache, whose size is a setting.
+            broker.memory_allocated() as i64 - metric(&broker, "odradek_cache_cold_bytes") as i64
         }));
     }
     let [replica, both] = [0, 1].map(|at| (memory[1][at] - memory[0][at]) / (100 * (each - 1)));
