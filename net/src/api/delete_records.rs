@@ -7,13 +7,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use config::TopicConfig;
 use engine::ids::Offset;
 use engine::rt::Instant;
 use futures_util::future::join_all;
 use replication::controller::names::is_internal;
 use replication::cores::PartitionKey;
-use replication::image::ConfigResource;
 use wire::error_code::ErrorCode;
 use wire::msg::delete_records::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
@@ -83,12 +81,7 @@ pub(super) async fn handle(cx: &Cx, request: DeleteRecordsRequest<'_>) -> Reply 
 
 /// Whether replicas learn of their remote segments from this topic. The sweeper trims what they do not need.
 fn lists_remote_segments(cx: &Cx, topic: &str) -> bool {
-    topic == config::tier::METADATA_TOPIC && {
-        let image = cx.image();
-        let overrides = |name: &str| image.configs().get(&ConfigResource::topic(name));
-        let mut topics = image.topics().iter();
-        topics.any(|it| overrides(&it.name).is_some_and(|it| TopicConfig::enables_tiering(it)))
-    }
+    topic == config::tier::METADATA_TOPIC && cx.image().tiered_topics().next().is_some()
 }
 
 /// Deletes the records of one partition below an offset, as a client's request would.

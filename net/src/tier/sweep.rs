@@ -8,15 +8,14 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use config::TopicConfig;
 use engine::buf::Slice;
-use engine::ids::{LeaderEpoch, Offset, TopicId};
+use engine::ids::{LeaderEpoch, Offset};
 use engine::tier::Tier;
 use engine::tier::record::{METADATA_TOPIC, RemoteSegment, SegmentState};
 use futures_util::future::{Either, select};
 use futures_util::{StreamExt, stream};
 use replication::cores::PartitionKey;
-use replication::image::{ConfigResource, Image};
+use replication::image::Image;
 use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 
@@ -75,13 +74,6 @@ fn led_by(core: &TierCore, image: &Image) -> Vec<(PartitionKey, LeaderEpoch)> {
         .collect()
 }
 
-/// Whether the topic exists and has `remote.storage.enable=true`.
-pub(super) fn is_tiered(image: &Image, topic: TopicId) -> bool {
-    let Some(topic) = image.topics().get(topic) else { return false };
-    let configs = image.configs().get(&ConfigResource::topic(&topic.name));
-    configs.is_some_and(|it| TopicConfig::enables_tiering(it))
-}
-
 impl Sweeper {
     async fn sweep(
         &mut self,
@@ -95,7 +87,7 @@ impl Sweeper {
         for _ in 0..ROUNDS_MAX {
             self.ledger.read(core, key).await?;
             let mut image = Image::clone(&core.image());
-            if self.ledger.partitions.keys().any(|it| !is_tiered(&image, it.topic)) {
+            if self.ledger.partitions.keys().any(|it| !image.is_tiered(it.topic)) {
                 let current = core.broker.controller.current_image().await;
                 image = current.map_err(|error| error.to_string())?;
             }
@@ -105,8 +97,7 @@ impl Sweeper {
             }
             let now_ms = core.rt.wall_ms();
             let count = BATCH_MAX + failed.len();
-            let mut doomed =
-                self.ledger.doomed(|it| is_tiered(&image, it), now_ms, grace_ms, count);
+            let mut doomed = self.ledger.doomed(|it| image.is_tiered(it), now_ms, grace_ms, count);
             doomed.retain(|(id, _)| !failed.contains_key(&id.id));
             doomed.truncate(BATCH_MAX);
             if doomed.is_empty() || core.is_draining() {

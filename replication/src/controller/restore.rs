@@ -180,9 +180,7 @@ impl Controller {
             }
         }
         // A restore stops all uploads and deletions of its cluster until it is confirmed.
-        let configs = |name: &str| self.image.configs().get(&ConfigResource::topic(name));
-        let mut names = self.image.topics().iter().map(|topic| &topic.name);
-        match names.find(|name| configs(name).is_some_and(|it| TopicConfig::enables_tiering(it))) {
+        match self.image.tiered_topics().next().map(|topic| &topic.name) {
             Some(name) => reject(format!(
                 "this cluster has the tiered topic {name}; restore into a cluster without any"
             )),

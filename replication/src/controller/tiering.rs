@@ -8,7 +8,7 @@ use config::tier::METADATA_TOPIC;
 
 use super::{Controller, ErrorKind, Refusal};
 use crate::features::{SERVES_ALL_GROUPS, SERVES_TIERS};
-use crate::image::{ConfigMap, ConfigResource};
+use crate::image::ConfigMap;
 
 impl Controller {
     /// Checks a change of `remote.storage.enable`. Other changes of a tiered topic need no object store.
@@ -61,11 +61,7 @@ impl Controller {
         if topic != METADATA_TOPIC {
             return Ok(());
         }
-        let is_tiered = |name: &str| {
-            let overrides = self.image.configs().get(&ConfigResource::topic(name));
-            overrides.is_some_and(|it| TopicConfig::enables_tiering(it))
-        };
-        let Some(tiered) = self.image.topics().iter().find(|it| is_tiered(&it.name)) else {
+        let Some(tiered) = self.image.tiered_topics().next() else {
             return Ok(());
         };
         let why = format!(

@@ -31,6 +31,7 @@ pub mod topics;
 
 use std::sync::Arc;
 
+use config::TopicConfig;
 use engine::ids::{BrokerId, Offset, PartitionId, ProducerId, TopicId};
 use wire::record::metadata::MetadataRecord;
 
@@ -195,6 +196,19 @@ impl Image {
     #[must_use]
     pub fn configs(&self) -> &Configs {
         &self.configs
+    }
+
+    /// The topics with `remote.storage.enable=true`, by name.
+    pub fn tiered_topics(&self) -> impl Iterator<Item = &Topic> {
+        self.topics.iter().map(|topic| &**topic).filter(|topic| self.is_tiered(topic.id))
+    }
+
+    /// Whether the topic exists and has `remote.storage.enable=true`.
+    #[must_use]
+    pub fn is_tiered(&self, topic: TopicId) -> bool {
+        let overrides = |it: &Topic| self.configs.get(&ConfigResource::topic(&it.name));
+        let overrides = self.topics.get(topic).and_then(|it| overrides(it));
+        overrides.is_some_and(|it| TopicConfig::enables_tiering(it))
     }
 
     /// Client quotas.

@@ -20,7 +20,6 @@ use wire::record::metadata::MetadataRecord;
 
 use super::folder::{self, Contents, Folder, backup_name};
 use super::manage::Job;
-use super::sweep::is_tiered;
 use super::{TierCore, fence, metadata_log};
 use crate::core::deadlines::millis;
 use crate::peer::offsets::Leaders;
@@ -188,7 +187,7 @@ async fn gather(
 }
 
 fn tiered(image: &Image) -> impl Iterator<Item = &Arc<Topic>> {
-    image.topics().by_id().filter(|topic| is_tiered(image, topic.id))
+    image.topics().by_id().filter(|topic| image.is_tiered(topic.id))
 }
 
 /// The log start offsets of the tiered partitions whose leaders respond.
