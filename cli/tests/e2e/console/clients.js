@@ -24,7 +24,7 @@ async function clients({ page, open, api, shot, cli, assert, until }) {
   await shot("transactions");
   producer.stdin.end();
   await until(async () => (await openCount()) === 0 && (await state()) === "commit_marker");
-  assert.equal((await api("GET", "/topics/clients-orders/records/0/0")).body.record.transaction, "committed");
+  await until(async () => (await api("GET", "/topics/clients-orders/records/0/0")).body.record.transaction === "committed");
 }
 
 async function usersAndQuotas({ page, open, api, shot, cli, assert, until }) {
