@@ -2,7 +2,7 @@
 
 const HOSTILE = "<img src=x onerror=alert(1)>";
 
-async function clients({ page, open, api, shot, cli, assert, until }) {
+async function clients({ page, open, api, shot, cli, until }) {
   cli("topic", "create", "clients-orders", "--partitions", "1");
   cli.spawn("consume", "clients-orders");
   await until(async () => {

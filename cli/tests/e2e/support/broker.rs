@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::{network, process, seccomp};
+use super::{failure, network, process, seccomp};
 
 /// The startup timeout. A start takes milliseconds, but a build may be running next to the tests.
 const START_LIMIT: Duration = Duration::from_secs(60);
@@ -73,6 +73,7 @@ impl Broker {
     }
 
     fn stopped(home: TempDir, address: &str, settings: &[&str]) -> Self {
+        failure::remember_panics();
         Self {
             child: None,
             address: address.to_owned(),
@@ -285,6 +286,7 @@ impl Drop for Broker {
             let log = self.log();
             let tail: Vec<&str> = log.lines().rev().take(60).collect();
             eprintln!("--- the broker's log, newest first\n{}", tail.join("\n"));
+            failure::repeat();
         }
     }
 }
