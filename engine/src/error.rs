@@ -99,7 +99,8 @@ pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
 }
 
 /// Whether the error means that the disk or the disk quota is full.
-pub(crate) fn is_full(error: &io::Error) -> bool {
+#[must_use]
+pub fn is_full(error: &io::Error) -> bool {
     is_full_kind(error.kind())
 }
 

@@ -1,7 +1,6 @@
 //! A partition's background work (retention, compaction, producer expiry), DeleteRecords, and its
 //! deletion.
 
-use std::io::ErrorKind;
 use std::rc::Rc;
 
 use wire::primitives::Uuid;
@@ -130,7 +129,7 @@ impl Partition {
     /// so it must not need any. A tiered log then persists the offset that it has now.
     pub(super) async fn note_log_start_if_room(&self, to: i64) -> Result<(), LogError> {
         match self.note_log_start(to).await {
-            Err(LogError::Io { kind: ErrorKind::StorageFull, .. }) => match self.is_tiered() {
+            Err(error) if error.lacks_room() => match self.is_tiered() {
                 true => self.log.keep_log_start().await,
                 false => Ok(()),
             },

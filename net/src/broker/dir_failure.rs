@@ -62,7 +62,7 @@ pub(crate) async fn check(core: &Rc<BrokerCore>, seen: &mut u64) {
 async fn probe(core: &Rc<BrokerCore>, dir: usize) -> io::Result<()> {
     let file = core.dirs[dir].path().join(format!("odradek-probe-{}", core.id().0));
     match core.rt.replace_file(&file, b"").await {
-        Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
+        Err(error) if engine::error::is_full(&error) => Ok(()),
         Err(error) => Err(error),
         Ok(()) => core.rt.remove_file(&file).await,
     }

@@ -52,7 +52,7 @@ pub(super) async fn write(rt: &Rt, dirs: &Dirs, epoch: i64) {
         tracing::warn!(file = %file.display(), "failed to write the broker epoch file: {error}");
         let own = rt.clone();
         let retry = async move {
-            let is_full = |error: io::Error| error.kind() == io::ErrorKind::StorageFull;
+            let is_full = |error: io::Error| engine::error::is_full(&error);
             while own.replace_file(&file, text.as_bytes()).await.is_err_and(is_full) {
                 own.sleep(AGAIN).await;
             }

@@ -196,7 +196,7 @@ impl MetaLog {
         loop {
             match self.files.persist(state, version).await {
                 Err(error)
-                    if error.kind() == io::ErrorKind::StorageFull
+                    if engine::error::is_full(&error)
                         && self.reserve.release(&mut releases).await => {}
                 persisted => return persisted,
             }

@@ -6,7 +6,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -75,7 +74,7 @@ impl LogDir {
         }
         match self.checkpoint().await {
             // A broker that starts on a full disk must still serve its existing data.
-            Err(LogError::Io { kind: ErrorKind::StorageFull, .. }) => Ok(()),
+            Err(error) if error.lacks_room() => Ok(()),
             Err(error) => {
                 self.fresh.unnamed.set(true);
                 Err(error)

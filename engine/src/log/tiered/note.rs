@@ -3,7 +3,6 @@
 //! Without it, a start could not tell a lost first segment from one that was uploaded and dropped. Replacing
 //! it is also the step that commits a [join](super::join). It has the [common header](crate::log::own).
 
-use std::io;
 use std::path::Path;
 
 use rkyv::{Archive, Deserialize, Serialize, rancor};
@@ -62,7 +61,7 @@ impl Log {
         }
         match (Note { local_start, join: None }).write(&self.site.cx.rt, &self.site.path()).await {
             Ok(()) => self.noted_local_start.set(Some(local_start)),
-            Err(LogError::Io { kind: io::ErrorKind::StorageFull, .. }) => {}
+            Err(error) if error.lacks_room() => {}
             Err(error) => return Err(error),
         }
         Ok(())
