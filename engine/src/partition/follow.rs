@@ -402,7 +402,8 @@ impl Partition {
     ) -> Result<(), FollowError> {
         self.settled().await;
         self.check_following(epoch)?;
-        let noted = match offset > self.log.log_start() {
+        let old_start = self.log.log_start();
+        let noted = match offset > old_start {
             // Persist the new start first, so that recovery does not join old segments and the new
             // one.
             true => self.note_log_start(offset).await,
@@ -417,7 +418,12 @@ impl Partition {
             self.start_withdrawals.set(self.start_withdrawals.get() + 1);
         }
         self.noted_start.set(self.log.log_start());
-        self.log_dir().checkpoint_soon();
+        if self.log.log_start() >= old_start {
+            self.log_dir().checkpoint_soon();
+        } else if self.log_dir().checkpoint().await.is_err() {
+            // After a crash, the old log start offset would hide the records that come now.
+            self.owes_checkpoint.set(true);
+        }
         restarted
     }
 

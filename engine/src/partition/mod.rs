@@ -120,7 +120,8 @@ pub struct Partition {
     /// Counts the failed attempts to raise the log start offset. Each resets the offset that checkpoints
     /// record, so a concurrent DeleteRecords cannot rely on the checkpoint that it has just waited for.
     start_withdrawals: Cell<u64>,
-    /// A follower has copied a gap in the offsets, and has failed to write a checkpoint after it.
+    /// A follower has copied a gap in the offsets or lowered its log start offset, and has failed to write a
+    /// checkpoint after it.
     owes_checkpoint: Cell<bool>,
     /// The high watermark reached under `odradek.durability=write-cache`. Records below it may not be synced.
     acked_unsynced: Cell<i64>,

@@ -35,6 +35,7 @@ use super::idle::LongFiles;
 use super::journal::{self, Journal, JournalLimits, Leftover, OnDamage, Replayed};
 use super::names::{DirKind, dir_kind, partition_dir};
 use super::own::OwnFileError;
+use super::tiered::start_file;
 use crate::error::{DirError, LogError, is_full};
 use crate::ids::{PartitionId, TopicId};
 use crate::rt::{FileLock, Rt};
@@ -87,6 +88,8 @@ pub struct DirContents {
     pub drive: Arc<super::Drive>,
     /// The content of `odradek.state` from the last run, if it can still be trusted.
     own: Option<OwnState>,
+    /// Whether that file shows that another program has used the directory since.
+    has_changed_hands: bool,
     /// A number that changes whenever another program, such as Kafka, may have used the directory.
     /// Checkpoints and block checksums of other generations are ignored.
     generation: u64,
@@ -264,7 +267,8 @@ impl DirContents {
         }
         partitions.sort_unstable();
         let clean = CleanShutdown::read(rt, path).await?.filter(|_| is_log_dir);
-        let own = OwnState::read(rt, path).await?.filter(|own| is_log_dir && own.continues(clean));
+        let left = OwnState::read(rt, path).await?.filter(|_| is_log_dir);
+        let own = left.filter(|own| own.continues(clean));
         let mut checkpoints = BTreeMap::new();
         for core in entries.iter().filter_map(|e| Checkpoint::parse_name(&e.name.to_string_lossy()))
         {
@@ -289,6 +293,7 @@ impl DirContents {
             futures,
             clean,
             own,
+            has_changed_hands: left != own,
             on_journal_damage: OnDamage::Fail,
             drive: Arc::default(),
             settled: false,
@@ -315,6 +320,10 @@ impl DirContents {
         self.settled = self.clean.is_some() || self.settle(rt).await;
         let running = OwnState { generation: self.generation, stopped: None };
         let begun: io::Result<()> = async {
+            // Kafka may have lowered a log start offset.
+            for (topic, partition) in self.partitions.iter().filter(|_| self.has_changed_hands) {
+                start_file::remove(rt, &self.path.join(partition_dir(topic, *partition))).await?;
+            }
             // Replacing the file also syncs the log directory itself, which a killed process may not have
             // done.
             match running.write(rt, &self.path).await {

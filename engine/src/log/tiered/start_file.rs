@@ -5,11 +5,12 @@
 //! store. An untiered log needs no such file, because it starts no earlier than its first segment. A rename
 //! needs no space.
 
-use std::io::ErrorKind;
+use std::io;
+use std::path::Path;
 
 use crate::error::LogError;
 use crate::log::Log;
-use crate::rt::{DirEntry, OpenMode};
+use crate::rt::{DirEntry, OpenMode, Rt};
 
 /// The offset of the file among the `entries` of a log's directory.
 pub(in crate::log) fn offset_in(entries: &[DirEntry]) -> Option<i64> {
@@ -18,6 +19,16 @@ pub(in crate::log) fn offset_in(entries: &[DirEntry]) -> Option<i64> {
         text.parse().ok().filter(|offset| *name(*offset) == *entry.name)
     };
     entries.iter().filter_map(offset).max()
+}
+
+/// Removes the file from a partition's directory, durably. A directory that cannot be listed fails later,
+/// when its log is opened.
+pub(in crate::log) async fn remove(rt: &Rt, dir: &Path) -> io::Result<()> {
+    let Some(offset) = offset_in(&rt.list_dir(dir).await.unwrap_or_default()) else {
+        return Ok(());
+    };
+    rt.remove_file(&dir.join(name(offset))).await?;
+    rt.sync_dir(dir).await
 }
 
 fn name(offset: i64) -> String {
@@ -38,7 +49,7 @@ impl Log {
             return Ok(());
         }
         match self.name_start_file(self.find_start_file().await?, offset).await {
-            Err(LogError::Io { kind: ErrorKind::StorageFull, .. }) => Ok(()),
+            Err(error) if error.lacks_room() => Ok(()),
             named => named,
         }
     }

@@ -369,12 +369,29 @@ fn a_log_that_restarts_below_its_old_start_keeps_its_new_records_in_a_crash() {
         partition.become_leader(alone(2)).expect("a new epoch");
         partition.settled().await;
         produce(&partition, batch(0, 1, 100)).await;
-        partition.log_dir().checkpoint().await.expect("written");
     });
     crash(&world, node, Crash::PowerLoss);
     on(&world, node, async |rt| {
         let partition = Kit::start(&rt).await.lead(tiered(), 3).await;
         assert_eq!(starts(&partition), (2, 2));
         assert_eq!(read_all(&partition, 2).await.len(), 1);
+    });
+}
+
+#[test]
+fn a_start_file_is_not_trusted_after_kafka_has_run() {
+    let (world, node) = world(1);
+    on(&world, node, async |rt| {
+        let kit = Kit::start(&rt).await;
+        five_segments(&kit, tiered()).await.close().await.expect("closed");
+        kit.stop(1).await;
+        // As if the log had started there, and Kafka had restarted it at 0 before it was killed.
+        rt.write_file(&partition_dir().join("log-start-7.odradek"), &[]).await.expect("written");
+        rt.remove_file(&Path::new(ROOT).join(".kafka_cleanshutdown")).await.expect("removed");
+    });
+    crash(&world, node, Crash::Kill);
+    on(&world, node, async |rt| {
+        let partition = Kit::start(&rt).await.lead(tiered(), 1).await;
+        assert_eq!(read_all(&partition, 0).await.len(), 10);
     });
 }
