@@ -82,11 +82,15 @@ pub(crate) fn run(args: &ScrubArgs) -> Result<()> {
         pause = (pause * 2).min(POLL_MAX);
     };
     if args.discard_damaged {
+        let is_gone = |key| reports.get(key).is_some_and(|now: &Report| now.damaged.is_empty());
         for ((topic, partition, broker), report) in
-            before.iter().filter(|it| !it.1.damaged.is_empty())
+            before.iter().filter(|(key, it)| !it.damaged.is_empty() && is_gone(*key))
         {
             let offsets = report.damaged.join(", ");
-            println!("Offsets {offsets} of {topic}-{partition} were damaged on broker {broker}.");
+            println!(
+                "Offsets {offsets} of {topic}-{partition} were damaged on broker {broker}. Those that \
+                 could not be repaired are discarded."
+            );
         }
     }
     scrub.show(&reports, &before, if args.discard_damaged { "Checked" } else { "Scrubbed" })
@@ -244,6 +248,11 @@ impl Scrub {
         }
         if damaged > 0 && reports.values().all(|report| report.damaged.is_empty()) {
             bail!("{damaged} replicas could not be scrubbed; their brokers' logs say what to do");
+        }
+        if damaged > 0 && reports.values().all(|it| it.damaged.is_empty() || it.error.is_some()) {
+            bail!(
+                "{damaged} replicas are damaged. The table says what keeps them from being repaired"
+            );
         }
         if damaged > 0 {
             bail!(

@@ -372,8 +372,9 @@ impl Partition {
     }
 }
 
-const REMEDY: &str = "consumers stop there; put the object back, or delete the records before the \
-                      next segment with kafka-delete-records. `odradek tier check` finds all missing objects";
+const REMEDY: &str = "consumers stop there. Make sure that the broker has the right store and folder: \
+                      `odradek tier check` finds all missing objects. Put them back, or if they are lost, \
+                      delete the records before the next segment with kafka-delete-records";
 /// The remote segments that a search by time passes before it yields to other tasks.
 const SEGMENTS_A_TURN: usize = 256;
 /// The size and the time limit of one download for a repair.

@@ -38,8 +38,8 @@ pub(super) async fn handle(cx: &Cx, request: DeleteRecordsRequest<'_>) -> Reply 
         let id = match is_internal(topic.name) {
             true => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
             false => match cx.topic_id(topic.name, Uuid::ZERO, i16::MAX) {
-                Ok(_) if lists_remote_segments(cx, topic.name) => Err(ErrorCode::POLICY_VIOLATION),
-                id => id,
+                Ok(id) => keep_remote_metadata(cx, topic.name).map(|()| id),
+                denied => denied,
             },
         };
         for requested in &topic.partitions {
@@ -79,9 +79,21 @@ pub(super) async fn handle(cx: &Cx, request: DeleteRecordsRequest<'_>) -> Reply 
     cx.reply(&DeleteRecordsResponse { throttle_time_ms: cx.throttle_ms(), topics })
 }
 
-/// Whether replicas learn of their remote segments from this topic. The sweeper trims what they do not need.
-fn lists_remote_segments(cx: &Cx, topic: &str) -> bool {
-    topic == config::tier::METADATA_TOPIC && cx.image().tiered_topics().next().is_some()
+/// Rejects the topic from which replicas learn of their remote segments. The sweeper trims what they do not
+/// need.
+fn keep_remote_metadata(cx: &Cx, topic: &str) -> Result<(), ErrorCode> {
+    if topic != config::tier::METADATA_TOPIC || cx.image().tiered_topics().next().is_none() {
+        return Ok(());
+    }
+    // The response has no field for a reason.
+    if let Some(suppressed) = cx.core.log_limits.denials.pass(cx.core.rt.now()) {
+        tracing::warn!(
+            suppressed,
+            "rejected DeleteRecords on {topic}, because the remote records of the tiered topics would \
+             be lost; the broker trims this topic by itself"
+        );
+    }
+    Err(ErrorCode::POLICY_VIOLATION)
 }
 
 /// Deletes the records of one partition below an offset, as a client's request would.

@@ -106,7 +106,13 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     }
     let (segments, objects) =
         (report.count("segments", 0), report.count("objects", inventory.objects));
-    let verdict = if report.has_problems() { "" } else { " No problem was found." };
+    let verdict = match report.has_problems() {
+        false => " No problem was found.",
+        true if segments > 0 && objects == 0 => {
+            " The store has none of them: check the brokers' store and folder, and that it is mounted."
+        }
+        true => "",
+    };
     Ok(format!("Compared {segments} remote segments with {objects} objects.{verdict}"))
 }
 

@@ -20,9 +20,13 @@ const METADATA: &str = "__remote_log_metadata";
 
 /// A broker with a directory as its store, and that directory.
 pub(super) fn on_a_directory() -> (Broker, TempDir) {
+    on_a_directory_with(&[])
+}
+
+fn on_a_directory_with(settings: &[&str]) -> (Broker, TempDir) {
     let bucket = home();
     let url = format!("odradek.tier.url=file://{}", bucket.path().display());
-    (Broker::own(&[&PROMPT[..], &[&*url]].concat()), bucket)
+    (Broker::own(&[&PROMPT[..], &[&*url], settings].concat()), bucket)
 }
 
 fn folder_of_history(bucket: &TempDir) -> PathBuf {
@@ -33,7 +37,10 @@ fn folder_of_history(bucket: &TempDir) -> PathBuf {
 
 #[test]
 fn clients_cannot_create_grow_or_delete_the_metadata_topic_by_accident() {
-    let (broker, _bucket) = on_a_directory();
+    let (broker, _bucket) = on_a_directory_with(&[
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+    ]);
     let address = broker.address();
     let curious = client::consumer(address, &[("allow.auto.create.topics", "true")]);
     curious.fetch_metadata(Some(METADATA), LIMIT).expect("a response");
@@ -48,13 +55,20 @@ fn clients_cannot_create_grow_or_delete_the_metadata_topic_by_accident() {
         let said = odradek(address, &line).expect_failure();
         assert!(said.contains("the remote records of history would be lost"), "{said}");
     }
-    let admin = client::admin(address);
-    let mut ends = TopicPartitionList::new();
-    ends.add_partition_offset(METADATA, 0, Offset::End).expect("an offset");
-    let deleted = client::block_on(admin.delete_records(&ends, &client::options()));
-    let error = deleted.expect("a response").elements()[0].error().expect_err("it is rejected");
-    assert_eq!(error.rdkafka_error_code(), Some(RDKafkaErrorCode::PolicyViolation));
+    let delete_records = || {
+        let (admin, mut ends) = (client::admin(address), TopicPartitionList::new());
+        ends.add_partition_offset(METADATA, 0, Offset::End).expect("an offset");
+        let deleted = client::block_on(admin.delete_records(&ends, &client::options()));
+        let error = deleted.expect("a response").elements()[0].error().expect_err("it is rejected");
+        error.rdkafka_error_code()
+    };
+    assert_eq!(delete_records(), Some(RDKafkaErrorCode::PolicyViolation));
+    assert!(broker.log().contains("rejected DeleteRecords"));
     assert_records(address, "history", 0..150);
+    odradek(address, &format!("acl allow ANONYMOUS describe topic:{METADATA}")).expect_success();
+    eventually("the permission is checked first", LIMIT, || {
+        (delete_records() == Some(RDKafkaErrorCode::TopicAuthorizationFailed)).then_some(())
+    });
 }
 
 #[test]
@@ -103,6 +117,8 @@ fn nothing_is_uploaded_to_a_store_that_lacks_the_earlier_segments() {
         broker.log().contains("lacks the latest remote segments").then_some(())
     });
     assert!(!folder.exists());
+    let said = odradek(broker.address(), "tier check").expect_failure();
+    assert!(said.contains("The store has none of them"), "{said}");
     assert_eq!(local_segments(&broker.data(), "history")[0], local_start);
     fs::rename(away.path().join("moved"), &folder).expect("one file system");
     assert!(await_offload(&broker, "history") > local_start);
@@ -174,6 +190,7 @@ fn the_only_replica_repairs_a_damaged_segment_from_the_store_and_discards_nothin
     let run = odradek(broker.address(), "scrub history --partition 0 --discard-damaged");
     let said = format!("{}{}", run.out, run.err);
     assert!(!run.status.success() && said.contains("none are discarded"), "{said}");
+    assert!(!said.contains("were damaged") && !said.contains("--discard-damaged"), "{said}");
     fs::rename(away.path().join("moved"), bucket.path()).expect("one file system");
     assert_records(broker.address(), "history", 0..150);
     assert!(fs::read(&path).expect("it is there") == intact);

@@ -147,8 +147,8 @@ impl Log {
                 path: self.site.path(),
                 kind: std::io::ErrorKind::Other,
                 message: format!(
-                    "the object store may have the damaged records, so none are discarded until it can be \
-                     read, or odradek.tier.store.check is false: {why}"
+                    "the object store may have the damaged records, so none are discarded: {why}. Make the \
+                     store readable, or if its copy is lost, set odradek.tier.store.check=false"
                 )
                 .into(),
             }),
