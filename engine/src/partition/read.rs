@@ -152,9 +152,10 @@ impl Partition {
             Ok(read) if spec.has_aborted(read) => self.log.aborted(spec.from.0, read.until).await,
             _ => Ok(Vec::new()),
         };
-        // If the local copy was dropped during the wait, the log may have gone on to later records.
-        if (self.log.log_start()..self.local_start().0).contains(&spec.from.0) {
-            return Err(RemoteError::NotLocal { requested: spec.from }.into());
+        // If the segment was deleted during the wait, the log may have gone on to later records, or have
+        // missed its aborted transactions.
+        if spec.from < self.local_start() {
+            return Err(self.not_local(spec.from));
         }
         let (read, aborted) = (read?, aborted?);
         self.log.note_read(&read, true);

@@ -395,3 +395,32 @@ fn a_start_file_is_not_trusted_after_kafka_has_run() {
         assert_eq!(read_all(&partition, 0).await.len(), 10);
     });
 }
+
+#[test]
+fn a_read_that_retention_overtakes_is_out_of_range_and_skips_nothing() {
+    let untiered =
+        || TopicConfig { retention_bytes: Some(20_000), remote_storage_enable: false, ..tiered() };
+    let mut overtaken = 0;
+    for seed in 0..40 {
+        let (world, node) = world(seed);
+        on(&world, node, async move |rt| {
+            drop(five_segments(&Kit::start(&rt).await, untiered()).await)
+        });
+        // So that the read has to wait for the disk.
+        crash(&world, node, Crash::Kill);
+        overtaken += on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.lead(untiered(), 1).await;
+            let retention = async {
+                rt.sleep(Duration::from_micros(seed * 5)).await;
+                partition.housekeep(NOW).await.expect("kept");
+            };
+            match futures_util::future::join(partition.read(from(1, 100_000)), retention).await.0 {
+                Ok(read) => assert_eq!(tags(&joined(&read))[0].0, 1),
+                Err(ReadError::OutOfRange { .. }) => return 1,
+                Err(error) => panic!("{error}"),
+            }
+            0
+        });
+    }
+    assert!(overtaken > 0);
+}
