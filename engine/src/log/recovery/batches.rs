@@ -137,8 +137,11 @@ impl Recovery<'_> {
                     let start = self.spec.entries.iter().map(|entry| entry.log_start).max();
                     let is_compacted = self.spec.config.cleanup_policy.compact
                         || self.spec.cleaned_through.is_some();
-                    let is_suspect = is_doubtful_gap(is_compacted, self.next, base);
-                    self.spec.ours && is_suspect && base > self.next.max(start.unwrap_or(0))
+                    // The log's checkpoint may be damaged too. Without it, any log may have been compacted.
+                    let may_have_gaps = is_compacted || !self.spec.ours;
+                    self.spec.dir.is_ours()
+                        && is_doubtful_gap(may_have_gaps, self.next, base)
+                        && base > self.next.max(start.unwrap_or(0))
                 }
             }),
         }

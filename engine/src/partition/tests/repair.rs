@@ -499,6 +499,19 @@ fn a_flipped_offset_in_the_last_batch_is_not_taken_for_a_compacted_gap() {
 }
 
 #[test]
+fn a_flipped_offset_in_the_last_batch_is_found_although_the_checkpoint_is_lost() {
+    let (world, node, _) = filled(config, false);
+    flip(&world, node, BATCHES - 1, 4);
+    on(&world, node, async |rt| {
+        let checkpoint = std::path::Path::new(ROOT).join("odradek-core-0.checkpoint");
+        rt.remove_file(&checkpoint).await.expect("there");
+        let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
+        assert_eq!(partition.offsets().log_end.0, BATCHES - 1);
+        assert!(partition.was_cut());
+    });
+}
+
+#[test]
 fn a_truncation_into_a_hole_keeps_the_offsets_below_it() {
     let (world, node, log) = filled(config, true);
     [20, 21, 22].into_iter().for_each(|offset| flip(&world, node, offset, 900));
