@@ -153,7 +153,8 @@ impl Ledger {
             }
             let is_doomed = |it: &RemoteSegment| {
                 let wait_ms = if self.insisted.contains(&it.id) { DAY_MS } else { grace_ms };
-                let is_stale = now_ms.saturating_sub(it.event_ms) >= wait_ms;
+                // The uploader's clock may have been ahead by any amount.
+                let is_stale = now_ms.saturating_sub(it.event_ms).saturating_abs() >= wait_ms;
                 match it.state {
                     _ if is_old(it) && now_ms - since.0 >= grace_ms.max(DEPOSED_MS) => true,
                     SegmentState::CopyStarted => is_stale && is_covered(it, catalog),

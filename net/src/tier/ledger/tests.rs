@@ -85,6 +85,15 @@ fn an_unfinished_copy_goes_only_if_finished_ones_have_its_offsets_in_its_epochs(
 }
 
 #[test]
+fn a_covered_copy_goes_although_its_time_is_in_the_future() {
+    let mut ledger = Ledger::default();
+    ledger.append(records(&segment(1, 0..20, &[(0, 0)]), &[CopyStarted], DAY_MS));
+    ledger.append(finished(&segment(2, 0..20, &[(0, 0)]), 0));
+    assert_eq!(ledger.doomed_ids(true, DAY_MS - 1), [0; 0], "the clocks differ a little");
+    assert_eq!(ledger.doomed_ids(true, GRACE_MS), [1]);
+}
+
+#[test]
 fn offsets_before_the_log_start_need_no_other_copy() {
     for replacement in [segment(2, 0..20, &[(2, 12)]), segment(2, 11..20, &[(2, 11)])] {
         let mut ledger = Ledger::default();
