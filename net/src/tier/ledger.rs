@@ -153,8 +153,7 @@ impl Ledger {
             }
             let is_doomed = |it: &RemoteSegment| {
                 let wait_ms = if self.insisted.contains(&it.id) { DAY_MS } else { grace_ms };
-                // The uploader's clock may have been ahead by any amount.
-                let is_stale = now_ms.saturating_sub(it.event_ms).saturating_abs() >= wait_ms;
+                let is_stale = age_ms(it.event_ms, now_ms) >= wait_ms;
                 match it.state {
                     _ if is_old(it) && now_ms - since.0 >= grace_ms.max(DEPOSED_MS) => true,
                     SegmentState::CopyStarted => is_stale && is_covered(it, catalog),
@@ -176,7 +175,7 @@ impl Ledger {
     pub(super) fn late(&self, now_ms: i64, grace_ms: i64) -> impl Iterator<Item = (i64, &Segment)> {
         let is_due = move |it: &Abandoned| {
             let wait_ms = if it.is_repeated { DAY_MS } else { grace_ms.max(DEPOSED_MS) };
-            now_ms.saturating_sub(it.deleted_ms) >= wait_ms
+            age_ms(it.deleted_ms, now_ms) >= wait_ms
         };
         self.abandoned.iter().filter(move |(_, it)| is_due(it)).map(|(at, it)| (*at, &it.segment))
     }
@@ -185,7 +184,7 @@ impl Ledger {
     pub(super) fn repeated(&mut self, at: i64, now_ms: i64) {
         let Some(it) = self.abandoned.get_mut(&at) else { return };
         it.is_repeated = true;
-        if now_ms.saturating_sub(it.deleted_ms) >= DAY_MS {
+        if age_ms(it.deleted_ms, now_ms) >= DAY_MS {
             self.abandoned.remove(&at);
         }
     }
@@ -201,6 +200,11 @@ impl Ledger {
         let needed = self.first_offsets.values().chain(self.abandoned.keys().next()).chain(recent);
         needed.copied().min().unwrap_or(self.next)
     }
+}
+
+/// A time in the future counts too, because its writer's clock may have been ahead by any amount.
+fn age_ms(event_ms: i64, now_ms: i64) -> i64 {
+    now_ms.saturating_sub(event_ms).saturating_abs()
 }
 
 /// Whether finished segments contain all offsets of an unfinished `copy`, in the same leader epochs. Offsets
