@@ -38,7 +38,7 @@ use super::own::OwnFileError;
 use super::tiered::start_file;
 use crate::error::{DirError, LogError, is_full};
 use crate::ids::{PartitionId, TopicId};
-use crate::rt::{FileLock, Rt};
+use crate::rt::{DirEntry, FileLock, Rt};
 
 /// The state of a path that is configured as a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,6 +99,8 @@ pub struct DirContents {
     /// The checkpoint entries of each core, sorted by log. Empty if another program has used the
     /// directory since.
     checkpoints: BTreeMap<u16, Vec<Entry>>,
+    /// Whether a checkpoint is damaged, so that logs without an entry may well be ours.
+    pub(in crate::log) has_damaged_checkpoint: bool,
     /// Logs that have moved to another broker since startup, and so may come back empty. All cores
     /// share this rarely used set.
     gone: Mutex<BTreeSet<(Uuid, i32)>>,
@@ -269,13 +271,8 @@ impl DirContents {
         let clean = CleanShutdown::read(rt, path).await?.filter(|_| is_log_dir);
         let left = OwnState::read(rt, path).await?.filter(|_| is_log_dir);
         let own = left.filter(|own| own.continues(clean));
-        let mut checkpoints = BTreeMap::new();
-        for core in entries.iter().filter_map(|e| Checkpoint::parse_name(&e.name.to_string_lossy()))
-        {
-            if let Some(found) = read_checkpoint(rt, path, core, own).await? {
-                checkpoints.insert(core, found);
-            }
-        }
+        let (checkpoints, has_damaged_checkpoint) =
+            read_checkpoints(rt, path, &entries, own).await?;
         let offsets = async |file: OffsetFile| match file.read(rt, path).await {
             _ if !is_log_dir => Ok(BTreeMap::new()),
             // Odradek wrote this file last, so an unknown version means damage and not a newer Kafka.
@@ -299,6 +296,7 @@ impl DirContents {
             settled: false,
             generation: own.map_or_else(|| rt.random_u64(), |own| own.generation),
             checkpoints,
+            has_damaged_checkpoint,
             gone: Mutex::default(),
             journal: Arc::default(),
             recovery_points: offsets(OffsetFile::RecoveryPoint).await?,
@@ -475,31 +473,35 @@ impl DirContents {
     }
 }
 
-/// Reads the entries of a core's checkpoint. They are ignored if another program has used the directory since
-/// (the generation differs).
-async fn read_checkpoint(
+/// The entries of the checkpoints among a directory's `files` that are of our generation, by core. Also
+/// returns whether one is damaged.
+async fn read_checkpoints(
     rt: &Rt,
     dir: &Path,
-    core: u16,
+    files: &[DirEntry],
     own: Option<OwnState>,
-) -> Result<Option<Vec<Entry>>, DirError> {
-    let path = dir.join(Checkpoint::file_name(core));
-    let bytes = rt.read_file(&path, CHECKPOINT_MAX).await;
-    let bytes = bytes.map_err(|error| DirError::io("read", &path, &error))?;
-    match Checkpoint::decode(&bytes) {
-        Ok(mut found) => {
-            found.entries.sort_unstable_by_key(Entry::key);
-            let ours = own.is_some_and(|own| own.generation == found.generation);
-            Ok(ours.then_some(found.entries))
-        }
-        Err(error @ OwnFileError::Newer { .. }) => {
-            Err(DirError::unreadable(&path, error.to_string()))
-        }
-        Err(OwnFileError::Damaged) => {
-            tracing::warn!(path = %path.display(), "ignoring a damaged checkpoint file, will recover the logs from their segments");
-            Ok(None)
+) -> Result<(BTreeMap<u16, Vec<Entry>>, bool), DirError> {
+    let (mut checkpoints, mut is_damaged) = (BTreeMap::new(), false);
+    for core in files.iter().filter_map(|it| Checkpoint::parse_name(&it.name.to_string_lossy())) {
+        let path = dir.join(Checkpoint::file_name(core));
+        let bytes = rt.read_file(&path, CHECKPOINT_MAX).await;
+        let bytes = bytes.map_err(|error| DirError::io("read", &path, &error))?;
+        match Checkpoint::decode(&bytes) {
+            Ok(mut found) if own.is_some_and(|own| own.generation == found.generation) => {
+                found.entries.sort_unstable_by_key(Entry::key);
+                checkpoints.insert(core, found.entries);
+            }
+            Ok(_) => {}
+            Err(error @ OwnFileError::Newer { .. }) => {
+                return Err(DirError::unreadable(&path, error.to_string()));
+            }
+            Err(OwnFileError::Damaged) => {
+                tracing::warn!(path = %path.display(), "ignoring a damaged checkpoint file, will recover the logs from their segments");
+                is_damaged = true;
+            }
         }
     }
+    Ok((checkpoints, is_damaged))
 }
 
 impl LogDir {

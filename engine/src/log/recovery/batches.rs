@@ -137,10 +137,12 @@ impl Recovery<'_> {
                     let start = self.spec.entries.iter().map(|entry| entry.log_start).max();
                     let is_compacted = self.spec.config.cleanup_policy.compact
                         || self.spec.cleaned_through.is_some();
-                    // The log's checkpoint may be damaged too. Without it, any log may have been compacted.
-                    let may_have_gaps = is_compacted || !self.spec.ours;
-                    self.spec.dir.is_ours()
-                        && is_doubtful_gap(may_have_gaps, self.next, base)
+                    // A log without a checkpoint entry may be Kafka's, whose gaps come from compaction. Or the
+                    // same bad disk has destroyed the entry.
+                    let dir = &self.spec.dir;
+                    let may_lack_entry = !is_compacted || dir.contents().has_damaged_checkpoint;
+                    (self.spec.ours || dir.is_ours() && may_lack_entry)
+                        && is_doubtful_gap(is_compacted || !self.spec.ours, self.next, base)
                         && base > self.next.max(start.unwrap_or(0))
                 }
             }),

@@ -500,15 +500,25 @@ fn a_flipped_offset_in_the_last_batch_is_not_taken_for_a_compacted_gap() {
 
 #[test]
 fn a_flipped_offset_in_the_last_batch_is_found_although_the_checkpoint_is_lost() {
-    let (world, node, _) = filled(config, false);
-    flip(&world, node, BATCHES - 1, 4);
-    on(&world, node, async |rt| {
+    // The last case may be a gap in a log that Kafka wrote.
+    for (is_compacted, is_removed, is_cut) in
+        [(false, true, true), (true, false, true), (true, true, false)]
+    {
+        let (world, node, _) = filled(config, false);
+        flip(&world, node, BATCHES - 1, 4);
         let checkpoint = std::path::Path::new(ROOT).join("odradek-core-0.checkpoint");
-        rt.remove_file(&checkpoint).await.expect("there");
-        let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
-        assert_eq!(partition.offsets().log_end.0, BATCHES - 1);
-        assert!(partition.was_cut());
-    });
+        world.flip_bit(node, &checkpoint, 40, 1).expect("there");
+        on(&world, node, async move |rt| {
+            if is_removed {
+                rt.remove_file(&checkpoint).await.expect("there");
+            }
+            let mut config = config();
+            config.cleanup_policy.compact = is_compacted;
+            let partition = Kit::start(&rt).await.open(config).await.expect("opens");
+            assert_eq!(partition.was_cut(), is_cut, "{is_compacted} {is_removed}");
+            assert_eq!(partition.offsets().log_end.0 == BATCHES - 1, is_cut);
+        });
+    }
 }
 
 #[test]
