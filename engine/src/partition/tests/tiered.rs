@@ -344,7 +344,8 @@ fn records_that_were_deleted_on_a_full_disk_stay_deleted_after_a_crash() {
             partition.delete_records(Offset(5)).await.expect("deleted");
             if is_dropped {
                 partition.housekeep(NOW).await.expect("kept");
-                assert_eq!(partition.log.closed_segment(2).map(drop), None);
+                let second = partition_dir().join(format!("{:020}.log", 2));
+                assert!(rt.read_file(&second, 100_000).await.is_err());
             }
         });
         crash(&world, node, Crash::PowerLoss);
