@@ -137,6 +137,8 @@ fn leaders_move_between_kafka_and_odradek_and_each_reads_the_others_segments() {
         });
         assert_records(address, TOPIC, end - bytes / 12_000..end);
     }
+    // No backup is written by itself while Kafka leads the first partition of the metadata topic.
+    odradek(address, "tier backup").expect_success();
     kafka.kill();
     // A restore needs only the manifests, whoever wrote them.
     let copy = Broker::own(&settings);
