@@ -2,7 +2,7 @@
 
 const HOSTILE = "<img src=x onerror=alert(1)>";
 
-async function clients({ page, open, api, shot, cli, until }) {
+async function clients({ page, open, api, shot, cli, assert, until }) {
   cli("topic", "create", "clients-orders", "--partitions", "1");
   cli.spawn("consume", "clients-orders");
   await until(async () => {
@@ -24,7 +24,7 @@ async function clients({ page, open, api, shot, cli, until }) {
   await shot("transactions");
   producer.stdin.end();
   await until(async () => (await openCount()) === 0 && (await state()) === "commit_marker");
-  await until(async () => (await api("GET", "/topics/clients-orders/records/0/0")).body.record.transaction === "committed");
+  assert.equal((await api("GET", "/topics/clients-orders/records/0/0")).body.record.transaction, "committed");
 }
 
 async function usersAndQuotas({ page, open, api, shot, cli, assert, until }) {

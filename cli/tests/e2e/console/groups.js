@@ -70,7 +70,7 @@ async function queue({ page, open, api, shot, cli, assert, until }) {
   const once = ["--from-beginning", "--max-messages", "1", "--acknowledge", "release"];
   cli("consume", topic, "--share-group", group, ...once);
   await until(async () => (await api("GET", `${path}/stuck`)).body.records?.total === 1);
-  await until(async () => (await api("GET", path)).body.lag_records === 1);
+  assert.equal((await api("GET", path)).body.lag_records, 1);
   assert.equal((await api("POST", `${path}/release`, { all: true, reject: true })).status, 400);
 
   await open(path);
@@ -92,7 +92,7 @@ async function queue({ page, open, api, shot, cli, assert, until }) {
   await page.getByRole("button", { name: "Preview" }).click();
   await page.getByRole("button", { name: "Replay", exact: true }).click();
   await page.getByText(`Replayed 1 record from ${dlq}. Nothing is left.`).waitFor();
-  await until(async () => (await letters())[0].is_replayed);
+  assert.equal((await letters())[0].is_replayed, true);
   assert.equal(cli("consume", topic, "--from-beginning", "--exit-at-end"), `${HOSTILE}\n`.repeat(2));
   assert.equal((await api("POST", `${path}/replay`, { confirm: true })).body.records, 0);
   assert.equal((await api("POST", `${path}/replay`, { max_records: 10001 })).status, 400);

@@ -6,7 +6,7 @@ const kibibytes = (count) => `${"x".repeat(1023)}\n`.repeat(count);
 
 async function listAndMap({ page, open, api, shot, cli, assert, until }) {
   await open("/nodes");
-  await until(async () => (await page.locator("#nodes tbody tr").count()) === 3);
+  assert.equal(await page.locator("#nodes tbody tr").count(), 3);
   await shot("nodes");
 
   await until(async () => {
@@ -19,8 +19,8 @@ async function listAndMap({ page, open, api, shot, cli, assert, until }) {
   await page.getByLabel("Only this topic").fill(TOPIC);
   await page.getByRole("button", { name: "Show" }).click();
   await page.waitForURL(/topic=/);
-  await until(async () => (await page.locator("#map .tile").count()) === 6);
-  await until(async () => (await page.locator("#map .tile circle").count()) === 3);
+  assert.equal(await page.locator("#map .tile").count(), 6);
+  assert.equal(await page.locator("#map .tile circle").count(), 3);
   await shot("map");
   await page.locator("#map .tile").first().click();
   await page.waitForURL(`**/topics/${TOPIC}`);
@@ -60,7 +60,7 @@ async function drainAndBalance({ page, open, api, shot, cli, assert, until }) {
     const { job, cancellation, copies, throttle_bytes_per_s: throttle } = await moves();
     return job.state === "cancelled" && cancellation?.state === "done" && !copies.total && throttle === null;
   });
-  await until(() => cli("move", "list") === "No move is under way.\n");
+  assert.equal(cli("move", "list"), "No move is under way.\n");
   await until(async () => !(await node()).is_cordoned);
 
   assert.equal((await api("POST", "/nodes/3/drain", { confirm: true })).status, 200);

@@ -1,18 +1,16 @@
-module.exports = async ({ page, open, api, shot, cli, assert, until, eventually }) => {
+module.exports = async ({ page, open, api, shot, cli, assert, until }) => {
   cli("topic", "create", "overview", "--partitions", "1", "--replication-factor", "1");
   cli.input("the newest record\n", "produce", "overview");
   await until(async () => {
     const { charts, status } = (await api("GET", "/")).body;
     return charts.traffic.bytes_in_per_s.length > 0 && status.partitions.single_copy > 0;
   });
-  await eventually(async () => {
-    await open("/");
-    const { status } = (await api("GET", "/")).body;
-    assert.deepEqual([status.verdict, status.nodes.length], ["at risk", 3]);
-    assert.match(await page.innerText("#verdict"), /The cluster is at risk\s+.*single copy/);
-    assert.match(await page.innerText("#problems"), /odradek topic alter TOPIC --replication-factor 3/);
-    assert.equal(await page.locator("figure.chart").count(), 3);
-  });
+  await open("/");
+  const { status } = (await api("GET", "/")).body;
+  assert.deepEqual([status.verdict, status.nodes.length], ["at risk", 3]);
+  assert.match(await page.innerText("#verdict"), /The cluster is at risk\s+.*single copy/);
+  assert.match(await page.innerText("#problems"), /odradek topic alter TOPIC --replication-factor 3/);
+  assert.equal(await page.locator("figure.chart").count(), 3);
   await shot("overview");
 
   // The page follows the cluster by itself, and keeps the focus.

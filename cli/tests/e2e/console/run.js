@@ -11,7 +11,6 @@ const { ODRADEK_SCREENSHOTS: pictures, ODRADEK_STEPS: only } = process.env;
 const steps = only?.split(",") ?? ["nodes", "topics", "records", "groups", "clients", "overview"];
 const [wide, narrow] = [{ width: 1360, height: 860 }, { width: 390, height: 800 }];
 const children = [];
-const log = [];
 
 const run = (input, args) =>
   execFileSync(binary, [...args, ...login], { input, encoding: "utf8", maxBuffer: 1 << 26 });
@@ -32,28 +31,16 @@ async function api(method, path, object) {
   const headers = { accept: "application/json", "content-type": "application/json" };
   if (login.length) headers.authorization = `Basic ${btoa("admin:admin")}`;
   const response = await fetch(url + path, { method, headers, body: JSON.stringify(object) });
-  // In the log, so that no retry hides it.
-  if (response.status === 500) log.push(`${method} ${path}: ${await response.clone().text()}`);
   return { status: response.status, body: await response.json() };
 }
 
-/**
- * Repeats `check` until it does not throw. The console caches its data for seconds, and leaves out what a
- * busy broker has not sent in time, so one look proves nothing.
- */
-async function eventually(check) {
+async function until(condition) {
   const deadline = Date.now() + 60_000;
-  for (;;) {
-    try {
-      return await check();
-    } catch (error) {
-      if (Date.now() > deadline) throw error;
-    }
+  while (!(await condition())) {
+    assert(Date.now() < deadline, `not within a minute: ${condition}`);
     await new Promise((resume) => setTimeout(resume, 200));
   }
 }
-
-const until = (condition) => eventually(async () => assert(await condition(), `not within a minute: ${condition}`));
 
 /** Checks that the page fits a phone, and saves its pictures if they are wanted. */
 async function shot(page, name) {
@@ -90,6 +77,7 @@ async function main() {
   const browser = await chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
   try {
     const page = await browser.newPage({ viewport: wide });
+    const log = [];
     page.setDefaultTimeout(60_000);
     page.on("console", (it) => it.type() === "error" && log.push(`${it.location().url}: ${it.text()}`));
     page.on("pageerror", (error) => log.push(error.message));
@@ -98,7 +86,7 @@ async function main() {
     const open = async (path) => assert.equal((await page.goto(url + path)).status(), 200, path);
     if (login.length) await logIn(page);
     for (const name of steps) {
-      const tools = { page, open, api, cli, assert, until, eventually, shot: (name) => shot(page, name) };
+      const tools = { page, open, api, cli, assert, until, shot: (name) => shot(page, name) };
       await require(`./${name}.js`)(tools).catch(async (error) => {
         console.error(`${name} failed at ${page.url()}:\n${await page.innerText("body")}`);
         throw error;

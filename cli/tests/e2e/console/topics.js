@@ -28,7 +28,7 @@ module.exports = async ({ page, open, api, shot, cli, assert, until }) => {
 
   await follow("Producers");
   await page.locator("#producers").waitFor();
-  await until(async () => (await page.locator("#producers tbody tr").count()) === 3);
+  assert.equal(await page.locator("#producers tbody tr").count(), 3);
   await shot("topic-producers");
 
   await follow("Settings");
