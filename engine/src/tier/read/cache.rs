@@ -224,6 +224,13 @@ impl Cache {
         true
     }
 
+    /// What the other layouts leave of `max`. A layout that exceeds its estimate reserves no more than this,
+    /// or a range could wait for memory for as long as the layouts are in use. The next new layout evicts the
+    /// excess.
+    pub(super) fn layout_room(&self, key: SegmentKey, max: usize) -> usize {
+        max.saturating_sub(self.layout_bytes - self.layouts.get(&key).map_or(0, |it| it.bytes))
+    }
+
     /// Evicts what no reader has used for a while. Returns whether the cache is empty.
     pub(super) fn sweep(&mut self, now: Instant) -> bool {
         let is_short = std::mem::take(&mut self.is_short) || self.waiting > 0;

@@ -200,9 +200,11 @@ impl Tier {
         let indexes = self.download_indexes(&names, expected).await;
         let layout = indexes.and_then(|indexes| Layout::new(&segment, names, indexes));
         let layout = layout.map_err(|error| at(segment.start, segment.end, error));
+        let (cache, now) = (&mut *self.reader.cache.borrow_mut(), self.rt.now());
         let (bytes, load) = match layout {
             Ok(layout) => {
-                memory.shrink_to(layout.bytes());
+                let room = cache.layout_room(key, Limits::of(&self).layouts);
+                memory.shrink_to(layout.bytes().min(room));
                 (layout.bytes(), Load::Done(Arc::new(layout), memory))
             }
             Err(error) => {
@@ -210,7 +212,6 @@ impl Tier {
                 (0, Load::Failed(error, Promise::default()))
             }
         };
-        let (cache, now) = (&mut *self.reader.cache.borrow_mut(), self.rt.now());
         if let Some(cached) = cache.layouts.get_mut(&key) {
             cache.layout_bytes = cache.layout_bytes - cached.bytes + bytes;
             (cached.load, cached.bytes, cached.since, cached.used) = (load, bytes, now, now);

@@ -20,6 +20,8 @@ mod download;
 mod indexes;
 mod layout;
 mod lookup;
+#[cfg(test)]
+mod tests;
 mod walk;
 
 use std::cell::RefCell;
