@@ -418,9 +418,23 @@ impl Rt {
     /// # Errors
     /// `FileTooLarge` if the file is longer than `max_len` bytes, or any file system error.
     pub async fn read_file(&self, path: &Path, max_len: usize) -> io::Result<Vec<u8>> {
+        self.read_file_then(path, max_len, std::convert::identity).await
+    }
+
+    /// Like [`Rt::read_file`], but passes the contents to `decode` on the thread that has read them. That
+    /// thread reuses their memory at once; it would keep what the core frees for it until its next job.
+    ///
+    /// # Errors
+    /// Those of [`Rt::read_file`].
+    pub async fn read_file_then<R: Send + 'static>(
+        &self,
+        path: &Path,
+        max_len: usize,
+        decode: impl FnOnce(Vec<u8>) -> R + Send + 'static,
+    ) -> io::Result<R> {
         match &self.0 {
-            RtForm::Real(core) => core.read_file(path, max_len).await,
-            RtForm::Sim(core) => core.read_file(path, max_len).await,
+            RtForm::Real(core) => core.read_file_then(path, max_len, decode).await,
+            RtForm::Sim(core) => core.read_file(path, max_len).await.map(decode),
         }
     }
 

@@ -70,14 +70,13 @@ impl Partition {
 
     async fn read_catalog(&self) -> Option<(Catalog, Position)> {
         let path = self.log.site.path().join(FILE);
-        let why = match self.cx.rt.read_file(&path, FILE_MAX).await {
-            Ok(bytes) => match Catalog::decode(&bytes) {
-                Ok((_, position)) if self.cx.rt.planted(Plant::ForgottenCatalog) => {
-                    return Some((Catalog::default(), position));
-                }
-                Ok(saved) => return Some(saved),
-                Err(error) => error.to_string(),
-            },
+        let read = self.cx.rt.read_file_then(&path, FILE_MAX, |file| Catalog::decode(&file));
+        let why = match read.await {
+            Ok(Ok((_, position))) if self.cx.rt.planted(Plant::ForgottenCatalog) => {
+                return Some((Catalog::default(), position));
+            }
+            Ok(Ok(saved)) => return Some(saved),
+            Ok(Err(error)) => error.to_string(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
             Err(error) => error.to_string(),
         };

@@ -157,13 +157,14 @@ impl Core {
         self.in_pool(move || path.try_exists()).await
     }
 
-    pub(in crate::rt) async fn read_file(
+    pub(in crate::rt) async fn read_file_then<R: Send + 'static>(
         self: &Rc<Self>,
         path: &Path,
         len_max: usize,
-    ) -> io::Result<Vec<u8>> {
+        decode: impl FnOnce(Vec<u8>) -> R + Send + 'static,
+    ) -> io::Result<R> {
         let path = path.to_owned();
-        self.in_pool(move || read_whole(&path, len_max)).await
+        self.in_pool(move || read_whole(&path, len_max).map(decode)).await
     }
 
     pub(in crate::rt) async fn write_file(
