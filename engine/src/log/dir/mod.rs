@@ -99,8 +99,6 @@ pub struct DirContents {
     /// The checkpoint entries of each core, sorted by log. Empty if another program has used the
     /// directory since.
     checkpoints: BTreeMap<u16, Vec<Entry>>,
-    /// Whether a checkpoint is damaged, so that logs without an entry may well be ours.
-    pub(in crate::log) has_damaged_checkpoint: bool,
     /// Logs that have moved to another broker since startup, and so may come back empty. All cores
     /// share this rarely used set.
     gone: Mutex<BTreeSet<(Uuid, i32)>>,
@@ -271,8 +269,7 @@ impl DirContents {
         let clean = CleanShutdown::read(rt, path).await?.filter(|_| is_log_dir);
         let left = OwnState::read(rt, path).await?.filter(|_| is_log_dir);
         let own = left.filter(|own| own.continues(clean));
-        let (checkpoints, has_damaged_checkpoint) =
-            read_checkpoints(rt, path, &entries, own).await?;
+        let checkpoints = read_checkpoints(rt, path, &entries, own).await?;
         let offsets = async |file: OffsetFile| match file.read(rt, path).await {
             _ if !is_log_dir => Ok(BTreeMap::new()),
             // Odradek wrote this file last, so an unknown version means damage and not a newer Kafka.
@@ -296,7 +293,6 @@ impl DirContents {
             settled: false,
             generation: own.map_or_else(|| rt.random_u64(), |own| own.generation),
             checkpoints,
-            has_damaged_checkpoint,
             gone: Mutex::default(),
             journal: Arc::default(),
             recovery_points: offsets(OffsetFile::RecoveryPoint).await?,
@@ -473,15 +469,14 @@ impl DirContents {
     }
 }
 
-/// The entries of the checkpoints among a directory's `files` that are of our generation, by core. Also
-/// returns whether one is damaged.
+/// The entries of the checkpoints among a directory's `files` that are of our generation, by core.
 async fn read_checkpoints(
     rt: &Rt,
     dir: &Path,
     files: &[DirEntry],
     own: Option<OwnState>,
-) -> Result<(BTreeMap<u16, Vec<Entry>>, bool), DirError> {
-    let (mut checkpoints, mut is_damaged) = (BTreeMap::new(), false);
+) -> Result<BTreeMap<u16, Vec<Entry>>, DirError> {
+    let mut checkpoints = BTreeMap::new();
     for core in files.iter().filter_map(|it| Checkpoint::parse_name(&it.name.to_string_lossy())) {
         let path = dir.join(Checkpoint::file_name(core));
         let bytes = rt.read_file(&path, CHECKPOINT_MAX).await;
@@ -497,11 +492,10 @@ async fn read_checkpoints(
             }
             Err(OwnFileError::Damaged) => {
                 tracing::warn!(path = %path.display(), "ignoring a damaged checkpoint file, will recover the logs from their segments");
-                is_damaged = true;
             }
         }
     }
-    Ok((checkpoints, is_damaged))
+    Ok(checkpoints)
 }
 
 impl LogDir {

@@ -137,11 +137,11 @@ impl Recovery<'_> {
                     let start = self.spec.entries.iter().map(|entry| entry.log_start).max();
                     let is_compacted = self.spec.config.cleanup_policy.compact
                         || self.spec.cleaned_through.is_some();
-                    // A log without a checkpoint entry may be Kafka's, whose gaps come from compaction. Or the
-                    // same bad disk has destroyed the entry.
-                    let dir = &self.spec.dir;
-                    let may_lack_entry = !is_compacted || dir.contents().has_damaged_checkpoint;
-                    (self.spec.ours || dir.is_ours() && may_lack_entry)
+                    // A log without a checkpoint entry may be Kafka's, whose gaps come from compaction. But the
+                    // same bad disk may have destroyed the entry, so only Kafka's recovery point confirms that.
+                    let is_confirmed = self.spec.recovery_point >= Some(header.next_offset().0);
+                    self.spec.dir.is_ours()
+                        && !is_confirmed
                         && is_doubtful_gap(is_compacted || !self.spec.ours, self.next, base)
                         && base > self.next.max(start.unwrap_or(0))
                 }

@@ -500,10 +500,14 @@ fn a_flipped_offset_in_the_last_batch_is_not_taken_for_a_compacted_gap() {
 
 #[test]
 fn a_flipped_offset_in_the_last_batch_is_found_although_the_checkpoint_is_lost() {
-    // The last case may be a gap in a log that Kafka wrote.
-    for (is_compacted, is_removed, is_cut) in
-        [(false, true, true), (true, false, true), (true, true, false)]
-    {
+    // The last case is a gap in a log that Kafka wrote.
+    for (is_compacted, is_removed, recovery_point, is_cut) in [
+        (false, true, 0, true),
+        (true, false, 0, true),
+        (true, true, 0, true),
+        (true, true, BATCHES, true),
+        (true, true, 1 << 40, false),
+    ] {
         let (world, node, _) = filled(config, false);
         flip(&world, node, BATCHES - 1, 4);
         let checkpoint = std::path::Path::new(ROOT).join("odradek-core-0.checkpoint");
@@ -512,10 +516,13 @@ fn a_flipped_offset_in_the_last_batch_is_found_although_the_checkpoint_is_lost()
             if is_removed {
                 rt.remove_file(&checkpoint).await.expect("there");
             }
+            let points = std::path::Path::new(ROOT).join("recovery-point-offset-checkpoint");
+            let text = format!("0\n1\nt 0 {recovery_point}\n");
+            rt.write_file(&points, text.as_bytes()).await.expect("written");
             let mut config = config();
             config.cleanup_policy.compact = is_compacted;
             let partition = Kit::start(&rt).await.open(config).await.expect("opens");
-            assert_eq!(partition.was_cut(), is_cut, "{is_compacted} {is_removed}");
+            assert_eq!(partition.was_cut(), is_cut, "{is_compacted} {is_removed} {recovery_point}");
             assert_eq!(partition.offsets().log_end.0 == BATCHES - 1, is_cut);
         });
     }
