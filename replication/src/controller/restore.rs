@@ -12,7 +12,6 @@ use wire::record::metadata::{ConfigRecord, MetadataRecord, ProducerIdsRecord, To
 
 use super::create::{NewTopic, TOO_MANY};
 use super::{Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, Refusal, STRING_LEN_MAX, Turn};
-use crate::features::SERVES_TIERS;
 use crate::image::{ConfigMap, ConfigResource, Delta, Image, partition_record};
 
 mod settings;
@@ -171,7 +170,7 @@ impl Controller {
     fn check_restorable(&self) -> Result<(), Refusal> {
         let reject = |text: String| Err(Refusal::new(ErrorKind::InvalidRequest, text));
         for broker in self.image.brokers().iter() {
-            if !broker.features.get(SERVES_TIERS).is_some_and(|levels| levels.contains(1)) {
+            if !broker.serves_tiers() {
                 return reject(format!(
                     "broker {} is Apache Kafka, an older Odradek, or has no odradek.tier.url; a \
                      restore needs that setting on all brokers",

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use engine::ids::BrokerId;
 use wire::primitives::Uuid;
 
+use crate::features::SERVES_TIERS;
+
 /// The registered brokers by id. There are few, so a plain map of `Arc`s is enough.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Brokers {
@@ -92,6 +94,12 @@ impl Brokers {
 }
 
 impl Broker {
+    /// Whether it is an Odradek broker that has an object store.
+    #[must_use]
+    pub fn serves_tiers(&self) -> bool {
+        self.features.get(SERVES_TIERS).is_some_and(|levels| levels.contains(1))
+    }
+
     /// Whether the broker is neither fenced nor shutting down.
     #[must_use]
     pub fn is_active(&self) -> bool {

@@ -64,21 +64,21 @@ fn plugin_settings(bucket: &Path) -> Vec<String> {
     settings
 }
 
-/// Gives the partition these replicas, and the first as its leader.
-fn move_to(java: &Java, address: &str, folder: &Path, replicas: &[i32]) {
+/// Gives the topic's first partition these replicas, and the first as its leader.
+fn move_to(java: &Java, address: &str, folder: &Path, topic: &str, replicas: &[i32]) {
     let plan = folder.join("plan.json");
-    let partition = format!(r#"{{"topic":"{TOPIC}","partition":0,"replicas":{replicas:?}}}"#);
+    let partition = format!(r#"{{"topic":"{topic}","partition":0,"replicas":{replicas:?}}}"#);
     fs::write(&plan, format!(r#"{{"version":1,"partitions":[{partition}]}}"#)).expect("written");
     let file = ["--reassignment-json-file", plan.to_str().expect("text")];
     let tool = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand";
     java.run(tool, &[&["--bootstrap-server", address, "--execute"][..], &file].concat());
     let probe = client::consumer(address, &[]);
     eventually(&format!("the partition is on {replicas:?}"), LIMIT, || {
-        let metadata = probe.fetch_metadata(Some(TOPIC), Duration::from_secs(5)).ok()?;
-        let it = metadata.topics().first()?.partitions().first()?;
+        let metadata = probe.fetch_metadata(Some(topic), Duration::from_secs(5)).ok()?;
+        let it = metadata.topics().first()?.partitions().iter().find(|it| it.id() == 0)?;
         let is_moved = it.replicas() == replicas && it.isr().len() == replicas.len();
         if is_moved && it.leader() != replicas[0] {
-            odradek(address, &format!("topic elect {TOPIC}"));
+            odradek(address, &format!("topic elect {topic}"));
         }
         (is_moved && it.leader() == replicas[0]).then_some(())
     });
@@ -96,6 +96,12 @@ fn remote_segments(path: &Path) -> usize {
         Ok(entries) => entries.flatten().map(|entry| remote_segments(&entry.path())).sum(),
         Err(_) => usize::from(path.extension().is_some_and(|it| it == "rsm-manifest")),
     }
+}
+
+fn newest_backup(bucket: &Path) -> Option<String> {
+    let folder = fs::read_dir(bucket.join("odradek")).ok()?.flatten().next()?.path();
+    let names = fs::read_dir(folder).ok()?.flatten().flat_map(|it| it.file_name().into_string());
+    names.filter(|it| it.strip_prefix("backup-").is_some_and(|it| it.parse::<u64>().is_ok())).max()
 }
 
 #[test]
@@ -117,7 +123,7 @@ fn leaders_move_between_kafka_and_odradek_and_each_reads_the_others_segments() {
     for replicas in [&[1][..], &[2], &[1, 2], &[2, 1], &[1, 2]] {
         // The old leader is still uploading these.
         fill(address, TOPIC, end..end + 150);
-        move_to(java, address, home.path(), replicas);
+        move_to(java, address, home.path(), TOPIC, replicas);
         fill(address, TOPIC, end + 150..end + 400);
         end += 400;
         for broker in replicas {
@@ -128,7 +134,7 @@ fn leaders_move_between_kafka_and_odradek_and_each_reads_the_others_segments() {
     }
     // Each side's retention deletes segments of both.
     for (replicas, bytes) in [([1, 2], 14_000_000), ([2, 1], 5_000_000)] {
-        move_to(java, address, home.path(), &replicas);
+        move_to(java, address, home.path(), TOPIC, &replicas);
         let before = remote_segments(bucket.path());
         let limit = format!("topic alter {TOPIC} --config retention.bytes={bytes}");
         odradek(address, &limit).expect_success();
@@ -137,8 +143,12 @@ fn leaders_move_between_kafka_and_odradek_and_each_reads_the_others_segments() {
         });
         assert_records(address, TOPIC, end - bytes / 12_000..end);
     }
-    // No backup is written by itself while Kafka leads the first partition of the metadata topic.
-    odradek(address, "tier backup").expect_success();
+    move_to(java, address, home.path(), "__remote_log_metadata", &[2, 1]);
+    let before = newest_backup(bucket.path());
+    odradek(address, "topic create late --config remote.storage.enable=true").expect_success();
+    eventually("a backup is written although Kafka leads the metadata topic", LIMIT, || {
+        (newest_backup(bucket.path()) > before).then_some(())
+    });
     kafka.kill();
     // A restore needs only the manifests, whoever wrote them.
     let copy = Broker::own(&settings);

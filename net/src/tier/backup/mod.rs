@@ -1,5 +1,5 @@
 //! Writes what a restore needs besides the segments: topics, configs, ACLs, quotas and the groups' offsets.
-//! The leader of the metadata topic's first partition does that, if something has changed.
+//! One broker does that, if something has changed.
 
 mod groups;
 
@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::{Config, TopicConfig};
-use engine::ids::{PartitionId, TopicId};
+use engine::ids::{BrokerId, PartitionId, TopicId};
 use engine::rt::Instant;
+use engine::tier::record::METADATA_TOPIC;
 use engine::tier::{Tier, backup};
 use replication::cores::PartitionKey;
 use replication::image::{ConfigResource, Image, ResourceKind, Topic};
@@ -20,7 +21,7 @@ use wire::record::metadata::MetadataRecord;
 
 use super::folder::{self, Contents, Folder, backup_name};
 use super::manage::Job;
-use super::{TierCore, fence, metadata_log};
+use super::{TierCore, fence};
 use crate::core::deadlines::millis;
 use crate::peer::offsets::Leaders;
 
@@ -42,7 +43,7 @@ pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
         core.rt
             .sleep(if failures > 0 { fence::period(&tier) } else { fence::period(&tier).min(POLL) })
             .await;
-        if !has_turn(&core) {
+        if core.with_image(writer) != Some(core.node.id) {
             (failures, failed_checks) = (0, 0);
             tier.set_backup_failure(None);
             continue;
@@ -89,10 +90,13 @@ pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
     }
 }
 
-fn has_turn(core: &TierCore) -> bool {
-    let first =
-        metadata_log::topic_id(core).map(|topic| PartitionKey { topic, partition: PartitionId(0) });
-    first.is_some_and(|key| metadata_log::leader_of(core, key) == Ok(core.node.id))
+/// The leader of the metadata topic's first partition. If that is Kafka or has no store, the first live broker
+/// that can write backups.
+fn writer(image: &Image) -> Option<BrokerId> {
+    let topic = image.topics().named(METADATA_TOPIC)?;
+    let leader = image.topics().partition(topic.id, PartitionId(0))?.leader?;
+    let able = image.brokers().iter().filter(|it| it.serves_tiers() && !it.fenced);
+    able.map(|it| it.id).min_by_key(|id| (*id != leader, *id))
 }
 
 /// `odradek tier backup`.
