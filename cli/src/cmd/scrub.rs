@@ -82,11 +82,14 @@ pub(crate) fn run(args: &ScrubArgs) -> Result<()> {
         pause = (pause * 2).min(POLL_MAX);
     };
     if args.discard_damaged {
-        let is_gone = |key| reports.get(key).is_some_and(|now: &Report| now.damaged.is_empty());
-        for ((topic, partition, broker), report) in
-            before.iter().filter(|(key, it)| !it.damaged.is_empty() && is_gone(*key))
-        {
-            let offsets = report.damaged.join(", ");
+        for (key @ (topic, partition, broker), report) in &before {
+            let Some(now) = reports.get(key) else { continue };
+            let gone: Vec<_> =
+                report.damaged.iter().filter(|it| !now.damaged.contains(it)).cloned().collect();
+            if gone.is_empty() {
+                continue;
+            }
+            let offsets = gone.join(", ");
             println!(
                 "Offsets {offsets} of {topic}-{partition} were damaged on broker {broker}. Those that \
                  could not be repaired are discarded."

@@ -309,6 +309,8 @@ fn a_disk_that_fills_within_an_hour_is_a_risk_once_that_is_measured() {
     assert!(judge(&survey).is_well());
     facts_of(&mut survey, 1).dirs[0].growth_window_ms = 600_000;
     assert!(judge(&survey).reason().ends_with("(50% used), and is full in 17 min"));
+    facts_of(&mut survey, 1).dirs[0].free_bytes = 0;
+    assert!(judge(&survey).reason().ends_with("(100% used), so writes to it are rejected"));
 }
 
 #[test]

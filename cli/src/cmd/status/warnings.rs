@@ -90,7 +90,11 @@ fn disk(node: i32, dir: &DirFacts, fix: &str) -> Option<Problem> {
         _ if used >= 90 => Level::Warning,
         _ => return None,
     };
-    let when = full_in.map(|ms| format!(", and is full in {}", span(ms))).unwrap_or_default();
+    let when = match full_in {
+        _ if is_full && dir.free_bytes < 1 << 20 => ", so writes to it are rejected".to_owned(),
+        Some(ms) => format!(", and is full in {}", span(ms)),
+        None => String::new(),
+    };
     let text = format!("{name} has {} free ({used}% used){when}", size(dir.free_bytes));
     Some(level.problem("disk-filling", text, fix))
 }

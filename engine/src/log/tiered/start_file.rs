@@ -49,7 +49,10 @@ impl Log {
             return Ok(());
         }
         match self.name_start_file(self.find_start_file().await?, offset).await {
-            Err(error) if error.lacks_room() => Ok(()),
+            Err(error) if error.lacks_room() => {
+                tracing::debug!(log = &*self.site.name, %error, "the log start offset is not durable yet");
+                Ok(())
+            }
             named => named,
         }
     }
