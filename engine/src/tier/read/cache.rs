@@ -13,6 +13,7 @@ use super::layout::Layout;
 use super::walk::{Part, Parts};
 use super::{Lack, LogKey, size};
 use crate::buf::Slice;
+use crate::producer::txn_index::AbortedTxn;
 use crate::rt::Instant;
 use crate::rt::store::{StoreError, StoreErrorKind};
 use crate::tier::Reservation;
@@ -33,12 +34,24 @@ pub(super) struct Cache {
     /// The ranges that a reader has passed, oldest first. Some may be needed again, or gone.
     passed: VecDeque<RangeKey>,
     pub(super) cursors: Cursors,
+    /// By partition, first offset and end offset of the batches.
+    pub(super) txn_searches: BTreeMap<(LogKey, i64, i64), TxnSearch>,
     /// The number of downloads that wait for memory.
     pub(super) waiting: usize,
     /// Whether memory was denied since the last sweep.
     pub(super) is_short: bool,
     /// Replaced by each sweep; `None` while no task sweeps.
     pub(super) next_sweep: Option<Promise>,
+}
+
+/// A search for aborted transactions that waits for a layout. It goes on from there, because the layouts of
+/// all the segments that a long transaction spans may not fit at once.
+#[derive(Clone)]
+pub(super) struct TxnSearch {
+    /// The first offset that is not searched yet.
+    pub(super) offset: i64,
+    pub(super) found: Vec<AbortedTxn>,
+    pub(super) used: Instant,
 }
 
 /// The state of a download.
@@ -253,6 +266,7 @@ impl Cache {
         for key in layouts.map(|(key, _)| *key).collect::<Vec<_>>() {
             self.remove_layout(key);
         }
+        self.txn_searches.retain(|_, search| now.since(search.used) < 2 * IDLE);
         self.cursors.sweep(now - UNUSED_MAX, now - IDLE);
         self.ranges.is_empty() && self.layouts.is_empty() && self.cursors.is_empty()
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use super::arrival::Promise;
-use super::cache::{Cache, Load, SegmentKey};
+use super::cache::{Cache, Load, SegmentKey, TxnSearch};
 use super::download::{Granted, RangeJob, layout_estimate};
 use super::indexes::{damaged, expected_bytes};
 use super::layout::{Layout, Place};
@@ -175,9 +175,27 @@ impl<'a> Lookup<'a> {
         until: i64,
         found: &mut Vec<AbortedTxn>,
     ) -> Result<Option<i64>, Lack> {
-        let (mut offset, mut skipped) = (from, SKIPPED_MAX);
-        while offset < self.log.remote_end() {
-            let segment = self.log.segment_at(offset).ok_or(Lack::Segment(offset))?;
+        let key = (self.log.key(), from, until);
+        let mut search = match self.cache.txn_searches.get(&key) {
+            Some(begun) => TxnSearch { used: self.now, ..begun.clone() },
+            None => TxnSearch { offset: from, found: Vec::new(), used: self.now },
+        };
+        let local = self.search_txns(&mut search, until);
+        let searches = &mut self.cache.txn_searches;
+        if local.is_ok() {
+            found.append(&mut search.found);
+        } else if search.offset > from
+            && (searches.len() < WAITING_MAX || searches.contains_key(&key))
+        {
+            searches.insert(key, search);
+        }
+        local
+    }
+
+    fn search_txns(&mut self, search: &mut TxnSearch, until: i64) -> Result<Option<i64>, Lack> {
+        let mut skipped = SKIPPED_MAX;
+        while search.offset < self.log.remote_end() {
+            let segment = self.log.segment_at(search.offset).ok_or(Lack::Segment(search.offset))?;
             let layout = match segment.has_no_txns && skipped < SKIPPED_MAX {
                 true => self.cached_layout(&segment).and_then(Result::ok),
                 false => Some(self.later_layout(&segment)?),
@@ -185,15 +203,15 @@ impl<'a> Lookup<'a> {
             skipped = if layout.is_some() { 0 } else { skipped + 1 };
             // A transaction that a later segment aborts is open at the end of this one.
             let is_last = |layout: Arc<Layout>| {
-                layout.txns.collect(Offset(offset), Offset(until), found)
+                layout.txns.collect(Offset(search.offset), Offset(until), &mut search.found)
                     || layout.open_since >= until
             };
             if layout.is_some_and(is_last) {
                 return Ok(None);
             }
-            offset = segment.end + 1;
+            search.offset = segment.end + 1;
         }
-        Ok(Some(offset))
+        Ok(Some(search.offset))
     }
 
     pub(super) fn key(&self, segment: &RemoteSegment) -> SegmentKey {

@@ -1,3 +1,5 @@
+//! Lookups whose indexes are too large for the memory.
+
 use std::time::Duration;
 
 use config::tier::{StoreConfig, TierConfig};
@@ -9,26 +11,40 @@ use crate::ids::{Offset, ProducerId, TopicId};
 use crate::log::ReadRange;
 use crate::producer::txn_index::AbortedTxn;
 use crate::rt::sim::{SimOptions, World};
-use crate::rt::store::StoreErrorKind;
+use crate::rt::store::{StoreError, StoreErrorKind};
 use crate::tier::Tier;
 use crate::tier::manifest::{Chunks, Indexes, Manifest};
 use crate::tier::names::ObjectNames;
 use crate::tier::record::{RemoteSegment, SegmentState};
 
-/// A partition with one remote segment.
-struct OneSegment(RemoteSegment);
+/// A partition with so many remote segments of 1000 offsets.
+struct Segments(i64);
 
-impl RemoteLog for OneSegment {
+impl RemoteLog for Segments {
     fn key(&self) -> LogKey {
         (TopicId(Uuid([1; 16])), 0)
     }
 
     fn remote_end(&self) -> i64 {
-        self.0.end + 1
+        self.0 * 1_000
     }
 
-    fn segment_at(&self, _: i64) -> Option<RemoteSegment> {
-        Some(self.0.clone())
+    fn segment_at(&self, offset: i64) -> Option<RemoteSegment> {
+        let start = offset / 1_000 * 1_000;
+        Some(RemoteSegment {
+            id: Uuid([(offset / 1_000) as u8; 16]),
+            start,
+            end: start + 999,
+            broker: 1,
+            max_timestamp_ms: 0,
+            event_ms: 0,
+            epochs: [(0, start)].into(),
+            size: 100_000,
+            custom: None,
+            state: SegmentState::CopyFinished,
+            has_no_txns: false,
+            upload: None,
+        })
     }
 
     fn names(&self, segment: &RemoteSegment) -> ObjectNames {
@@ -36,29 +52,11 @@ impl RemoteLog for OneSegment {
     }
 }
 
-#[test]
-fn indexes_that_exceed_their_estimate_leave_memory_for_the_records() {
-    let world = World::new(1, SimOptions::default());
-    let rt = world.client_rt();
-    let mut config = TierConfig::with_store(StoreConfig::Directory("/tier".into()), "");
-    config.memory_bytes = 64 << 10;
-    let tier = Tier::new(rt.clone(), rt.simulated_store().expect("simulated"), config);
-    let log = OneSegment(RemoteSegment {
-        id: Uuid([2; 16]),
-        start: 0,
-        end: 999,
-        broker: 1,
-        max_timestamp_ms: 0,
-        event_ms: 0,
-        epochs: [(0, 0)].into(),
-        size: 100_000,
-        custom: None,
-        state: SegmentState::CopyFinished,
-        has_no_txns: false,
-        upload: None,
-    });
-    let aborted = (0..700).map(Offset).flat_map(|at| {
-        AbortedTxn { producer_id: ProducerId(1), first: at, last: at, last_stable: at }.encode()
+/// Stores indexes with `count` aborted transactions, while one from offset 0 stays open. Stores no records.
+async fn store_indexes(tier: &Tier, log: &Segments, start: i64, count: i64) {
+    let aborted = (start..start + count).map(Offset).flat_map(|at| {
+        AbortedTxn { producer_id: ProducerId(1), first: at, last: at, last_stable: Offset(0) }
+            .encode()
     });
     let aborted: Vec<_> = aborted.collect();
     let manifest = Manifest {
@@ -67,22 +65,54 @@ fn indexes_that_exceed_their_estimate_leave_memory_for_the_records() {
         is_compressed: false,
         segment: None,
     };
-    let read = async move {
-        let names = log.names(&log.0);
-        for (key, body) in [(&names.manifest, manifest.encode()), (&names.indexes, aborted)] {
-            tier.store.put(key, vec![Slice::from_vec(body)]).await.expect("stored");
+    let names = log.names(&log.segment_at(start).expect("there"));
+    for (key, body) in [(&names.manifest, manifest.encode()), (&names.indexes, aborted)] {
+        tier.store.put(key, vec![Slice::from_vec(body)]).await.expect("stored");
+    }
+}
+
+/// Repeats `look` until it lacks no download, with 64 KiB of memory.
+fn outcome<T: 'static>(
+    log: Segments,
+    aborted_in_each: i64,
+    look: impl Fn(&mut Lookup<'_>) -> Result<T, Lack> + 'static,
+) -> Result<T, StoreError> {
+    let world = World::new(1, SimOptions::default());
+    let rt = world.client_rt();
+    let mut config = TierConfig::with_store(StoreConfig::Directory("/tier".into()), "");
+    config.memory_bytes = 64 << 10;
+    let tier = Tier::new(rt.clone(), rt.simulated_store().expect("simulated"), config);
+    let repeated = async move {
+        for nth in 0..log.0 {
+            store_indexes(&tier, &log, nth * 1_000, aborted_in_each).await;
         }
-        let range = ReadRange { from: 0, below: 1_000, max_bytes: 1 << 20, at_least_one: true };
         loop {
-            let found = Lookup::new(&tier, &log).batches(range, 1 << 20);
-            match found.err() {
-                Some(Lack::Download(arrival)) => arrival.await,
-                Some(Lack::Failed(error)) => return (error, names.log),
-                _ => panic!("the store has no records"),
+            let found = look(&mut Lookup::new(&tier, &log));
+            match found {
+                Ok(found) => return Ok(found),
+                Err(Lack::Download(arrival)) => arrival.await,
+                Err(Lack::Failed(error)) => return Err(error),
+                Err(Lack::Segment(offset)) => panic!("no segment has offset {offset}"),
             }
         }
     };
+    world.block_on(Duration::from_secs(60), repeated).expect("it does not wait for ever")
+}
+
+#[test]
+fn indexes_that_exceed_their_estimate_leave_memory_for_the_records() {
+    let range = ReadRange { from: 0, below: 1_000, max_bytes: 1 << 20, at_least_one: true };
+    let read = outcome(Segments(1), 700, move |lookup| lookup.batches(range, 1 << 20).map(drop));
     // The error shows that their download has begun.
-    let (error, key) = world.block_on(Duration::from_secs(30), read).expect("it does not wait");
-    assert!(error.kind == StoreErrorKind::NotFound && error.message.contains(&key), "{error}");
+    let error = read.expect_err("the store has no records");
+    assert!(error.kind == StoreErrorKind::NotFound && error.message.contains(".log"), "{error}");
+}
+
+#[test]
+fn a_transaction_may_span_more_segments_than_have_room_for_their_indexes() {
+    let searched = outcome(Segments(5), 300, |lookup| {
+        let mut found = Vec::new();
+        lookup.aborted(0, 10, &mut found).map(|local| (local, found.len()))
+    });
+    assert_eq!(searched.expect("searched"), (Some(5_000), 10));
 }
