@@ -139,7 +139,7 @@ impl Recovery<'_> {
                         || self.spec.cleaned_through.is_some();
                     // A log without a checkpoint entry may be Kafka's, whose gaps come from compaction. But the
                     // same bad disk may have destroyed the entry, so only Kafka's recovery point confirms that.
-                    let is_confirmed = self.spec.recovery_point >= Some(header.next_offset().0);
+                    let is_confirmed = self.spec.recovery_point == Some(header.next_offset().0);
                     self.spec.dir.is_ours()
                         && !is_confirmed
                         && is_doubtful_gap(is_compacted || !self.spec.ours, self.next, base)

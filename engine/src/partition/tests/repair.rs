@@ -506,7 +506,8 @@ fn a_flipped_offset_in_the_last_batch_is_found_although_the_checkpoint_is_lost()
         (true, false, 0, true),
         (true, true, 0, true),
         (true, true, BATCHES, true),
-        (true, true, 1 << 40, false),
+        (true, true, 1 << 40, true),
+        (true, true, BATCHES + (1 << 25), false),
     ] {
         let (world, node, _) = filled(config, false);
         flip(&world, node, BATCHES - 1, 4);
