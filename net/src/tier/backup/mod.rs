@@ -90,13 +90,13 @@ pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
     }
 }
 
-/// The leader of the metadata topic's first partition. If that is Kafka or has no store, the first live broker
-/// that can write backups.
+/// The leader of the metadata topic's first partition. If there is none, or it cannot write backups, the
+/// first live broker that can.
 fn writer(image: &Image) -> Option<BrokerId> {
     let topic = image.topics().named(METADATA_TOPIC)?;
-    let leader = image.topics().partition(topic.id, PartitionId(0))?.leader?;
+    let leader = image.topics().partition(topic.id, PartitionId(0))?.leader;
     let able = image.brokers().iter().filter(|it| it.serves_tiers() && !it.fenced);
-    able.map(|it| it.id).min_by_key(|id| (*id != leader, *id))
+    able.map(|it| it.id).min_by_key(|id| (Some(*id) != leader, *id))
 }
 
 /// `odradek tier backup`.
