@@ -2,6 +2,7 @@
 //! remaining damage.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -27,8 +28,7 @@ type Reports = BTreeMap<(String, i32, i32), Report>;
 struct Report {
     is_busy: bool,
     repairs: i32,
-    /// The damaged offset ranges, such as `5-9`.
-    damaged: Vec<String>,
+    damaged: Vec<Range<i64>>,
     error: Option<String>,
 }
 
@@ -83,13 +83,16 @@ pub(crate) fn run(args: &ScrubArgs) -> Result<()> {
     };
     if args.discard_damaged {
         for (key @ (topic, partition, broker), report) in &before {
-            let Some(now) = reports.get(key) else { continue };
-            let gone: Vec<_> =
-                report.damaged.iter().filter(|it| !now.damaged.contains(it)).cloned().collect();
-            if gone.is_empty() {
+            // A replica that has gone offline reports no damage.
+            let is_known = |now: &&Report| now.error.is_none() || !now.damaged.is_empty();
+            let Some(now) = reports.get(key).filter(is_known) else { continue };
+            let is_gone = |old: &&Range<i64>| {
+                now.damaged.iter().all(|it| it.end <= old.start || old.end <= it.start)
+            };
+            let offsets = listed(report.damaged.iter().filter(is_gone));
+            if offsets.is_empty() {
                 continue;
             }
-            let offsets = gone.join(", ");
             println!(
                 "Offsets {offsets} of {topic}-{partition} were damaged on broker {broker}. Those that \
                  could not be repaired are discarded."
@@ -97,6 +100,11 @@ pub(crate) fn run(args: &ScrubArgs) -> Result<()> {
         }
     }
     scrub.show(&reports, &before, if args.discard_damaged { "Checked" } else { "Scrubbed" })
+}
+
+/// Such as `5-9, 20-20`.
+fn listed<'a>(ranges: impl Iterator<Item = &'a Range<i64>>) -> String {
+    ranges.map(|it| format!("{}-{}", it.start, it.end - 1)).collect::<Vec<_>>().join(", ")
 }
 
 /// The requested partitions, whether or not they have a leader.
@@ -172,7 +180,7 @@ fn describe(
     }
     for it in &response.damage_reports {
         let offsets = it.damaged_offsets.to_vec();
-        let ranges = offsets.chunks_exact(2).map(|range| format!("{}-{}", range[0], range[1] - 1));
+        let ranges = offsets.chunks_exact(2).map(|range| range[0]..range[1]);
         let report = Report {
             is_busy: it.is_busy,
             repairs: it.repairs,
@@ -217,7 +225,7 @@ impl Scrub {
             let repairs = report.repairs - before.get(key).map_or(0, |before| before.repairs);
             let mut state = match report {
                 Report { damaged, .. } if !damaged.is_empty() => {
-                    format!("damaged at offsets {}", damaged.join(", "))
+                    format!("damaged at offsets {}", listed(damaged.iter()))
                 }
                 Report { error: Some(_), .. } => "failed".to_owned(),
                 Report { is_busy: true, .. } => "being scrubbed".to_owned(),
