@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::blocks::Pages;
 use super::dir::Leaving;
-use super::recovery::EPOCHS_FILE;
+use super::recovery::{EPOCHS_FILE, read_epochs};
 use super::segment::Segment;
 use super::truncate::remove_if_there;
 use super::{FileKind, Log, text};
@@ -240,6 +240,14 @@ impl Log {
         }
     }
 
+    /// The first offset whose leader epoch the file does not give, as on a full disk; `i64::MAX` if there is none.
+    pub(super) async fn first_unsaved_epoch(&self) -> i64 {
+        let Some((path, ..)) = self.epochs_to_save() else { return i64::MAX };
+        let file = self.site.cx.rt.read_file(&path, EPOCHS_FILE_MAX).await;
+        let saved = file.ok().and_then(|it| read_epochs(&it).ok()).unwrap_or_default();
+        self.epochs(|epochs| epochs.first_difference(&saved, self.log_start())).unwrap_or(i64::MAX)
+    }
+
     /// The path, content and checksum of the leader epoch file, if it needs to be written.
     fn epochs_to_save(&self) -> Option<(PathBuf, Vec<u8>, u32)> {
         let state = self.state.borrow();
@@ -255,5 +263,7 @@ impl Log {
     }
 }
 
+/// Enough for a million leader epochs.
+const EPOCHS_FILE_MAX: usize = 32 << 20;
 /// Time after which a closed segment counts as unused.
 const UNUSED: Duration = Duration::from_secs(60);

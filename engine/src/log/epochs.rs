@@ -56,6 +56,12 @@ impl EpochCache {
         after.checked_sub(1).map(|at| self.entries[at].0)
     }
 
+    /// The first offset at or after `from` to which `other` gives another epoch.
+    pub(crate) fn first_difference(&self, other: &Self, from: i64) -> Option<i64> {
+        let starts = self.entries.iter().chain(&other.entries).map(|(_, start)| from.max(*start));
+        starts.filter(|offset| self.at(*offset) != other.at(*offset)).min()
+    }
+
     /// The end of epoch `requested` in a log that ends at `log_end`. `None` if the epoch is negative or
     /// newer than the latest.
     pub(crate) fn end_of(&self, requested: i32, log_end: i64) -> Option<EpochEnd> {

@@ -209,7 +209,7 @@ impl Partition {
     ///
     /// # Errors
     /// `OutOfRange`, also if this log cannot determine where the epoch ends. An offset below the local
-    /// start is no error.
+    /// start is no error. Also those of [`Partition::confirmed_epoch_end`].
     pub fn leaves(
         &self,
         from: Offset,
@@ -223,7 +223,7 @@ impl Partition {
         };
         self.check_open()?;
         let Offsets { log_start, log_end, .. } = self.offsets();
-        match self.epoch_end(last_epoch) {
+        match self.confirmed_epoch_end(last_epoch)? {
             Some(end) if from >= log_start => {
                 Ok((end.epoch < last_epoch || end.end < from).then_some(end))
             }

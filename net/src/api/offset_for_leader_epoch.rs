@@ -76,7 +76,8 @@ impl Serve<ApiCore> for FindEpochEnds {
         let find = |part: FindEpochEnd| {
             let access =
                 Access { current_epoch: part.known, read_epoch: part.asked, ..Access::LEADER };
-            Ok(leadership::open(&core.broker, part.key, access)?.epoch_end(part.asked))
+            let partition = leadership::open(&core.broker, part.key, access)?;
+            partition.confirmed_epoch_end(part.asked).map_err(|error| error.code())
         };
         parts.into_iter().map(find).collect()
     }

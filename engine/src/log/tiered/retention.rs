@@ -27,6 +27,14 @@ impl Log {
         let _segments = self.segments.lock.lock().await;
         self.check_open()?;
         let mut gone = self.unwanted(uploaded(), now_ms).await?;
+        // Also if nothing goes yet: the disk may be full by then.
+        self.keep_epochs().await;
+        if !gone.is_empty() {
+            // Recovery would have to read those from the segments. A leader that lacked them would let
+            // diverged followers into the ISR.
+            let unsaved = self.first_unsaved_epoch().await;
+            gone.retain(|(_, end)| *end <= unsaved);
+        }
         while let Some(&(_, end)) = gone.last()
             && end > self.log_start()
             && !self.keep_producers_at(end).await?
@@ -34,10 +42,6 @@ impl Log {
             gone.pop();
         }
         let local_start = gone.last().map_or(self.segments.first_base(), |(_, end)| *end);
-        if !gone.is_empty() {
-            // Recovery could no longer read their epochs. On a full disk this fails, and the catalog has them.
-            self.keep_epochs().await;
-        }
         self.note_local_start(local_start).await?;
         let log_start = self.log_start();
         self.raise_start_file(log_start).await?;

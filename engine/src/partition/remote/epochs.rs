@@ -3,10 +3,30 @@
 //! Recovery relearns lost epochs from the segment files, but those below the local start have none. Without
 //! their epochs, the remote segments would not count as this log's.
 
+use crate::error::{ReadError, RemoteError};
+use crate::ids::LeaderEpoch;
+use crate::log::EpochEnd;
 use crate::partition::Partition;
 use crate::tier::catalog::Catalog;
 
 impl Partition {
+    /// Like [`Partition::epoch_end`], for a response to a follower or a consumer.
+    ///
+    /// # Errors
+    /// While the epoch may be one of those that the catalog has yet to restore. It would seem to end at the
+    /// local start, and a follower would keep the records in which it has diverged.
+    pub fn confirmed_epoch_end(&self, epoch: LeaderEpoch) -> Result<Option<EpochEnd>, ReadError> {
+        let first = self.log.epochs(|epochs| epochs.entries().first().copied());
+        let may_be_lost = first.is_some_and(|(first, start)| {
+            (0..first).contains(&epoch.0)
+                && start.min(self.log.local_start()) > self.log.log_start()
+        }) && !self.remote.state.borrow().has_checked_epochs;
+        match may_be_lost {
+            true => Err(RemoteError::CatalogLoading.into()),
+            false => Ok(self.epoch_end(epoch)),
+        }
+    }
+
     /// Does that once, when the catalog is current, and only if the result gives an epoch to more records.
     pub(super) fn relearn_remote_epochs(&self) {
         if !self.catalog_is_current()

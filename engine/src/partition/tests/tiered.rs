@@ -182,6 +182,43 @@ fn a_first_epoch_that_begins_too_late_is_restored_from_the_catalog() {
 }
 
 #[test]
+fn the_end_of_a_lost_epoch_is_told_only_once_it_is_restored() {
+    let (world, node) = world(1);
+    on(&world, node, async |rt| {
+        let partition = five_segments(&Kit::start(&rt).await, tiered()).await;
+        announce(&partition, &THREE).await;
+        partition.housekeep(NOW).await.expect("kept");
+    });
+    crash(&world, node, Crash::PowerLoss);
+    on(&world, node, async |rt| {
+        let partition = Kit::start(&rt).await.lead(tiered(), 3).await;
+        partition.log.replace_epochs(vec![(2, 6), (3, 10)]);
+        let end_of = |epoch| partition.leaves(Offset(10), Some(LeaderEpoch(epoch)));
+        assert!(matches!((end_of(0), end_of(2)), (Err(ReadError::Remote(_)), Ok(None))));
+        announce(&partition, &[THREE[0], THREE[1], (4, 5, 1, true)]).await;
+        assert_eq!(end_of(0).expect("known").map(|it| it.end), Some(Offset(4)));
+    });
+}
+
+#[test]
+fn a_full_disk_keeps_the_segments_whose_leader_epoch_is_not_saved() {
+    let (world, node) = world(1);
+    let world = Rc::new(world);
+    let disk = Rc::clone(&world);
+    on(&world, node, async move |rt| {
+        let partition = five_segments(&Kit::start(&rt).await, tiered()).await;
+        partition.apply_local_retention(NOW).await.expect("kept");
+        partition.log.replace_epochs(vec![(0, 0), (1, 4)]);
+        announce(&partition, &[THREE[0], THREE[1], (4, 5, 1, true)]).await;
+        for (total_bytes, local_start) in [(0, 4), (1 << 40, 6)] {
+            disk.set_disk(node, Path::new(ROOT), |disk| disk.total_bytes = total_bytes);
+            partition.apply_local_retention(NOW).await.expect("kept");
+            assert_eq!(starts(&partition), (0, local_start));
+        }
+    });
+}
+
+#[test]
 fn a_lost_first_segment_is_not_taken_for_an_uploaded_one() {
     let (world, node) = world(3);
     on(&world, node, async |rt| {
