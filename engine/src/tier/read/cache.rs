@@ -50,6 +50,8 @@ pub(super) struct Cache {
 pub(super) struct TxnSearch {
     /// The first offset that is not searched yet.
     pub(super) offset: i64,
+    /// The segment before it, which is another one after an unclean election.
+    pub(super) last: Uuid,
     pub(super) found: Vec<AbortedTxn>,
     pub(super) used: Instant,
 }
@@ -266,9 +268,12 @@ impl Cache {
         for key in layouts.map(|(key, _)| *key).collect::<Vec<_>>() {
             self.remove_layout(key);
         }
-        self.txn_searches.retain(|_, search| now.since(search.used) < 2 * IDLE);
+        self.txn_searches.retain(|_, search| now.since(search.used) < UNUSED_MAX);
         self.cursors.sweep(now - UNUSED_MAX, now - IDLE);
-        self.ranges.is_empty() && self.layouts.is_empty() && self.cursors.is_empty()
+        self.ranges.is_empty()
+            && self.layouts.is_empty()
+            && self.txn_searches.is_empty()
+            && self.cursors.is_empty()
     }
 }
 

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
+use wire::primitives::Uuid;
 
 use super::arrival::Promise;
 use super::cache::{Cache, Load, SegmentKey, TxnSearch};
@@ -176,9 +177,12 @@ impl<'a> Lookup<'a> {
         found: &mut Vec<AbortedTxn>,
     ) -> Result<Option<i64>, Lack> {
         let key = (self.log.key(), from, until);
-        let mut search = match self.cache.txn_searches.get(&key) {
+        let is_valid = |it: &&TxnSearch| {
+            self.log.segment_at(it.offset - 1).is_some_and(|segment| segment.id == it.last)
+        };
+        let mut search = match self.cache.txn_searches.get(&key).filter(is_valid) {
             Some(begun) => TxnSearch { used: self.now, ..begun.clone() },
-            None => TxnSearch { offset: from, found: Vec::new(), used: self.now },
+            None => TxnSearch { offset: from, last: Uuid::ZERO, found: Vec::new(), used: self.now },
         };
         let local = self.search_txns(&mut search, until);
         let searches = &mut self.cache.txn_searches;
@@ -209,7 +213,7 @@ impl<'a> Lookup<'a> {
             if layout.is_some_and(is_last) {
                 return Ok(None);
             }
-            search.offset = segment.end + 1;
+            (search.offset, search.last) = (segment.end + 1, segment.id);
         }
         Ok(Some(search.offset))
     }
