@@ -240,12 +240,17 @@ impl Log {
         }
     }
 
-    /// The first offset whose leader epoch the file does not give, as on a full disk; `i64::MAX` if there is none.
+    /// The first local offset to which the file gives a wrong leader epoch, as on a full disk; `i64::MAX` if
+    /// there is none. A missing or damaged file misleads nobody: the catalog then restores the epochs.
     pub(super) async fn first_unsaved_epoch(&self) -> i64 {
         let Some((path, ..)) = self.epochs_to_save() else { return i64::MAX };
-        let file = self.site.cx.rt.read_file(&path, EPOCHS_FILE_MAX).await;
-        let saved = file.ok().and_then(|it| read_epochs(&it).ok()).unwrap_or_default();
-        self.epochs(|epochs| epochs.first_difference(&saved, self.log_start())).unwrap_or(i64::MAX)
+        let saved = match self.site.cx.rt.read_file(&path, EPOCHS_FILE_MAX).await {
+            Ok(file) => read_epochs(&file).unwrap_or_default(),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return i64::MAX,
+            Err(_) => return self.log_start(),
+        };
+        let wrong = self.epochs(|epochs| epochs.first_contradicted(&saved, self.local_start()));
+        wrong.unwrap_or(i64::MAX)
     }
 
     /// The path, content and checksum of the leader epoch file, if it needs to be written.

@@ -57,9 +57,9 @@ impl EpochCache {
     }
 
     /// The first offset at or after `from` to which `other` gives another epoch.
-    pub(crate) fn first_difference(&self, other: &Self, from: i64) -> Option<i64> {
+    pub(crate) fn first_contradicted(&self, other: &Self, from: i64) -> Option<i64> {
         let starts = self.entries.iter().chain(&other.entries).map(|(_, start)| from.max(*start));
-        starts.filter(|offset| self.at(*offset) != other.at(*offset)).min()
+        starts.filter(|at| other.at(*at).is_some_and(|it| Some(it) != self.at(*at))).min()
     }
 
     /// The end of epoch `requested` in a log that ends at `log_end`. `None` if the epoch is negative or

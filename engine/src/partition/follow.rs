@@ -299,7 +299,11 @@ impl Partition {
     /// The offset to which [`Partition::truncate_by_epoch`] would truncate the log.
     #[must_use]
     pub fn common_end(&self, leaves: EpochEnd) -> Offset {
-        match self.epoch_end(leaves.epoch) {
+        // The logs diverge somewhere in the remote part, whose epochs this replica has lost.
+        let Ok(own) = self.confirmed_epoch_end(leaves.epoch) else {
+            return self.offsets().log_start;
+        };
+        match own {
             // This log lacks the leader's epoch, so everything after the end of our earlier epoch
             // diverges.
             Some(own) if own.epoch != leaves.epoch => own.end,

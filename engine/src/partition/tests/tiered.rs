@@ -195,7 +195,10 @@ fn the_end_of_a_lost_epoch_is_told_only_once_it_is_restored() {
         partition.log.replace_epochs(vec![(2, 6), (3, 10)]);
         let end_of = |epoch| partition.leaves(Offset(10), Some(LeaderEpoch(epoch)));
         assert!(matches!((end_of(0), end_of(2)), (Err(ReadError::Remote(_)), Ok(None))));
+        let leaders = EpochEnd { epoch: LeaderEpoch(0), end: Offset(8) };
+        assert_eq!(partition.common_end(leaders), Offset(0));
         announce(&partition, &[THREE[0], THREE[1], (4, 5, 1, true)]).await;
+        assert_eq!(partition.common_end(leaders), Offset(4));
         assert_eq!(end_of(0).expect("known").map(|it| it.end), Some(Offset(4)));
     });
 }
