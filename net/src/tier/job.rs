@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,13 +10,13 @@ use engine::partition::{NextUpload, Partition, ReadBound};
 use engine::rt::store::StoreErrorKind;
 use engine::tier::names::ObjectKind;
 use engine::tier::record::{RemoteSegment, SegmentState};
-use futures_util::future::{Either, select};
+use futures_util::future::select;
 use replication::backoff::Backoff;
 use replication::cores::PartitionKey;
 use wire::plant::Plant;
 
 use super::delete::{ATTEMPTS, delete_all, delete_partition, update};
-use super::upload::{segment_id, upload};
+use super::upload::{read_back, segment_id, upload};
 use super::{TierCore, backup, fence, metadata_log, sweep};
 use crate::calls::tier::SubscribeCatalog;
 use crate::core::Floor;
@@ -228,7 +227,7 @@ impl Job<'_> {
         let _turn = core.jobs.uploads.take().await;
         let NextUpload::Segment(segment) = next().await? else { return Ok(Next::Now) };
         self.check_same_store(partition.offsets().log_start.0).await?;
-        self.read_back(upload(core, partition, &segment).await?).await?;
+        read_back(core, partition, upload(core, partition, &segment).await?).await?;
         let last = segment.offsets().end - 1;
         let is_listed = partition.catalog(|it, history, end| it.find(last, history, end).is_some());
         match is_listed || partition.offsets().log_start.0 > last {
@@ -303,19 +302,8 @@ impl Job<'_> {
             metadata_log::append(core, &started).await?;
         }
         let segments = segments.into_iter().map(|it| RemoteSegment { state, ..it });
-        self.read_back(delete_all(core, id_of, segments).await?).await?;
+        read_back(core, partition, delete_all(core, id_of, segments).await?).await?;
         Ok(Next::Now)
-    }
-
-    /// Waits until the catalog has this job's records, so that the work is not done twice.
-    async fn read_back(&self, offset: i64) -> Result<(), String> {
-        let reached = pin!(self.partition.catalog_reaches(offset));
-        match select(reached, self.core.rt.sleep(READ_BACK_TIMEOUT)).await {
-            Either::Left(_) => Ok(()),
-            Either::Right(_) => {
-                Err("the records cannot be read back from the metadata topic".into())
-            }
-        }
     }
 }
 
@@ -329,4 +317,3 @@ const DELETIONS_PER_STEP: usize = 64;
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(15);
 const REPORTED_FROM: Duration = Duration::from_millis(800);
-const READ_BACK_TIMEOUT: Duration = Duration::from_secs(30);

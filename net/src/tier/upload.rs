@@ -7,7 +7,9 @@
 //! Every attempt has a new id, so no object ever changes.
 
 use std::ops::Range;
+use std::pin::pin;
 use std::rc::Rc;
+use std::time::Duration;
 
 use engine::buf::Slice;
 use engine::log::{ClosedSegment, SegmentFiles};
@@ -18,7 +20,7 @@ use engine::tier::names::ObjectNames;
 use engine::tier::read::append_indexes_checksum;
 use engine::tier::record::{MetadataRecord, RemoteSegment, SegmentId, SegmentState, custom_bytes};
 use engine::tier::{Purpose, Reservation, Tier};
-use futures_util::future::try_join;
+use futures_util::future::{Either, select, try_join};
 use futures_util::{TryStreamExt, stream};
 use wire::plant::Plant;
 use wire::primitives::Uuid;
@@ -74,8 +76,8 @@ pub(super) async fn upload(
     let names = partition.object_names(&remote).ok_or("this node has no store")?;
     let id = segment_id(partition, &remote);
     let mut upload = Upload { core, tier, partition, local, id, remote, names };
-    upload.begin().await?;
-    match upload.write_objects(files).await {
+    let started = upload.begin().await?;
+    match upload.write_objects(files, started).await {
         Ok(stored_bytes) => upload.finish(stored_bytes).await,
         Err(reason) => {
             // No COPY_FINISHED was sent, so nobody reads these objects. The sweeper gets what this leaves.
@@ -85,13 +87,26 @@ pub(super) async fn upload(
     }
 }
 
+/// Waits until the partition's catalog has the records before `offset`, so that no work is done twice.
+pub(super) async fn read_back(
+    core: &TierCore,
+    partition: &Partition,
+    offset: i64,
+) -> Result<(), String> {
+    match select(pin!(partition.catalog_reaches(offset)), core.rt.sleep(READ_BACK_TIMEOUT)).await {
+        Either::Left(_) => Ok(()),
+        Either::Right(_) => Err("the records cannot be read back from the metadata topic".into()),
+    }
+}
+
 pub(super) fn segment_id(partition: &Partition, segment: &RemoteSegment) -> SegmentId {
     let (topic, topic_id) = (partition.topic().to_owned(), partition.topic_id());
     SegmentId { topic, topic_id, partition: partition.partition().0, id: segment.id }
 }
 
 impl Upload<'_> {
-    async fn begin(&mut self) -> Result<(), String> {
+    /// Returns the offset after the COPY_STARTED record.
+    async fn begin(&mut self) -> Result<i64, String> {
         let (tier, key) = (self.tier, &self.names.log);
         if self.local.size() > tier.config.part_bytes as u64 {
             let begun = tier.retry(ATTEMPTS, async |store| store.begin_upload(key).await).await;
@@ -113,15 +128,17 @@ impl Upload<'_> {
         if let (Err(_), Some(upload)) = (&appended, &self.remote.upload) {
             drop(tier.retry(ATTEMPTS, async |store| store.abort_upload(key, upload).await).await);
         }
-        appended.map(drop)
+        appended
     }
 
     /// Writes the three objects, and returns their size.
-    async fn write_objects(&self, files: SegmentFiles) -> Result<u64, String> {
+    async fn write_objects(&self, files: SegmentFiles, started: i64) -> Result<u64, String> {
         let (body, indexes) = join_indexes(files);
         let index_bytes = body.len() as u64;
         let put_indexes = self.put(&self.names.indexes, vec![Slice::from_vec(body)]);
         let ((chunks, log_bytes), ()) = try_join(self.write_log(), put_indexes).await?;
+        // A new leader's catalog may lack the last uploads of the old one.
+        read_back(self.core, self.partition, started).await?;
         // The manifest would add the segment to a restore that has begun meanwhile.
         self.core.check_fence().await?;
         self.check()?;
@@ -153,6 +170,13 @@ impl Upload<'_> {
 
     fn check(&self) -> Result<(), String> {
         self.local.check().map_err(|error| error.to_string())?;
+        let from = self.remote.start.max(self.partition.offsets().log_start.0);
+        let covered =
+            self.partition.catalog(|it, history, end| it.covered_until(from, history, end));
+        // In Kafka's lookup, this segment would hide the rest of a longer one.
+        if covered > self.remote.end {
+            return Err("the store has these records already, or they are deleted".to_owned());
+        }
         match self.partition.may_upload() && !self.core.is_draining() {
             true => Ok(()),
             false => Err("this broker has stopped uploading the partition".to_owned()),
@@ -304,5 +328,6 @@ fn failed(key: &str, error: &StoreError) -> String {
 
 /// The parts of one segment that travel at a time.
 const PARTS_MAX: usize = 4;
-const QUOTA_CHECK: std::time::Duration = std::time::Duration::from_secs(1);
-const FINISH_PAUSE: std::time::Duration = std::time::Duration::from_millis(200);
+const QUOTA_CHECK: Duration = Duration::from_secs(1);
+const FINISH_PAUSE: Duration = Duration::from_millis(200);
+const READ_BACK_TIMEOUT: Duration = Duration::from_secs(30);
