@@ -35,6 +35,11 @@ pub(crate) struct Health {
     is_suspect: Cell<bool>,
     /// Whether this process has read the whole segment.
     is_examined: Cell<bool>,
+    /// Whether an examination has looked into a suspicion or a hole. Readers then accept the gaps and leader
+    /// epochs that remain. A scrub that met nothing says nothing of a bit that flips later.
+    is_explained: Cell<bool>,
+    /// Whether the segment was ever suspected.
+    was_suspect: Cell<bool>,
     /// A range that covers all bytes that were read from disk without a block checksum to verify
     /// them.
     unchecked: Cell<(u64, u64)>,
@@ -54,6 +59,7 @@ pub(crate) struct Health {
 pub(crate) struct Verified {
     needs_care: bool,
     is_examined: bool,
+    is_explained: bool,
     unchecked: (u64, u64),
     resumed: Option<(u64, u64)>,
     confirmed_ms: i64,
@@ -77,6 +83,8 @@ impl Health {
             needs_care: Cell::new(false),
             is_suspect: Cell::new(false),
             is_examined: Cell::new(false),
+            is_explained: Cell::new(false),
+            was_suspect: Cell::new(false),
             unchecked: Cell::new((u64::MAX, 0)),
             resumed: Cell::new(None),
             holes: RefCell::default(),
@@ -90,6 +98,7 @@ impl Health {
         Verified {
             needs_care: self.needs_care.get(),
             is_examined: self.is_examined.get(),
+            is_explained: self.is_explained.get(),
             unchecked: self.unchecked.get(),
             resumed: self.resumed.get(),
             confirmed_ms: self.confirmed_ms.get(),
@@ -99,6 +108,7 @@ impl Health {
     pub(crate) fn set_verified(&self, verified: Verified) {
         self.needs_care.set(verified.needs_care);
         self.is_examined.set(verified.is_examined);
+        self.is_explained.set(verified.is_explained);
         self.unchecked.set(verified.unchecked);
         self.resumed.set(verified.resumed);
         self.confirmed_ms.set(verified.confirmed_ms);
@@ -106,6 +116,7 @@ impl Health {
 
     /// Schedules the segment for examination by the repair task.
     pub(crate) fn suspect(&self) {
+        self.was_suspect.set(true);
         if !self.is_suspect.replace(true) {
             self.alarm.raise();
         }
@@ -127,6 +138,7 @@ impl Health {
     /// Records the holes that an examination found.
     pub(super) fn set_examined(&self, holes: Vec<Hole>) {
         self.is_examined.set(true);
+        self.is_explained.update(|it| it || self.was_suspect.get() || !holes.is_empty());
         if !holes.is_empty() && holes != *self.holes.borrow() {
             self.needs_care.set(true);
             self.alarm.raise();
@@ -195,6 +207,10 @@ impl Health {
 
     pub(crate) fn is_examined(&self) -> bool {
         self.is_examined.get()
+    }
+
+    pub(super) fn is_explained(&self) -> bool {
+        self.is_explained.get()
     }
 
     pub(super) fn unchecked(&self) -> Range<u64> {

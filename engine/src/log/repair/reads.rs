@@ -66,11 +66,16 @@ impl Log {
         if position == floor && floor > segment.health.sound_from(offset) {
             return Err(segment.damaged(position, "the index points past the offset"));
         }
+        let is_unchecked = segment.health.is_unchecked(&(floor..position + 1));
+        // The reader would take it for a batch that is not visible yet, and wait for ever.
+        if is_unchecked && header.base_offset.0 >= self.end_of(segment) {
+            return Err(segment.damaged(position, "a batch has offsets that cannot be there"));
+        }
         // For a compressed message in an old format, the header has only the last offset.
         let is_doubtful = header.leader_epoch.0 >= 0
             && offset < header.base_offset.0
             && segment.base <= offset
-            && segment.health.is_unchecked(&(floor..position + 1));
+            && is_unchecked;
         self.check_missing(segment, offset, position, is_doubtful)
     }
 
@@ -90,7 +95,10 @@ impl Log {
         is_doubtful: bool,
     ) -> Result<(), LogError> {
         let is_expected = self.should_hold(segment, offset);
-        if is_doubtful && is_expected && offset >= self.log_start() && !segment.health.is_examined()
+        if is_doubtful
+            && is_expected
+            && offset >= self.log_start()
+            && !segment.health.is_explained()
         {
             return Err(segment.damaged(position, &format!("offset {offset} is missing")));
         }
@@ -116,7 +124,7 @@ impl Log {
                 &joined
             }
         };
-        let end = self.segments.next_base(segment).unwrap_or_else(|| self.log_end());
+        let end = self.end_of(segment);
         let mut next = None;
         while !rest.is_empty() {
             let position = bytes.end - rest.len() as u64;
@@ -132,12 +140,16 @@ impl Log {
             if base < next.unwrap_or(segment.base) || base >= end || header.next_offset().0 > end {
                 return Err(damaged("a batch has offsets that cannot be there"));
             }
-            if !segment.health.is_examined() && !self.is_plausible(&header, next) {
+            if !segment.health.is_explained() && !self.is_plausible(&header, next) {
                 return Err(damaged("a batch has an unexpected offset or leader epoch"));
             }
             (next, rest) = (Some(header.next_offset().0), after);
         }
         Ok(())
+    }
+
+    fn end_of(&self, segment: &Segment) -> i64 {
+        self.segments.next_base(segment).unwrap_or_else(|| self.log_end())
     }
 
     /// Whether the offset and leader epoch, which the batch's checksum does not cover, are as

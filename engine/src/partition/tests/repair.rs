@@ -174,6 +174,22 @@ fn a_flipped_bit_in_any_field_is_never_served_and_is_repaired() {
 }
 
 #[test]
+fn a_bit_that_flips_after_a_scrub_is_not_served_where_no_block_checksum_covers_it() {
+    // The offset, by much and by little, and the leader epoch.
+    for byte in [4, 7, 15] {
+        let (world, node, log) = filled(config, false);
+        let world = Rc::new(world);
+        let disk = Rc::clone(&world);
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.lead(config(), 1).await;
+            partition.scrub(&unthrottled(&rt)).await.expect("scrubbed");
+            flip(&disk, node, BATCHES - 2, byte);
+            assert!(unreadable(&partition, &log).await.contains(&(BATCHES - 2)), "byte {byte}");
+        });
+    }
+}
+
+#[test]
 fn each_range_comes_from_a_replica_that_has_it_and_the_rest_outlives_a_restart() {
     let (world, node, log) = filled(config, true);
     [3, 4, 9, 12].into_iter().for_each(|offset| flip(&world, node, offset, 900));
