@@ -12,7 +12,7 @@ use super::produce::{
     PRODUCE_VERSION, Prepared, Size, Told, answers, note_sent, note_told, prepare, request,
 };
 use crate::client::Lost;
-use crate::history::Place;
+use crate::history::{Batch, Place};
 
 /// A producer id, and the next sequence of each partition.
 pub(super) struct Identity {
@@ -85,6 +85,28 @@ pub(super) async fn introduce(client: &mut Client) -> Option<Identity> {
     Some(Identity { id, epoch, next: BTreeMap::new() })
 }
 
+/// The oldest unacknowledged batch of a producer is never out of sequence, with one exception, as in Kafka: a
+/// producer snapshot has only the newest batch, and the broker does not search remote segments for older ones.
+pub(super) fn check_rejection(client: &Client, number: usize, code: ErrorCode) {
+    let is_forgotten = || {
+        let history = client.scene.history.borrow();
+        let batch = &history.batches[number];
+        let of = |it: &Batch| (it.place, it.producer.map(|(id, epoch, _)| (id, epoch)));
+        let mut later = history.batches[number + 1..].iter().filter(|it| of(it) == of(batch));
+        let Some(newer_offset) = later.find_map(|it| it.acked) else { return false };
+        let remote = history.tier.state.partitions.get(&batch.place);
+        let mut replicas = remote.into_iter().flat_map(|it| it.replicas.values());
+        batch.attempts > 1
+            && replicas.any(|it| (it.log_start..=it.local_start).contains(&newer_offset))
+    };
+    if code == ErrorCode::DUPLICATE_SEQUENCE_NUMBER
+        || code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER && !is_forgotten()
+    {
+        let message = format!("batch {number} is the next of its producer, but: {code}");
+        client.scene.violate("exactly_once", message);
+    }
+}
+
 /// Sends one partition's batches until all are acknowledged. Returns false if it gives up.
 async fn deliver(client: &mut Client, mut left: Vec<Prepared>) -> bool {
     let mut refusals = 0;
@@ -93,13 +115,7 @@ async fn deliver(client: &mut Client, mut left: Vec<Prepared>) -> bool {
             Ok(None) => {}
             Ok(Some(code)) => {
                 refusals += 1;
-                if code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
-                    || code == ErrorCode::DUPLICATE_SEQUENCE_NUMBER
-                {
-                    let batch = left.first().map_or(0, |batch| batch.number);
-                    let message = format!("batch {batch} is the next of its producer, but: {code}");
-                    client.scene.violate("exactly_once", message);
-                }
+                check_rejection(client, left.first().map_or(0, |batch| batch.number), code);
                 if !code.is_retriable() || refusals > client.scene.refusals_max() {
                     return false;
                 }

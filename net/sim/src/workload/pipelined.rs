@@ -11,7 +11,7 @@ use std::time::Duration;
 use wire::error_code::ErrorCode;
 
 use super::Client;
-use super::idempotent::{Identity, introduce};
+use super::idempotent::{Identity, check_rejection, introduce};
 use super::produce::{
     PRODUCE_VERSION, Prepared, Size, answers, note_sent, note_told, prepare, request,
 };
@@ -58,14 +58,11 @@ impl Burst {
                 Ok(None) => {}
                 Ok(Some(code)) => {
                     refusals += 1;
-                    if code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
-                        || code == ErrorCode::DUPLICATE_SEQUENCE_NUMBER
-                    {
-                        let batch = self.left.front().map_or(0, |batch| batch.number);
-                        let message =
-                            format!("batch {batch} is the next of its producer, but: {code}");
-                        client.scene.violate("exactly_once", message);
-                    }
+                    check_rejection(
+                        client,
+                        self.left.front().map_or(0, |batch| batch.number),
+                        code,
+                    );
                     if !code.is_retriable() || refusals > client.scene.refusals_max() {
                         return false;
                     }
