@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use engine::error::OpenError;
 use engine::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+use engine::log::Throttle;
 use engine::log::dir::LogDir;
 use engine::partition::{Partition, PartitionSpec};
 use replication::quorum::{Loss, QuorumConfig};
@@ -57,6 +58,10 @@ pub(super) async fn open(
             "{what}; nothing is lost: other nodes get the snapshot instead of the log below offset {end}"
         );
         log.intact_from = end;
+        // Finds the damaged range. Otherwise a read of later records in its block would fail too.
+        if let Err(error) = log.partition().scrub(&Throttle::new(&core.rt, f64::MAX)).await {
+            tracing::warn!(%error, "failed to scrub the metadata log");
+        }
     }
     if !is_alone {
         damage::set_old_snapshots_aside(&log.files).await?;

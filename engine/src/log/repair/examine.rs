@@ -75,8 +75,9 @@ impl Log {
                 segment.health.set_examined(Vec::new());
             } else if self.site.is_metadata() {
                 // Report the metadata log's damage now, because no repair task will close and
-                // re-examine its segments.
+                // re-examine its segments. Once the holes are known, the records around them can be read.
                 self.report(segment, &findings.holes);
+                segment.health.set_examined(findings.holes);
             }
             return Ok(is_sound);
         }

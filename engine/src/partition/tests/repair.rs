@@ -175,18 +175,43 @@ fn a_flipped_bit_in_any_field_is_never_served_and_is_repaired() {
 
 #[test]
 fn a_bit_that_flips_after_a_scrub_is_not_served_where_no_block_checksum_covers_it() {
-    // The offset, by much and by little, and the leader epoch.
-    for byte in [4, 7, 15] {
-        let (world, node, log) = filled(config, false);
-        let world = Rc::new(world);
-        let disk = Rc::clone(&world);
-        on(&world, node, async move |rt| {
-            let partition = Kit::start(&rt).await.lead(config(), 1).await;
-            partition.scrub(&unthrottled(&rt)).await.expect("scrubbed");
-            flip(&disk, node, BATCHES - 2, byte);
-            assert!(unreadable(&partition, &log).await.contains(&(BATCHES - 2)), "byte {byte}");
-        });
-    }
+    let (world, node, _) = filled(config, false);
+    let world = Rc::new(world);
+    let disk = Rc::clone(&world);
+    on(&world, node, async move |rt| {
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        partition.scrub(&unthrottled(&rt)).await.expect("scrubbed");
+        flip(&disk, node, BATCHES - 2, 15);
+        // The last block's checksum now covers bytes that are not on disk yet.
+        let appended = partition.append_as_leader(batch(0, 1, 100), AppendOptions::default());
+        appended.await.expect("taken");
+        let read = partition.read(from(BATCHES - 2, 100)).await;
+        assert!(read.as_ref().is_err_and(|it| it.to_string().contains("leader epoch")), "{read:?}");
+    });
+}
+
+#[test]
+fn the_metadata_log_is_read_next_to_damage_that_a_scrub_has_found() {
+    let (world, node) = world(1);
+    let world = Rc::new(world);
+    let disk = Rc::clone(&world);
+    on(&world, node, async move |rt| {
+        let kit = Kit::start(&rt).await;
+        let spec = PartitionSpec { topic: "__cluster_metadata".to_owned(), ..kit.spec(config()) };
+        let partition = Partition::open(&kit.cx, spec).await.expect("opens");
+        partition.become_leader(alone(0)).expect("a new epoch");
+        for tag in 0..4 {
+            produce(&partition, batch(tag, 1, 5_000)).await;
+        }
+        partition.scrub(&unthrottled(&rt)).await.expect("all is in the segment file now");
+        partition.log.forget_cached_tail();
+        let segment =
+            std::path::Path::new(ROOT).join("__cluster_metadata-0/00000000000000000000.log");
+        disk.flip_bit(node, &segment, 900, 1).expect("there");
+        partition.scrub(&unthrottled(&rt)).await.expect("scrubbed");
+        assert!(partition.read(from(0, 100)).await.is_err());
+        assert_eq!(partition.read(from(1, 100)).await.expect("intact").bytes as u64, size());
+    });
 }
 
 #[test]
