@@ -83,11 +83,16 @@ pub(crate) fn run(args: &ScrubArgs) -> Result<()> {
     };
     if args.discard_damaged {
         for (key @ (topic, partition, broker), report) in &before {
-            // A replica that has gone offline reports no damage.
-            let is_known = |now: &&Report| now.error.is_none() || !now.damaged.is_empty();
-            let Some(now) = reports.get(key).filter(is_known) else { continue };
+            let left = match reports.get(key) {
+                // A replica that has gone offline reports no damage.
+                Some(now) if now.error.is_some() && now.damaged.is_empty() => continue,
+                Some(now) => &now.damaged[..],
+                // An intact replica has no report.
+                None if scrub.brokers.contains_key(broker) => &[],
+                None => continue,
+            };
             let is_gone = |old: &&Range<i64>| {
-                now.damaged.iter().all(|it| it.end <= old.start || old.end <= it.start)
+                left.iter().all(|it| it.end <= old.start || old.end <= it.start)
             };
             let offsets = listed(report.damaged.iter().filter(is_gone));
             if offsets.is_empty() {

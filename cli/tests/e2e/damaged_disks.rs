@@ -96,7 +96,8 @@ fn replicas_repair_each_other_and_report_what_is_damaged_everywhere() {
     assert!(scrub(address, &discard).expect_failure().contains("nothing was discarded"));
     cluster.brokers[2].restart();
     cluster.in_sync("t");
-    scrub(address, &discard).expect_success();
+    let said = scrub(address, &discard).expect_success();
+    assert!(said.contains("Offsets 7-7 of t-0 were damaged"), "{said}");
     let read = client::consume(&cluster.addresses(), "t", 0, Offset::Beginning, 9);
     assert_eq!(client::payloads(&read)[6..8], [b"record-06", b"record-08"]);
     assert!(scrub(address, &[]).expect_success().contains("0 repaired, 0 damaged"));
