@@ -35,8 +35,8 @@ pub(crate) struct Health {
     is_suspect: Cell<bool>,
     /// Whether this process has read the whole segment.
     is_examined: Cell<bool>,
-    /// Whether an examination has looked into a suspicion or a hole. Readers then accept the gaps and leader
-    /// epochs that remain. A scrub that met nothing says nothing of a bit that flips later.
+    /// Whether the segment was examined after it had been suspect, or had holes. Reads then accept its offset
+    /// gaps and leader epochs. A scrub that finds no damage does not set this, because a bit may flip later.
     is_explained: Cell<bool>,
     /// Whether the segment was ever suspected.
     was_suspect: Cell<bool>,

@@ -27,11 +27,11 @@ impl Log {
         let _segments = self.segments.lock.lock().await;
         self.check_open()?;
         let mut gone = self.unwanted(uploaded(), now_ms).await?;
-        // Also if nothing goes yet: the disk may be full by then.
+        // Save the leader epochs even if no segment is dropped now, because the disk may be full later.
         self.keep_epochs().await;
         if !gone.is_empty() {
-            // Recovery would have to read those from the segments. A leader that lacked them would let
-            // diverged followers into the ISR.
+            // Recovery reads unsaved leader epochs from the segments, so those segments stay. A leader that
+            // lacked an epoch would let diverged followers into the ISR.
             let unsaved = self.first_unsaved_epoch().await;
             gone.retain(|(_, end)| *end <= unsaved);
         }

@@ -13,8 +13,9 @@ impl Partition {
     /// Like [`Partition::epoch_end`], for a response to a follower or a consumer.
     ///
     /// # Errors
-    /// While the epoch may be one of those that the catalog has yet to restore. It would seem to end at the
-    /// local start, and a follower would keep the records in which it has diverged.
+    /// `CatalogLoading`, if this replica may have lost the leader epoch and has not read the catalog yet.
+    /// The leader would otherwise return the local log start offset as the epoch's end offset, and a
+    /// diverged follower would truncate too little.
     pub fn confirmed_epoch_end(&self, epoch: LeaderEpoch) -> Result<Option<EpochEnd>, ReadError> {
         let first = self.log.epochs(|epochs| epochs.entries().first().copied());
         let may_be_lost = first.is_some_and(|(first, start)| {

@@ -182,7 +182,7 @@ fn a_first_epoch_that_begins_too_late_is_restored_from_the_catalog() {
 }
 
 #[test]
-fn the_end_of_a_lost_epoch_is_told_only_once_it_is_restored() {
+fn requests_for_the_end_offset_of_a_lost_leader_epoch_are_rejected_until_it_is_restored() {
     let (world, node) = world(1);
     on(&world, node, async |rt| {
         let partition = five_segments(&Kit::start(&rt).await, tiered()).await;
