@@ -442,10 +442,16 @@ impl Partition {
         self.begin_pending_role();
         self.check_following(epoch)?;
         let expected = Offset(self.log.log_end());
-        if matches!(restart, Restart::Empty { old_end } if self.is_tiered() && old_end < expected.0)
-        {
-            // A join from the remote segments has come first, and the reason for this restart is gone.
-            return Err(FollowError::Misplaced { found: Offset(offset), expected });
+        // A join and a fetch run in different tasks. If the other one came first, the leader may already count
+        // on the log's new end.
+        let outdated = match restart {
+            Restart::Empty { old_end } => {
+                (self.is_tiered() && old_end < expected.0).then_some(offset)
+            }
+            Restart::Behind(history) => Some(history.offsets().end).filter(|end| *end < expected.0),
+        };
+        if let Some(found) = outdated {
+            return Err(FollowError::Misplaced { found: Offset(found), expected });
         }
         let unfinished = Unfinished::begin(&self.log, "a restart");
         let restarted = match restart {

@@ -95,12 +95,13 @@ impl Followed {
             }
         }
         let Some(lane) = lane else { return };
+        // Tiering may have been switched off since the join began.
+        if self.joins.is_running(key, epoch) {
+            return;
+        }
         if partition.is_tiered() {
             let (core, partition, leader) = (Rc::clone(core), Rc::clone(partition), lane.0);
             let join = Join { core, key, partition, leader, epoch, is_required: false };
-            if self.joins.is_running(key, epoch) {
-                return;
-            }
             if !lane.1 && self.joins.is_worth_trying(&join) {
                 return self.joins.begin(join);
             }
