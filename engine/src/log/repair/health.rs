@@ -35,11 +35,11 @@ pub(crate) struct Health {
     is_suspect: Cell<bool>,
     /// Whether this process has read the whole segment.
     is_examined: Cell<bool>,
-    /// Whether the segment was examined after it had been suspect, or had holes. Reads then accept its offset
-    /// gaps and leader epochs. A scrub that finds no damage does not set this, because a bit may flip later.
+    /// Whether the segment was examined after a read had met an offset gap or an unexpected leader epoch, or
+    /// had holes. Reads then accept those. No other examination sets this, because a bit may flip later.
     is_explained: Cell<bool>,
-    /// Whether the segment was ever suspected.
-    was_suspect: Cell<bool>,
+    /// Whether a read has met an offset gap or an unexpected leader epoch.
+    is_irregular: Cell<bool>,
     /// A range that covers all bytes that were read from disk without a block checksum to verify
     /// them.
     unchecked: Cell<(u64, u64)>,
@@ -84,7 +84,7 @@ impl Health {
             is_suspect: Cell::new(false),
             is_examined: Cell::new(false),
             is_explained: Cell::new(false),
-            was_suspect: Cell::new(false),
+            is_irregular: Cell::new(false),
             unchecked: Cell::new((u64::MAX, 0)),
             resumed: Cell::new(None),
             holes: RefCell::default(),
@@ -116,7 +116,6 @@ impl Health {
 
     /// Schedules the segment for examination by the repair task.
     pub(crate) fn suspect(&self) {
-        self.was_suspect.set(true);
         if !self.is_suspect.replace(true) {
             self.alarm.raise();
         }
@@ -138,7 +137,7 @@ impl Health {
     /// Records the holes that an examination found.
     pub(super) fn set_examined(&self, holes: Vec<Hole>) {
         self.is_examined.set(true);
-        self.is_explained.update(|it| it || self.was_suspect.get() || !holes.is_empty());
+        self.is_explained.update(|it| it || self.is_irregular.get() || !holes.is_empty());
         if !holes.is_empty() && holes != *self.holes.borrow() {
             self.needs_care.set(true);
             self.alarm.raise();
@@ -209,8 +208,11 @@ impl Health {
         self.is_examined.get()
     }
 
-    pub(super) fn is_explained(&self) -> bool {
-        self.is_explained.get()
+    /// Notes that a read has met an offset gap or an unexpected leader epoch. Returns whether an examination
+    /// must first tell if that is damage.
+    pub(super) fn note_irregular(&self) -> bool {
+        self.is_irregular.set(true);
+        !self.is_explained.get()
     }
 
     pub(super) fn unchecked(&self) -> Range<u64> {

@@ -98,7 +98,7 @@ impl Log {
         if is_doubtful
             && is_expected
             && offset >= self.log_start()
-            && !segment.health.is_explained()
+            && segment.health.note_irregular()
         {
             return Err(segment.damaged(position, &format!("offset {offset} is missing")));
         }
@@ -140,7 +140,7 @@ impl Log {
             if base < next.unwrap_or(segment.base) || base >= end || header.next_offset().0 > end {
                 return Err(damaged("a batch has offsets that cannot be there"));
             }
-            if !segment.health.is_explained() && !self.is_plausible(&header, next) {
+            if !self.is_plausible(&header, next) && segment.health.note_irregular() {
                 return Err(damaged("a batch has an unexpected offset or leader epoch"));
             }
             (next, rest) = (Some(header.next_offset().0), after);
