@@ -1,7 +1,7 @@
 //! All that one partition of the metadata topic says, and what the sweeper concludes from it. No I/O but
 //! for [`Ledger::read`].
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -32,7 +32,8 @@ pub(super) struct Ledger {
     abandoned: BTreeMap<i64, Abandoned>,
     /// Unfinished copies that repeat an abandoned one, although finished segments seem to cover them.
     /// After an unclean election those may belong to another history, which only the leader can tell.
-    insisted: BTreeSet<Uuid>,
+    /// Each has the age at which the earlier copy was deleted. A young one was not deleted by a sweeper.
+    insisted: BTreeMap<Uuid, i64>,
     /// For each hour, the first offset whose record or an earlier one has a time in that hour.
     hours: VecDeque<(i64, i64)>,
     /// Topics that are deleted or no longer tiered: when that was first seen, and `next` at that time.
@@ -44,6 +45,16 @@ struct Abandoned {
     segment: Segment,
     deleted_ms: i64,
     is_repeated: bool,
+}
+
+impl Abandoned {
+    /// The age at which it was deleted, if it began at the same offset of the same partition as `copy`.
+    fn age_if_like(&self, id: &SegmentId, copy: &RemoteSegment) -> Option<i64> {
+        let (of, it) = &self.segment;
+        let is_like =
+            (of.topic_id, of.partition, it.start) == (id.topic_id, id.partition, copy.start);
+        is_like.then(|| age_ms(it.event_ms, self.deleted_ms))
+    }
 }
 
 impl Ledger {
@@ -99,15 +110,11 @@ impl Ledger {
             let first = *self.first_offsets.entry(id.id).or_insert(offset);
             match (record.state(), may_be_written) {
                 (SegmentState::CopyStarted, _) => {
-                    let is_insisted = |copy: RemoteSegment| {
-                        let repeats = |Abandoned { segment: (of, it), .. }: &Abandoned| {
-                            (of.topic_id, of.partition, it.start)
-                                == (id.topic_id, id.partition, copy.start)
-                        };
-                        is_covered(&copy, catalog) && self.abandoned.values().any(repeats)
-                    };
-                    self.insisted
-                        .extend(catalog.get(id.id).is_some_and(is_insisted).then_some(id.id));
+                    let copy = catalog.get(id.id).filter(|copy| is_covered(copy, catalog));
+                    let age_ms = copy.and_then(|copy| {
+                        self.abandoned.values().filter_map(|it| it.age_if_like(id, &copy)).max()
+                    });
+                    self.insisted.extend(age_ms.map(|age_ms| (id.id, age_ms)));
                 }
                 (SegmentState::DeleteStarted, Some(it)) if self.abandoned.len() < ABANDONED_MAX => {
                     let (segment, deleted_ms) = ((id.clone(), it), event_ms);
@@ -152,7 +159,8 @@ impl Ledger {
                 self.untiered.insert(key.topic, since);
             }
             let is_doomed = |it: &RemoteSegment| {
-                let wait_ms = if self.insisted.contains(&it.id) { DAY_MS } else { grace_ms };
+                let was_swept = self.insisted.get(&it.id).is_some_and(|age_ms| *age_ms >= grace_ms);
+                let wait_ms = if was_swept { DAY_MS } else { grace_ms };
                 let is_stale = age_ms(it.event_ms, now_ms) >= wait_ms;
                 match it.state {
                     _ if is_old(it) && now_ms - since.0 >= grace_ms.max(DEPOSED_MS) => true,

@@ -119,11 +119,22 @@ fn a_covered_copy_that_the_leader_repeats_gets_a_day() {
     let [first, second] = [2, 3].map(|nth| segment(nth, 0..15, &[(0, 0)]));
     ledger.append(records(&first, &[CopyStarted], 0));
     assert_eq!(ledger.doomed_ids(true, GRACE_MS), [2]);
-    ledger.append(records(&first, &[DeleteStarted, DeleteFinished], 0));
+    ledger.append(records(&first, &[DeleteStarted, DeleteFinished], GRACE_MS));
     ledger.append(records(&second, &[CopyStarted], 0));
     assert_eq!([DAY_MS - 1, DAY_MS].map(|now| ledger.doomed_ids(true, now)), [vec![], vec![3]]);
     ledger.append(records(&second, &[CopyFinished], 0));
     assert!(ledger.insisted.is_empty());
+}
+
+#[test]
+fn a_covered_copy_gets_no_day_if_its_uploader_deleted_the_one_before() {
+    let mut ledger = Ledger::default();
+    let [whole, first, second] = [1, 2, 3].map(|nth| segment(nth, 0..10, &[(0, 0)]));
+    ledger.append(finished(&whole, 0));
+    ledger.append(records(&first, &[CopyStarted], 0));
+    ledger.append(records(&first, &[DeleteStarted, DeleteFinished], GRACE_MS - 1));
+    ledger.append(records(&second, &[CopyStarted], GRACE_MS));
+    assert_eq!(ledger.doomed_ids(true, 2 * GRACE_MS), [3]);
 }
 
 #[test]
