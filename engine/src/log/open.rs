@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::appender::{Appender, AppenderSpec};
 use super::checkpoint::Entry;
@@ -19,6 +20,7 @@ use super::repair::marks::{self, Marks};
 use super::segment::{Indexes, Segment, read_index_file};
 use super::segments::Segments;
 use super::site::{INDEXES, Site, SiteSpec};
+use super::tiered::join::STAGED;
 use super::tiered::note::{self, Note};
 use super::tiered::start_file;
 use super::{FileKind, Log, State, names};
@@ -64,8 +66,13 @@ async fn sweep(cx: &EngineCx, spec: &LogSpec, log_start: i64, listing: &Listing)
     // why the first segments are missing.
     let is_noted =
         spec.entries.is_empty() || spec.entries.iter().any(|entry| entry.log_start >= log_start);
-    if !is_noted && !listing.leftovers.is_empty() {
+    if !(is_noted || listing.leftovers.is_empty() && listing.deleted.is_empty()) {
         drop(spec.dir.checkpoint().await);
+    }
+    // There may be many thousands, and no live file ever has such a name, so the log need not wait.
+    if !listing.deleted.is_empty() {
+        let paths = listing.deleted.iter().map(|name| spec.path.join(name));
+        spec.dir.delete_later(paths.collect(), Duration::ZERO);
     }
     for name in &listing.leftovers {
         let gone = spec.path.join(name);
@@ -90,8 +97,10 @@ pub(super) struct Listing {
     pub(super) beside: BTreeSet<(FileKind, i64)>,
     /// The content of Kafka's leader epoch file, if it exists.
     pub(super) epochs: Option<Vec<u8>>,
-    /// Names of files that can be removed.
+    /// Names of other files that are no longer needed. The log may use these names again.
     leftovers: Vec<String>,
+    /// Names of `.deleted` files.
+    deleted: Vec<String>,
 }
 
 impl Log {
@@ -489,7 +498,7 @@ impl Listing {
     fn of(found: DirFiles) -> Self {
         let epochs = found.file(EPOCHS_FILE).map(<[u8]>::to_vec);
         let (mut segments, mut snapshots) = (BTreeMap::new(), Vec::new());
-        let (mut leftovers, mut beside) = (Vec::new(), BTreeSet::new());
+        let (mut deleted, mut leftovers, mut beside) = (Vec::new(), Vec::new(), BTreeSet::new());
         for entry in found.entries.into_iter().filter(|entry| !entry.is_dir) {
             let name = entry.name.to_string_lossy();
             match FileKind::parse(&name) {
@@ -498,8 +507,9 @@ impl Listing {
                 Some(file) => drop(beside.insert(file)),
                 // KRaft snapshots are deleted by the metadata log, not here.
                 None if name.ends_with(names::DELETED_SUFFIX) && !name.contains(".checkpoint") => {
-                    leftovers.push(name.into_owned());
+                    deleted.push(name.into_owned());
                 }
+                None if STAGED.contains(&&*name) => leftovers.push(name.into_owned()),
                 None => {}
             }
         }
@@ -512,7 +522,7 @@ impl Listing {
         leftovers.extend(stale.map(|&at| FileKind::Snapshot.name(at)));
         let orphans = beside.iter().filter(|(_, base)| !segments.contains_key(base));
         leftovers.extend(orphans.map(|(kind, base)| kind.name(*base)));
-        Self { segments, snapshots, beside, epochs, leftovers }
+        Self { segments, snapshots, beside, epochs, leftovers, deleted }
     }
 }
 
@@ -578,4 +588,4 @@ const METADATA_REMEDY: &str = "restore the file, or move the partition's directo
 /// `partition.metadata` has only two short lines.
 const METADATA_MAX: usize = 4096;
 /// Enough for the leader epochs of decades, and for a note that holds the largest producer snapshot.
-const SMALL_FILE_MAX: usize = 96 << 20;
+pub(super) const SMALL_FILE_MAX: usize = 96 << 20;

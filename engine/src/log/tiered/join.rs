@@ -9,7 +9,7 @@ use std::rc::Rc;
 use rkyv::{Archive, Deserialize, Serialize};
 use wire::plant::Plant;
 
-use super::note::Note;
+use super::note::{self, Note};
 use crate::error::LogError;
 use crate::ids::Offset;
 use crate::log::epochs::EpochCache;
@@ -69,39 +69,90 @@ impl RemoteStart {
         self.log_start
     }
 
-    /// Writes the epochs and the snapshot, and then ends the join in the note.
-    async fn write_files(&self, rt: &Rt, dir: &Path) -> Result<(), LogError> {
+    /// Writes the files that end the join under temporary names, so that its last steps need no disk space.
+    async fn stage_files(&self, rt: &Rt, dir: &Path) -> Result<(), LogError> {
         let lines = self.epochs.iter().map(|(epoch, start)| format!("{epoch} {start}"));
         let epochs = text::encode(lines).into_bytes();
-        let snapshot = FileKind::Snapshot.path(dir, self.end);
-        for (path, bytes) in [(dir.join(EPOCHS_FILE), &epochs), (snapshot, &self.producers)] {
-            let written = rt.replace_file(&path, bytes).await;
+        let note = Note { local_start: self.end, join: None }.encode();
+        for (name, bytes) in STAGED.into_iter().zip([&epochs, &self.producers, &note]) {
+            let path = dir.join(name);
+            let written = rt.write_file(&path, bytes).await;
             written.map_err(|error| LogError::io("write", &path, &error))?;
         }
-        Note { local_start: self.end, join: None }.write(rt, dir).await
+        Ok(())
+    }
+
+    /// Gives the staged files their names. The note comes last, because it ends the join.
+    async fn install_files(&self, rt: &Rt, dir: &Path) -> Result<(), LogError> {
+        let names = [EPOCHS_FILE, &FileKind::Snapshot.name(self.end), note::FILE];
+        for (staged, name) in STAGED.into_iter().zip(names) {
+            let path = dir.join(name);
+            let renamed = rt.rename(&dir.join(staged), &path).await;
+            renamed.map_err(|error| LogError::io("write", &path, &error))?;
+            rt.sync_dir(dir).await.map_err(|error| LogError::io("sync", dir, &error))?;
+        }
+        Ok(())
     }
 }
+
+/// The leader epochs, the producer snapshot and the note of a join in progress.
+pub(in crate::log) const STAGED: [&str; 3] =
+    ["join-epochs.tmp", "join-producers.tmp", "join-local-start.tmp"];
 
 impl Log {
     /// Empties the log and makes it continue `start`. The change is durable on return. The caller holds the
     /// segments and append locks, and has checkpointed the new log start offset if it is higher.
     ///
     /// # Errors
-    /// If the log could not be prepared, it keeps its records below the new end. Later errors fail it.
+    /// If the log could not be prepared or the disk is full, it keeps its records below the new end. Other
+    /// errors fail it.
     pub(crate) async fn start_from(self: &Rc<Self>, start: &RemoteStart) -> Result<(), LogError> {
+        let started = self.replace_by(start).await;
+        if started.is_err() {
+            for name in STAGED {
+                // What remains is removed at the next start.
+                drop(self.site.cx.rt.remove_file(&self.site.path().join(name)).await);
+            }
+        }
+        started
+    }
+
+    async fn replace_by(self: &Rc<Self>, start: &RemoteStart) -> Result<(), LogError> {
         let (rt, dir) = (&self.site.cx.rt, self.site.path());
+        start.stage_files(rt, &dir).await?;
         self.lower_start_file(start.log_start).await?;
         self.stop_appends_at(start.end).await?;
-        let joined = async {
-            self.appender().leave_journal().await?;
-            Note { local_start: start.end, join: Some(start.clone()) }.write(rt, &dir).await?;
-            self.begin_anew(start.end, Some(start)).await?;
-            let _files = self.side_files_lock.lock().await;
-            start.write_files(rt, &dir).await
+        let failed =
+            |error| self.fail(&format!("cannot restart the log at offset {}: {error}", start.end));
+        self.appender().leave_journal().await.map_err(failed)?;
+        let note = Note { local_start: start.end, join: Some(start.clone()) };
+        let (begun, is_unchanged) = match note.write(rt, &dir).await {
+            Ok(()) => {
+                let begun = self.begin_anew(start.end, Some(start)).await;
+                let is_full = matches!(begun, Err(LogError::DiskFull { .. }));
+                (begun, is_full)
+            }
+            Err(error) => (Err(error.clone()), error.lacks_room()),
         };
-        let failed = |error| format!("cannot restart the log at offset {}: {error}", start.end);
-        joined.await.map_err(|error| self.fail(&failed(error)))?;
+        if is_unchanged {
+            self.cancel_join().await.map_err(failed)?;
+            return begun;
+        }
+        begun.map_err(failed)?;
+        let _files = self.side_files_lock.lock().await;
+        start.install_files(rt, &dir).await.map_err(failed)?;
         self.noted_local_start.set(Some(start.end));
+        Ok(())
+    }
+
+    /// Removes the note if it announces a join. The old log goes on, and the next start must not replace it.
+    async fn cancel_join(&self) -> Result<(), LogError> {
+        let (rt, dir) = (&self.site.cx.rt, self.site.path());
+        if Note::read(rt, &dir).await?.is_some_and(|note| note.join.is_some()) {
+            self.noted_local_start.set(None);
+            remove_if_there(rt, &dir.join(note::FILE)).await?;
+            rt.sync_dir(&dir).await.map_err(|error| LogError::io("sync", &dir, &error))?;
+        }
         Ok(())
     }
 
@@ -136,7 +187,8 @@ impl Note {
         let path = FileKind::Log.path(dir, start.end);
         let created = rt.open(&path, OpenMode::Create).await;
         created.map_err(|error| LogError::io("create", &path, &error))?;
-        start.write_files(rt, dir).await?;
+        start.stage_files(rt, dir).await?;
+        start.install_files(rt, dir).await?;
         Ok(true)
     }
 }

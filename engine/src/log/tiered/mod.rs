@@ -8,7 +8,7 @@
 //! Leader epochs, producers and the checkpoints follow the log start offset. Only segment files follow the
 //! local start, which is the base offset of the first one.
 
-mod join;
+pub(super) mod join;
 pub(super) mod note;
 mod restored;
 mod retention;

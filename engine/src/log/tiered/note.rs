@@ -3,6 +3,7 @@
 //! Without it, a start could not tell a lost first segment from one that was uploaded and dropped. Replacing
 //! it is also the step that commits a [join](super::join). It has the [common header](crate::log::own).
 
+use std::io;
 use std::path::Path;
 
 use rkyv::{Archive, Deserialize, Serialize, rancor};
@@ -10,6 +11,7 @@ use rkyv::{Archive, Deserialize, Serialize, rancor};
 use super::RemoteStart;
 use crate::error::{LogError, OpenError};
 use crate::log::Log;
+use crate::log::open::SMALL_FILE_MAX;
 use crate::log::own::{self, Kind, OwnFileError};
 use crate::rt::{DirFiles, Rt};
 
@@ -35,10 +37,23 @@ impl Note {
         }
     }
 
+    /// The note in the directory of an open log.
+    pub(super) async fn read(rt: &Rt, dir: &Path) -> Result<Option<Self>, LogError> {
+        let path = dir.join(FILE);
+        match rt.read_file(&path, SMALL_FILE_MAX).await {
+            Ok(file) => Ok(own::restore(KIND, &file).ok()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(LogError::io("read", &path, &error)),
+        }
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        own::encode(KIND, &rkyv::to_bytes::<rancor::Error>(self).expect("plain data"))
+    }
+
     pub(super) async fn write(&self, rt: &Rt, dir: &Path) -> Result<(), LogError> {
         let path = dir.join(FILE);
-        let payload = rkyv::to_bytes::<rancor::Error>(self).expect("plain data");
-        let written = rt.replace_file(&path, &own::encode(KIND, &payload)).await;
+        let written = rt.replace_file(&path, &self.encode()).await;
         written.map_err(|error| LogError::io("write", &path, &error))
     }
 }

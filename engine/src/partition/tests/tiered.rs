@@ -1,5 +1,7 @@
 //! Tests of a tiered partition's files and offsets. The catalog is fed by hand, so they need no store.
 
+mod join;
+
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,7 +16,6 @@ use super::restart::{on, world};
 use crate::batch::BatchOptions;
 use crate::error::ReadError;
 use crate::ids::{CoreId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId};
-use crate::log::RemoteStart;
 use crate::partition::*;
 use crate::rt::Rt;
 use crate::rt::sim::{Crash, DiskOp, NodeId, World};
@@ -246,45 +247,26 @@ fn a_lost_first_segment_is_not_taken_for_an_uploaded_one() {
 }
 
 #[test]
-fn a_crash_during_a_join_leaves_the_old_log_or_the_whole_new_one() {
-    let (source, node) = world(4);
-    let start = on(&source, node, async |rt| {
+fn a_start_leaves_the_files_of_dropped_segments_to_the_background() {
+    let deleted_files = async |rt: &Rt| {
+        let files = rt.list_dir(&partition_dir()).await.expect("there");
+        files.iter().filter(|it| it.name.to_string_lossy().ends_with(".deleted")).count()
+    };
+    let (world, node) = world(1);
+    let before = on(&world, node, async move |rt| {
         let partition = five_segments(&Kit::start(&rt).await, tiered()).await;
         announce(&partition, &THREE).await;
-        let Ok(NextUpload::Segment(segment)) = partition.next_upload().await else {
-            panic!("none")
-        };
-        let files = segment.files().await.expect("readable");
-        RemoteStart::new(Offset(1), Offset(8), &files.leader_epochs, &files.producer_snapshot)
+        partition.housekeep(NOW).await.expect("kept");
+        deleted_files(&rt).await
     });
-    let (start, mut outcomes) = (start.expect("sound"), std::collections::BTreeSet::new());
-    for moment in moments() {
-        let ((world, node), start) = (world(moment.0), start.clone());
-        crash_within((&world, node), moment, async |rt, begin| {
-            let partition = Kit::start(&rt).await.lead(tiered(), 0).await;
-            for tag in 0..3 {
-                produce(&partition, batch(tag, 1, 4_000)).await;
-            }
-            partition.become_follower(FollowerSpec { epoch: LeaderEpoch(1) });
-            partition.settled().await;
-            begin.send(()).expect("the test waits");
-            partition.start_from_remote(LeaderEpoch(1), start).await.expect("joined");
-        });
-        outcomes.insert(on(&world, node, async |rt| {
-            let partition = Kit::start(&rt).await.lead(tiered(), 2).await;
-            let (log_start, local_start) = starts(&partition);
-            if local_start < 8 {
-                assert_eq!(read_all(&partition, log_start).await.len() as i64, 3 - log_start);
-                return false;
-            }
-            assert_eq!((log_start, local_start, partition.offsets().log_end), (1, 8, Offset(8)));
-            assert_eq!(partition.catalog(|_, history, _| history[0]), (0, 1));
-            let retry = produce(&partition, batch_at(7, 1, 4_000, 7, Some((7, 0, 7)))).await;
-            assert_eq!((retry.duplicate, retry.first), (true, Offset(7)), "it knows the producer");
-            true
-        }));
-    }
-    assert_eq!(outcomes.len(), 2, "both outcomes occur");
+    crash(&world, node, Crash::Kill);
+    on(&world, node, async move |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(tiered(), 1).await;
+        assert!(before >= 9 && deleted_files(&rt).await == before, "{before} files");
+        kit.dir.remove_due().await;
+        assert_eq!((deleted_files(&rt).await, starts(&partition)), (0, (0, 6)));
+    });
 }
 
 #[test]
