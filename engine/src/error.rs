@@ -364,6 +364,13 @@ pub enum FollowError {
     Log(#[from] LogError),
 }
 
+impl FollowError {
+    /// Whether the only cause was a full disk.
+    pub(crate) fn lacks_room(&self) -> bool {
+        matches!(self, Self::Log(error) if error.lacks_room())
+    }
+}
+
 /// Why an append failed. Nothing was appended.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

@@ -81,9 +81,25 @@ impl Partition {
         let appended = self.append_replicated(&records, leader.epoch).await;
         drop(appends);
         self.readers[ReadBound::LogEnd as usize].wake_below(self.log.log_end());
-        if appended?.is_some_and(|gapped_end| gapped_end >= leader.high_watermark)
-            || self.owes_checkpoint.get()
-        {
+        let confirmed = match appended {
+            Ok(gapped_end) => self.confirm_gap(gapped_end >= Some(leader.high_watermark)).await,
+            Err(error) => Err(error),
+        };
+        if confirmed.as_ref().err().is_none_or(FollowError::lacks_room) {
+            // On a full disk too, because the leader's log start offset may be all that can free space.
+            self.learn(leader)?;
+        }
+        confirmed?;
+        if self.log.log_end() < leader.high_watermark.0 {
+            // No consumer reads the old records that a lagging follower appends, and they would evict other
+            // partitions' recent records from the cache.
+            self.log.forget_cached_tail();
+        }
+        Ok(Offset(self.log.log_end()))
+    }
+
+    async fn confirm_gap(&self, is_before_last_batch: bool) -> Result<(), FollowError> {
+        if is_before_last_batch || self.owes_checkpoint.get() {
             // Recovery doubts a log's last batch if it follows a gap, because no checksum covers its
             // offset. This batch may stay the last committed one, so a checkpoint must confirm it
             // before the leader learns that we have it.
@@ -91,13 +107,7 @@ impl Partition {
             self.log_dir().checkpoint().await?;
             self.owes_checkpoint.set(false);
         }
-        self.learn(leader)?;
-        if self.log.log_end() < leader.high_watermark.0 {
-            // No consumer reads the old records that a lagging follower appends, and they would evict other
-            // partitions' recent records from the cache.
-            self.log.forget_cached_tail();
-        }
-        Ok(Offset(self.log.log_end()))
+        Ok(())
     }
 
     /// The base offset of the first fetched batch, if this log ends inside that batch and has no records that
@@ -391,8 +401,13 @@ impl Partition {
             self.truncate_to(epoch, log_start).await?;
         }
         if leader.end < log_start || log_end < leader.start {
-            self.restart_at(epoch, leader.start).await?;
-            return Ok(leader.start);
+            let restarted = self.restart_at(epoch, leader.start).await;
+            if restarted.as_ref().is_err_and(FollowError::lacks_room) {
+                // Let retention delete the old segments, so that a later restart has room.
+                let high_watermark = Offset(self.known_committed());
+                self.learn(LeaderLog { epoch, high_watermark, log_start: leader.start })?;
+            }
+            return restarted.map(|()| leader.start);
         }
         self.truncate_to(epoch, leader.end.min(log_end)).await
     }

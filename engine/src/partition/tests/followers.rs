@@ -327,6 +327,45 @@ fn a_follower_starts_where_its_leader_does_also_after_a_crash() {
 }
 
 #[test]
+fn a_follower_with_a_full_disk_deletes_what_its_leader_has_deleted() {
+    for (is_tiered, start) in [(false, 4), (true, 4), (false, 9), (true, 9)] {
+        let (world, node) = world(9);
+        let world = Rc::new(world);
+        let disk = Rc::clone(&world);
+        on(&world, node, async move |rt| {
+            let kit = Kit::start(&rt).await;
+            let config = TopicConfig {
+                segment_bytes: 10_000,
+                retention_ms: None,
+                remote_storage_enable: is_tiered,
+                ..TopicConfig::default()
+            };
+            let leader = kit.lead(TopicConfig::default(), 0).await;
+            let follower = follower(&kit, 1, 0, config).await;
+            for tag in 0..10 {
+                produce(&leader, batch(tag, 1, 4_000)).await;
+                if tag == 5 {
+                    assert_catches_up(&rt, &leader, &follower).await;
+                }
+            }
+            leader.delete_records(Offset(start)).await.expect("deleted");
+            disk.set_disk(node, std::path::Path::new(ROOT), |disk| disk.total_bytes = 0);
+            let followed = if start <= 6 {
+                let (records, leader_log) = fetch(&leader, 6).await;
+                follower.append_as_follower(records, leader_log).await
+            } else {
+                follower.fit_range(LeaderEpoch(0), Offset(start)..Offset(10)).await
+            };
+            assert!(followed.as_ref().is_err_and(FollowError::lacks_room), "{followed:?}");
+            rt.sleep(Duration::from_millis(100)).await;
+            follower.housekeep(rt.wall_ms()).await.expect("kept");
+            assert_eq!(follower.offsets().log_start, Offset(start.min(6)));
+            assert!(follower.log.closed_segment(2).is_none(), "{is_tiered} {start}");
+        });
+    }
+}
+
+#[test]
 fn a_last_batch_after_a_compacted_gap_survives_a_crash_of_the_follower() {
     let compacted = || {
         let mut config = TopicConfig::default();
