@@ -218,7 +218,12 @@ async fn read_local_start(
     files: &mut DirFiles,
 ) -> Result<Option<i64>, OpenError> {
     let Some(note) = Note::of(&spec.path, files)? else { return Ok(None) };
-    if spec.dir.is_ours() && note.finish_join(&cx.rt, &spec.path, files).await? {
+    if note.is_joining() && !spec.dir.is_ours() {
+        // Apache Kafka may have appended since. A later start must not finish the join either.
+        Note::remove(&cx.rt, &spec.path).await?;
+        return Ok(None);
+    }
+    if note.finish_join(&cx.rt, &spec.path, files).await? {
         *files = list_files(&cx.rt, &spec.path).await?.unwrap_or_default();
     }
     Ok(Some(note.local_start))

@@ -18,7 +18,7 @@ use super::{Origin, Partition};
 use crate::batch::header::{BatchHeader, BatchView};
 use crate::batch::validate::{AppendBatch, Placement};
 use crate::buf::Slice;
-use crate::error::FollowError;
+use crate::error::{FollowError, LogError};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::{EpochEnd, Load, RemoteStart};
 
@@ -467,6 +467,10 @@ impl Partition {
         };
         if let Some(found) = outdated {
             return Err(FollowError::Misplaced { found: Offset(found), expected });
+        }
+        if matches!(restart, Restart::Behind(_)) && !self.is_tiered() {
+            // Tiering was switched off, so the remote segments are being deleted.
+            return Err(LogError::Retry.into());
         }
         let unfinished = Unfinished::begin(&self.log, "a restart");
         let restarted = match restart {

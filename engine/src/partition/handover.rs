@@ -32,7 +32,7 @@ impl Partition {
     /// repair, upload, or a move to another log directory.
     #[must_use]
     pub fn is_occupied(&self) -> bool {
-        self.log.is_occupied() || self.remote.is_busy.get()
+        self.log.is_occupied() || self.remote.occupants.get() > 0
     }
 
     /// Whether no append is in progress or waits for its acknowledgement.

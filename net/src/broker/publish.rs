@@ -57,17 +57,19 @@ impl Serve<BrokerCore> for ApplyChange {
     async fn serve(core: Rc<BrokerCore>, Self(change): Self) {
         let image = &change.published.image;
         let mut can_refill = false;
-        for moved in change.delta.partitions_changed.iter().filter(|it| it.old.is_some()) {
+        for moved in &change.delta.partitions_changed {
             let key = PartitionKey { topic: moved.topic.id, partition: moved.partition };
             match core.partitions.owned(key) {
-                Some(Owned::Open(partition)) => {
+                // A new partition got its role when it was opened. But a join that has ended since then did
+                // not find the partition in the old image, and so did not begin to fetch.
+                Some(Owned::Open(partition)) if moved.old.is_some() || partition.is_tiered() => {
                     take_role(&core, key, &partition, &moved.new);
                     coordinators_follow(&core, &partition);
                 }
-                Some(Owned::Offline { reopen: Reopen::Empty, .. }) => {
+                Some(Owned::Offline { reopen: Reopen::Empty, .. }) if moved.old.is_some() => {
                     can_refill |= moved.new.can_refill(core.node.id);
                 }
-                Some(Owned::Offline { .. }) | None => {}
+                _ => {}
             }
         }
         core.publish(change.published.clone());

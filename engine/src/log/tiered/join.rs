@@ -148,10 +148,10 @@ impl Log {
     /// Removes the note if it announces a join. The old log goes on, and the next start must not replace it.
     async fn cancel_join(&self) -> Result<(), LogError> {
         let (rt, dir) = (&self.site.cx.rt, self.site.path());
-        if Note::read(rt, &dir).await?.is_some_and(|note| note.join.is_some()) {
+        if Note::read(rt, &dir).await?.is_some_and(|note| note.is_joining()) {
             self.noted_local_start.set(None);
-            remove_if_there(rt, &dir.join(note::FILE)).await?;
-            rt.sync_dir(&dir).await.map_err(|error| LogError::io("sync", &dir, &error))?;
+            Note::remove(rt, &dir).await?;
+            self.note_local_start(self.segments.first_base()).await?;
         }
         Ok(())
     }

@@ -13,6 +13,7 @@ use crate::error::{LogError, OpenError};
 use crate::log::Log;
 use crate::log::open::SMALL_FILE_MAX;
 use crate::log::own::{self, Kind, OwnFileError};
+use crate::log::truncate::remove_if_there;
 use crate::rt::{DirFiles, Rt};
 
 pub(in crate::log) const FILE: &str = "local-start.odradek";
@@ -45,6 +46,16 @@ impl Note {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(LogError::io("read", &path, &error)),
         }
+    }
+
+    pub(in crate::log) fn is_joining(&self) -> bool {
+        self.join.is_some()
+    }
+
+    /// Removes the note durably, which needs no disk space.
+    pub(in crate::log) async fn remove(rt: &Rt, dir: &Path) -> Result<(), LogError> {
+        remove_if_there(rt, &dir.join(FILE)).await?;
+        rt.sync_dir(dir).await.map_err(|error| LogError::io("sync", dir, &error))
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {

@@ -14,7 +14,8 @@ impl Partition {
     /// is dropped, and a crash leaves the old log or the new one.
     ///
     /// # Errors
-    /// As [`Partition::restart_at`], and if the log has grown beyond the end of `start`.
+    /// As [`Partition::restart_at`], and if the log has grown beyond the end of `start` or is no longer
+    /// tiered.
     pub async fn start_from_remote(
         self: &Rc<Self>,
         epoch: LeaderEpoch,

@@ -31,8 +31,8 @@ pub(super) struct Remote {
     changed: Waiters,
     /// The last fault that was found in the remote data, and when.
     alarm: RefCell<Option<(String, Instant)>>,
-    /// Whether an upload or a deletion keeps the partition on this core.
-    pub(super) is_busy: Cell<bool>,
+    /// How many uploads, deletions and joins keep the partition on this core.
+    pub(super) occupants: Cell<u32>,
 }
 
 /// The part of [`Remote`] that follows the partition to another core.
@@ -138,13 +138,13 @@ impl Partition {
 
     /// Keeps the partition on this core until the guard is dropped.
     pub fn occupy(&self) -> impl Drop + use<'_> {
-        struct Busy<'a>(&'a Cell<bool>);
+        struct Busy<'a>(&'a Cell<u32>);
         impl Drop for Busy<'_> {
             fn drop(&mut self) {
-                self.0.set(false);
+                self.0.update(|count| count - 1);
             }
         }
-        self.remote.is_busy.set(true);
-        Busy(&self.remote.is_busy)
+        self.remote.occupants.update(|count| count + 1);
+        Busy(&self.remote.occupants)
     }
 }

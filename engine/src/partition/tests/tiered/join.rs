@@ -110,3 +110,57 @@ fn a_join_never_shortens_a_log() {
         assert_eq!((starts(&partition), partition.offsets().log_end), ((0, 0), Offset(9)));
     });
 }
+
+#[test]
+fn a_join_is_rejected_once_tiering_is_switched_off() {
+    let (start, (world, node)) = (remote_start(), world(1));
+    on(&world, node, async |rt| {
+        let partition = follower_with(&rt, 3).await;
+        partition.set_config(&Rc::new(TopicConfig { remote_storage_enable: false, ..tiered() }));
+        assert!(partition.start_from_remote(LeaderEpoch(1), start).await.is_err());
+        assert_eq!((starts(&partition), partition.offsets().log_end), ((0, 0), Offset(3)));
+    });
+}
+
+#[test]
+fn a_join_is_cancelled_if_its_segment_has_no_room() {
+    let (start, (world, node)) = (remote_start(), world(1));
+    world.fail_next(
+        node,
+        &partition_dir().join(format!("{:020}.log", 8)),
+        DiskOp::Meta,
+        libc::ENOSPC,
+    );
+    on(&world, node, async |rt| {
+        let partition = follower_with(&rt, 3).await;
+        let joined = partition.start_from_remote(LeaderEpoch(1), start).await;
+        assert!(joined.as_ref().is_err_and(FollowError::lacks_room), "{joined:?}");
+    });
+    crash(&world, node, Crash::PowerLoss);
+    assert!(!has_joined(&world, node));
+}
+
+#[test]
+fn a_join_that_one_start_has_left_unfinished_is_not_finished_by_the_next() {
+    let start = remote_start();
+    for moment in moments() {
+        let ((world, node), start) = (world(moment.0), start.clone());
+        crash_within((&world, node), moment, async |rt, begin| {
+            let partition = follower_with(&rt, 3).await;
+            begin.send(()).expect("the test waits");
+            partition.start_from_remote(LeaderEpoch(1), start).await.expect("joined");
+        });
+        let end = on(&world, node, async |rt| {
+            // Without this file, Apache Kafka may have run here.
+            rt.remove_file(&Path::new(ROOT).join("odradek.state")).await.expect("there");
+            let partition = Kit::start(&rt).await.lead(tiered(), 2).await;
+            produce(&partition, batch(9, 1, 100)).await;
+            partition.offsets().log_end
+        });
+        crash(&world, node, Crash::Kill);
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.lead(tiered(), 3).await;
+            assert_eq!(partition.offsets().log_end, end, "{moment:?}");
+        });
+    }
+}
