@@ -271,16 +271,19 @@ impl Log {
                 let offset = offset.max(segment.base);
                 floor = segment.search_from(offset, floor).map_err(Missing::Bad)?;
             }
-            let mut position = floor;
+            let (mut position, mut passed) = (floor, i64::MIN);
             while position < segment.size() {
                 let header = self.header_at(&segment, position, windows)?;
                 if header.last_offset().0 >= offset {
                     if header.base_offset.0 > offset {
                         let checked = self.check_gap(&segment, offset, (floor, position), &header);
                         checked.map_err(Missing::Bad)?;
+                    } else if header.base_offset.0 <= passed {
+                        segment.check_overlap(floor..position + 1).map_err(Missing::Bad)?;
                     }
                     return Ok(Some(BatchPosition { segment, position, header }));
                 }
+                passed = header.last_offset().0;
                 position += header.size() as u64;
             }
             self.check_end(&segment, offset).map_err(Missing::Bad)?;

@@ -45,6 +45,15 @@ impl Segment {
         Some((hole.bytes.start, hole.offsets.start))
     }
 
+    /// Checks `bytes`, in which a search found a batch that begins inside the one before.
+    #[cold]
+    pub(in crate::log) fn check_overlap(&self, bytes: Range<u64>) -> Result<(), LogError> {
+        match self.health.is_unchecked(&bytes) {
+            true => Err(self.damaged(bytes.end - 1, "a batch has offsets that cannot be there")),
+            false => Ok(()),
+        }
+    }
+
     /// Fails if a reader that goes from batch to batch has reached a hole.
     pub(in crate::log) fn check_position(&self, position: u64) -> Result<(), LogError> {
         let is_here = |hole: &Hole| hole.bytes.start == position || hole.bytes.contains(&position);

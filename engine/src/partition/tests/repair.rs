@@ -215,6 +215,26 @@ fn the_metadata_log_is_read_next_to_damage_that_a_scrub_has_found() {
 }
 
 #[test]
+fn a_batch_whose_offset_has_flipped_to_a_lower_one_is_not_served() {
+    let (world, node) = world(31);
+    on(&world, node, async |rt| {
+        let partition = Kit::start(&rt).await.lead(config(), 0).await;
+        produce(&partition, batch(0, 3, 100)).await;
+        produce(&partition, batch(1, 4, 100)).await;
+    });
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    let world = Rc::new(world);
+    let disk = Rc::clone(&world);
+    on(&world, node, async move |rt| {
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        let position = batch(0, 3, 100).len() as u64 + 7;
+        disk.flip_bit(node, &file(0, "log"), position, 1).expect("there");
+        assert!(partition.read(from(3, 20_000)).await.is_err());
+    });
+}
+
+#[test]
 fn each_range_comes_from_a_replica_that_has_it_and_the_rest_outlives_a_restart() {
     let (world, node, log) = filled(config, true);
     [3, 4, 9, 12].into_iter().for_each(|offset| flip(&world, node, offset, 900));
