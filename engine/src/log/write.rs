@@ -42,7 +42,13 @@ impl Log {
         if let Some(error) = self.appender().recent_rejection() {
             return Err(error);
         }
-        let room = self.make_room(load).await;
+        let mut releases = 0;
+        let room = loop {
+            match self.make_room(load).await {
+                Err(error) if error.lacks_room() && self.release_reserve(&mut releases).await => {}
+                room => break room,
+            }
+        };
         if let Err(error) = &room {
             self.appender().reject_appends_briefly(error);
             self.append_error.set(Some(Box::new(error.clone())));
@@ -61,6 +67,12 @@ impl Log {
             && self.leftover.borrow().is_none()
             && !self.should_roll(load)
             && appender.reserve_now(load.bytes)
+    }
+
+    /// Frees some space if this log has a reserve. Returns whether to retry.
+    async fn release_reserve(&self, releases: &mut u32) -> bool {
+        self.site.topic == config::tier::METADATA_TOPIC
+            && Box::pin(self.site.dir().tier_reserve().release(releases)).await
     }
 
     async fn make_room(self: &Rc<Self>, load: Load) -> Result<(), LogError> {

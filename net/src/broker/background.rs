@@ -51,6 +51,11 @@ pub(crate) async fn housekeep(core: Rc<BrokerCore>) {
             continue;
         }
         due = core.rt.now() + check_interval(&core);
+        if core.rt.core().0 == 0 && core.engine.tier().is_some() {
+            for dir in core.dirs.iter().filter(|dir| dir.failure().is_none()) {
+                dir.tier_reserve().refill().await;
+            }
+        }
         for (_, partition) in core.partitions.each_open() {
             if let Err(error) = partition.housekeep(core.rt.wall_ms()).await
                 && !core.is_draining()

@@ -14,7 +14,6 @@ pub(crate) mod controllers;
 pub(crate) mod metadata;
 mod offline;
 mod replay;
-pub(crate) mod reserve;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,7 +21,7 @@ use std::sync::Arc;
 use config::Config;
 use engine::error::DirError;
 use engine::ids::{Offset, PartitionId};
-use engine::log::dir::{DirContents, DirState, DirUse, MetaProperties};
+use engine::log::dir::{DirContents, DirState, DirUse, MetaProperties, Reserve};
 use engine::log::journal::{Leftover, OnDamage, Replayed};
 use engine::rt::{FileLock, Rt};
 use futures_util::future::join_all;
@@ -247,7 +246,7 @@ impl Found {
             let outcome = root.lock(rt).await;
             locked.extend(is_usable(&root.path, outcome)?.then_some(root));
         }
-        reserve::Reserve::of(rt, &metadata_path).release_for_start().await;
+        Reserve::of(rt, &metadata_path).release_for_start().await;
         let cluster_id = self.cluster_id.unwrap_or_else(|| random_id(rt).to_string());
         // Format a separate metadata directory first, because the others record its id.
         let mut pointer = None;

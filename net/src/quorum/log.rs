@@ -13,6 +13,7 @@ use config::{Config, TopicConfig};
 use engine::buf::Slice;
 use engine::error::{AppendError, FollowError};
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
+use engine::log::dir::Reserve;
 use engine::partition::{
     Acks, AppendOptions, Appended, FollowerSpec, LeaderLog, LeaderSpec, Origin, Partition,
 };
@@ -24,7 +25,6 @@ use super::files::MetaFiles;
 use super::synced_end::{SyncedEnd, SyncedEndFile};
 use crate::boot_error::BootError;
 use crate::core::node::Listening;
-use crate::dirs::reserve::Reserve;
 
 /// The open log.
 pub(crate) struct MetaLog {

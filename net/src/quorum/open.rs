@@ -6,7 +6,7 @@ use std::rc::Rc;
 use engine::error::OpenError;
 use engine::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use engine::log::Throttle;
-use engine::log::dir::LogDir;
+use engine::log::dir::{LogDir, Reserve};
 use engine::partition::{Partition, PartitionSpec};
 use replication::quorum::{Loss, QuorumConfig};
 use wire::plant::Plant;
@@ -19,7 +19,6 @@ use super::synced_end::SyncedEndFile;
 use super::{damage, format};
 use crate::boot_error::BootError;
 use crate::core::Core;
-use crate::dirs::reserve::Reserve;
 use crate::dirs::{Dirs, METADATA_TOPIC};
 
 /// Opens the log. Reuses the replay from the startup check, unless the journal or recovery has

@@ -15,6 +15,7 @@ mod ledger;
 mod meta;
 mod moves;
 mod own;
+mod reserve;
 mod strays;
 
 use std::cell::RefCell;
@@ -28,6 +29,7 @@ pub(crate) use closed::Leaving;
 pub use kafka::{CleanShutdown, OffsetFile, TopicPartition};
 pub use meta::MetaProperties;
 pub use own::OwnState;
+pub use reserve::Reserve;
 use wire::primitives::Uuid;
 
 use super::checkpoint::{Checkpoint, Entry};
@@ -129,6 +131,7 @@ pub struct LogDir {
     closed: closed::Closed,
     journal: Rc<Journal>,
     long_files: Rc<LongFiles>,
+    tier_reserve: Reserve,
 }
 
 impl DirContents {
@@ -513,6 +516,7 @@ impl LogDir {
             fresh: fresh::Fresh::default(),
             closed: closed::Closed::default(),
             long_files: Rc::default(),
+            tier_reserve: Reserve::for_uploads(rt, &contents.path),
         });
         let mine = contents.checkpoints.get(&rt.core().0);
         dir.inherit(mine.into_iter().flatten().cloned());
@@ -529,6 +533,12 @@ impl LogDir {
     #[must_use]
     pub fn journal_used_bytes(&self) -> u64 {
         if self.rt.core().0 == 0 { self.journal.used_bytes() } else { 0 }
+    }
+
+    /// The space that lets uploads go on when the disk is full.
+    #[must_use]
+    pub fn tier_reserve(&self) -> &Reserve {
+        &self.tier_reserve
     }
 
     pub(crate) fn journal(&self) -> &Rc<Journal> {

@@ -334,6 +334,29 @@ fn an_open_transaction_outlives_the_segment_in_which_it_began() {
 }
 
 #[test]
+fn only_the_metadata_topic_can_append_on_a_full_disk() {
+    let (world, node) = world(1);
+    let world = Rc::new(world);
+    let disk = Rc::clone(&world);
+    on(&world, node, async move |rt| {
+        let kit = Kit::start(&rt).await;
+        let topic = config::tier::METADATA_TOPIC.to_owned();
+        let spec = PartitionSpec { topic, topic_id: METADATA, ..kit.spec(TopicConfig::default()) };
+        let metadata = Partition::open(&kit.cx, spec).await.expect("opens");
+        metadata.become_leader(alone(0)).expect("a new epoch");
+        let other = kit.lead(tiered(), 0).await;
+        kit.dir.tier_reserve().refill().await;
+        let space = rt.space(Path::new(ROOT)).await.expect("known");
+        let used = space.total_bytes - space.free_bytes;
+        disk.set_disk(node, Path::new(ROOT), |disk| disk.total_bytes = used);
+        assert!(other.append_as_leader(batch(0, 1, 100), AppendOptions::default()).await.is_err());
+        for tag in 0..100 {
+            produce(&metadata, batch(tag, 1, 4_000)).await;
+        }
+    });
+}
+
+#[test]
 fn a_start_on_a_full_disk_keeps_the_log_start_offset() {
     let (world, node) = world(1);
     on(&world, node, async |rt| {

@@ -1,7 +1,7 @@
-//! Disk space that is set aside for the metadata log, in a file of zeros beside it.
+//! Disk space that is set aside for metadata, in a file of zeros.
 //!
-//! Starting a node, deleting a topic and shortening its retention all append to the metadata log. Without a
-//! reserve, a full disk would prevent exactly what frees it.
+//! Starting a node, deleting a topic and shortening its retention all append to the metadata log, and each
+//! upload to `__remote_log_metadata`. Without a reserve, a full disk would prevent exactly what frees it.
 //!
 //! Partitions take whatever is free as soon as their producers retry. So space is released in small steps,
 //! and only when a write of the metadata has just failed.
@@ -10,39 +10,54 @@ use std::cell::Cell;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use engine::rt::{OpenMode, Rt};
+use config::tier::METADATA_TOPIC;
 
-/// The reserve of the directory with the metadata log.
-pub(crate) struct Reserve {
+use crate::rt::{OpenMode, Rt};
+
+/// One reserve in one directory.
+pub struct Reserve {
     rt: Rt,
     dir: PathBuf,
+    /// An Odradek file that Kafka ignores.
+    file: &'static str,
+    /// The log that uses it.
+    user: &'static str,
     /// The bytes that this process leaves for the next start; `None` until it first needs the reserve.
     floor: Cell<Option<u64>>,
 }
 
 impl Reserve {
-    pub(crate) fn of(rt: &Rt, dir: &Path) -> Self {
-        Self { rt: rt.clone(), dir: dir.to_owned(), floor: Cell::default() }
+    /// The reserve of the metadata log.
+    #[must_use]
+    pub fn of(rt: &Rt, dir: &Path) -> Self {
+        let (file, user) = ("odradek-reserve", "the metadata log");
+        Self { rt: rt.clone(), dir: dir.to_owned(), file, user, floor: Cell::default() }
+    }
+
+    /// The reserve of `__remote_log_metadata`. It is a file of its own, so that uploads cannot use up what an
+    /// operator needs to delete a topic.
+    pub(super) fn for_uploads(rt: &Rt, dir: &Path) -> Self {
+        Self { file: "odradek-tier-reserve", user: METADATA_TOPIC, ..Self::of(rt, dir) }
     }
 
     /// Creates the reserve or makes it whole again, if the disk has plenty of room.
-    pub(crate) async fn refill(&self) {
+    pub async fn refill(&self) {
         let refilled = async {
             if self.rt.space(&self.dir).await?.free_bytes < 2 * BYTES {
                 return Ok(());
             }
-            let file = self.rt.open(&self.dir.join(FILE), OpenMode::Create).await?;
+            let file = self.rt.open(&self.dir.join(self.file), OpenMode::Create).await?;
             file.allocate(BYTES).await?;
             self.floor.set(None);
             file.close().await
         };
         if let Err(error) = refilled.await {
-            tracing::debug!(target: "net::quorum", "failed to reserve space for the metadata, will retry: {error}");
+            tracing::debug!("failed to reserve space for the metadata, will retry: {error}");
         }
     }
 
     /// Makes room for the small files that a start rewrites, if the disk is full.
-    pub(crate) async fn release_for_start(&self) {
+    pub async fn release_for_start(&self) {
         if self.rt.space(&self.dir).await.is_ok_and(|space| space.free_bytes < START_BYTES) {
             self.shrink(START_BYTES).await;
         }
@@ -50,22 +65,22 @@ impl Reserve {
 
     /// Frees space after a write has found the disk full, and twice as much each time that the same write
     /// fails again. `releases` counts those times. Returns whether to retry.
-    pub(crate) async fn release(&self, releases: &mut u32) -> bool {
+    pub async fn release(&self, releases: &mut u32) -> bool {
         *releases += 1;
         *releases <= RELEASES_MAX && self.shrink(STEP_BYTES << (*releases - 1)).await
     }
 
     async fn shrink(&self, bytes: u64) -> bool {
         let shrunk = async {
-            let file = self.rt.open(&self.dir.join(FILE), OpenMode::ReadWrite).await?;
+            let file = self.rt.open(&self.dir.join(self.file), OpenMode::ReadWrite).await?;
             let len = file.len().await?;
             let floor = self.floor.get().unwrap_or_else(|| {
                 tracing::warn!(
-                    target: "net::quorum",
                     path = %self.dir.display(),
                     reserve_bytes = len,
-                    "the disk is full, so the metadata log uses its reserve; delete topics or records, \
-                     or shorten their retention"
+                    "the disk is full, so {} uses its reserve; delete topics or records, or shorten \
+                     their retention",
+                    self.user
                 );
                 len / 4
             });
@@ -82,8 +97,6 @@ impl Reserve {
     }
 }
 
-/// An Odradek file that Kafka ignores.
-const FILE: &str = "odradek-reserve";
 /// Lasts for hours in a cluster, whose idle metadata log grows by half a megabyte an hour.
 const BYTES: u64 = 16 << 20;
 const START_BYTES: u64 = 512 << 10;
