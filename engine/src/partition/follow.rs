@@ -402,14 +402,25 @@ impl Partition {
         }
         if leader.end < log_start || log_end < leader.start {
             let restarted = self.restart_at(epoch, leader.start).await;
-            if restarted.as_ref().is_err_and(FollowError::lacks_room) {
-                // Let retention delete the old segments, so that a later restart has room.
-                let high_watermark = Offset(self.known_committed());
-                self.learn(LeaderLog { epoch, high_watermark, log_start: leader.start })?;
-            }
+            self.make_room_for(&restarted, epoch, leader.start)?;
             return restarted.map(|()| leader.start);
         }
         self.truncate_to(epoch, leader.end.min(log_end)).await
+    }
+
+    /// If a restart had no room, adopts the leader's log start offset, so that retention deletes the old
+    /// segments and a later restart succeeds.
+    pub(super) fn make_room_for(
+        self: &Rc<Self>,
+        restarted: &Result<(), FollowError>,
+        epoch: LeaderEpoch,
+        log_start: Offset,
+    ) -> Result<(), FollowError> {
+        if restarted.as_ref().is_err_and(FollowError::lacks_room) {
+            let high_watermark = Offset(self.known_committed());
+            self.learn(LeaderLog { epoch, high_watermark, log_start })?;
+        }
+        Ok(())
     }
 
     /// Restarts the log with the log start offset `offset`.

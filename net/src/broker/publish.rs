@@ -61,7 +61,8 @@ impl Serve<BrokerCore> for ApplyChange {
             let key = PartitionKey { topic: moved.topic.id, partition: moved.partition };
             match core.partitions.owned(key) {
                 // A new partition got its role when it was opened. But a join that has ended since then did
-                // not find the partition in the old image, and so did not begin to fetch.
+                // not find the partition in the old image, and so did not begin to fetch. For the partitions
+                // of a new topic, `reconfigure` does this.
                 Some(Owned::Open(partition)) if moved.old.is_some() || partition.is_tiered() => {
                     take_role(&core, key, &partition, &moved.new);
                     coordinators_follow(&core, &partition);

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use crate::error::{FollowError, LogError};
-use crate::ids::LeaderEpoch;
+use crate::ids::{LeaderEpoch, Offset};
 use crate::log::RemoteStart;
 use crate::partition::Partition;
 use crate::partition::follow::Restart;
@@ -23,7 +23,9 @@ impl Partition {
     ) -> Result<(), FollowError> {
         let me = Rc::clone(self);
         let starting = async move {
-            me.restart(epoch, start.log_start(), Restart::Behind(&start)).await?;
+            let restarted = me.restart(epoch, start.log_start(), Restart::Behind(&start)).await;
+            me.make_room_for(&restarted, epoch, Offset(start.log_start()))?;
+            restarted?;
             me.report_replica(|| Occasion::Join(me.log.producers(|it| it.snapshot())));
             Ok(())
         };

@@ -164,3 +164,20 @@ fn a_join_that_one_start_has_left_unfinished_is_not_finished_by_the_next() {
         });
     }
 }
+
+#[test]
+fn a_join_without_room_still_adopts_the_leaders_log_start_offset() {
+    let (start, (world, node)) = (remote_start(), world(1));
+    let world = Rc::new(world);
+    let disk = Rc::clone(&world);
+    on(&world, node, async move |rt| {
+        let partition = follower_with(&rt, 3).await;
+        disk.set_disk(node, Path::new(ROOT), |disk| disk.total_bytes = 0);
+        assert!(partition.start_from_remote(LeaderEpoch(1), start).await.is_err());
+        rt.sleep(Duration::from_millis(100)).await;
+        assert_eq!(
+            (partition.offsets().log_start, partition.offsets().log_end),
+            (Offset(1), Offset(3))
+        );
+    });
+}

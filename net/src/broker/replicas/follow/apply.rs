@@ -172,6 +172,7 @@ impl FetcherTask {
                         "the leader has offsets {start} to {end}, but rejects offset {from}"
                     ))),
                     Ok(to) => {
+                        partition.set_join_failure(epoch, None);
                         let partition = &*partition.name();
                         tracing::info!(
                             partition,
