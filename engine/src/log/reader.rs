@@ -274,12 +274,13 @@ impl Log {
             let (mut position, mut passed) = (floor, i64::MIN);
             while position < segment.size() {
                 let header = self.header_at(&segment, position, windows)?;
+                if header.base_offset.0 <= passed {
+                    segment.check_overlap(floor..position + 1).map_err(Missing::Bad)?;
+                }
                 if header.last_offset().0 >= offset {
                     if header.base_offset.0 > offset {
                         let checked = self.check_gap(&segment, offset, (floor, position), &header);
                         checked.map_err(Missing::Bad)?;
-                    } else if header.base_offset.0 <= passed {
-                        segment.check_overlap(floor..position + 1).map_err(Missing::Bad)?;
                     }
                     return Ok(Some(BatchPosition { segment, position, header }));
                 }
