@@ -72,7 +72,9 @@ pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
                     tracing::warn!("{}", shared_with(name));
                 }
                 (saved_topics, neighbours) = (topics, written.neighbours);
-                due = core.rt.now() + millis(tier.config.backup_interval_ms);
+                if written.stale_groups.is_none() {
+                    due = core.rt.now() + millis(tier.config.backup_interval_ms);
+                }
                 written.stale_groups
             }
             Err(reason) => Some(reason),

@@ -44,6 +44,10 @@ impl Serve<TierCore> for SubscribeCatalog {
             let _turn = core.feeds.finding.lock().await;
             metadata_log::partition_for(&core, replica).await?
         };
+        if core.partitions.home(replica).is_none() {
+            // Another core has opened the partition first. The feed would drop the subscriber unnoticed.
+            return Err("this broker has not placed the partition yet".to_owned());
+        }
         let mut running = core.feeds.running.borrow_mut();
         let feed = running.entry(key).or_insert_with(|| {
             let subscribers = RefCell::new(Subscribers::new(key.topic));
