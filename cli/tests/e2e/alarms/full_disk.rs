@@ -1,10 +1,5 @@
 //! A node on a small file system, which fills up.
 
-use std::fs::File;
-use std::io::Write;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-
 use rdkafka::consumer::{CommitMode, Consumer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
@@ -13,38 +8,15 @@ use super::{LIMIT, odradek};
 use crate::admin_port::scrape;
 use crate::support::broker::{self, Broker};
 use crate::support::client::{self, Record};
+use crate::support::small_disk::SmallDisk;
 use crate::support::{eventually, skip};
-
-/// A mounted tmpfs of 64 MiB.
-struct Small(PathBuf);
-
-impl Small {
-    fn mount(at: &Path) -> Option<Self> {
-        let mount =
-            Command::new("mount").args(["-t", "tmpfs", "-o", "size=64m", "tmpfs"]).arg(at).output();
-        mount.is_ok_and(|it| it.status.success()).then(|| Self(at.to_owned()))
-    }
-
-    /// Takes all that is free, as another program might.
-    fn fill(&self) {
-        let file = File::options().append(true).create(true).open(self.0.join("filler"));
-        let mut file = file.expect("a file needs no block");
-        while file.write_all(&[1; 4096]).is_ok() {}
-    }
-}
-
-impl Drop for Small {
-    fn drop(&mut self) {
-        drop(Command::new("umount").arg("--lazy").arg(&self.0).status());
-    }
-}
 
 #[test]
 fn a_node_starts_on_a_full_disk_and_the_operator_frees_it() {
     let home = broker::home();
     let data = broker::data_of(&home);
     std::fs::create_dir(&data).expect("writable");
-    let Some(mounted) = Small::mount(&data) else { return skip("mounting needs root") };
+    let Some(mounted) = SmallDisk::mount(&data, 64) else { return skip("mounting needs root") };
     let settings = [
         "odradek.journal.bytes=4194304",
         "offsets.topic.num.partitions=1",

@@ -18,6 +18,7 @@ pub(crate) mod process;
 pub(crate) mod raw;
 mod runner;
 pub(crate) mod seccomp;
+pub(crate) mod small_disk;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};

@@ -2,6 +2,7 @@
 
 mod failing_store;
 mod figures;
+mod full_disk;
 mod guards;
 mod kafka;
 mod kills;
