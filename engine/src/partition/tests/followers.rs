@@ -360,7 +360,14 @@ fn a_follower_with_a_full_disk_deletes_what_its_leader_has_deleted() {
             rt.sleep(Duration::from_millis(100)).await;
             follower.housekeep(rt.wall_ms()).await.expect("kept");
             assert_eq!(follower.offsets().log_start, Offset(start.min(6)));
-            assert!(follower.log.closed_segment(2).is_none(), "{is_tiered} {start}");
+            for base in [0, 2, 4].into_iter().filter(|base| *base <= 2 || start == 4) {
+                let file = std::path::Path::new(ROOT).join(format!("t-1/{base:020}.log"));
+                assert_eq!(
+                    rt.exists(&file).await.ok(),
+                    Some(base == 4),
+                    "{is_tiered} {start} {base}"
+                );
+            }
         });
     }
 }

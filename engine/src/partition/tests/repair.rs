@@ -221,6 +221,8 @@ fn a_batch_whose_offset_has_flipped_to_a_lower_one_is_not_served() {
         let partition = Kit::start(&rt).await.lead(config(), 0).await;
         produce(&partition, batch(0, 3, 100)).await;
         produce(&partition, batch(1, 4, 100)).await;
+        // The last block is kept in memory.
+        produce(&partition, batch(2, 1, 10_000)).await;
     });
     world.crash(node, Crash::Kill);
     world.restart(node);
@@ -230,7 +232,7 @@ fn a_batch_whose_offset_has_flipped_to_a_lower_one_is_not_served() {
         let partition = Kit::start(&rt).await.lead(config(), 1).await;
         let position = batch(0, 3, 100).len() as u64 + 7;
         disk.flip_bit(node, &file(0, "log"), position, 1).expect("there");
-        assert!(partition.read(from(3, 20_000)).await.is_err());
+        assert!(partition.read(from(3, 1)).await.is_err());
     });
 }
 
