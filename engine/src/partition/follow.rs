@@ -416,11 +416,24 @@ impl Partition {
         epoch: LeaderEpoch,
         log_start: Offset,
     ) -> Result<(), FollowError> {
-        if restarted.as_ref().is_err_and(FollowError::lacks_room) {
-            let high_watermark = Offset(self.known_committed());
-            self.learn(LeaderLog { epoch, high_watermark, log_start })?;
+        match restarted.as_ref().is_err_and(FollowError::lacks_room) {
+            true => self.adopt_log_start(epoch, log_start),
+            false => Ok(()),
         }
-        Ok(())
+    }
+
+    /// Raises the log start offset to that of the leader of `epoch`, in the background, and at most to this
+    /// replica's high watermark. It needs no disk space.
+    ///
+    /// # Errors
+    /// If this broker no longer follows that leader.
+    pub fn adopt_log_start(
+        self: &Rc<Self>,
+        epoch: LeaderEpoch,
+        log_start: Offset,
+    ) -> Result<(), FollowError> {
+        let high_watermark = Offset(self.known_committed());
+        self.learn(LeaderLog { epoch, high_watermark, log_start })
     }
 
     /// Restarts the log with the log start offset `offset`.

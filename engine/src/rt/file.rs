@@ -41,6 +41,15 @@ pub struct Space {
     pub total_bytes: u64,
 }
 
+impl Space {
+    /// The free bytes above which a replica accepts appends again after it has found the disk full. With
+    /// fewer, it would soon fail again.
+    #[must_use]
+    pub fn needed_to_resume(&self) -> u64 {
+        (self.total_bytes / 10).min(64 << 20)
+    }
+}
+
 /// An open file. Reads and writes bypass the page cache: positions, lengths and buffers are
 /// multiples of 4096. Clones share the file; it is closed with the last of them.
 ///

@@ -130,7 +130,7 @@ async fn retry_unwritable(core: &BrokerCore) -> bool {
     let mut roomy = Vec::new();
     for dir in &core.dirs {
         let space = core.rt.space(dir.path()).await;
-        if space.is_ok_and(|space| space.free_bytes > ROOM_MIN.min(space.total_bytes / 10)) {
+        if space.is_ok_and(|space| space.free_bytes > space.needed_to_resume()) {
             roomy.push(dir);
         }
     }
@@ -146,5 +146,3 @@ async fn retry_unwritable(core: &BrokerCore) -> bool {
 
 /// The polling interval. A failed replica should give up leadership within a second.
 const POLL: Duration = Duration::from_millis(250);
-/// Free disk space required before a replica accepts appends again. With less, it would soon fail again.
-const ROOM_MIN: u64 = 64 << 20;

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use engine::rt::Space;
 use wire::msg::describe_facts::{FollowerFacts, PartitionFacts, TopicFacts, cause};
 
 use super::nodes::{Affected, Node, Remedy, find, is_led, live_isr, min_isr, unless_joining};
-use super::words::{count, quoted};
+use super::words::{count, quoted, size};
 use super::{Level, Problem, Status};
 use crate::client::facts::Survey;
 
@@ -107,7 +108,7 @@ pub(super) fn assess(survey: &Survey, nodes: &[Node]) -> (Counts, Vec<Problem>) 
         note(kind, missing.map(|id| (id, Some(id).filter(serves).and_then(reason))));
     }
     let problems = causes.iter().map(|(cause, affected)| {
-        let mut problem = problem(cause, affected, nodes, brokers);
+        let mut problem = problem(survey, cause, affected, nodes, brokers);
         if cause.kind == Kind::SingleCopy && cause.internal.is_some() {
             problem.fix = unless_joining(survey, problem.fix);
         }
@@ -145,7 +146,13 @@ fn follower<'a>(
     led.followers.iter().find(|it| it.broker == id)
 }
 
-fn problem(cause: &Cause<'_>, affected: &Affected<'_>, nodes: &[Node], brokers: usize) -> Problem {
+fn problem(
+    survey: &Survey,
+    cause: &Cause<'_>,
+    affected: &Affected<'_>,
+    nodes: &[Node],
+    brokers: usize,
+) -> Problem {
     let mut who = affected.name();
     if let Some((_, purpose)) = INTERNAL.iter().find(|it| Some(it.0) == cause.internal) {
         who += &format!(" (the state of {purpose})");
@@ -155,7 +162,7 @@ fn problem(cause: &Cause<'_>, affected: &Affected<'_>, nodes: &[Node], brokers: 
         Some(only) if affected.topics.len() == 1 => quoted(only),
         _ => "TOPIC".to_owned(),
     };
-    let (lacked, fix) = cause.missing.map(|it| lack(nodes, it)).unwrap_or_default();
+    let (lacked, fix) = cause.missing.map(|it| lack(survey, nodes, it)).unwrap_or_default();
     match cause.kind {
         Kind::Offline(successor) => {
             let without = if lacked.is_empty() { "" } else { " without " };
@@ -205,7 +212,7 @@ fn problem(cause: &Cause<'_>, affected: &Affected<'_>, nodes: &[Node], brokers: 
 }
 
 /// Names a missing broker with the reason, and the remedy.
-fn lack(nodes: &[Node], (id, reason): (i32, Option<i8>)) -> (String, String) {
+fn lack(survey: &Survey, nodes: &[Node], (id, reason): (i32, Option<i8>)) -> (String, String) {
     let remove = format!("restart broker {id}; if it is gone for good: odradek node remove {id}");
     let (which, fix) = match (find(nodes, id), reason) {
         (None, _) => ("is not registered".to_owned(), remove),
@@ -220,13 +227,31 @@ fn lack(nodes: &[Node], (id, reason): (i32, Option<i8>)) -> (String, String) {
             "odradek status --wait; to lift the throttle and end all moves: odradek move cancel"
                 .into(),
         ),
-        (_, Some(cause::NOT_FETCHING)) => (
-            "runs, but does not fetch".to_owned(),
-            format!("see the log of broker {id}, and check that it reaches the leaders"),
-        ),
+        (_, Some(cause::NOT_FETCHING)) => match room_to_make(survey, id) {
+            Some(fix) => ("waits for disk space".to_owned(), fix),
+            None => (
+                "runs, but does not fetch".to_owned(),
+                format!("see the log of broker {id}, and check that it reaches the leaders"),
+            ),
+        },
         _ => ("runs, but is not in sync".to_owned(), "odradek status --wait".to_owned()),
     };
     (format!("broker {id}, which {which}"), fix)
+}
+
+/// The remedy for a broker with a log directory in which replicas do not resume.
+fn room_to_make(survey: &Survey, id: i32) -> Option<String> {
+    survey.facts(id)?.dirs.iter().find_map(|dir| {
+        let (free_bytes, total_bytes) = (dir.free_bytes.try_into().ok()?, dir.total_bytes.try_into().ok()?);
+        let needed = Space { free_bytes, total_bytes }.needed_to_resume();
+        let (path, enough) = (&dir.path, size(i64::try_from(needed).ok()?));
+        (needed > 0 && free_bytes <= needed).then(|| {
+            format!(
+                "get more than {enough} free in {path}. Segments that were just uploaded or deleted are \
+                 free after file.delete.delay.ms"
+            )
+        })
+    })
 }
 
 /// The replicas that are being moved, and those that catch up on a broker that runs.

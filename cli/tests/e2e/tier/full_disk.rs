@@ -1,8 +1,11 @@
 //! Segments that could not be uploaded have filled the disk.
 
+use std::cell::RefCell;
+
 use super::{PROMPT, TIERED, assert_records, fill, local_segments, metric, odradek};
 use crate::support::broker::{Broker, data_of, home};
 use crate::support::client::{LIMIT, create_topic};
+use crate::support::cluster::Cluster;
 use crate::support::small_disk::SmallDisk;
 use crate::support::{eventually, skip};
 
@@ -42,4 +45,38 @@ fn uploads_resume_on_a_full_disk() {
     });
     assert!(broker.log().contains("__remote_log_metadata uses its reserve"));
     assert_records(address, "history", 0..3_000);
+}
+
+#[test]
+fn a_follower_that_has_resigned_on_a_full_disk_deletes_what_its_leader_deletes() {
+    let (store, mounted) = (home(), RefCell::new(None));
+    let url = format!("odradek.tier.url=file://{}", store.path().display());
+    let third_is_small = |number| {
+        let home = home();
+        if number == 3 {
+            std::fs::create_dir(data_of(&home)).expect("writable");
+            mounted.replace(SmallDisk::mount(&data_of(&home), 128));
+        }
+        home
+    };
+    let settings = [PROMPT[0], PROMPT[1], &url, "odradek.journal.bytes=4194304"];
+    let cluster = Cluster::on(third_is_small, &settings);
+    // Declared after the cluster, so that it is unmounted before the broker's home is removed.
+    let Some(disk) = mounted.take() else { return skip("mounting needs root") };
+    let addresses = cluster.addresses();
+    let more = [("remote.log.copy.disable", "true"), ("file.delete.delay.ms", "0")];
+    cluster.create_topic("history", 1, &[TIERED[0], TIERED[1], TIERED[3], more[0], more[1]]);
+    fill(&addresses, "history", 0..3_000);
+    disk.fill();
+    fill(&addresses, "history", 3_000..3_300);
+    eventually("the status names the cause", LIMIT, || {
+        let status = odradek(&addresses, "status");
+        status.out.contains("broker 3, which waits for disk space").then_some(())
+    });
+    odradek(&addresses, "topic alter history --config retention.bytes=6000000").expect_success();
+    eventually("the follower has deleted segments", LIMIT, || {
+        let first = *local_segments(&cluster.brokers[2].data(), "history").first()?;
+        (first > 2_000).then_some(())
+    });
+    cluster.in_sync("history");
 }

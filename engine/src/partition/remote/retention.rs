@@ -50,7 +50,10 @@ impl Partition {
             return Ok(());
         }
         let space = self.cx.rt.space(self.log_dir().path()).await;
-        let lacks_room = space.is_ok_and(|it| it.free_bytes < it.total_bytes / NEARLY_FULL);
+        // On a small disk, a replica that has resigned needs more than that share to come back.
+        let lacks_room = space.is_ok_and(|it| {
+            it.free_bytes <= it.needed_to_resume().max(it.total_bytes / NEARLY_FULL)
+        });
         let uploaded = || {
             let state = self.remote.state.borrow();
             // An older catalog may list segments that were deleted when tiering was switched off.

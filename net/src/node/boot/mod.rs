@@ -312,6 +312,8 @@ fn start_tasks(core: &Rc<ApiCore>) {
     core.rt.spawn("compaction", background::compact(Rc::clone(&core.broker))).detach();
     core.rt.spawn("availability", availability::watch(Rc::clone(&core.broker))).detach();
     core.rt.spawn("in-sync sets", replicas::run(Rc::clone(&core.broker))).detach();
+    let following = replicas::follow::full_disk::follow_log_starts(Rc::clone(&core.broker));
+    core.rt.spawn("log starts on a full disk", following).detach();
     core.rt.spawn("meter", api::describe_facts::meter::run(Rc::clone(core))).detach();
     core.rt.spawn("tiered storage", crate::tier::run(Rc::clone(&core.tier))).detach();
     crate::broker::repair::start(&core.broker);

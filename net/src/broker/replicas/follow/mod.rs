@@ -19,6 +19,7 @@
 mod apply;
 mod close;
 mod fetcher;
+pub(crate) mod full_disk;
 mod join;
 mod logs;
 mod request;
