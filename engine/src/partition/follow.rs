@@ -432,8 +432,12 @@ impl Partition {
         epoch: LeaderEpoch,
         log_start: Offset,
     ) -> Result<(), FollowError> {
-        let high_watermark = Offset(self.known_committed());
-        self.learn(LeaderLog { epoch, high_watermark, log_start })
+        self.check_following(epoch)?;
+        if let Role::Follower(following) = &mut *self.role.borrow_mut() {
+            following.log_start = log_start.0;
+        }
+        self.on_progress();
+        Ok(())
     }
 
     /// Restarts the log with the log start offset `offset`.

@@ -72,9 +72,10 @@ pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
                     tracing::warn!("{}", shared_with(name));
                 }
                 (saved_topics, neighbours) = (topics, written.neighbours);
-                if written.stale_groups.is_none() {
-                    due = core.rt.now() + millis(tier.config.backup_interval_ms);
-                }
+                // Only a few early retries, because each backup replaces an older one.
+                let is_retried = written.stale_groups.is_some() && failures < 2;
+                let pause_ms = if is_retried { 0 } else { tier.config.backup_interval_ms };
+                due = core.rt.now() + millis(pause_ms);
                 written.stale_groups
             }
             Err(reason) => Some(reason),
