@@ -422,11 +422,11 @@ impl Partition {
         }
     }
 
-    /// Raises the log start offset to that of the leader of `epoch`, in the background, and at most to this
-    /// replica's high watermark. It needs no disk space.
+    /// Records the leader's log start offset. A background task then raises this follower's log start offset
+    /// to it, but not above the follower's high watermark. This needs no disk space.
     ///
     /// # Errors
-    /// If this broker no longer follows that leader.
+    /// If this broker no longer follows the leader of `epoch`.
     pub fn adopt_log_start(
         self: &Rc<Self>,
         epoch: LeaderEpoch,

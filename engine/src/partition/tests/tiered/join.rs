@@ -1,4 +1,4 @@
-//! A follower replaces its log by one that continues the remote segments.
+//! Tests of a join: a follower empties its log and restarts it at the offset after a remote segment.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,7 @@
-//! A follower whose disk is full does not fetch, but must still delete what its leader has deleted. Nothing else
-//! frees the space of a tiered follower, or that of records which DeleteRecords has removed.
+//! A follower whose disk is full stops fetching, so it gets its leader's log start offset by ListOffsets.
+//!
+//! Otherwise DeleteRecords would free no space on that follower. Neither would the full retention of a tiered
+//! topic, which only the leader applies.
 
 use std::rc::Rc;
 use std::time::Duration;
