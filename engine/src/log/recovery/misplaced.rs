@@ -7,7 +7,7 @@ use std::rc::Rc;
 use super::Recovery;
 use crate::error::{LogError, OpenError};
 use crate::log::open::indexes_from_files;
-use crate::log::scan::Scanner;
+use crate::log::scan::{Found, Scanner};
 use crate::log::segment::Segment;
 use crate::log::{FileKind, aside};
 
@@ -43,6 +43,17 @@ impl Recovery<'_> {
 
     /// The offset after the last complete batch of a segment.
     async fn end_of(&self, segment: &Segment) -> Result<i64, OpenError> {
+        Ok(self
+            .last_batch_of(segment)
+            .await?
+            .map_or(segment.base, |last| last.header.next_offset().0))
+    }
+
+    /// A segment's last complete batch.
+    pub(super) async fn last_batch_of(
+        &self,
+        segment: &Segment,
+    ) -> Result<Option<Found>, OpenError> {
         let path = segment.path(FileKind::Log);
         let file = segment.file(&self.site.cx).await?;
         let indexes = indexes_from_files(&self.site.cx, segment, i64::MAX).await?;
@@ -51,15 +62,15 @@ impl Recovery<'_> {
         for from in [indexed, 0] {
             let (rt, from) = (&self.site.cx.rt, u64::from(from));
             let mut scanner = Scanner::new(rt, file.clone(), from, segment.size());
-            let mut end = None;
+            let mut last = None;
             let failed = |error: io::Error| LogError::io("read", &path, &error);
             while let Ok(found) = scanner.next(|_| ()).await.map_err(failed)? {
-                end = Some(found.header.next_offset().0);
+                last = Some(found);
             }
-            if let Some(end) = end {
-                return Ok(end);
+            if last.is_some() {
+                return Ok(last);
             }
         }
-        Ok(segment.base)
+        Ok(None)
     }
 }

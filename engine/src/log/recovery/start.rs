@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::{EPOCHS_FILE, Recovery, Start, adopt_indexes, snapshots_at_most};
+use crate::cache::WINDOW;
 use crate::error::{LogError, OpenError};
 use crate::ids::Offset;
 use crate::log::capture;
@@ -44,7 +45,7 @@ impl Recovery<'_> {
             false => base_of(self.spec.recovery_point.unwrap_or(first)),
         };
         self.old_epochs =
-            (self.spec.ours && !self.spec.had_clean_shutdown).then(|| self.epochs.clone());
+            (self.spec.dir.is_ours() && !self.spec.had_clean_shutdown).then(|| self.epochs.clone());
         let known = snapshots_at_most(&listing.snapshots, whole_below);
         let dir = &self.spec.path;
         let limits = self.site.cx.producer_limits();
@@ -76,6 +77,7 @@ impl Recovery<'_> {
     ) -> Result<Option<Start>, OpenError> {
         let Some(segment) = segments.get(&entry.segment) else { return Ok(None) };
         if !capture::fits(entry, segment, &self.site.cx).await?
+            || entry.position == 0 && self.has_other_history(entry, segments).await
             || entry.txn_entries > 0 && !self.has_txns(segment, entry.txn_entries as usize).await?
         {
             return Ok(None);
@@ -101,6 +103,38 @@ impl Recovery<'_> {
         }
         let (base, position, offset) = (entry.segment, entry.position, entry.offset);
         Ok(Some(Start { base, position, offset }))
+    }
+
+    /// Whether the records before the entry's segment were replaced after a truncation. An entry for an empty
+    /// segment names no batch, so it also fits a log that has since rolled at the same offset.
+    async fn has_other_history(
+        &self,
+        entry: &Entry,
+        segments: &BTreeMap<i64, Rc<Segment>>,
+    ) -> bool {
+        let epochs_of = |entry: &Entry| EpochCache::from_entries(entry.epochs.iter().copied());
+        let own = epochs_of(entry);
+        let differs = |offset, epoch| own.at(offset).is_some_and(|own| own != epoch);
+        // Another core's entry can tell even if those records are only remote now.
+        let mut later =
+            self.spec.entries.iter().map(epochs_of).filter(|it| it.latest() > own.latest());
+        if later
+            .any(|it| it.at(entry.offset - 1).is_some_and(|epoch| differs(entry.offset - 1, epoch)))
+        {
+            return true;
+        }
+        // A clean shutdown has written a current entry.
+        if self.spec.had_clean_shutdown && self.spec.entries.len() == 1 {
+            return false;
+        }
+        let before = segments.range(..entry.segment).rev().find(|(_, it)| it.size() > 0);
+        let Some((_, before)) = before else { return false };
+        let Ok(Some(last)) = self.last_batch_of(before).await else { return false };
+        let (epoch, window) = (last.header.leader_epoch.0, last.position / WINDOW * WINDOW);
+        // Only the block checksums, which this read verifies, can show that the batch's epoch is damaged.
+        epoch >= 0
+            && differs(last.header.base_offset.0, epoch)
+            && Rc::clone(before).read_window(Rc::clone(&self.site.cx), window).await.is_ok()
     }
 
     /// Whether a segment's aborted transaction index is intact and has at least `count` entries.

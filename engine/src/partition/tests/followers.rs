@@ -470,6 +470,36 @@ fn a_checkpoint_from_before_a_truncation_is_not_believed() {
     });
 }
 
+/// An entry for an empty segment names no batch that could show the truncation.
+#[test]
+fn a_checkpoint_of_another_history_that_rolled_at_the_same_offset_is_not_believed() {
+    let (world, node) = world(16);
+    on(&world, node, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(TopicConfig::default(), 2).await;
+        for tag in 0..2 {
+            produce(&partition, batch(tag, 1, 50)).await;
+        }
+        partition.log.roll().await.expect("rolls");
+        kit.dir.checkpoint().await.expect("written");
+        let path = kit.dir.path().join("odradek-core-0.checkpoint");
+        let stale = rt.read_file(&path, 1 << 20).await.expect("readable");
+        partition.become_follower(FollowerSpec { epoch: LeaderEpoch(3) });
+        partition.log.truncate_to(1).await.expect("cut");
+        partition.become_leader(alone(4)).expect("a new epoch");
+        produce(&partition, batch(2, 1, 50)).await;
+        partition.log.roll().await.expect("rolls");
+        kit.dir.checkpoint().await.expect("written");
+        produce(&partition, batch(3, 1, 50)).await;
+        rt.replace_file(&path, &stale).await.expect("written");
+    });
+    crash(&world, node, Crash::Kill);
+    on(&world, node, async |rt| {
+        let again = Kit::start(&rt).await.open(TopicConfig::default()).await.expect("opens");
+        assert_eq!(epochs(&again), [(2, 0), (4, 1)]);
+    });
+}
+
 #[test]
 fn a_log_is_brought_to_where_its_leader_goes_on() {
     sim::run(12, async |rt| {
