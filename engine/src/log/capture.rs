@@ -33,7 +33,7 @@ impl Log {
         let pages = segment.pages_to_save();
         drop(appends);
         appender.sync_through(entry.position).await.ok()?;
-        if self.save_txns_left_behind().await.is_err() {
+        if self.retry_side_files().await.is_err() {
             if txns.is_some() {
                 segment.set_txns_changed();
             }
@@ -142,7 +142,7 @@ impl Log {
         let before = self.segments.before(&state.active);
         let unsaved = before.filter(|segment| segment.is_unsaved()).map(|segment| segment.base);
         let in_file = state.appender.progress().in_file;
-        let unsaved = unsaved.into_iter().chain(self.unsaved_txns_from.get());
+        let unsaved = unsaved.into_iter().chain(self.retry_side_files_from.get());
         unsaved.fold(in_file, i64::min)
     }
 

@@ -41,9 +41,8 @@ impl Log {
         let _files = self.side_files_lock.lock().await;
         // Save the aborted transaction index now, not later with the other files: a checkpoint may record
         // this log at any time, and startup does not reread the records that a checkpoint covers.
-        let failed =
-            |error| LogError::io("save the aborted transactions of", &self.site.path(), &error);
-        self.save_txns_left_behind().await.map_err(failed)?;
+        let failed = |error| LogError::io("save the indexes of", &self.site.path(), &error);
+        self.retry_side_files().await.map_err(failed)?;
         if self.saved.get() != Some(self.extent()) {
             if let Some(txns) = active.txns_to_save() {
                 self.save_txns(&active, &txns).await.map_err(failed)?;
@@ -159,29 +158,47 @@ impl Log {
             segment.set_saved(entries);
             return;
         }
-        // A partial index would be mistaken for a complete one, whereas a missing file is rebuilt.
-        for kind in [FileKind::Index, FileKind::TimeIndex] {
-            let _ = remove_if_there(&self.site.cx.rt, &segment.path(kind)).await;
-        }
         segment.set_saved((0, 0));
+        // `retry_side_files` repeats this after a failure.
+        let _ = self.remove_indexes(segment).await;
+    }
+
+    /// Removes the index files durably. A partial index would be mistaken for a complete one, whereas a missing
+    /// file is rebuilt.
+    async fn remove_indexes(&self, segment: &Segment) -> io::Result<()> {
+        let rt = &self.site.cx.rt;
+        let removed = async {
+            for kind in [FileKind::Index, FileKind::TimeIndex] {
+                remove_if_there(rt, &segment.path(kind)).await.map_err(io::Error::other)?;
+            }
+            rt.sync_dir(&self.site.path()).await
+        };
+        removed.await.inspect_err(|_| self.retry_side_files_of(segment))
+    }
+
+    fn retry_side_files_of(&self, segment: &Segment) {
+        let first =
+            self.retry_side_files_from.get().map_or(segment.base, |it| it.min(segment.base));
+        self.retry_side_files_from.set(Some(first));
     }
 
     /// Writes the aborted transactions.
     pub(super) async fn save_txns(&self, segment: &Segment, txns: &[u8]) -> io::Result<()> {
+        // Keeps them in memory until the outcome is known.
+        let _in_use = segment.txns_now();
         let saved = self.save(segment, FileKind::TxnIndex, txns).await;
         if saved.is_err() {
             segment.set_txns_changed();
-            let first = self.unsaved_txns_from.get().map_or(segment.base, |b| b.min(segment.base));
-            self.unsaved_txns_from.set(Some(first));
+            self.retry_side_files_of(segment);
         }
         saved
     }
 
-    /// Retries writing the aborted transaction indexes of closed segments that earlier found the disk full.
-    /// No checkpoint or producer snapshot may be written before this succeeds: startup would not rescan these
-    /// segments, and consumers would get aborted records. The caller holds `side_files_lock`.
-    pub(super) async fn save_txns_left_behind(&self) -> io::Result<()> {
-        let Some(from) = self.unsaved_txns_from.take() else { return Ok(()) };
+    /// Retries what failed for closed segments: writing their aborted transactions, and removing their partial
+    /// indexes. No checkpoint or producer snapshot may be written before this succeeds: startup would not rescan
+    /// these segments, and consumers would get aborted records. The caller holds `side_files_lock`.
+    pub(super) async fn retry_side_files(&self) -> io::Result<()> {
+        let Some(from) = self.retry_side_files_from.take() else { return Ok(()) };
         let active = self.active();
         for segment in self.segments.starting_at(from) {
             if Rc::ptr_eq(&segment, &active) {
@@ -189,6 +206,10 @@ impl Log {
             }
             if let Some(txns) = segment.txns_to_save() {
                 self.save_txns(&segment, &txns).await?;
+            }
+            let entries = segment.with_indexes(|it| it.offsets.len() + it.times.len());
+            if segment.saved() == (0, 0) && entries.is_some_and(|entries| entries > 0) {
+                self.remove_indexes(&segment).await?;
             }
         }
         Ok(())
@@ -220,18 +241,21 @@ impl Log {
     }
 
     /// Writes the leader epochs if the file is out of date. Epochs without records are omitted,
-    /// because every reader of the file, including Kafka, drops them.
-    pub(crate) async fn save_epochs(&self) {
-        let Some((path, text, checksum)) = self.epochs_to_save() else { return };
-        match self.site.cx.rt.replace_file(&path, &text).await {
-            Ok(()) => self.state.borrow_mut().epochs_file = Some(checksum),
-            Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "failed to write the leader epoch checkpoint");
-            }
+    /// because every reader of the file, including Kafka, drops them. Returns false if the write fails. The
+    /// caller holds `side_files_lock`.
+    pub(super) async fn save_epochs(&self) -> bool {
+        let Some((path, text, checksum)) = self.epochs_to_save() else { return true };
+        let saved = self.site.cx.rt.replace_file(&path, &text).await;
+        if let Err(error) = &saved {
+            tracing::warn!(path = %path.display(), %error, "failed to write the leader epoch checkpoint");
         }
+        // After a failure the file may have the old content or the new one, so neither may count as saved.
+        self.state.borrow_mut().epochs_file =
+            Some(if saved.is_ok() { checksum } else { !checksum });
+        saved.is_ok()
     }
 
-    /// Like `save_epochs`, for background tasks. It is skipped while the log is closing, because
+    /// Like `save_epochs`, but takes the lock. It is skipped while the log is closing, because
     /// the close writes the file under the same temporary name.
     pub(crate) async fn keep_epochs(&self) {
         let _files = self.side_files_lock.lock().await;

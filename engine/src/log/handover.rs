@@ -57,7 +57,7 @@ pub(crate) struct LogHandover {
     producers: ProducerStates,
     cleaned_through: Option<i64>,
     uncleanable: bool,
-    unsaved_txns_from: Option<i64>,
+    retry_side_files_from: Option<i64>,
     changes: u64,
     repairs: u32,
     /// The log's entry in the old core's checkpoint.
@@ -127,7 +127,7 @@ impl Log {
             producers: std::mem::replace(&mut state.producers, no_producers),
             cleaned_through: self.cleaned_through.get(),
             uncleanable: self.uncleanable.get(),
-            unsaved_txns_from: self.unsaved_txns_from.get(),
+            retry_side_files_from: self.retry_side_files_from.get(),
             changes: self.changes.get(),
             repairs: site.repairs.get(),
             entry,
@@ -174,7 +174,7 @@ impl Log {
         log.intended_start.set(from.intended_start);
         log.cleaned_through.set(from.cleaned_through);
         log.uncleanable.set(from.uncleanable);
-        log.unsaved_txns_from.set(from.unsaved_txns_from);
+        log.retry_side_files_from.set(from.retry_side_files_from);
         log.changes.set(from.changes);
         dir.take_over(&log, from.entry);
         if is_long {

@@ -78,7 +78,7 @@ pub use drive::{Drive, Work};
 use epochs::EpochCache;
 pub use epochs::EpochEnd;
 pub(crate) use index::{OffsetIndex, TimeIndex};
-use names::FileKind;
+pub(crate) use names::FileKind;
 pub(crate) use names::deleted_dir_name;
 pub(crate) use open::LogSpec;
 pub(crate) use reader::{Bytes, ReadRange};
@@ -141,9 +141,9 @@ pub(crate) struct Log {
     cleaned_through: Cell<Option<i64>>,
     /// The log end and truncation count at which the active segment's side files were last complete.
     saved: Cell<Option<Extent>>,
-    /// The first closed segment whose aborted transactions could not be saved because the disk was
-    /// full. Until they are saved, recovery must read from that segment.
-    unsaved_txns_from: Cell<Option<i64>>,
+    /// The first closed segment whose aborted transactions could not be saved, or whose partial indexes could
+    /// not be removed. Until a retry succeeds, recovery must read from that segment.
+    retry_side_files_from: Cell<Option<i64>>,
     /// The number of truncations. After one, compaction must not rely on what it read before.
     truncations: Cell<u64>,
     /// Held by compaction and by repairs, which write their segments under the same names.

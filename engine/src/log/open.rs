@@ -95,6 +95,8 @@ pub(super) struct Listing {
     pub(super) snapshots: Vec<i64>,
     /// Other files of segments.
     pub(super) beside: BTreeSet<(FileKind, i64)>,
+    /// The segments whose aborted transaction index is not empty.
+    pub(super) with_txns: BTreeSet<i64>,
     /// The content of Kafka's leader epoch file, if it exists.
     pub(super) epochs: Option<Vec<u8>>,
     /// Names of other files that are no longer needed. The log may use these names again.
@@ -294,7 +296,7 @@ pub(super) fn build(
             ends: Cell::new([None; 2]),
             cleaned_through: Cell::new(None),
             saved: Cell::new(None),
-            unsaved_txns_from: Cell::new(None),
+            retry_side_files_from: Cell::new(None),
             truncations: Cell::new(0),
             rewrite_lock: FifoLock::default(),
             marks,
@@ -502,14 +504,18 @@ impl Listing {
 
     fn of(found: DirFiles) -> Self {
         let epochs = found.file(EPOCHS_FILE).map(<[u8]>::to_vec);
-        let (mut segments, mut snapshots) = (BTreeMap::new(), Vec::new());
+        let (mut segments, mut snapshots, mut with_txns) =
+            (BTreeMap::new(), Vec::new(), BTreeSet::new());
         let (mut deleted, mut leftovers, mut beside) = (Vec::new(), Vec::new(), BTreeSet::new());
         for entry in found.entries.into_iter().filter(|entry| !entry.is_dir) {
             let name = entry.name.to_string_lossy();
             match FileKind::parse(&name) {
                 Some((FileKind::Log, base)) => drop(segments.insert(base, entry.len)),
                 Some((FileKind::Snapshot, offset)) => snapshots.push(offset),
-                Some(file) => drop(beside.insert(file)),
+                Some((kind, base)) => {
+                    with_txns.extend((kind == FileKind::TxnIndex && entry.len > 0).then_some(base));
+                    beside.insert((kind, base));
+                }
                 // KRaft snapshots are deleted by the metadata log, not here.
                 None if name.ends_with(names::DELETED_SUFFIX) && !name.contains(".checkpoint") => {
                     deleted.push(name.into_owned());
@@ -527,7 +533,7 @@ impl Listing {
         leftovers.extend(stale.map(|&at| FileKind::Snapshot.name(at)));
         let orphans = beside.iter().filter(|(_, base)| !segments.contains_key(base));
         leftovers.extend(orphans.map(|(kind, base)| kind.name(*base)));
-        Self { segments, snapshots, beside, epochs, leftovers, deleted }
+        Self { segments, snapshots, beside, with_txns, epochs, leftovers, deleted }
     }
 }
 

@@ -122,9 +122,14 @@ impl Log {
 
     /// Rebuilds the producer state as of `end`, the new log end offset.
     pub(super) async fn rebuild_producers(&self, end: i64) -> Result<(), LogError> {
-        for gone in self.snapshots().await?.into_iter().filter(|&offset| offset > end) {
-            let path = FileKind::Snapshot.path(&self.site.path(), gone);
-            remove_if_there(&self.site.cx.rt, &path).await?;
+        let (rt, dir, mut gone) = (&self.site.cx.rt, self.site.path(), self.snapshots().await?);
+        gone.retain(|offset| *offset > end);
+        for offset in &gone {
+            remove_if_there(rt, &FileKind::Snapshot.path(&dir, *offset)).await?;
+        }
+        if !gone.is_empty() {
+            // One that came back in a power loss would be trusted once the log has grown past it.
+            rt.sync_dir(&dir).await.map_err(|error| LogError::io("sync", &dir, &error))?;
         }
         let mut producers = self.producers_at(end).await?;
         let mut state = self.state.borrow_mut();
@@ -195,7 +200,7 @@ impl Log {
         }
         let producers = self.replay_producers_until(end).await?;
         let _files = self.side_files_lock.lock().await;
-        let is_saved = self.save_txns_left_behind().await.is_ok()
+        let is_saved = self.retry_side_files().await.is_ok()
             && self.save_snapshot(end, &producers.snapshot()).await;
         Ok(is_saved || !producers.has_open_transactions())
     }

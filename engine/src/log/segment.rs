@@ -539,9 +539,16 @@ impl Segment {
             self.set_indexes(None);
         }
         *self.sidecar.borrow_mut() = None;
+        // A task that is saving them holds a reference, and needs them again if it fails.
         if !self.txns_changed.get() {
-            *self.txns.borrow_mut() = None;
+            self.txns.borrow_mut().take_if(|txns| Rc::strong_count(txns) == 1);
         }
+    }
+
+    /// The aborted transactions, if their file is out of date.
+    pub(super) fn unsaved_txns(&self) -> Option<Vec<AbortedTxn>> {
+        let txns = self.txns_now().filter(|_| self.txns_changed.get())?;
+        Some(txns.borrow().entries().to_vec())
     }
 
     /// Marks the aborted transaction index file as out of date.

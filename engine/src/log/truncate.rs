@@ -55,7 +55,7 @@ impl Log {
     ) -> Result<(), LogError> {
         if end >= self.log_end() {
             self.forget_epochs_from(end);
-            self.save_epochs().await;
+            self.keep_epochs().await;
             return Ok(());
         }
         let is_counted = self.report_lost_remote(end.max(self.log_start()), committed);
@@ -195,9 +195,9 @@ impl Log {
         let appender = self.make_appender(segment, end).await?;
         self.switch_to(segment, appender, end);
         self.rebuild_producers(end).await?;
-        drop(files);
         self.note_change();
         self.save_epochs().await;
+        drop(files);
         // Roll if the segment has a hole (a range of offsets lost to damage). A hole may occupy no bytes, so
         // with records appended after it, the next start would mistake it for a gap that the leader has too.
         // At the end of a closed segment it is detected again.

@@ -232,8 +232,8 @@ impl Log {
         let saving = async move {
             log.save_segment(&old).await;
             // Write the snapshot last, because recovery treats the segments before a snapshot as
-            // complete.
-            if log.save_txns_left_behind().await.is_ok() {
+            // complete, and takes their leader epochs from the file.
+            if log.retry_side_files().await.is_ok() && log.save_epochs().await {
                 log.save_snapshot(end, &producers).await;
             }
             old.set_unsaved(&log.site.cx, false);

@@ -219,7 +219,12 @@ impl<'a> Recovery<'a> {
 }
 
 pub(super) fn read_epochs(file: &[u8]) -> Result<EpochCache, String> {
-    let entries: Result<Vec<_>, _> = text::decode(file)?.into_iter().map(text::pair).collect();
+    let lines = text::decode(file)?;
+    if file.last().is_some_and(|last| *last != b'\n') {
+        // What is left of the last offset would be a number too.
+        return Err("cut short in its last line".to_owned());
+    }
+    let entries: Result<Vec<_>, _> = lines.into_iter().map(text::pair).collect();
     entries.map(EpochCache::from_entries)
 }
 

@@ -55,6 +55,11 @@ impl Recovery<'_> {
             } else {
                 tail = self.rescan_segment(segment, position).await?;
             }
+            let has_none = segment.txn_count() == 0 && !segment.health.has_holes();
+            if has_none && listing.with_txns.contains(&segment.base) {
+                // The file may list transactions whose markers were truncated.
+                segment.set_txns_changed();
+            }
             whole = matches!(tail, Tail::None | Tail::Zeros);
             self.reread.push(Rc::clone(segment));
         }

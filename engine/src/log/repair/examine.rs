@@ -171,7 +171,8 @@ impl Log {
             end,
             checksums,
             indexes: indexes_from_files(cx, segment, end).await.unwrap_or_default(),
-            txns: txns.map(|txns| txns.entries().to_vec()),
+            // A file that a full disk has kept from being written is no damage.
+            txns: segment.unsaved_txns().or(txns.map(|txns| txns.entries().to_vec())),
         })
     }
 

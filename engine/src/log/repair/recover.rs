@@ -112,7 +112,7 @@ pub(in crate::log) async fn relearn_epochs(
     mut old: EpochCache,
     epochs: &mut EpochCache,
 ) -> Result<(), LogError> {
-    let (known, known_from) = old.entries().last().copied().unwrap_or((0, i64::MIN));
+    let (known, known_from) = old.entries().last().copied().unwrap_or((-1, i64::MIN));
     let Some(newest) = epochs.at(read_from).filter(|epoch| *epoch > known) else { return Ok(()) };
     let ends = segments.keys().skip(1);
     for (segment, &end) in segments.values().zip(ends) {

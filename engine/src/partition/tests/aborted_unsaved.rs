@@ -82,6 +82,30 @@ fn a_power_loss_does_not_forget_them() {
 }
 
 #[test]
+fn a_crash_does_not_bring_back_a_truncated_one() {
+    let world = World::new(1, SimOptions::default());
+    let node = world.add_node(1);
+    let config = || TopicConfig { retention_ms: None, ..TopicConfig::default() };
+    on(&world, node, async move |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(config(), 0).await;
+        abort(&partition).await;
+        kit.dir.checkpoint().await.expect("written");
+        partition.log.truncate_to(1).await.expect("cut");
+    });
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    on(&world, node, async move |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(config(), 1).await;
+        partition.log.roll().await.expect("rolls");
+        kit.dir.checkpoint().await.expect("written");
+        let file = partition_dir().join("00000000000000000000.txnindex");
+        assert_eq!(rt.read_file(&file, 1 << 20).await.expect("readable"), [0_u8; 0]);
+    });
+}
+
+#[test]
 fn a_checkpoint_during_a_stop_does_not_forget_them() {
     let world = World::new(1, SimOptions::default());
     let node = world.add_node(1);

@@ -11,8 +11,9 @@ use crate::buf::Slice;
 use crate::compress::{Codec, Codecs, Compression};
 use crate::error::{AppendError, EpochHeld};
 use crate::ids::{LeaderEpoch, Offset};
+use crate::log::FileKind;
 use crate::partition::*;
-use crate::rt::sim::{DiskOp, SimOptions, World};
+use crate::rt::sim::{Crash, DiskOp, SimOptions, World};
 
 fn short_segments() -> TopicConfig {
     TopicConfig {
@@ -95,6 +96,42 @@ fn part_of_an_index_is_not_left_to_be_taken_for_all_of_it() {
             assert_eq!(found.expect("there").offset, Offset(tag));
         }
     });
+}
+
+#[test]
+fn a_power_loss_does_not_bring_back_part_of_an_index() {
+    for seed in 0..16 {
+        let world = Rc::new(World::new(seed, SimOptions::default()));
+        let node = world.add_node(1);
+        let disk = Rc::clone(&world);
+        on(&world, node, async move |rt| {
+            let kit = Kit::start(&rt).await;
+            let partition = kit.lead(short_segments(), 0).await;
+            // Writing any of the other files would sync the directory.
+            for file in [FileKind::TimeIndex.name(0), "leader-epoch-checkpoint".to_owned()] {
+                let tmp = partition_dir().join(file + ".tmp");
+                disk.fail_next(node, &tmp, DiskOp::Meta, libc::ENOSPC);
+            }
+            // In every other run, the first removal of the indexes fails too.
+            if seed % 2 == 1 {
+                let index = partition_dir().join(FileKind::Index.name(0));
+                disk.fail_next(node, &index, DiskOp::Meta, libc::EIO);
+            }
+            let sidecar = partition_dir().join(FileKind::Sidecar.name(0));
+            disk.fail_next(node, &sidecar, DiskOp::Meta, libc::ENOSPC);
+            for tag in 0..4 {
+                produce(&partition, batch(tag, 1, 5_000)).await;
+            }
+            kit.dir.checkpoint().await.expect("written");
+        });
+        world.crash(node, Crash::PowerLoss);
+        world.restart(node);
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.lead(short_segments(), 1).await;
+            let found = partition.list_offset(OffsetQuery::AtTime(1_001), ReadBound::LogEnd).await;
+            assert_eq!(found.expect("readable").expect("there").offset, Offset(1), "seed {seed}");
+        });
+    }
 }
 
 #[test]
