@@ -120,7 +120,7 @@ impl Catalog {
         let candidates = self.entries.range(..behind).rev();
         candidates
             .take_while(move |it| offset - it.start <= self.span_max)
-            .filter(move |it| it.is_finished() && offset <= it.end)
+            .filter(move |it| it.is_finished() && offset <= it.end())
             .map(Entry::segment)
     }
 
@@ -143,7 +143,7 @@ impl Catalog {
         let lowest = offset.saturating_sub(self.span_max);
         self.entries
             .range(self.entries.partition_point(|it| it.start < lowest)..)
-            .filter(move |it| it.is_finished() && it.end >= offset)
+            .filter(move |it| it.is_finished() && it.end() >= offset)
             .map(Entry::segment)
             .filter(move |it| belongs(it, history, log_end))
     }
@@ -197,7 +197,7 @@ impl Catalog {
         }
         entries.sort_unstable_by_key(Entry::key);
         let starts = entries.iter().map(Entry::start_of).collect();
-        let span_max = entries.iter().map(|it| it.end - it.start).fold(0, i64::max);
+        let span_max = entries.iter().map(|it| it.end() - it.start).fold(0, i64::max);
         Ok((Self { entries: entries.into(), starts, span_max }, position))
     }
 
@@ -219,7 +219,7 @@ impl Catalog {
 
     fn insert(&mut self, segment: RemoteSegment) {
         let entry = Entry::of(segment);
-        self.span_max = self.span_max.max(entry.end - entry.start);
+        self.span_max = self.span_max.max(entry.end() - entry.start);
         self.starts.insert(entry.start_of());
         // Doubling would waste more than the segments' budget allows.
         if self.entries.len() == self.entries.capacity() {
@@ -278,12 +278,13 @@ fn with_records(epochs: &[(i32, i64)]) -> impl Iterator<Item = (i32, i64)> {
     (0..epochs.len()).filter(move |index| !is_empty(*index)).map(|index| epochs[index])
 }
 
-/// A segment in 80 bytes.
+/// A segment in 72 bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Entry {
     id: Uuid,
     start: i64,
-    end: i64,
+    /// `end - start`, unless `rare` has the end.
+    span: u32,
     max_timestamp_ms: i64,
     event_ms: i64,
     broker: i32,
@@ -297,9 +298,12 @@ struct Entry {
     rare: Option<Box<Rare>>,
 }
 
+const _: () = assert!(size_of::<Entry>() == 72);
+
 /// What few segments have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Rare {
+    end: i64,
     epochs: SmallVec<[(i32, i64); 1]>,
     custom: Option<Box<[u8]>>,
     upload: Option<Box<str>>,
@@ -316,19 +320,21 @@ impl Rare {
 
 impl Entry {
     fn of(segment: RemoteSegment) -> Self {
-        let RemoteSegment { start, epochs, custom, upload, .. } = segment;
+        let RemoteSegment { start, end, epochs, custom, upload, .. } = segment;
         let stored_size = custom.as_deref().and_then(|bytes| {
             let size = Custom::of(bytes).stored_size.filter(|it| *custom_bytes(*it) == *bytes)?;
             u32::try_from(size).ok().filter(|it| *it > 0)
         });
         let epoch = epochs.first().map_or(-1, |it| it.0);
-        let is_common = epochs[..] == [(epoch, start)]
+        let span = end.checked_sub(start).and_then(|span| u32::try_from(span).ok());
+        let is_common = span.is_some()
+            && epochs[..] == [(epoch, start)]
             && custom.is_some() == stored_size.is_some()
             && upload.is_none();
         Self {
             id: segment.id,
             start,
-            end: segment.end,
+            span: span.unwrap_or(0),
             max_timestamp_ms: segment.max_timestamp_ms,
             event_ms: segment.event_ms,
             broker: segment.broker,
@@ -337,13 +343,14 @@ impl Entry {
             stored_size: stored_size.unwrap_or(0),
             state: segment.state,
             has_no_txns: segment.has_no_txns,
-            rare: (!is_common).then(|| Box::new(Rare { epochs, custom, upload })),
+            rare: (!is_common).then(|| Box::new(Rare { end, epochs, custom, upload })),
         }
     }
 
     fn segment(&self) -> RemoteSegment {
-        let Rare { epochs, custom, upload } =
+        let Rare { end, epochs, custom, upload } =
             self.rare.as_deref().cloned().unwrap_or_else(|| Rare {
+                end: self.end(),
                 epochs: smallvec![(self.epoch, self.start)],
                 custom: (self.stored_size > 0).then(|| custom_bytes(self.stored_size.into())),
                 upload: None,
@@ -351,7 +358,7 @@ impl Entry {
         RemoteSegment {
             id: self.id,
             start: self.start,
-            end: self.end,
+            end,
             broker: self.broker,
             max_timestamp_ms: self.max_timestamp_ms,
             event_ms: self.event_ms,
@@ -362,6 +369,10 @@ impl Entry {
             has_no_txns: self.has_no_txns,
             upload,
         }
+    }
+
+    fn end(&self) -> i64 {
+        self.rare.as_ref().map_or_else(|| self.start + i64::from(self.span), |rare| rare.end)
     }
 
     fn is_finished(&self) -> bool {

@@ -44,6 +44,15 @@ fn apply(catalog: &mut Catalog, segment: &RemoteSegment, states: &[SegmentState]
 }
 
 #[test]
+fn a_segment_keeps_its_end_however_many_offsets_it_has() {
+    for end in [5, 5 + i64::from(u32::MAX), 6 + i64::from(u32::MAX), i64::MAX - 1] {
+        let (mut catalog, it) = (Catalog::default(), segment(1, 5, end, &[(0, 0)]));
+        apply(&mut catalog, &it, &[CopyStarted, CopyFinished]);
+        assert_eq!(catalog.find(end, &[(0, 0)], i64::MAX).map(|it| it.end), Some(end));
+    }
+}
+
+#[test]
 fn states_change_by_kafkas_rules() {
     let (mut catalog, it) = (Catalog::default(), segment(1, 0, 9, &[(0, 0)]));
     let states = [CopyFinished, CopyStarted, CopyStarted, DeleteFinished];
