@@ -22,6 +22,16 @@ impl Tier {
     pub async fn retry<T>(
         &self,
         attempts: u32,
+        op: impl AsyncFnMut(&Store) -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        self.retry_while(attempts, async || true, op).await
+    }
+
+    /// Like [`Tier::retry`], but also gives up if `is_allowed` returns false just before a retry.
+    pub async fn retry_while<T>(
+        &self,
+        attempts: u32,
+        is_allowed: impl AsyncFn() -> bool,
         mut op: impl AsyncFnMut(&Store) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         let (mut left, mut backoff, first_began) = (attempts, BACKOFF_MIN, self.rt.now());
@@ -48,6 +58,10 @@ impl Tier {
             let share = u32::try_from(500 + self.rt.random_u64() % 501).unwrap_or(1_000);
             self.rt.sleep(backoff * share / 1_000).await;
             backoff = BACKOFF_MAX.min(backoff * 2);
+            if !is_allowed().await {
+                self.note_outcome(failure);
+                return outcome;
+            }
         }
     }
 
@@ -139,6 +153,21 @@ mod tests {
         }
         world.run_for(FAILURE_LASTS * 2);
         assert_eq!((tier.store_failure(), tier.metrics.store_errors.get()), (None, 5));
+    }
+
+    #[test]
+    fn no_retry_is_sent_once_it_is_not_allowed() {
+        let world = World::new(1, SimOptions::default());
+        let (rt, bucket) = (world.client_rt(), world.bucket());
+        let config = TierConfig::with_store(StoreConfig::Directory("/tier".into()), "");
+        let tier = Tier::new(rt.clone(), rt.simulated_store().expect("simulated"), config);
+        bucket.set(|options| options.outage = Some(StoreErrorKind::Transient));
+        let delete = async move {
+            let is_allowed = async || bucket.requests("delete") < 2;
+            tier.retry_while(9, is_allowed, async |store| store.delete("a").await).await
+        };
+        assert!(world.block_on(Duration::from_secs(60), delete).expect("it ends").is_err());
+        assert_eq!(world.bucket().requests("delete"), 2);
     }
 
     #[test]

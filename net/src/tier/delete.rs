@@ -35,28 +35,33 @@ pub(crate) async fn delete_segment(
         metadata_log::append(core, &[update(core, id, segment, SegmentState::DeleteStarted)])
             .await?;
     }
-    delete_objects(&tier, id, segment).await?;
+    delete_objects(core, &tier, id, segment).await?;
     tier.metrics.deleted_segments.inc();
     metadata_log::append(core, &[update(core, id, segment, SegmentState::DeleteFinished)]).await
 }
 
 /// Deletes the objects of a segment whose DELETE_STARTED is committed, and aborts its upload.
 pub(super) async fn delete_objects(
+    core: &Rc<TierCore>,
     tier: &Tier,
     id: &SegmentId,
     segment: &RemoteSegment,
 ) -> Result<(), String> {
     let names = ObjectNames::of(&tier.config.prefix, &id.topic, id.topic_id, id.partition, segment);
-    let delete =
-        async |key: &str| tier.retry(ATTEMPTS, async |store| store.delete(key).await).await;
+    let delete = async |key: &str| {
+        let deleted = tier.retry(ATTEMPTS, async |store| store.delete(key).await).await;
+        deleted.map_err(|error| error.to_string())
+    };
     let abort = async {
         let Some(upload) = &segment.upload else { return Ok(()) };
-        tier.retry(ATTEMPTS, async |store| store.abort_upload(&names.log, upload).await).await
+        let abort = tier.retry(ATTEMPTS, async |it| it.abort_upload(&names.log, upload).await);
+        abort.await.map_err(|error| error.to_string())
     };
     let deleted = async {
         // Without its manifest a restore no longer counts on the segment. The abort comes before the
         // deletion, because a late completion would create the object again.
-        try_join(delete(&names.manifest), abort).await?;
+        let manifest = core.change_manifest(async |store| store.delete(&names.manifest).await);
+        try_join(manifest, abort).await?;
         let indexes = if tier.rt.planted(Plant::LeftIndexes) { &names.log } else { &names.indexes };
         try_join(delete(&names.log), delete(indexes)).await
     };

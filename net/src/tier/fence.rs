@@ -14,8 +14,10 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use engine::buf::Slice;
 use engine::ids::CoreId;
 use engine::rt::Instant;
+use engine::rt::store::{Store, StoreError};
 use engine::tier::Tier;
 use futures_util::lock::Mutex;
 use replication::controller::restore::Restore;
@@ -23,6 +25,7 @@ use replication::image::Image;
 use wire::record::backup::phase;
 
 use super::TierCore;
+use super::delete::ATTEMPTS;
 use super::folder::{self, ALIVE, Folder, RESTORED};
 use crate::calls::tier::{CheckFence, FenceChecked};
 use crate::core::deadlines::millis;
@@ -49,6 +52,26 @@ impl TierCore {
         }
         Ok(())
     }
+
+    /// Writes or deletes a manifest, which decides whether a restore includes the segment. The fence is
+    /// checked before each attempt, because retries can take longer than a restore waits.
+    pub(super) async fn change_manifest(
+        self: &Rc<Self>,
+        request: impl AsyncFnMut(&Store) -> Result<(), StoreError>,
+    ) -> Result<(), String> {
+        self.check_fence().await?;
+        let (tier, is_open) = (self.tier()?, async || self.check_fence().await.is_ok());
+        tier.retry_while(ATTEMPTS, is_open, request).await.map_err(|error| error.to_string())
+    }
+
+    /// Fails if the store rejects a small write. The caller has checked the fence.
+    pub(super) async fn try_write(&self, tier: &Tier) -> Result<(), String> {
+        let Some(name) = &folder::own_name(self) else { return Ok(()) };
+        let key = &Folder { tier, name }.key(ALIVE);
+        let body = vec![Slice::from_vec(alive_text(tier).into())];
+        let written = tier.retry(1, async |store| store.put(key, body.clone()).await).await;
+        written.map_err(|error| folder::failed("write", key, &error))
+    }
 }
 
 /// Fails in a restored cluster, until the operator has confirmed it.
@@ -69,6 +92,10 @@ pub(super) fn check_confirmed(image: &Image) -> Result<(), String> {
 /// How often a broker writes `alive`.
 pub(super) fn period(tier: &Tier) -> Duration {
     millis(tier.config.backup_interval_ms).clamp(PERIOD_MIN, PERIOD_MAX)
+}
+
+fn alive_text(tier: &Tier) -> String {
+    period(tier).as_millis().to_string()
 }
 
 /// How old `alive` must be before its cluster counts as stopped. Stores give times in whole seconds.
@@ -94,9 +121,7 @@ async fn look(core: &TierCore) -> FenceChecked {
     let name = &folder::own_name(core).ok_or("the cluster has no tiered topic yet")?;
     let folder = Folder { tier, name };
     let mut open_until = began + period(tier) * 2;
-    if !fence.is_marked.get()
-        && folder.write(ALIVE, period(tier).as_millis().to_string()).await.is_err()
-    {
+    if !fence.is_marked.get() && folder.write(ALIVE, alive_text(tier)).await.is_err() {
         // A full store rejects this, but deletions must go on to make room. A restore then takes this
         // cluster for stopped and does not wait, so its marker has to be noticed at once.
         open_until = core.rt.now() + SHARED_FOR;

@@ -1,6 +1,6 @@
 //! Does the work that partitions have queued themselves for. A partition has one job at a time.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -27,6 +27,9 @@ pub(super) struct Jobs {
     running: RefCell<BTreeMap<PartitionKey, flume::Sender<()>>>,
     uploads: Turns,
     deletions: Turns,
+    /// Whether this core's latest upload could not write its objects. The store's health does not show that:
+    /// it may accept reads and deletions.
+    pub(super) has_upload_failed: Cell<bool>,
 }
 
 /// Lets a few tasks work at a time.
@@ -45,7 +48,7 @@ enum Next {
 impl Default for Jobs {
     fn default() -> Self {
         let (uploads, deletions) = (Turns::new(UPLOADS_MAX), Turns::new(DELETING_MAX));
-        Self { running: RefCell::default(), uploads, deletions }
+        Self { running: RefCell::default(), uploads, deletions, has_upload_failed: Cell::default() }
     }
 }
 
@@ -118,7 +121,7 @@ fn limit_downloads(core: &Rc<TierCore>) {
 }
 
 async fn work(core: Rc<TierCore>, key: PartitionKey, queued: flume::Receiver<()>) {
-    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+    let (mut backoff, mut failed_in) = (Backoff::new(PAUSE_MIN, PAUSE_MAX), None);
     // A partition queues itself with its first role, just before the core lists it.
     while let Some(partition) = core.partitions.open(key).ok().filter(|_| !core.is_draining()) {
         queued.drain();
@@ -129,13 +132,16 @@ async fn work(core: Rc<TierCore>, key: PartitionKey, queued: flume::Receiver<()>
             Err(_) if is_outdated || core.is_draining() => PAUSE_MIN,
             Err(reason) => {
                 note_failure(&core, &partition, reason, backoff.pause());
+                failed_in = Some(epoch);
                 backoff.grow();
                 // Partitions that failed together should not return together.
                 backoff.pause().mul_f64(0.5 + (core.rt.random_u64() % 512) as f64 / 1024.0)
             }
             Ok(next) => {
                 backoff.reset();
-                if partition.set_tier_failure(None) {
+                // A former leader has nothing to upload, whether the store works or not.
+                let has_same_work = partition.is_leader() || failed_in == Some(epoch);
+                if partition.set_tier_failure(None) && has_same_work {
                     tracing::info!(partition = &*partition.name(), "tiered storage works again");
                 }
                 match next {
@@ -192,7 +198,8 @@ impl Job<'_> {
             return Ok(Next::WhenQueued);
         }
         // A store that rejects one of the two must not stop the other.
-        let (deleted, uploaded) = (self.delete().await, self.upload().await);
+        let deleted = self.delete().await;
+        let uploaded = self.upload(matches!(deleted, Ok(Next::WhenQueued))).await;
         match (uploaded?, deleted?) {
             (Next::Now, _) | (_, Next::Now) => Ok(Next::Now),
             (Next::Soon, _) | (_, Next::Soon) => Ok(Next::Soon),
@@ -209,11 +216,13 @@ impl Job<'_> {
         subscribed.inspect_err(|_| partition.unsubscribe())
     }
 
-    async fn upload(&self) -> Result<Next, String> {
+    /// Waits for the last stable offset only if it `may_wait`: an open transaction must not delay deletions.
+    async fn upload(&self, may_wait: bool) -> Result<Next, String> {
         let (core, partition) = (self.core, self.partition);
         let next = async || partition.next_upload().await.map_err(|error| error.to_string());
         match next().await? {
             NextUpload::Nothing => return Ok(Next::WhenQueued),
+            NextUpload::AfterStable(_) if !may_wait => return Ok(Next::Soon),
             NextUpload::AfterStable(offset) => {
                 let stable = partition.readable(offset, ReadBound::LastStable);
                 select(stable, self.queued.recv_async()).await;
@@ -225,6 +234,8 @@ impl Job<'_> {
         core.check_fence().await?;
         let _busy = partition.occupy();
         let _turn = core.jobs.uploads.take().await;
+        // The turn may have taken long to come.
+        core.check_fence().await?;
         let NextUpload::Segment(segment) = next().await? else { return Ok(Next::Now) };
         self.check_same_store(partition.offsets().log_start.0).await?;
         read_back(core, partition, upload(core, partition, &segment).await?).await?;

@@ -146,7 +146,7 @@ impl Sweeper {
         let late: Vec<_> = late.map(|(at, segment)| (at, segment.clone())).collect();
         for (at, (id, segment)) in late {
             core.check_fence().await?;
-            delete_objects(tier, &id, &segment).await?;
+            delete_objects(core, tier, &id, &segment).await?;
             self.ledger.repeated(at, now_ms);
         }
         Ok(())

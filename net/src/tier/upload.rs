@@ -77,7 +77,9 @@ pub(super) async fn upload(
     let id = segment_id(partition, &remote);
     let mut upload = Upload { core, tier, partition, local, id, remote, names };
     let started = upload.begin().await?;
-    match upload.write_objects(files, started).await {
+    let written = upload.write_objects(files, started).await;
+    core.jobs.has_upload_failed.set(written.is_err());
+    match written {
         Ok(stored_bytes) => upload.finish(stored_bytes).await,
         Err(reason) => {
             // No COPY_FINISHED was sent, so nobody reads these objects. The sweeper gets what this leaves.
@@ -108,17 +110,14 @@ impl Upload<'_> {
     /// Returns the offset after the COPY_STARTED record.
     async fn begin(&mut self) -> Result<i64, String> {
         let (tier, key) = (self.tier, &self.names.log);
+        // Each attempt adds records to the metadata topic, whose disk may be full for lack of uploads. So do
+        // not make one that is bound to fail.
+        if self.core.jobs.has_upload_failed.get() || tier.store_failure().is_some() {
+            self.core.try_write(tier).await?;
+        }
         if self.local.size() > tier.config.part_bytes as u64 {
             let begun = tier.retry(ATTEMPTS, async |store| store.begin_upload(key).await).await;
             self.remote.upload = Some(begun.map_err(|error| failed(key, &error))?.into());
-        } else if tier.store_failure().is_some() {
-            // Each attempt adds records to the metadata topic, so do not make one that is bound to fail.
-            match tier.retry(1, async |store| store.head(key).await).await {
-                Err(error) if error.kind != StoreErrorKind::NotFound => {
-                    return Err(failed(key, &error));
-                }
-                _ => {}
-            }
         }
         if self.core.rt.planted(Plant::UnannouncedUploads) {
             self.put(&self.names.indexes, Vec::new()).await?;
@@ -139,14 +138,18 @@ impl Upload<'_> {
         let ((chunks, log_bytes), ()) = try_join(self.write_log(), put_indexes).await?;
         // A new leader's catalog may lack the last uploads of the old one.
         read_back(self.core, self.partition, started).await?;
-        // The manifest would add the segment to a restore that has begun meanwhile.
+        // This may wait, so it comes before the last check of the partition.
         self.core.check_fence().await?;
         self.check()?;
         let segment = Some((self.id.clone(), self.remote.clone()));
         let is_compressed = self.is_compressed();
         let manifest = Manifest { chunks, indexes, is_compressed, segment }.encode();
         let bytes = log_bytes + index_bytes + manifest.len() as u64;
-        self.put(&self.names.manifest, vec![Slice::from_vec(manifest)]).await?;
+        let (key, body) = (&self.names.manifest, vec![Slice::from_vec(manifest)]);
+        let put = self.core.change_manifest(async |store| {
+            store.paced(self.local.pace()).put(key, body.clone()).await
+        });
+        put.await.map_err(|reason| format!("cannot upload {key}: {reason}"))?;
         self.check().map(|()| bytes)
     }
 

@@ -23,6 +23,11 @@ impl SmallDisk {
         let mut file = file.expect("a file needs no block");
         while file.write_all(&[1; 4096]).is_ok() {}
     }
+
+    /// Gives back what [`Self::fill`] took.
+    pub(crate) fn free(&self) {
+        std::fs::remove_file(self.0.join("filler")).expect("it was filled");
+    }
 }
 
 impl Drop for SmallDisk {

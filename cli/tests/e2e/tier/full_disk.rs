@@ -2,7 +2,10 @@
 
 use std::cell::RefCell;
 
-use super::{PROMPT, TIERED, assert_records, fill, local_segments, metric, odradek};
+use super::{
+    PROMPT, TIERED, assert_records, await_offload, fill, local_segments, metric, odradek,
+    watermarks,
+};
 use crate::support::broker::{Broker, data_of, home};
 use crate::support::client::{LIMIT, create_topic};
 use crate::support::cluster::Cluster;
@@ -45,6 +48,32 @@ fn uploads_resume_on_a_full_disk() {
     });
     assert!(broker.log().contains("__remote_log_metadata uses its reserve"));
     assert_records(address, "history", 0..3_000);
+}
+
+#[test]
+fn a_store_that_rejects_writes_does_not_make_the_metadata_topic_grow() {
+    let store = home();
+    let Some(disk) = SmallDisk::mount(store.path(), 16) else { return skip("mounting needs root") };
+    let url = format!("odradek.tier.url=file://{}", store.path().display());
+    let broker = Broker::own(&[PROMPT[0], PROMPT[1], &url]);
+    let address = broker.address();
+    create_topic(address, "history", 1, &TIERED);
+    fill(address, "history", 0..150);
+    await_offload(&broker, "history");
+    disk.fill();
+    fill(address, "history", 150..300);
+    let records_after_a_failure = || {
+        let failures = metric(&broker, "odradek_tier_failures_total");
+        eventually("the upload fails repeatedly", LIMIT, || {
+            disk.fill();
+            (metric(&broker, "odradek_tier_failures_total") > failures).then_some(())
+        });
+        (0..2).map(|it| watermarks(address, "__remote_log_metadata", it).1).sum::<i64>()
+    };
+    assert_eq!(records_after_a_failure(), records_after_a_failure());
+    disk.free();
+    await_offload(&broker, "history");
+    assert_records(address, "history", 0..300);
 }
 
 #[test]

@@ -39,6 +39,7 @@ struct Written {
 pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
     let (mut due, mut saved_topics) = (Instant::default(), Vec::new());
     let (mut failures, mut failed_checks, mut neighbours) = (0u32, 0u32, Vec::new());
+    let mut stale_backups = 0u32;
     while !core.is_draining() {
         core.rt
             .sleep(if failures > 0 { fence::period(&tier) } else { fence::period(&tier).min(POLL) })
@@ -73,7 +74,9 @@ pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
                 }
                 (saved_topics, neighbours) = (topics, written.neighbours);
                 // Only a few early retries, because each backup replaces an older one.
-                let is_retried = written.stale_groups.is_some() && failures < 2;
+                stale_backups =
+                    written.stale_groups.as_ref().map_or(0, |_| stale_backups.saturating_add(1));
+                let is_retried = (1..=2).contains(&stale_backups);
                 let pause_ms = if is_retried { 0 } else { tier.config.backup_interval_ms };
                 due = core.rt.now() + millis(pause_ms);
                 written.stale_groups
