@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use engine::buf::Slice;
 use engine::error::FollowError;
-use engine::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use engine::partition::{EpochEnd, LeaderLog, Partition};
 use engine::rt::Instant;
 use futures_util::FutureExt;
@@ -204,7 +204,26 @@ async fn list_offset(
     Ok(listed_offset(&channel.ask(&request, RESPONSE_TIMEOUT).await?)?)
 }
 
-pub(super) fn list_offsets_request<'a>(
+/// Like `list_offset`, on a shared connection, for the tasks that run beside the fetchers.
+pub(super) async fn list_offset_at(
+    core: &BrokerCore,
+    leader: BrokerId,
+    partition: &Partition,
+    epoch: LeaderEpoch,
+    timestamp: i64,
+) -> Result<Offset, String> {
+    let endpoint = core.peers.broker_endpoint(leader).ok_or("the leader has no address")?;
+    let request = list_offsets_request(core, partition, epoch, timestamp);
+    let response = core.peers.brokers.ask(&endpoint, &request, RESPONSE_TIMEOUT).await;
+    let listed = response.and_then(|frame| listed_offset(&frame));
+    listed.map_err(|error| error.to_string())?.map_err(rejected)
+}
+
+pub(super) fn rejected(code: ErrorCode) -> String {
+    format!("the leader responded with {}", code.name())
+}
+
+fn list_offsets_request<'a>(
     core: &Core,
     partition: &'a Partition,
     epoch: LeaderEpoch,
@@ -220,7 +239,7 @@ pub(super) fn list_offsets_request<'a>(
     }
 }
 
-pub(super) fn listed_offset(frame: &PeerResponse) -> Result<Result<Offset, ErrorCode>, PeerError> {
+fn listed_offset(frame: &PeerResponse) -> Result<Result<Offset, ErrorCode>, PeerError> {
     let response: ListOffsetsResponse<'_> = frame.read()?;
     let found = response.topics.first().and_then(|topic| topic.partitions.first());
     Ok(match found {

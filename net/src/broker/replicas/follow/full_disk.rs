@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use replication::cores::PartitionKey;
-use replication::fetcher::RESPONSE_TIMEOUT;
 
-use super::apply::{EARLIEST, list_offsets_request, listed_offset};
+use super::apply::{EARLIEST, list_offset_at};
 use crate::broker::BrokerCore;
 
 /// Lets this core's unwritable followers adopt their leaders' log start offsets, until the node stops.
@@ -23,17 +22,29 @@ pub(crate) async fn follow_log_starts(core: Rc<BrokerCore>) {
     }
 }
 
-/// `None` after any failure, which the next round retries.
-async fn follow_log_start(core: &BrokerCore, key: PartitionKey) -> Option<()> {
-    let (leader, epoch) = core.with_image(|image| {
+/// The next round retries after any failure.
+async fn follow_log_start(core: &BrokerCore, key: PartitionKey) {
+    let followed = core.with_image(|image| {
         let state = image.topics().partition(key.topic, key.partition)?;
         Some((state.leader.filter(|it| *it != core.node.id)?, state.leader_epoch))
-    })?;
-    let partition = core.partitions.open(key).ok()?;
-    let endpoint = core.peers.broker_endpoint(leader)?;
-    let request = list_offsets_request(core, &partition, epoch, EARLIEST);
-    let response = core.peers.brokers.ask(&endpoint, &request, RESPONSE_TIMEOUT).await.ok()?;
-    partition.adopt_log_start(epoch, listed_offset(&response).ok()?.ok()?).ok()
+    });
+    let (Some((leader, epoch)), Ok(partition)) = (followed, core.partitions.open(key)) else {
+        return;
+    };
+    match list_offset_at(core, leader, &partition, epoch, EARLIEST).await {
+        // It fails only if the leader has changed meanwhile.
+        Ok(log_start) => drop(partition.adopt_log_start(epoch, log_start)),
+        Err(reason) => {
+            if let Some(suppressed) = core.log_limits.replicas.pass(core.rt.now()) {
+                tracing::warn!(
+                    partition = &*partition.name(),
+                    suppressed,
+                    "cannot get the log start offset from broker {leader}, so its deletions free no \
+                     space here; will retry: {reason}"
+                );
+            }
+        }
+    }
 }
 
 const INTERVAL: Duration = Duration::from_secs(2);

@@ -21,7 +21,7 @@ use wire::msg::offset_for_leader_epoch::{
 };
 use wire::schema::Message;
 
-use super::apply::{EARLIEST, list_offsets_request, listed_offset};
+use super::apply::{EARLIEST, list_offset_at, rejected};
 use crate::broker::{BrokerCore, publish};
 use crate::peer::PeerResponse;
 
@@ -178,9 +178,7 @@ impl Join {
     }
 
     async fn list_offset(&self, timestamp: i64) -> Result<Offset, String> {
-        let request = list_offsets_request(&self.core, &self.partition, self.epoch, timestamp);
-        let frame = self.send(&request).await?;
-        listed_offset(&frame).map_err(|error| error.to_string())?.map_err(rejected)
+        list_offset_at(&self.core, self.leader, &self.partition, self.epoch, timestamp).await
     }
 
     async fn send<'q>(&self, request: &impl Message<'q>) -> Result<PeerResponse, String> {
@@ -189,10 +187,6 @@ impl Join {
         let response = peers.brokers.ask(&endpoint, request, RESPONSE_TIMEOUT).await;
         response.map_err(|error| error.to_string())
     }
-}
-
-fn rejected(code: ErrorCode) -> String {
-    format!("the leader responded with {}", code.name())
 }
 
 /// The ListOffsets timestamps for the first offset on the leader's disk, and the first that is not uploaded.
