@@ -103,7 +103,9 @@ pub(super) fn assess(survey: &Survey, nodes: &[Node]) -> (Counts, Vec<Problem>) 
         };
         *number += 1;
         let missing = missing(nodes, partition, &live);
-        let reason = |id| follower(survey, topic, partition, id).map(|it| it.cause);
+        let reason = |id| {
+            follower(survey, topic, partition, id).map(|it| cause_of(survey, topic, partition, it))
+        };
         let serves = |id: &i32| find(nodes, *id).is_some_and(|it| it.state.serves());
         note(kind, missing.map(|id| (id, Some(id).filter(serves).and_then(reason))));
     }
@@ -144,6 +146,23 @@ fn follower<'a>(
 ) -> Option<&'a FollowerFacts> {
     let led = survey.facts(partition.leader)?.replica(&topic.name, partition.index)?;
     led.followers.iter().find(|it| it.broker == id)
+}
+
+/// Why a follower is not in sync. Its leader sees only that no fetch comes, which a throttle would explain too.
+fn cause_of(
+    survey: &Survey,
+    topic: &TopicFacts,
+    partition: &PartitionFacts,
+    seen: &FollowerFacts,
+) -> i8 {
+    let own = survey.facts(seen.broker).and_then(|it| it.replica(&topic.name, partition.index));
+    let fails = own
+        .and_then(|it| it.tier.as_ref())
+        .is_some_and(|it| it.problem.is_some() && !it.is_unreadable);
+    match seen.cause {
+        cause::THROTTLED | cause::NOT_FETCHING if fails && seen.bytes_per_s <= 0 => TIER_FAILS,
+        cause => cause,
+    }
 }
 
 fn problem(
@@ -227,6 +246,10 @@ fn lack(survey: &Survey, nodes: &[Node], (id, reason): (i32, Option<i8>)) -> (St
             "odradek status --wait; to lift the throttle and end all moves: odradek move cancel"
                 .into(),
         ),
+        (_, Some(TIER_FAILS)) => room_to_make(survey, id).map_or_else(
+            || ("waits for tiered storage".to_owned(), "odradek tier status".to_owned()),
+            |fix| ("waits for disk space".to_owned(), fix),
+        ),
         (_, Some(cause::NOT_FETCHING)) => match room_to_make(survey, id) {
             Some(fix) => ("waits for disk space".to_owned(), fix),
             None => (
@@ -294,7 +317,7 @@ pub(super) fn transfers(survey: &Survey) -> Vec<Transfer> {
             let gain = bytes_per_s.map(|rate| rate - led.map_or(0, |it| it.bytes_in_per_s));
             let time = left.zip(gain.filter(|gain| *gain > 0));
             let ms_left = time.map(|(left, gain)| left.saturating_mul(1000) / gain);
-            let cause = name_of(seen.cause);
+            let cause = name_of(cause_of(survey, topic, partition, seen));
             transfers.push(Transfer { bytes_per_s, ms_left, ..transfer(id, kind, cause, left) });
         }
     }
@@ -309,9 +332,13 @@ fn name_of(code: i8) -> &'static str {
         cause::BROKER_DOWN => "broker down",
         cause::NOT_FETCHING => "not fetching",
         cause::AWAITS_CONTROLLER => "joining the ISR",
+        TIER_FAILS => "tiered storage fails",
         _ => "unknown",
     }
 }
+
+/// A cause that no leader sends.
+const TIER_FAILS: i8 = i8::MIN;
 
 /// The internal topics, and whose state they hold.
 const INTERNAL: [(&str, &str); 3] = [

@@ -1,5 +1,6 @@
 //! The verdict on made-up clusters.
 
+use engine::error::LogError;
 use wire::msg::describe_facts::{
     CertificateFacts, CommitFacts, DirFacts, FollowerFacts, GroupFacts, IgnoredSettings,
     MemberFacts, PartitionFacts, QuorumFacts, QuorumMember, RegisteredNode, ReplicaFacts,
@@ -248,6 +249,14 @@ fn a_move_is_no_risk_and_shows_its_progress() {
         ("move", "throttled", Some(30_000))
     );
 
+    let tier = Some(TierFacts { problem: Some("cannot begin".into()), ..TierFacts::default() });
+    facts_of(&mut survey, 4).replicas =
+        vec![ReplicaFacts { topic: "orders".into(), tier, ..Default::default() }];
+    assert_eq!(judge(&survey).transfers[0].cause, "throttled", "it makes progress");
+    facts_of(&mut survey, 1).replicas[0].followers[0].bytes_per_s = 0;
+    assert_eq!(judge(&survey).transfers[0].cause, "tiered storage fails");
+    facts_of(&mut survey, 4).replicas.clear();
+
     let partition = &mut survey.cluster.topics[0].partitions[0];
     (partition.replicas, partition.adding, partition.removing) = (vec![1, 2, 3], vec![], vec![]);
     assert_eq!(kinds(&judge(&survey)), ["throttle-left-on"]);
@@ -337,6 +346,21 @@ fn a_node_that_may_have_the_only_records_of_an_offline_partition_may_not_stop() 
     let screen = screen::of(&survey, &status);
     for wrong in ["Any one node may fail", "Copying", "scrub"] {
         assert!(!screen.contains(wrong), "{screen}");
+    }
+}
+
+#[test]
+fn a_log_that_has_failed_on_a_full_disk_needs_a_restart() {
+    let full = "No space left on device";
+    let failed = LogError::Failed { log: "orders-0".into(), reason: full.into() }.to_string();
+    for (error, remedy) in [(full.to_owned(), "the broker retries"), (failed, "restart the broker")]
+    {
+        let mut survey = healthy();
+        let replica =
+            ReplicaFacts { topic: "orders".into(), error: Some(error), ..Default::default() };
+        facts_of(&mut survey, 2).replicas.push(replica);
+        let status = judge(&survey);
+        assert!(status.problems.iter().any(|it| it.fix.ends_with(remedy)), "{remedy}");
     }
 }
 

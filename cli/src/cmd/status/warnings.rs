@@ -120,9 +120,10 @@ fn failed_replicas(survey: &Survey, facts: &Facts) -> Option<Problem> {
         _ if text.contains("Permission denied") => {
             "give the log directory back to the node's user with chown -R, and restart the node"
         }
-        _ if text.contains("No space left on device") => {
-            "free space on that disk, and the broker retries"
-        }
+        _ if text.contains("No space left on device") => match text.contains("stopped serving") {
+            true => "free space on that disk, and restart the broker",
+            false => "free space on that disk, and the broker retries",
+        },
         _ if text.contains("odradek.tier.url") => super::tier::ADD_STORE,
         true => "a replica is copied again from its leader, so fix the offline partitions first",
         false => "odradek scrub",

@@ -57,7 +57,10 @@ pub(in crate::console) fn moves(request: &Request<'_>) -> Result<Response> {
         .number("rate_bytes_per_s", "Rate", |it| cell::bytes_per_s(it.bytes_per_s))
         .number("left_ms", "Time left", |it| cell::duration(it.ms_left))
         .column("state", "State", |it| {
-            let is_stuck = matches!(it.cause, "broker down" | "not fetching" | "no leader");
+            let is_stuck = matches!(
+                it.cause,
+                "broker down" | "not fetching" | "no leader" | "tiered storage fails"
+            );
             cell::text(it.cause).badge(if is_stuck { Tone::Bad } else { Tone::Plain })
         })
         .filtered_by(|it| it.topic.clone())
