@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
 
-use engine::ids::{PartitionId, TopicId};
+use engine::ids::{BrokerId, PartitionId, TopicId};
 use engine::tier::catalog::Catalog;
 use engine::tier::record::{MetadataRecord, RemoteSegment, SegmentId, SegmentState};
 use replication::cores::PartitionKey;
@@ -32,12 +32,18 @@ pub(super) struct Ledger {
     abandoned: BTreeMap<i64, Abandoned>,
     /// Unfinished copies that repeat an abandoned one, although finished segments seem to cover them.
     /// After an unclean election those may belong to another history, which only the leader can tell.
-    /// Each has the age at which the earlier copy was deleted. A young one was not deleted by a sweeper.
-    insisted: BTreeMap<Uuid, i64>,
+    insisted: BTreeMap<Uuid, Insisted>,
     /// For each hour, the first offset whose record or an earlier one has a time in that hour.
     hours: VecDeque<(i64, i64)>,
     /// Topics that are deleted or no longer tiered: when that was first seen, and `next` at that time.
     untiered: BTreeMap<TopicId, (i64, i64)>,
+}
+
+struct Insisted {
+    partition: PartitionKey,
+    broker: i32,
+    /// The age at which the earlier copy was deleted. A young one was not deleted by a sweeper.
+    age_ms: i64,
 }
 
 /// A write of its uploader may land after the deletion, so that is repeated.
@@ -111,10 +117,12 @@ impl Ledger {
             match (record.state(), may_be_written) {
                 (SegmentState::CopyStarted, _) => {
                     let copy = catalog.get(id.id).filter(|copy| is_covered(copy, catalog));
-                    let age_ms = copy.and_then(|copy| {
-                        self.abandoned.values().filter_map(|it| it.age_if_like(id, &copy)).max()
+                    let insisted = copy.and_then(|copy| {
+                        let ages =
+                            self.abandoned.values().filter_map(|it| it.age_if_like(id, &copy));
+                        Some(Insisted { partition: key, broker: copy.broker, age_ms: ages.max()? })
                     });
-                    self.insisted.extend(age_ms.map(|age_ms| (id.id, age_ms)));
+                    self.insisted.extend(insisted.map(|it| (id.id, it)));
                 }
                 (SegmentState::DeleteStarted, Some(it)) if self.abandoned.len() < ABANDONED_MAX => {
                     let (segment, deleted_ms) = ((id.clone(), it), event_ms);
@@ -132,6 +140,12 @@ impl Ledger {
             self.partitions.remove(&key);
         }
         self.next = offset + 1;
+    }
+
+    /// Ends the long wait for repeated copies whose broker does not lead their partition. A deposed leader
+    /// repeats a copy because its catalog lacks the new leader's segments, and it will never finish it.
+    pub(super) fn forget_deposed(&mut self, leader_of: impl Fn(PartitionKey) -> Option<BrokerId>) {
+        self.insisted.retain(|_, it| leader_of(it.partition).is_none_or(|id| id.0 == it.broker));
     }
 
     /// Up to `count` segments that the sweeper should delete. It leaves the others to the partitions'
@@ -159,7 +173,7 @@ impl Ledger {
                 self.untiered.insert(key.topic, since);
             }
             let is_doomed = |it: &RemoteSegment| {
-                let was_swept = self.insisted.get(&it.id).is_some_and(|age_ms| *age_ms >= grace_ms);
+                let was_swept = self.insisted.get(&it.id).is_some_and(|it| it.age_ms >= grace_ms);
                 let wait_ms = if was_swept { DAY_MS } else { grace_ms };
                 let is_stale = age_ms(it.event_ms, now_ms) >= wait_ms;
                 match it.state {

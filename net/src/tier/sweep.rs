@@ -95,6 +95,8 @@ impl Sweeper {
             if fence::check_confirmed(&image).is_err() {
                 return Ok(());
             }
+            self.ledger
+                .forget_deposed(|it| image.topics().partition(it.topic, it.partition)?.leader);
             let now_ms = core.rt.wall_ms();
             let count = BATCH_MAX + failed.len();
             let mut doomed = self.ledger.doomed(|it| image.is_tiered(it), now_ms, grace_ms, count);

@@ -127,6 +127,21 @@ fn a_covered_copy_that_the_leader_repeats_gets_a_day() {
 }
 
 #[test]
+fn a_covered_copy_that_a_deposed_leader_repeats_gets_no_day() {
+    let mut ledger = Ledger::default();
+    let [whole, first, second] = [1, 2, 3].map(|nth| segment(nth, 0..10, &[(0, 0)]));
+    ledger.append(finished(&whole, 0));
+    ledger.append(records(&first, &[CopyStarted], 0));
+    ledger.append(records(&first, &[DeleteStarted, DeleteFinished], GRACE_MS));
+    ledger.append(records(&second, &[CopyStarted], 0));
+    let doomed = [Some(1), None, Some(2)].map(|leader| {
+        ledger.forget_deposed(|_| leader.map(BrokerId));
+        ledger.doomed_ids(true, 2 * GRACE_MS)
+    });
+    assert_eq!(doomed, [vec![], vec![], vec![3]]);
+}
+
+#[test]
 fn a_covered_copy_gets_no_day_if_its_uploader_deleted_the_one_before() {
     let mut ledger = Ledger::default();
     let [whole, first, second] = [1, 2, 3].map(|nth| segment(nth, 0..10, &[(0, 0)]));
