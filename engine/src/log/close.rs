@@ -207,8 +207,7 @@ impl Log {
             if let Some(txns) = segment.txns_to_save() {
                 self.save_txns(&segment, &txns).await?;
             }
-            let entries = segment.with_indexes(|it| it.offsets.len() + it.times.len());
-            if segment.saved() == (0, 0) && entries.is_some_and(|entries| entries > 0) {
+            if segment.has_unsaved_indexes() {
                 self.remove_indexes(&segment).await?;
             }
         }
@@ -230,14 +229,14 @@ impl Log {
         saved
     }
 
-    /// Writes the producers' state as of `offset`. Returns whether that succeeded.
-    pub(super) async fn save_snapshot(&self, offset: i64, producers: &[u8]) -> bool {
+    /// Writes the producers' state as of `offset`, and logs a failure.
+    pub(super) async fn save_snapshot(&self, offset: i64, producers: &[u8]) -> io::Result<()> {
         let path = FileKind::Snapshot.path(&self.site.path(), offset);
         let written = self.site.cx.rt.replace_file(&path, producers).await;
         if let Err(error) = &written {
             tracing::warn!(path = %path.display(), %error, "failed to write a producer snapshot");
         }
-        written.is_ok()
+        written
     }
 
     /// Writes the leader epochs if the file is out of date. Epochs without records are omitted,

@@ -13,7 +13,7 @@ use super::{FileKind, Log};
 use crate::batch::control::EndTxnMarker;
 use crate::batch::header::BatchView;
 use crate::batch::validate::Origin;
-use crate::error::LogError;
+use crate::error::{LogError, is_full};
 use crate::ids::Offset;
 use crate::producer::txn_index::AbortedTxn;
 use crate::producer::{AppendPlan, PlanRules, ProducerLimits, ProducerStates};
@@ -192,17 +192,30 @@ impl Log {
     }
 
     /// Makes sure of a producer snapshot at `end`, before the segments are dropped from which it could be
-    /// rebuilt. Returns false if it cannot be written, and a transaction is open there: without its first
-    /// offset, consumers could get its records although it aborts.
+    /// rebuilt. Returns false if there are producers and it cannot be written. A restart and all later uploads
+    /// would forget them: retried batches would be written twice, and consumers could get aborted records.
     pub(super) async fn keep_producers_at(&self, end: i64) -> Result<bool, LogError> {
         if self.snapshot_at(end).await?.is_some() {
             return Ok(true);
         }
         let producers = self.replay_producers_until(end).await?;
         let _files = self.side_files_lock.lock().await;
-        let is_saved = self.retry_side_files().await.is_ok()
-            && self.save_snapshot(end, &producers.snapshot()).await;
-        Ok(is_saved || !producers.has_open_transactions())
+        let (snapshot, dir, mut releases) = (producers.snapshot(), self.site.dir(), 0);
+        loop {
+            let saved = match self.retry_side_files().await {
+                Ok(()) => self.save_snapshot(end, &snapshot).await,
+                failed => failed,
+            };
+            match saved {
+                Err(error) if !producers.is_empty() => {
+                    // Dropping the segments frees more than this takes.
+                    if !is_full(&error) || !dir.tier_reserve().release(&mut releases).await {
+                        return Ok(false);
+                    }
+                }
+                _ => return Ok(true),
+            }
+        }
     }
 }
 

@@ -533,9 +533,8 @@ impl Segment {
     /// Releases the state that can be reloaded: the open file, the indexes and the checksums.
     pub(super) fn rest(&self) {
         self.close_file();
-        let entries = self.with_indexes(|i| (i.offsets.len(), i.times.len()));
         // Keep indexes that could not be saved, because they exist only in memory.
-        if entries == Some(self.saved.get()) {
+        if !self.has_unsaved_indexes() {
             self.set_indexes(None);
         }
         *self.sidecar.borrow_mut() = None;
@@ -543,6 +542,12 @@ impl Segment {
         if !self.txns_changed.get() {
             self.txns.borrow_mut().take_if(|txns| Rc::strong_count(txns) == 1);
         }
+    }
+
+    /// Whether the indexes in memory have entries that their files lack.
+    pub(super) fn has_unsaved_indexes(&self) -> bool {
+        let entries = self.with_indexes(|it| (it.offsets.len(), it.times.len()));
+        entries.is_some_and(|entries| entries != self.saved.get())
     }
 
     /// The aborted transactions, if their file is out of date.

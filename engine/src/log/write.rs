@@ -234,7 +234,7 @@ impl Log {
             // Write the snapshot last, because recovery treats the segments before a snapshot as
             // complete, and takes their leader epochs from the file.
             if log.retry_side_files().await.is_ok() && log.save_epochs().await {
-                log.save_snapshot(end, &producers).await;
+                drop(log.save_snapshot(end, &producers).await);
             }
             old.set_unsaved(&log.site.cx, false);
             drop(files);

@@ -34,8 +34,8 @@ impl Reserve {
         Self { rt: rt.clone(), dir: dir.to_owned(), file, user, floor: Cell::default() }
     }
 
-    /// The reserve of `__remote_log_metadata`. It is a file of its own, so that uploads cannot use up what an
-    /// operator needs to delete a topic.
+    /// The reserve of `__remote_log_metadata`, and of the producer snapshots that replace uploaded segments. It
+    /// is a file of its own, so that uploads cannot use up what an operator needs to delete a topic.
     pub(super) fn for_uploads(rt: &Rt, dir: &Path) -> Self {
         Self { file: "odradek-tier-reserve", user: METADATA_TOPIC, ..Self::of(rt, dir) }
     }

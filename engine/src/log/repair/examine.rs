@@ -253,6 +253,7 @@ impl Log {
         let Findings { indexes, rebuilt, are_txns_right, checksums, was_covered, .. } = findings;
         let has_holes = segment.health.has_holes();
         let is_index_right = indexes.is_some() && !has_holes;
+        let was_unsaved = segment.has_unsaved_indexes();
         let indexes = indexes.filter(|_| is_index_right);
         adopt_indexes(segment, indexes.or(rebuilt.with_indexes(Clone::clone)).unwrap_or_default());
         self.ends.set([None; 2]);
@@ -263,7 +264,7 @@ impl Log {
         if has_holes {
             return Ok(());
         }
-        if !is_index_right && was_covered {
+        if !is_index_right && was_covered && !was_unsaved {
             self.site.report_file(&segment.path(FileKind::Index));
         }
         if !are_txns_right {

@@ -64,7 +64,7 @@ impl Log {
             let stored = self.stored_producers([end].into_iter(), -1).await?;
             let agrees = stored.end().0 == end && agrees(&producers, &stored);
             if !agrees {
-                self.save_snapshot(end, &producers.snapshot()).await;
+                drop(self.save_snapshot(end, &producers.snapshot()).await);
             }
             self.marks.remove(segment.base);
             // Also replay a small active segment: a snapshot has only each producer's last batch,

@@ -334,6 +334,32 @@ fn an_open_transaction_outlives_the_segment_in_which_it_began() {
 }
 
 #[test]
+fn a_full_disk_drops_a_segment_only_once_the_reserve_has_saved_its_producers() {
+    for (has_reserve, local_start) in [(false, 4), (true, 6)] {
+        let (world, node) = world(1);
+        let world = Rc::new(world);
+        let disk = Rc::clone(&world);
+        on(&world, node, async move |rt| {
+            let kit = Kit::start(&rt).await;
+            let partition = five_segments(&kit, tiered()).await;
+            kit.dir.checkpoint().await.expect("written");
+            let snapshot = partition_dir().join(format!("{:020}.snapshot", 6));
+            rt.remove_file(&snapshot).await.expect("the roll wrote it");
+            if has_reserve {
+                kit.dir.tier_reserve().refill().await;
+            }
+            announce(&partition, &THREE).await;
+            let space = rt.space(Path::new(ROOT)).await.expect("known");
+            let used = space.total_bytes - space.free_bytes;
+            disk.set_disk(node, Path::new(ROOT), |disk| disk.total_bytes = used);
+            partition.apply_local_retention(NOW).await.expect("kept");
+            assert_eq!(starts(&partition), (0, local_start));
+            assert_eq!(rt.exists(&snapshot).await.expect("seen"), has_reserve);
+        });
+    }
+}
+
+#[test]
 fn only_the_metadata_topic_can_append_on_a_full_disk() {
     let (world, node) = world(1);
     let world = Rc::new(world);
