@@ -99,8 +99,10 @@ impl Recovery<'_> {
         }
         // Apache Kafka rolls without a sync, so in a log that may be Kafka's, invalid bytes end the log.
         // Zeros do not, because they may be preallocated. The gap after them shows a loss, except in a
-        // compacted log: there they must become a hole, or the log would seem complete.
-        let hides_loss = is_zeros && self.spec.config.cleanup_policy.compact;
+        // compacted log or after an empty segment: there they must become a hole, or the log would seem
+        // complete.
+        let hides_loss =
+            is_zeros && (self.spec.config.cleanup_policy.compact || segment.size() == 0);
         let goes_on = self.spec.ours || self.spec.had_clean_shutdown || hides_loss;
         let successor = self.successor.filter(|_| goes_on);
         let is_synced = self.spec.had_clean_shutdown || successor.is_some();

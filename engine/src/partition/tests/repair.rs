@@ -442,6 +442,21 @@ fn zeros_in_a_closed_compacted_segment_are_damage_also_without_a_checkpoint() {
     });
 }
 
+#[test]
+fn a_closed_segment_of_nothing_but_zeros_is_damage_also_without_a_checkpoint() {
+    let (world, node, _) = filled(config, false);
+    on(&world, node, async |rt| {
+        // The first bytes of a batch are zeros.
+        let segment = rt.open(&file(19, "log"), OpenMode::ReadWrite).await.expect("there");
+        segment.truncate(6).await.expect("cut");
+        let checkpoint = std::path::Path::new(ROOT).join("odradek-core-0.checkpoint");
+        rt.remove_file(&checkpoint).await.expect("there");
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        partition.examine(&unthrottled(&rt)).await.expect("examined");
+        assert_eq!(ranges(&partition), [(19, 38)]);
+    });
+}
+
 /// Removes a segment with all its side files.
 async fn remove_segment(rt: &Rt, base: i64) {
     for entry in rt.list_dir(&partition_dir()).await.expect("listed") {
