@@ -165,7 +165,7 @@ impl Log {
     }
 
     /// The state in the snapshot at exactly `end`, if that is intact.
-    async fn snapshot_at(&self, end: i64) -> Result<Option<ProducerStates>, LogError> {
+    pub(super) async fn snapshot_at(&self, end: i64) -> Result<Option<ProducerStates>, LogError> {
         let (cx, dir) = (&self.site.cx, self.site.path());
         let found = load_snapshot(&cx.rt, &dir, once(end), cx.producer_limits(), -1).await?;
         Ok(Some(found).filter(|it| it.end().0 == end))
@@ -200,22 +200,17 @@ impl Log {
         }
         let producers = self.replay_producers_until(end).await?;
         let _files = self.side_files_lock.lock().await;
-        let (snapshot, dir, mut releases) = (producers.snapshot(), self.site.dir(), 0);
-        loop {
-            let saved = match self.retry_side_files().await {
-                Ok(()) => self.save_snapshot(end, &snapshot).await,
-                failed => failed,
-            };
-            match saved {
-                Err(error) if !producers.is_empty() => {
-                    // Dropping the segments frees more than this takes.
-                    if !is_full(&error) || !dir.tier_reserve().release(&mut releases).await {
-                        return Ok(false);
-                    }
-                }
-                _ => return Ok(true),
-            }
-        }
+        let snapshot = producers.snapshot();
+        let save = async || {
+            self.retry_side_files().await?;
+            self.save_snapshot(end, &snapshot).await
+        };
+        let Err(error) = save().await else { return Ok(true) };
+        // Dropping the segments frees more than this takes.
+        Ok(producers.is_empty()
+            || is_full(&error)
+                && self.site.dir().tier_reserve().release_for_file(snapshot.len() as u64).await
+                && save().await.is_ok())
     }
 }
 

@@ -59,7 +59,7 @@ impl Reserve {
     /// Makes room for the small files that a start rewrites, if the disk is full.
     pub async fn release_for_start(&self) {
         if self.rt.space(&self.dir).await.is_ok_and(|space| space.free_bytes < START_BYTES) {
-            self.shrink(START_BYTES).await;
+            self.shrink(START_BYTES, 0).await;
         }
     }
 
@@ -67,10 +67,15 @@ impl Reserve {
     /// fails again. `releases` counts those times. Returns whether to retry.
     pub async fn release(&self, releases: &mut u32) -> bool {
         *releases += 1;
-        *releases <= RELEASES_MAX && self.shrink(STEP_BYTES << (*releases - 1)).await
+        *releases <= RELEASES_MAX && self.shrink(STEP_BYTES << (*releases - 1), 0).await
     }
 
-    async fn shrink(&self, bytes: u64) -> bool {
+    /// Frees space for a side file of `bytes`. Half of the reserve stays for its log. Returns whether to retry.
+    pub(crate) async fn release_for_file(&self, bytes: u64) -> bool {
+        self.shrink(bytes + STEP_BYTES, BYTES / 2).await
+    }
+
+    async fn shrink(&self, bytes: u64, left_min: u64) -> bool {
         let shrunk = async {
             let file = self.rt.open(&self.dir.join(self.file), OpenMode::ReadWrite).await?;
             let len = file.len().await?;
@@ -85,7 +90,7 @@ impl Reserve {
                 len / 4
             });
             self.floor.set(Some(floor));
-            let left = len.saturating_sub(bytes).max(floor).min(len);
+            let left = len.saturating_sub(bytes).max(floor).max(left_min).min(len);
             file.truncate(left).await?;
             // A file system hands out freed blocks only after it has committed the truncation.
             file.sync().await?;

@@ -99,7 +99,7 @@ impl Recovery<'_> {
         }
         // Apache Kafka rolls without a sync, so in a log that may be Kafka's, invalid bytes end the log.
         // Zeros do not, because they may be preallocated. The gap after them shows a loss, except in a
-        // compacted log or after an empty segment: there they must become a hole, or the log would seem
+        // compacted log or at a segment's start: there they must become a hole, or the log would seem
         // complete.
         let hides_loss =
             is_zeros && (self.spec.config.cleanup_policy.compact || segment.size() == 0);

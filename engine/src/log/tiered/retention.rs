@@ -35,10 +35,16 @@ impl Log {
             let unsaved = self.first_unsaved_epoch().await;
             gone.retain(|(_, end)| *end <= unsaved);
         }
-        while let Some(&(_, end)) = gone.last()
-            && end > self.log_start()
-            && !self.keep_producers_at(end).await?
-        {
+        let mut may_write = true;
+        while let Some(&(_, end)) = gone.last().filter(|(_, end)| *end > self.log_start()) {
+            // After one failed write, more would only replay the same segments again.
+            let is_kept = match std::mem::take(&mut may_write) {
+                true => self.keep_producers_at(end).await?,
+                false => self.snapshot_at(end).await?.is_some(),
+            };
+            if is_kept {
+                break;
+            }
             gone.pop();
         }
         let local_start = gone.last().map_or(self.segments.first_base(), |(_, end)| *end);
