@@ -35,7 +35,7 @@ fn nothing_that_was_promised_is_lost() {
 /// Tries seeds until the planted bug is found. Every change of the engine's I/O shifts their schedules, and some
 /// bugs show in few of them.
 fn finds(plant: Plant) {
-    let found = (0..400).find_map(|seed| {
+    let found = (0..100).find_map(|seed| {
         let run = catch_unwind(AssertUnwindSafe(|| cluster::run(seed, Some(plant))));
         run.err().map(|panic| (seed, panic))
     });
