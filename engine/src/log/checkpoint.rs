@@ -4,7 +4,8 @@
 //! only later records. The owner core replaces the file atomically: after every 64 MiB of appends,
 //! on roll, on DeleteRecords and on close. An entry describes a *prefix* of the log. It is valid as
 //! long as the batch that ends at `position` is the one it names, which startup checks; at position 0 it
-//! compares the leader epoch of the batch before. So a later truncation, another core's stale file, or a Kafka run in between does no harm.
+//! compares the leader epoch of the batch before. So a later truncation, another core's stale file, or a
+//! Kafka run in between does no harm.
 
 use rkyv::rancor;
 use rkyv::{Archive, Deserialize, Serialize};

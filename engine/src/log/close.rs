@@ -184,7 +184,7 @@ impl Log {
 
     /// Writes the aborted transactions.
     pub(super) async fn save_txns(&self, segment: &Segment, txns: &[u8]) -> io::Result<()> {
-        // Keeps them in memory until the outcome is known.
+        // This reference keeps the aborted transactions in memory, so that a failed write can be retried.
         let _in_use = segment.txns_now();
         let saved = self.save(segment, FileKind::TxnIndex, txns).await;
         if saved.is_err() {

@@ -128,7 +128,8 @@ impl Log {
             remove_if_there(rt, &FileKind::Snapshot.path(&dir, *offset)).await?;
         }
         if !gone.is_empty() {
-            // One that came back in a power loss would be trusted once the log has grown past it.
+            // Without this sync, a power loss could restore a removed snapshot. Recovery would then load it
+            // if the log had grown past its offset.
             rt.sync_dir(&dir).await.map_err(|error| LogError::io("sync", &dir, &error))?;
         }
         let mut producers = self.producers_at(end).await?;

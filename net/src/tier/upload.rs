@@ -110,8 +110,8 @@ impl Upload<'_> {
     /// Returns the offset after the COPY_STARTED record.
     async fn begin(&mut self) -> Result<i64, String> {
         let (tier, key) = (self.tier, &self.names.log);
-        // Each attempt adds records to the metadata topic, whose disk may be full for lack of uploads. So do
-        // not make one that is bound to fail.
+        // Each upload attempt appends records to `__remote_log_metadata`, whose disk may be full. So after a
+        // failure, the broker first checks that the store accepts a write.
         if self.core.jobs.has_upload_failed.get() || tier.store_failure().is_some() {
             self.core.try_write(tier).await?;
         }

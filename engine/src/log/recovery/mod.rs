@@ -221,7 +221,7 @@ impl<'a> Recovery<'a> {
 pub(super) fn read_epochs(file: &[u8]) -> Result<EpochCache, String> {
     let lines = text::decode(file)?;
     if file.last().is_some_and(|last| *last != b'\n') {
-        // What is left of the last offset would be a number too.
+        // A file that is truncated inside its last start offset still parses, but gives a wrong offset.
         return Err("cut short in its last line".to_owned());
     }
     let entries: Result<Vec<_>, _> = lines.into_iter().map(text::pair).collect();
