@@ -179,7 +179,7 @@ impl Fs {
         }
         self.locks.clear();
         self.files.values_mut().for_each(|file| file.open = 0);
-        self.collect();
+        self.collect(|file| file.open == 0);
         for (i, mount) in self.mounts.iter_mut().enumerate() {
             let files = self.files.values_mut().filter(|f| f.mount == i);
             mount.used_bytes = files.map(FileNode::recharge).sum();
@@ -422,13 +422,7 @@ impl Fs {
 
     pub(super) fn dir_synced(&mut self, dir: Ino, mark: u64) {
         self.names.synced(dir, mark);
-        // Scanning all names is slow, so do it only if some file may have become unreachable.
-        let unused = self.files.iter().filter(|(_, file)| file.is_unused());
-        let mut garbage: BTreeSet<Ino> = unused.map(|(ino, _)| *ino).collect();
-        if !garbage.is_empty() {
-            self.names.reachable().for_each(|named| _ = garbage.remove(&named));
-            garbage.into_iter().for_each(|ino| self.free(ino));
-        }
+        self.collect(FileNode::is_unused);
     }
 
     pub(super) fn space(&self, path: &Path) -> io::Result<Space> {
@@ -501,19 +495,15 @@ impl Fs {
     /// Frees a file that nothing can reach any more.
     fn collect_one(&mut self, ino: Ino) {
         let is_unused = self.files.get(&ino).is_some_and(FileNode::is_unused);
-        if is_unused && !self.names.reachable().any(|named| named == ino) {
+        if is_unused && !self.names.is_reachable(ino) {
             self.free(ino);
         }
     }
 
-    fn collect(&mut self) {
-        let reachable: BTreeSet<Ino> = self.names.reachable().collect();
-        let garbage: Vec<Ino> = self
-            .files
-            .iter()
-            .filter(|(ino, f)| f.open == 0 && !reachable.contains(ino))
-            .map(|(ino, _)| *ino)
-            .collect();
+    /// Frees those of the `candidates` that no name can reach.
+    fn collect(&mut self, candidates: fn(&FileNode) -> bool) {
+        let files = self.files.iter().filter(|(_, file)| candidates(file)).map(|(ino, _)| *ino);
+        let garbage: Vec<Ino> = files.filter(|ino| !self.names.is_reachable(*ino)).collect();
         garbage.into_iter().for_each(|ino| self.free(ino));
     }
 

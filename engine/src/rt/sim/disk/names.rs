@@ -29,9 +29,13 @@ pub(super) struct Names {
     next_seq: u64,
 }
 
-/// Entries by directory.
 #[derive(Clone, Default)]
-struct Tree(BTreeMap<Ino, BTreeMap<OsString, Ino>>);
+struct Tree {
+    /// Entries by directory.
+    dirs: BTreeMap<Ino, BTreeMap<OsString, Ino>>,
+    /// The number of entries that name each file or directory, if there are any.
+    links: BTreeMap<Ino, u32>,
+}
 
 #[derive(Clone, Debug)]
 enum Change {
@@ -42,7 +46,7 @@ enum Change {
 
 impl Names {
     pub(super) fn new() -> Self {
-        let root = Tree(BTreeMap::from([(ROOT, BTreeMap::new())]));
+        let root = Tree { dirs: BTreeMap::from([(ROOT, BTreeMap::new())]), ..Tree::default() };
         Self { live: root.clone(), durable: root, unsynced: Vec::new(), next_seq: 0 }
     }
 
@@ -50,7 +54,7 @@ impl Names {
     pub(super) fn find(&self, path: &Path) -> io::Result<Option<Ino>> {
         let mut at = ROOT;
         for name in components(path) {
-            let Some(entries) = self.live.0.get(&at) else {
+            let Some(entries) = self.live.dirs.get(&at) else {
                 return Err(io::Error::from(io::ErrorKind::NotADirectory));
             };
             match entries.get(name) {
@@ -76,11 +80,11 @@ impl Names {
     }
 
     pub(super) fn is_dir(&self, ino: Ino) -> bool {
-        self.live.0.contains_key(&ino)
+        self.live.dirs.contains_key(&ino)
     }
 
     pub(super) fn entries(&self, dir: Ino) -> io::Result<&BTreeMap<OsString, Ino>> {
-        self.live.0.get(&dir).ok_or_else(|| io::Error::from(io::ErrorKind::NotADirectory))
+        self.live.dirs.get(&dir).ok_or_else(|| io::Error::from(io::ErrorKind::NotADirectory))
     }
 
     pub(super) fn link(&mut self, dir: Ino, name: &OsStr, ino: Ino, is_dir: bool) {
@@ -144,16 +148,15 @@ impl Names {
         self.live = self.durable.clone();
     }
 
-    /// Every file or directory that has a name now or could have one after a crash. There may be
-    /// duplicates.
-    pub(super) fn reachable(&self) -> impl Iterator<Item = Ino> {
-        let trees = [&self.live, &self.durable].into_iter();
-        let named = trees.flat_map(|tree| tree.0.values().flat_map(BTreeMap::values).copied());
-        let changed = self.unsynced.iter().filter_map(|(_, change)| match change {
-            Change::Link { ino, .. } | Change::Rename { ino, .. } => Some(*ino),
-            Change::Unlink { .. } => None,
-        });
-        std::iter::once(ROOT).chain(named).chain(changed)
+    /// Whether a file has a name now, or could have one after a crash.
+    pub(super) fn is_reachable(&self, file: Ino) -> bool {
+        let names_it = |(_, change): &(u64, Change)| match change {
+            Change::Link { ino, .. } | Change::Rename { ino, .. } => *ino == file,
+            Change::Unlink { .. } => false,
+        };
+        self.live.links.contains_key(&file)
+            || self.durable.links.contains_key(&file)
+            || self.unsynced.iter().any(names_it)
     }
 
     fn change(&mut self, change: Change) {
@@ -167,39 +170,63 @@ impl Tree {
     fn apply(&mut self, change: &Change) {
         match change {
             Change::Link { dir, name, ino, is_dir } => {
-                self.dir(*dir).insert(name.clone(), *ino);
+                self.insert(*dir, name, *ino);
                 if *is_dir {
                     self.dir(*ino);
                 }
             }
             Change::Unlink { dir, name } => {
-                if let Some(ino) = self.dir(*dir).remove(name) {
-                    self.0.remove(&ino);
+                if let Some(ino) = self.remove(*dir, name) {
+                    self.remove_dir(ino);
                 }
             }
             Change::Rename { from, to, ino } => {
-                self.dir(from.0).remove(&from.1);
-                self.dir(to.0).insert(to.1.clone(), *ino);
+                self.remove(from.0, &from.1);
+                self.insert(to.0, &to.1, *ino);
             }
+        }
+    }
+
+    fn insert(&mut self, dir: Ino, name: &OsStr, ino: Ino) {
+        *self.links.entry(ino).or_default() += 1;
+        if let Some(replaced) = self.dir(dir).insert(name.to_owned(), ino) {
+            self.drop_link(replaced);
+        }
+    }
+
+    fn remove(&mut self, dir: Ino, name: &OsStr) -> Option<Ino> {
+        self.dir(dir).remove(name).inspect(|ino| self.drop_link(*ino))
+    }
+
+    fn remove_dir(&mut self, dir: Ino) {
+        for ino in self.dirs.remove(&dir).into_iter().flat_map(BTreeMap::into_values) {
+            self.drop_link(ino);
+        }
+    }
+
+    fn drop_link(&mut self, ino: Ino) {
+        if let Some(count) = self.links.remove(&ino).filter(|count| *count > 1) {
+            self.links.insert(ino, count - 1);
         }
     }
 
     /// The entries of a directory. One may gain durable entries before its own name is durable.
     fn dir(&mut self, ino: Ino) -> &mut BTreeMap<OsString, Ino> {
-        self.0.entry(ino).or_default()
+        self.dirs.entry(ino).or_default()
     }
 
     fn drop_unreachable(&mut self) {
         let mut reached = BTreeSet::from([ROOT]);
         let mut queue = vec![ROOT];
         while let Some(dir) = queue.pop() {
-            for ino in self.0.get(&dir).into_iter().flat_map(BTreeMap::values) {
+            for ino in self.dirs.get(&dir).into_iter().flat_map(BTreeMap::values) {
                 if reached.insert(*ino) {
                     queue.push(*ino);
                 }
             }
         }
-        self.0.retain(|ino, _| reached.contains(ino));
+        let lost: Vec<Ino> = self.dirs.keys().copied().filter(|it| !reached.contains(it)).collect();
+        lost.into_iter().for_each(|dir| self.remove_dir(dir));
     }
 }
 
