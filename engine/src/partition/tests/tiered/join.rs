@@ -81,7 +81,7 @@ fn a_disk_that_fills_during_a_join_leaves_a_log_that_can_join_later() {
                     resize(0);
                 };
                 let joining = partition.start_from_remote(LeaderEpoch(1), start.clone());
-                let (joined, ()) = futures_util::join!(joining, fill);
+                let (joined, ()) = futures_util::future::join(joining, fill).await;
                 assert!(partition.failure().is_none(), "{joined:?}");
                 resize(1 << 40);
                 if joined.is_err() && is_retried {
