@@ -330,9 +330,13 @@ impl DirContents {
                     rt.sync_dir(&self.path).await?;
                 }
                 Err(error) if is_full(&error) => {
-                    // Without the state file the next start trusts no checkpoint, which is slow but
-                    // safe.
+                    // The two old files make room for the new one. If it still does not fit, the next start
+                    // trusts no checkpoint, which is slow but safe.
                     OwnState::forget(rt, &self.path).await?;
+                    CleanShutdown::clear(rt, &self.path).await?;
+                    let written = running.write(rt, &self.path).await;
+                    return written
+                        .or_else(|error| if is_full(&error) { Ok(()) } else { Err(error) });
                 }
                 other => other?,
             }

@@ -246,6 +246,21 @@ fn a_directory_that_another_program_used_is_rescanned() {
 }
 
 #[test]
+fn a_run_that_began_on_a_full_disk_is_not_taken_for_one_of_kafka() {
+    let (world, node) = world(5);
+    let space = on(&world, node, async |rt| {
+        Kit::start(&rt).await.stop(3).await;
+        rt.space(Path::new(ROOT)).await.expect("known")
+    });
+    let used = space.total_bytes - space.free_bytes;
+    world.set_disk(node, Path::new(ROOT), |disk| disk.total_bytes = used);
+    on(&world, node, async |rt| drop(Kit::start(&rt).await));
+    world.crash(node, Crash::PowerLoss);
+    world.restart(node);
+    on(&world, node, async |rt| assert!(Kit::start(&rt).await.dir.is_ours()));
+}
+
+#[test]
 fn a_newer_checkpoint_is_rejected_by_name() {
     let (world, node) = world(6);
     on(&world, node, async |rt| {
