@@ -54,7 +54,12 @@ pub(in crate::log) async fn create_lost_segments(
         _ => None,
     };
     let lost = found.lost(start, in_kafka_file.max(local_start).unwrap_or(0), deleted_end);
-    let emptied = found.emptied().filter(|_| is_ours);
+    // Apache Kafka rolls without a sync, so a power loss can leave a closed segment empty. Odradek writes
+    // block checksums only for records.
+    let may_be_unsynced = !spec.ours && has_no_gaps && contents.clean.is_none();
+    let emptied = found
+        .empty_closed()
+        .filter(|base| may_be_unsynced || is_ours && found.sidecars.contains(base));
     lost.iter().copied().chain(emptied).for_each(|base| marks.insert(base));
     // Save the marks first: without one, the next start would take an empty file for a segment that
     // Kafka's compaction has emptied.
@@ -188,10 +193,9 @@ impl Bases {
         later.chain((from < first).then_some(from)).collect()
     }
 
-    /// Closed segments that are empty but have block checksums, which are written only for records.
-    fn emptied(&self) -> impl Iterator<Item = i64> {
-        let emptied = self.empty_logs.intersection(&self.sidecars).copied();
-        emptied.filter(|base| Some(base) != self.logs.last())
+    /// The closed segments whose files are empty.
+    fn empty_closed(&self) -> impl Iterator<Item = i64> {
+        self.empty_logs.iter().copied().filter(|base| Some(base) != self.logs.last())
     }
 }
 

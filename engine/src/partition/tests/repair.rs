@@ -457,6 +457,21 @@ fn a_closed_segment_of_nothing_but_zeros_is_damage_also_without_a_checkpoint() {
     });
 }
 
+#[test]
+fn a_closed_segment_that_a_power_loss_under_kafka_left_empty_is_damage() {
+    let (world, node, _) = filled(config, false);
+    on(&world, node, async |rt| {
+        rt.write_file(&file(19, "log"), &[]).await.expect("emptied");
+        let state = std::path::Path::new(ROOT).join("odradek.state");
+        for ours in [state, file(19, "blocks.odradek")] {
+            rt.remove_file(&ours).await.expect("there");
+        }
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        partition.examine(&unthrottled(&rt)).await.expect("examined");
+        assert_eq!(ranges(&partition), [(19, 38)]);
+    });
+}
+
 /// Removes a segment with all its side files.
 async fn remove_segment(rt: &Rt, base: i64) {
     for entry in rt.list_dir(&partition_dir()).await.expect("listed") {
