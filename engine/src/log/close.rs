@@ -152,11 +152,13 @@ impl Log {
             (indexes.offsets.encode(0), indexes.times.encode(0), entries)
         });
         let (offsets, times, entries) = encoded.unwrap_or_default();
-        let offsets = self.save(segment, FileKind::Index, &offsets).await;
-        let times = self.save(segment, FileKind::TimeIndex, &times).await;
-        if offsets.is_ok() && times.is_ok() {
-            segment.set_saved(entries);
-            return;
+        if self.mark_if_damaged(segment).await.is_ok() {
+            let offsets = self.save(segment, FileKind::Index, &offsets).await;
+            let times = self.save(segment, FileKind::TimeIndex, &times).await;
+            if offsets.is_ok() && times.is_ok() {
+                segment.set_saved(entries);
+                return;
+            }
         }
         segment.set_saved((0, 0));
         // `retry_side_files` repeats this after a failure.
@@ -173,7 +175,10 @@ impl Log {
             }
             rt.sync_dir(&self.site.path()).await
         };
-        removed.await.inspect_err(|_| self.retry_side_files_of(segment))
+        removed.await.inspect_err(|error| {
+            tracing::warn!(log = &*self.site.name, %error, "failed to remove a segment's partial indexes, will retry");
+            self.retry_side_files_of(segment);
+        })
     }
 
     fn retry_side_files_of(&self, segment: &Segment) {

@@ -144,6 +144,8 @@ pub(crate) struct Log {
     /// The first closed segment whose aborted transactions could not be saved, or whose partial indexes could
     /// not be removed. Until a retry succeeds, recovery must read from that segment.
     retry_side_files_from: Cell<Option<i64>>,
+    /// The size of the producer snapshot for which local retention last found no room, or 0.
+    unsaved_snapshot_bytes: Cell<u64>,
     /// The number of truncations. After one, compaction must not rely on what it read before.
     truncations: Cell<u64>,
     /// Held by compaction and by repairs, which write their segments under the same names.

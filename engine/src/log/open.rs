@@ -297,6 +297,7 @@ pub(super) fn build(
             cleaned_through: Cell::new(None),
             saved: Cell::new(None),
             retry_side_files_from: Cell::new(None),
+            unsaved_snapshot_bytes: Cell::new(0),
             truncations: Cell::new(0),
             rewrite_lock: FifoLock::default(),
             marks,

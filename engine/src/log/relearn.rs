@@ -6,7 +6,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use super::recovery::snapshots_at_most;
-use super::scan::{Found, Scanner};
+use super::scan::{End, Found, Scanner};
 use super::segment::{Segment, TimestampOffset};
 use super::truncate::remove_if_there;
 use super::{FileKind, Log};
@@ -80,16 +80,27 @@ impl Log {
         let fresh = self.site.segment(segment.base, 0);
         let interval = self.config().index_interval_bytes;
         let mut scanner = Scanner::new(&self.site.cx.rt, file, 0, segment.size());
-        while let Ok(found) = scanner.next(|_| ()).await.map_err(failed)? {
-            fresh.note_batch(&found.header, found.position, interval);
-        }
+        let mut next = segment.base;
+        let end = loop {
+            match scanner.next(|_| ()).await.map_err(failed)? {
+                Ok(found) => {
+                    fresh.note_batch(&found.header, found.position, interval);
+                    next = found.header.next_offset().0;
+                }
+                Err(end) => break end,
+            }
+        };
+        segment.load_sidecar(&self.site.cx).await?;
+        let is_cut = segment.checksums().covered() > segment.size();
+        let is_whole = self.check_scan(segment, next, matches!(end, End::OfFile) && !is_cut);
         fresh.finish_time_index();
         segment.set_newest(fresh.newest());
         segment.set_first_timestamp_ms(fresh.first_timestamp_ms());
-        segment.set_indexes(fresh.with_indexes(Clone::clone));
+        segment.set_indexes(Some(fresh.with_indexes(Clone::clone).unwrap_or_default()));
         let _files = self.side_files_lock.lock().await;
         // Do not save for a pinned segment: another segment may be about to take its file names.
-        if !segment.is_pinned() {
+        // The next start would trust partial indexes, so those are not saved either.
+        if is_whole && !segment.is_pinned() {
             self.save_indexes(segment).await;
         }
         Ok(())
@@ -122,20 +133,26 @@ impl Log {
 
     /// Rebuilds the producer state as of `end`, the new log end offset.
     pub(super) async fn rebuild_producers(&self, end: i64) -> Result<(), LogError> {
-        let (rt, dir, mut gone) = (&self.site.cx.rt, self.site.path(), self.snapshots().await?);
+        let mut gone = self.snapshots().await?;
         gone.retain(|offset| *offset > end);
-        for offset in &gone {
-            remove_if_there(rt, &FileKind::Snapshot.path(&dir, *offset)).await?;
-        }
-        if !gone.is_empty() {
-            // Without this sync, a power loss could restore a removed snapshot. Recovery would then load it
-            // if the log had grown past its offset.
-            rt.sync_dir(&dir).await.map_err(|error| LogError::io("sync", &dir, &error))?;
-        }
+        self.remove_snapshots(&gone).await?;
         let mut producers = self.producers_at(end).await?;
         let mut state = self.state.borrow_mut();
         producers.keep_batches_of(&state.producers);
         state.producers = producers;
+        Ok(())
+    }
+
+    /// Removes the producer snapshots at `offsets`, durably.
+    pub(super) async fn remove_snapshots(&self, offsets: &[i64]) -> Result<(), LogError> {
+        let (rt, dir) = (&self.site.cx.rt, self.site.path());
+        for offset in offsets {
+            remove_if_there(rt, &FileKind::Snapshot.path(&dir, *offset)).await?;
+        }
+        if !offsets.is_empty() {
+            // Without this sync, a power loss could restore a removed snapshot, and recovery would load it.
+            rt.sync_dir(&dir).await.map_err(|error| LogError::io("sync", &dir, &error))?;
+        }
         Ok(())
     }
 
@@ -199,6 +216,13 @@ impl Log {
         if self.snapshot_at(end).await?.is_some() {
             return Ok(true);
         }
+        // A replay reads whole segments, so it is not repeated while its result has no room.
+        let (dir, unsaved) = (self.site.dir(), self.unsaved_snapshot_bytes.get());
+        let reserve = dir.tier_reserve();
+        if unsaved > 0 && !reserve.has_room_for_file(unsaved).await {
+            return Ok(false);
+        }
+        self.unsaved_snapshot_bytes.set(0);
         let producers = self.replay_producers_until(end).await?;
         let _files = self.side_files_lock.lock().await;
         let snapshot = producers.snapshot();
@@ -207,11 +231,14 @@ impl Log {
             self.save_snapshot(end, &snapshot).await
         };
         let Err(error) = save().await else { return Ok(true) };
+        if producers.is_empty() || !is_full(&error) {
+            return Ok(producers.is_empty());
+        }
         // Dropping the segments frees more than this takes.
-        Ok(producers.is_empty()
-            || is_full(&error)
-                && self.site.dir().tier_reserve().release_for_file(snapshot.len() as u64).await
-                && save().await.is_ok())
+        let bytes = snapshot.len() as u64;
+        let is_saved = reserve.release_for_file(bytes).await && save().await.is_ok();
+        self.unsaved_snapshot_bytes.set(if is_saved { 0 } else { bytes });
+        Ok(is_saved)
     }
 }
 

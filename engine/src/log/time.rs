@@ -27,26 +27,55 @@ impl Log {
             if segment.base >= below {
                 break;
             }
-            if segment.size() == 0 || self.newest_of(&segment).await? < at_ms {
-                continue;
-            }
-            let from = segment.with_indexes(|indexes| {
-                u64::from(indexes.offsets.floor(indexes.times.floor(at_ms)))
-            });
-            let mut position = from.unwrap_or(0);
-            while position < segment.size() {
-                let found = self.retry_lookup(|log, windows| {
-                    log.find_newer(&segment, position, at_ms, log_start..below, windows)
-                });
-                let Some(place) = found.await? else { break };
-                let batch = self.whole_batch(&place).await?;
-                if let Some(dated) = self.first_at(&place, &batch, at_ms, log_start)? {
-                    return Ok(Some(dated).filter(|dated| dated.offset.0 < below));
-                }
-                position = place.position + place.header.size() as u64;
+            let found = self.search_segment(&segment, at_ms, log_start..below).await?;
+            let searched_until = found.as_ref().map_or(below, |dated| dated.offset.0.min(below));
+            self.check_timestamps(&segment, log_start..searched_until)?;
+            if found.is_some() {
+                return Ok(found.filter(|dated| dated.offset.0 < below));
             }
         }
         Ok(None)
+    }
+
+    /// The first record at or after `at_ms` in the intact batches of a segment that overlap `offsets`.
+    async fn search_segment(
+        self: &Rc<Self>,
+        segment: &Rc<Segment>,
+        at_ms: i64,
+        offsets: Range<i64>,
+    ) -> Result<Option<Dated>, LogError> {
+        if segment.size() == 0 || self.newest_of(segment).await? < at_ms {
+            return Ok(None);
+        }
+        let from = segment
+            .with_indexes(|indexes| u64::from(indexes.offsets.floor(indexes.times.floor(at_ms))));
+        let (mut position, mut has_candidate) = (from.unwrap_or(0), false);
+        while position < segment.size() {
+            let found = self.retry_lookup(|log, windows| {
+                log.find_newer(segment, position, at_ms, offsets.clone(), windows)
+            });
+            let Some(place) = found.await? else { break };
+            let batch = self.whole_batch(&place).await?;
+            if let Some(dated) = self.first_at(&place, &batch, at_ms, offsets.start)? {
+                return Ok(Some(dated));
+            }
+            (position, has_candidate) = (place.position + place.header.size() as u64, true);
+        }
+        if !has_candidate {
+            self.check_newest_is_there(segment, &offsets)?;
+        }
+        Ok(None)
+    }
+
+    /// Checks a search within `offsets` that did not find the segment's newest batch. The file may have been cut
+    /// between two batches.
+    fn check_newest_is_there(
+        &self,
+        segment: &Segment,
+        offsets: &Range<i64>,
+    ) -> Result<(), LogError> {
+        let newest = segment.newest().offset;
+        if offsets.contains(&newest) { self.check_end(segment, newest) } else { Ok(()) }
     }
 
     /// The header of the batch that holds `offset`, or else of the next one. Reads no records.
@@ -76,10 +105,11 @@ impl Log {
         let log_start = self.log_start();
         let mut newest: Option<(i64, Rc<Segment>)> = None;
         for segment in self.segments.starting_at(log_start) {
-            if segment.size() == 0 || segment.base >= below {
-                continue;
+            if segment.base >= below {
+                break;
             }
             let at_ms = self.newest_below(&segment, below).await?;
+            self.check_timestamps(&segment, log_start..below)?;
             if at_ms >= 0 && newest.as_ref().is_none_or(|(best, _)| at_ms > *best) {
                 newest = Some((at_ms, segment));
             }
@@ -93,7 +123,9 @@ impl Log {
                 log.find_newer(&segment, position, at_ms, log_start..below, windows)
             })
             .await?;
-        let Some(place) = place else { return Ok(None) };
+        let Some(place) = place else {
+            return self.check_newest_is_there(&segment, &(log_start..below)).map(|()| None);
+        };
         let batch = self.whole_batch(&place).await?;
         let view = BatchView::decode(&batch).map_err(|e| bad(&place, &e))?;
         let mut scratch = self.site.cx.scratch.borrow_mut();
@@ -113,6 +145,9 @@ impl Log {
         segment: &Rc<Segment>,
         below: i64,
     ) -> Result<i64, LogError> {
+        if segment.size() == 0 {
+            return Ok(-1);
+        }
         let newest = self.newest_of(segment).await?;
         if segment.newest().offset < below {
             return Ok(newest);
@@ -135,8 +170,9 @@ impl Log {
     /// value would let retention delete records too early, on the followers as well.
     pub(super) async fn confirm_newest(self: &Rc<Self>, segment: &Rc<Segment>) -> bool {
         let newest = segment.newest();
+        let is_complete = || self.check_timestamps(segment, 0..i64::MAX).is_ok();
         if newest.timestamp_ms < 0 || segment.health.confirmed_ms.get() == newest.timestamp_ms {
-            return !segment.health.has_holes();
+            return is_complete();
         }
         let newer = self.retry_lookup(|log, windows| {
             let relative = segment.relative(newest.offset).unwrap_or(0);
@@ -150,7 +186,7 @@ impl Log {
             Ok(Some(_)) => segment.health.suspect(),
             Err(_) => {}
         }
-        segment.health.confirmed_ms.get() == newest.timestamp_ms && !segment.health.has_holes()
+        segment.health.confirmed_ms.get() == newest.timestamp_ms && is_complete()
     }
 
     /// The largest timestamp below offset `below`, from the index and the few batches after its

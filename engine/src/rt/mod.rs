@@ -460,7 +460,11 @@ impl Rt {
         let mut temporary = path.as_os_str().to_owned();
         temporary.push(".tmp");
         let temporary = Path::new(&temporary);
-        self.write_file(temporary, contents).await?;
+        if let Err(error) = self.write_file(temporary, contents).await {
+            // On a full disk, the part that was written would keep the last free space.
+            drop(self.remove_file(temporary).await);
+            return Err(error);
+        }
         self.rename(temporary, path).await?;
         let parent = path.parent().filter(|p| !p.as_os_str().is_empty());
         self.sync_dir(parent.unwrap_or(Path::new("."))).await

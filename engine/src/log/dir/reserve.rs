@@ -70,9 +70,19 @@ impl Reserve {
         *releases <= RELEASES_MAX && self.shrink(STEP_BYTES << (*releases - 1), 0).await
     }
 
-    /// Frees space for a side file of `bytes`. Half of the reserve stays for its log. Returns whether to retry.
+    /// Frees space for a side file of `bytes`, unless the file would not fit even then. Half of the reserve stays
+    /// for its log. Returns whether to retry.
     pub(crate) async fn release_for_file(&self, bytes: u64) -> bool {
-        self.shrink(bytes + STEP_BYTES, BYTES / 2).await
+        self.has_room_for_file(bytes).await && self.shrink(bytes + STEP_BYTES, BYTES / 2).await
+    }
+
+    /// Whether the free space and what [`Reserve::release_for_file`] may release can hold `bytes`.
+    pub(crate) async fn has_room_for_file(&self, bytes: u64) -> bool {
+        let len =
+            async { self.rt.open(&self.dir.join(self.file), OpenMode::Read).await?.len().await };
+        let releasable = len.await.unwrap_or(0).saturating_sub(BYTES / 2);
+        let space = self.rt.space(&self.dir).await;
+        space.is_ok_and(|space| space.free_bytes + releasable >= bytes + STEP_BYTES)
     }
 
     async fn shrink(&self, bytes: u64, left_min: u64) -> bool {

@@ -121,6 +121,12 @@ impl Health {
         }
     }
 
+    /// Like [`Health::suspect`], for damage that an earlier examination has not seen.
+    pub(super) fn examine_again(&self) {
+        self.is_examined.set(false);
+        self.suspect();
+    }
+
     pub(super) fn is_suspect(&self) -> bool {
         self.is_suspect.get()
     }

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::super::Log;
+use super::super::segment::Segment;
 use super::super::truncate::remove_if_there;
 use crate::error::LogError;
 use crate::rt::Rt;
@@ -92,6 +93,16 @@ impl Marks {
 }
 
 impl Log {
+    /// Saves a mark for a segment that has holes. Its indexes are incomplete, and only the mark tells that to
+    /// the next start. The caller holds `side_files_lock`, or is opening the log.
+    pub(in crate::log) async fn mark_if_damaged(&self, segment: &Segment) -> Result<(), LogError> {
+        if !segment.health.has_holes() || self.site.is_metadata() {
+            return Ok(());
+        }
+        self.marks.insert(segment.base);
+        self.marks.save(&self.site.cx.rt, &self.site.path()).await
+    }
+
     /// Saves the marks of the segments that still exist. The caller holds the rewrite lock.
     pub(super) async fn save_marks(&self) -> Result<(), LogError> {
         let _files = self.side_files_lock.lock().await;

@@ -114,6 +114,46 @@ impl Log {
         Ok(())
     }
 
+    /// Checks a scan that rebuilt the indexes and found no batch at offset `next`. Returns whether the indexes
+    /// cover the whole segment. `is_file_end` tells whether the scan read all bytes that were written.
+    pub(in crate::log) fn check_scan(
+        &self,
+        segment: &Segment,
+        next: i64,
+        is_file_end: bool,
+    ) -> bool {
+        let is_whole =
+            next >= self.end_of(segment) || is_file_end && !self.should_hold(segment, next);
+        let is_new =
+            || segment.health.note_irregular() || !is_file_end && !segment.health.has_holes();
+        if !is_whole && !self.site.is_metadata() && is_new() {
+            self.marks.insert(segment.base);
+            segment.health.examine_again();
+        }
+        is_whole
+    }
+
+    /// Fails if records within `offsets` may be missing from the segment's time index. The index has only the
+    /// intact batches, so a search by time would skip a hole.
+    pub(in crate::log) fn check_timestamps(
+        &self,
+        segment: &Segment,
+        offsets: Range<i64>,
+    ) -> Result<(), LogError> {
+        let health = &segment.health;
+        let overlaps = |it: &Range<i64>| it.start.max(offsets.start) < it.end.min(offsets.end);
+        if let Some(hole) = health.find_hole(|hole| overlaps(&hole.offsets)) {
+            return Err(segment.in_hole(&hole));
+        }
+        if self.marks.contains(segment.base)
+            && !health.is_examined()
+            && overlaps(&(segment.base..self.end_of(segment)))
+        {
+            return Err(segment.damaged(0, "the segment may be damaged, and is being checked"));
+        }
+        Ok(())
+    }
+
     /// Checks the batches at `bytes` of a segment one by one, unless block checksums have covered them.
     #[cold]
     pub(in crate::log) fn check_batches(

@@ -63,8 +63,9 @@ impl Log {
             self.set_aborted(&segment, &aborted).await?;
             let stored = self.stored_producers([end].into_iter(), -1).await?;
             let agrees = stored.end().0 == end && agrees(&producers, &stored);
-            if !agrees {
-                drop(self.save_snapshot(end, &producers.snapshot()).await);
+            if !agrees && self.save_snapshot(end, &producers.snapshot()).await.is_err() {
+                // A missing snapshot is rebuilt when it is needed, but a wrong one would be uploaded.
+                self.remove_snapshots(&[end]).await?;
             }
             self.marks.remove(segment.base);
             // Also replay a small active segment: a snapshot has only each producer's last batch,

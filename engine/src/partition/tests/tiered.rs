@@ -309,8 +309,9 @@ fn an_open_transaction_outlives_the_segment_in_which_it_began() {
         let kit = Kit::start(&rt).await;
         let partition = kit.lead(tiered(), 0).await;
         let snapshot = partition_dir().join(format!("{:020}.snapshot.tmp", 3));
-        // At the roll, and at the first attempt to drop the segment.
-        (0..2).for_each(|_| disk.fail_next(node, &snapshot, DiskOp::Meta, libc::ENOSPC));
+        // The write fails at the roll, and at the first attempt to drop the segment.
+        let fail_write = || disk.fail_next(node, &snapshot, DiskOp::Meta, libc::ENOSPC);
+        fail_write();
         let options = BatchOptions {
             producer_id: ProducerId(7),
             producer_epoch: ProducerEpoch(0),
@@ -323,6 +324,7 @@ fn an_open_transaction_outlives_the_segment_in_which_it_began() {
             produce(&partition, batch_at(tag, 1, 4_000, 1, None)).await;
         }
         announce(&partition, &[(0, 2, 0, true)]).await;
+        fail_write();
         for local_start in [0, 3] {
             partition.apply_local_retention(NOW).await.expect("kept");
             assert_eq!(starts(&partition), (0, local_start));

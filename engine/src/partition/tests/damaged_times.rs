@@ -1,0 +1,115 @@
+//! ListOffsets by timestamp in a log with a damaged segment.
+
+use std::path::PathBuf;
+use std::rc::Rc;
+
+use config::TopicConfig;
+
+use super::kit::*;
+use super::repair::{Copies, repair, unthrottled, whole_log};
+use super::restart::{on, world};
+use crate::partition::*;
+use crate::rt::OpenMode;
+use crate::rt::sim::{NodeId, World};
+
+/// Segments at 0, 19 and 38.
+fn config() -> TopicConfig {
+    TopicConfig { segment_bytes: 100_000, retention_ms: None, ..TopicConfig::default() }
+}
+
+fn middle(suffix: &str) -> PathBuf {
+    partition_dir().join(format!("{:020}.{suffix}", 19))
+}
+
+/// The only record with a timestamp far ahead of the others, which have 1 000 plus their offset.
+const NEWEST: i64 = 30;
+
+/// A stopped node with one log, and that log's bytes.
+fn filled() -> (World, NodeId, Vec<u8>) {
+    let (world, node) = world(31);
+    let log = on(&world, node, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(config(), 0).await;
+        for offset in 0..50 {
+            let timestamp = if offset == NEWEST { 9_000 } else { 1_000 + offset };
+            produce(&partition, batch_at(0, 1, 5_000, timestamp, None)).await;
+        }
+        let log = whole_log(&partition).await;
+        partition.close().await.expect("closes");
+        kit.stop(1).await;
+        log
+    });
+    (world, node, log)
+}
+
+/// The results of a search before the damage, of one into it, and of one for the largest timestamp. `None` is an
+/// error.
+async fn results(partition: &Rc<Partition>) -> Vec<Option<i64>> {
+    let mut results = Vec::new();
+    for query in [OffsetQuery::AtTime(1_005), OffsetQuery::AtTime(1_045), OffsetQuery::MaxTimestamp]
+    {
+        let found = partition.list_offset(query, ReadBound::LogEnd).await;
+        results.push(found.ok().map(|found| found.map_or(-1, |it| it.offset.0)));
+    }
+    results
+}
+
+#[test]
+fn a_search_by_time_does_not_skip_damaged_records() {
+    let size = batch(0, 1, 5_000).len() as u64;
+    for len in [0, 70, 3 * size, 3 * size + 70, 11 * size] {
+        for has_indexes in [true, false] {
+            let (world, node, log) = filled();
+            on(&world, node, async move |rt| {
+                let segment = rt.open(&middle("log"), OpenMode::ReadWrite).await.expect("there");
+                segment.truncate(len).await.expect("cut");
+                for suffix in ["index", "timeindex"].iter().filter(|_| !has_indexes) {
+                    rt.remove_file(&middle(suffix)).await.expect("there");
+                }
+                let partition = Kit::start(&rt).await.lead(config(), 1).await;
+                let case = format!("cut to {len} bytes, with indexes: {has_indexes}");
+                for _ in 0..2 {
+                    assert_eq!(results(&partition).await, [Some(5), None, None], "{case}");
+                    partition.examine(&unthrottled(&rt)).await.expect("examined");
+                }
+                repair(&rt, &partition, &Copies::intact(&log)).await;
+                assert_eq!(results(&partition).await, [5, NEWEST, NEWEST].map(Some), "{case}");
+            });
+        }
+    }
+}
+
+#[test]
+fn indexes_that_a_fetch_rebuilds_from_a_damaged_segment_are_not_trusted_or_saved() {
+    let size = batch(0, 1, 5_000).len() as u64;
+    for (len, compact) in [(70, false), (70, true), (3 * size, false), (3 * size, true)] {
+        let (world, node, _) = filled();
+        on(&world, node, async move |rt| {
+            let segment = rt.open(&middle("log"), OpenMode::ReadWrite).await.expect("there");
+            segment.truncate(len).await.expect("cut");
+            rt.remove_file(&middle("timeindex")).await.expect("there");
+            let mut config = config();
+            config.cleanup_policy.compact = compact;
+            let partition = Kit::start(&rt).await.lead(config, 1).await;
+            let case = format!("cut to {len} bytes, compacted: {compact}");
+            assert!(partition.read(from(NEWEST, 1)).await.is_err(), "{case}");
+            assert_eq!(results(&partition).await, [Some(5), None, None], "{case}");
+            assert!(!rt.exists(&middle("timeindex")).await.expect("seen"), "{case}");
+        });
+    }
+}
+
+#[test]
+fn a_search_by_time_skips_records_that_the_operator_has_discarded() {
+    let (world, node, log) = filled();
+    on(&world, node, async move |rt| {
+        let segment = rt.open(&middle("log"), OpenMode::ReadWrite).await.expect("there");
+        segment.truncate(70).await.expect("cut");
+        let (partition, nobody) =
+            (Kit::start(&rt).await.lead(config(), 1).await, Copies::of(&log, &[]));
+        repair(&rt, &partition, &nobody).await;
+        assert_eq!(results(&partition).await, [Some(5), None, None]);
+        partition.discard_damaged(&nobody, &unthrottled(&rt)).await.expect("discarded");
+        assert_eq!(results(&partition).await, [5, 45, 49].map(Some));
+    });
+}
