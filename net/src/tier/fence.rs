@@ -14,7 +14,6 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::buf::Slice;
 use engine::ids::CoreId;
 use engine::rt::Instant;
 use engine::rt::store::{Store, StoreError};
@@ -60,17 +59,17 @@ impl TierCore {
         request: impl AsyncFnMut(&Store) -> Result<(), StoreError>,
     ) -> Result<(), String> {
         self.check_fence().await?;
-        let (tier, is_open) = (self.tier()?, async || self.check_fence().await.is_ok());
-        tier.retry_while(ATTEMPTS, is_open, request).await.map_err(|error| error.to_string())
+        let (tier, fenced) = (self.tier()?, Cell::new(None));
+        let is_open =
+            async || self.check_fence().await.map_err(|why| fenced.set(Some(why))).is_ok();
+        let changed = tier.retry_while(ATTEMPTS, is_open, request).await;
+        changed.map_err(|error| fenced.take().unwrap_or_else(|| error.to_string()))
     }
 
     /// Fails if the store rejects a small write. The caller has checked the fence.
     pub(super) async fn try_write(&self, tier: &Tier) -> Result<(), String> {
         let Some(name) = &folder::own_name(self) else { return Ok(()) };
-        let key = &Folder { tier, name }.key(ALIVE);
-        let body = vec![Slice::from_vec(alive_text(tier).into())];
-        let written = tier.retry(1, async |store| store.put(key, body.clone()).await).await;
-        written.map_err(|error| folder::failed("write", key, &error))
+        Folder { tier, name }.write_within(1, ALIVE, alive_text(tier).into()).await
     }
 }
 

@@ -138,8 +138,18 @@ impl Folder<'_> {
     }
 
     pub(super) async fn write(self, file: &str, body: impl Into<Vec<u8>>) -> Result<(), String> {
-        let (key, body) = (&self.key(file), vec![Slice::from_vec(body.into())]);
-        let put = self.tier.retry(ATTEMPTS, async |store| store.put(key, body.clone()).await);
+        self.write_within(ATTEMPTS, file, body.into()).await
+    }
+
+    /// Like [`Folder::write`], but gives up after `attempts`.
+    pub(super) async fn write_within(
+        self,
+        attempts: u32,
+        file: &str,
+        body: Vec<u8>,
+    ) -> Result<(), String> {
+        let (key, body) = (&self.key(file), vec![Slice::from_vec(body)]);
+        let put = self.tier.retry(attempts, async |store| store.put(key, body.clone()).await);
         put.await.map_err(|error| failed("write", key, &error))
     }
 
