@@ -57,7 +57,7 @@ impl Ledgers {
 }
 
 pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
-    let Job { core, tier, request, report } = job;
+    let Job { core, request, report, .. } = job;
     if request.deletes_unknown {
         core.check_fence().await?;
     }
@@ -78,26 +78,7 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     }
     find_undeleted(job, &ledgers);
     find_missing(job, &inventory, &mut ledgers).await?;
-    let folders = folder::survey(tier).await?;
-    let claims = inventory::claims(job, &folders, folder::own_name(core).as_deref()).await?;
-    for (id, topic) in &inventory.topics {
-        let unknown = unknown_segments(*id, topic, &ledgers);
-        let objects = format!("the objects under {}{}-{id}/", tier.config.prefix, topic.name);
-        match (core.with_image(|it| it.topics().get(*id).is_some()), claims.get(id)) {
-            _ if unknown.is_empty() => {}
-            (true, None) => {
-                let handle = |it| handle_unknown(job, it, &ledgers, &log_starts);
-                stream::iter(unknown).map(handle).buffer_unordered(REQUESTS_MAX).try_collect::<()>().await?;
-            }
-            (_, Some(name)) => report.note("other_cluster", format!("{objects} belong to cluster {name}")),
-            // The listing may show a deleted topic whose segments have gone since.
-            (false, None) if !exists(job, &unknown[unknown.len() - 1]).await? => {}
-            (false, None) => report.note(
-                "unknown_topic",
-                format!("{objects} belong to no topic of this cluster; if no other cluster has it, delete them with the store's tools"),
-            ),
-        }
-    }
+    find_unknown(job, &inventory, &ledgers, &log_starts).await?;
     if let Some((count, key)) = &inventory.strangers {
         report.note(
             "foreign_objects",
@@ -107,7 +88,7 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     let (segments, objects) =
         (report.count("segments", 0), report.count("objects", inventory.objects));
     let verdict = match report.has_problems() {
-        false => " No problem was found.",
+        false => " No problem was found. The records in the objects were not read.",
         true if segments > 0 && objects == 0 => {
             " The store has none of them: check the brokers' store and folder, and that it is mounted."
         }
@@ -200,6 +181,42 @@ async fn find_missing(
     Ok(())
 }
 
+/// Reports the objects that no record names, and deletes those that the request allows.
+async fn find_unknown(
+    job: Job<'_>,
+    inventory: &Inventory,
+    ledgers: &Ledgers,
+    log_starts: &BTreeMap<PartitionKey, i64>,
+) -> Result<(), String> {
+    let Job { core, tier, report, .. } = job;
+    let folders = folder::survey(tier).await?;
+    let claims = inventory::claims(job, &folders, folder::own_name(core).as_deref()).await?;
+    // The original of a drill goes on uploading.
+    let source = core.with_image(Restore::of).filter(|it| !it.is_drill).map(|it| it.source);
+    for (id, topic) in &inventory.topics {
+        let unknown = unknown_segments(*id, topic, ledgers);
+        let objects = format!("the objects under {}{}-{id}/", tier.config.prefix, topic.name);
+        let is_here = core.with_image(|it| it.topics().get(*id).is_some());
+        // The operator must see what a restore has left out before confirming it.
+        let claim = claims.get(id).filter(|name| !is_here || source.as_deref() != Some(**name));
+        match (is_here, claim) {
+            _ if unknown.is_empty() => {}
+            (true, None) => {
+                let handle = |it| handle_unknown(job, it, ledgers, log_starts);
+                stream::iter(unknown).map(handle).buffer_unordered(REQUESTS_MAX).try_collect::<()>().await?;
+            }
+            (_, Some(name)) => report.note("other_cluster", format!("{objects} belong to cluster {name}")),
+            // The listing may show a deleted topic whose segments have gone since.
+            (false, None) if !exists(job, &unknown[unknown.len() - 1]).await? => {}
+            (false, None) => report.note(
+                "unknown_topic",
+                format!("{objects} belong to no topic of this cluster; if no other cluster has it, delete them with the store's tools"),
+            ),
+        }
+    }
+    Ok(())
+}
+
 /// A segment in the store that no record names. The kind in its name means nothing.
 type Unknown = (ParsedName, Sizes);
 
@@ -239,8 +256,10 @@ async fn handle_unknown(
     let Job { core, tier, request, report } = job;
     let SegmentId { topic_id: topic, partition, .. } = name.id;
     let log_start = log_starts.get(&PartitionKey { topic, partition: PartitionId(partition) });
-    // A restore skips incomplete segments and those before a gap, so this may be their only copy.
-    let is_left_out = core.with_image(Restore::of).is_some() && sizes.of(ObjectKind::Log).is_some();
+    // A restore skips incomplete segments and those before a gap, so this may be their only copy. A manifest is
+    // needed if the operator finds the missing records again.
+    let is_left_out = core.with_image(Restore::of).is_some()
+        && sizes.of(ObjectKind::Log).or(sizes.of(ObjectKind::Manifest)).is_some();
     let offsets = (name.start, last_needed(job, &name).await?);
     let is_kept = is_left_out
         || may_be_needed(ledgers.catalog(topic, partition), offsets, log_start.copied());

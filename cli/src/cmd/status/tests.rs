@@ -499,7 +499,10 @@ fn a_missing_object_fails_the_cluster() {
     let status = judge(&survey);
     assert_eq!((status.verdict(), kinds(&status)), ("failing", vec!["remote-unreadable"]));
     assert!(status.reason().starts_with("remote records of 1 partition cannot be read"));
-    assert_eq!(status.problems[0].fix, "odradek tier check");
+    assert_eq!(
+        status.problems[0].fix,
+        "replace a damaged object, or put back the missing ones that odradek tier check lists"
+    );
     facts_of(&mut survey, 1).store = None;
     assert!(judge(&survey).problems[0].fix.contains("odradek.tier.url"));
 }

@@ -122,7 +122,7 @@ fn unreadable(survey: &Survey) -> Option<Problem> {
         first.name(),
         first.tier.problem.as_deref()?
     );
-    let fix = if first.node.store.is_some() { "odradek tier check" } else { ADD_STORE };
+    let fix = if first.node.store.is_some() { REPLACE_OBJECTS } else { ADD_STORE };
     Some(Level::Failing.problem("remote-unreadable", text, fix))
 }
 
@@ -219,5 +219,7 @@ const SLOW: [(i8, &str); 3] = [
 ];
 /// A longer wait is reported. The alert `OdradekUploadsWaiting` has the same limit.
 const SLOW_MS: i64 = 15 * 60_000;
+const REPLACE_OBJECTS: &str =
+    "replace a damaged object, or put back the missing ones that odradek tier check lists";
 pub(super) const ADD_STORE: &str =
     "set odradek.tier.url on that broker as on the others, and restart it";

@@ -264,7 +264,11 @@ fn users_and_acls_come_back_and_damaged_segments_are_named_and_kept() {
         let described = odradek(address, &line).expect_success();
         assert_eq!(described.contains("SCRAM-SHA-256"), has_old_password, "{described}");
     }
+    assert_eq!(kinds(&tier(address, "check").1), ["unknown_object"; 2]);
     odradek(address, "tier confirm").expect_success();
     assert_eq!(kinds(&tier(address, "check --delete-unknown").1), ["unknown_object"; 2]);
     assert_eq!(logs().collect::<Vec<_>>(), before);
+    // The manifest stays too, because the operator may find the records again.
+    fs::remove_file(store.path().join(last)).expect("it is there");
+    assert_eq!(kinds(&tier(address, "check --delete-unknown").1), ["unknown_object"]);
 }

@@ -112,7 +112,7 @@ fn a_check_finds_missing_and_unknown_objects() {
     await_offload(&broker, "history");
     assert_eq!(
         odradek(address, "tier check").expect_success(),
-        "Compared 3 remote segments with 9 objects. No problem was found.\n"
+        "Compared 3 remote segments with 9 objects. No problem was found. The records in the objects were not read.\n"
     );
     let status = odradek(address, "tier status").expect_success();
     assert!(

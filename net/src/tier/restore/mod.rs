@@ -51,7 +51,10 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
         _ => {}
     }
     if request.is_dry_run {
-        return Ok(format!("Would restore {what}. Nothing was changed."));
+        return Ok(match report.count("rejected", 0) {
+            0 => format!("Would restore {what}. Nothing was changed."),
+            _ => format!("The restore of {what} would fail. Nothing was changed."),
+        });
     }
     apply::begin(job, &restore, &plan).await?;
     if !is_drill {

@@ -216,7 +216,10 @@ pub(super) fn plan_topic(
         report
             .note("untiered_topic", format!("topic {name} was not tiered, so it comes back empty"));
     } else if logs.values().all(|log| log.segments.is_empty()) {
-        let text = format!("topic {name} has no uploaded segment, so it comes back empty");
+        let text = format!(
+            "topic {name} has no segment in this store, so it comes back empty; if it had uploaded some, \
+             check the folder in odradek.tier.url"
+        );
         report.note("empty_topic", text);
     }
     let mut partitions = Vec::with_capacity(count);
