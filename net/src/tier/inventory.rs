@@ -27,6 +27,8 @@ pub(super) struct StoredTopic {
     pub(super) partitions: BTreeMap<i32, StoredSegments>,
     /// When the latest object was written.
     pub(super) newest_ms: i64,
+    /// When the latest manifest was written, or 0.
+    pub(super) manifest_ms: i64,
 }
 
 /// The segments of a partition, by base offset and id.
@@ -83,6 +85,9 @@ impl Inventory {
         };
         let topic = self.topics.entry(id.topic_id).or_default();
         (topic.name, topic.newest_ms) = (id.topic, topic.newest_ms.max(object.modified_ms));
+        if kind == ObjectKind::Manifest {
+            topic.manifest_ms = topic.manifest_ms.max(object.modified_ms);
+        }
         let segments = topic.partitions.entry(id.partition).or_default();
         segments.entry((start, id.id)).or_default().0[kind as usize] = Some(object.size);
     }

@@ -82,10 +82,12 @@ pub(super) fn choose_topics(
     report: &Report,
 ) -> Vec<BackupTopic> {
     let mut stored: BTreeMap<_, _> = inventory.topics.iter().collect();
-    // By name, each with the latest time at which it existed.
+    // By name, each with the latest time at which it existed. Only manifests count for that, because the
+    // other writes of an interrupted upload may land after the topic is deleted.
     let mut chosen = BTreeMap::new();
     for mut topic in listed {
-        let newest_ms = stored.remove(&TopicId(topic.topic_id)).map_or(0, |it| it.newest_ms);
+        let objects = stored.remove(&TopicId(topic.topic_id));
+        let (newest_ms, manifest_ms) = objects.map_or((0, 0), |it| (it.newest_ms, it.manifest_ms));
         if newest_ms > written_ms && !is_tiered(&topic) {
             topic
                 .configs
@@ -95,7 +97,7 @@ pub(super) fn choose_topics(
                 config("cleanup.policy", "delete"),
             ]);
         }
-        chosen.insert(topic.name.clone(), (written_ms.max(newest_ms), topic));
+        chosen.insert(topic.name.clone(), (written_ms.max(manifest_ms), topic));
     }
     for (id, topic) in stored.into_iter().filter(|(id, _)| !is_claimed(**id)) {
         let name = &topic.name;
@@ -117,9 +119,9 @@ pub(super) fn choose_topics(
             ],
             ..BackupTopic::default()
         };
-        let is_newest = chosen.get(name).is_none_or(|(other_ms, _)| *other_ms < topic.newest_ms);
+        let is_newest = chosen.get(name).is_none_or(|(other_ms, _)| *other_ms < topic.manifest_ms);
         let older = if is_newest {
-            chosen.insert(name.clone(), (topic.newest_ms, new)).map(|it| it.1)
+            chosen.insert(name.clone(), (topic.manifest_ms, new)).map(|it| it.1)
         } else {
             Some(new)
         };

@@ -116,14 +116,32 @@ fn listed(name: &str, id: u8, configs: &[(&str, &str)]) -> BackupTopic {
 
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 
+/// Adds an object of the first segment of a topic.
+fn store(inventory: &mut Inventory, (name, id): (&str, u8), suffix: &str, modified_ms: i64) {
+    let key = format!("p/{name}-{}/0/{:020}-{}.{suffix}", Uuid([id; 16]), 0, Uuid([9; 16]));
+    inventory.add("p/", Object { key, size: 1, modified_ms });
+}
+
+#[test]
+fn a_late_write_does_not_make_a_deleted_topic_replace_its_successor() {
+    let (deleted, successor) = (1, 2);
+    for in_backup in [deleted, successor] {
+        let mut inventory = Inventory::default();
+        store(&mut inventory, ("t", successor), "rsm-manifest", 200);
+        store(&mut inventory, ("t", deleted), "indexes", 300);
+        let topics = vec![listed("t", in_backup, &[TIERED])];
+        let topics = choose_topics(topics, 100, &inventory, |_| false, true, &Report::default());
+        assert_eq!(topics.iter().map(|it| it.topic_id.0[0]).collect::<Vec<_>>(), [successor]);
+    }
+}
+
 #[test]
 fn objects_that_are_newer_than_the_backup_correct_it() {
     let mut inventory = Inventory::default();
     let stored =
         [("on", 1, 200), ("off", 2, 50), ("again", 4, 200), ("new", 5, 200), ("other", 6, 200)];
     for (name, id, modified_ms) in stored {
-        let key = format!("p/{name}-{}/0/{:020}-{}.log", Uuid([id; 16]), 0, Uuid([9; 16]));
-        inventory.add("p/", Object { key, size: 1, modified_ms });
+        store(&mut inventory, (name, id), "rsm-manifest", modified_ms);
     }
     let chosen = |with_unlisted| {
         let (report, is_claimed) = (Report::default(), |id: TopicId| id.0.0[0] == 6);
