@@ -38,9 +38,21 @@ fn has_expired(history: &History, place: Place, offset: i64, at: Duration) -> bo
         let has_time_left = now_ms + 1 < batch.timestamp + Expiry::AGE.as_millis() as i64;
         batch.place == place && batch.acks == -1 && offsets.contains(&offset) && has_time_left
     };
-    match history.tier.expiry_of(place) {
+    match history.tier.expiry_of(place).or_else(|| retention_of(history, place)) {
         None => false,
         Some(Expiry::Age) => history.tier.has_clock_jumped || !history.batches.iter().any(is_young),
         Some(Expiry::Size | Expiry::SwitchedOff) => true,
     }
+}
+
+/// The retention of a partition whose tiering was switched off before any replica reported it.
+fn retention_of(history: &History, place: Place) -> Option<Expiry> {
+    let name = history.events.iter().find_map(|(_, event)| match event {
+        Event::Created { name, id } => (*id == place.topic).then_some(name),
+        Event::Listed { topics, .. } => {
+            topics.iter().find(|(_, id)| *id == place.topic).map(|(name, _)| name)
+        }
+        _ => None,
+    });
+    history.tier.retention.get(name?).copied()
 }

@@ -22,6 +22,8 @@ pub(crate) struct TierHistory {
     pub state: TierState,
     /// The topics, by name, whose records may go without DeleteRecords.
     pub expiry: BTreeMap<String, Expiry>,
+    /// Like `expiry`, but without switching off, which deletes nothing unless a replica was tiered.
+    pub retention: BTreeMap<String, Expiry>,
     /// The clients' wall clock at the start of the run.
     pub wall_start_ms: i64,
     /// Whether a node's wall clock has jumped.
@@ -109,8 +111,11 @@ impl TierHistory {
 
     /// Notes that the records of the topics with this name may go.
     pub(crate) fn allow(&mut self, topic: &str, expiry: Expiry) {
-        let known = self.expiry.entry(topic.to_owned()).or_insert(expiry);
-        *known = expiry.max(*known);
+        let retention = (expiry != Expiry::SwitchedOff).then_some(&mut self.retention);
+        for topics in retention.into_iter().chain([&mut self.expiry]) {
+            let known = topics.entry(topic.to_owned()).or_insert(expiry);
+            *known = expiry.max(*known);
+        }
     }
 
     pub(crate) fn expiry_of(&self, place: Place) -> Option<Expiry> {
