@@ -120,13 +120,37 @@ impl Log {
         segment.set_first_timestamp_ms(None);
         let file = segment.file(&self.site.cx).await?;
         let size = segment.size();
-        let mut scanner = Scanner::new(&self.site.cx.rt, file.clone(), 0, size);
+        let mut scanner = Scanner::new(&self.site.cx.rt, file, 0, size);
         if let Ok(found) = scanner.next(|_| ()).await.map_err(failed)? {
             segment.set_first_timestamp_ms(Some(found.header.max_timestamp));
         }
-        let mut scanner = Scanner::new(&self.site.cx.rt, file, u64::from(from), size);
-        while let Ok(found) = scanner.next(|_| ()).await.map_err(failed)? {
+        self.visit_intact_batches(segment, from.into(), |found| {
             segment.note_batch(&found.header, found.position, u64::MAX);
+            // `note_batch` ends the segment at this batch, which is wrong if only damage follows it.
+            segment.set_size(size);
+        })
+        .await
+    }
+
+    /// Calls `visit` with the batches from `position` on, except those of holes. New damage ends the scan, and
+    /// marks the segment, so that its repair redoes what was derived from these batches.
+    async fn visit_intact_batches(
+        &self,
+        segment: &Segment,
+        mut position: u64,
+        mut visit: impl FnMut(&Found),
+    ) -> Result<(), LogError> {
+        let failed = |error: io::Error| LogError::io("read", &segment.path(FileKind::Log), &error);
+        let (file, size) = (segment.file(&self.site.cx).await?, segment.size());
+        while position < size {
+            let mut scanner = Scanner::new(&self.site.cx.rt, file.clone(), position, size);
+            while let Ok(found) = scanner.next(|_| ()).await.map_err(failed)? {
+                visit(&found);
+                position = found.position + found.header.size() as u64;
+            }
+            if position < size {
+                position = self.skip_damage(segment, position).unwrap_or(size);
+            }
         }
         Ok(())
     }
@@ -196,15 +220,12 @@ impl Log {
         let mut producers = load_snapshot(rt, &dir, known, limits, self.local_start()).await?;
         let from = producers.end().0;
         for segment in self.segments.starting_at(from).iter().take_while(|it| it.base < end) {
-            let path = segment.path(FileKind::Log);
-            let file = segment.file(&self.site.cx).await?;
-            let mut scanner = Scanner::new(rt, file, 0, segment.size());
-            let failed = |error: io::Error| LogError::io("read", &path, &error);
-            while let Ok(found) = scanner.next(|_| ()).await.map_err(failed)? {
+            let apply = |found: &Found| {
                 if found.header.base_offset.0 >= from {
-                    let _ = replay(&mut producers, &found, rt.wall_ms());
+                    let _ = replay(&mut producers, found, rt.wall_ms());
                 }
-            }
+            };
+            self.visit_intact_batches(segment, 0, apply).await?;
         }
         Ok(producers)
     }

@@ -36,6 +36,13 @@ impl MetadataReplica {
                 if batch.next_offset() > high_watermark {
                     break;
                 }
+                // An image that skipped records would differ from the other nodes' without any error.
+                let (next, base) = (self.applied.get(), batch.base_offset);
+                if base > next {
+                    return Err(format!(
+                        "offset {next} is missing; the next batch begins at {base}"
+                    ));
+                }
                 self.apply(&batch)?;
             }
             if self.applied.get() == from {

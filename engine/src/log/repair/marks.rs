@@ -93,10 +93,11 @@ impl Marks {
 }
 
 impl Log {
-    /// Saves a mark for a segment that has holes. Its indexes are incomplete, and only the mark tells that to
+    /// Saves the mark of a damaged segment. Its indexes may be incomplete, and only the mark tells that to
     /// the next start. The caller holds `side_files_lock`, or is opening the log.
     pub(in crate::log) async fn mark_if_damaged(&self, segment: &Segment) -> Result<(), LogError> {
-        if !segment.health.has_holes() || self.site.is_metadata() {
+        let is_damaged = segment.health.has_holes() || self.marks.contains(segment.base);
+        if !is_damaged || self.site.is_metadata() {
             return Ok(());
         }
         self.marks.insert(segment.base);

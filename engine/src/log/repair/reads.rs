@@ -127,10 +127,28 @@ impl Log {
         let is_new =
             || segment.health.note_irregular() || !is_file_end && !segment.health.has_holes();
         if !is_whole && !self.site.is_metadata() && is_new() {
+            self.note_new_damage(segment);
+        }
+        is_whole
+    }
+
+    /// The position at which a scan can go on after an invalid batch at `position`. Returns `None` if the damage
+    /// is new, and schedules the segment for examination.
+    pub(in crate::log) fn skip_damage(&self, segment: &Segment, position: u64) -> Option<u64> {
+        let hole = segment.health.find_hole(|hole| hole.bytes.contains(&position));
+        if hole.is_none() {
+            self.note_new_damage(segment);
+        }
+        hole.map(|hole| hole.bytes.end)
+    }
+
+    /// Marks the segment. Searches by time then wait for its examination, and its repair replays the producers.
+    fn note_new_damage(&self, segment: &Segment) {
+        // No repair task would examine or unmark a segment of the metadata log.
+        if !self.site.is_metadata() {
             self.marks.insert(segment.base);
             segment.health.examine_again();
         }
-        is_whole
     }
 
     /// Fails if records within `offsets` may be missing from the segment's time index. The index has only the

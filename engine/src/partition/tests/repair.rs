@@ -639,6 +639,34 @@ fn a_truncation_into_a_hole_keeps_the_offsets_below_it() {
 }
 
 #[test]
+fn a_truncation_keeps_the_records_between_the_damage_and_the_new_end() {
+    // Without index entries, the truncation reads the segment from its start.
+    fn sparse() -> TopicConfig {
+        TopicConfig { index_interval_bytes: 1 << 20, ..config() }
+    }
+    for is_known in [true, false] {
+        let (world, node, log) = filled(sparse, true);
+        flip(&world, node, 21, 900);
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.open(sparse()).await.expect("opens");
+            let epoch = LeaderEpoch(1);
+            partition.become_follower(FollowerSpec { epoch });
+            if is_known {
+                repair(&rt, &partition, &Copies::of(&log, &[])).await;
+            } else {
+                // Without block checksums, the search for the new end does not notice the damage.
+                rt.remove_file(&file(19, "blocks.odradek")).await.expect("there");
+            }
+            assert_eq!(partition.truncate_to(epoch, Offset(30)).await.expect("cut"), Offset(30));
+            partition.examine(&unthrottled(&rt)).await.expect("examined");
+            assert_eq!(ranges(&partition), [(21, 22)], "known before: {is_known}");
+            repair(&rt, &partition, &Copies::intact(&log)).await;
+            assert!(whole_log(&partition).await == log[..(30 * size()) as usize]);
+        });
+    }
+}
+
+#[test]
 fn a_lost_segment_stays_known_after_a_truncation_into_it_and_a_crash() {
     let (world, node, log) = filled(config, true);
     let original = log.clone();
