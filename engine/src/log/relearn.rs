@@ -126,14 +126,14 @@ impl Log {
         }
         self.visit_intact_batches(segment, from.into(), |found| {
             segment.note_batch(&found.header, found.position, u64::MAX);
-            // `note_batch` ends the segment at this batch, which is wrong if only damage follows it.
+            // `note_batch` sets the segment's size to this batch's end, but the scan may stop early at damage.
             segment.set_size(size);
         })
         .await
     }
 
-    /// Calls `visit` with the batches from `position` on, except those of holes. New damage ends the scan, and
-    /// marks the segment, so that its repair redoes what was derived from these batches.
+    /// Calls `visit` with each batch from `position` on, and skips the known holes. If the scan finds new damage,
+    /// it stops and marks the segment. The repair then rebuilds the indexes and the producer state.
     async fn visit_intact_batches(
         &self,
         segment: &Segment,
@@ -237,7 +237,7 @@ impl Log {
         if self.snapshot_at(end).await?.is_some() {
             return Ok(true);
         }
-        // A replay reads whole segments, so it is not repeated while its result has no room.
+        // A replay reads whole segments, so skip it until the disk has room for the snapshot.
         let (dir, unsaved) = (self.site.dir(), self.unsaved_snapshot_bytes.get());
         let reserve = dir.tier_reserve();
         if unsaved > 0 && !reserve.has_room_for_file(unsaved).await {

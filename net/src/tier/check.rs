@@ -181,7 +181,8 @@ async fn find_missing(
     Ok(())
 }
 
-/// Reports the objects that no record names, and deletes those that the request allows.
+/// Reports the objects of segments that are not in `__remote_log_metadata`. With `--delete-unknown`, it also
+/// deletes those of this cluster's topics, unless they may be the only copy of their records.
 async fn find_unknown(
     job: Job<'_>,
     inventory: &Inventory,
@@ -191,7 +192,7 @@ async fn find_unknown(
     let Job { core, tier, report, .. } = job;
     let folders = folder::survey(tier).await?;
     let claims = inventory::claims(job, &folders, folder::own_name(core).as_deref()).await?;
-    // The original of a drill goes on uploading.
+    // In a drill the original cluster still uploads, so its new segments are not this cluster's.
     let source = core.with_image(Restore::of).filter(|it| !it.is_drill).map(|it| it.source);
     for (id, topic) in &inventory.topics {
         let unknown = unknown_segments(*id, topic, ledgers);

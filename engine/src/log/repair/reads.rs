@@ -142,7 +142,8 @@ impl Log {
         hole.map(|hole| hole.bytes.end)
     }
 
-    /// Marks the segment. Searches by time then wait for its examination, and its repair replays the producers.
+    /// Marks the segment as damaged. ListOffsets by timestamp then fails until the segment is examined, and the
+    /// repair rebuilds the producer state.
     fn note_new_damage(&self, segment: &Segment) {
         // No repair task would examine or unmark a segment of the metadata log.
         if !self.site.is_metadata() {

@@ -22,7 +22,8 @@ pub(crate) struct TierHistory {
     pub state: TierState,
     /// The topics, by name, whose records may go without DeleteRecords.
     pub expiry: BTreeMap<String, Expiry>,
-    /// Like `expiry`, but without switching off, which deletes nothing unless a replica was tiered.
+    /// The topics, by name, that have a retention limit. Unlike `expiry`, this ignores switching tiering off,
+    /// which deletes nothing unless a replica was tiered.
     pub retention: BTreeMap<String, Expiry>,
     /// The clients' wall clock at the start of the run.
     pub wall_start_ms: i64,
