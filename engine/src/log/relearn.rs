@@ -106,9 +106,9 @@ impl Log {
         Ok(())
     }
 
-    /// Recomputes the largest timestamp of a truncated segment, from its indexes and the batches
-    /// after their last entry.
-    pub(super) async fn rescan_newest(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
+    /// Recomputes the largest timestamp of a segment that was truncated to offset `end`, from its indexes and
+    /// the batches after their last entry.
+    pub(super) async fn rescan_newest(&self, segment: &Segment, end: i64) -> Result<(), LogError> {
         let path = segment.path(FileKind::Log);
         let failed = |error: io::Error| LogError::io("read", &path, &error);
         let (from, last) = segment
@@ -124,43 +124,24 @@ impl Log {
         if let Ok(found) = scanner.next(|_| ()).await.map_err(failed)? {
             segment.set_first_timestamp_ms(Some(found.header.max_timestamp));
         }
-        self.visit_intact_batches(segment, from.into(), |found| {
+        self.visit_intact_batches(segment, from.into(), end, |found| {
             segment.note_batch(&found.header, found.position, u64::MAX);
-            // `note_batch` sets the segment's size to this batch's end, but the scan may stop early at damage.
+            // `note_batch` sets the segment's size to this batch's end, but damage may follow the last intact batch.
             segment.set_size(size);
         })
         .await
     }
 
-    /// Calls `visit` with each batch from `position` on, and skips the known holes. If the scan finds new damage,
-    /// it stops and marks the segment. The repair then rebuilds the indexes and the producer state.
-    async fn visit_intact_batches(
-        &self,
-        segment: &Segment,
-        mut position: u64,
-        mut visit: impl FnMut(&Found),
-    ) -> Result<(), LogError> {
-        let failed = |error: io::Error| LogError::io("read", &segment.path(FileKind::Log), &error);
-        let (file, size) = (segment.file(&self.site.cx).await?, segment.size());
-        while position < size {
-            let mut scanner = Scanner::new(&self.site.cx.rt, file.clone(), position, size);
-            while let Ok(found) = scanner.next(|_| ()).await.map_err(failed)? {
-                visit(&found);
-                position = found.position + found.header.size() as u64;
-            }
-            if position < size {
-                position = self.skip_damage(segment, position).unwrap_or(size);
-            }
-        }
-        Ok(())
-    }
-
-    /// Rebuilds the producer state as of `end`, the new log end offset.
+    /// Rebuilds the producer state as of `end`, the new log end offset. The caller holds `side_files_lock`, or is
+    /// opening the log.
     pub(super) async fn rebuild_producers(&self, end: i64) -> Result<(), LogError> {
         let mut gone = self.snapshots().await?;
         gone.retain(|offset| *offset > end);
         self.remove_snapshots(&gone).await?;
         let mut producers = self.producers_at(end).await?;
+        // If the replay skipped damage, only its mark tells the next start that this state is incomplete. A full
+        // disk must not fail a truncation, and the repair task saves the marks again.
+        let _ = self.save_new_marks().await;
         let mut state = self.state.borrow_mut();
         producers.keep_batches_of(&state.producers);
         state.producers = producers;
@@ -225,14 +206,15 @@ impl Log {
                     let _ = replay(&mut producers, found, rt.wall_ms());
                 }
             };
-            self.visit_intact_batches(segment, 0, apply).await?;
+            self.visit_intact_batches(segment, 0, self.end_of(segment), apply).await?;
         }
         Ok(producers)
     }
 
     /// Makes sure of a producer snapshot at `end`, before the segments are dropped from which it could be
-    /// rebuilt. Returns false if there are producers and it cannot be written. A restart and all later uploads
-    /// would forget them: retried batches would be written twice, and consumers could get aborted records.
+    /// rebuilt. Returns false if the replay finds damage, or if there are producers and the snapshot cannot be
+    /// written. A restart and all later uploads would forget them: retried batches would be written twice, and
+    /// consumers could get aborted records.
     pub(super) async fn keep_producers_at(&self, end: i64) -> Result<bool, LogError> {
         if self.snapshot_at(end).await?.is_some() {
             return Ok(true);
@@ -245,6 +227,9 @@ impl Log {
         }
         self.unsaved_snapshot_bytes.set(0);
         let producers = self.replay_producers_until(end).await?;
+        if self.marked_before(end).is_some() {
+            return Ok(false);
+        }
         let _files = self.side_files_lock.lock().await;
         let snapshot = producers.snapshot();
         let save = async || {

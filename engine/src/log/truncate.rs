@@ -189,7 +189,7 @@ impl Log {
         segment.txns(&self.site.cx).await?;
         segment.truncate_txns(end);
         segment.resume_sidecar(&self.site.cx, position).await?;
-        self.rescan_newest(segment).await?;
+        self.rescan_newest(segment, end).await?;
         // Stale index entries after the new end would be mistaken for entries of new records.
         self.save_indexes(segment).await;
         let appender = self.make_appender(segment, end).await?;

@@ -9,6 +9,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::rc::Rc;
 
 use super::super::Log;
 use super::super::segment::Segment;
@@ -101,7 +102,26 @@ impl Log {
             return Ok(());
         }
         self.marks.insert(segment.base);
-        self.marks.save(&self.site.cx.rt, &self.site.path()).await
+        self.save_new_marks().await
+    }
+
+    /// Saves the marks if they have changed, and logs a failure. The caller holds `side_files_lock`, or is
+    /// opening the log.
+    pub(in crate::log) async fn save_new_marks(&self) -> Result<(), LogError> {
+        if self.site.is_metadata() {
+            return Ok(());
+        }
+        self.marks.save(&self.site.cx.rt, &self.site.path()).await.inspect_err(|error| {
+            tracing::warn!(log = &*self.site.name, %error, "failed to save the list of damaged segments, will retry");
+        })
+    }
+
+    /// The first marked segment that has records between the log start offset and `end`. The producer state at
+    /// `end` may be wrong until that segment is repaired.
+    pub(in crate::log) fn marked_before(&self, end: i64) -> Option<Rc<Segment>> {
+        let bases = self.marks.segments().into_iter().filter(|base| *base < end);
+        let mut segments = bases.filter_map(|base| self.segments.get(base));
+        segments.find(|segment| self.end_of(segment) > self.log_start())
     }
 
     /// Saves the marks of the segments that still exist. The caller holds the rewrite lock.

@@ -16,6 +16,7 @@
 //! | `reads` | keeps readers away from damaged bytes |
 //! | `resumed` | keeps a recomputed block checksum from vouching for damaged bytes |
 //! | `raw`, `walk` | read a file that may be damaged, and divide it into batches and holes |
+//! | `intact` | reads the intact batches for a truncation or a replay that cannot wait for the repair |
 //! | `examine`, `derived` | check a segment and the files derived from it |
 //! | `recover` | holes and missing segments that opening a log finds |
 //! | `fetch`, `rewrite` | get the records of a hole, and swap the repaired segment in |
@@ -26,6 +27,7 @@ mod derived;
 mod examine;
 mod fetch;
 pub(super) mod health;
+mod intact;
 pub(super) mod lost;
 pub(super) mod marks;
 pub(super) mod raw;

@@ -132,19 +132,9 @@ impl Log {
         is_whole
     }
 
-    /// The position at which a scan can go on after an invalid batch at `position`. Returns `None` if the damage
-    /// is new, and schedules the segment for examination.
-    pub(in crate::log) fn skip_damage(&self, segment: &Segment, position: u64) -> Option<u64> {
-        let hole = segment.health.find_hole(|hole| hole.bytes.contains(&position));
-        if hole.is_none() {
-            self.note_new_damage(segment);
-        }
-        hole.map(|hole| hole.bytes.end)
-    }
-
     /// Marks the segment as damaged. ListOffsets by timestamp then fails until the segment is examined, and the
     /// repair rebuilds the producer state.
-    fn note_new_damage(&self, segment: &Segment) {
+    pub(super) fn note_new_damage(&self, segment: &Segment) {
         // No repair task would examine or unmark a segment of the metadata log.
         if !self.site.is_metadata() {
             self.marks.insert(segment.base);
@@ -216,7 +206,7 @@ impl Log {
         Ok(())
     }
 
-    fn end_of(&self, segment: &Segment) -> i64 {
+    pub(in crate::log) fn end_of(&self, segment: &Segment) -> i64 {
         self.segments.next_base(segment).unwrap_or_else(|| self.log_end())
     }
 

@@ -136,6 +136,10 @@ impl ClosedSegment {
         let txn_index = segment.txns(cx).await?.borrow().encode();
         let producer_snapshot = log.producers_at(self.end).await?.snapshot();
         self.check()?;
+        if let Some(earlier) = log.marked_before(self.end) {
+            // A wrong producer snapshot in the store would reach every replica that joins.
+            return Err(earlier.corrupt(0, "it waits for a repair"));
+        }
         let mut history = log.epochs(Clone::clone);
         history.truncate_end(self.end);
         let lines = history.entries().iter().map(|(epoch, start)| format!("{epoch} {start}"));

@@ -1,25 +1,13 @@
 //! ListOffsets by timestamp in a log with a damaged segment.
 
-use std::path::PathBuf;
 use std::rc::Rc;
 
-use config::TopicConfig;
-
 use super::kit::*;
-use super::repair::{Copies, repair, unthrottled, whole_log};
+use super::repair::{Copies, config, file, repair, size, unthrottled, whole_log};
 use super::restart::{on, world};
 use crate::partition::*;
 use crate::rt::OpenMode;
 use crate::rt::sim::{NodeId, World};
-
-/// Segments at 0, 19 and 38.
-fn config() -> TopicConfig {
-    TopicConfig { segment_bytes: 100_000, retention_ms: None, ..TopicConfig::default() }
-}
-
-fn middle(suffix: &str) -> PathBuf {
-    partition_dir().join(format!("{:020}.{suffix}", 19))
-}
 
 /// The only record with a timestamp far ahead of the others, which have 1 000 plus their offset.
 const NEWEST: i64 = 30;
@@ -56,15 +44,15 @@ async fn results(partition: &Rc<Partition>) -> Vec<Option<i64>> {
 
 #[test]
 fn a_search_by_time_does_not_skip_damaged_records() {
-    let size = batch(0, 1, 5_000).len() as u64;
+    let size = size();
     for len in [0, 70, 3 * size, 3 * size + 70, 11 * size] {
         for has_indexes in [true, false] {
             let (world, node, log) = filled();
             on(&world, node, async move |rt| {
-                let segment = rt.open(&middle("log"), OpenMode::ReadWrite).await.expect("there");
+                let segment = rt.open(&file(19, "log"), OpenMode::ReadWrite).await.expect("there");
                 segment.truncate(len).await.expect("cut");
                 for suffix in ["index", "timeindex"].iter().filter(|_| !has_indexes) {
-                    rt.remove_file(&middle(suffix)).await.expect("there");
+                    rt.remove_file(&file(19, suffix)).await.expect("there");
                 }
                 let partition = Kit::start(&rt).await.lead(config(), 1).await;
                 let case = format!("cut to {len} bytes, with indexes: {has_indexes}");
@@ -81,20 +69,20 @@ fn a_search_by_time_does_not_skip_damaged_records() {
 
 #[test]
 fn indexes_that_a_fetch_rebuilds_from_a_damaged_segment_are_not_trusted_or_saved() {
-    let size = batch(0, 1, 5_000).len() as u64;
+    let size = size();
     for (len, compact) in [(70, false), (70, true), (3 * size, false), (3 * size, true)] {
         let (world, node, _) = filled();
         on(&world, node, async move |rt| {
-            let segment = rt.open(&middle("log"), OpenMode::ReadWrite).await.expect("there");
+            let segment = rt.open(&file(19, "log"), OpenMode::ReadWrite).await.expect("there");
             segment.truncate(len).await.expect("cut");
-            rt.remove_file(&middle("timeindex")).await.expect("there");
+            rt.remove_file(&file(19, "timeindex")).await.expect("there");
             let mut config = config();
             config.cleanup_policy.compact = compact;
             let partition = Kit::start(&rt).await.lead(config, 1).await;
             let case = format!("cut to {len} bytes, compacted: {compact}");
             assert!(partition.read(from(NEWEST, 1)).await.is_err(), "{case}");
             assert_eq!(results(&partition).await, [Some(5), None, None], "{case}");
-            assert!(!rt.exists(&middle("timeindex")).await.expect("seen"), "{case}");
+            assert!(!rt.exists(&file(19, "timeindex")).await.expect("seen"), "{case}");
         });
     }
 }
@@ -103,7 +91,7 @@ fn indexes_that_a_fetch_rebuilds_from_a_damaged_segment_are_not_trusted_or_saved
 fn a_search_by_time_skips_records_that_the_operator_has_discarded() {
     let (world, node, log) = filled();
     on(&world, node, async move |rt| {
-        let segment = rt.open(&middle("log"), OpenMode::ReadWrite).await.expect("there");
+        let segment = rt.open(&file(19, "log"), OpenMode::ReadWrite).await.expect("there");
         segment.truncate(70).await.expect("cut");
         let (partition, nobody) =
             (Kit::start(&rt).await.lead(config(), 1).await, Copies::of(&log, &[]));

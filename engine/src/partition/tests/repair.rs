@@ -81,20 +81,20 @@ pub(super) async fn whole_log(partition: &Rc<Partition>) -> Vec<u8> {
 const BATCHES: i64 = 50;
 
 /// Segments at 0, 19 and 38.
-fn config() -> TopicConfig {
+pub(super) fn config() -> TopicConfig {
     TopicConfig { segment_bytes: 100_000, retention_ms: None, ..TopicConfig::default() }
 }
 
-fn size() -> u64 {
+pub(super) fn size() -> u64 {
     batch(0, 1, 5_000).len() as u64
 }
 
-fn file(base: i64, suffix: &str) -> PathBuf {
+pub(super) fn file(base: i64, suffix: &str) -> PathBuf {
     partition_dir().join(format!("{base:020}.{suffix}"))
 }
 
 /// A stopped node with one log of an idempotent producer, and that log's bytes.
-fn filled(config: fn() -> TopicConfig, is_clean: bool) -> (World, NodeId, Vec<u8>) {
+pub(super) fn filled(config: fn() -> TopicConfig, is_clean: bool) -> (World, NodeId, Vec<u8>) {
     let (world, node) = world(31);
     let log = on(&world, node, async move |rt| {
         let kit = Kit::start(&rt).await;
@@ -115,13 +115,13 @@ fn filled(config: fn() -> TopicConfig, is_clean: bool) -> (World, NodeId, Vec<u8
     (world, node, log)
 }
 
-fn flip(world: &World, node: NodeId, offset: i64, byte: u64) {
+pub(super) fn flip(world: &World, node: NodeId, offset: i64, byte: u64) {
     let base = offset / 19 * 19;
     let position = (offset - base) as u64 * size() + byte;
     world.flip_bit(node, &file(base, "log"), position, 1).expect("there");
 }
 
-fn ranges(partition: &Partition) -> Vec<(i64, i64)> {
+pub(super) fn ranges(partition: &Partition) -> Vec<(i64, i64)> {
     partition.damaged_ranges().iter().map(|range| (range.start.0, range.end.0)).collect()
 }
 

@@ -12,9 +12,10 @@ use wire::primitives::Uuid;
 use super::compaction_txns::{append, records};
 use super::journal::crash;
 use super::kit::*;
+use super::repair::{Copies, file, repair, whole_log};
 use super::restart::{on, world};
 use crate::batch::BatchOptions;
-use crate::error::ReadError;
+use crate::error::{LogError, ReadError};
 use crate::ids::{CoreId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId};
 use crate::partition::*;
 use crate::rt::Rt;
@@ -359,6 +360,33 @@ fn a_full_disk_drops_a_segment_only_once_the_reserve_has_saved_its_producers() {
             assert_eq!(rt.exists(&snapshot).await.expect("seen"), has_reserve);
         });
     }
+}
+
+#[test]
+fn damage_that_a_replay_finds_holds_back_local_retention_and_later_uploads() {
+    let (world, node) = world(1);
+    let world = Rc::new(world);
+    let disk = Rc::clone(&world);
+    on(&world, node, async move |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = five_segments(&kit, tiered()).await;
+        kit.dir.checkpoint().await.expect("written");
+        let log = whole_log(&partition).await;
+        rt.remove_file(&file(6, "snapshot")).await.expect("the roll wrote it");
+        disk.flip_bit(node, &file(4, "log"), 900, 1).expect("there");
+        announce(&partition, &THREE).await;
+        let upload = async || partition.log.closed_segment(6).expect("closed").files().await;
+
+        partition.apply_local_retention(NOW).await.expect("kept");
+        assert_eq!(starts(&partition), (0, 4));
+        assert!(!rt.exists(&file(6, "snapshot")).await.expect("seen"));
+        assert!(matches!(upload().await, Err(LogError::Corrupt { segment: 4, .. })));
+
+        repair(&rt, &partition, &Copies::intact(&log)).await;
+        partition.apply_local_retention(NOW).await.expect("dropped");
+        assert_eq!(starts(&partition), (0, 6));
+        assert!(upload().await.is_ok());
+    });
 }
 
 #[test]
