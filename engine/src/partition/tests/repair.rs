@@ -534,6 +534,18 @@ fn retention_does_not_believe_a_damaged_time_index() {
 }
 
 #[test]
+fn retention_keeps_a_lost_segment_for_its_repair() {
+    let (world, node, _) = filled(config, true);
+    on(&world, node, async |rt| {
+        rt.remove_file(&file(0, "log")).await.expect("there");
+        let partition = Kit::start(&rt).await.lead(TopicConfig::default(), 1).await;
+        partition.examine(&unthrottled(&rt)).await.expect("examined");
+        partition.housekeep(rt.wall_ms()).await.expect("done");
+        assert_eq!(ranges(&partition), [(0, 19)]);
+    });
+}
+
+#[test]
 fn a_damaged_file_of_leader_epochs_is_rebuilt() {
     let (world, node, _) = filled(config, true);
     on(&world, node, async |rt| {

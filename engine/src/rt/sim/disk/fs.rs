@@ -42,7 +42,7 @@ struct FileNode {
     late: Option<(u64, Vec<u8>)>,
     /// Whether a name of this file was removed, so that the file may be unreachable and can then be freed.
     unlinked: bool,
-    /// When it last changed, in Unix milliseconds.
+    /// When it was created or last changed, in Unix milliseconds.
     modified_ms: i64,
 }
 
@@ -188,7 +188,7 @@ impl Fs {
 
     // Files.
 
-    pub(super) fn open(&mut self, path: &Path, mode: OpenMode) -> io::Result<Ino> {
+    pub(super) fn open(&mut self, path: &Path, mode: OpenMode, now_ms: i64) -> io::Result<Ino> {
         let ino = match (self.names.find(path)?, mode) {
             (Some(_), OpenMode::CreateNew) => {
                 return Err(io::Error::from(io::ErrorKind::AlreadyExists));
@@ -204,7 +204,7 @@ impl Fs {
                 let (dir, name) = self.names.place(path)?;
                 let ino = self.ino();
                 let mount = self.mount_of(path);
-                self.files.insert(ino, FileNode::new(mount));
+                self.files.insert(ino, FileNode::new(mount, now_ms));
                 self.names.link(dir, name, ino, false);
                 ino
             }
@@ -432,8 +432,8 @@ impl Fs {
         Ok(Space { free_bytes: total_bytes.saturating_sub(mount.used_bytes), total_bytes })
     }
 
-    pub(super) fn lock(&mut self, path: &Path) -> io::Result<()> {
-        let ino = self.open(path, OpenMode::Create)?;
+    pub(super) fn lock(&mut self, path: &Path, now_ms: i64) -> io::Result<()> {
+        let ino = self.open(path, OpenMode::Create, now_ms)?;
         self.close(ino);
         match self.locks.insert(normal(path)) {
             true => Ok(()),
@@ -516,10 +516,10 @@ impl Fs {
 }
 
 impl FileNode {
-    fn new(mount: usize) -> Self {
+    fn new(mount: usize, modified_ms: i64) -> Self {
         let contents = Contents::default();
         let (charged_bytes, open, late) = (0, 0, None);
-        Self { contents, mount, charged_bytes, open, late, unlinked: false, modified_ms: 0 }
+        Self { contents, mount, charged_bytes, open, late, unlinked: false, modified_ms }
     }
 
     /// Whether the file is closed and unlinked, so that only a name restored by a power loss could

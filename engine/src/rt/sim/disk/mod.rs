@@ -183,7 +183,9 @@ impl Core {
         path: &Path,
         mode: OpenMode,
     ) -> io::Result<OpenFile> {
-        let ino = self.disk_op(path, DiskOp::Meta, 0, move |fs, p| fs.open(p, mode)).await?;
+        let now_ms = self.wall_ms();
+        let ino =
+            self.disk_op(path, DiskOp::Meta, 0, move |fs, p| fs.open(p, mode, now_ms)).await?;
         Ok(OpenFile { core: Rc::clone(self), ino, path: path.to_owned(), mode })
     }
 
@@ -271,8 +273,9 @@ impl Core {
         path: &Path,
         len_max: usize,
     ) -> io::Result<Vec<u8>> {
+        let now_ms = self.wall_ms();
         self.disk_op(path, DiskOp::Read, 4096, move |fs, p| {
-            let ino = fs.open(p, OpenMode::Read)?;
+            let ino = fs.open(p, OpenMode::Read, now_ms)?;
             let read = fs.len(ino).and_then(|len| {
                 let len = usize::try_from(len).unwrap_or(usize::MAX);
                 if len > len_max {
@@ -302,7 +305,7 @@ impl Core {
     }
 
     pub(in crate::rt) fn lock_file(self: &Rc<Self>, path: &Path) -> io::Result<HeldLock> {
-        self.disks().0.borrow_mut().lock(path)?;
+        self.disks().0.borrow_mut().lock(path, self.wall_ms())?;
         Ok(HeldLock { core: Rc::clone(self), path: path.to_owned() })
     }
 
