@@ -23,7 +23,7 @@ impl Log {
         mut visit: impl FnMut(&Found),
     ) -> Result<(), LogError> {
         let (cx, size, mut next) = (&self.site.cx, segment.size(), segment.base);
-        // The scanner is the faster one, but it accepts a batch whose offset is damaged.
+        // `Scanner` is faster than `Walk`, but it accepts a damaged offset, so a segment with holes skips it.
         if position < size && !segment.health.has_holes() {
             let failed = |it: io::Error| LogError::io("read", &segment.path(FileKind::Log), &it);
             let mut scanner = Scanner::new(&cx.rt, segment.file(cx).await?, position, size);
