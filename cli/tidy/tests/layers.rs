@@ -7,6 +7,7 @@ use super::source::Tree;
 
 /// Workspace crates by folder: what each may depend on, for tests too.
 const ALLOWED: &[(&str, &[&str])] = &[
+    ("engine/cold", &[]),
     ("config", &[]),
     ("net/wire", &[]),
     ("net/wire/fuzz", &["wire"]),
@@ -48,6 +49,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("perf", &["config", "security", "wire"]),
 ];
 
+/// The workspace crate without dependencies of ours that every other one may use.
+const FOR_ALL: &str = "cold";
+
 /// Restricted third-party crates, each with the folders whose manifest may depend on it.
 const HOMES: &[(&str, &[&str])] = &[
     ("glommio", &["engine", "engine/ring"]),
@@ -71,7 +75,8 @@ pub(super) fn manifests(tree: &Tree) -> Vec<Finding> {
             continue;
         };
         for (line, name) in dependencies(text) {
-            if is_workspace_crate(&name) && !allowed.contains(&name.as_str()) {
+            let is_allowed = name == FOR_ALL || allowed.contains(&name.as_str());
+            if is_workspace_crate(&name) && !is_allowed {
                 findings.push(finding(path, line, format!("{folder} must not know {name}")));
             }
             let home = HOMES.iter().find(|(outside, _)| *outside == name);
@@ -100,6 +105,7 @@ fn is_workspace_crate(name: &str) -> bool {
     matches!(
         name,
         "admin"
+            | "cold"
             | "config"
             | "coordinator"
             | "engine"
