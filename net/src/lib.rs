@@ -6,47 +6,24 @@
 //!                         core 1, 2, …  ───────┘                        its copy of the metadata
 //! ```
 //!
-//! The folders are layers, and `tidy` checks which may import which.
+//! This crate starts and stops a node, on real or simulated cores, and runs offline tasks such as
+//! adopting partitions. It also gathers the reports that the crate [`admin`] serves over HTTP.
 //!
-//! - [`node`]: startup and shutdown, on real or simulated cores; offline tasks such as adopting
-//!   partitions. It also gathers the reports that the crate [`admin`] serves over HTTP.
-//! - `conn`: accepts connections, and runs one task for each, from requests to responses.
-//! - `api`: the table of Kafka APIs, one handler file each.
-//! - `tier`: uploads and deletes the remote segments of tiered topics.
-//! - `share`: share partitions, each on the core that owns its partition.
-//! - `coordinator`: hosts the coordinators of groups, each on the core that owns its partition.
-//! - `quorum`: this node's replica of the metadata log.
-//! - `controller`: decides changes of the metadata while this node leads the quorum.
-//! - `broker`: the broker's life cycle: registers, opens partitions, leads, follows, moves,
-//!   deletes.
-//! - `peer`: connections that this node opens to others.
-//! - `error_codes`: Kafka's code for each error.
-//! - `core`: what one core owns, shared by its tasks.
-//! - `calls`: the requests between cores, as plain data; `mesh`: the transport between them.
-//! - `dirs`: the log directories at start; `boot_error`: why a start fails.
+//! The layers below it are folders of the crates `net_*`. Each crate imports the lower folders at its
+//! root, so `crate::conn` means the same in all of them. `tidy` checks which may import which.
 
-mod api;
-mod boot_error;
-mod broker;
-mod calls;
-mod conn;
-mod controller;
-mod coordinator;
-mod core;
-mod dirs;
-mod error_codes;
-pub mod loggers;
-mod mesh;
 pub mod node;
-mod peer;
-mod quorum;
-mod share;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
 mod tests;
-mod tier;
 
 pub use coordinator::open_txns;
+pub use logging as loggers;
+use net_api::api;
+use net_broker::{broker, coordinator};
+use net_core::{calls, conn, core, error_codes, mesh, peer};
+use net_metadata::{boot_error, controller, dirs, quorum};
+use net_tier::tier;
 pub use node::{adopt, boot, limits, serve};
 pub use peer::measure::measure;

@@ -2,41 +2,30 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicBool, AtomicI16};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use admin::Report;
 use config::Config;
-use config::listener::ListenerSecurity;
-use engine::ids::{BrokerId, CoreId};
+use engine::ids::CoreId;
 use engine::rt::sim::{Crash, NodeId, SimOptions, World};
-use engine::rt::{Rt, Stream, mesh};
+use engine::rt::{Rt, mesh};
+pub(crate) use net_core::testing::{Client, frame};
+use net_core::testing::{bare_node, frame_bytes};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::Interest;
 use tracing::{Event, Level, Metadata, Subscriber};
-use wire::api_key::ApiKey;
-use wire::cursor::Cursor;
-use wire::error_code::ErrorCode;
-use wire::header::{RequestHeader, ResponseHeader};
-use wire::msg::create_topics::{
-    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse,
-};
-use wire::schema::Message;
 
-use crate::api::ApiCore;
-use crate::conn::{self, listen};
+use crate::api::{ApiCore, receive};
+use crate::conn;
 use crate::core::Core;
-use crate::core::busyness::Busyness;
-use crate::core::node::{Listening, Node};
-use crate::loggers::{Loggers, Severity};
 use crate::node::boot;
 use crate::node::boot::{BootError, Handle, Probe, Ready};
-use crate::node::dispatch;
+use crate::node::dispatch::COLD_CODE;
+use logging::{Loggers, Severity};
 
 /// A node without logs or metadata, which serves ApiVersions and other requests that need neither.
 pub(crate) struct Shell {
@@ -50,48 +39,16 @@ impl Shell {
     pub(crate) fn start(seed: u64, cores: usize, settings: &[&str]) -> Self {
         let world = World::new(seed, SimOptions::default());
         let sim_node = world.add_node(cores);
-        let builder = settings.iter().fold(Config::builder(), |builder, set| builder.set(set));
-        let config = builder.build().expect("a test sets what is valid");
-        let logins = config.logins("PLAINTEXT").cloned().map(Arc::new);
-        let node = Arc::new(Node {
-            id: BrokerId(1),
-            cluster_id: "AAAAAAAAAAAAAAAAAAAAAA".to_owned(),
-            config,
-            apis: crate::api::KEYS,
-            kraft_version: AtomicI16::new(1),
-            decides_alone: AtomicBool::new(true),
-            session_has_expired: AtomicBool::new(false),
-            cores,
-            busyness: Busyness::new(cores),
-            listeners: vec![Listening {
-                name: "PLAINTEXT".to_owned(),
-                security: ListenerSecurity::Plaintext,
-                tls: None,
-                logins,
-                token_keys: None,
-                advertised_host: "localhost".to_owned(),
-                advertised_port: 9092,
-            }],
-            controller_listeners: Vec::new(),
-            loggers: None,
-            dirs: Vec::new(),
-            metadata_dir: None,
-            separate_metadata_dir: None,
-            to_brokers: Arc::default(),
-            to_controllers: Arc::default(),
-            past: Default::default(),
-            of_clients: Default::default(),
-            probes: Default::default(),
-        });
+        let node = bare_node(cores, settings, crate::api::KEYS);
         let cores: Vec<_> = mesh(cores, 64)
             .into_iter()
             .map(|port| {
                 let rt = world.rt(sim_node, port.core());
-                ApiCore::new(Core::new(rt, Arc::clone(&node), Rc::new(port)))
+                ApiCore::new(Core::new(rt, Arc::clone(&node), Rc::new(port)), COLD_CODE)
             })
             .collect();
         for core in &cores {
-            core.rt.spawn("mesh", dispatch::run(Rc::clone(core))).detach();
+            core.rt.spawn("mesh", receive::from_mesh(Rc::clone(core))).detach();
             core.rt.spawn("sweep", conn::sweep(Rc::clone(&core.conns))).detach();
         }
         let addr = SocketAddr::new(world.ip(sim_node), 9092);
@@ -102,7 +59,7 @@ impl Shell {
         shell.world.start_core(sim_node, CoreId(0), move |rt| async move {
             let listener = rt.listen(addr, 16_384).await.expect("the port is free");
             is_up.set(true);
-            listen::accept(core, listener, 0).await;
+            receive::from_listener(core, listener, 0).await;
         });
         assert!(shell.world.run_until(Duration::from_secs(1), || up.get()), "it listens");
         shell
@@ -126,108 +83,8 @@ impl Shell {
 
     /// Bytes that requests and responses use over all cores.
     pub(crate) fn frame_bytes(&self) -> usize {
-        let of = |core: &Rc<ApiCore>| {
-            let memory = &core.conns.memory;
-            let budgets = [&memory.filling, &memory.serving, &memory.probing, &memory.large];
-            budgets.iter().map(|budget| budget.used()).sum::<usize>() + core.conns.working.used()
-        };
-        self.cores.iter().map(of).sum()
+        self.cores.iter().map(|core| frame_bytes(&core.conns)).sum()
     }
-}
-
-/// A client's end of one connection.
-pub(crate) struct Client {
-    pub(crate) stream: Stream,
-    next_id: i32,
-}
-
-impl Client {
-    pub(crate) async fn connect(rt: &Rt, addr: SocketAddr) -> Self {
-        Self { stream: rt.connect(addr).await.expect("the node listens"), next_id: 1 }
-    }
-
-    pub(crate) async fn send(&self, bytes: &[u8]) -> io::Result<()> {
-        self.stream.send(&[bytes]).await
-    }
-
-    /// The next frame, without its length prefix; `None` once the node has closed the connection.
-    pub(crate) async fn recv_frame(&self) -> Option<Vec<u8>> {
-        let mut prefix = [0; 4];
-        self.recv_exact(&mut prefix).await?;
-        let mut frame = vec![0; i32::from_be_bytes(prefix) as usize];
-        self.recv_exact(&mut frame).await?;
-        Some(frame)
-    }
-
-    /// Whether the node closes the connection without sending anything.
-    pub(crate) async fn is_closed(&self) -> bool {
-        self.recv_exact(&mut [0]).await.is_none()
-    }
-
-    async fn recv_exact(&self, bytes: &mut [u8]) -> Option<()> {
-        let mut done = 0;
-        while done < bytes.len() {
-            match self.stream.recv(&mut bytes[done..]).await {
-                Ok(n @ 1..) => done += n,
-                _ => return None,
-            }
-        }
-        Some(())
-    }
-
-    /// Creates a topic.
-    pub(crate) async fn create(
-        &mut self,
-        name: &str,
-        partitions: i32,
-        configs: &[(&str, &str)],
-    ) -> ErrorCode {
-        let configs =
-            configs.iter().map(|(name, value)| CreatableTopicConfig { name, value: Some(value) });
-        let topic = CreatableTopic {
-            name,
-            num_partitions: partitions,
-            replication_factor: 1,
-            configs: configs.collect(),
-            ..CreatableTopic::default()
-        };
-        let request = CreateTopicsRequest { topics: vec![topic].into(), ..Default::default() };
-        let code = self.ask(ApiKey::CreateTopics, 5, &request, |cur| {
-            let response = CreateTopicsResponse::decode(cur, 5).expect("a response");
-            ErrorCode(response.topics.first().expect("one topic").error_code)
-        });
-        code.await.expect("answered")
-    }
-
-    /// Sends a request and decodes its response with `read`; `None` if the node closes the
-    /// connection.
-    pub(crate) async fn ask<'q, T>(
-        &mut self,
-        api: ApiKey,
-        version: i16,
-        request: &impl Message<'q>,
-        read: impl FnOnce(&mut Cursor<'_>) -> T,
-    ) -> Option<T> {
-        let id = self.next_id;
-        self.next_id += 1;
-        self.send(&frame(api, version, id, request)).await.ok()?;
-        let response = self.recv_frame().await?;
-        let mut cur = Cursor::new(&response);
-        let header = ResponseHeader::decode(&mut cur, api, version).expect("a header");
-        assert_eq!(header.correlation_id, id);
-        Some(read(&mut cur))
-    }
-}
-
-/// A request as bytes, length prefix included.
-pub(crate) fn frame<'q>(
-    api: ApiKey,
-    api_version: i16,
-    correlation_id: i32,
-    request: &impl Message<'q>,
-) -> Vec<u8> {
-    let header = RequestHeader { api, api_version, correlation_id, client_id: Some("test") };
-    header.frame(request).expect("a request of this version").into_bytes()
 }
 
 /// A whole node on simulated cores and disks.

@@ -158,13 +158,13 @@ const REAL_CLIENTS: &[(&str, &str)] = &[
 ];
 
 /// The file with the table of served APIs.
-const TABLE: &str = "net/src/api/mod.rs";
+const TABLE: &str = "net/api/src/api/table.rs";
 /// The file in which the wire crate lists the schemas that its tests cover.
 const SCHEMAS: &str = "net/wire/src/msg.rs";
 
 pub(super) fn apis(tree: &Tree) -> Vec<Finding> {
     let file = |path: &str| tree.rust.iter().find(|source| source.path == path);
-    let Some(table) = file(TABLE) else { return vec![] };
+    let table = file(TABLE).expect("the table of APIs has moved: correct TABLE");
     let mut findings = Vec::new();
     for row in rows(table) {
         let mut miss = |what: String| {
@@ -172,8 +172,10 @@ pub(super) fn apis(tree: &Tree) -> Vec<Finding> {
         };
         let module = &row.module;
         // A handler that has outgrown one file is a folder of its name.
-        let folder = format!("net/src/api/{module}/mod.rs");
-        for path in [format!("net/wire/src/msg/{module}.rs"), format!("net/src/api/{module}.rs")] {
+        let handler =
+            format!("net/{}/src/api/{module}", if row.is_hot { "api" } else { "cold_api" });
+        let folder = format!("{handler}/mod.rs");
+        for path in [format!("net/wire/src/msg/{module}.rs"), format!("{handler}.rs")] {
             if file(&path).is_none() && (path.contains("/msg/") || file(&folder).is_none()) {
                 miss(format!("{}: no {path}", row.key));
             }
@@ -190,23 +192,25 @@ pub(super) fn apis(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// A row of the table: `Key: module(Input) ordered|pipelined|serial, ..`.
+/// A row of the table: `Key: hot|cold module(Input) ordered|pipelined|serial, ..`.
 struct Row {
     key: String,
+    is_hot: bool,
     module: String,
     line: usize,
 }
 
 fn rows(table: &Source) -> Vec<Row> {
-    let rows = table.tokens.windows(7).filter_map(|window| {
+    let rows = table.tokens.windows(8).filter_map(|window| {
         let text = |at: usize| window[at].text.as_str();
         let is_row = text(1) == ":"
-            && text(3) == "("
-            && text(5) == ")"
-            && matches!(text(6), "ordered" | "pipelined" | "serial");
+            && text(4) == "("
+            && text(6) == ")"
+            && matches!(text(7), "ordered" | "pipelined" | "serial");
         is_row.then(|| Row {
             key: text(0).to_owned(),
-            module: text(2).to_owned(),
+            is_hot: text(2) == "hot",
+            module: text(3).to_owned(),
             line: window[0].line,
         })
     });
@@ -225,12 +229,12 @@ fn exists(tree: &Tree, test: &str) -> bool {
 mod tests {
     use super::{SCHEMAS, TABLE, Tree, apis};
 
-    const ROW: &str = "apis! { Fetch: fetch(FetchRequest) pipelined, budget(8 KiB); }";
+    const ROW: &str = "apis! { Fetch: hot fetch(FetchRequest) pipelined, budget(8 KiB); }";
     const WHOLE: [(&str, &str); 5] = [
         (TABLE, ROW),
         (SCHEMAS, "schemas! { Fetch }"),
         ("net/wire/src/msg/fetch.rs", ""),
-        ("net/src/api/fetch.rs", ""),
+        ("net/api/src/api/fetch.rs", ""),
         ("cli/tests/e2e/librdkafka/offsets.rs", "fn a_fetch_may_start_inside_a_batch() {}"),
     ];
 
@@ -247,10 +251,10 @@ mod tests {
     #[test]
     fn an_api_without_a_real_client_is_found() {
         let mut files = WHOLE.to_vec();
-        files[0].1 = "apis! { Novel: novel(NovelRequest) ordered, budget(8 KiB); }";
+        files[0].1 = "apis! { Novel: cold novel(NovelRequest) ordered, budget(8 KiB); }";
         files[1].1 = "schemas! { Novel }";
         files[2].0 = "net/wire/src/msg/novel.rs";
-        files[3].0 = "net/src/api/novel.rs";
+        files[3].0 = "net/cold_api/src/api/novel.rs";
         let findings = apis(&Tree::of(&files));
         assert_eq!(findings.len(), 1);
         assert!(findings[0].what.contains("no real client"), "{}", findings[0]);

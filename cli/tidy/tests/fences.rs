@@ -52,23 +52,24 @@ pub(super) fn static_state(tree: &Tree) -> Vec<Finding> {
 pub(super) fn error_codes(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for source in product(tree).filter(|source| {
-        source.is_in(&["config", "engine", "replication", "net/src", "net/admin"])
-            && !source.is_in(&["net/src/api", "net/src/calls", "net/src/peer"])
-            && !source.is_in(&["net/src/broker/register", "net/src/quorum/serve"])
-            && !source.is_in(&["net/src/coordinator/txns/markers", "net/src/error_codes"])
-            && !source.is_in(&["net/src/broker/leadership", "net/src/broker/moves/begin"])
+        (source.is_in(&["config", "engine", "replication", "net/src", "net/admin", "net/core"])
+ || source.is_in(&["net/metadata", "net/broker"]))
+            && !source.is_in(&["net/core/src/calls", "net/core/src/testing", "net/core/src/peer"])
+            && !source.is_in(&["net/broker/src/broker/register", "net/metadata/src/quorum/serve"])
+            && !source.is_in(&["net/broker/src/coordinator/txns/markers", "net/core/src/error_codes"])
+            && !source.is_in(&["net/broker/src/broker/leadership", "net/broker/src/broker/moves/begin"])
             // These pass on what share coordinators and the leaders of dead-letter topics respond.
-            && !source.is_in(&["net/src/coordinator/share_state", "net/src/share"])
-            // These act as clients of leaders and coordinators, and read their responses.
-            && !source.is_in(&["net/src/broker/append", "net/src/tier"])
-            && !source.is_in(&["net/src/coordinator/features"])
+            && !source.is_in(&["net/broker/src/coordinator/share_state", "net/broker/src/share"])
+            // This acts as a client of leaders, and reads their responses.
+            && !source.is_in(&["net/broker/src/broker/append"])
+            && !source.is_in(&["net/broker/src/coordinator/features"])
             && source.product_hits(&["peer"]).next().is_none()
     }) {
         let lines = source.names_of_crate("wire", "error_code").into_iter();
         findings.extend(lines.filter(|line| !source.is_test(*line)).map(|line| Finding {
             path: source.path.clone(),
             line,
-            what: "map errors to Kafka's codes in net::error_codes".to_owned(),
+            what: "map errors to Kafka's codes in net_core::error_codes".to_owned(),
         }));
     }
     findings
@@ -157,15 +158,15 @@ mod tests {
     fn an_error_code_below_the_edge_is_found() {
         let text = "use wire::error_code::ErrorCode;";
         assert_eq!(count(super::error_codes, "engine/src/error.rs", text), 1);
-        assert_eq!(count(super::error_codes, "net/src/conn.rs", text), 1);
-        assert_eq!(count(super::error_codes, "net/src/broker/home.rs", text), 1);
+        assert_eq!(count(super::error_codes, "net/core/src/conn.rs", text), 1);
+        assert_eq!(count(super::error_codes, "net/broker/src/broker/home.rs", text), 1);
         let asks = "use wire::error_code::ErrorCode; use crate::peer::Answer;";
-        assert_eq!(count(super::error_codes, "net/src/broker/home.rs", asks), 0);
+        assert_eq!(count(super::error_codes, "net/broker/src/broker/home.rs", asks), 0);
         let grouped = "use wire::{cursor::Cursor, error_code::ErrorCode};";
         assert_eq!(count(super::error_codes, "replication/src/a.rs", grouped), 1);
         let zstds_own = "use zstd::zstd_safe::zstd_sys::ZSTD_ErrorCode as ErrorCode;";
         assert_eq!(count(super::error_codes, "engine/src/a.rs", zstds_own), 0);
-        assert_eq!(count(super::error_codes, "net/src/api/errors.rs", text), 0);
+        assert_eq!(count(super::error_codes, "net/api/src/api/errors.rs", text), 0);
         assert_eq!(count(super::error_codes, "net/wire/src/error_code.rs", text), 0);
     }
 

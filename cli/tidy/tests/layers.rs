@@ -21,9 +21,27 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("net/admin", &["config", "engine", "replication", "security"]),
     // The object store's client, behind `engine::rt::store`.
     ("net/store", &["config", "engine", "security"]),
+    ("net/logging", &[]),
+    // The layers of a node. Each may also depend on those before it; see [`LAYERS`].
+    ("net/core", BELOW_LAYERS),
+    ("net/metadata", BELOW_LAYERS),
+    ("net/broker", BELOW_LAYERS),
+    ("net/tier", BELOW_LAYERS),
+    ("net/api", BELOW_LAYERS),
+    ("net/cold_api", BELOW_LAYERS),
     (
         "net",
-        &["admin", "config", "coordinator", "engine", "replication", "security", "store", "wire"],
+        &[
+            "admin",
+            "config",
+            "coordinator",
+            "engine",
+            "logging",
+            "replication",
+            "security",
+            "wire",
+            "store",
+        ],
     ),
     ("net/sim", &["config", "coordinator", "engine", "replication", "net", "wire"]),
     (
@@ -48,6 +66,19 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // The load generator uses only the protocol, TLS and SASL, so it cannot favour our broker.
     ("perf", &["config", "security", "wire"]),
 ];
+
+/// The crates that `net` is cut into, from the lowest up, as folder and name.
+const LAYERS: &[(&str, &str)] = &[
+    ("net/core", "net-core"),
+    ("net/metadata", "net-metadata"),
+    ("net/broker", "net-broker"),
+    ("net/tier", "net-tier"),
+    ("net/api", "net-api"),
+    ("net/cold_api", "net-cold-api"),
+    ("net", "net"),
+];
+const BELOW_LAYERS: &[&str] =
+    &["admin", "config", "coordinator", "engine", "logging", "replication", "security", "wire"];
 
 /// The workspace crate without dependencies of ours that every other one may use.
 const FOR_ALL: &str = "cold";
@@ -75,7 +106,9 @@ pub(super) fn manifests(tree: &Tree) -> Vec<Finding> {
             continue;
         };
         for (line, name) in dependencies(text) {
-            let is_allowed = name == FOR_ALL || allowed.contains(&name.as_str());
+            let is_allowed = name == FOR_ALL
+                || is_lower_layer(&name, folder)
+                || allowed.contains(&name.as_str());
             if is_workspace_crate(&name) && !is_allowed {
                 findings.push(finding(path, line, format!("{folder} must not know {name}")));
             }
@@ -101,6 +134,11 @@ pub(super) fn request_schemas(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
+fn is_lower_layer(name: &str, folder: &str) -> bool {
+    let own = LAYERS.iter().position(|layer| layer.0 == folder);
+    LAYERS[..own.unwrap_or(0)].iter().any(|layer| layer.1 == name)
+}
+
 fn is_workspace_crate(name: &str) -> bool {
     matches!(
         name,
@@ -109,6 +147,7 @@ fn is_workspace_crate(name: &str) -> bool {
             | "config"
             | "coordinator"
             | "engine"
+            | "logging"
             | "replication"
             | "security"
             | "net"
@@ -117,6 +156,7 @@ fn is_workspace_crate(name: &str) -> bool {
             | "store"
             | "perf"
     ) || name.starts_with("odradek")
+        || name.starts_with("net-")
 }
 
 /// `(line, name)` of every dependency in a manifest, whatever the table's kind or target.
@@ -169,6 +209,14 @@ mod tests {
         assert_eq!(offences("net/Cargo.toml", spelt_as_table).len(), 1);
         let by_path = "[target.'cfg(unix)'.dependencies]\nodradek-net = { path = \"../net\" }\n";
         assert_eq!(offences("net/wire/Cargo.toml", by_path).len(), 1);
+    }
+
+    #[test]
+    fn a_layer_of_net_depends_only_on_lower_ones() {
+        let text = "[dependencies]\nnet-broker.workspace = true\n";
+        assert!(offences("net/api/Cargo.toml", text).is_empty());
+        assert_eq!(offences("net/core/Cargo.toml", text).len(), 1);
+        assert_eq!(offences("cli/Cargo.toml", text).len(), 1);
     }
 
     #[test]

@@ -6,11 +6,14 @@ use super::Finding;
 use super::source::{Source, Tree};
 
 /// The file that lists the loggers.
-const LIST: &str = "net/src/loggers.rs";
+const LIST: &str = "net/logging/src/lib.rs";
 /// The file that lists their former names.
-const RENAMED: &str = "net/src/loggers/renamed.rs";
+const RENAMED: &str = "net/logging/src/renamed.rs";
 /// The crates that write to the broker's log.
 const CRATES: [&str; 5] = ["admin", "coordinator", "engine", "net", "replication"];
+/// The crates below `net` that hold its layers. They log as `net`, with the macros of `logging`.
+const LAYERS: [&str; 6] =
+    ["net/core", "net/metadata", "net/broker", "net/tier", "net/api", "net/cold_api"];
 const MACROS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
 pub(super) fn unlisted(tree: &Tree) -> Vec<Finding> {
@@ -42,8 +45,11 @@ pub(super) fn renamed(tree: &Tree) -> Vec<Finding> {
     let is_module = |name: &str| {
         let Some((krate, module)) = name.split_once('.') else { return false };
         let folder = if krate == "coordinator" { "engine/coordinator" } else { krate };
-        let file = format!("{folder}/src/{}", module.replace('.', "/"));
-        tree.rust.iter().any(|source| source.is_in(&[&file]))
+        let mut folders = LAYERS.into_iter().filter(|_| krate == "net").chain([folder]);
+        folders.any(|folder| {
+            let file = format!("{folder}/src/{}", module.replace('.', "/"));
+            tree.rust.iter().any(|source| source.is_in(&[&file]))
+        })
     };
     let tokens = list.tokens.windows(2).filter(|pair| pair[0].text != "(");
     let targets = tokens.filter_map(|pair| Some((&pair[1], pair[1].text.strip_prefix('"')?)));
@@ -62,6 +68,7 @@ pub(super) fn renamed(tree: &Tree) -> Vec<Finding> {
 /// The logger of a file, which is its top-level module: `net.meta` for `net/src/meta/home.rs`.
 fn logger(path: &str) -> Option<String> {
     let (folder, file) = path.split_once("/src/")?;
+    let folder = if LAYERS.contains(&folder) { "net" } else { folder };
     let name = folder.rsplit('/').next().filter(|name| CRATES.contains(name))?;
     match file.split('/').next()?.trim_end_matches(".rs") {
         "lib" => Some(name.to_owned()),
@@ -74,13 +81,19 @@ fn logger(path: &str) -> Option<String> {
 fn loggers_of(source: &Source) -> BTreeMap<String, usize> {
     let mut loggers = BTreeMap::new();
     let Some(own) = logger(&source.path) else { return loggers };
-    for level in MACROS {
-        for at in source.product_hits(&["tracing", ":", ":", level, "!"]) {
+    for (macros, level) in
+        ["tracing", "logging"].into_iter().flat_map(|it| MACROS.map(|level| (it, level)))
+    {
+        for at in source.product_hits(&[macros, ":", ":", level, "!"]) {
             let arguments = source.tokens[at + 6..].iter().take(3);
             let arguments: Vec<&str> = arguments.map(|token| token.text.as_str()).collect();
             let logger = match arguments[..] {
                 ["target", ":", path] => {
                     path.trim_matches('"').split("::").take(2).collect::<Vec<_>>().join(".")
+                }
+                // `tracing` would put the crate's own name into the target, which is no logger.
+                _ if macros == "tracing" && source.is_in(&LAYERS) => {
+                    format!("its target; use logging::{level}! instead")
                 }
                 _ => own.clone(),
             };
@@ -121,6 +134,15 @@ mod tests {
         assert!(missed[1].contains("no module logs as net.meta"), "{missed:?}");
         let quiet = found("const LOGGERS: &[&str] = &[\"net\"];", "net/src/mesh.rs", "fn f() {}");
         assert!(quiet.is_empty(), "{quiet:?}");
+    }
+
+    #[test]
+    fn a_layer_logs_as_net() {
+        let list = "const LOGGERS: &[&str] = &[\"net\", \"net.quorum\"];";
+        let found = |text| found(list, "net/metadata/src/quorum/log.rs", text);
+        assert!(found("fn f() { logging::warn!(\"x\"); }").is_empty());
+        let missed = found("fn f() { tracing::warn!(\"x\"); }");
+        assert!(missed[0].contains("use logging::warn!"), "{missed:?}");
     }
 
     #[test]

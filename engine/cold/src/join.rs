@@ -1,10 +1,23 @@
-//! One join for futures of all types.
+//! Futures behind pointers, and one join for futures of all types.
 
 use futures_util::future::LocalBoxFuture;
 
+/// Hides a future behind a pointer. The body of an `async fn` is compiled in each crate that awaits
+/// it; a function that returns this is compiled once, in its own crate.
+pub fn boxed<'a, T>(future: impl Future<Output = T> + 'a) -> LocalBoxFuture<'a, T> {
+    Box::pin(future)
+}
+
 /// Runs the futures side by side, and returns their outputs in the order of the futures.
-pub async fn join_all<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
-    let futures: Vec<F> = futures.into_iter().collect();
+///
+/// The iterator runs now, not at the first poll, since a call to another core is sent when it is made.
+pub fn join_all<F: Future>(
+    futures: impl IntoIterator<Item = F>,
+) -> impl Future<Output = Vec<F::Output>> {
+    join_collected(futures.into_iter().collect())
+}
+
+async fn join_collected<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
     let mut outputs: Vec<Option<F::Output>> = futures.iter().map(|_| None).collect();
     let mut tasks: Vec<LocalBoxFuture<'_, ()>> = Vec::with_capacity(futures.len());
     for (future, output) in futures.into_iter().zip(&mut outputs) {

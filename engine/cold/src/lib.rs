@@ -7,7 +7,7 @@
 mod join;
 mod sort;
 
-pub use join::join_all;
+pub use join::{boxed, join_all};
 pub use sort::Sort;
 
 /// `collect` without the sort and the bulk insertion that a B-tree's `FromIterator` compiles.

@@ -15,20 +15,20 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use cold::join_all;
 use config::Config;
 use engine::ids::{LeaderEpoch, Offset, PartitionId, ProducerId, TopicId};
 use engine::rt::{OpenMode, Rt};
 use futures_util::TryFutureExt;
-use futures_util::future::join_all;
 use replication::controller::adopt::{AdoptPartition, AdoptTopic, AdoptTopics};
 use replication::cores::PartitionKey;
 use wire::primitives::Uuid;
 
 use crate::api::ApiCore;
-use crate::api::delete_records::delete_before;
 use crate::coordinator::open_txns::{self, Logged};
 use crate::dirs::{Dirs, random_id};
 use crate::node::boot::{AdoptError, Roles};
+use net_cold_api::api::delete_records::delete_before;
 
 /// The topics to adopt. Each is adopted with all its partitions, and either all topics are adopted or none.
 #[derive(Clone, Debug, Default)]
@@ -193,7 +193,7 @@ async fn copy_partition(
         copied.map_err(|error| copy_error(&source, &error))?;
     }
     rt.sync_dir(&stray).await.map_err(|error| copy_error(&stray, &error))?;
-    tracing::info!(from = %from.display(), to = %to.display(), "copied a partition's directory");
+    logging::info!(from = %from.display(), to = %to.display(), "copied a partition's directory");
     Ok(stray)
 }
 

@@ -1,71 +1,44 @@
-//! Passes each message from another core to the layer that serves it.
+//! Connects a core to the cold code: the handlers in `net_cold_api`, and the cold calls of all layers.
 
 use std::rc::Rc;
 
-use engine::ids::CoreId;
 use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
 
-use crate::api::fetch::watch;
-use crate::api::{ApiCore, ServingFloor};
-use crate::calls::connections::{BrokerHungUp, ConnectionClosed, ConnectionMoved};
-use crate::calls::{Call, Reply, Request, every_call};
-use crate::conn;
-use crate::core::{Core, Notice, Serve};
-use crate::mesh::{self, Receiver, Ticket};
+use crate::api::receive::{kind_of, serve};
+use crate::api::{ApiCore, ColdCode};
+use crate::calls::{Reply, Request};
+use crate::mesh::CallKind;
 
-/// Receives from the mesh until the node ends.
-pub(crate) async fn run(core: Rc<ApiCore>) {
-    mesh::run(Rc::<Core>::clone(&core), Dispatcher(core)).await;
-}
+pub(crate) const COLD_CODE: ColdCode = ColdCode {
+    intercept: net_cold_api::api::intercept,
+    handle: net_cold_api::api::handle,
+    serve_call,
+};
 
-struct Dispatcher(Rc<ApiCore>);
-
-impl Receiver<Core> for Dispatcher {
-    fn take_request(&self, from: CoreId, ticket: Ticket, request: Request) {
-        dispatch(&self.0, from, ticket, request);
-    }
-
-    fn take_notice(&self, from: CoreId, notice: Notice) {
-        let core = &self.0;
-        match notice {
-            Notice::Adopt(handover) => conn::adopt(core, *handover),
-            Notice::Closed(ConnectionClosed(slot)) => core.conns.slots.free(from, &slot),
-            Notice::Moved(ConnectionMoved(to)) => core.conns.slots.moved(from, to),
-            Notice::HungUp(BrokerHungUp(broker)) => core.controller.broker_hung_up(broker),
-            Notice::FetchWatch(notice) => watch::take_notice(core, notice),
-            Notice::Resume(owner) => {
-                core.partitions.resume(owner);
-                let serve = |ticket, request| dispatch(core, core.id(), ticket, request);
-                mesh::held::release::<Core>(core, owner, serve);
-            }
-            Notice::Begin(_) => unreachable!("a core begins once"),
-        }
-    }
-}
-
-macro_rules! dispatch {
-    ($($call:ident -> $answer:ty $(, $cancellable:ident)?;)*) => {
-        fn dispatch(core: &Rc<ApiCore>, from: CoreId, ticket: Ticket, request: Request) {
+macro_rules! serve_call {
+    (
+        hot { $($hot:ident -> $hot_answer:ty $(, $hot_cancellable:ident)?;)* }
+        cold { $($call:ident -> $answer:ty $(, $cancellable:ident)?;)* }
+    ) => {
+        fn serve_call(
+            core: &Rc<ApiCore>,
+            request: Request,
+        ) -> (CallKind, LocalBoxFuture<'static, Reply>) {
             match request {
-                $(Request::$call(call) => {
-                    let cancellable = is_cancellable(&call);
-                    let serving = serve(core, call).map(Reply::$call);
-                    mesh::serve::<Core>(core, from, ticket, cancellable, serving);
-                })*
+                $(Request::$call(call) => (kind_of(&call), replying(serve(core, call), Reply::$call)),)*
+                $(Request::$hot(_))|* => unreachable!("the caller serves hot calls itself"),
             }
         }
     };
 }
 
-every_call!(dispatch);
+net_core::every_call!(serve_call);
 
-fn serve<C: Serve<F>, F: ServingFloor>(
-    core: &Rc<ApiCore>,
-    call: C,
-) -> impl Future<Output = C::Answer> + use<C, F> {
-    C::serve(Rc::clone(F::of(core)), call)
-}
-
-fn is_cancellable<C: Call>(_: &C) -> bool {
-    C::CANCELLABLE
+/// Takes a function pointer, so that calls with the same type of response share this code.
+fn replying<T: 'static>(
+    serving: impl Future<Output = T> + 'static,
+    reply: fn(T) -> Reply,
+) -> LocalBoxFuture<'static, Reply> {
+    Box::pin(serving.map(reply))
 }

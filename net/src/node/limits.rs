@@ -46,26 +46,26 @@ pub(crate) fn fit_memory(config: &Config, cores: usize, root: &Path) -> Config {
     let (bytes, limit_bytes) = (fitted.cores_memory_bytes, limit.as_ref().map(|it| it.bytes));
     let limited_by = limit.as_ref().map(|limit| limit.set_by.display().to_string());
     match config.origin("cores.memory.bytes") {
-        Some(_) if limit_bytes.is_some_and(|limit| bytes >= limit) => tracing::warn!(
+        Some(_) if limit_bytes.is_some_and(|limit| bytes >= limit) => logging::warn!(
             bytes,
             limit_bytes,
             limited_by,
             "the memory budget is the configured cores.memory.bytes, which is more than this process \
              may use: the kernel may end it; lower the key or raise the limit"
         ),
-        Some(_) => tracing::info!(
+        Some(_) => logging::info!(
             bytes,
             limit_bytes,
             limited_by,
             "the memory budget is the configured cores.memory.bytes"
         ),
-        None if limit_bytes.is_some_and(|limit| bytes >= limit / 2) => tracing::info!(
+        None if limit_bytes.is_some_and(|limit| bytes >= limit / 2) => logging::info!(
             bytes,
             limit_bytes,
             limited_by,
             "the memory budget is half of what this process may use; set cores.memory.bytes to change it"
         ),
-        None => tracing::info!(
+        None => logging::info!(
             bytes,
             cores,
             limit_bytes,

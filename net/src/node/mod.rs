@@ -12,3 +12,6 @@ mod report;
 pub mod serve;
 mod side;
 pub mod volume;
+
+/// Marks the calls that this crate serves; see [`Serve`](crate::core::Serve).
+enum NodeCalls {}

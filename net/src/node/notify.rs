@@ -57,7 +57,7 @@ pub(super) fn start(
         let run = move || run(manager, state, &stages, &node);
         thread::Builder::new().name("notify".to_owned()).spawn(run)
     });
-    let warn = |error| tracing::warn!("cannot use NOTIFY_SOCKET={}: {error}", name.display());
+    let warn = |error| logging::warn!("cannot use NOTIFY_SOCKET={}: {error}", name.display());
     started.map_err(warn).ok()
 }
 
@@ -195,7 +195,7 @@ impl Manager {
         if let Err(error) = &sent
             && !std::mem::replace(&mut self.has_warned, true)
         {
-            tracing::warn!("cannot send to NOTIFY_SOCKET {:?}, will retry: {error}", self.address);
+            logging::warn!("cannot send to NOTIFY_SOCKET {:?}, will retry: {error}", self.address);
         }
         sent.is_ok()
     }

@@ -124,7 +124,7 @@ pub(crate) fn send_interrupts(config: &Config, root: &Path) {
     }
     match send(config.interrupt_cpus(), root) {
         Ok(Sent { moved, kept, refused: 0 }) => {
-            tracing::info!(
+            logging::info!(
                 cpus = list,
                 interrupts = moved,
                 kept,
@@ -132,7 +132,7 @@ pub(crate) fn send_interrupts(config: &Config, root: &Path) {
             );
         }
         Ok(Sent { moved, kept, refused }) if moved + kept > 0 => {
-            tracing::info!(
+            logging::info!(
                 cpus = list,
                 interrupts = moved,
                 kept,
@@ -143,7 +143,7 @@ pub(crate) fn send_interrupts(config: &Config, root: &Path) {
         }
         outcome => {
             let error = outcome.err().map(|error| error.to_string());
-            tracing::warn!(
+            logging::warn!(
                 cpus = list,
                 error,
                 "failed to move device interrupts, so they may disturb pinned cores: run as \

@@ -16,11 +16,11 @@ pub(super) fn warn_of_mistakes(config: &Config, image: &Image) {
     }
     let mistakes = mistakes(config, image.acls().iter().map(|acl| &**acl));
     for mistake in mistakes.iter().take(WARNINGS_MAX) {
-        tracing::warn!("{mistake}");
+        logging::warn!("{mistake}");
     }
     if mistakes.len() > WARNINGS_MAX {
         let more = mistakes.len() - WARNINGS_MAX;
-        tracing::warn!(
+        logging::warn!(
             more,
             "more ACLs name principals whose meaning has changed than are logged here; `odradek acl list` shows all ACLs"
         );

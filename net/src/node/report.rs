@@ -14,7 +14,7 @@ use crate::core::node::Node;
 /// Logs the cores, memory and resource limits, with advice for each limit that is too low.
 pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available: usize) {
     let memory = config.core_memory(cores);
-    tracing::info!(
+    logging::info!(
         version = env!("CARGO_PKG_VERSION"),
         cores,
         cpus = available,
@@ -25,7 +25,7 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
         "starting"
     );
     if cores > available {
-        tracing::warn!(
+        logging::warn!(
             cores,
             cpus = available,
             "more cores than CPUs, so cores must share CPUs; lower cores.count"
@@ -33,7 +33,7 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
     }
     let files = engine::rt::real::raise_open_files();
     if files < FILES_WANTED {
-        tracing::warn!(
+        logging::warn!(
             limit = files,
             wanted = FILES_WANTED,
             "the open file limit is low: every connection needs a file descriptor, and \
@@ -58,7 +58,7 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
         || config.super_users.split(';').any(|user| user.trim() == "User:ANONYMOUS");
     if anybody_may_all {
         for listener in config.listeners().iter().filter(is_public) {
-            tracing::warn!(
+            logging::warn!(
                 %listener,
                 "anyone who reaches this listener may do everything; run `odradek secure init` \
                  to set up authentication"
@@ -66,10 +66,10 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
         }
     }
     for warning in config.warnings() {
-        tracing::warn!("{warning}");
+        logging::warn!("{warning}");
     }
     for (why, keys) in config.inert() {
-        tracing::warn!(keys = keys.join(" "), "these settings change nothing here: {why}");
+        logging::warn!(keys = keys.join(" "), "these settings change nothing here: {why}");
     }
 }
 
@@ -78,24 +78,24 @@ pub(crate) fn io_backend(executors: &Executors) {
     let backend = executors.backend();
     match executors.fallback() {
         // No warning, because this is the normal case in a container.
-        Some(why) => tracing::info!(
+        Some(why) => logging::info!(
             "using {backend}, which is as durable as io_uring but takes more CPU time, because {why}"
         ),
-        None => tracing::info!("using {backend} for disks and sockets"),
+        None => logging::info!("using {backend} for disks and sockets"),
     }
 }
 
 /// Logs which node this is. A node that joins a cluster knows that only after the first lines.
 pub(crate) fn identity(node: &Node) {
     let version = env!("CARGO_PKG_VERSION");
-    tracing::info!(cluster_id = node.cluster_id, "this is node {} of Odradek {version}", node.id);
+    logging::info!(cluster_id = node.cluster_id, "this is node {} of Odradek {version}", node.id);
 }
 
 /// Warns about ACLs in the metadata that this node does not enforce.
 pub(crate) fn unapplied(config: &Config, image: &Image) {
     let acls = image.acls().iter().count();
     if acls > 0 && config.authorizer_class_name.is_empty() {
-        tracing::warn!(
+        logging::warn!(
             acls,
             "the metadata has ACLs, which are not applied: anyone who reaches a listener may do \
              everything; set authorizer.class.name to apply them"
@@ -112,7 +112,7 @@ pub(crate) fn own_voter_entry(config: &Config) {
     let bound = config.controller_listeners().iter().map(|it| it.port);
     let mut ports = bound.chain(config.controller_advertised().iter().map(|it| it.port));
     if !config.is_only_controller() && !ports.any(|port| port == own.address.port) {
-        tracing::warn!(
+        logging::warn!(
             "controller.quorum.voters lists this node as {}@{}, which is not its controller \
              listener {listener}; unless that port is forwarded, the other voters cannot reach \
              it. List the ports of the controller listeners, not those for clients",
@@ -127,7 +127,7 @@ pub(crate) fn shared_addresses(id: BrokerId, image: &Image) {
     for own in image.brokers().get(id).iter().flat_map(|broker| &broker.endpoints) {
         let mut others = image.brokers().iter().filter(|it| it.id != id && !it.fenced);
         if let Some(other) = others.find(|it| it.endpoints.contains(own)) {
-            tracing::warn!(
+            logging::warn!(
                 "broker {} advertises {}://{} too, so clients and followers reach the wrong broker \
                  and get NOT_LEADER_OR_FOLLOWER; give each broker its own address in \
                  advertised.listeners",

@@ -9,7 +9,6 @@ use admin::Port;
 use config::Config;
 use engine::rt::real::{CoreSpec, Executors, SmallPages, StartError};
 
-use crate::loggers::Loggers;
 use crate::node::adopt::Adoption;
 use crate::node::boot;
 use crate::node::boot::{BootError, CoreStart, ExitCode, Ready};
@@ -17,6 +16,7 @@ use crate::node::notify::{self, Notifier, Stage};
 use crate::node::placement;
 pub use crate::node::placement::PlacementError;
 use crate::node::{limits, monitor, report, side, volume};
+use logging::Loggers;
 
 /// Why a node did not start, or did not stop cleanly.
 #[derive(Debug, thiserror::Error)]

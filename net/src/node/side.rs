@@ -50,13 +50,13 @@ async fn watch(handle: Handle, mut signals: Signals, notifier: Notifier) {
         let received = signals.next().await;
         match stopping.on_signal(Instant::now()) {
             Step::CleanShutdown => {
-                tracing::info!(signal = received.name(), "stopping; a second signal stops at once");
+                logging::info!(signal = received.name(), "stopping; a second signal stops at once");
                 notifier.enter(Stage::Stopping);
                 handle.stop();
             }
             Step::Nothing => {}
             Step::EndAtOnce => {
-                tracing::warn!(
+                logging::warn!(
                     signal = received.name(),
                     "stopped at once; the next start recovers the logs"
                 );

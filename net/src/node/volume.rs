@@ -28,7 +28,7 @@ pub(super) fn check(config: &Config) -> Result<(), BootError> {
         {
             return Err(BootError::Mismatch(why));
         }
-        tracing::error!("{why}");
+        logging::error!("{why}");
     }
     Ok(())
 }

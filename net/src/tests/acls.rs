@@ -7,7 +7,7 @@ use wire::msg::delete_topics::{DeleteTopicState, DeleteTopicsRequest, DeleteTopi
 
 use crate::testing::{Client, Whole};
 
-const AUTHORIZER: &str =
+pub(super) const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 #[test]

@@ -20,9 +20,9 @@ use wire::msg::list_config_resources::{ListConfigResourcesRequest, ListConfigRes
 use wire::msg::update_features::{FeatureUpdateKey, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use super::groups::{find_coordinator, listed};
-use crate::api::resources::{BROKER_LOGGER as LOGGER, CLIENT_METRICS, GROUP};
-use crate::loggers::{self, Loggers, Severity};
 use crate::testing::{Client, Whole};
+use logging::{self, Loggers, Severity};
+use net_cold_api::api::resources::{BROKER_LOGGER as LOGGER, CLIENT_METRICS, GROUP};
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;

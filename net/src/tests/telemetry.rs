@@ -16,8 +16,8 @@ use wire::msg::incremental_alter_configs::{
 use wire::msg::push_telemetry::{PushTelemetryRequest, PushTelemetryResponse};
 use wire::primitives::Uuid;
 
-use crate::api::resources::CLIENT_METRICS;
 use crate::testing::{Client, Whole};
+use net_cold_api::api::resources::CLIENT_METRICS;
 
 /// One gauge, `app.x`, with the integer value 7.
 const PAYLOAD: &[u8] =

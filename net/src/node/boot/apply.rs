@@ -107,7 +107,7 @@ impl<'a> Application<'a> {
         let mut may_begin = config.odradek_cluster && config.roles().controller;
         let begin_at = rt.now() + millis(listen_ms);
         if may_begin && listen_ms > 0 {
-            tracing::info!("there is no metadata; listening {listen_ms} ms for a former cluster");
+            logging::info!("there is no metadata; listening {listen_ms} ms for a former cluster");
         }
         let founders = Founders::new(rt, config, CLIENT_ID).await?;
         let mut waiting = self.waiting();
@@ -125,7 +125,7 @@ impl<'a> Application<'a> {
             } else if let Err(why) = founders.agree().await {
                 waiting.after(Setback::Nobody(why)).await?;
             } else if caller.borrow().is_none() {
-                tracing::info!("beginning a new cluster; other nodes join it with --join");
+                logging::info!("beginning a new cluster; other nodes join it with --join");
                 return Ok(config.clone());
             }
         }
@@ -195,7 +195,7 @@ impl<'a> Application<'a> {
             };
             match welcome.outcome {
                 Ok(id) => {
-                    tracing::info!(cluster_id = welcome.cluster_id, "joining as node {id}");
+                    logging::info!(cluster_id = welcome.cluster_id, "joining as node {id}");
                     let others = self.others(welcome.controllers);
                     return Ok(self.config.as_member(id.0, &welcome.cluster_id, &others));
                 }
@@ -280,10 +280,10 @@ impl Waiting<'_> {
             return Err(BootError::Cluster(why));
         }
         if why != self.logged && now >= self.next_log {
-            tracing::info!("waiting to join the cluster: {why}");
+            logging::info!("waiting to join the cluster: {why}");
             (self.logged, self.next_log) = (why, now + QUIET);
         } else if now >= self.next_log + LONG {
-            tracing::warn!("still waiting to join the cluster: {why}");
+            logging::warn!("still waiting to join the cluster: {why}");
             self.next_log = now;
         }
         self.rt.sleep(AGAIN).await;

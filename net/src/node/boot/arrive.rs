@@ -121,7 +121,7 @@ async fn check_cluster(
         let (own, other) = (&meta.cluster_id, &welcome.cluster_id);
         // A join address stays in a service's command for years, and may be reused meanwhile.
         if !is_lone {
-            tracing::warn!(
+            logging::warn!(
                 "the join address {via} belongs to cluster {other}, so it is ignored, and this \
                  node stays in its own cluster, {own}. If that node has lost its disk, stop it, \
                  empty its log directories, and start it with --join; otherwise correct --join"

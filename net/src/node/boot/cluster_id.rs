@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cold::join_all;
 use config::Config;
 use engine::rt::Rt;
-use futures_util::future::join_all;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 
@@ -51,7 +51,7 @@ pub(super) async fn cluster_id(
             )));
         }
         if !logged.contains(&why) && logged.len() < LOGGED_MAX {
-            tracing::warn!("waiting for a controller to report the cluster id: {why}; {remedy}");
+            logging::warn!("waiting for a controller to report the cluster id: {why}; {remedy}");
             logged.push(why);
         }
         rt.sleep(AGAIN).await;

@@ -4,11 +4,11 @@
 //! its disk. So each must respond that it is empty too, on the port after the join address, where
 //! it [waits](super::callers). Of several with `--cluster`, the one with the lowest claim begins.
 
+use cold::join_all;
 use config::Config;
 use config::client::ClientSecurity;
 use config::listener::parse_server;
 use engine::rt::Rt;
-use futures_util::future::join_all;
 use replication::controller::admit::Applicant;
 use wire::error_code::ErrorCode;
 use wire::msg::join_cluster::{ControllerAddress, JoinClusterResponse};

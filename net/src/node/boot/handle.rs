@@ -15,9 +15,9 @@ use engine::rt::{Inbox, InboxSender, MeshPort, inbox, mesh};
 use crate::api::ApiCore;
 use crate::core::Core;
 use crate::dirs::{Worker, Workers};
-use crate::loggers::Loggers;
 use crate::mesh::Msg;
 use crate::node::adopt::Adoption;
+use logging::Loggers;
 
 /// A command to a running node from outside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

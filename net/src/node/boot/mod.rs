@@ -44,10 +44,10 @@ use self::handle::{Purpose, Role};
 use self::listeners::{bind, open};
 use self::prepare::prepare;
 pub(crate) use self::roles::Roles;
-use crate::api::{self, ApiCore};
+use crate::api::{self, ApiCore, receive};
 pub use crate::boot_error::{AdoptError, BootError, ExitCode};
 use crate::broker::{availability, background, checkpoint_files, core_moves, moves, replicas};
-use crate::conn::{self, listen};
+use crate::conn;
 use crate::controller::member;
 use crate::core::node::{Listening, Node};
 use crate::core::{Core, Notice, certificates};
@@ -58,7 +58,8 @@ pub use crate::dirs::metadata::{
 };
 use crate::dirs::{Dirs, Workers};
 use crate::mesh::Msg;
-use crate::node::{adopt, dispatch, monitor};
+use crate::node::dispatch::COLD_CODE;
+use crate::node::{adopt, monitor};
 use crate::quorum::replay::Checked;
 
 /// Runs one core from startup to shutdown.
@@ -95,9 +96,9 @@ async fn run_core(rt: Rt, start: CoreStart) -> Result<(), BootError> {
 /// Runs a core other than core 0.
 async fn follow(rt: Rt, port: MeshPort<Msg<Core>>, store: Option<Store>) -> Result<(), BootError> {
     let Some((_, Msg::Notice(Notice::Begin(node)))) = port.recv().await else { return Ok(()) };
-    let core = ApiCore::new(with_tier(Core::new(rt, node, Rc::new(port)), store));
+    let core = ApiCore::new(with_tier(Core::new(rt, node, Rc::new(port)), store), COLD_CODE);
     start_tasks(&core);
-    dispatch::run(core).await;
+    receive::from_mesh(core).await;
     Ok(())
 }
 
@@ -132,9 +133,10 @@ async fn lead(
     let prepared = prepare(&rt, config, &purpose, &listeners, workers).await;
     let Some((node, dirs, checked)) = unless_stopped(prepared)? else { return Ok(()) };
     begin_others(port, &node).await;
-    let core = ApiCore::new(with_tier(Core::new(rt.clone(), node, Rc::clone(port)), store));
+    let core =
+        ApiCore::new(with_tier(Core::new(rt.clone(), node, Rc::clone(port)), store), COLD_CODE);
     start_tasks(&core);
-    rt.spawn("mesh", dispatch::run(Rc::clone(&core))).detach();
+    rt.spawn("mesh", receive::from_mesh(Rc::clone(&core))).detach();
     // Serve the admin port during log recovery too.
     let serving = Rc::new(Cell::new(false));
     rt.spawn(
@@ -185,7 +187,7 @@ async fn lead(
 fn unless_stopped<T>(outcome: Result<T, BootError>) -> Result<Option<T>, BootError> {
     match outcome {
         Err(BootError::Stopped) => {
-            tracing::info!("stopped during startup, before any controller responded");
+            logging::info!("stopped during startup, before any controller responded");
             Ok(None)
         }
         outcome => outcome.map(Some),
@@ -221,7 +223,7 @@ async fn begin_others(port: &MeshPort<Msg<Core>>, node: &Arc<Node>) {
 
 fn accept_controllers(core: &Rc<ApiCore>, listeners: &[Listener]) {
     for (index, listener) in listeners.iter().enumerate().skip(core.node.listeners.len()) {
-        let accept = listen::accept(Rc::clone(core), listener.clone(), index);
+        let accept = receive::from_listener(Rc::clone(core), listener.clone(), index);
         core.rt.spawn("accept", accept).detach();
     }
 }
@@ -259,7 +261,7 @@ async fn serve(
     let keeper =
         core.rt.spawn("positions", checkpoint_files::keep(Rc::clone(&core.broker), stopped));
     for (index, listener) in listeners.iter().enumerate().take(core.node.listeners.len()) {
-        let accept = listen::accept(Rc::clone(core), listener.clone(), index);
+        let accept = receive::from_listener(Rc::clone(core), listener.clone(), index);
         core.rt.spawn("accept", accept).detach();
     }
     if core.node.config.is_joinable() {
@@ -279,11 +281,11 @@ async fn serve(
     let served = match select(pin!(stop_requested), pin!(roles.replica.failed())).await {
         Either::Left(_) => Ok(()),
         Either::Right((why @ BootError::Removed(_), _)) => {
-            tracing::info!("stopping: {why}");
+            logging::info!("stopping: {why}");
             Ok(())
         }
         Either::Right((why, _)) => {
-            tracing::error!("stopping: {why}");
+            logging::error!("stopping: {why}");
             Err(why)
         }
     };
@@ -314,7 +316,7 @@ fn start_tasks(core: &Rc<ApiCore>) {
     core.rt.spawn("in-sync sets", replicas::run(Rc::clone(&core.broker))).detach();
     let following = replicas::follow::full_disk::follow_log_starts(Rc::clone(&core.broker));
     core.rt.spawn("log starts on a full disk", following).detach();
-    core.rt.spawn("meter", api::describe_facts::meter::run(Rc::clone(core))).detach();
+    core.rt.spawn("meter", api::facts::meter::run(Rc::clone(core))).detach();
     core.rt.spawn("tiered storage", crate::tier::run(Rc::clone(&core.tier))).detach();
     crate::broker::repair::start(&core.broker);
 }

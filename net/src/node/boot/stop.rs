@@ -4,9 +4,10 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::join_all;
 use engine::ids::CoreId;
 use engine::rt::Listener;
-use futures_util::future::{Either, join_all, select};
+use futures_util::future::{Either, select};
 use futures_util::{StreamExt, stream};
 
 use super::{BootError, Roles};
@@ -17,6 +18,7 @@ use crate::core::Floor;
 use crate::core::Serve;
 use crate::core::deadlines::millis;
 use crate::mesh::CallError;
+use crate::node::NodeCalls;
 
 /// Shuts the node down cleanly.
 pub(super) async fn clean_shutdown(
@@ -45,7 +47,7 @@ pub(super) async fn clean_shutdown(
     };
     let left: usize = left.into_iter().map(|left| left.unwrap_or(0)).sum();
     if left > 0 {
-        tracing::warn!(
+        logging::warn!(
             connections = left,
             "odradek.drain.timeout.ms expired; shutting down with connections still open"
         );
@@ -83,7 +85,7 @@ async fn hand_over(core: &ApiCore, roles: &Roles) {
     roles.replica.resign().await;
 }
 
-async fn call_all<C: Serve<ApiCore>>(
+async fn call_all<C: Serve<ApiCore, NodeCalls>>(
     core: &Rc<ApiCore>,
     call: impl Fn() -> C,
 ) -> Vec<Result<C::Answer, CallError>> {
@@ -91,42 +93,46 @@ async fn call_all<C: Serve<ApiCore>>(
     join_all(ids.into_iter().map(|id| core.call(id, call()))).await
 }
 
-impl Serve<ApiCore> for DrainConnections {
-    async fn serve(core: Rc<ApiCore>, _: Self) -> usize {
-        core.conns.start_draining();
-        let timeout = core.node.config.odradek_drain_timeout_ms;
-        let timeout = millis(timeout);
-        let deadline = core.rt.now() + timeout;
-        loop {
-            let left = core.conns.watches.borrow().len();
-            if left == 0 || core.rt.now() >= deadline {
-                return left;
+impl Serve<ApiCore, NodeCalls> for DrainConnections {
+    fn serve(core: Rc<ApiCore>, _: Self) -> impl Future<Output = usize> + 'static {
+        cold::boxed(async move {
+            core.conns.start_draining();
+            let timeout = core.node.config.odradek_drain_timeout_ms;
+            let timeout = millis(timeout);
+            let deadline = core.rt.now() + timeout;
+            loop {
+                let left = core.conns.watches.borrow().len();
+                if left == 0 || core.rt.now() >= deadline {
+                    return left;
+                }
+                core.rt.sleep(POLL_INTERVAL).await;
             }
-            core.rt.sleep(POLL_INTERVAL).await;
-        }
+        })
     }
 }
 
-impl Serve<ApiCore> for ClosePartitions {
-    async fn serve(core: Rc<ApiCore>, _: Self) -> Vec<String> {
-        let _turn = core.partitions.change_lock.lock().await;
-        core.partitions.are_closed.set(true);
-        core.coordinator.groups.close();
-        core.coordinator.transactions.close();
-        core.coordinator.share_states.close();
-        // Close the journals first: that syncs many logs together instead of one by one. A failure
-        // is reported later, when the clean shutdown markers are written.
-        drop(join_all(core.dirs.iter().map(|dir| dir.close_journal())).await);
-        let closing = core.partitions.all_open().into_iter().map(|(_, partition)| {
-            let rt = core.rt.clone();
-            async move {
-                rt.yield_now().await;
-                let closed = partition.close().await;
-                closed.err().map(|error| format!("{}: {error}", partition.name()))
-            }
-        });
-        let failures = stream::iter(closing).buffer_unordered(CLOSING_MAX);
-        failures.filter_map(std::future::ready).collect().await
+impl Serve<ApiCore, NodeCalls> for ClosePartitions {
+    fn serve(core: Rc<ApiCore>, _: Self) -> impl Future<Output = Vec<String>> + 'static {
+        cold::boxed(async move {
+            let _turn = core.partitions.change_lock.lock().await;
+            core.partitions.are_closed.set(true);
+            core.coordinator.groups.close();
+            core.coordinator.transactions.close();
+            core.coordinator.share_states.close();
+            // Close the journals first: that syncs many logs together instead of one by one. A failure
+            // is reported later, when the clean shutdown markers are written.
+            drop(join_all(core.dirs.iter().map(|dir| dir.close_journal())).await);
+            let closing = core.partitions.all_open().into_iter().map(|(_, partition)| {
+                let rt = core.rt.clone();
+                async move {
+                    rt.yield_now().await;
+                    let closed = partition.close().await;
+                    closed.err().map(|error| format!("{}: {error}", partition.name()))
+                }
+            });
+            let failures = stream::iter(closing).buffer_unordered(CLOSING_MAX);
+            failures.filter_map(std::future::ready).collect().await
+        })
     }
 }
 

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cold::Collect;
 use replication::cores::PartitionKey;
 
 /// The known times of each partition that a group lags in.
@@ -130,7 +131,7 @@ impl Timeline {
     }
 
     fn trim(&mut self, committed: &BTreeSet<i64>) {
-        let mut needed: BTreeSet<_> = self.0.keys().next_back().copied().into_iter().collect();
+        let mut needed: BTreeSet<_> = self.0.keys().next_back().copied().into_iter().cold_collect();
         for &offset in committed {
             needed.extend((offset..self.next_record(offset)).take(MARKERS_MAX));
             if let Some((_, before, (after, _))) = self.around(offset) {

@@ -10,11 +10,12 @@ use admin::families::{
     TransactionMetrics,
 };
 use admin::{NodeRequest, Phase, RESPONSE_TIMEOUT, Report, SURVEY_TIMEOUT};
+use cold::join_all;
 use coordinator::txn::TxnState;
 use engine::meter::{Metrics, Snapshot};
 use engine::partition::{Partition, TierStatus, UploadHold};
 use engine::rt::Inbox;
-use futures_util::future::{OptionFuture, join_all, join3};
+use futures_util::future::{OptionFuture, join3};
 use replication::cores::PartitionKey;
 use replication::image::Image;
 use replication::incident::lacks_replica;
@@ -30,6 +31,7 @@ use crate::core::partitions::Owned;
 use crate::core::{Core, Serve};
 use crate::dirs::metadata;
 use crate::error_codes::name_of;
+use crate::node::NodeCalls;
 
 /// Serves the admin port's report requests and the requests for samples on core 0, forever.
 pub(crate) async fn serve_reports(
@@ -128,22 +130,24 @@ async fn report(core: &Rc<ApiCore>, counts: bool, serving: bool) -> Report {
     }
 }
 
-impl Serve<ApiCore> for GatherCounts {
-    async fn serve(core: Rc<ApiCore>, request: Self) -> CoreReport {
-        let offline = core.dirs.iter().filter_map(|dir| Some((dir, dir.failure()?)));
-        let failed_dirs =
-            offline.map(|(dir, why)| (dir.path().display().to_string(), why)).collect();
-        let counts = match request.counts {
-            true => Some(Box::new(count(&core, request.lags_max).await)),
-            false => None,
-        };
-        let unserved = core.partitions.select(|_, owned| match owned {
-            Owned::Open(partition) => partition.failure().map(drop),
-            Owned::Offline { .. } => Some(()),
-        });
-        let unserved = unserved.into_iter().map(|(key, ())| key).collect();
-        let (has_store, tier_problem) = (core.engine.tier().is_some(), tier_problem(&core));
-        CoreReport { failed_dirs, unserved, has_store, tier_problem, counts }
+impl Serve<ApiCore, NodeCalls> for GatherCounts {
+    fn serve(core: Rc<ApiCore>, request: Self) -> impl Future<Output = CoreReport> + 'static {
+        cold::boxed(async move {
+            let offline = core.dirs.iter().filter_map(|dir| Some((dir, dir.failure()?)));
+            let failed_dirs =
+                offline.map(|(dir, why)| (dir.path().display().to_string(), why)).collect();
+            let counts = match request.counts {
+                true => Some(Box::new(count(&core, request.lags_max).await)),
+                false => None,
+            };
+            let unserved = core.partitions.select(|_, owned| match owned {
+                Owned::Open(partition) => partition.failure().map(drop),
+                Owned::Offline { .. } => Some(()),
+            });
+            let unserved = unserved.into_iter().map(|(key, ())| key).collect();
+            let (has_store, tier_problem) = (core.engine.tier().is_some(), tier_problem(&core));
+            CoreReport { failed_dirs, unserved, has_store, tier_problem, counts }
+        })
     }
 }
 

@@ -11,10 +11,11 @@ use std::time::Duration;
 
 use admin::SURVEY_TIMEOUT;
 use admin::counts::{CommittedCounts, Lag};
+use cold::join_all;
 use coordinator::share_state::TopicPartition;
 use engine::batch::BatchHeader;
 use engine::ids::{Offset, PartitionId};
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 use futures_util::{StreamExt, stream};
 use replication::cores::PartitionKey;
 use replication::image::Image;
@@ -27,6 +28,7 @@ use crate::api::ApiCore;
 use crate::calls::counts::ReadHeader;
 use crate::coordinator::share_state;
 use crate::core::{Floor, Serve};
+use crate::node::NodeCalls;
 use crate::peer::Peers;
 use crate::peer::offsets::Leaders;
 
@@ -223,22 +225,27 @@ async fn date(
     BatchHeader::decode(data.records?.inline()?).ok().map(date)
 }
 
-impl Serve<ApiCore> for ReadHeader {
-    async fn serve(core: Rc<ApiCore>, Self(key, offset): Self) -> Option<BatchHeader> {
-        let partition = core.partitions.open(key).ok()?;
-        // Reads of earlier scrapes remain while a disk hangs. A scrape and a sample may run at the same time.
-        let reads = Some(core.meter.header_reads.get()).filter(|it| *it < 2 * READS_MAX)?;
-        core.meter.header_reads.set(reads + 1);
-        let (sender, found) = flume::bounded(1);
-        // A task of its own, so that the rebuild of an index goes on after the scrape's timeout.
-        let rt = core.rt.clone();
-        let read = async move {
-            let header = partition.header_from(offset).await;
-            core.meter.header_reads.set(core.meter.header_reads.get() - 1);
-            let _ = sender.try_send(header.ok().flatten());
-        };
-        rt.spawn("batch header", read).detach();
-        found.recv_async().await.ok()?
+impl Serve<ApiCore, NodeCalls> for ReadHeader {
+    fn serve(
+        core: Rc<ApiCore>,
+        Self(key, offset): Self,
+    ) -> impl Future<Output = Option<BatchHeader>> + 'static {
+        cold::boxed(async move {
+            let partition = core.partitions.open(key).ok()?;
+            // Reads of earlier scrapes remain while a disk hangs. A scrape and a sample may run at the same time.
+            let reads = Some(core.meter.header_reads.get()).filter(|it| *it < 2 * READS_MAX)?;
+            core.meter.header_reads.set(reads + 1);
+            let (sender, found) = flume::bounded(1);
+            // A task of its own, so that the rebuild of an index goes on after the scrape's timeout.
+            let rt = core.rt.clone();
+            let read = async move {
+                let header = partition.header_from(offset).await;
+                core.meter.header_reads.set(core.meter.header_reads.get() - 1);
+                let _ = sender.try_send(header.ok().flatten());
+            };
+            rt.spawn("batch header", read).detach();
+            found.recv_async().await.ok()?
+        })
     }
 }
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use admin::RESPONSE_TIMEOUT;
 use admin::counts::CommittedCounts;
+use cold::{Collect, join_all};
 use engine::rt::Instant;
-use futures_util::future::join_all;
 use replication::cores::PartitionKey;
 use wire::api_key::ApiKey;
 use wire::msg::describe_facts::Sample;
@@ -21,6 +21,7 @@ use crate::api::ApiCore;
 use crate::calls::counts::{CoreSample, GatherHighWatermarks, GatherSample};
 use crate::core::history::{GroupLag, INTERVAL_MS, LAG_INTERVAL_MS};
 use crate::core::{Floor, Serve};
+use crate::node::NodeCalls;
 
 /// What one sample leaves for the next.
 pub(super) struct Sampler {
@@ -142,7 +143,7 @@ impl Sampler {
         let lags = lag::measure(core, &core.image(), pairs, led, &self.kept).await;
         // A group whose topics are all gone gets a point too, or it would always count as new.
         let mut groups: BTreeMap<&str, GroupLag<'_>> =
-            pairs.iter().map(|it| (&*it.group, GroupLag::default())).collect();
+            pairs.iter().map(|it| (&*it.group, GroupLag::default())).cold_collect();
         let (mut records, mut age_ms) = (0_i64, 0_i64);
         for lag in &lags {
             let group = groups.entry(&lag.group).or_default();
@@ -172,48 +173,55 @@ fn percentile_us(times: &Buckets, percent: u64) -> i64 {
     -1
 }
 
-impl Serve<ApiCore> for GatherSample {
-    async fn serve(core: Rc<ApiCore>, _: Self) -> Box<CoreSample> {
-        let mut traffic = Vec::new();
-        for (at, (key, partition)) in core.partitions.all_open().into_iter().enumerate() {
-            let counters = partition.traffic();
-            let consumed =
-                counters.bytes_out.get().saturating_sub(counters.replica_bytes_out.get());
-            let totals = [counters.bytes_in.get(), consumed];
-            if totals != [0; 2] {
-                traffic.push((key, totals));
-            }
-            if at % PARTITIONS_A_TURN == PARTITIONS_A_TURN - 1 {
-                core.rt.yield_now().await;
-            }
-        }
-        let (image, mut commits) = (core.image(), Commits::new(PAIRS_MAX));
-        for host in core.coordinator.groups.all() {
-            if host.check_serving().is_ok() {
-                let before = commits.offsets;
-                host.with(|shard, _| commits.add_shard(shard, &image));
-                if commits.offsets > before {
+impl Serve<ApiCore, NodeCalls> for GatherSample {
+    fn serve(core: Rc<ApiCore>, _: Self) -> impl Future<Output = Box<CoreSample>> + 'static {
+        cold::boxed(async move {
+            let mut traffic = Vec::new();
+            for (at, (key, partition)) in core.partitions.all_open().into_iter().enumerate() {
+                let counters = partition.traffic();
+                let consumed =
+                    counters.bytes_out.get().saturating_sub(counters.replica_bytes_out.get());
+                let totals = [counters.bytes_in.get(), consumed];
+                if totals != [0; 2] {
+                    traffic.push((key, totals));
+                }
+                if at % PARTITIONS_A_TURN == PARTITIONS_A_TURN - 1 {
                     core.rt.yield_now().await;
                 }
             }
-        }
-        let produce_times = core.requests.times(ApiKey::Produce);
-        Box::new(CoreSample { traffic, produce_times, committed: commits.pairs })
+            let (image, mut commits) = (core.image(), Commits::new(PAIRS_MAX));
+            for host in core.coordinator.groups.all() {
+                if host.check_serving().is_ok() {
+                    let before = commits.offsets;
+                    host.with(|shard, _| commits.add_shard(shard, &image));
+                    if commits.offsets > before {
+                        core.rt.yield_now().await;
+                    }
+                }
+            }
+            let produce_times = core.requests.times(ApiKey::Produce);
+            Box::new(CoreSample { traffic, produce_times, committed: commits.pairs })
+        })
     }
 }
 
-impl Serve<ApiCore> for GatherHighWatermarks {
-    async fn serve(core: Rc<ApiCore>, _: Self) -> Vec<(PartitionKey, i64)> {
-        let mut led = Vec::new();
-        for (at, (key, partition)) in core.partitions.all_open().into_iter().enumerate() {
-            if partition.leadership().is_some() {
-                led.push((key, partition.offsets().high_watermark.0));
+impl Serve<ApiCore, NodeCalls> for GatherHighWatermarks {
+    fn serve(
+        core: Rc<ApiCore>,
+        _: Self,
+    ) -> impl Future<Output = Vec<(PartitionKey, i64)>> + 'static {
+        cold::boxed(async move {
+            let mut led = Vec::new();
+            for (at, (key, partition)) in core.partitions.all_open().into_iter().enumerate() {
+                if partition.leadership().is_some() {
+                    led.push((key, partition.offsets().high_watermark.0));
+                }
+                if at % PARTITIONS_A_TURN == PARTITIONS_A_TURN - 1 {
+                    core.rt.yield_now().await;
+                }
             }
-            if at % PARTITIONS_A_TURN == PARTITIONS_A_TURN - 1 {
-                core.rt.yield_now().await;
-            }
-        }
-        led
+            led
+        })
     }
 }
 

@@ -1,0 +1,189 @@
+//! Authorization of requests: all calls to the authorizer are here.
+//!
+//! The dispatcher checks permissions on the cluster ([`gate`](super::gate)). Those on topics, groups and
+//! transactional ids are checked for each resource: a denied one gets its own error code, and the rest of
+//! the request is served.
+
+use replication::image::{Acls, ConfigResource, ResourceKind as ConfigKind};
+use wire::error_code::ErrorCode;
+
+use super::Cx;
+use super::permission::Rule;
+use crate::core::authorizer::{Authorizer, Requester};
+pub use crate::core::authorizer::{CLUSTER, Operation, ResourceKind};
+use crate::error_codes::Failure;
+
+impl Cx {
+    /// Whether the request's principal may do `operation` on the resource. Logs denials, and
+    /// allowed operations that change something.
+    pub fn allows(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
+        let allowed = self.may(operation, kind, name);
+        if allowed && operation.changes() {
+            self.note(operation, kind, name);
+        }
+        if !allowed {
+            self.log_denial(operation, kind, name);
+        }
+        allowed
+    }
+
+    /// Counts and logs a denial with the principal and the client's address.
+    pub fn log_denial(&self, operation: Operation, kind: ResourceKind, name: &str) {
+        let identity = self.conn.identity.borrow();
+        let client = (&*identity.principal.name, identity.peer.ip());
+        self.core.denials.count(self.core.rt.wall_ms(), client, Some((operation, kind)), name);
+        if let Some(suppressed) = self.core.log_limits.denials.pass(self.core.rt.now()) {
+            let (principal, peer, api) = (&identity.principal, identity.peer, self.row.key.name());
+            let name = &name[..name.floor_char_boundary(NAME_LEN_SHOWN)];
+            logging::info!(%principal, %peer, api, suppressed, "denied: {operation:?} on {kind:?} {name:?}");
+            if operation == Operation::ClusterAction {
+                logging::warn!(
+                    "denied {api}, a request between nodes. If {peer} is a node of this cluster, \
+                     the ACLs lock it out: add {principal} to super.users on every node"
+                );
+            }
+        }
+    }
+
+    /// Logs an allowed change with the principal and the client's address.
+    pub fn note(&self, operation: Operation, kind: ResourceKind, name: &str) {
+        if let Some(suppressed) = self.core.log_limits.changes.pass(self.core.rt.now()) {
+            let identity = self.conn.identity.borrow();
+            let (principal, peer, api) = (&identity.principal, identity.peer, self.row.key.name());
+            let name = &name[..name.floor_char_boundary(NAME_LEN_SHOWN)];
+            logging::info!(%principal, %peer, api, suppressed, "allowed: {operation:?} on {kind:?} {name:?}");
+        }
+    }
+
+    /// Whether the principal may do `operation` on the resource. Logs nothing: use it where a
+    /// denied resource is just omitted from the response.
+    pub fn may(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
+        let (authorizer, last) = (&self.core.authorizer, &mut self.conn.last_grant.borrow_mut());
+        authorizer.remembering(last, (operation, kind, name), || {
+            self.ask(|acls, requester| authorizer.allows(acls, requester, operation, kind, name))
+        })
+    }
+
+    /// Whether the principal may do `operation` to some resource of the kind.
+    pub fn may_any(&self, operation: Operation, kind: ResourceKind) -> bool {
+        self.ask(|acls, requester| {
+            self.core.authorizer.allows_any(acls, requester, operation, kind)
+        })
+    }
+
+    /// Whether the principal has CLUSTER_ACTION, which requests between nodes need. A denial is not
+    /// logged.
+    pub fn is_node(&self) -> bool {
+        self.may(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER)
+    }
+
+    /// Whether the principal has CLUSTER_ACTION according to `acls`, instead of the loaded ACLs. If the
+    /// metadata log was lost, ACLs may be missing, so `allow.everyone.if.no.acl.found` does not apply.
+    pub fn is_node_by(&self, acls: &Acls, is_log_lost: bool) -> bool {
+        let (operation, kind) = (Operation::ClusterAction, ResourceKind::Cluster);
+        self.ask(|_, requester| match is_log_lost {
+            true => Authorizer::allows_explicitly(acls, requester, operation, kind, CLUSTER),
+            false => self.core.authorizer.allows(acls, requester, operation, kind, CLUSTER),
+        })
+    }
+
+    /// The permission rule that the API table sets for this request.
+    pub fn rule(&self) -> Rule {
+        self.row.permission.rule(self.conn.for_controllers, self.version)
+    }
+
+    fn ask(&self, decide: impl FnOnce(&Acls, Requester<'_>) -> bool) -> bool {
+        let identity = self.conn.identity.borrow();
+        let requester =
+            Requester { principal: &identity.principal, host: identity.peer.ip().to_canonical() };
+        self.core.with_image(|image| decide(image.acls(), requester))
+    }
+
+    /// Fails if no authorizer is configured. ACLs would have no effect then, so they may be neither
+    /// described nor changed.
+    pub fn has_authorizer(&self) -> Result<(), Failure> {
+        if !self.core.authorizer.is_on() {
+            let text = "No Authorizer is configured; set authorizer.class.name on the broker";
+            return Err(Failure::new(ErrorCode::SECURITY_DISABLED, text));
+        }
+        Ok(())
+    }
+
+    /// Checks the topic permission that the API table requires for this API.
+    pub fn permits_topic(&self, name: &str) -> Result<(), ErrorCode> {
+        match self.permits(name) {
+            true => Ok(()),
+            false => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+        }
+    }
+
+    /// Checks the group permission that the API table requires for this API.
+    pub fn permits_group(&self, name: &str) -> Result<(), ErrorCode> {
+        match self.permits(name) {
+            true => Ok(()),
+            false => Err(ErrorCode::GROUP_AUTHORIZATION_FAILED),
+        }
+    }
+
+    /// Checks that the principal may do `operation` on the configs of a resource.
+    pub fn permits_config(
+        &self,
+        operation: Operation,
+        resource: &ConfigResource,
+    ) -> Result<(), ErrorCode> {
+        let name = &*resource.name;
+        let (kind, name, code) = match resource.kind {
+            ConfigKind::Topic => (ResourceKind::Topic, name, ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+            ConfigKind::Group => (ResourceKind::Group, name, ErrorCode::GROUP_AUTHORIZATION_FAILED),
+            _ => (ResourceKind::Cluster, CLUSTER, ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
+        };
+        if self.allows(operation, kind, name) { Ok(()) } else { Err(code) }
+    }
+
+    /// Whether the principal has the permission on resource `name` that the API table requires.
+    pub fn permits(&self, name: &str) -> bool {
+        let needed = self.row.permission.per_resource;
+        needed.is_some_and(|(operation, kind)| self.allows(operation, kind, name))
+    }
+
+    /// The operations that the principal may do to a resource, as the bit set of Metadata and
+    /// DescribeCluster: bit `n` stands for operation `n`.
+    pub fn allowed_operations(&self, kind: ResourceKind, name: &str) -> i32 {
+        let all: &[Operation] = match kind {
+            ResourceKind::Topic => &[
+                Operation::Read,
+                Operation::Write,
+                Operation::Create,
+                Operation::Delete,
+                Operation::Alter,
+                Operation::Describe,
+                Operation::DescribeConfigs,
+                Operation::AlterConfigs,
+            ],
+            ResourceKind::Group => &[
+                Operation::Read,
+                Operation::Delete,
+                Operation::Describe,
+                Operation::DescribeConfigs,
+                Operation::AlterConfigs,
+            ],
+            ResourceKind::TransactionalId => &[Operation::Write, Operation::Describe],
+            ResourceKind::DelegationToken => &[Operation::Describe],
+            ResourceKind::User => &[Operation::CreateTokens, Operation::DescribeTokens],
+            ResourceKind::Cluster => &[
+                Operation::Create,
+                Operation::Alter,
+                Operation::Describe,
+                Operation::ClusterAction,
+                Operation::DescribeConfigs,
+                Operation::AlterConfigs,
+                Operation::IdempotentWrite,
+            ],
+        };
+        let allowed = all.iter().filter(|&&operation| self.may(operation, kind, name));
+        allowed.fold(0, |bits, &operation| bits | 1 << operation as i8)
+    }
+}
+
+/// Resource names come from clients, so log lines truncate them to this length.
+const NAME_LEN_SHOWN: usize = 200;

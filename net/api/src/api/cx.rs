@@ -1,0 +1,318 @@
+//! The context of a request: what a handler knows about it, and how it responds.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Poll;
+
+use engine::ids::{CoreId, PartitionId, TopicId};
+use engine::rt::Instant;
+use replication::cores::PartitionKey;
+use replication::image::Image;
+use wire::error::EncodeError;
+use wire::error_code::ErrorCode;
+use wire::header::ResponseHeader;
+use wire::primitives::Uuid;
+use wire::schema::{self, Message};
+use wire::writer::Writer;
+
+use super::ApiCore;
+use super::ServingFloor;
+use super::coordinators::home_of;
+use super::{BARE, Row};
+use crate::calls::Failure;
+use crate::calls::broker::Home;
+use crate::calls::login::Barred;
+use crate::calls::metadata::{Decided, Forward};
+use crate::calls::quorum::GetQuorumLeader;
+use crate::conn::Conn;
+use crate::conn::budget::Ticket;
+use crate::conn::reply::{Records, Reply, RequestError, Response};
+use crate::controller::ControllerCore;
+use crate::controller::link::{self, ControllerLink};
+use crate::coordinator::CONSUMER_OFFSETS;
+use crate::core::Serve;
+use crate::core::node::Listening;
+use crate::mesh::CallError;
+
+/// The context of one request that is being served.
+pub struct Cx {
+    /// The core that serves the connection.
+    pub core: Rc<ApiCore>,
+    /// The connection: peer, principal, listener.
+    pub conn: Rc<Conn>,
+    /// This API's entry in the API table (`api::TABLE`).
+    pub row: &'static Row,
+    /// The API version of the request and its response.
+    pub version: i16,
+    pub correlation_id: i32,
+    /// The client id from the request header; empty if the client sent none.
+    pub client_id: Rc<str>,
+    /// When the request was read.
+    pub started: Instant,
+    /// Memory reserved for processing the request. It stays reserved until the response is sent.
+    pub claimed: Cell<Option<Ticket>>,
+}
+
+impl Cx {
+    /// This core's current metadata image. Hold it for the whole request, but no longer.
+    pub fn image(&self) -> Arc<Image> {
+        self.core.image()
+    }
+
+    /// Resolves and authorizes a topic that the request gives by name, or from version `by_id` on
+    /// by id.
+    pub fn topic_id(&self, name: &str, id: Uuid, by_id: i16) -> Result<TopicId, ErrorCode> {
+        self.core.with_image(|image| {
+            let (known, unknown) = match self.version >= by_id {
+                true => (image.topics().get(TopicId(id)), ErrorCode::UNKNOWN_TOPIC_ID),
+                false => (image.topics().named(name), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+            };
+            // A client that may not see a topic does not learn whether it exists.
+            self.permits_topic(known.map_or(name, |topic| &topic.name))?;
+            known.map(|topic| topic.id).ok_or(unknown)
+        })
+    }
+
+    /// Resolves a topic name in a request from another node. Nodes need no permission on topics.
+    pub fn topic_id_for_node(&self, name: &str) -> Result<TopicId, ErrorCode> {
+        let id = self.core.with_image(|image| image.topics().named(name).map(|topic| topic.id));
+        id.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    }
+
+    /// Finds the core that owns a partition. Returns NOT_LEADER_OR_FOLLOWER if the partition is on
+    /// another broker, which means that the client's metadata is stale.
+    pub fn home(&self, topic: TopicId, partition: i32) -> Result<(PartitionKey, Home), ErrorCode> {
+        let key = PartitionKey { topic, partition: PartitionId(partition) };
+        match self.core.partitions.home(key) {
+            Some(home) => Ok((key, home)),
+            None => Err(match self.image().topics().partition(topic, key.partition) {
+                Some(_) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+                None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            }),
+        }
+    }
+
+    /// The group's partition of `__consumer_offsets`, and the core that owns it. The connection
+    /// migrates to that core if it keeps sending requests for its groups, as members do.
+    pub fn group_home(&self, group: &str) -> Result<(i32, CoreId), ErrorCode> {
+        let home = home_of(&self.core, CONSUMER_OFFSETS, group);
+        let (partition, core) = home.ok_or(ErrorCode::NOT_COORDINATOR)?;
+        self.conn.traffic.note(core, 0);
+        Ok((partition, core))
+    }
+
+    /// A copy of this context, for work that continues after the request was served.
+    pub fn duplicate(&self) -> Self {
+        Self {
+            core: Rc::clone(&self.core),
+            conn: Rc::clone(&self.conn),
+            client_id: Rc::clone(&self.client_id),
+            claimed: Cell::new(None),
+            ..*self
+        }
+    }
+
+    /// The listener that the client connected to.
+    pub fn listener(&self) -> &Listening {
+        self.core.node.listening(self.conn.identity.borrow().listener)
+    }
+
+    /// Whether this is a raw SASL message, without a request header.
+    pub fn is_bare(&self) -> bool {
+        self.version == BARE
+    }
+
+    /// Checks that the client has authenticated if the listener requires it, or that this API is
+    /// allowed before authentication.
+    pub(crate) fn admitted(&self) -> Result<(), RequestError> {
+        let identity = self.conn.identity.borrow();
+        let Some(login) = &identity.login else { return Ok(()) };
+        let admitted = login.admits(self.row.key, self.started);
+        drop(identity);
+        admitted.map_err(|barred| match barred {
+            Barred::Unauthenticated => self.unauthenticated(),
+            Barred::Expired => RequestError::Expired,
+        })
+    }
+
+    /// The reason for closing the connection of a client that has not authenticated.
+    pub fn unauthenticated(&self) -> RequestError {
+        let listener = self.listener();
+        let mechanisms = listener.logins.iter().flat_map(|logins| &logins.mechanisms);
+        let offered: Vec<&str> = mechanisms.map(|mechanism| mechanism.kind.name()).collect();
+        RequestError::Unauthenticated {
+            api: self.row.key.name(),
+            protocol: listener.security.name(),
+            offered: offered.join(", "),
+        }
+    }
+
+    /// Sends `call` to core `to` and returns its response; see [`Floor::call`](crate::core::Floor::call).
+    pub fn call<C: Serve<F, By>, F: ServingFloor, By>(
+        &self,
+        to: CoreId,
+        call: C,
+    ) -> impl Future<Output = Result<C::Answer, CallError>> + use<C, F, By> {
+        F::of(&self.core).call(to, call)
+    }
+
+    /// Submits a change to the controller. Returns when it is committed and every core has applied
+    /// it. A request on a controller listener only goes to this node's controller: its sender must
+    /// find the active controller itself.
+    pub async fn change<C, T>(&self, request: C) -> Result<T, Failure>
+    where
+        C: Serve<ControllerCore, Answer = Decided<T>>,
+    {
+        match self.conn.for_controllers {
+            true if self.leads().await => {
+                link::decide_locally(&self.core.controller, request).await
+            }
+            true => Err(Failure::bare(ErrorCode::NOT_CONTROLLER)),
+            false => ControllerLink::of(&self.core.controller).forward(request).await,
+        }
+    }
+
+    /// Whether this node leads the metadata quorum.
+    pub async fn leads(&self) -> bool {
+        self.call(link::CONTROLLER, GetQuorumLeader).await == Ok(Some(self.core.node.id))
+    }
+
+    /// Like `change`, for a request that the controller may reject as a whole.
+    pub async fn decide<C, T>(&self, request: C) -> Result<T, Failure>
+    where
+        C: Serve<ControllerCore, Answer = Decided<Result<T, replication::controller::Refusal>>>,
+    {
+        self.change(request).await?.map_err(Failure::from)
+    }
+
+    /// Forwards the client's request to the controller on another node, and returns the response.
+    pub async fn forward(&self, request: Forward) -> Result<Vec<u8>, Failure> {
+        ControllerLink::of(&self.core.controller).forward(request).await
+    }
+
+    /// Relays another node's complete response, header included.
+    pub fn pass_on(&self, received: &[u8]) -> Reply {
+        let mut writer = self.core.conns.writers.take();
+        let frame = writer.begin_frame();
+        writer.bytes(received);
+        match writer.end_frame(frame) {
+            Ok(_) => {
+                let response = Response::new(writer.finish(), Records::default());
+                Reply::Send(response.charged(self.claimed.take(), None))
+            }
+            Err(error) => Reply::Close(RequestError::Unencodable(error)),
+        }
+    }
+
+    /// Whether waiting for this request is pointless: the client has disconnected, or the node is
+    /// shutting down and must respond now.
+    pub(crate) fn is_lost(&self) -> bool {
+        self.conn.watch.is_gone() || self.core.is_draining()
+    }
+
+    /// Whether a long poll should return now with what it has, because [`Cx::is_lost`] is true or
+    /// other requests are waiting for it to end.
+    pub(crate) fn is_hurried(&self) -> bool {
+        self.is_lost() || self.conn.watch.is_hurried()
+    }
+
+    /// Resolves when the client has disconnected or the node is shutting down ([`Cx::is_lost`]).
+    pub async fn lost(&self) {
+        self.when(Self::is_lost).await;
+    }
+
+    /// Resolves when a long poll should return early ([`Cx::is_hurried`]).
+    pub(crate) async fn hurried(&self) {
+        self.when(Self::is_hurried).await;
+    }
+
+    async fn when(&self, so: impl Fn(&Self) -> bool) {
+        // No waker is registered: every event that changes the condition wakes the connection's
+        // task, which polls this future.
+        poll_fn(|_| if so(self) { Poll::Ready(()) } else { Poll::Pending }).await;
+    }
+
+    /// Responds with `message`.
+    pub fn reply<'m>(&self, message: &impl Message<'m>) -> Reply {
+        self.reply_with(message, Records::default(), None)
+    }
+
+    /// Responds with `message`, inserting the bytes of `records` at its `Records::Spliced` placeholders
+    /// without copying them. `pinned` reserves the cache memory that they occupy until the response is sent.
+    pub(crate) fn reply_with<'m>(
+        &self,
+        message: &impl Message<'m>,
+        records: Records,
+        pinned: Option<Ticket>,
+    ) -> Reply {
+        self.build_response(self.version, message, records, pinned)
+    }
+
+    /// Responds in a version other than the request's. Only ApiVersions does that.
+    pub fn reply_in<'m>(&self, version: i16, message: &impl Message<'m>) -> Reply {
+        self.build_response(version, message, Records::default(), None)
+    }
+
+    /// Responds with a raw SASL message, without a response header.
+    pub fn reply_bare(&self, bytes: &[u8]) -> Reply {
+        let mut writer = self.core.conns.writers.take();
+        let frame = writer.begin_frame();
+        writer.bytes(bytes);
+        match writer.end_frame(frame) {
+            Ok(_) => Reply::Send(Response::new(writer.finish(), Records::default())),
+            Err(error) => Reply::Close(RequestError::Unencodable(error)),
+        }
+    }
+
+    fn build_response<'m>(
+        &self,
+        version: i16,
+        message: &impl Message<'m>,
+        records: Records,
+        pinned: Option<Ticket>,
+    ) -> Reply {
+        let mut writer = self.core.conns.writers.take();
+        match self.encode(&mut writer, version, message) {
+            Ok(()) => {
+                self.core.requests.failed(super::row_index(self.row), writer.errors());
+                let response = Response::new(writer.finish(), records);
+                Reply::Send(response.charged(self.claimed.take(), pinned))
+            }
+            Err(error) => {
+                if let Some(suppressed) = self.core.log_limits.responses.pass(self.core.rt.now()) {
+                    let api = self.row.key.name();
+                    logging::error!(
+                        api,
+                        version,
+                        suppressed,
+                        "failed to encode the response, closing the connection: {error}"
+                    );
+                }
+                Reply::Close(RequestError::Unencodable(error))
+            }
+        }
+    }
+
+    fn encode<'m>(
+        &self,
+        writer: &mut Writer,
+        version: i16,
+        message: &impl Message<'m>,
+    ) -> Result<(), EncodeError> {
+        let frame = writer.begin_frame();
+        let header = ResponseHeader { correlation_id: self.correlation_id };
+        header.encode(writer, self.row.key, version);
+        schema::encode(message, writer, version)?;
+        writer.end_frame(frame)?;
+        Ok(())
+    }
+}
+
+impl std::fmt::Debug for Cx {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (api, client) = (self.row.key.name(), &self.client_id);
+        write!(f, "{api} v{} #{} of {client:?}", self.version, self.correlation_id)
+    }
+}

@@ -1,0 +1,93 @@
+//! Fetch (1), v4–18: records from the cores that own their partitions.
+//!
+//! ```text
+//! plan: from the request, or the session ── locate: find records on each owner core, no I/O
+//!        ┌───────────────────────────────────────▶ │
+//!        │ less than min_bytes                     │ enough, an error, or no time left
+//!        └─ wait: for the missing bytes, the deadline, or a disconnect
+//!                                                  ▼
+//!    response ◀── session: omit unchanged partitions ◀── read: each partition up to its limit
+//! ```
+//!
+//! The byte budget is handed out in request order, within the per-partition and total limits. The
+//! first batch of the first non-empty partition may exceed both, so that a reader always makes
+//! progress. If one core owns all partitions, checking for records and reading them take one call.
+//! A waiting fetch holds no records and no request buffer, only its plan, a registration with each
+//! partition, and one timer. On a node with several cores, a connection keeps those registrations
+//! between its long polls (`watch`), so that only cores with something new are called.
+//!
+//! Kafka leaves a connection's later requests in the socket during a long poll. Here a long poll
+//! returns early, with what it has, when a request that must not overtake it arrives, or when other
+//! requests wait for the core's memory. It also ends after five minutes, whatever its `max_wait_ms`
+//! (`plan::MAX_WAIT`).
+//!
+//! A follower (replica id 0 or higher) reads up to the log end offset. Its fetch offset shows what
+//! it has on disk, which advances the high watermark and lets it join the ISR (`broker::replicas`).
+//! Responses to followers have their own memory budget. Below the local start, a consumer is
+//! served from the object store (`remote`), and a follower gets OFFSET_MOVED_TO_TIERED_STORAGE.
+
+mod cores;
+mod owner;
+mod plan;
+mod quorum;
+mod remote;
+mod response;
+pub mod session;
+mod wait;
+pub mod watch;
+
+use self::plan::Plan;
+pub use self::quorum::METADATA_TOPIC;
+use super::Cx;
+use crate::calls::fetch::Fetched;
+use crate::conn::budget::Ticket;
+use crate::conn::read::Frame;
+use crate::conn::reply::Reply;
+
+pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
+    if cx.conn.for_controllers {
+        return quorum::handle(cx, frame).await;
+    }
+    let request = match plan::Request::read(cx, &frame).await {
+        Ok(request) => request,
+        Err(error) => return Reply::Close(error),
+    };
+    drop(frame);
+    match Plan::make(cx, request).await {
+        Ok(mut plan) => {
+            let (found, memory) = match cx.core.cores() {
+                1 => plan.fetch(cx).await,
+                _ => Box::pin(plan.fetch_from_cores(cx)).await,
+            };
+            plan.build_response(cx, found, memory).await
+        }
+        Err(code) => response::error_response(cx, code),
+    }
+}
+
+impl Plan {
+    /// Waits until enough records are available, then reads them. Before the read it reserves the
+    /// cache memory that the response will hold: up to `max_bytes` if memory is free now, or else
+    /// only the size of the records found, for which it may have to wait.
+    async fn fetch(&mut self, cx: &Cx) -> (Fetched, Option<Ticket>) {
+        let deadline = cx.core.rt.now() + self.max_wait;
+        loop {
+            let over = cx.core.rt.now() >= deadline || cx.is_hurried();
+            let charge = self.pinned(cx).try_acquire(self.max_bytes);
+            let found = self.locate(cx, over, charge.as_ref().map(Ticket::bytes)).await;
+            let Some(until) = self.wait_until(cx, &found, deadline, over) else {
+                return self.read(cx, found, charge).await;
+            };
+            drop(charge);
+            self.note_reported();
+            self.wait(cx, &found, None, until).await;
+        }
+    }
+
+    /// Notes that the owner cores have recorded a follower's offsets.
+    fn note_reported(&mut self) {
+        if let Some(replica) = &mut self.replica {
+            replica.is_news = false;
+        }
+    }
+}

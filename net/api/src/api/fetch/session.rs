@@ -1,0 +1,103 @@
+//! Fetch sessions (KIP-227): the broker remembers the partitions that a client reads, so that
+//! requests and responses list only the partitions that changed.
+//!
+//! A session lives on one core. A connection may move to another, and a client continues its session
+//! after a reconnect, which may land on any core. The session then follows, if that core has a free
+//! slot. Its id modulo the number of cores identifies the core that opened it, where the search for it
+//! begins. The state is in `Sessions`, without I/O; this file lets other cores reach it.
+
+pub mod cache;
+
+use std::rc::Rc;
+
+use engine::ids::CoreId;
+use futures_util::TryFutureExt;
+use futures_util::future::join_all;
+
+use crate::api::{ApiCore, Cx};
+use crate::calls::sessions::{SessionCall, SessionError, SessionOutcome, SessionResponse};
+use crate::core::Floor;
+use crate::core::Serve;
+
+/// Sends `call` to `holder`, the core that holds its session.
+pub(super) async fn ask(core: &Rc<ApiCore>, holder: CoreId, call: SessionCall) -> SessionOutcome {
+    // A core that does not respond has lost its sessions.
+    core.call(holder, call).await.unwrap_or(Err(SessionError::NotFound))
+}
+
+/// The core that holds session `id`, after an attempt to bring the session to the connection's core.
+/// `epoch` is the session epoch in the request.
+pub(super) async fn holder(cx: &Cx, id: i32, epoch: i32) -> Result<CoreId, SessionError> {
+    let core = &cx.core;
+    if core.cores() == 1 || core.sessions.borrow().has(id) {
+        return Ok(core.id());
+    }
+    match cx.conn.session_holder.get() {
+        Some((known, holder)) if known == id => Ok(holder),
+        _ => Box::pin(bring(cx, id, epoch)).await,
+    }
+}
+
+async fn bring(cx: &Cx, id: i32, epoch: i32) -> Result<CoreId, SessionError> {
+    let core = &cx.core;
+    let room = core.sessions.borrow().room();
+    match search(core, id, || SessionCall::Take { id, epoch, room }).await? {
+        (_, SessionResponse::Taken(Some(session))) => {
+            core.sessions.borrow_mut().adopt(core.rt.now(), *session);
+            Ok(core.id())
+        }
+        (holder, _) => {
+            cx.conn.session_holder.set(Some((id, holder)));
+            Ok(holder)
+        }
+    }
+}
+
+/// Closes session `id`, if it exists.
+pub(super) async fn close(core: &Rc<ApiCore>, id: i32) {
+    if id > 0 && !core.sessions.borrow_mut().close(id) {
+        drop(Box::pin(search(core, id, || SessionCall::Close(id))).await);
+    }
+}
+
+/// Sends a call to the core that opened session `id`, and if that does not have it, to all others. Returns
+/// the core that had it, and its response.
+async fn search(
+    core: &Rc<ApiCore>,
+    id: i32,
+    call: impl Fn() -> SessionCall,
+) -> Result<(CoreId, SessionResponse), SessionError> {
+    let opener = opener(id, core.cores()).ok_or(SessionError::NotFound)?;
+    let ask_one = |to| ask(core, to, call()).map_ok(move |response| (to, response));
+    if let Ok(found) = ask_one(opener).await {
+        return Ok(found);
+    }
+    let others = core.mesh.cores().filter(|other| *other != opener).map(ask_one);
+    join_all(others).await.into_iter().flatten().next().ok_or(SessionError::NotFound)
+}
+
+/// Runs on the core that holds the session.
+impl Serve<ApiCore> for SessionCall {
+    async fn serve(core: Rc<ApiCore>, call: Self) -> SessionOutcome {
+        let now = core.rt.now();
+        let mut sessions = core.sessions.borrow_mut();
+        match call {
+            Self::Close(id) => {
+                sessions.close(id).then_some(SessionResponse::Closed).ok_or(SessionError::NotFound)
+            }
+            Self::Take { id, epoch, room } => {
+                sessions.take(id, epoch, room).map(SessionResponse::Taken)
+            }
+            Self::Resume(resuming) => sessions.resume(now, resuming).map(SessionResponse::Resumed),
+            Self::Settle { id, epoch, said } => {
+                sessions.settle(id, epoch, &said).map(SessionResponse::Settled)
+            }
+        }
+    }
+}
+
+/// The core that opened a session, if a node with that many cores could have assigned its id.
+fn opener(id: i32, cores: usize) -> Option<CoreId> {
+    let id = usize::try_from(id).ok().filter(|&id| id > 0)?;
+    u16::try_from(id % cores).ok().map(CoreId)
+}

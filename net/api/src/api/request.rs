@@ -1,0 +1,154 @@
+//! A received request: a frame with its header decoded and its row of the API table looked up.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+
+use wire::api_key::ApiKey;
+use wire::cursor::Cursor;
+use wire::error::DecodeFault;
+use wire::header::RequestHeader;
+
+use super::ApiCore;
+use super::Cx;
+use super::throttle::Meter;
+use crate::conn::budget::BudgetWait;
+use crate::conn::read::Frame;
+use crate::conn::reply::{Reply, RequestError};
+use crate::conn::service::{Request, Service};
+use crate::conn::watch::Kinds;
+use crate::conn::{Conn, ConnCore, Order};
+
+/// A request that has not started.
+#[derive(Debug)]
+pub struct ApiRequest {
+    cx: Cx,
+    frame: Frame,
+    /// Set while the request waits until its bytes fit into the core's memory budget.
+    turn: Option<BudgetWait>,
+    /// Whether the request is above 64 KiB. Memory for its full size was then reserved while it was read.
+    large: bool,
+}
+
+impl Service for ApiCore {
+    type Request = ApiRequest;
+
+    fn conns(&self) -> &Rc<ConnCore> {
+        &self.conns
+    }
+
+    #[inline]
+    fn read(self: &Rc<Self>, conn: &Rc<Conn>, frame: Frame) -> Result<ApiRequest, RequestError> {
+        ApiRequest::read(self, conn, frame)
+    }
+
+    fn closed(&self, conn: &Conn) {
+        super::share_sessions::connection_closed(self, conn);
+    }
+}
+
+impl ApiRequest {
+    /// Decodes the header. An unsupported API or version closes the connection, as in Kafka,
+    /// because the peer could not parse a response.
+    fn read(core: &Rc<ApiCore>, conn: &Rc<Conn>, mut frame: Frame) -> Result<Self, RequestError> {
+        core.metrics.bytes_received.add(frame.bytes.len() as u64);
+        conn.requests.inc();
+        if conn.is_bare() {
+            return Ok(Self::bare(core, conn, frame));
+        }
+        let mut cur = Cursor::new(&frame.bytes);
+        let header = RequestHeader::decode(&mut cur).map_err(|error| match error.fault {
+            DecodeFault::UnknownApiKey(key) => RequestError::UnknownApi(key),
+            _ => RequestError::Malformed(error),
+        })?;
+        let row = super::row(header.api, conn.for_controllers)
+            .ok_or(RequestError::UnknownApi(header.api.key()))?;
+        if !row.accepts(header.api_version) {
+            let (api, version) = (row.key.name(), header.api_version);
+            let (min, max) = (row.key.min_version(), row.key.max_version());
+            return Err(RequestError::UnsupportedVersion { api, version, min, max });
+        }
+        let cx = Cx {
+            core: Rc::clone(core),
+            conn: Rc::clone(conn),
+            row,
+            version: header.api_version,
+            correlation_id: header.correlation_id,
+            client_id: conn.intern_client_id(header.client_id.unwrap_or_default()),
+            started: core.rt.now(),
+            claimed: Cell::new(None),
+        };
+        let body = frame.bytes.subslice_of(cur.rest());
+        frame.bytes = body;
+        let large = frame.ticket.is_some();
+        let turn = (!large)
+            .then(|| core.conns.memory.serving.acquire(frame.bytes.len() + row.budget_bytes));
+        Ok(Self { cx, frame, turn, large })
+    }
+
+    /// A raw SASL message without a request header, as sent after SaslHandshake v0.
+    fn bare(core: &Rc<ApiCore>, conn: &Rc<Conn>, frame: Frame) -> Self {
+        let row = super::row(ApiKey::SaslAuthenticate, conn.for_controllers).expect("it is served");
+        let cx = Cx {
+            core: Rc::clone(core),
+            conn: Rc::clone(conn),
+            row,
+            version: super::BARE,
+            correlation_id: 0,
+            client_id: conn.intern_client_id(""),
+            started: core.rt.now(),
+            claimed: Cell::new(None),
+        };
+        let turn = core.conns.memory.serving.acquire(frame.bytes.len() + row.budget_bytes);
+        Self { cx, frame, turn: Some(turn), large: false }
+    }
+}
+
+impl Request for ApiRequest {
+    fn order(&self) -> Order {
+        self.cx.row.order
+    }
+
+    fn hurries(&self) -> bool {
+        self.large || self.order() != Order::Serial || self.cx.conn.of_replica.get()
+    }
+
+    fn is_large(&self) -> bool {
+        self.large
+    }
+
+    fn keeps(&self) -> Kinds {
+        Kinds { large: self.large, ..Kinds::default() }
+    }
+
+    fn poll_admission(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(turn) = &mut self.turn else { return Poll::Ready(()) };
+        std::pin::Pin::new(turn).poll(cx).map(|ticket| {
+            self.frame.ticket = Some(ticket);
+            self.turn = None;
+        })
+    }
+
+    async fn serve(self) -> Reply {
+        if let Err(error) = self.cx.admitted() {
+            return Reply::Close(error);
+        }
+        let (core, row, started) = (Rc::clone(&self.cx.core), self.cx.row, self.cx.started);
+        let mut meter = core.quotas.is_on().then(|| Meter::new(&self.cx, &self.frame));
+        let mut served = pin!(super::dispatch(self.cx, self.frame));
+        let reply = poll_fn(|task| match &mut meter {
+            None => served.as_mut().poll(task),
+            Some(meter) => {
+                meter.enter();
+                let polled = served.as_mut().poll(task);
+                meter.leave(polled.is_ready());
+                polled
+            }
+        })
+        .await;
+        core.requests.answered(super::row_index(row), core.rt.now().since(started));
+        reply
+    }
+}

@@ -1,0 +1,150 @@
+//! The top layer of a core's state: what the request handlers keep, and every layer below that they
+//! use. The code calls such a layer a "floor".
+
+use std::cell::RefCell;
+use std::ops::Deref;
+use std::rc::Rc;
+
+use futures_util::future::LocalBoxFuture;
+
+use super::Cx;
+use super::facts::denials::Denials;
+use super::facts::meter::Meter;
+use super::fetch::session::cache::Sessions;
+use super::fetch::watch::owner::Watches;
+use crate::broker::BrokerCore;
+use crate::calls;
+use crate::conn::ConnCore;
+use crate::conn::read::Frame;
+use crate::conn::reply::Reply;
+use crate::controller::ControllerCore;
+use crate::coordinator::CoordinatorCore;
+use crate::core::{Core, Floor};
+use crate::mesh::CallKind;
+use crate::peer::PeerCore;
+use crate::quorum::QuorumCore;
+use crate::share::ShareCore;
+use crate::tier::TierCore;
+
+/// The state of one core with all its layers: connections, peers, quorum, controller, broker, coordinators.
+pub struct ApiCore {
+    base: Rc<Core>,
+    pub conns: Rc<ConnCore>,
+    pub peers: Rc<PeerCore>,
+    pub quorum: Rc<QuorumCore>,
+    pub controller: Rc<ControllerCore>,
+    pub broker: Rc<BrokerCore>,
+    pub coordinator: Rc<CoordinatorCore>,
+    pub share: Rc<ShareCore>,
+    pub tier: Rc<TierCore>,
+    /// The fetch sessions that this core holds.
+    pub sessions: RefCell<Sessions>,
+    /// The watches that connections keep on this core's partitions.
+    pub fetch_watches: Watches,
+    /// The samples from which DescribeFacts gives rates.
+    pub meter: Meter,
+    pub denials: Denials,
+    pub(super) cold: ColdCode,
+}
+
+/// The entry points of the crates above this one, which serve what no record passes through.
+#[derive(Clone, Copy, Debug)]
+pub struct ColdCode {
+    /// Forwards or rejects a request as its row says. `None` means that its handler is to run.
+    pub intercept: for<'a> fn(&'a Cx, &'a Frame) -> LocalBoxFuture<'a, Option<Reply>>,
+    /// Runs the handler of a request whose row is cold.
+    pub handle: fn(Cx, Frame) -> LocalBoxFuture<'static, Reply>,
+    /// Serves a cold call from another core.
+    pub serve_call: fn(&Rc<ApiCore>, calls::Request) -> (CallKind, ColdCall),
+}
+
+type ColdCall = LocalBoxFuture<'static, calls::Reply>;
+
+impl ApiCore {
+    /// Builds every layer of the core's state on top of `base`.
+    pub fn new(base: Rc<Core>, cold: ColdCode) -> Rc<Self> {
+        let conns = ConnCore::new(&base);
+        let peers = PeerCore::new(&base);
+        let quorum = QuorumCore::new(&peers);
+        let controller = ControllerCore::new(&quorum);
+        let broker = BrokerCore::new(&peers, &controller);
+        let coordinator = CoordinatorCore::new(&broker);
+        let share = ShareCore::new(&broker, &coordinator);
+        let slots = base.node.config.max_incremental_fetch_session_cache_slots as usize;
+        let sessions = RefCell::new(Sessions::new(base.id(), base.cores(), slots));
+        Rc::new(Self {
+            meter: Meter::new(base.rt.now()),
+            denials: Denials::default(),
+            tier: TierCore::new(&broker),
+            cold,
+            base,
+            conns,
+            peers,
+            quorum,
+            controller,
+            broker,
+            coordinator,
+            share,
+            sessions,
+            fetch_watches: Watches::default(),
+        })
+    }
+}
+
+impl Deref for ApiCore {
+    type Target = Rc<Core>;
+
+    fn deref(&self) -> &Rc<Core> {
+        &self.base
+    }
+}
+
+impl Floor for ApiCore {}
+
+/// A layer of a core's state that serves calls from other cores. The type of a call selects the
+/// layer at compile time.
+pub trait ServingFloor: Floor {
+    fn of(core: &Rc<ApiCore>) -> &Rc<Self>;
+}
+
+impl ServingFloor for QuorumCore {
+    fn of(core: &Rc<ApiCore>) -> &Rc<Self> {
+        &core.quorum
+    }
+}
+
+impl ServingFloor for ControllerCore {
+    fn of(core: &Rc<ApiCore>) -> &Rc<Self> {
+        &core.controller
+    }
+}
+
+impl ServingFloor for BrokerCore {
+    fn of(core: &Rc<ApiCore>) -> &Rc<Self> {
+        &core.broker
+    }
+}
+
+impl ServingFloor for CoordinatorCore {
+    fn of(core: &Rc<ApiCore>) -> &Rc<Self> {
+        &core.coordinator
+    }
+}
+
+impl ServingFloor for ShareCore {
+    fn of(core: &Rc<ApiCore>) -> &Rc<Self> {
+        &core.share
+    }
+}
+
+impl ServingFloor for TierCore {
+    fn of(core: &Rc<ApiCore>) -> &Rc<Self> {
+        &core.tier
+    }
+}
+
+impl ServingFloor for ApiCore {
+    fn of(core: &Rc<ApiCore>) -> &Rc<Self> {
+        core
+    }
+}

@@ -1,0 +1,171 @@
+//! A core's background tasks: connection timeouts, retention and compaction.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use engine::error::LogError;
+use engine::log::{Cleaned, Cleaner, CleanerLimits, DirtyLog};
+use engine::partition::Partition;
+use replication::cores::PartitionKey;
+
+use super::BrokerCore;
+use crate::broker::{dir_failure, reopen};
+use crate::core::Core;
+use crate::core::deadlines::millis;
+
+/// Rolls segments, applies retention and expires producers in every partition of the core, forever.
+pub async fn housekeep(core: Rc<BrokerCore>) {
+    // As in Kafka, the first retention check does not wait for the interval: a disk may be full, and a broker
+    // that is restarted often would never delete old segments.
+    let mut due = core.rt.now() + check_interval(&core).min(FIRST_CHECK);
+    let first_due = due;
+    let forget_every = millis(core.config().producer_id_expiration_check_interval_ms);
+    let mut forget_at = core.rt.now() + forget_every;
+    let mut open_at = core.rt.now() + OPEN_AGAIN;
+    let mut failed_logs = 0;
+    loop {
+        core.rt.sleep(POLL_INTERVAL).await;
+        dir_failure::check(&core, &mut failed_logs).await;
+        for dir in core.dirs.iter().filter(|dir| dir.failure().is_none()) {
+            dir.remove_due().await;
+        }
+        if core.rt.now() >= open_at {
+            open_at = core.rt.now() + OPEN_AGAIN;
+            reopen::retry(&core).await;
+        }
+        if core.rt.now() >= forget_at {
+            forget_at = core.rt.now() + forget_every;
+            for (_, partition) in core.partitions.each_open() {
+                partition.expire_producers(core.rt.wall_ms());
+                core.rt.yield_now().await;
+            }
+        }
+        // The interval may have been shortened meanwhile.
+        due = due.min(core.rt.now() + check_interval(&core));
+        // An operator who deletes records to free a full disk should not wait for minutes.
+        if !core.availability.unwritable.borrow().is_empty() {
+            due = due.min(core.rt.now() + CHECK_WHEN_FULL).max(first_due);
+        }
+        if core.rt.now() < due {
+            continue;
+        }
+        due = core.rt.now() + check_interval(&core);
+        if core.rt.core().0 == 0 && core.engine.tier().is_some() {
+            for dir in core.dirs.iter().filter(|dir| dir.failure().is_none()) {
+                dir.tier_reserve().refill().await;
+            }
+        }
+        for (_, partition) in core.partitions.each_open() {
+            if let Err(error) = partition.housekeep(core.rt.wall_ms()).await
+                && !core.is_draining()
+                && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
+            {
+                logging::error!(
+                    partition = &*partition.name(),
+                    suppressed,
+                    "failed to roll or delete segments, will retry at the next retention check: \
+                     {error}"
+                );
+            }
+            core.rt.yield_now().await;
+        }
+    }
+}
+
+/// Compacts the partitions of the core that need it, dirtiest first, forever.
+pub async fn compact(core: Rc<BrokerCore>) {
+    let cleaner = Cleaner::new(&core.rt, cleaner_limits(&core));
+    loop {
+        core.rt.sleep(millis(core.config().log_cleaner_backoff_ms).max(LEAST)).await;
+        // A log that cannot be cleaned now must not delay the others.
+        let mut failed = BTreeSet::new();
+        while let Some((key, partition, dirty_log)) = dirtiest(&core, &failed).await {
+            cleaner.set_limits(cleaner_limits(&core));
+            let began = core.rt.now();
+            match partition.clean(&cleaner, dirty_log, core.rt.wall_ms()).await {
+                Ok(cleaned) => {
+                    let (name, ms) = (partition.name(), core.rt.now().since(began).as_millis());
+                    let Cleaned { through, bytes_before, bytes_after, records_removed } = cleaned;
+                    logging::info!(
+                        partition = &*name,
+                        through,
+                        bytes_before,
+                        bytes_after,
+                        records_removed,
+                        ms = u64::try_from(ms).unwrap_or(u64::MAX),
+                        "compacted"
+                    );
+                }
+                Err(error) => {
+                    failed.insert(key);
+                    note_failure(&core, &partition, &error);
+                }
+            }
+            core.rt.yield_now().await;
+        }
+    }
+}
+
+/// Of the partitions that are due for compaction, the one with the highest dirty ratio.
+async fn dirtiest(
+    core: &BrokerCore,
+    failed: &BTreeSet<PartitionKey>,
+) -> Option<(PartitionKey, Rc<Partition>, DirtyLog)> {
+    let mut worst: Option<(PartitionKey, Weak<Partition>, DirtyLog)> = None;
+    let mut uncompacted = BTreeMap::new();
+    for (key, partition) in core.partitions.each_open() {
+        if failed.contains(&key) || !partition.config().cleanup_policy.compact {
+            continue;
+        }
+        match partition.dirty_log(core.rt.wall_ms()).await {
+            Ok(Some(dirty_log)) => {
+                uncompacted.insert(key, dirty_log.dirty_bytes());
+                if worst.as_ref().is_none_or(|(.., other)| dirty_log.ratio() > other.ratio()) {
+                    worst = Some((key, Rc::downgrade(&partition), dirty_log));
+                }
+            }
+            Ok(None) => {}
+            Err(error) => note_failure(core, &partition, &error),
+        }
+        core.rt.yield_now().await;
+    }
+    core.uncompacted.replace(uncompacted);
+    worst.and_then(|(key, partition, dirty_log)| Some((key, partition.upgrade()?, dirty_log)))
+}
+
+fn note_failure(core: &Core, partition: &Partition, error: &LogError) {
+    if matches!(error, LogError::Closed | LogError::Retry) {
+        // The log was deleted or truncated, or is being closed. The next round checks it again.
+        return;
+    }
+    if let Some(suppressed) = core.log_limits.storage.pass(core.rt.now()) {
+        logging::error!(partition = &*partition.name(), suppressed, "compaction failed: {error}");
+    }
+}
+
+/// This core's share of the cleaner's memory and I/O limits.
+fn cleaner_limits(core: &Core) -> CleanerLimits {
+    let config = core.config();
+    let cores = core.node.cores.max(1);
+    CleanerLimits {
+        map_bytes: config.log_cleaner_dedupe_buffer_size / cores as u64,
+        bytes_per_second: config.log_cleaner_io_max_bytes_per_second / cores as f64,
+    }
+}
+
+fn check_interval(core: &Core) -> Duration {
+    millis(core.config().log_retention_check_interval_ms)
+}
+
+/// Minimum time between two searches for a log to compact.
+const LEAST: Duration = Duration::from_millis(10);
+/// Delay of the first retention check after startup: long enough for an operator to correct a wrong retention
+/// setting before it deletes data.
+const FIRST_CHECK: Duration = Duration::from_secs(30);
+/// How often retention is checked while a disk rejects appends.
+const CHECK_WHEN_FULL: Duration = Duration::from_secs(5);
+/// How often to retry opening partitions that failed for lack of resources.
+const OPEN_AGAIN: Duration = Duration::from_secs(5);
+/// How often to check for delayed segment deletions that are due, and for a changed retention check interval.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);

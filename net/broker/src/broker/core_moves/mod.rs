@@ -1,0 +1,206 @@
+//! Moves hot partitions between cores while they serve. Core 0 drives this, one partition at a time, and
+//! [`replication::cores::hot`] decides which.
+//!
+//! ```text
+//! core 0 ── Release ──▶ old core ── Pause ──▶ all cores: new requests wait there, except fetches
+//!                       │ appends are committed; the log is synced and leaves the journal
+//!                       ├────────── Pause ──▶ all cores: fetches wait too
+//!        ◀─ the state ──┘ nothing uses the partition any more
+//!        ── Adopt ────▶ new core
+//!        ── Resume ───▶ all cores: the waiting requests go to the new core, in order
+//!        ── the new core writes its checkpoint, and then the old core drops its entry
+//! ```
+//!
+//! A core responds to a pause behind all its earlier calls to the old core. So those are served there before
+//! any later one is served anywhere, and no client sees an error or another order. Fetches continue at first,
+//! because `acks=all` needs those of the followers. The role, the ISR, the producers and the share partitions
+//! move as they are, so no other node notices. If the old core does not come to rest in time, it keeps the
+//! partition.
+//!
+//! The state passes through core 0, which also publishes the metadata. So the new core has every image that the
+//! old core had. Partitions of the internal topics do not move: their coordinators live on the owner core.
+
+mod owner;
+
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use cold::join_all;
+use engine::ids::CoreId;
+use engine::rt::Inbox;
+use futures_util::future::{Either, select};
+use replication::controller::names::is_internal;
+use replication::cores::PartitionKey;
+use replication::cores::hot::{HotPartitions, Load};
+use replication::fact::Fact;
+use replication::image::Image;
+
+use super::loads::Meter;
+use super::{Broker, BrokerCore};
+use crate::calls::core_moves::{
+    AdoptPartition, DropCheckpointEntry, MoveId, Postponed, ReleasePartition, ResumePartition,
+    WriteCheckpoint,
+};
+use crate::core::Floor;
+
+/// Measures and moves until the sender of `stopped` is dropped. Shutdown waits for this task, so it finds every
+/// partition on a core. Each number in `requests` selects a move to make whatever the load.
+pub async fn run(core: Rc<BrokerCore>, requests: Inbox<u64>, stopped: flume::Receiver<()>) {
+    let Some(broker) = core.broker.get().filter(|_| core.cores() > 1) else { return };
+    let hot = HotPartitions::new(core.cores());
+    let mut mover =
+        Mover { broker, hot, meter: Meter::new(&core), last: MoveId::default(), stopped };
+    let mut round_at = core.rt.now() + ROUND;
+    loop {
+        let requested = async {
+            match requests.recv().await {
+                Some(draw) => draw,
+                None => std::future::pending().await,
+            }
+        };
+        let (stopped, requested) = (mover.stopped.clone().into_recv_async(), pin!(requested));
+        match select(stopped, select(core.rt.sleep_until(round_at), requested)).await {
+            Either::Left(_) => return,
+            Either::Right((Either::Left(_), _)) => {
+                if core.config().cores_moves_enable {
+                    mover.round().await;
+                }
+                round_at = core.rt.now() + ROUND;
+            }
+            Either::Right((Either::Right((draw, _)), _)) => mover.move_drawn(draw).await,
+        }
+    }
+}
+
+struct Mover {
+    broker: Rc<Broker>,
+    hot: HotPartitions,
+    meter: Meter,
+    last: MoveId,
+    stopped: flume::Receiver<()>,
+}
+
+impl Mover {
+    async fn round(&mut self) {
+        let core = Rc::clone(&self.broker.core);
+        self.meter.read(&core).await;
+        let image = core.image();
+        let loads = self.meter.last().filter_map(|(partition, bytes_per_s)| {
+            let (core, is_movable) =
+                (core.partitions.home(partition)?.core, is_movable(&image, partition));
+            Some(Load { partition, core, bytes_per_s, is_movable })
+        });
+        let loads: Vec<_> = loads.collect();
+        for planned in self.hot.next_round(&loads) {
+            match self.move_to(planned.partition, planned.to).await {
+                Ok(()) => self.hot.moved(planned.partition),
+                Err(_) => self.hot.postponed(planned.partition),
+            }
+        }
+    }
+
+    /// Moves the partition that the low half of `draw` selects to the other core that the high half selects.
+    async fn move_drawn(&mut self, draw: u64) {
+        let core = Rc::clone(&self.broker.core);
+        let (image, cores) = (core.image(), core.cores() as u64);
+        let own = image.topics().partitions_of(core.node.id);
+        let keys = own.map(|(topic, partition, _)| PartitionKey { topic: topic.id, partition });
+        let keys: Vec<_> = keys.filter(|key| is_movable(&image, *key)).collect();
+        let Some(nth) = (draw as u32 as usize).checked_rem(keys.len()) else { return };
+        let Some(home) = core.partitions.home(keys[nth]) else { return };
+        let to = (u64::from(home.core.0) + 1 + (draw >> 32) % (cores - 1)) % cores;
+        // The reason for a postponement is logged.
+        let _ = self.move_to(keys[nth], CoreId(u16::try_from(to).expect("a core"))).await;
+    }
+
+    async fn move_to(&mut self, key: PartitionKey, to: CoreId) -> Result<(), Postponed> {
+        let core = Rc::clone(&self.broker.core);
+        let topic =
+            core.with_image(|image| image.topics().get(key.topic).map(|it| it.name.clone()));
+        let name = format!("{}-{}", topic.ok_or(Postponed::Changing)?, key.partition.0);
+        let mut attempts = 1;
+        let Moved { from, dir, paused } = loop {
+            match self.attempt(key, to).await {
+                Ok(moved) => break moved,
+                // That wait is short, so the next attempt may well fall between two of them.
+                Err(Postponed::Transaction) if attempts < ATTEMPTS_MAX => attempts += 1,
+                Err(reason) => {
+                    logging::debug!(
+                        partition = name,
+                        "postponed the move to another core: {reason}"
+                    );
+                    return Err(reason);
+                }
+            }
+            core.rt.sleep(RETRY).await;
+        };
+        let paused_ms = u64::try_from(paused.as_millis()).unwrap_or(u64::MAX);
+        logging::info!(
+            partition = name,
+            from = from.0,
+            to = to.0,
+            paused_ms,
+            "moved the partition to another core"
+        );
+        core.rt.report(|| Fact::MovedBetweenCores);
+        // Some checkpoint must list the log at all times, or its loss could go unnoticed.
+        if core.call(to, WriteCheckpoint(dir)).await == Ok(true) {
+            // A core that has stopped writes no checkpoint any more.
+            let _ = core.call(from, DropCheckpointEntry(key, dir)).await;
+        }
+        self.broker.save_homes().await;
+        Ok(())
+    }
+
+    async fn attempt(&mut self, key: PartitionKey, to: CoreId) -> Result<Moved, Postponed> {
+        let (broker, core) = (&self.broker, &self.broker.core);
+        // Deletions and the offset checkpoint files ask all cores, and would miss a partition between two.
+        let _deletions = broker.deleting.lock().await;
+        let _files = core.offset_files.lock().await;
+        let from = core.partitions.home(key).map(|home| home.core);
+        let from = from.filter(|_| !self.stopped.is_disconnected()).ok_or(Postponed::Changing)?;
+        self.last.0 += 1;
+        let (id, began) = (self.last, core.rt.now());
+        let released = core.call(from, ReleasePartition(id, key)).await;
+        let adopted = match released.unwrap_or(Err(Postponed::Changing)) {
+            Ok(released) => {
+                let dir = released.dir;
+                if let Err(error) = core.call(to, AdoptPartition(released)).await {
+                    logging::error!(
+                        core = to.0,
+                        "a core failed to take over a partition, which is not served until this node is \
+                         restarted: {error}"
+                    );
+                }
+                broker.homes.borrow_mut().note_core(key, to);
+                Ok(dir)
+            }
+            Err(reason) => Err(reason),
+        };
+        let owner = if adopted.is_ok() { to } else { from };
+        let calls = core.mesh.cores().map(|each| core.call(each, ResumePartition(id, owner)));
+        // A core that does not respond has stopped.
+        drop(join_all(calls).await);
+        adopted.map(|dir| Moved { from, dir, paused: core.rt.now().since(began) })
+    }
+}
+
+/// A move whose partition serves again.
+struct Moved {
+    from: CoreId,
+    /// The index of the partition's log directory.
+    dir: usize,
+    /// The longest that a request can have waited.
+    paused: Duration,
+}
+
+fn is_movable(image: &Image, key: PartitionKey) -> bool {
+    image.topics().get(key.topic).is_some_and(|topic| !is_internal(&topic.name))
+}
+
+/// How often the loads are measured.
+const ROUND: Duration = Duration::from_secs(10);
+/// How often a move is attempted while transactions wait for their coordinators, and the time between attempts.
+const ATTEMPTS_MAX: u32 = 8;
+const RETRY: Duration = Duration::from_millis(10);

@@ -1,0 +1,135 @@
+//! Takes a failed log directory offline with all its partitions. The other directories keep
+//! serving.
+//!
+//! A write error fails only that log. Its core then probes the directory by writing a file, which
+//! fails if the disk is gone or read-only. In that case every core takes its partitions there
+//! offline, and the controller moves their leadership to other replicas. The directory of the
+//! metadata log never goes offline as a whole, because the node cannot run without it: its logs
+//! [give up leadership](super::availability) one by one.
+
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cold::join_all;
+use engine::error::LogError;
+use engine::ids::CoreId;
+use replication::cores::PartitionKey;
+
+use super::Broker;
+use super::BrokerCore;
+use crate::boot_error::BootError;
+use crate::calls::broker::FailDirectory;
+use crate::core::Floor;
+use crate::core::Serve;
+use crate::core::deadlines::millis;
+use crate::core::partitions::{Owned, Reopen};
+
+/// Probes the directories of failed logs, if a log has failed since the last call. `seen` is the
+/// number of failed logs at that call.
+pub async fn check(core: &Rc<BrokerCore>, seen: &mut u64) {
+    let failed = core.engine.metrics.logs_failed.get();
+    if failed == *seen {
+        return;
+    }
+    *seen = failed;
+    let mut suspects = vec![false; core.dirs.len()];
+    for (_, partition) in core.partitions.all_open() {
+        if let Some(LogError::Failed { .. }) = partition.failure() {
+            let here = partition.log_dir();
+            core.dirs.iter().zip(&mut suspects).for_each(|(dir, suspect)| {
+                *suspect |= Rc::ptr_eq(dir, &here);
+            });
+        }
+    }
+    for (dir, log_dir) in core.dirs.iter().enumerate() {
+        let known = log_dir.failure().is_some() || Some(dir) == core.node.metadata_dir;
+        if !suspects[dir] || known {
+            continue;
+        }
+        if let Err(error) = probe(core, dir).await {
+            let reason = format!("{} has failed: {error}", log_dir.path().display()).into();
+            let cores: Vec<CoreId> = core.mesh.cores().collect();
+            let failed = FailDirectory { dir, reason };
+            let notified = cores.into_iter().map(|id| core.call(id, failed.clone()));
+            // A core that does not respond has stopped.
+            drop(join_all(notified).await);
+        }
+    }
+}
+
+/// Checks that a file can be written to the directory. A full disk does not count as a failure.
+async fn probe(core: &Rc<BrokerCore>, dir: usize) -> io::Result<()> {
+    let file = core.dirs[dir].path().join(format!("odradek-probe-{}", core.id().0));
+    match core.rt.replace_file(&file, b"").await {
+        Err(error) if engine::error::is_full(&error) => Ok(()),
+        Err(error) => Err(error),
+        Ok(()) => core.rt.remove_file(&file).await,
+    }
+}
+
+/// Stops the node if, after `log.dir.failure.timeout.ms`, it still leads a partition of the failed directory
+/// that another replica could lead. Even a controller that this broker cannot reach notices a stopped broker,
+/// and moves its leaderships.
+async fn stop_unless_replaced(broker: Rc<Broker>, dir: usize) {
+    let (core, me) = (&broker.core, broker.core.node.id);
+    let timeout_ms = core.node.config.log_dir_failure_timeout_ms;
+    core.rt.sleep(millis(timeout_ms)).await;
+    let image = core.image();
+    let stuck = image.topics().partitions_of(me).find(|(topic, partition, state)| {
+        let key = PartitionKey { topic: topic.id, partition: *partition };
+        state.leader == Some(me) && state.isr.len() > 1 && broker.homes.borrow().is_in(key, dir)
+    });
+    if let Some((topic, partition, _)) = stuck {
+        broker.replica.stop_node(BootError::Unclean(format!(
+            "log directory {} has failed, and no controller has moved the leadership of {}-{partition} within \
+             log.dir.failure.timeout.ms={timeout_ms}; check the disk and the connection to the controllers",
+            core.dirs[dir].path().display(),
+            topic.name
+        )));
+    }
+}
+
+/// Takes this core's partitions in the directory offline.
+impl Serve<BrokerCore> for FailDirectory {
+    fn serve(
+        core: Rc<BrokerCore>,
+        Self { dir, reason }: Self,
+    ) -> impl Future<Output = ()> + 'static {
+        cold::boxed(async move {
+            let _turn = core.partitions.change_lock.lock().await;
+            if core.dirs[dir].failure().is_some() {
+                return;
+            }
+            core.dirs[dir].fail(&reason);
+            if let Some(broker) = core.broker.get() {
+                broker.homes.borrow_mut().fail(dir);
+                broker.heartbeat_soon();
+                // That is possible only with a separate metadata directory. Kafka stops then too.
+                if core.dirs.iter().all(|dir| dir.failure().is_some()) {
+                    let why = format!(
+                        "{reason}; no log directory is left, so repair or replace the disk"
+                    );
+                    broker.replica.stop_node(BootError::Unclean(why));
+                }
+                core.rt.spawn("directory timeout", stop_unless_replaced(broker, dir)).detach();
+            }
+            for (key, partition) in core.partitions.all_open() {
+                if partition
+                    .future()
+                    .is_some_and(|future| Rc::ptr_eq(&future.log_dir, &core.dirs[dir]))
+                {
+                    partition.interrupt_move();
+                }
+                if !Rc::ptr_eq(&partition.log_dir(), &core.dirs[dir]) {
+                    continue;
+                }
+                partition.fail(&reason);
+                core.notify_coordinators(|it| it.directory_failed(&partition));
+                let reason = Arc::clone(&reason);
+                core.partitions.insert(key, Owned::Offline { reason, reopen: Reopen::Never });
+            }
+            core.availability.note_change();
+        })
+    }
+}

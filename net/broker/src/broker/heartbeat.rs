@@ -1,0 +1,175 @@
+//! Heartbeats, which report to the controller that this broker is alive, which metadata offset it
+//! has applied, and which of its log directories have failed.
+
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use engine::rt::Instant;
+use futures_util::future::{Either, select};
+use replication::controller::heartbeat::{Heartbeat, HeartbeatReply};
+use replication::streak::Streak;
+use wire::primitives::Uuid;
+
+use super::Broker;
+use super::clock::ClockCheck;
+use crate::calls::Failure;
+use crate::controller::link::ControllerLink;
+use crate::core::deadlines::millis;
+
+impl Broker {
+    /// Sends one heartbeat. The response says whether this broker is fenced or may shut down.
+    pub(super) async fn send_heartbeat(
+        &self,
+        want_shutdown: bool,
+    ) -> Result<HeartbeatReply, Failure> {
+        let log_ends = Some(self.log_ends().await);
+        let beat = Heartbeat {
+            broker: self.core.node.id,
+            epoch: self.epoch.get(),
+            metadata_offset: self.core.image().provenance().end.0 - 1,
+            want_fence: false,
+            want_shutdown,
+            offline_directories: self.failed_directories(),
+            cordoned_directories: Some(self.homes.borrow().cordoned()),
+            log_ends,
+        };
+        ControllerLink::of(&self.core.controller).heartbeat(beat).await
+    }
+
+    /// Sends the next heartbeat without waiting for the interval, because an election may depend on
+    /// it.
+    pub(super) fn heartbeat_soon(&self) {
+        let _ = self.heartbeat_due.0.try_send(());
+    }
+
+    fn failed_directories(&self) -> Vec<Uuid> {
+        let failed = self.core.dirs.iter().filter(|dir| dir.failure().is_some());
+        failed.filter_map(|dir| dir.contents().meta.directory_id).collect()
+    }
+
+    /// Estimates the session timeout; the real value is the controller's setting. A broker with a long
+    /// heartbeat interval may have left its own `broker.session.timeout.ms` at the default, so assume at
+    /// least two heartbeat intervals.
+    fn session(&self) -> Duration {
+        let config = &self.core.node.config;
+        millis(config.broker_session_timeout_ms.max(2 * config.broker_heartbeat_interval_ms))
+    }
+
+    /// Sends one heartbeat. If it is not accepted by `session_end`, marks the session as expired
+    /// for all cores.
+    async fn renew_session(&self, session_end: &mut Instant) -> Result<(), Failure> {
+        let (core, sent) = (&self.core, self.core.rt.now());
+        let response = pin!(self.send_heartbeat(false));
+        let response = match select(core.rt.sleep_until(*session_end), response).await {
+            Either::Left(((), response)) => {
+                if !core.node.session_has_expired.swap(true, Ordering::Relaxed) {
+                    logging::warn!(
+                        "no controller has accepted a heartbeat within \
+                         broker.session.timeout.ms; partitions with an unresponsive follower \
+                         return NOT_LEADER_OR_FOLLOWER until one does"
+                    );
+                }
+                response.await
+            }
+            Either::Right((response, _)) => response,
+        };
+        response?;
+        *session_end = sent + self.session();
+        core.node.session_has_expired.store(false, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Whether this broker leads a partition that another replica could take over.
+    fn leads_for_others(&self) -> bool {
+        let (image, me) = (self.core.image(), self.core.node.id);
+        image.topics().partitions().any(|(.., it)| it.leader == Some(me) && it.isr.len() > 1)
+    }
+
+    /// Controlled shutdown: hands over this broker's leaderships, trying for up to
+    /// `odradek.drain.timeout.ms`.
+    pub async fn leave(&self) {
+        if self.epoch.get() < 0 || self.removal().is_some() {
+            return;
+        }
+        self.is_leaving.set(true);
+        let config = &self.core.node.config;
+        let deadline = self.core.rt.now() + millis(config.odradek_drain_timeout_ms);
+        for tries in 1.. {
+            let response = self.send_heartbeat(true).await;
+            // Leadership changes must be applied before the next heartbeat reports them.
+            self.replica.waiting.settled().await;
+            match response {
+                Ok(HeartbeatReply { should_shut_down: true, .. }) => break,
+                Ok(_) if tries > LEAVE_TRIES && self.core.rt.now() >= deadline => {
+                    logging::warn!(
+                        "controlled shutdown timed out; stopping before all leaderships have moved to other brokers"
+                    );
+                    break;
+                }
+                // The controlled shutdown has begun, but the controller may be waiting for other brokers.
+                Ok(_) => self.core.rt.sleep(LEAVE_PAUSE).await,
+                // The controllers may be electing a new leader.
+                Err(_)
+                    if self.displaced().is_none()
+                        && self.core.rt.now() < deadline
+                        && self.leads_for_others() =>
+                {
+                    self.core.rt.sleep(AGAIN).await;
+                }
+                // As for the last node of a cluster that is shut down.
+                Err(failure) if !self.leads_for_others() => {
+                    logging::info!("stopping with no leadership to hand over: {failure}");
+                    break;
+                }
+                Err(failure) => {
+                    logging::warn!(
+                        "controlled shutdown failed; stopping without handing over leadership: \
+                         {failure}"
+                    );
+                    break;
+                }
+            }
+        }
+    }
+}
+
+/// Sends heartbeats until the broker shuts down.
+pub(super) async fn run(broker: Rc<Broker>) {
+    let (mut failures, mut clock) = (Streak::default(), ClockCheck::default());
+    let mut session_end = broker.core.rt.now() + broker.session();
+    loop {
+        let interval = broker.core.node.config.broker_heartbeat_interval_ms;
+        // Retry quickly, because the session expires soon after a lost heartbeat.
+        let pause = if failures.is_failing() { AGAIN } else { millis(interval) };
+        select(broker.core.rt.sleep(pause), pin!(broker.heartbeat_due.1.recv_async())).await;
+        if broker.core.is_draining() || broker.is_leaving.get() {
+            return;
+        }
+        match broker.renew_session(&mut session_end).await {
+            Ok(()) => failures.end(),
+            Err(failure) if broker.replica.is_worth_a_warning(&mut failures) => {
+                logging::warn!(
+                    "failed to send a heartbeat to the controller, will retry: {failure}"
+                );
+            }
+            Err(_) => {}
+        }
+        let applied = broker.replica.committed(|loader| loader.image().provenance());
+        if let Some(ahead_ms) = clock.check(applied, broker.core.rt.wall_ms()) {
+            logging::warn!(
+                ahead_ms,
+                "this node's clock differs from the active controller's by more than a minute, so retention, \
+                 timestamps and tokens differ between brokers; synchronize both clocks with NTP"
+            );
+        }
+    }
+}
+
+/// Delay after a failed heartbeat.
+const AGAIN: Duration = Duration::from_millis(200);
+/// Heartbeats that a controlled shutdown may send even if its timeout has expired.
+const LEAVE_TRIES: usize = 5;
+/// Delay between the heartbeats of a controlled shutdown.
+const LEAVE_PAUSE: Duration = Duration::from_millis(20);

@@ -1,0 +1,336 @@
+//! Assigns each partition of this node an owner core and a log directory (together a `Home`).
+//!
+//! Owner cores come from [`CoreMap`], which is saved in the metadata directory and stable across
+//! restarts; only hot partitions [move](super::core_moves). If that file is damaged or of a newer format,
+//! a new map is built and a warning is logged.
+//!
+//! A partition's directory is, in order of preference, the one that holds or held it, the
+//! controller's assignment, or one that is [paired](pairing) with its core; the controller is notified. So
+//! the partitions of a lost directory are reported missing and not recreated elsewhere, unless
+//! another broker has their records to fetch.
+
+mod pairing;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use engine::ids::{BrokerId, CoreId, PartitionId};
+use engine::log::dir::DirContents;
+use engine::rt::Rt;
+use replication::cores::{CoreMap, PartitionKey, first_owner};
+use replication::image::{self, Delta, PartitionChange, Topic, directory};
+use wire::primitives::Uuid;
+
+use crate::calls::broker::{Holder, Home};
+use crate::dirs::{Dirs, METADATA_TOPIC};
+
+/// Chooses the owner core and log directory of each partition. Lives on core 0.
+pub(crate) struct Homes {
+    broker: BrokerId,
+    map: CoreMap,
+    file: PathBuf,
+    /// Directory id and number of partitions, by index.
+    dirs: Vec<(Uuid, usize)>,
+    /// Indices of failed directories, which get no new partitions.
+    failed: BTreeSet<usize>,
+    /// Indices of cordoned directories, which get new partitions only if no other can.
+    cordoned: BTreeSet<usize>,
+    contents: Vec<Arc<DirContents>>,
+    /// The directory index of each partition that was found on disk at startup and is not yet matched to a
+    /// topic in the metadata.
+    found: BTreeMap<(String, i32), usize>,
+    /// True until the partitions on disk have been matched to the metadata.
+    is_starting: bool,
+    /// The log directory of every partition that has been placed.
+    settled: BTreeMap<PartitionKey, Holder>,
+    /// Directories that a client requested for partitions that this node does not have yet.
+    preferred: BTreeMap<(String, i32), usize>,
+}
+
+/// What a change of the metadata means for the partitions of this node.
+pub(crate) struct Settled {
+    /// New partitions, with their owner core and log directory.
+    pub placed: Vec<(PartitionKey, Home)>,
+    /// Partitions that still exist but no longer have a replica on this node.
+    pub left: Vec<(Arc<Topic>, PartitionId)>,
+}
+
+impl Homes {
+    /// Loads the map of owner cores, and lists the partitions in each log directory.
+    pub async fn load(rt: &Rt, broker: BrokerId, cores: usize, dirs: &Dirs) -> Self {
+        let cores = u16::try_from(cores).expect("cores are numbered by a u16");
+        let file = dirs.metadata_dir().path.join(FILE);
+        let mut map = match rt.read_file(&file, FILE_MAX).await {
+            Ok(bytes) => CoreMap::decode(&bytes).unwrap_or_else(|error| {
+                let file = file.display();
+                logging::warn!(%file, "cannot read the map of partitions to cores, so a new one is built: {error}");
+                CoreMap::new(cores)
+            }),
+            Err(error) => {
+                if error.kind() != io::ErrorKind::NotFound {
+                    let file = file.display();
+                    logging::warn!(%file, "cannot read the map of partitions to cores, so a new one is built: {error}");
+                }
+                CoreMap::new(cores)
+            }
+        };
+        let moved = map.resize(cores).len();
+        if moved > 0 {
+            logging::info!(
+                partitions = moved,
+                cores,
+                "moved partitions between cores because the number of cores changed"
+            );
+        }
+        let evened = map.rebalance(EVENED_MAX).len();
+        if evened > 0 {
+            logging::info!(partitions = evened, "moved partitions to less loaded cores");
+        }
+        let mut found = BTreeMap::new();
+        for (index, dir) in dirs.contents.iter().enumerate() {
+            for place in &dir.partitions {
+                // A partition that exists in two directories is rejected when it is opened.
+                found.entry(place.clone()).or_insert(index);
+            }
+        }
+        let contents = dirs.contents.clone();
+        let ids = dirs.contents.iter().map(|dir| dir.meta.directory_id.unwrap_or(Uuid::ZERO));
+        let dirs = ids.map(|id| (id, 0)).collect();
+        let settled = BTreeMap::new();
+        let (failed, cordoned, preferred) = Default::default();
+        Self {
+            broker,
+            map,
+            file,
+            dirs,
+            failed,
+            cordoned,
+            contents,
+            found,
+            is_starting: true,
+            settled,
+            preferred,
+        }
+    }
+
+    /// Places every partition that `delta` adds to this node, and releases those that it removes.
+    pub fn settle(&mut self, delta: &Delta) -> Settled {
+        for topic in &delta.topics_deleted {
+            for (partition, _) in topic.partitions() {
+                self.free(PartitionKey { topic: topic.id, partition });
+            }
+        }
+        let me = self.broker;
+        let has_replica = |partition: &image::Partition| partition.replicas.contains(&me);
+        let leaves = |change: &&PartitionChange| {
+            change.old.as_deref().is_some_and(has_replica) && !has_replica(&change.new)
+        };
+        let left = delta.partitions_changed.iter().filter(leaves);
+        let left: Vec<_> =
+            left.map(|change| (Arc::clone(&change.topic), change.partition)).collect();
+        for (topic, partition) in &left {
+            self.free(PartitionKey { topic: topic.id, partition: *partition });
+            // If the partition is reassigned here later, it starts empty.
+            self.contents.iter().for_each(|dir| dir.forget(topic.id, *partition));
+        }
+        let mut fresh = Vec::new();
+        for topic in &delta.topics_created {
+            fresh.extend(topic.partitions().map(|(partition, _)| (topic, partition)));
+        }
+        let grown = delta
+            .partitions_changed
+            .iter()
+            .filter(|change| !change.old.as_deref().is_some_and(has_replica));
+        fresh.extend(grown.map(|change| (&change.topic, change.partition)));
+        fresh.retain(|(topic, partition)| {
+            topic.partition(*partition).is_some_and(|partition| has_replica(partition))
+        });
+        let key = |topic: &Topic, partition| PartitionKey { topic: topic.id, partition };
+        let keys: Vec<_> = fresh.iter().map(|(topic, partition)| key(topic, *partition)).collect();
+        let cores = self.map.place(keys.iter().copied());
+        let homes = fresh.iter().zip(keys).zip(cores).map(|((place, key), core)| {
+            let holder = self.holder(place.0, place.1);
+            self.settled.insert(key, holder);
+            (key, Home { core, holder })
+        });
+        Settled { placed: homes.collect(), left }
+    }
+
+    fn free(&mut self, key: PartitionKey) {
+        self.map.remove(key);
+        if let Some(Holder::Dir(dir)) = self.settled.remove(&key) {
+            self.dirs[dir].1 -= 1;
+        }
+    }
+
+    /// The partitions on disk that are not yet matched to the metadata, for the topic names that `of`
+    /// accepts: `(index in log.dirs, topic, partition)`.
+    pub fn found(&self, of: impl Fn(&str) -> bool) -> Vec<(usize, String, i32)> {
+        let found = self.found.iter().filter(|((topic, _), _)| of(topic));
+        found.map(|((topic, partition), dir)| (*dir, topic.clone(), *partition)).collect()
+    }
+
+    /// Records that a partition has moved to `dir`, and returns that directory's id.
+    pub fn moved(&mut self, key: PartitionKey, dir: usize) -> Option<Uuid> {
+        let before = self.settled.get_mut(&key)?;
+        if let Holder::Dir(before) = std::mem::replace(before, Holder::Dir(dir)) {
+            self.dirs[before].1 -= 1;
+        }
+        let (id, count) = &mut self.dirs[dir];
+        *count += 1;
+        Some(*id)
+    }
+
+    /// Records the preferred directory for a partition that this node may get later.
+    pub(crate) fn prefer(&mut self, topic: String, partition: i32, dir: usize) {
+        if self.preferred.len() < PREFERRED_MAX {
+            self.preferred.insert((topic, partition), dir);
+        }
+    }
+
+    /// Marks a directory as failed, so that it gets no new partitions.
+    pub fn fail(&mut self, dir: usize) {
+        self.failed.insert(dir);
+    }
+
+    /// Sets the cordoned directories, and returns whether they have changed.
+    pub(crate) fn cordon(&mut self, dirs: BTreeSet<usize>) -> bool {
+        std::mem::replace(&mut self.cordoned, dirs) != self.cordoned
+    }
+
+    /// The ids of the cordoned directories.
+    pub fn cordoned(&self) -> Vec<Uuid> {
+        self.cordoned.iter().map(|dir| self.dirs[*dir].0).collect()
+    }
+
+    /// Whether a directory may get a new partition. The controller may have assigned one just before
+    /// the last directory was cordoned, and that needs a directory too.
+    fn is_open(&self, dir: usize) -> bool {
+        let is_shut = |dir| self.failed.contains(&dir) || self.cordoned.contains(&dir);
+        !is_shut(dir) || !self.failed.contains(&dir) && (0..self.dirs.len()).all(is_shut)
+    }
+
+    /// Records that a directory was offline at startup. It is not in `self.dirs`, so it is recorded as failed
+    /// under the first unused index.
+    pub(crate) fn fail_unlisted(&mut self) {
+        self.fail(self.dirs.len());
+    }
+
+    /// Records that a partition is no longer on disk.
+    pub(crate) fn lose(&mut self, topic: &str, partition: i32) {
+        self.found.remove(&(topic.to_owned(), partition));
+    }
+
+    /// Drops the state of partitions that were deleted while this node was down, and returns the partition
+    /// directories that belong to no topic: `(index in log.dirs, topic, partition)`.
+    pub fn forget(&mut self) -> Vec<(usize, String, i32)> {
+        self.is_starting = false;
+        let settled = &self.settled;
+        self.map.retain(|key| settled.contains_key(&key));
+        let found = std::mem::take(&mut self.found);
+        let unclaimed = found.into_iter().filter(|((topic, _), _)| topic != METADATA_TOPIC);
+        unclaimed.map(|((topic, partition), dir)| (dir, topic, partition)).collect()
+    }
+
+    /// Records the partitions' traffic, in bytes per second.
+    pub(crate) fn note_loads(&mut self, loads: &[(PartitionKey, u64)]) {
+        loads.iter().for_each(|(key, load)| self.map.note_load(*key, *load));
+    }
+
+    /// Records that a partition has moved to another core.
+    pub(crate) fn note_core(&mut self, key: PartitionKey, core: CoreId) {
+        self.map.note_move(key, core);
+    }
+
+    /// The path and contents of the file that stores the map of partitions to cores.
+    pub(crate) fn file(&self) -> (PathBuf, Vec<u8>) {
+        (self.file.clone(), self.map.encode())
+    }
+
+    /// The id of the directory that holds a partition, if it is here and has one.
+    pub fn directory_id(&self, key: PartitionKey) -> Option<Uuid> {
+        let Holder::Dir(dir) = self.settled.get(&key)? else { return None };
+        Some(self.dirs[*dir].0).filter(|id| !directory::is_reserved(*id))
+    }
+
+    pub(crate) fn is_in(&self, key: PartitionKey, dir: usize) -> bool {
+        self.settled.get(&key) == Some(&Holder::Dir(dir))
+    }
+
+    /// Chooses a new directory for a partition whose directory is gone and whose records another
+    /// broker has.
+    pub fn replace(&mut self, key: PartitionKey) -> Option<usize> {
+        let dir = Some(self.choose(key)).filter(|_| self.failed.is_empty())?;
+        self.moved(key, dir).map(|_| dir)
+    }
+
+    fn holder(&mut self, topic: &Topic, partition: PartitionId) -> Holder {
+        let key = PartitionKey { topic: topic.id, partition };
+        let assigned = topic.partition(partition).and_then(|p| p.directory_of(self.broker));
+        let assigned = assigned.filter(|id| *id == directory::LOST || !directory::is_reserved(*id));
+        let preferred = self.preferred.remove(&(topic.name.to_string(), partition.0));
+        let preferred = preferred.filter(|dir| self.is_open(*dir));
+        let dir = match (self.known(topic, partition), assigned) {
+            (Some(dir), _) => dir,
+            (None, Some(id)) => match self.dirs.iter().position(|(known, _)| *known == id) {
+                Some(dir) => dir,
+                None if self.is_replaced(topic, partition) => self.choose(key),
+                None => return Holder::Missing(id),
+            },
+            (None, None) if self.may_be_offline(topic, partition) => {
+                return Holder::Missing(directory::LOST);
+            }
+            (None, None) => preferred.unwrap_or_else(|| self.choose(key)),
+        };
+        self.dirs[dir].1 += 1;
+        Holder::Dir(dir)
+    }
+
+    /// Whether a partition whose log directory is gone may be recreated empty: its disk was replaced, and
+    /// another broker has its records. False while any directory has failed, because that directory may come
+    /// back with the records.
+    fn is_replaced(&self, topic: &Topic, partition: PartitionId) -> bool {
+        let can_refill = topic.partition(partition).is_some_and(|it| it.can_refill(self.broker));
+        self.failed.is_empty() && can_refill
+    }
+
+    /// Whether the partition's only copy may be in a directory that was offline at startup,
+    /// although the controller has no directory assignment for it.
+    fn may_be_offline(&self, topic: &Topic, partition: PartitionId) -> bool {
+        // Partitions that appear after startup are new, so they cannot be in an offline directory.
+        let can_refill = topic.partition(partition).is_some_and(|it| it.can_refill(self.broker));
+        self.is_starting && self.failed.contains(&self.dirs.len()) && !can_refill
+    }
+
+    /// The directory that holds or held the partition: if it is lost, the partition must not be
+    /// created again elsewhere.
+    fn known(&mut self, topic: &Topic, partition: PartitionId) -> Option<usize> {
+        let found = self.found.remove(&(topic.name.to_string(), partition.0));
+        let knows = |dir: &Arc<DirContents>| dir.knows(topic.id, partition.0);
+        found.or_else(|| self.contents.iter().position(knows))
+    }
+
+    /// The directory for a new partition, which already has its core.
+    fn choose(&self, key: PartitionKey) -> usize {
+        let well = self.dirs.iter().enumerate().filter(|(index, _)| self.is_open(*index));
+        let (indices, counts): (Vec<_>, Vec<_>) = well.map(|(at, (_, count))| (at, *count)).unzip();
+        let first = first_owner(self.map.cores());
+        let core = self.map.core_of(key).map_or(0, |core| core.index().saturating_sub(first));
+        if indices.is_empty() {
+            // All have failed, so the node is stopping, and the partition stays offline.
+            return 0;
+        }
+        indices[pairing::choose(core, self.map.cores() - first, &counts)]
+    }
+}
+
+/// The file that stores the map of partitions to cores. Kafka ignores it.
+const FILE: &str = "odradek-cores";
+/// Maximum number of preferred directories to remember: far more than one reassignment needs.
+const PREFERRED_MAX: usize = 100_000;
+/// Maximum number of partitions that one start moves to balance the cores.
+const EVENED_MAX: usize = 64;
+/// Maximum size of the map's file: enough for two million partitions.
+const FILE_MAX: usize = 64 << 20;

@@ -1,0 +1,271 @@
+//! Joins the cluster: the broker registers, opens its partitions and gets unfenced.
+//!
+//! A registration claims a clean shutdown only if there was one. Logs are opened after registering,
+//! for two reasons: only metadata that includes the registration may delete anything, and
+//! registering moves a crashed leader's partitions to other brokers at once. If recovery then finds
+//! a log incomplete, the broker registers again without the claim. It stays fenced throughout, so
+//! the controller learns of any loss before it can elect the broker.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::Durability;
+use replication::controller::brokers::RegisterBroker;
+use replication::fact::Fact;
+use replication::features::{SERVES_ALL_GROUPS, SERVES_TIERS};
+use replication::image::{self, Image};
+use wire::plant::Plant;
+
+use super::{Broker, directories, epoch_file, publish, unsupported};
+use crate::boot_error::BootError;
+use crate::calls::broker::Published;
+use crate::core::node::{endpoints, supported_features};
+use crate::dirs::{Dirs, random_id};
+use crate::quorum::replay::Removed;
+
+impl Broker {
+    /// Registers, publishes the metadata to every core, and has the controller unfence the broker.
+    pub(super) async fn join(
+        self: &Rc<Self>,
+        dirs: &Dirs,
+        removed: &Removed,
+    ) -> Result<(), BootError> {
+        if dirs.has_offline {
+            self.homes.borrow_mut().fail_unlisted();
+        }
+        let (core, id) = (&self.core, self.core.node.id);
+        self.removal().map_or(Ok(()), Err)?;
+        self.check_cluster(dirs).await.map_err(BootError::Cluster)?;
+        self.enter(dirs, self.previous_epoch(dirs).await).await?;
+        let since = self.replica.take_removed();
+        self.clear_deleted(removed).await;
+        self.clear_deleted(&since).await;
+        if core.rt.planted(Plant::EarlyStrays) {
+            self.park_strays().await;
+        }
+        self.publish(|| ()).await;
+        self.park_strays().await;
+        if self.has_incomplete_log.get() && !core.rt.planted(Plant::CleanAfterLoss) {
+            logging::warn!(
+                "a log is incomplete or cannot be opened, so this broker withdraws its claim of a clean shutdown"
+            );
+            // Use a new incarnation id, or the controller would treat this registration as a retry of the
+            // first.
+            self.incarnation.set(random_id(&core.rt));
+            self.enter(dirs, -1).await?;
+            self.publish(|| ()).await;
+        }
+        self.unfence().await?;
+        let serves = |image: &Image| image.brokers().get(id).is_some_and(|broker| !broker.fenced);
+        self.wait_for("that it is unfenced", |image| serves(image) || core.gives_up()).await?;
+        self.publish(|| ()).await;
+        core.rt.spawn("directories", directories::run(Rc::clone(self))).detach();
+        Ok(())
+    }
+
+    /// Registers, and waits until the metadata shows it.
+    async fn enter(&self, dirs: &Dirs, previous_epoch: i64) -> Result<(), BootError> {
+        let (core, id) = (&self.core, self.core.node.id);
+        if !core.node.decides_alone() {
+            let image = self.replica.image();
+            epoch_file::announce(&core.rt, dirs, self.own(&image), self.incarnation.get()).await;
+        }
+        let epoch = self.register(&self.registration(dirs, previous_epoch)).await?;
+        self.epoch.set(epoch);
+        // Wait for metadata that includes the registration. Older metadata could make partitions on
+        // disk look like strays.
+        let is_registered =
+            |image: &Image| image.brokers().get(id).is_some_and(|broker| broker.epoch == epoch);
+        self.wait_for("its registration", |image| is_registered(image) || core.gives_up()).await?;
+        if !is_registered(&self.replica.image()) {
+            return Err(BootError::Stopped);
+        }
+        epoch_file::write(&core.rt, dirs, epoch).await;
+        Ok(())
+    }
+
+    /// Rejects a cluster that uses features this broker lacks, and warns about an outdated or empty
+    /// disk.
+    async fn check_cluster(&self, dirs: &Dirs) -> Result<(), String> {
+        if self.core.node.decides_alone() {
+            return Ok(());
+        }
+        let image = self.replica.image();
+        let registered = self.own(&image).map(|broker| broker.epoch);
+        let noted = epoch_file::read(&self.core.rt, dirs, self.own(&image)).await;
+        let is_restart = noted.is_some() && noted == registered;
+        if !is_restart
+            && registered.is_some_and(|epoch| epoch != clean_shutdown_epoch(stops(dirs), noted))
+        {
+            self.is_old_copy.set(noted.is_some());
+            logging::warn!(
+                registered,
+                on_disk = noted,
+                "the log directories are not those of this broker's last registration: they are empty, \
+                 an older copy, or left by a crash. The broker fetches from the leaders before it is in \
+                 sync again; if that is unexpected, check log.dirs and its mounts"
+            );
+        }
+        unsupported::check_metadata(&image)
+    }
+
+    /// This broker's last registration in `image`.
+    fn own<'a>(&self, image: &'a Image) -> Option<&'a image::Broker> {
+        Some(image.brokers().get(self.core.node.id)?)
+    }
+
+    async fn wait_for(&self, what: &str, so: impl Fn(&Image) -> bool) -> Result<(), BootError> {
+        match self.replica.until(so, METADATA_TIMEOUT).await {
+            true => Ok(()),
+            false => Err(BootError::Cluster(format!(
+                "the controller has registered this broker, but the metadata does not show {what}"
+            ))),
+        }
+    }
+
+    /// Heartbeats until the controller lets the broker serve.
+    async fn unfence(&self) -> Result<(), BootError> {
+        let deadline = self.core.rt.now() + METADATA_TIMEOUT;
+        loop {
+            // Send assignments first, so that replicas that cannot serve are not elected.
+            let response = match self.send_assignments().await {
+                Ok(()) => self.send_heartbeat(false).await,
+                Err(failure) => Err(failure),
+            };
+            let why = match response {
+                Ok(response) if !response.is_fenced => return Ok(()),
+                // A shutdown was requested. The logs are open by now, so return normally and let the node
+                // close them cleanly.
+                _ if self.core.gives_up() => return Ok(()),
+                Ok(_) => "this broker stays fenced".to_owned(),
+                // The controllers may be electing a new leader.
+                Err(failure) => failure.to_string(),
+            };
+            if self.has_own_controller() {
+                return Err(BootError::Metadata(why));
+            }
+            if let Some(why) = self.displaced().or((self.core.rt.now() >= deadline).then_some(why))
+            {
+                return Err(BootError::Cluster(why));
+            }
+            self.core.rt.sleep(HEARTBEAT_PAUSE).await;
+            self.publish(|| ()).await;
+        }
+    }
+
+    fn registration(&self, dirs: &Dirs, previous_epoch: i64) -> RegisterBroker {
+        let node = &self.core.node;
+        let own = [(SERVES_ALL_GROUPS, 1), (SERVES_TIERS, node.config.tier().is_some().into())];
+        let own = own.map(|(name, max)| (name.to_owned(), image::LevelRange { min: 0, max }));
+        RegisterBroker {
+            id: node.id,
+            cluster_id: node.cluster_id.clone(),
+            incarnation: self.incarnation.get(),
+            endpoints: endpoints(&self.core.node.listeners),
+            features: supported_features().into_iter().chain(own).collect(),
+            rack: node.config.broker_rack.clone(),
+            directories: dirs.contents.iter().filter_map(|dir| dir.meta.directory_id).collect(),
+            previous_epoch,
+        }
+    }
+
+    async fn previous_epoch(&self, dirs: &Dirs) -> i64 {
+        // An offline directory may have lost records, so claim no clean shutdown.
+        if dirs.has_offline {
+            return -1;
+        }
+        let image = self.replica.image();
+        let config = self.dynamic_config(&image);
+        let published = Published { image: Arc::new(image), config };
+        let cached = published.image.topics().iter().any(|topic| {
+            let config = publish::effective(&published, topic);
+            config.odradek_durability == Durability::WriteCache
+        });
+        let known = match self.core.node.decides_alone() {
+            true => self.own(&published.image).map(|known| known.epoch),
+            // The metadata came from other nodes, so it says nothing about these directories.
+            false => epoch_file::read(&self.core.rt, dirs, self.own(&published.image)).await,
+        };
+        // After a crash, a log may have lost its last records without any sign of it. That matters only for
+        // replicated partitions: if this replica were elected, the others would truncate those records.
+        let mut own = published.image.topics().partitions_of(self.core.node.id);
+        let is_replicated = own.any(|(.., partition)| partition.replicas.len() > 1)
+            && !self.core.rt.planted(Plant::CleanAfterLoss);
+        clean_shutdown_epoch(stops(dirs), known.filter(|_| !cached && !is_replicated))
+    }
+
+    /// Finishes deletions of the previous process: directories of topics that the replayed log
+    /// deletes, and directories renamed for deletion.
+    async fn clear_deleted(&self, removed: &Removed) {
+        self.core.dirs.iter().for_each(|dir| dir.delete_leftovers());
+        let found = self.homes.borrow().found(|topic| removed.contains_key(topic));
+        let image = self.replica.image();
+        for (dir, topic, partition) in found {
+            let log_dir = &self.core.dirs[dir];
+            let Some(id) = log_dir.topic_of(&topic, partition).await else { continue };
+            if !removed[&topic].contains(&id) || image.topics().get(id).is_some() {
+                continue;
+            }
+            self.core.rt.report(|| Fact::Removed { topic: topic.to_string(), partition });
+            match log_dir.discard(&topic, partition).await {
+                Ok(()) => self.homes.borrow_mut().lose(&topic, partition),
+                Err(error) => logging::error!(
+                    topic,
+                    partition,
+                    "failed to remove the directory of a deleted partition: {error}"
+                ),
+            }
+        }
+    }
+
+    /// Sets aside stray partition directories, which belong to no topic, as Kafka does. Nothing is
+    /// deleted.
+    async fn park_strays(&self) {
+        let strays = self.homes.borrow_mut().forget();
+        for (dir, topic, partition) in strays {
+            self.core.rt.report(|| Fact::Removed { topic: topic.to_string(), partition });
+            if let Err(error) = self.core.dirs[dir].set_aside(&topic, partition).await {
+                logging::error!(
+                    topic,
+                    partition,
+                    "failed to set aside a stray partition directory: {error}"
+                );
+            }
+        }
+    }
+}
+
+/// For each directory, the broker epoch in its clean shutdown marker.
+fn stops(dirs: &Dirs) -> impl Iterator<Item = Option<i64>> {
+    dirs.contents.iter().map(|dir| dir.clean.map(|clean| clean.broker_epoch))
+}
+
+/// The previous broker epoch if that process lost no acknowledged record, otherwise −1. It lost
+/// none if it left a clean shutdown marker in every directory, or if it synced everything before
+/// acknowledging (`synced`), however it stopped.
+fn clean_shutdown_epoch(mut stops: impl Iterator<Item = Option<i64>>, synced: Option<i64>) -> i64 {
+    let first = stops.next().flatten();
+    first.filter(|_| stops.all(|other| other == first)).max(synced).unwrap_or(-1)
+}
+
+/// How long to wait for committed metadata to reach this broker.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(60);
+const HEARTBEAT_PAUSE: Duration = Duration::from_millis(50);
+
+#[cfg(test)]
+mod tests {
+    use super::clean_shutdown_epoch;
+
+    #[test]
+    fn a_broker_that_may_have_lost_records_claims_no_clean_shutdown() {
+        let epoch =
+            |stops: &[Option<i64>], synced| clean_shutdown_epoch(stops.iter().copied(), synced);
+        assert_eq!(epoch(&[Some(7), Some(7)], None), 7, "stopped in order");
+        assert_eq!(epoch(&[Some(7), None], None), -1, "one directory was not closed");
+        assert_eq!(epoch(&[Some(7), Some(5)], None), -1);
+        assert_eq!(epoch(&[None], Some(9)), 9, "killed, but everything was synced");
+        assert_eq!(epoch(&[Some(7)], Some(9)), 9, "stopped in order, and killed in the next start");
+        assert_eq!(epoch(&[None], None), -1);
+    }
+}

@@ -1,0 +1,156 @@
+//! The broker's life cycle: it registers, opens its partitions, leads or follows them, moves them
+//! between log directories and cores, and deletes them. Core 0 drives this, and sends calls to the other
+//! cores.
+//!
+//! The broker sends requests to the controller through the [link](crate::controller::link), and
+//! learns the controller's decisions only from the committed metadata image.
+
+pub mod append;
+pub mod availability;
+pub mod background;
+pub mod checkpoint_files;
+mod clock;
+pub mod core_moves;
+pub mod departed;
+pub(crate) mod dir_failure;
+mod directories;
+mod epoch_file;
+mod events;
+mod heartbeat;
+mod home;
+mod integrity;
+mod join;
+pub mod leadership;
+mod leaving;
+mod loads;
+pub mod moves;
+pub(crate) mod publish;
+mod publisher;
+mod queues;
+mod register;
+mod reopen;
+pub mod repair;
+pub mod replicas;
+mod requests;
+mod state;
+mod unsupported;
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use futures_util::lock::Mutex;
+use wire::primitives::Uuid;
+
+use self::home::Homes;
+use self::queues::{Assignments, Leaderless};
+pub use self::state::{BrokerCore, Coordinators, SharePartitions};
+use crate::boot_error::BootError;
+use crate::dirs::Dirs;
+use crate::quorum::MetadataReplica;
+use crate::quorum::replay::Removed;
+
+/// This node's broker role; lives on core 0.
+pub struct Broker {
+    core: Rc<BrokerCore>,
+    replica: Rc<MetadataReplica>,
+    homes: RefCell<Homes>,
+    /// Held while the map of partitions to cores is saved.
+    saving: Mutex<()>,
+    /// Held while the cores delete partitions, and while a partition moves between cores.
+    deleting: Mutex<()>,
+    /// A random id, new for every registration.
+    incarnation: Cell<Uuid>,
+    /// The broker epoch; −1 until the broker is registered.
+    epoch: Cell<i64>,
+    /// Partitions that could not be opened.
+    offline: Cell<usize>,
+    /// Whether log recovery found an incomplete log, although the registration claimed a clean shutdown.
+    has_incomplete_log: Cell<bool>,
+    /// Whether the log directories were restored from a copy made before this broker's last registration.
+    is_old_copy: Cell<bool>,
+    /// Whether the controlled shutdown has begun. An ordinary heartbeat would unfence the broker again.
+    is_leaving: Cell<bool>,
+    /// Whether the metadata of the start has been published, so that further changes are events.
+    is_past_start: Cell<bool>,
+    assignments: Assignments,
+    leaderless: RefCell<Leaderless>,
+    /// Signals that the next heartbeat should be sent at once. Holds one signal at most.
+    heartbeat_due: (flume::Sender<()>, flume::Receiver<()>),
+}
+
+impl Broker {
+    /// Registers the broker and applies the metadata. When this returns, every core serves its
+    /// partitions. `removed` lists the topics that the metadata log deletes, and `wanted` signals
+    /// new commits.
+    pub async fn start(
+        core: &Rc<BrokerCore>,
+        replica: &Rc<MetadataReplica>,
+        dirs: &Dirs,
+        removed: &Removed,
+        wanted: flume::Receiver<()>,
+        incarnation: Uuid,
+    ) -> Result<Rc<Self>, BootError> {
+        let broker = Self::new(core, replica, dirs, incarnation).await;
+        core.broker.begin(&broker);
+        broker.join(dirs, removed).await?;
+        core.rt.spawn("publisher", publisher::run(Rc::clone(&broker), wanted)).detach();
+        core.rt.spawn("heartbeat", heartbeat::run(Rc::clone(&broker))).detach();
+        Ok(broker)
+    }
+
+    /// Starts publishing the metadata to every core on a controller-only node, which never
+    /// registers as a broker and owns no partitions.
+    pub async fn start_controller_only(
+        core: &Rc<BrokerCore>,
+        replica: &Rc<MetadataReplica>,
+        dirs: &Dirs,
+        wanted: flume::Receiver<()>,
+        incarnation: Uuid,
+    ) -> Rc<Self> {
+        let broker = Self::new(core, replica, dirs, incarnation).await;
+        broker.publish(|| ()).await;
+        broker.core.broker.begin(&broker);
+        broker.core.rt.spawn("publisher", publisher::run(Rc::clone(&broker), wanted)).detach();
+        broker
+    }
+
+    async fn new(
+        core: &Rc<BrokerCore>,
+        replica: &Rc<MetadataReplica>,
+        dirs: &Dirs,
+        incarnation: Uuid,
+    ) -> Rc<Self> {
+        let core = Rc::clone(core);
+        let homes = Homes::load(&core.rt, core.node.id, core.cores(), dirs).await;
+        Rc::new(Self {
+            core,
+            replica: Rc::clone(replica),
+            homes: RefCell::new(homes),
+            saving: Mutex::default(),
+            deleting: Mutex::default(),
+            incarnation: Cell::new(incarnation),
+            epoch: Cell::new(-1),
+            offline: Cell::new(0),
+            has_incomplete_log: Cell::new(false),
+            is_old_copy: Cell::new(false),
+            is_leaving: Cell::new(false),
+            is_past_start: Cell::new(false),
+            assignments: Assignments::new(),
+            leaderless: RefCell::default(),
+            heartbeat_due: flume::bounded(1),
+        })
+    }
+
+    /// The broker epoch; −1 until the broker is registered.
+    pub fn epoch(&self) -> i64 {
+        self.epoch.get()
+    }
+
+    /// Number of partitions that this node serves, and of those that it could not open.
+    pub fn partitions(&self) -> (usize, usize) {
+        let id = self.core.node.id;
+        let all =
+            self.replica.committed(|loader| loader.image().topics().partitions_of(id).count());
+        (all - self.offline.get(), self.offline.get())
+    }
+}

@@ -1,0 +1,62 @@
+//! Starts moves between log directories, for AlterReplicaLogDirs and for moves that a restart interrupted.
+
+use std::rc::Rc;
+
+use cold::join_all;
+use replication::cores::PartitionKey;
+use wire::error_code::ErrorCode;
+
+use crate::broker::BrokerCore;
+use crate::calls::broker::{MovePartitions, MovesBegun};
+use crate::core::Serve;
+use crate::core::partitions::Unserved;
+use crate::error_codes::Coded;
+
+/// Runs on the core that owns the partitions.
+impl Serve<BrokerCore> for MovePartitions {
+    fn serve(
+        core: Rc<BrokerCore>,
+        Self(parts): Self,
+    ) -> impl Future<Output = MovesBegun> + 'static {
+        cold::boxed(async move {
+            join_all(parts.into_iter().map(|(key, dir)| alter(&core, key, dir))).await
+        })
+    }
+}
+
+async fn alter(core: &Rc<BrokerCore>, key: PartitionKey, dir: usize) -> Result<(), ErrorCode> {
+    let partition = core.partitions.open(key).map_err(|error| match error {
+        Unserved::NotHere => ErrorCode::REPLICA_NOT_AVAILABLE,
+        offline @ Unserved::Offline(_) => offline.code(),
+    })?;
+    let target = &core.dirs[dir];
+    // Do not start a move while a directory is offline: it might hold another copy of this partition.
+    let lost = core.dirs.iter().any(|dir| dir.failure().is_some());
+    if lost && !Rc::ptr_eq(&partition.log_dir(), target) {
+        return Err(ErrorCode::KAFKA_STORAGE_ERROR);
+    }
+    // Naming the current directory cancels a move, which a cordon must not prevent.
+    if core.config().is_cordoned(target.path()) && !Rc::ptr_eq(&partition.log_dir(), target) {
+        return Err(CORDONED);
+    }
+    match partition.begin_move(target).await {
+        Ok(None) => Ok(()),
+        Ok(Some(it)) => {
+            super::queue(core, key, it);
+            Ok(())
+        }
+        Err(error) => {
+            let (name, path) = (partition.name(), target.path().display());
+            tracing::error!(
+                target: "net::api::alter_replica_log_dirs",
+                partition = &*name,
+                to = %path,
+                "failed to start moving the partition to another log directory: {error}"
+            );
+            Err(ErrorCode::KAFKA_STORAGE_ERROR)
+        }
+    }
+}
+
+/// The error for a move into a cordoned directory.
+pub(super) const CORDONED: ErrorCode = ErrorCode::INVALID_REPLICA_ASSIGNMENT;

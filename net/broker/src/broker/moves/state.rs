@@ -1,0 +1,15 @@
+//! The queue of one core's partitions that are moving to another log directory.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+
+use engine::partition::Move;
+use replication::cores::PartitionKey;
+
+/// One core's moves.
+#[derive(Default)]
+pub(crate) struct Moves {
+    /// The queued moves: at most one for each partition of the core, not counting cancelled moves.
+    pub queue: RefCell<VecDeque<(PartitionKey, Move)>>,
+    pub running: Cell<bool>,
+}

@@ -1,0 +1,531 @@
+//! Applies a new metadata image on one core.
+//!
+//! Core 0 sends every core the same `Change` and waits for all of them, so the steps of two
+//! changes never interleave. First, new partitions are opened ([`OpenPartitions`]). Once they are
+//! open on all cores, each core gives changed partitions their roles and swaps the image. So a
+//! client that sees a topic in the new image can use it at once, on any core. Last, once all cores
+//! have the image, partitions that were deleted or reassigned away are removed
+//! ([`DeletePartitions`]).
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use cold::join_all;
+use config::tier::METADATA_TOPIC;
+use config::{Durability, TopicConfig};
+use engine::error::{LogError, OpenError};
+use engine::ids::{PartitionId, TopicId};
+use engine::log::RemoteStart;
+use engine::log::dir::LogDir;
+use engine::partition::{Partition, PartitionSpec};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use replication::controller::restore;
+use replication::cores::PartitionKey;
+use replication::fact::Fact;
+use replication::image::{self, ConfigResource, Delta, Image, ResourceKind, Topic, directory};
+
+use super::BrokerCore;
+use super::{availability, integrity, reopen, repair};
+use crate::calls::broker::{
+    ApplyChange, DeletePartitions, Holder, Home, OpenPartitions, Opened, Published,
+};
+use crate::core::partitions::{Owned, Reopen};
+use crate::core::{Core, Serve};
+
+impl Serve<BrokerCore> for OpenPartitions {
+    fn serve(core: Rc<BrokerCore>, Self(change): Self) -> impl Future<Output = Opened> + 'static {
+        cold::boxed(async move {
+            let _turn = core.partitions.change_lock.lock().await;
+            // Metadata still arrives during shutdown. A log opened now would write to a directory that
+            // is marked as cleanly shut down, so the next start opens it instead.
+            if core.partitions.are_closed.get() {
+                return Opened::default();
+            }
+            for &(key, home) in &change.placed {
+                core.partitions.settle(key, home);
+            }
+            let opened = open_all(&core, &change.published, &change.placed).await;
+            if opened.has_incomplete_log
+                || !opened.offline.is_empty()
+                || core.joined.get().is_none()
+            {
+                availability::report(&core).await;
+            }
+            opened
+        })
+    }
+}
+
+impl Serve<BrokerCore> for ApplyChange {
+    fn serve(core: Rc<BrokerCore>, Self(change): Self) -> impl Future<Output = ()> + 'static {
+        cold::boxed(async move {
+            let image = &change.published.image;
+            let mut can_refill = false;
+            for moved in &change.delta.partitions_changed {
+                let key = PartitionKey { topic: moved.topic.id, partition: moved.partition };
+                match core.partitions.owned(key) {
+                    // A new partition got its role when it was opened. But a join that has ended since then did
+                    // not find the partition in the old image, and so did not begin to fetch. For the partitions
+                    // of a new topic, `reconfigure` does this.
+                    Some(Owned::Open(partition))
+                        if moved.old.is_some() || partition.is_tiered() =>
+                    {
+                        take_role(&core, key, &partition, &moved.new);
+                        coordinators_follow(&core, &partition);
+                    }
+                    Some(Owned::Offline { reopen: Reopen::Empty, .. }) if moved.old.is_some() => {
+                        can_refill |= moved.new.can_refill(core.node.id);
+                    }
+                    _ => {}
+                }
+            }
+            core.publish(change.published.clone());
+            if restore::is_changed_by(&change.delta) {
+                // The ids that this core holds may be those of the lost cluster's producers.
+                core.controller.producer_ids.discard();
+            }
+            if can_refill {
+                let own = Rc::clone(&core);
+                core.rt.spawn("refill", async move { reopen::retry(&own).await }).detach();
+            }
+            core.joined.get_or_init(|| core.rt.now());
+            if !change.delta.brokers_changed.is_empty() {
+                // Leaders should stop waiting for a fenced follower at once.
+                core.isr.tick(&core);
+            }
+            reconfigure(&core, image, &change.delta);
+        })
+    }
+}
+
+impl Serve<BrokerCore> for DeletePartitions {
+    fn serve(core: Rc<BrokerCore>, Self(change): Self) -> impl Future<Output = ()> + 'static {
+        cold::boxed(async move {
+            let _turn = core.partitions.change_lock.lock().await;
+            // Shutdown has yet to write the closed logs' last files, so their directories must stay. The next
+            // start treats them like those of any change that the node has missed.
+            if core.partitions.are_closed.get() {
+                return;
+            }
+            for topic in &change.delta.topics_deleted {
+                core.notify_coordinators(|it| it.topic_deleted(topic));
+                for (partition, _) in topic.partitions() {
+                    if let Ok(open) =
+                        core.partitions.open(PartitionKey { topic: topic.id, partition })
+                    {
+                        open.release_remote_segments();
+                    }
+                    delete(&core, topic, partition).await;
+                }
+            }
+            for (topic, partition) in &change.left {
+                delete(&core, topic, *partition).await;
+            }
+        })
+    }
+}
+
+/// Opens this core's partitions among `placed`, several at a time. New partitions are made durable
+/// together, and only then served.
+pub(super) async fn open_all(
+    core: &Rc<BrokerCore>,
+    published: &Published,
+    placed: &[(PartitionKey, Home)],
+) -> Opened {
+    let image = &published.image;
+    let mut outcome = Opened::default();
+    let mut found = Vec::with_capacity(placed.len());
+    let mut opening = FuturesUnordered::new();
+    let mut configs = TopicConfigs { published, last: None };
+    for &(key, home) in placed.iter().filter(|(_, home)| home.core == core.id()) {
+        let Some(topic) = image.topics().get(key.topic) else { continue };
+        let config = configs.of(topic);
+        let topic = Arc::clone(topic);
+        opening.push(async move { (key, open_log(core, image, key, home, topic, config).await) });
+        if opening.len() == OPENING_MAX {
+            found.extend(opening.next().await);
+        }
+        core.rt.yield_now().await;
+    }
+    while let Some(opened) = opening.next().await {
+        found.push(opened);
+    }
+    let kept = join_all(core.dirs.iter().map(LogDir::keep_new)).await;
+    for (key, opened) in found {
+        let served = opened.and_then(|opened| serve_log(core, key, opened, &kept));
+        outcome.offline.extend(served.is_err().then_some(key));
+        let is_trusted = image
+            .topics()
+            .partition(key.topic, key.partition)
+            .is_some_and(|it| it.replicas.len() > 1 && integrity::is_eligible(it, core.node.id));
+        outcome.has_incomplete_log |= is_trusted && served.unwrap_or_else(|it| !it.is_untouched);
+        core.rt.yield_now().await;
+    }
+    outcome
+}
+
+/// Computes a topic's configuration once for all its partitions.
+struct TopicConfigs<'a> {
+    published: &'a Published,
+    last: Option<(TopicId, Rc<TopicConfig>)>,
+}
+
+impl TopicConfigs<'_> {
+    fn of(&mut self, topic: &Topic) -> Rc<TopicConfig> {
+        match &self.last {
+            Some((id, config)) if *id == topic.id => Rc::clone(config),
+            _ => {
+                let config = Rc::new(effective(self.published, topic));
+                self.last = Some((topic.id, Rc::clone(&config)));
+                config
+            }
+        }
+    }
+}
+
+/// A topic's effective configuration under the given metadata.
+pub(crate) fn effective(published: &Published, topic: &Topic) -> TopicConfig {
+    let overrides = published.image.configs().get(&ConfigResource::topic(&topic.name));
+    let mut config = match overrides {
+        Some(overrides) => TopicConfig::effective(&published.config, overrides),
+        None => TopicConfig::effective(&published.config, &BTreeMap::new()),
+    };
+    // Kafka accepts the key on internal topics, and ignores it.
+    config.remote_storage_enable &= TopicConfig::can_be_tiered(&topic.name);
+    if &*topic.name == METADATA_TOPIC {
+        // Replicas drop their segment files when they read its records.
+        config.odradek_durability = Durability::Sync;
+    }
+    config
+}
+
+/// Applies the current configuration and role to a partition. They may have changed while it was
+/// being opened.
+pub(super) fn catch_up(core: &Rc<BrokerCore>, key: PartitionKey) {
+    let published = core.published();
+    if let Some(Owned::Open(partition)) = core.partitions.owned(key)
+        && let Some(topic) = published.image.topics().get(key.topic)
+        && let Some(registered) = topic.partition(key.partition)
+    {
+        partition.set_config(&Rc::new(effective(&published, topic)));
+        take_role(core, key, &partition, registered);
+        coordinators_follow(core, &partition);
+    }
+}
+
+/// A partition that was opened and is not served yet.
+struct OpenedLog {
+    topic: Arc<Topic>,
+    partition: Rc<Partition>,
+    /// For a new partition, the index of the log directory that must make it durable before it is
+    /// served.
+    new_in: Option<usize>,
+}
+
+/// A partition could not be opened; the reason has been logged.
+struct Offline {
+    /// The partition's files are undamaged, but its topic is tiered and this node has no store.
+    is_untouched: bool,
+}
+
+fn reject(core: &Core, key: PartitionKey, topic: &Topic, reason: &str, reopen: Reopen) -> Offline {
+    let offline = Owned::Offline { reason: reason.into(), reopen };
+    if core.partitions.insert(key, offline).is_none() {
+        logging::error!(
+            topic = &*topic.name,
+            partition = key.partition.0,
+            "the partition is offline: {reason}"
+        );
+    }
+    Offline { is_untouched: reason == TIERED }
+}
+
+fn reopen_after(error: &OpenError) -> Reopen {
+    match error {
+        OpenError::Missing { .. } => Reopen::Empty,
+        OpenError::DirOffline { .. } => Reopen::Never,
+        _ if error.lacks_room() => Reopen::WithRoom,
+        _ => Reopen::Later,
+    }
+}
+
+async fn open_log(
+    core: &Rc<BrokerCore>,
+    image: &Image,
+    key: PartitionKey,
+    home: Home,
+    topic: Arc<Topic>,
+    config: Rc<TopicConfig>,
+) -> Result<OpenedLog, Offline> {
+    if let Some(reason) = twice_here(core, &topic, key) {
+        return Err(reject(core, key, &topic, &reason, Reopen::Never));
+    }
+    let dir = match home.holder {
+        Holder::Dir(dir) => dir,
+        Holder::Missing(id) => {
+            let reason = format!(
+                "its log directory, of directory.id {id}, is not in log.dirs: put it back and \
+                 restart the node; the log is created anew only when another replica has its \
+                 records"
+            );
+            return Err(reject(core, key, &topic, &reason, Reopen::Empty));
+        }
+    };
+    if config.remote_storage_enable && core.engine.tier().is_none() {
+        core.dirs[dir].leave_untouched(&topic.name, key.topic, key.partition);
+        return Err(reject(core, key, &topic, TIERED, Reopen::Never));
+    }
+    let spec = || PartitionSpec {
+        topic: topic.name.to_string(),
+        topic_id: topic.id,
+        partition: key.partition,
+        log_dir: Rc::clone(&core.dirs[dir]),
+        config: Rc::clone(&config),
+    };
+    let opened = match open_or_replace(core, key, &topic, spec).await {
+        Ok(opened) => opened,
+        Err(error) => return Err(reject(core, key, &topic, &error.to_string(), Reopen::Later)),
+    };
+    match opened {
+        Ok((partition, is_new)) => {
+            if let Err(error) = check_tail(&partition, &topic, key).await {
+                partition.give_up();
+                return Err(reject(core, key, &topic, &error.to_string(), Reopen::Never));
+            }
+            if let Err(reason) = begin_restored(&partition, image, key).await {
+                partition.give_up();
+                return Err(reject(core, key, &topic, &reason, Reopen::Later));
+            }
+            Ok(OpenedLog { topic, partition, new_in: is_new.then_some(dir) })
+        }
+        Err(error) => Err(reject(core, key, &topic, &error.to_string(), reopen_after(&error))),
+    }
+}
+
+/// Opens a log. If its directory is missing or is not this topic's, opens an empty one where that is
+/// safe.
+///
+/// # Errors
+/// Fails if a directory cannot be set aside.
+async fn open_or_replace(
+    core: &Core,
+    key: PartitionKey,
+    topic: &Topic,
+    spec: impl Fn() -> PartitionSpec,
+) -> Result<Result<(Rc<Partition>, bool), OpenError>, LogError> {
+    let dir = spec().log_dir;
+    // The only replica keeps such records, because they may be the only copy.
+    let is_replicated = topic.partition(key.partition).is_some_and(|it| it.replicas.len() > 1);
+    if is_replicated && dir.is_unidentified(&topic.name, topic.id, key.partition.0).await {
+        dir.set_aside(&topic.name, key.partition.0).await?;
+    }
+    let mut opened = Partition::open_one_of_many(&core.engine, spec()).await;
+    let can_refill = topic.partition(key.partition).is_some_and(|it| it.can_refill(core.node.id));
+    let is_stray = match &opened {
+        // The directory belongs to an earlier topic of the same name, and was never deleted.
+        Err(OpenError::OtherTopic { .. }) => true,
+        // The topic id in `partition.metadata` is unreadable. The records can be fetched from the leader.
+        Err(OpenError::Unreadable { path, .. }) => {
+            can_refill && path.ends_with("partition.metadata")
+        }
+        _ => false,
+    };
+    if is_stray {
+        dir.set_aside(&topic.name, key.partition.0).await?;
+        opened = Partition::open_one_of_many(&core.engine, spec()).await;
+    }
+    // The log is missing: the partition was reassigned away and back, or its files were removed by hand.
+    if let Err(OpenError::Missing { path, .. }) = &opened
+        && can_refill
+    {
+        logging::warn!("{} is missing; fetching it again from the leader", path.display());
+        dir.contents().forget(key.topic, key.partition);
+        opened = Partition::open_one_of_many(&core.engine, spec()).await;
+    }
+    Ok(opened)
+}
+
+/// Checks the end of a log for damage before an election or a follower relies on it.
+async fn check_tail(
+    partition: &Rc<Partition>,
+    topic: &Topic,
+    key: PartitionKey,
+) -> Result<(), LogError> {
+    let Some(state) = topic.partition(key.partition) else { return Ok(()) };
+    partition.cut_future_epoch(state.leader_epoch).await?;
+    if state.replicas.len() > 1 {
+        partition.check_uncommitted().await;
+    }
+    Ok(())
+}
+
+/// Lets a partition that was restored from the object store begin behind its remote segments.
+async fn begin_restored(
+    partition: &Rc<Partition>,
+    image: &Image,
+    key: PartitionKey,
+) -> Result<(), String> {
+    let text = restore::start_of(image, key.topic, key.partition);
+    let Some(text) = text.filter(|_| partition.is_tiered()) else { return Ok(()) };
+    let start = RemoteStart::from_text(&text).ok_or("the restore gave it a malformed start")?;
+    partition.begin_restored(&start).await.map_err(|error| error.to_string())
+}
+
+/// Starts serving a partition, unless it is new and its creation could not be synced to disk (see `kept`).
+/// Returns whether its log may be incomplete.
+fn serve_log(
+    core: &Rc<BrokerCore>,
+    key: PartitionKey,
+    opened: OpenedLog,
+    kept: &[Result<(), LogError>],
+) -> Result<bool, Offline> {
+    let OpenedLog { topic, partition, new_in } = opened;
+    if let Some(Err(error)) = new_in.map(|dir| &kept[dir]) {
+        partition.give_up();
+        let reopen = reopen_after(&error.clone().into());
+        return Err(reject(core, key, &topic, &error.to_string(), reopen));
+    }
+    let image = core.image();
+    // The metadata may have changed while a log was reopened.
+    let states =
+        [topic.partition(key.partition), image.topics().partition(key.topic, key.partition)];
+    let mut is_incomplete = false;
+    if let Some(registered) = states.into_iter().flatten().max_by_key(|it| it.partition_epoch) {
+        repair::note_opened(core, key, &partition, registered);
+        is_incomplete = integrity::judge(core, key, &partition, registered);
+        take_role(core, key, &partition, registered);
+    }
+    core.partitions.insert(key, Owned::Open(Rc::clone(&partition)));
+    coordinators_follow(core, &partition);
+    Ok(is_incomplete)
+}
+
+/// An error message if the partition exists in several directories, because the broker cannot know
+/// which copy is right.
+fn twice_here(core: &Core, topic: &Topic, key: PartitionKey) -> Option<String> {
+    let (name, number) = (&*topic.name, key.partition.0);
+    let holders: Vec<_> =
+        core.dirs.iter().filter(|dir| dir.contents().holds(name, number)).collect();
+    let [one, other, ..] = holders[..] else { return None };
+    for dir in &holders {
+        dir.leave_unopened(name, key.topic, key.partition);
+    }
+    let (one, other) = (one.path().display(), other.path().display());
+    Some(format!("{name}-{number} is in {one} and in {other}; move the one that is wrong away"))
+}
+
+/// Makes the replica leader or follower, according to the metadata.
+fn take_role(
+    core: &Rc<BrokerCore>,
+    key: PartitionKey,
+    partition: &Rc<Partition>,
+    registered: &image::Partition,
+) {
+    integrity::forget_if_in_sync(core, key, registered);
+    if registered.leader == Some(core.node.id) {
+        core.followed.forget(core, key);
+        return core.isr.lead(core, key, partition, registered);
+    }
+    core.isr.forget(key);
+    core.followed.follow(core, key, partition, registered);
+    if registered.directory_of(core.node.id) == Some(directory::LOST) {
+        // Stop fetching, or the leader would add this replica to the ISR again.
+        core.followed.forget(core, key);
+    }
+}
+
+/// Notifies the group and transaction coordinators of a partition's role, once it is in effect.
+fn coordinators_follow(core: &Rc<BrokerCore>, partition: &Rc<Partition>) {
+    core.notify_coordinators(|it| it.role_changed(partition));
+    if !partition.is_settled() {
+        let (later, partition) = (Rc::clone(core), Rc::clone(partition));
+        let following = async move {
+            partition.settled().await;
+            later.notify_coordinators(|it| it.role_changed(&partition));
+        };
+        core.rt.spawn("coordinators follow a role", following).detach();
+    }
+}
+
+/// Gives every partition of this core whose topic or broker defaults changed its new settings.
+fn reconfigure(core: &Rc<BrokerCore>, image: &Arc<Image>, delta: &Delta) {
+    let of_broker = |resource: &ConfigResource| resource.kind == ResourceKind::Broker;
+    let all = delta.configs_changed.iter().any(|change| of_broker(&change.resource));
+    let changed = |topic: &Topic| {
+        all || delta.configs_changed.iter().any(|change| {
+            change.resource.kind == ResourceKind::Topic && *change.resource.name == *topic.name
+        })
+    };
+    if delta.configs_changed.is_empty() {
+        return;
+    }
+    let published = core.published();
+    let mut known: Option<(TopicId, Option<Rc<TopicConfig>>)> = None;
+    for (key, partition) in core.partitions.all_open() {
+        if known.as_ref().is_none_or(|(id, _)| *id != key.topic) {
+            let topic = image.topics().get(key.topic).filter(|topic| changed(topic));
+            known = Some((key.topic, topic.map(|topic| Rc::new(effective(&published, topic)))));
+        }
+        let Some((_, Some(config))) = &known else { continue };
+        partition.set_config(config);
+        let registered = image.topics().get(key.topic).and_then(|t| t.partition(key.partition));
+        if let Some(registered) = registered {
+            // `min.insync.replicas` is part of the role.
+            take_role(core, key, &partition, registered);
+        }
+    }
+}
+
+async fn delete(core: &Rc<BrokerCore>, topic: &Topic, partition: PartitionId) {
+    let key = PartitionKey { topic: topic.id, partition };
+    let home = core.partitions.home(key);
+    core.partitions.unsettle(key);
+    core.isr.forget(key);
+    core.followed.forget(core, key);
+    let owned = core.partitions.remove(key);
+    if owned.is_some() {
+        availability::forget(core, key);
+        core.rt.report(|| Fact::Removed { topic: topic.name.to_string(), partition: partition.0 });
+    }
+    let deleted = match (owned, home) {
+        (Some(Owned::Open(open)), _) => open.delete().await,
+        (Some(Owned::Offline { .. }), Some(home)) => discard(core, home, topic, partition).await,
+        _ => Ok(()),
+    };
+    if let Err(error) = deleted {
+        let (topic, partition) = (&*topic.name, partition.0);
+        logging::error!(
+            topic,
+            partition,
+            "failed to delete partition, will retry at the next start: {error}"
+        );
+    }
+}
+
+/// Deletes the directory of a partition that could not be opened, if it belongs to this topic.
+async fn discard(
+    core: &Rc<BrokerCore>,
+    home: Home,
+    topic: &Topic,
+    partition: PartitionId,
+) -> Result<(), LogError> {
+    let Holder::Dir(dir) = home.holder else { return Ok(()) };
+    let dir = &core.dirs[dir];
+    let is_its_own = match dir.topic_of(&topic.name, partition.0).await {
+        Some(found) => found == topic.id,
+        None => dir.is_bare(&topic.name, partition.0).await,
+    };
+    match is_its_own {
+        true => dir.discard(&topic.name, partition.0).await,
+        false => Ok(()),
+    }
+}
+
+/// Why a node without a store does not serve a tiered topic: as its leader, it could not read the older
+/// records.
+const TIERED: &str = "the topic has remote.storage.enable=true, but this node has no store; set \
+    odradek.tier.url, or Kafka's rsm.config.* settings, and restart. The partition's files stay as they are";
+/// Partitions opened at a time on one core: enough to keep the disk busy with recovery.
+const OPENING_MAX: usize = 32;

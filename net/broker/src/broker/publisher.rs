@@ -1,0 +1,283 @@
+//! The task that publishes the committed metadata image to every core. Changes that were committed
+//! in the meantime are published in one step.
+//!
+//! Clients that wait for a change get their response once every core has it. Deleted partitions are
+//! removed from disk after that and before the next step, so a new topic of the same name finds no
+//! old directories. Leader changes do not wait for the disk: see [`Pending`].
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cold::join_all;
+use config::Config;
+use futures_util::future::{Either, select};
+use replication::cores::PartitionKey;
+use replication::fact::Fact;
+use replication::image::{self, ConfigResource, Delta, Image, Topic};
+use wire::record::metadata::RemoveTopicRecord;
+
+use super::home::Settled;
+use super::{Broker, checkpoint_files, events};
+use crate::boot_error::BootError;
+use crate::calls::broker::{ApplyChange, Change, DeletePartitions, OpenPartitions, Published};
+use crate::core::Floor;
+use crate::quorum::MetadataReplica;
+
+/// Publishes each new commit, until the node stops.
+pub(super) async fn run(broker: Rc<Broker>, wanted: flume::Receiver<()>) {
+    let ending = Ending(Rc::clone(&broker.replica));
+    broker.is_past_start.set(true);
+    while let Ok(()) = wanted.recv_async().await {
+        if let Some(why) = broker.displaced() {
+            broker.replica.stop_node(BootError::Cluster(why));
+            break;
+        }
+        let callbacks = broker.replica.waiting.take();
+        broker.publish(|| callbacks.into_iter().for_each(|finish| finish(Ok(())))).await;
+        broker.replica.snapshot_if_due().await;
+        if let Some(removal) = broker.removal() {
+            broker.replica.stop_node(removal);
+        }
+    }
+    drop(ending);
+}
+
+/// Fails the waiting requests when the publisher task ends.
+struct Ending(Rc<MetadataReplica>);
+
+impl Drop for Ending {
+    fn drop(&mut self) {
+        self.0.waiting.close();
+        self.0.fail();
+    }
+}
+
+impl Broker {
+    /// Publishes the committed metadata to every core, calls `respond` when all have it, and then removes
+    /// deleted partitions from the disks.
+    pub(super) async fn publish(&self, respond: impl FnOnce()) {
+        let before = self.core.image();
+        let image = self.replica.image();
+        if before.provenance() == image.provenance() {
+            return respond();
+        }
+        if before.provenance().epoch != image.provenance().epoch {
+            // A new controller elects a replica from the ELR only after a heartbeat from its
+            // broker.
+            self.heartbeat_soon();
+        }
+        let mut pending = Pending::new(self, image.clone());
+        if let Some(without) = without_replaced(&before, &image) {
+            self.put_into_effect(without, &mut pending, || ()).await;
+        }
+        self.put_into_effect(image, &mut pending, respond).await;
+    }
+
+    /// Moves all cores from their current metadata image to `image`.
+    async fn put_into_effect(
+        &self,
+        image: Image,
+        pending: &mut Pending<'_>,
+        respond: impl FnOnce(),
+    ) {
+        let delta = image::delta(&self.core.image(), &image);
+        let config = if delta.configs_changed.is_empty() {
+            self.core.published().config
+        } else {
+            self.dynamic_config(&image)
+        };
+        self.apply_cordon(&config);
+        let Settled { placed, left } = self.homes.borrow_mut().settle(&delta);
+        let removes = !delta.topics_deleted.is_empty() || !left.is_empty();
+        let moved = removes || !placed.is_empty();
+        let published = Published { image: Arc::new(image), config };
+        let change = Arc::new(Change { published, delta, placed, left });
+        if !change.placed.is_empty() {
+            pending.during(self.prepare(&change)).await;
+        }
+        self.apply(&pending.rebased(&change)).await;
+        respond();
+        if removes {
+            pending.during(self.remove(&change)).await;
+        }
+        if moved {
+            pending.during(self.save_homes()).await;
+        }
+    }
+
+    /// Gives every core the new roles and the image.
+    async fn apply(&self, change: &Arc<Change>) {
+        let before = self.core.image();
+        let apply = |core| self.core.call(core, ApplyChange(Arc::clone(change)));
+        let calls: Vec<_> = self.core.mesh.cores().map(apply).collect();
+        for (core, outcome) in join_all(calls).await.into_iter().enumerate() {
+            if let Err(error) = outcome {
+                logging::error!(core, "failed to apply the newest metadata on a core: {error}");
+            }
+        }
+        self.follow_up(&change.delta);
+        self.record_events(&before, change);
+        self.core.rt.report(|| Fact::Published(Image::clone(&change.published.image)));
+    }
+
+    fn record_events(&self, before: &Image, change: &Change) {
+        // A new controller-only node gets the whole past of its cluster as its first change.
+        if !self.is_past_start.get() || before.needs_bootstrap() {
+            return;
+        }
+        let (after, controller) = (&change.published.image, self.replica.leader());
+        for event in events::between(before, after, &change.delta, controller) {
+            self.core.node.past.events.record(self.core.rt.wall_ms(), event);
+        }
+    }
+
+    /// Deletes the partitions that this node no longer has.
+    async fn remove(&self, change: &Arc<Change>) {
+        let _turn = self.deleting.lock().await;
+        let delete = |core| self.core.call(core, DeletePartitions(Arc::clone(change)));
+        // A stopped core cannot delete directories; the next start does it.
+        drop(join_all(self.core.mesh.cores().map(delete).collect::<Vec<_>>()).await);
+        checkpoint_files::forget_deleted(&self.core).await;
+    }
+
+    /// Queues the directory assignments and log end reports that a published change may require.
+    fn follow_up(&self, delta: &Delta) {
+        let note = |topic: &Topic, partition, now: Option<&image::Partition>| {
+            let key = PartitionKey { topic: topic.id, partition };
+            let own = now.filter(|it| it.replicas.contains(&self.core.node.id));
+            if own.is_some() {
+                self.assignments.push(key);
+            }
+            if self.leaderless.borrow_mut().update(key, own) {
+                self.heartbeat_soon();
+            }
+        };
+        for topic in &delta.topics_deleted {
+            topic.partitions().for_each(|(id, _)| note(topic, id, None));
+        }
+        for topic in &delta.topics_created {
+            topic.partitions().for_each(|(id, now)| note(topic, id, Some(now)));
+        }
+        for change in &delta.partitions_changed {
+            note(&change.topic, change.partition, Some(&change.new));
+        }
+    }
+
+    /// Opens new partitions before any core shows them to clients.
+    async fn prepare(&self, change: &Arc<Change>) {
+        let open = |core| self.core.call(core, OpenPartitions(Arc::clone(change)));
+        let calls: Vec<_> = self.core.mesh.cores().map(open).collect();
+        for (core, opened) in join_all(calls).await.into_iter().enumerate() {
+            match opened {
+                Ok(opened) => {
+                    self.offline.set(self.offline.get() + opened.offline.len());
+                    self.has_incomplete_log.update(|any| any || opened.has_incomplete_log);
+                }
+                Err(error) => {
+                    logging::error!(core, "failed to open new partitions on a core: {error}")
+                }
+            }
+        }
+    }
+
+    /// Saves the map of partitions to cores. Losing it affects only performance.
+    pub(super) async fn save_homes(&self) {
+        let _turn = self.saving.lock().await;
+        let (file, bytes) = self.homes.borrow().file();
+        if let Err(error) = self.core.rt.replace_file(&file, &bytes).await {
+            let file = file.display();
+            logging::warn!(%file, "failed to save the map of partitions to cores: {error}");
+        }
+    }
+
+    /// Records the partitions' traffic in bytes per second, and saves the map.
+    pub(super) async fn note_loads(&self, loads: &[(PartitionKey, u64)]) {
+        self.homes.borrow_mut().note_loads(loads);
+        self.save_homes().await;
+    }
+
+    /// The node's configuration with the image's dynamic settings applied.
+    pub(super) fn dynamic_config(&self, image: &Image) -> Config {
+        let of = |resource: &ConfigResource| -> BTreeMap<String, String> {
+            image.configs().get(resource).map(|map| (**map).clone()).unwrap_or_default()
+        };
+        let cluster = of(&ConfigResource::cluster_default());
+        let broker = of(&ConfigResource::broker(self.core.node.id));
+        let (config, errors) = self.core.node.config.with_dynamic(&cluster, &broker);
+        for error in errors {
+            logging::warn!("ignoring an invalid dynamic setting: {error}");
+        }
+        config
+    }
+}
+
+/// The image `before` without the topics that were deleted and recreated under the same name in `after`;
+/// `None` if there are none. An old topic's partitions must be deleted before the new ones can use their
+/// directories.
+fn without_replaced(before: &Image, after: &Image) -> Option<Image> {
+    let delta = image::delta(before, after);
+    let replaced = delta.topics_deleted.iter();
+    let mut replaced =
+        replaced.filter(|topic| after.topics().named(&topic.name).is_some()).peekable();
+    replaced.peek()?;
+    let mut without = before.clone();
+    for topic in replaced {
+        let removal = RemoveTopicRecord { topic_id: topic.id.0 };
+        without.replay(&removal.into()).expect("the topic is in this image");
+    }
+    Some(without)
+}
+
+/// A metadata image that is being published. While it waits for a disk, newer leader and ISR changes are
+/// published ahead of it; otherwise a failover would wait until a large topic is created or deleted.
+struct Pending<'a> {
+    broker: &'a Broker,
+    image: Image,
+    /// Whether the cores were given leaders that may be newer than `image`.
+    is_overtaken: bool,
+}
+
+impl<'a> Pending<'a> {
+    fn new(broker: &'a Broker, image: Image) -> Self {
+        Self { broker, image, is_overtaken: false }
+    }
+
+    /// Runs `slow`, and publishes the newest leaders to the cores while it waits.
+    async fn during(&mut self, slow: impl Future<Output = ()>) {
+        let (broker, mut slow, mut given) = (self.broker, pin!(slow), None);
+        while let Either::Right(_) = select(slow.as_mut(), broker.core.rt.sleep(TIMEOUT)).await {
+            let newest = broker.replica.image();
+            if given == Some(newest.provenance()) || broker.displaced().is_some() {
+                continue;
+            }
+            (given, self.is_overtaken) = (Some(newest.provenance()), true);
+            // Apply the newest leaders to the pending image first, and take them from there: a replica that
+            // the pending image deletes must not rejoin the ISR.
+            let image = broker.core.image().with_leaders_of(&self.image.with_leaders_of(&newest));
+            let published = Published { image: Arc::new(image), ..broker.core.published() };
+            broker.apply(&self.change_to(published)).await;
+        }
+    }
+
+    /// Returns `change` with the newer leaders that the cores already have, so that they are not
+    /// reverted.
+    fn rebased(&self, change: &Arc<Change>) -> Arc<Change> {
+        if !self.is_overtaken {
+            return Arc::clone(change);
+        }
+        let image = Arc::new(change.published.image.with_leaders_of(&self.broker.core.image()));
+        self.change_to(Published { image, config: change.published.config.clone() })
+    }
+
+    fn change_to(&self, published: Published) -> Arc<Change> {
+        let delta = image::delta(&self.broker.core.image(), &published.image);
+        Arc::new(Change { published, delta, placed: Vec::new(), left: Vec::new() })
+    }
+}
+
+/// How long leader changes wait for the disk: longer than a healthy disk takes for a few
+/// partitions, and short compared with a failover.
+const TIMEOUT: Duration = Duration::from_millis(20);

@@ -1,0 +1,66 @@
+//! Retries logs that failed to open, and recreates missing logs once their records can be fetched.
+
+use std::rc::Rc;
+
+use engine::ids::CoreId;
+use replication::cores::PartitionKey;
+
+use super::BrokerCore;
+use super::publish;
+use crate::calls::broker::{ChooseNewDirectories, Holder, Home};
+use crate::core::Floor;
+use crate::core::partitions::{Owned, Reopen};
+
+/// Retries the offline partitions of this core that are due.
+pub(crate) async fn retry(core: &Rc<BrokerCore>) {
+    if due(core).is_empty() {
+        return;
+    }
+    let _turn = core.partitions.change_lock.lock().await;
+    if core.is_draining() {
+        return;
+    }
+    let keys = due(core);
+    let is_homeless = |key: &PartitionKey| {
+        core.partitions.home(*key).is_some_and(|home| matches!(home.holder, Holder::Missing(_)))
+    };
+    let homeless: Vec<_> = keys.iter().copied().filter(is_homeless).collect();
+    if !homeless.is_empty() {
+        for (key, dir) in
+            core.call(CoreId(0), ChooseNewDirectories(homeless)).await.unwrap_or_default()
+        {
+            core.partitions.settle(key, Home { core: core.id(), holder: Holder::Dir(dir) });
+        }
+    }
+    let homes = keys.iter().filter_map(|key| Some((*key, core.partitions.home(*key)?)));
+    publish::open_all(core, &core.published(), &homes.collect::<Vec<_>>()).await;
+    for key in keys {
+        match core.partitions.open(key) {
+            Ok(partition) => {
+                logging::info!(partition = &*partition.name(), "the partition is online again");
+                publish::catch_up(core, key);
+            }
+            Err(_) => core.availability.back_off(key, core.rt.now()),
+        }
+    }
+    core.availability.note_change();
+}
+
+fn due(core: &BrokerCore) -> Vec<PartitionKey> {
+    let (image, now) = (core.image(), core.rt.now());
+    let due = core.partitions.select(|key, owned| {
+        let Owned::Offline { reopen, .. } = owned else { return None };
+        let is_due = match reopen {
+            Reopen::Never => false,
+            Reopen::WithRoom => true,
+            Reopen::Later => core.availability.is_due(key, now),
+            // Retry only once another replica can supply the records. Do not check whether the files have
+            // reappeared: an operator may be halfway through restoring them.
+            Reopen::Empty => {
+                image.topics().partition(key.topic, key.partition)?.can_refill(core.node.id)
+            }
+        };
+        is_due.then_some(())
+    });
+    due.into_iter().map(|(key, ())| key).collect()
+}

@@ -1,0 +1,134 @@
+//! The state of one core's scrubs and repairs. `broker::repair` carries them out.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use engine::ids::Offset;
+use engine::log::dir::LogDir;
+use engine::partition::Partition;
+use engine::rt::Instant;
+use replication::backoff::Backoff;
+use replication::cores::PartitionKey;
+
+use crate::calls::logs::DamageReport;
+
+/// The scrubs and repairs of one core. Each map has at most one entry per replica.
+pub struct Repairs {
+    pub(crate) unfinished: RefCell<BTreeMap<PartitionKey, Unfinished>>,
+    /// Replicas that an operator wants scrubbed, and how often that was requested since the scrub began.
+    pub(crate) scrubs: RefCell<BTreeMap<PartitionKey, u32>>,
+    /// The log directories whose scheduled scrub is due or running on this core.
+    pub(crate) scrubs_due: RefCell<BTreeSet<PathBuf>>,
+    /// Why a requested scrub failed.
+    pub(crate) failed_scrubs: RefCell<BTreeMap<PartitionKey, String>>,
+    /// Replicas whose log end is withheld from elections, each with a deadline.
+    pub withheld: RefCell<BTreeMap<PartitionKey, Instant>>,
+    /// Signals of a new repair or scrub request. Each holds one signal at most.
+    pub(crate) repair_requested: (flume::Sender<()>, flume::Receiver<()>),
+    pub(crate) scrub_requested: (flume::Sender<()>, flume::Receiver<()>),
+}
+
+/// A repair that has not succeeded yet.
+#[derive(Clone)]
+pub(crate) struct Unfinished {
+    pub began: Instant,
+    pub(crate) retry_at: Instant,
+    pub backoff: Backoff,
+    /// The ranges that were last logged as beyond repair.
+    pub logged: Vec<Range<Offset>>,
+    pub error: Option<String>,
+    /// Whether an operator has requested discarding the records that cannot be repaired.
+    pub(crate) discards: bool,
+    /// Whether this replica has given up leadership for this damage. It does so only once, or
+    /// leadership would rotate forever if all replicas are damaged.
+    pub(crate) has_stepped_back: bool,
+}
+
+impl Default for Repairs {
+    fn default() -> Self {
+        let (unfinished, scrubs, scrubs_due, failed_scrubs, withheld) = Default::default();
+        let (repair_requested, scrub_requested) = (flume::bounded(1), flume::bounded(1));
+        Self {
+            unfinished,
+            scrubs,
+            scrubs_due,
+            failed_scrubs,
+            withheld,
+            repair_requested,
+            scrub_requested,
+        }
+    }
+}
+
+impl Repairs {
+    /// Whether the controller must not learn this replica's log end yet.
+    pub(crate) fn withholds(&self, key: PartitionKey) -> bool {
+        self.withheld.borrow().contains_key(&key)
+    }
+
+    /// Whether a repair or a requested scrub of this replica has not finished.
+    pub(crate) fn has_work_for(&self, key: PartitionKey) -> bool {
+        self.withholds(key)
+            || self.unfinished.borrow().contains_key(&key)
+            || self.scrubs.borrow().contains_key(&key)
+    }
+
+    pub(crate) fn is_scrub_due(&self, dir: &LogDir) -> bool {
+        self.scrubs_due.borrow().contains(dir.path())
+    }
+
+    pub fn request_scrub(&self, key: PartitionKey) {
+        self.scrubs.borrow_mut().entry(key).and_modify(|again| *again = 1).or_default();
+        let _ = self.scrub_requested.0.try_send(());
+    }
+
+    pub fn request_discard(&self, key: PartitionKey, now: Instant) {
+        let mut unfinished = self.unfinished.borrow_mut();
+        let repair = unfinished.entry(key).or_insert_with(|| Unfinished::new(now));
+        (repair.discards, repair.retry_at, repair.error) = (true, now, None);
+        let _ = self.repair_requested.0.try_send(());
+    }
+
+    /// The scrub and damage report of a replica; `None` if there is nothing to report.
+    pub fn report(&self, key: PartitionKey, partition: &Partition) -> Option<DamageReport> {
+        let repair = self.unfinished.borrow().get(&key).cloned();
+        let error = repair.as_ref().and_then(|repair| repair.error.clone());
+        let has_failed =
+            repair.as_ref().is_some_and(|it| it.backoff.pause() >= LOGGED_FROM && !it.discards);
+        let is_repairing = repair.is_some() || partition.needs_repair();
+        let report = DamageReport {
+            topic: partition.topic().to_owned(),
+            partition: key.partition.0,
+            is_busy: self.scrubs.borrow().contains_key(&key) || is_repairing && !has_failed,
+            repairs: partition.repairs(),
+            damaged: partition.damaged_ranges(),
+            error: error.or_else(|| self.failed_scrubs.borrow().get(&key).cloned()),
+        };
+        (is_repairing || report.is_busy || report.repairs > 0 || report.error.is_some())
+            .then_some(report)
+    }
+}
+
+impl Unfinished {
+    pub fn new(now: Instant) -> Self {
+        let (logged, error) = (Vec::new(), None);
+        Self {
+            began: now,
+            retry_at: now,
+            backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX),
+            logged,
+            error,
+            discards: false,
+            has_stepped_back: false,
+        }
+    }
+}
+
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// Failed repairs are logged once their backoff reaches this value, after three seconds of attempts. Until
+/// then the other brokers may just be starting.
+pub(crate) const LOGGED_FROM: Duration = Duration::from_millis(3_200);

@@ -1,0 +1,340 @@
+//! Applies a leader's Fetch response to the local logs.
+
+use std::rc::Rc;
+
+use engine::buf::Slice;
+use engine::error::FollowError;
+use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
+use engine::partition::{EpochEnd, LeaderLog, Partition};
+use engine::rt::Instant;
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use replication::cores::PartitionKey;
+use replication::fetcher::{Event, FetchOutcome, Position, RESPONSE_TIMEOUT, Truncations};
+use wire::error_code::ErrorCode;
+use wire::msg::fetch::{FetchResponse, PartitionData};
+use wire::msg::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
+};
+use wire::primitives::Records;
+
+use super::join::Join;
+use super::logs::Log;
+use super::{FetchError, FetcherTask};
+use crate::broker::BrokerCore;
+use crate::core::Core;
+use crate::core::replica_throttle::Side;
+use crate::peer::{Channel, PeerError, PeerResponse};
+
+/// The outcome for one partition, or why it has failed.
+type Applied = Result<FetchOutcome, Failed>;
+
+/// Why a partition was not replicated.
+#[derive(Debug, thiserror::Error)]
+enum Failed {
+    #[error("the leader responded with {}", .0.name())]
+    Rejected(ErrorCode),
+    #[error("{0}")]
+    Other(String),
+}
+
+impl Failed {
+    fn outcome(&self) -> FetchOutcome {
+        match *self {
+            Self::Rejected(
+                ErrorCode::UNKNOWN_LEADER_EPOCH
+                | ErrorCode::FENCED_LEADER_EPOCH
+                | ErrorCode::NOT_LEADER_OR_FOLLOWER
+                | ErrorCode::UNKNOWN_TOPIC_ID
+                | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            ) => FetchOutcome::MetadataDiffers,
+            _ => FetchOutcome::Failed,
+        }
+    }
+}
+
+impl FetcherTask {
+    /// Applies a Fetch response to all its partitions concurrently.
+    pub(super) async fn apply(
+        &self,
+        core: &Rc<BrokerCore>,
+        frame: &PeerResponse,
+    ) -> Result<(), FetchError> {
+        let response: FetchResponse<'_> = frame.read()?;
+        let session = match ErrorCode(response.error_code) {
+            ErrorCode::NONE => Some(response.session_id),
+            ErrorCode::FETCH_SESSION_ID_NOT_FOUND
+            | ErrorCode::INVALID_FETCH_SESSION_EPOCH
+            | ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR => None,
+            code => return Err(FetchError::Rejected(code.name())),
+        };
+        let responded = Event::Responded { session, supports_synced_offset: response.takes_synced };
+        let now = core.rt.now();
+        let Some(request) = self.handle(now, responded).apply else { return Ok(()) };
+        let throttle = core.replica_throttle(Side::Follower);
+        let (mut applying, mut bytes) = (Vec::new(), 0);
+        for topic in &response.responses {
+            for data in &topic.partitions {
+                let partition = PartitionId(data.partition_index);
+                let key = PartitionKey { topic: TopicId(topic.topic_id), partition };
+                let state = self.state.borrow();
+                if let (Some((Log(partition), truncations)), Some(sent)) =
+                    (state.log(key), request.positions.get(&key))
+                {
+                    let partition = Rc::clone(partition);
+                    let (sent, records) = (*sent, records_of(frame, &data));
+                    bytes += records.len();
+                    core.replication.bytes_fetched.add(records.len() as u64);
+                    if self.is_in_sync && !records.is_empty() {
+                        partition.note_clients(now);
+                    }
+                    if let Some(throttle) = &throttle
+                        && throttle.names(&partition.config(), key.partition, core.node.id)
+                    {
+                        throttle.charge(now, records.len());
+                    }
+                    let applied = apply_partition(partition, sent, truncations, data, records);
+                    applying.push(applied.map(move |applied| (key, applied)));
+                }
+            }
+        }
+        let outcomes = join_all(applying).await;
+        let now = core.rt.now();
+        for (key, applied) in outcomes {
+            if let Err(Failed::Rejected(ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE)) = applied
+                && let Some(sent) = request.positions.get(&key)
+            {
+                self.join_from_remote(core, key, *sent);
+            }
+            self.note(core, key, applied, request.sent_at, now);
+        }
+        self.handle(now, Event::Appended { bytes });
+        Ok(())
+    }
+
+    /// Begins a join, unless the log has changed since the request was `sent`.
+    fn join_from_remote(&self, core: &Rc<BrokerCore>, key: PartitionKey, sent: Position) {
+        let log = self.state.borrow().log(key).map(|(Log(partition), _)| Rc::clone(partition));
+        let is_due = |it: &Rc<Partition>| {
+            it.is_tiered() && (it.leader_epoch(), it.offsets().log_end) == (sent.epoch, sent.from)
+        };
+        if let Some(partition) = log.filter(is_due) {
+            let (own, leader, epoch) = (Rc::clone(core), self.leader, sent.epoch);
+            let join = Join { core: own, key, partition, leader, epoch, is_required: true };
+            core.followed.joins.begin(join);
+        }
+    }
+
+    /// Reports a partition's outcome to the state machine.
+    fn note(
+        &self,
+        core: &Core,
+        key: PartitionKey,
+        applied: Applied,
+        sent_at: Instant,
+        now: Instant,
+    ) {
+        let outcome = applied.as_ref().map_or_else(Failed::outcome, |outcome| *outcome);
+        if self.handle(now, Event::Applied { key, outcome, sent_at }).warn
+            && let Err(reason) = applied
+            && let Some((Log(partition), _)) = self.state.borrow().log(key)
+            && let Some(suppressed) = core.log_limits.replicas.pass(now)
+        {
+            let (partition, leader) = (&*partition.name(), self.leader.0);
+            logging::warn!(
+                partition,
+                leader,
+                suppressed,
+                "failed to replicate the partition from its leader, will retry: {reason}"
+            );
+        }
+    }
+
+    /// Handles `OFFSET_OUT_OF_RANGE`: moves the end of each such log into the leader's range of
+    /// offsets.
+    pub(super) async fn reset_out_of_range(
+        &self,
+        core: &Core,
+        channel: &Channel,
+        logs: Vec<(PartitionKey, Log, LeaderEpoch)>,
+    ) -> Result<(), FetchError> {
+        for (key, Log(partition), epoch) in logs {
+            let from = partition.offsets().log_end;
+            let start = list_offset(core, channel, &partition, epoch, EARLIEST).await?;
+            let end = list_offset(core, channel, &partition, epoch, LATEST).await?;
+            let applied = match (start, end) {
+                // The partition has moved meanwhile to the other fetcher for this leader, which has already
+                // reset the log.
+                _ if partition.offsets().log_end != from => Ok(FetchOutcome::Done),
+                (Ok(start), Ok(end)) => match partition.fit_range(epoch, start..end).await {
+                    // Without a backoff the next fetch would get the same error at once, again and again.
+                    Ok(to) if to == from => Err(Failed::Other(format!(
+                        "the leader has offsets {start} to {end}, but rejects offset {from}"
+                    ))),
+                    Ok(to) => {
+                        partition.set_join_failure(epoch, None);
+                        let partition = &*partition.name();
+                        logging::info!(
+                            partition,
+                            "reset the fetch offset to {to} because {from} is out of range: the \
+                             leader has offsets {start} to {end}"
+                        );
+                        Ok(FetchOutcome::Done)
+                    }
+                    Err(error) => failed(&error),
+                },
+                (Err(code), _) | (_, Err(code)) => Err(Failed::Rejected(code)),
+            };
+            let now = core.rt.now();
+            self.note(core, key, applied, now, now);
+        }
+        Ok(())
+    }
+}
+
+/// Sends ListOffsets to get the leader's log start offset or log end offset.
+async fn list_offset(
+    core: &Core,
+    channel: &Channel,
+    partition: &Partition,
+    epoch: LeaderEpoch,
+    timestamp: i64,
+) -> Result<Result<Offset, ErrorCode>, FetchError> {
+    let request = list_offsets_request(core, partition, epoch, timestamp);
+    Ok(listed_offset(&channel.ask(&request, RESPONSE_TIMEOUT).await?)?)
+}
+
+/// Like `list_offset`, on a shared connection, for the tasks that run beside the fetchers.
+pub(super) async fn list_offset_at(
+    core: &BrokerCore,
+    leader: BrokerId,
+    partition: &Partition,
+    epoch: LeaderEpoch,
+    timestamp: i64,
+) -> Result<Offset, String> {
+    let endpoint = core.peers.broker_endpoint(leader).ok_or("the leader has no address")?;
+    let request = list_offsets_request(core, partition, epoch, timestamp);
+    let response = core.peers.brokers.ask(&endpoint, &request, RESPONSE_TIMEOUT).await;
+    let listed = response.and_then(|frame| listed_offset(&frame));
+    listed.map_err(|error| error.to_string())?.map_err(rejected)
+}
+
+pub(super) fn rejected(code: ErrorCode) -> String {
+    format!("the leader responded with {}", code.name())
+}
+
+fn list_offsets_request<'a>(
+    core: &Core,
+    partition: &'a Partition,
+    epoch: LeaderEpoch,
+    timestamp: i64,
+) -> ListOffsetsRequest<'a> {
+    let (partition_index, current_leader_epoch) = (partition.partition().0, epoch.0);
+    let sent = ListOffsetsPartition { partition_index, current_leader_epoch, timestamp };
+    let topic = ListOffsetsTopic { name: partition.topic(), partitions: vec![sent].into() };
+    ListOffsetsRequest {
+        replica_id: core.node.id.0,
+        topics: vec![topic].into(),
+        ..ListOffsetsRequest::default()
+    }
+}
+
+fn listed_offset(frame: &PeerResponse) -> Result<Result<Offset, ErrorCode>, PeerError> {
+    let response: ListOffsetsResponse<'_> = frame.read()?;
+    let found = response.topics.first().and_then(|topic| topic.partitions.first());
+    Ok(match found {
+        Some(found) if found.error_code == ErrorCode::NONE.0 => Ok(Offset(found.offset)),
+        Some(found) => Err(ErrorCode(found.error_code)),
+        None => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
+    })
+}
+
+fn records_of(frame: &PeerResponse, data: &PartitionData<'_>) -> Slice {
+    match data.records {
+        Some(Records::Inline(bytes)) => frame.keep(bytes),
+        _ => Slice::empty(),
+    }
+}
+
+async fn apply_partition(
+    partition: Rc<Partition>,
+    sent: Position,
+    truncations: Truncations,
+    data: PartitionData<'_>,
+    records: Slice,
+) -> Applied {
+    match ErrorCode(data.error_code) {
+        ErrorCode::NONE => {}
+        ErrorCode::OFFSET_OUT_OF_RANGE => return Ok(FetchOutcome::OutOfRange),
+        code => return Err(Failed::Rejected(code)),
+    }
+    let end = &data.diverging_epoch;
+    if end.end_offset >= 0 {
+        let end = EpochEnd { epoch: LeaderEpoch(end.epoch), end: Offset(end.end_offset) };
+        if (partition.offsets().log_end, partition.last_epoch()) != (sent.from, sent.last_epoch) {
+            // Ignore the response: another response has changed this log since the request was sent.
+            return Ok(FetchOutcome::Done);
+        }
+        return truncate(&partition, sent.epoch, truncations, end).await;
+    }
+    let leader = LeaderLog {
+        epoch: sent.epoch,
+        high_watermark: Offset(data.high_watermark.max(0)),
+        log_start: Offset(data.log_start_offset.max(0)),
+    };
+    // Another response may have delivered the same records.
+    let from = partition.offsets().log_end;
+    let records = if from == sent.from { records } else { Slice::empty() };
+    let high_watermark = leader.high_watermark;
+    match partition.append_as_follower(records, leader).await {
+        Ok(to) if to < high_watermark => Ok(FetchOutcome::Behind { from, to, high_watermark }),
+        Ok(_) => Ok(FetchOutcome::Done),
+        Err(error @ FollowError::OldEpoch { found, .. }) => {
+            // The leader's log is still in epoch `found` after our records of a newer epoch. So their
+            // epoch is damaged, which no checksum shows and the leader cannot see.
+            let end = EpochEnd { epoch: found, end: partition.offsets().log_end };
+            match partition.common_end(end) < end.end {
+                true => truncate(&partition, sent.epoch, truncations, end).await,
+                false => failed(&error),
+            }
+        }
+        Err(error) => failed(&error),
+    }
+}
+
+/// Truncates the log where it diverges from that of the leader of `epoch`.
+async fn truncate(
+    partition: &Rc<Partition>,
+    epoch: LeaderEpoch,
+    truncations: Truncations,
+    end: EpochEnd,
+) -> Applied {
+    let from = partition.offsets().log_end;
+    truncations
+        .check(partition.common_end(end))
+        .map_err(|reason| Failed::Other(reason.to_string()))?;
+    match partition.truncate_by_epoch(epoch, end).await {
+        Ok(to) => {
+            let partition = &*partition.name();
+            logging::info!(
+                partition,
+                "truncated from {from} to {to}, where the log diverges from the leader's"
+            );
+            Ok(FetchOutcome::Truncated(to))
+        }
+        Err(error) => failed(&error),
+    }
+}
+
+fn failed(error: &FollowError) -> Applied {
+    match error {
+        // The partition has a new leader, and is fetched from there.
+        FollowError::OtherRole { .. } => Ok(FetchOutcome::Done),
+        error => Err(Failed::Other(error.to_string())),
+    }
+}
+
+/// The ListOffsets timestamp for the log start offset.
+pub(super) const EARLIEST: i64 = -2;
+/// The ListOffsets timestamp that gives a replica the log end offset.
+const LATEST: i64 = -1;

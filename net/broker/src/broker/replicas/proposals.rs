@@ -1,0 +1,100 @@
+//! Sends this core's ISR changes to the controller: one AlterPartition request at a time, with all
+//! pending changes.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::select;
+use replication::controller::isr::{AlterIsr, AlterIsrOutcome, AlterPartition};
+use replication::cores::PartitionKey;
+use replication::isr::outbox::Step;
+use replication::isr::{Answer, Event};
+use replication::streak::Streak;
+
+use super::in_sync::{monotonic, tick_interval};
+use crate::broker::BrokerCore;
+use crate::calls::Failure;
+use crate::controller::link::ControllerLink;
+
+/// Periodically checks one core's ISRs for lagging followers, and sends ISR changes to the controller. Runs
+/// forever.
+pub async fn run(core: Rc<BrokerCore>) {
+    let sets = &core.isr;
+    let every = tick_interval(&core).max(TICK_MIN);
+    let mut failures = Streak::default();
+    let mut tick_at = core.rt.now() + every;
+    loop {
+        let now = core.rt.now();
+        if now >= tick_at {
+            tick_at = now + every;
+            sets.tick(&core);
+        }
+        let step = sets.outbox.borrow_mut().next(monotonic(now));
+        let wake_at = match step {
+            Step::Send(changes) => {
+                send(&core, changes, &mut failures).await;
+                continue;
+            }
+            Step::At(at) => tick_at.min(now + at.saturating_sub(monotonic(now))),
+            Step::Wait => {
+                failures.end();
+                tick_at
+            }
+        };
+        let proposed = std::pin::pin!(sets.to_propose.recv_async());
+        select(core.rt.sleep_until(wake_at), proposed).await;
+    }
+}
+
+async fn send(core: &Rc<BrokerCore>, partitions: Vec<AlterIsr>, failures: &mut Streak) {
+    let broker = core.node.id;
+    let epoch = core.image().brokers().get(broker).map_or(-1, |known| known.epoch);
+    let request = AlterPartition { broker, epoch, partitions };
+    let outcomes = ControllerLink::of(&core.controller).alter_partition(request).await;
+    if outcomes.is_ok() {
+        failures.end();
+    }
+    // Without any controller the broker's session expires, which is logged.
+    if let Err(failure) = &outcomes
+        && failures.fail(core.rt.now())
+        && !core.node.has_expired_session()
+        && let Some(suppressed) = core.log_limits.replicas.pass(core.rt.now())
+    {
+        logging::warn!(
+            suppressed,
+            "failed to send ISR changes to the controller, will retry: {failure}"
+        );
+    }
+    let outcomes = outcomes.unwrap_or_default();
+    let proposed = core.isr.outbox.borrow_mut().answered();
+    for change in proposed {
+        let of_it = |outcome: &&AlterIsrOutcome| {
+            (outcome.topic, outcome.partition) == (change.topic, change.partition)
+        };
+        apply_outcome(core, &change, outcomes.iter().find(of_it));
+    }
+}
+
+fn apply_outcome(core: &Rc<BrokerCore>, proposed: &AlterIsr, outcome: Option<&AlterIsrOutcome>) {
+    let key = PartitionKey { topic: proposed.topic, partition: proposed.partition };
+    // Ignore the outcome of a change proposed in an earlier leader epoch.
+    if core.isr.leader_epoch(key) != Some(proposed.leader_epoch) {
+        return;
+    }
+    let Ok(partition) = core.partitions.open(key) else { return };
+    let answer = match outcome.map(|outcome| &outcome.result) {
+        // Without an outcome, it is unknown whether the controller applied the change.
+        None => Answer::Lost,
+        Some(Err(rejection)) => Answer::Refused(Failure::from(rejection.clone()).code.into()),
+        Some(Ok(now)) => Answer::Committed {
+            leader_epoch: now.leader_epoch,
+            partition_epoch: now.partition_epoch,
+            isr: &now.isr,
+        },
+    };
+    let event = Event::Answered { partition_epoch: proposed.partition_epoch, answer };
+    core.isr.handle_event(core, key, &partition, &core.image(), event);
+}
+
+/// Minimum time between two checks for lagging followers.
+const TICK_MIN: Duration = Duration::from_millis(10);

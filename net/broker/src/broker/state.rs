@@ -1,0 +1,147 @@
+//! The broker's state on one core: everything about its replicas other than their logs.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use admin::families::ReplicationMetrics;
+use engine::partition::Partition;
+use engine::rt::Instant;
+use futures_util::lock::Mutex;
+use replication::cores::PartitionKey;
+use replication::image::Topic;
+
+use super::Broker;
+use super::availability::state::Availability;
+use super::departed::Departed;
+use super::moves::state::Moves;
+use super::repair::state::Repairs;
+use super::replicas::follow::Followed;
+use super::replicas::in_sync::IsrTable;
+use crate::calls::broker::Published;
+use crate::calls::share_partitions::MovedSharePartition;
+use crate::controller::ControllerCore;
+use crate::core::{Core, Floor, Role};
+use crate::peer::PeerCore;
+
+/// A core with the state of its replicas.
+pub struct BrokerCore {
+    base: Rc<Core>,
+    pub peers: Rc<PeerCore>,
+    pub controller: Rc<ControllerCore>,
+    /// The broker's registration and lifecycle. Only core 0 has it.
+    pub(super) broker: Role<Broker>,
+    /// When the broker first published metadata, right after it registered.
+    pub(super) joined: OnceCell<Instant>,
+    /// Which of this core's replicas cannot serve.
+    pub(super) availability: Availability,
+    pub repairs: Repairs,
+    /// The ISRs of the partitions that this core leads.
+    pub isr: IsrTable,
+    /// The partitions that this core fetches from their leaders.
+    pub(crate) followed: Followed,
+    /// Uncompacted bytes of each log that is due for compaction, as of the cleaner's last check.
+    pub uncompacted: RefCell<BTreeMap<PartitionKey, u64>>,
+    /// Partitions that are being moved to other log directories.
+    pub(super) moves: Moves,
+    /// Held on core 0 while the offset checkpoint files are written.
+    pub(super) offset_files: Mutex<()>,
+    pub replication: ReplicationMetrics,
+    /// Brokers that were just fenced.
+    pub departed: Departed,
+    /// Weak, because the coordinators hold this struct.
+    coordinators: OnceCell<Weak<dyn Coordinators>>,
+    share_partitions: OnceCell<Weak<dyn SharePartitions>>,
+}
+
+/// How the broker notifies a core's coordinators of changes. A trait, because they are in a higher layer,
+/// which this module may not import.
+pub trait Coordinators {
+    /// New metadata is about to take effect.
+    fn metadata_changed(&self, published: &Published);
+    /// A partition has become leader or follower, or has kept its role.
+    fn role_changed(self: Rc<Self>, partition: &Rc<Partition>);
+    /// The log directory of a partition has failed.
+    fn directory_failed(self: Rc<Self>, partition: &Rc<Partition>);
+    /// The topic's partitions are about to be deleted.
+    fn topic_deleted(&self, topic: &Topic);
+}
+
+/// How a partition that moves to another core takes its share partitions along. They are in a higher layer.
+pub trait SharePartitions {
+    /// Whether they have no changes to store, and no request to the share coordinator under way.
+    fn are_stored(&self, key: PartitionKey) -> bool;
+    /// Removes them from this core.
+    fn hand_over(&self, key: PartitionKey) -> Vec<MovedSharePartition>;
+    /// Continues them on this core.
+    fn take_over(self: Rc<Self>, key: PartitionKey, moved: Vec<MovedSharePartition>);
+}
+
+impl BrokerCore {
+    pub fn new(peers: &Rc<PeerCore>, controller: &Rc<ControllerCore>) -> Rc<Self> {
+        Rc::new(Self {
+            base: Rc::<Core>::clone(peers),
+            peers: Rc::clone(peers),
+            controller: Rc::clone(controller),
+            broker: Role::default(),
+            joined: OnceCell::new(),
+            availability: Availability::default(),
+            repairs: Repairs::default(),
+            isr: IsrTable::new(&peers.rt),
+            followed: Followed::default(),
+            uncompacted: RefCell::default(),
+            moves: Moves::default(),
+            offset_files: Mutex::new(()),
+            replication: ReplicationMetrics::default(),
+            departed: Departed::default(),
+            coordinators: OnceCell::new(),
+            share_partitions: OnceCell::new(),
+        })
+    }
+
+    /// Registers the coordinators, before any metadata is published.
+    pub(crate) fn set_coordinators(&self, coordinators: Weak<dyn Coordinators>) {
+        assert!(self.coordinators.set(coordinators).is_ok(), "a core has one set of coordinators");
+    }
+
+    /// Registers the share partitions, before any partition moves.
+    pub(crate) fn set_share_partitions(&self, layer: Weak<dyn SharePartitions>) {
+        assert!(self.share_partitions.set(layer).is_ok(), "a core has one layer of them");
+    }
+
+    /// The share partitions, unless the core has ended and dropped them.
+    pub(super) fn share_partitions(&self) -> Option<Rc<dyn SharePartitions>> {
+        self.share_partitions.get()?.upgrade()
+    }
+
+    /// Calls the coordinators, unless the core has ended and dropped them.
+    pub(super) fn notify_coordinators(&self, notify: impl FnOnce(Rc<dyn Coordinators>)) {
+        if let Some(coordinators) = self.coordinators.get().and_then(Weak::upgrade) {
+            notify(coordinators);
+        }
+    }
+
+    /// Puts new metadata into effect in every layer of this core.
+    pub(super) fn publish(&self, published: Published) {
+        self.notify_coordinators(|it| it.metadata_changed(&published));
+        self.departed.published(self.rt.now(), &self.image(), &published.image);
+        self.set_published(published);
+    }
+
+    /// Time since the broker joined its cluster.
+    pub fn uptime(&self) -> Duration {
+        self.joined.get().map_or(Duration::ZERO, |joined| self.rt.now().since(*joined))
+    }
+}
+
+impl Deref for BrokerCore {
+    type Target = Rc<Core>;
+
+    fn deref(&self) -> &Rc<Core> {
+        &self.base
+    }
+}
+
+impl Floor for BrokerCore {}

@@ -1,0 +1,125 @@
+//! Connects the group coordinator to its host: loading, offset expiry, resolving regular
+//! expressions, and the state of share partitions.
+
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use coordinator::group::{Ask, ChangeShareState, Pattern, Rebalance, Resolve, Shard, StateChange};
+use coordinator::host::Now;
+use futures_util::future::{Either, select};
+
+use super::host::{Host, Hosted};
+use super::topics::Topics;
+use super::{CoordinatorCore, load, share_state};
+use crate::calls::connections::Principal;
+use crate::core::authorizer::{Operation, Requester, ResourceKind};
+use crate::core::events::Event;
+
+/// What the host of a shard needs to serve its requests.
+pub struct Outside {
+    pub(super) topics: Rc<Topics>,
+    pub(super) core: Weak<CoordinatorCore>,
+}
+
+impl Hosted for Shard {
+    const WHAT: &'static str = "groups";
+    type Outside = Outside;
+
+    async fn load(host: &Host<Self>) -> Result<(), String> {
+        load::load(host).await
+    }
+
+    fn expire_old(&mut self, now: Now) {
+        self.expire_offsets(now);
+    }
+
+    fn report_events(&mut self, outside: &Outside) {
+        while let Some(Rebalance { group, cause }) = self.take_rebalance() {
+            let Some(core) = outside.core.upgrade() else { return };
+            let event = Event {
+                is_warning: cause.is_failure(),
+                group: Some(group.to_string()),
+                ..Event::new("rebalance", format!("group {group} began a rebalance: {cause}"))
+            };
+            core.node.past.events.record(core.rt.wall_ms(), event);
+        }
+    }
+
+    async fn fulfill(host: Rc<Host<Self>>, query: Ask) {
+        match query {
+            Ask::Resolve(query) => resolve(&host, query).await,
+            Ask::ShareState(query) => change_share_state(&host, query).await,
+        }
+    }
+}
+
+/// Has the share coordinators create or delete state.
+async fn change_share_state(host: &Host, ChangeShareState { group, change }: ChangeShareState) {
+    let Some(core) = host.outside.core.upgrade() else { return };
+    let changing = pin!(async {
+        match change {
+            StateChange::Initialize(parts) => share_state::initialize(&core, &group, parts).await,
+            StateChange::Delete(parts) => share_state::delete(&core, &group, parts).await,
+        }
+    });
+    // A late retry could undo what the next coordinator has done: a deletion has no epoch that would fence it.
+    let moved = pin!(async {
+        while !host.is_gone() {
+            host.rt.sleep(MOVED_INTERVAL).await;
+        }
+    });
+    let Either::Right((results, _)) = select(moved, changing).await else { return };
+    let results: Vec<_> =
+        results.into_iter().map(|it| it.map_err(share_state::for_group)).collect();
+    host.with(|shard, now| shard.share_state_changed(now, &group, &results));
+}
+
+/// Resolves a group's regular expressions to topics, yielding to other tasks as it goes.
+///
+/// Topics that the member may not describe are left out, as in Kafka: a client that is assigned one
+/// cannot look up its name, and then consumes nothing at all.
+async fn resolve(host: &Host, query: Resolve) {
+    let Resolve { group, patterns, user, client_host } = query;
+    let image = host.outside.topics.image();
+    let (authorizer, principal) = (host.outside.topics.authorizer(), Principal::user(&user));
+    let ip = client_host.trim_start_matches('/').parse();
+    let may_describe = |topic: &str| {
+        ip.as_ref().is_ok_and(|ip| {
+            let requester = Requester { principal: &principal, host: *ip };
+            authorizer.allows(
+                image.acls(),
+                requester,
+                Operation::Describe,
+                ResourceKind::Topic,
+                topic,
+            )
+        })
+    };
+    let version = Topics::version_of(&image);
+    let mut found = Vec::with_capacity(patterns.len());
+    for pattern in patterns {
+        let mut topics = BTreeSet::new();
+        // An expression loaded from the log may be valid only in Kafka's syntax; it then
+        // matches nothing.
+        if let Ok(matcher) = Pattern::new(&pattern) {
+            for (at, topic) in image.topics().iter().enumerate() {
+                if matcher.matches(&topic.name) && may_describe(&topic.name) {
+                    topics.insert(topic.name.to_string());
+                }
+                if at % TOPICS_A_TURN == TOPICS_A_TURN - 1 {
+                    host.rt.yield_now().await;
+                }
+            }
+        }
+        found.push((pattern, topics));
+        host.rt.yield_now().await;
+    }
+    host.with(|shard, now| shard.resolved(now, &group, version, found));
+}
+
+/// How often a change of share state checks that this node still coordinates the group.
+const MOVED_INTERVAL: Duration = Duration::from_millis(20);
+/// Topics to match before yielding to other tasks; this takes microseconds.
+const TOPICS_A_TURN: usize = 256;

@@ -1,0 +1,76 @@
+//! The coordinators of one core, and how they follow the broker's partitions.
+
+use std::ops::Deref;
+use std::rc::Rc;
+
+use engine::partition::Partition;
+use replication::image::Topic;
+
+use super::features::Releases;
+use super::share_state::ShareStates;
+use super::{Groups, Transactions};
+use crate::broker::{BrokerCore, Coordinators};
+use crate::calls::broker::Published;
+use crate::core::{Core, Floor};
+
+/// A core with its group, transaction and share coordinators.
+pub struct CoordinatorCore {
+    base: Rc<Core>,
+    pub(super) broker: Rc<BrokerCore>,
+    /// The groups whose partitions of `__consumer_offsets` this core owns.
+    pub groups: Groups,
+    /// The transactional ids that this core coordinates.
+    pub transactions: Transactions,
+    /// The share partitions whose state this core stores.
+    pub share_states: ShareStates,
+    pub(super) releases: Releases,
+}
+
+impl CoordinatorCore {
+    pub fn new(broker: &Rc<BrokerCore>) -> Rc<Self> {
+        let node = &broker.node;
+        let core = Rc::new(Self {
+            base: Rc::<Core>::clone(broker),
+            broker: Rc::clone(broker),
+            groups: Groups::new(&node.config, node.cores),
+            transactions: Transactions::new(&node.config, node.cores),
+            share_states: ShareStates::default(),
+            releases: Releases::default(),
+        });
+        broker.set_coordinators(Rc::<Self>::downgrade(&core));
+        core
+    }
+}
+
+impl Coordinators for CoordinatorCore {
+    fn metadata_changed(&self, published: &Published) {
+        self.groups.set_published(published);
+    }
+
+    fn role_changed(self: Rc<Self>, partition: &Rc<Partition>) {
+        self.groups.follow(&self, partition);
+        self.transactions.follow(&self, partition);
+        self.share_states.follow(&self, partition);
+    }
+
+    fn directory_failed(self: Rc<Self>, partition: &Rc<Partition>) {
+        self.groups.follow(&self, partition);
+        self.share_states.follow(&self, partition);
+    }
+
+    fn topic_deleted(&self, topic: &Topic) {
+        self.groups.topic_deleted(&topic.name, topic.id.0);
+        self.transactions.topic_deleted(&topic.name);
+        self.share_states.topic_deleted(topic.id.0);
+    }
+}
+
+impl Deref for CoordinatorCore {
+    type Target = Rc<Core>;
+
+    fn deref(&self) -> &Rc<Core> {
+        &self.base
+    }
+}
+
+impl Floor for CoordinatorCore {}

@@ -1,0 +1,86 @@
+//! Sends transaction markers to the leaders of their partitions.
+//!
+//! Markers for partitions that this broker leads take one call per core. Each other broker gets one
+//! request.
+
+mod append;
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use cold::join_all;
+use coordinator::host::TxnEnd;
+use coordinator::txn::{Marker, MarkerOutcome, WriteMarkers};
+use engine::ids::{CoreId, PartitionId};
+use replication::cores::PartitionKey;
+use wire::error_code::ErrorCode;
+use wire::plant::Plant;
+
+use super::remote;
+use crate::calls::transactions::{MarkPartitions, MarkerPart};
+use crate::coordinator::CoordinatorCore;
+use crate::core::Floor;
+
+/// The position of an outcome: the indices of its marker and its partition.
+type Slot = (usize, usize);
+
+/// Writes the markers, and returns the outcome of each in each partition. `None` if the broker does
+/// not respond.
+pub(super) async fn send(
+    core: &Rc<CoordinatorCore>,
+    request: WriteMarkers,
+) -> Option<Vec<Vec<MarkerOutcome>>> {
+    if request.broker != core.node.id.0 {
+        return remote::write_markers(core, &request).await;
+    }
+    let image = core.image();
+    let mut by_core = BTreeMap::<CoreId, (Vec<Slot>, Vec<MarkerPart>)>::new();
+    let later = |marker: &Marker| vec![MarkerOutcome::Later; marker.partitions.len()];
+    let mut outcomes: Vec<_> = request.markers.iter().map(later).collect();
+    for (at, marker) in request.markers.iter().enumerate() {
+        for (nth, (topic, partition)) in marker.partitions.iter().enumerate() {
+            let topic = image.topics().named(topic).map(|topic| topic.id);
+            let key = topic.map(|topic| PartitionKey { topic, partition: PartitionId(*partition) });
+            let home = key.and_then(|key| Some((key, core.partitions.home(key)?)));
+            let Some((key, home)) = home else { continue };
+            let (slots, parts) = by_core.entry(home.core).or_default();
+            if nth == 1 && core.rt.planted(Plant::LostMarkers) {
+                outcomes[at][nth] = MarkerOutcome::Written;
+                continue;
+            }
+            slots.push((at, nth));
+            parts.push(MarkerPart { key, end: end_of(marker) });
+        }
+    }
+    let calls = by_core.into_iter().map(|(id, (slots, parts))| {
+        let call = core.call(id, MarkPartitions(parts));
+        async move { (slots, call.await) }
+    });
+    for (slots, response) in join_all(calls).await {
+        for ((at, nth), result) in slots.into_iter().zip(response.into_iter().flatten()) {
+            outcomes[at][nth] = outcome(result);
+        }
+    }
+    Some(outcomes)
+}
+
+fn end_of(marker: &Marker) -> TxnEnd {
+    TxnEnd {
+        producer: marker.producer,
+        commit: marker.commit,
+        coordinator_epoch: marker.coordinator_epoch,
+        transaction_version: marker.transaction_version,
+    }
+}
+
+pub(super) fn outcome(result: Result<(), ErrorCode>) -> MarkerOutcome {
+    match result {
+        Ok(()) => MarkerOutcome::Written,
+        Err(
+            ErrorCode::INVALID_PRODUCER_EPOCH
+            | ErrorCode::UNSUPPORTED_VERSION
+            | ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT,
+        ) => MarkerOutcome::NotNeeded,
+        Err(_) => MarkerOutcome::Later,
+    }
+}

@@ -1,0 +1,156 @@
+//! Transaction coordination on one core: a host for each partition of `__transaction_state` that the core
+//! owns and this node leads.
+//!
+//! | file | |
+//! |---|---|
+//! | `cluster_view` | what a coordinator knows of the cluster |
+//! | `load` | loads a coordinator's state from its partition |
+//! | `markers` | sends transaction markers to the partitions' leaders |
+//! | `remote` | requests to coordinators and partition leaders on other brokers |
+//! | `turns` | keeps a producer's appends in order while the coordinator verifies its transaction |
+
+mod cluster_view;
+mod load;
+mod markers;
+mod remote;
+pub mod turns;
+
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use config::Config;
+use coordinator::Memory;
+use coordinator::host::Now;
+use coordinator::txn::{Shard, TxnSettings, WriteMarkers};
+use engine::compress::{Codec, Compression};
+use engine::partition::Partition;
+use engine::rt::Rt;
+use wire::plant::Plant;
+
+use self::cluster_view::ClusterView;
+pub use self::remote::add_partitions as add_partitions_remotely;
+use self::turns::Turns;
+use super::host::{Host, HostSettings, Hosted};
+use super::hosts::Hosts;
+use super::topic::TRANSACTION_STATE;
+use super::{cut_off_check, write};
+use crate::calls::no_host::NoHost;
+use crate::coordinator::CoordinatorCore;
+use crate::core::deadlines::millis;
+
+/// The transactional ids of one core.
+pub struct Transactions {
+    memory: Rc<Memory>,
+    hosts: Hosts<Shard>,
+    pub turns: Turns,
+}
+
+impl Transactions {
+    pub fn new(config: &Config, cores: usize) -> Self {
+        let bytes = usize::try_from(config.odradek_transaction_memory_bytes).unwrap_or(usize::MAX);
+        let memory = Memory::new(bytes / cores, "odradek.transaction.memory.bytes");
+        Self { memory, hosts: Hosts::default(), turns: Turns::default() }
+    }
+
+    /// The host of a partition of `__transaction_state`, if it is ready to serve requests.
+    pub fn host(&self, partition: i32) -> Result<Rc<Host<Shard>>, NoHost> {
+        self.hosts.serving(partition)
+    }
+
+    /// All hosts of this core, in order of partition.
+    pub fn all(&self) -> Vec<Rc<Host<Shard>>> {
+        self.hosts.all()
+    }
+
+    /// The memory used by transactional ids.
+    pub fn memory(&self) -> &Memory {
+        &self.memory
+    }
+
+    /// Starts or ends a host according to a partition's new or unchanged role.
+    pub fn follow(&self, core: &Rc<CoordinatorCore>, partition: &Rc<Partition>) {
+        if partition.topic() != TRANSACTION_STATE {
+            return;
+        }
+        self.hosts.follow(partition, || {
+            let config = core.config();
+            let shard = Shard::new(
+                partition.leader_epoch().0,
+                settings(&config, partition, planted(&core.rt)),
+                &self.memory,
+                Rc::new(ClusterView::of(core)),
+            );
+            let settings = HostSettings {
+                compression: Compression::new(Codec::None),
+                load_bytes: config.transaction_state_log_load_buffer_size as usize,
+                commit_timeout: COMMIT_TIMEOUT,
+                expire_every: millis(
+                    config.transaction_remove_expired_transaction_cleanup_interval_ms,
+                ),
+                is_cut_off: cut_off_check(core, partition),
+            };
+            Host::start(&core.rt, partition, settings, shard, Rc::downgrade(core))
+        });
+    }
+
+    /// Ends all hosts if the deleted topic is `__transaction_state`.
+    pub(crate) fn topic_deleted(&self, name: &str) {
+        if name == TRANSACTION_STATE {
+            self.close();
+        }
+    }
+
+    /// Ends all hosts, before the partitions are closed.
+    pub fn close(&self) {
+        for host in self.all() {
+            self.hosts.end(host.id());
+        }
+    }
+}
+
+impl Hosted for Shard {
+    const WHAT: &'static str = "transactions";
+    type Outside = Weak<CoordinatorCore>;
+
+    async fn load(host: &Host<Self>) -> Result<(), String> {
+        load::load(host).await
+    }
+
+    fn expire_old(&mut self, now: Now) {
+        self.expire_ids(now);
+    }
+
+    fn broken_invariant(&self) -> Option<&str> {
+        self.violation()
+    }
+
+    async fn fulfill(host: Rc<Host<Self>>, request: WriteMarkers) {
+        let id = request.id;
+        let response = match host.outside.upgrade() {
+            Some(core) => markers::send(&core, request).await,
+            None => None,
+        };
+        host.with(|shard, now| shard.markers_answered(now, id, response.as_deref()));
+    }
+}
+
+fn settings(config: &Config, partition: &Partition, plant: Option<Plant>) -> Rc<TxnSettings> {
+    Rc::new(TxnSettings {
+        timeout_ms_max: i32::try_from(config.transaction_max_timeout_ms).unwrap_or(i32::MAX),
+        expiration_ms: config.transactional_id_expiration_ms,
+        append_bytes_max: write::bytes_max(partition),
+        patience: TIMEOUT,
+        plant,
+    })
+}
+
+/// The deliberate bug that a simulation test has switched on in the transaction coordinator, if any.
+fn planted(rt: &Rt) -> Option<Plant> {
+    rt.planted(Plant::UnfencedProducers).then_some(Plant::UnfencedProducers)
+}
+
+/// How long a client may wait for a record to be committed; the same as for groups.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a request waits for the previous transaction to end. Markers are written within
+/// milliseconds unless a partition has no leader; then the client retries.
+const TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,0 +1,171 @@
+//! DescribeConfigs (32), v1–4: every config of a topic, broker, group or telemetry subscription,
+//! with its value and source. Also the levels of this broker's loggers.
+//!
+//! A broker describes itself and, under the empty name, the cluster-wide defaults. A group or
+//! subscription need not exist to be described.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cold::Collect;
+use config::{Described, Source};
+use replication::controller::names;
+use replication::image::{ConfigResource, Image, ResourceKind};
+use wire::error_code::ErrorCode;
+use wire::msg::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
+    DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
+};
+
+use super::Cx;
+use super::authz::Operation;
+use super::loggers;
+use super::resources::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
+use crate::conn::reply::Reply;
+use crate::error_codes::Failure;
+
+/// The configs found for one resource.
+enum Found {
+    /// Ordinary config keys with their values.
+    Keys(Vec<Described>),
+    /// This broker's loggers.
+    Loggers,
+}
+
+pub(super) async fn handle(cx: &Cx, request: DescribeConfigsRequest<'_>) -> Reply {
+    let image = cx.image();
+    // The response is far larger than the request, so a repeated resource is described only once.
+    let mut seen = BTreeSet::new();
+    let mut new = |requested: &DescribeConfigsResource<'_>| {
+        let name = requested.resource_name;
+        let broker =
+            (requested.resource_type == BROKER).then(|| name.parse::<i32>().ok()).flatten();
+        let name = broker.map_or_else(|| name.to_owned(), |id| id.to_string());
+        seen.insert((requested.resource_type, name))
+    };
+    let resources = request.resources.iter().filter(|requested| new(requested));
+    let resources: Vec<_> = resources.collect();
+    cx.claim(resources.len() * KEYS).await;
+    let resources = resources.into_iter();
+    let found: Vec<_> =
+        resources.map(|requested| (find(cx, &image, &requested), requested)).collect();
+    let results = found.iter().map(|(found, requested)| {
+        let result = DescribeConfigsResult {
+            resource_type: requested.resource_type,
+            resource_name: requested.resource_name,
+            ..DescribeConfigsResult::default()
+        };
+        match found {
+            Ok(found) => {
+                DescribeConfigsResult { configs: configs(cx, found, requested, &request), ..result }
+            }
+            Err(failure) => DescribeConfigsResult {
+                error_code: failure.code.into(),
+                error_message: failure.message.as_deref(),
+                ..result
+            },
+        }
+    });
+    let results = results.collect();
+    cx.reply(&DescribeConfigsResponse { throttle_time_ms: cx.throttle_ms(), results })
+}
+
+fn find(cx: &Cx, image: &Image, requested: &DescribeConfigsResource<'_>) -> Result<Found, Failure> {
+    let name = requested.resource_name;
+    let resource = ConfigResource::new(ResourceKind::from_code(requested.resource_type), name);
+    cx.permits_config(Operation::DescribeConfigs, &resource).map_err(Failure::bare)?;
+    let none = BTreeMap::new();
+    let set = image.configs().get(&resource).map_or(&none, |set| &**set);
+    match requested.resource_type {
+        TOPIC => {
+            if let Some(error) = names::refusal(name) {
+                return Err(Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error));
+            }
+            if image.topics().named(name).is_none() {
+                return Err(Failure::bare(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+            }
+            Ok(Found::Keys(cx.core.config().describe_topic(set)))
+        }
+        BROKER if name.is_empty() => Ok(Found::Keys(cx.core.config().describe_cluster())),
+        BROKER => {
+            own_id(cx, name, "expected {} or empty string, but received")?;
+            Ok(Found::Keys(cx.core.config().describe_broker()))
+        }
+        BROKER_LOGGER if name.is_empty() => Err(invalid("Broker id must not be empty".to_owned())),
+        BROKER_LOGGER => {
+            own_id(cx, name, "expected {} but received")?;
+            Ok(Found::Loggers)
+        }
+        CLIENT_METRICS if name.is_empty() => {
+            Err(invalid("Client metrics subscription name must not be empty".to_owned()))
+        }
+        CLIENT_METRICS => Ok(Found::Keys(cx.core.config().describe_subscription(set))),
+        GROUP if name.is_empty() => Err(invalid("Group name must not be empty".to_owned())),
+        GROUP => Ok(Found::Keys(cx.core.config().describe_group(set))),
+        // An unknown resource type gets Kafka's error message.
+        _ => Err(invalid(ErrorCode::INVALID_REQUEST.message().to_owned())),
+    }
+}
+
+/// Checks that `name` is this broker's id.
+fn own_id(cx: &Cx, name: &str, expectation: &str) -> Result<(), Failure> {
+    let own = cx.core.node.id.0;
+    match name.parse::<i32>() {
+        Err(_) => Err(invalid(format!("Broker id must be an integer, but it is: {name}"))),
+        Ok(id) if id != own => {
+            let expected = expectation.replace("{}", &own.to_string());
+            Err(invalid(format!("Unexpected broker id, {expected} {name}")))
+        }
+        Ok(_) => Ok(()),
+    }
+}
+
+fn invalid(message: String) -> Failure {
+    Failure::new(ErrorCode::INVALID_REQUEST, message)
+}
+
+/// The configs that the request names, or all of them if it names none.
+fn configs<'a, C: FromIterator<DescribeConfigsResourceResult<'a>>>(
+    cx: &Cx,
+    found: &'a Found,
+    requested: &DescribeConfigsResource<'_>,
+    request: &DescribeConfigsRequest<'_>,
+) -> C {
+    let keys: BTreeSet<&str> =
+        requested.configuration_keys.iter().flat_map(|keys| keys.iter()).cold_collect();
+    let wanted = |name: &str| keys.is_empty() || keys.contains(name);
+    match found {
+        Found::Keys(all) => {
+            let wanted = all.iter().filter(|described| wanted(&described.name));
+            wanted.map(|described| config(described, request)).collect()
+        }
+        Found::Loggers => {
+            let all = loggers::describe(cx).into_iter();
+            all.filter(|logger| wanted(logger.name)).collect()
+        }
+    }
+}
+
+fn config<'a>(
+    described: &'a Described,
+    request: &DescribeConfigsRequest<'_>,
+) -> DescribeConfigsResourceResult<'a> {
+    let synonyms = described.synonyms.iter().filter(|_| request.include_synonyms);
+    let synonyms = synonyms.map(|synonym| DescribeConfigsSynonym {
+        name: synonym.name,
+        value: synonym.value.as_deref(),
+        source: synonym.source.id(),
+    });
+    DescribeConfigsResourceResult {
+        name: &described.name,
+        value: described.value.as_deref(),
+        read_only: described.read_only,
+        config_source: Source::id(described.source),
+        is_sensitive: described.sensitive,
+        synonyms: synonyms.collect(),
+        config_type: described.kind.id(),
+        documentation: request.include_documentation.then_some(described.doc),
+    }
+}
+
+/// Roughly how many configs a topic has. Used to reserve memory for the response.
+const KEYS: usize = 40;

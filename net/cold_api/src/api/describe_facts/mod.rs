@@ -1,0 +1,369 @@
+//! DescribeFacts (21000), v0: what only this node knows, for `odradek status`, the console and the balancer.
+//!
+//! It never waits for the controller or another node. Each core reports its own replicas and groups,
+//! and a core or disk that is late is left out. Every section has a size limit.
+//!
+//! To add a section: a bit and a tagged field in the schema, a file here, and a line in [`respond`].
+
+mod clients;
+mod cluster;
+mod groups;
+mod past;
+mod replicas;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cold::{Collect, Sort, join_all};
+use engine::ids::BrokerId;
+use engine::rt::Instant;
+use futures_util::future::{Either, join, join3, select};
+use replication::image::Image;
+use wire::msg::describe_facts::{
+    CertificateFacts, DescribeFactsRequest, DescribeFactsResponse, DirFacts, IgnoredSettings,
+    NodeFacts, POSITIONS_MAX, QuorumFacts, section,
+};
+
+use super::authz::{CLUSTER, Operation, ResourceKind};
+use super::facts::{PARTITIONS_A_TURN, denials, number, shortened};
+use super::{ApiCore, Cx};
+use crate::ColdApis;
+use crate::calls::facts::{CoreFacts, GatherFacts, GetQuorumFacts};
+use crate::conn::read::Frame;
+use crate::conn::reply::Reply;
+use crate::controller::link::CONTROLLER;
+use crate::core::Serve;
+
+pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
+    match cx.decode(&frame).await {
+        Ok(request) => respond(cx, request).await,
+        Err(error) => Reply::Close(error),
+    }
+}
+
+async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
+    let may_alter = cx.may(Operation::Alter, ResourceKind::Cluster, CLUSTER);
+    let sections = request.sections & section::ALL & !if may_alter { 0 } else { section::CLIENTS };
+    let wants = |section: i32| sections & section != 0;
+    let topics: Arc<BTreeSet<String>> = Arc::new(request.topics.into_iter().cold_collect());
+    let listed = listed_elements(&cx.image(), cx.core.node.id, sections, &topics);
+    let elements = listed + topics.len() + request.positions.len();
+    let expected = if wants(section::GROUPS) { GROUP_ELEMENTS } else { 0 };
+    cx.claim(elements + expected).await;
+    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let until = cx.core.rt.now() + timeout.clamp(TIMEOUT_MIN, TIMEOUT_MAX);
+    let viewer = Viewer { cx, is_node: cx.is_node(), may_alter };
+    let positions = &request.positions[..request.positions.len().min(POSITIONS_MAX)];
+    let cores = cx.core.between_moves(until, async || gather(cx, sections, &topics, until).await);
+    let ((cores, mut dirs), quorum, ages_ms) = join3(
+        join(cores, volumes(cx, wants(section::DIRS), until)),
+        quorum(cx, wants(section::QUORUM), until),
+        replicas::ages(&viewer, positions, until),
+    )
+    .await;
+    let mut response = DescribeFactsResponse {
+        node_id: cx.core.node.id.0,
+        sections: sections & !if quorum.is_none() { section::QUORUM } else { 0 },
+        quorum: quorum.unwrap_or_default(),
+        metadata_dirs: dirs.split_off(dirs.len().min(cx.core.dirs.len())),
+        dirs,
+        ages_ms,
+        ..DescribeFactsResponse::default()
+    };
+    for core in cores {
+        match core {
+            Some(core) => add_core(&viewer, *core, &mut response),
+            None => response.is_partial = true,
+        }
+        cx.core.rt.yield_now().await;
+    }
+    // Each core has sorted its part, and a stable sort only merges those.
+    response.replicas.cold_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    cx.core.rt.yield_now().await;
+    response.groups.cold_sort_by(|a, b| a.name.cmp(&b.name));
+    clients::merge(&mut response.clients);
+    denials::merge(&mut response.denials);
+    past::add(&viewer, request.lag_of_group.as_deref(), &mut response);
+    let gathered = gathered_elements(&response);
+    if expected < gathered {
+        cx.claim(elements + gathered).await;
+    }
+    if wants(section::CLUSTER) {
+        let mut room = Room::new(CLUSTER_BYTES_MAX);
+        response.cluster = cluster::describe(&viewer, &topics, &mut room).await;
+        response.is_partial |= room.is_exceeded;
+    }
+    if wants(section::NODE) {
+        response.node = node(&cx.core);
+    }
+    if wants(section::DIRS | section::REPLICAS) {
+        response.store = cx.core.engine.tier().map(|tier| tier.config.place());
+    }
+    cx.core.rt.yield_now().await;
+    response.throttle_time_ms = cx.throttle_ms();
+    cx.reply(&response)
+}
+
+/// The elements to reserve memory for: the node's own replicas, and the partitions, which need less than
+/// half of an element's memory each.
+fn listed_elements(
+    image: &Image,
+    own: BrokerId,
+    sections: i32,
+    wanted: &BTreeSet<String>,
+) -> usize {
+    let (mut partitions, mut replicas) = (0, 0);
+    for topic in image.topics().iter().filter(|it| wanted.is_empty() || wanted.contains(&*it.name))
+    {
+        if sections & section::CLUSTER != 0 {
+            partitions += topic.partition_count();
+        }
+        if sections & section::REPLICAS != 0 {
+            replicas += topic.partitions().filter(|(_, it)| it.replicas.contains(&own)).count();
+        }
+    }
+    replicas + usize::div_ceil(partitions, 2)
+}
+
+/// The elements whose number is known only once they are gathered.
+fn gathered_elements(response: &DescribeFactsResponse) -> usize {
+    let groups = response.groups.iter().map(|it| 1 + it.members.len() + it.commits.len());
+    let past = response.events.len() + response.samples.len() + response.lag_samples.len();
+    groups.sum::<usize>() + past + response.clients.len() + response.denials.len()
+}
+
+/// Decides which topics and groups the caller may see. Other nodes see all, as in the metadata log.
+struct Viewer<'a> {
+    cx: &'a Cx,
+    is_node: bool,
+    /// It has ALTER on the cluster, so it may see principals, users and ACLs.
+    may_alter: bool,
+}
+
+impl Viewer<'_> {
+    fn sees(&self, kind: ResourceKind, name: &str) -> bool {
+        self.is_node || self.cx.may(Operation::Describe, kind, name)
+    }
+}
+
+/// The bytes that a section may still take.
+struct Room {
+    left: usize,
+    is_exceeded: bool,
+}
+
+impl Room {
+    fn new(bytes: usize) -> Self {
+        Self { left: bytes, is_exceeded: false }
+    }
+
+    /// Whether an element with this many bytes of text still fits.
+    fn take(&mut self, text_bytes: usize) -> bool {
+        let left = self.left.checked_sub(ELEMENT_BYTES + text_bytes);
+        self.is_exceeded |= left.is_none();
+        self.left = left.unwrap_or(0);
+        left.is_some()
+    }
+}
+
+/// The outcome of `work`, unless the deadline comes first.
+async fn by<T>(cx: &Cx, until: Instant, work: impl Future<Output = T>) -> Option<T> {
+    match select(pin!(work), pin!(cx.core.rt.sleep_until(until))).await {
+        Either::Left((outcome, _)) => Some(outcome),
+        Either::Right(_) => None,
+    }
+}
+
+async fn quorum(cx: &Cx, is_wanted: bool, until: Instant) -> Option<QuorumFacts> {
+    if !is_wanted {
+        return None;
+    }
+    by(cx, until, cx.call(CONTROLLER, GetQuorumFacts)).await?.ok()?.map(|facts| *facts)
+}
+
+async fn gather(
+    cx: &Cx,
+    sections: i32,
+    topics: &Arc<BTreeSet<String>>,
+    until: Instant,
+) -> Vec<Option<Box<CoreFacts>>> {
+    if sections & (section::DIRS | section::REPLICAS | section::GROUPS | section::CLIENTS) == 0 {
+        return Vec::new();
+    }
+    let calls = cx.core.mesh.cores().map(|core| {
+        let call = cx.call(core, GatherFacts { sections, topics: Arc::clone(topics) });
+        async move { by(cx, until, call).await?.ok() }
+    });
+    join_all(calls.collect::<Vec<_>>()).await
+}
+
+/// The log directories and then a separate metadata directory, without what the cores know of them.
+async fn volumes(cx: &Cx, is_wanted: bool, until: Instant) -> Vec<DirFacts> {
+    let image = cx.image();
+    let cordoned = image.brokers().get(cx.core.node.id).and_then(|it| it.cordoned.as_deref());
+    let dirs = cx.core.node.dirs.iter().chain(&cx.core.node.separate_metadata_dir);
+    let dirs = dirs.filter(|_| is_wanted).map(async |dir| {
+        let space = by(cx, until, cx.core.rt.space(&dir.path)).await.and_then(Result::ok);
+        let id = dir.meta.directory_id.unwrap_or_default();
+        DirFacts {
+            path: dir.path.to_string_lossy().into_owned(),
+            id,
+            is_cordoned: cordoned.is_some_and(|cordoned| cordoned.contains(&id)),
+            total_bytes: space.map_or(-1, |space| number(space.total_bytes)),
+            free_bytes: space.map_or(-1, |space| number(space.free_bytes)),
+            ..DirFacts::default()
+        }
+    });
+    join_all(dirs).await
+}
+
+fn add_core(viewer: &Viewer<'_>, core: CoreFacts, response: &mut DescribeFactsResponse) {
+    let sees_topic = |name: &str| viewer.sees(ResourceKind::Topic, name);
+    response.is_partial |= core.is_partial;
+    response.store_failure = response.store_failure.take().or(core.store_failure);
+    response.backup_failure = response.backup_failure.take().or(core.backup_failure);
+    for (dir, part) in response.dirs.iter_mut().zip(core.dirs) {
+        dir.error = dir.error.take().or(part.error);
+        dir.replica_bytes += part.replica_bytes;
+        dir.growth_bytes_per_s += part.growth_bytes_per_s;
+        dir.growth_window_ms = dir.growth_window_ms.max(part.growth_window_ms);
+    }
+    response.replicas.extend(core.replicas.into_iter().filter(|it| sees_topic(&it.topic)));
+    response.clients.extend(core.clients);
+    response.denials.extend(core.denials);
+    for mut group in core.groups {
+        if viewer.sees(ResourceKind::Group, &group.name) {
+            group.commits.retain(|commit| sees_topic(&commit.topic));
+            response.groups.push(group);
+        }
+    }
+}
+
+fn node(core: &ApiCore) -> NodeFacts {
+    let (config, roles) = (core.config(), core.node.config.roles());
+    let certificates = core.node.certificate_expiries().into_iter().map(|(listener, seconds)| {
+        CertificateFacts { listener, expires_ms: seconds.saturating_mul(1000) }
+    });
+    let ignored = config.inert().into_iter().map(|(reason, keys)| IgnoredSettings {
+        keys: keys.into_iter().map(str::to_owned).collect(),
+        reason: reason.to_owned(),
+    });
+    NodeFacts {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        cluster_id: core.node.cluster_id.clone(),
+        default_min_isr: default_min_isr(core),
+        uptime_ms: number(core.rt.now().since(core.meter.started).as_millis()),
+        clock_ms: core.rt.wall_ms(),
+        is_broker: roles.broker,
+        is_controller: roles.controller,
+        is_stopping: core.is_draining(),
+        cores: i32::try_from(core.cores()).unwrap_or(i32::MAX),
+        metadata_offset: core.image().provenance().end.0,
+        certificates: certificates.collect(),
+        ignored_settings: ignored.collect(),
+    }
+}
+
+fn default_min_isr(core: &ApiCore) -> i32 {
+    let defaults = config::TopicConfig::effective(&core.config(), &BTreeMap::new());
+    i32::try_from(defaults.min_insync_replicas).unwrap_or(i32::MAX)
+}
+
+/// Runs on every core.
+impl Serve<ApiCore, ColdApis> for GatherFacts {
+    fn serve(
+        core: Rc<ApiCore>,
+        Self { sections, topics }: Self,
+    ) -> impl Future<Output = Box<CoreFacts>> + 'static {
+        cold::boxed(async move {
+            let mut facts = Box::new(CoreFacts::default());
+            if sections & section::DIRS != 0 {
+                facts.dirs = replicas::dirs(&core).await;
+            }
+            if sections & section::REPLICAS != 0 {
+                let mut room = Room::new(REPLICA_BYTES_MAX / core.cores());
+                facts.replicas = replicas::describe(&core, &topics, &mut room).await;
+                facts.is_partial |= room.is_exceeded;
+            }
+            if sections & (section::DIRS | section::REPLICAS) != 0
+                && let Some(tier) = core.engine.tier()
+            {
+                facts.store_failure = tier.store_failure().map(replicas::short);
+                facts.backup_failure = tier.backup_failure().map(replicas::short);
+            }
+            if sections & section::GROUPS != 0 {
+                let mut room = Room::new(GROUP_BYTES_MAX / core.cores());
+                facts.groups = groups::describe(&core, &mut room).await;
+                facts.is_partial |= room.is_exceeded;
+            }
+            if sections & section::CLIENTS != 0 {
+                let mut room = Room::new(CLIENT_BYTES_MAX / core.cores());
+                facts.clients = clients::describe(&core, &mut room).await;
+                facts.denials = core.denials.describe();
+                facts.is_partial |= room.is_exceeded;
+            }
+            facts
+        })
+    }
+}
+
+/// The size limits of the sections: about 350 000 partitions, 300 000 replicas and 100 000 committed
+/// offsets. The cores have equal shares of the last two.
+const CLUSTER_BYTES_MAX: usize = 48 << 20;
+const REPLICA_BYTES_MAX: usize = 48 << 20;
+const GROUP_BYTES_MAX: usize = 16 << 20;
+/// About 10 000 clients, of which the cores have equal shares.
+const CLIENT_BYTES_MAX: usize = 2 << 20;
+/// What an element of a list counts for, besides its text. None is larger on the wire.
+const ELEMENT_BYTES: usize = 128;
+/// The elements to reserve memory for at first when groups are requested: only the cores know how many.
+const GROUP_ELEMENTS: usize = 4096;
+/// The range of `timeout_ms`.
+const TIMEOUT_MIN: Duration = Duration::from_millis(10);
+const TIMEOUT_MAX: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use wire::primitives::Uuid;
+    use wire::record::metadata::{PartitionRecord, TopicRecord};
+
+    use super::*;
+
+    #[test]
+    fn memory_is_reserved_only_for_what_is_listed() {
+        let mut image = Image::default();
+        for (id, name) in [(7, "a"), (8, "b")] {
+            let topic_id = Uuid([id; 16]);
+            let topic = TopicRecord { name: name.to_owned(), topic_id };
+            image.replay(&topic.into()).expect("a new topic");
+            for partition_id in 0..100 {
+                let leader = partition_id % 10;
+                let partition = PartitionRecord {
+                    partition_id,
+                    topic_id,
+                    replicas: vec![leader],
+                    isr: vec![leader],
+                    directories: vec![Uuid::ONE],
+                    leader,
+                    ..PartitionRecord::default()
+                };
+                image.replay(&partition.into()).expect("a new partition");
+            }
+        }
+        let (all, one) = (BTreeSet::new(), BTreeSet::from(["b".to_owned()]));
+        let listed = |sections, topics| listed_elements(&image, BrokerId(3), sections, topics);
+        assert_eq!([listed(section::NODE, &all), listed(section::REPLICAS, &all)], [0, 20]);
+        assert_eq!([listed(section::ALL, &all), listed(section::ALL, &one)], [120, 60]);
+    }
+
+    #[test]
+    fn nothing_fits_after_the_first_element_that_does_not() {
+        let mut room = Room::new(3 * ELEMENT_BYTES);
+        assert!(room.take(10) && !room.is_exceeded);
+        assert!(!room.take(ELEMENT_BYTES) && room.is_exceeded);
+        assert!(!room.take(0));
+    }
+}

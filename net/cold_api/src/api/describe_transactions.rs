@@ -1,0 +1,110 @@
+//! DescribeTransactions (65), v0: the latest transaction of each transactional id. Runs on the
+//! cores that own the ids' partitions of `__transaction_state`: one call per core.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use coordinator::txn::TxnError;
+use wire::error_code::ErrorCode;
+use wire::list::List;
+use wire::msg::describe_transactions::{
+    DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
+};
+
+use super::ApiCore;
+use super::Cx;
+use super::authz::{Operation, ResourceKind};
+use super::coordinators::home_of;
+use super::scatter::Scatter;
+use crate::ColdApis;
+use crate::calls::transactions::{DescribeTxns, TxnDescription, TxnDescriptions};
+use crate::conn::reply::Reply;
+use crate::coordinator::TRANSACTION_STATE;
+use crate::core::Serve;
+use crate::error_codes::Coded;
+
+pub(super) async fn handle(cx: &Cx, request: DescribeTransactionsRequest<'_>) -> Reply {
+    let (mut described, mut scatter) = (Vec::new(), Scatter::new());
+    for (slot, id) in request.transactional_ids.iter().enumerate() {
+        let home = home_of(&cx.core, TRANSACTION_STATE, id);
+        described.push(Err(match home {
+            _ if id.is_empty() => ErrorCode::INVALID_REQUEST,
+            _ if !cx.permits(id) => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+            None => ErrorCode::NOT_COORDINATOR,
+            Some((shard, core)) => {
+                scatter.add(core, slot, (shard, id.to_owned()));
+                // A placeholder until the coordinator responds.
+                ErrorCode::COORDINATOR_NOT_AVAILABLE
+            }
+        }));
+    }
+    for (slot, outcome) in scatter.ask(cx, |parts| DescribeTxns(parts.into_vec())).await {
+        described[slot] = outcome.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
+    }
+    let partitions = described.iter().flatten().map(|txn| txn.partitions.len());
+    cx.claim(partitions.sum::<usize>() + described.len()).await;
+    let states = request.transactional_ids.iter().zip(&described);
+    let transaction_states = states.map(|(transactional_id, described)| match described {
+        Ok(txn) => state(cx, transactional_id, txn),
+        Err(code) => TransactionState {
+            error_code: (*code).into(),
+            transactional_id,
+            producer_id: -1,
+            producer_epoch: -1,
+            ..TransactionState::default()
+        },
+    });
+    let transaction_states = transaction_states.collect();
+    cx.reply(&DescribeTransactionsResponse {
+        throttle_time_ms: cx.throttle_ms(),
+        transaction_states,
+    })
+}
+
+fn state<'a>(cx: &Cx, transactional_id: &'a str, txn: &'a TxnDescription) -> TransactionState<'a> {
+    let mut topics = BTreeMap::<&str, Vec<i32>>::new();
+    for (topic, partition) in &txn.partitions {
+        topics.entry(topic).or_default().push(*partition);
+    }
+    let seen = topics
+        .into_iter()
+        .filter(|(topic, _)| cx.allows(Operation::Describe, ResourceKind::Topic, topic));
+    let topics: List<'_, _> = seen
+        .map(|(topic, partitions)| TopicData { topic, partitions: partitions.into() })
+        .collect();
+    TransactionState {
+        error_code: ErrorCode::NONE.into(),
+        transactional_id,
+        transaction_state: txn.state.name(),
+        transaction_timeout_ms: txn.timeout_ms,
+        transaction_start_time_ms: txn.start_ms,
+        producer_id: txn.producer.id,
+        producer_epoch: txn.producer.epoch,
+        topics,
+    }
+}
+
+/// Runs on the core that owns the transactions' coordinators.
+impl Serve<ApiCore, ColdApis> for DescribeTxns {
+    fn serve(
+        core: Rc<ApiCore>,
+        Self(ids): Self,
+    ) -> impl Future<Output = TxnDescriptions> + 'static {
+        cold::boxed(async move {
+            let describe = |(shard, id): (i32, String)| {
+                let host = core.coordinator.transactions.host(shard)?;
+                let found = host.with(|shard, _| shard.describe(&id));
+                let found = found.map_err(|error: TxnError| error.code())?;
+                let partitions = found.partitions.iter();
+                Ok(TxnDescription {
+                    state: found.state,
+                    timeout_ms: found.timeout_ms,
+                    start_ms: found.start_ms,
+                    producer: found.producer,
+                    partitions: partitions.map(|(topic, id)| (topic.to_string(), id)).collect(),
+                })
+            };
+            ids.into_iter().map(describe).collect()
+        })
+    }
+}

@@ -1,0 +1,143 @@
+//! What the dispatcher does before a handler runs: it forwards the request or checks its
+//! permission, as the API table specifies.
+//!
+//! A controller listener opens before the ACLs are loaded, because loading them needs a quorum.
+//! Until then it serves only super users, as Kafka does. Unlike Kafka, it also serves requests
+//! between nodes if the ACLs in this node's own log allow them, so that a cluster can start even if
+//! its nodes are not super users.
+
+use std::rc::Rc;
+
+use config::listener::ListenerSecurity;
+use wire::api_key::ApiKey;
+use wire::error_code::ErrorCode;
+
+use super::ApiCore;
+use super::authz::{CLUSTER, Operation, ResourceKind};
+use super::permission::Rule;
+use super::{Cx, Forwarding, audit, forward, reject};
+use crate::ColdApis;
+use crate::calls::acls::{AclState, GetAclState};
+use crate::calls::connections::{Origin, Principal};
+use crate::conn::read::Frame;
+use crate::conn::reply::Reply;
+use crate::controller::link::CONTROLLER;
+use crate::core::Serve;
+
+/// Returns the controller's response or a rejection, or `None` if the handler should run.
+pub(super) async fn intercept(cx: &Cx, frame: &Frame) -> Option<Reply> {
+    // As in Kafka, the controller authorizes forwarded requests: this broker's ACLs may be stale.
+    if cx.row.forwarding == Forwarding::ByDispatcher
+        && let Some(reply) = forward::to_controller(cx, frame).await
+    {
+        return Some(reply);
+    }
+    let code = check(cx).await.err()?;
+    Some(reject::reject(cx, frame, code).await.unwrap_or_else(Reply::Close))
+}
+
+async fn check(cx: &Cx) -> Result<(), ErrorCode> {
+    let rule = cx.rule();
+    if rule == Rule::Open {
+        return Ok(());
+    }
+    match acl_state(cx).await {
+        AclState::Loaded => {}
+        state => return check_while_loading(cx, rule, &state),
+    }
+    match rule {
+        Rule::Open | Rule::PerResource => Ok(()),
+        Rule::Cluster(first, second) => check_cluster(cx, first, second),
+        Rule::OwnLogin => check_own_login(cx),
+    }
+}
+
+/// Whether the ACLs needed to authorize this request are loaded yet. Super users need none.
+pub(super) async fn acl_state(cx: &Cx) -> AclState {
+    let authorizer = &cx.core.authorizer;
+    // Only controller listeners open before the ACLs are loaded.
+    if !cx.conn.for_controllers
+        || authorizer.is_loaded()
+        || authorizer.allows_everything(&cx.conn.identity.borrow().principal)
+    {
+        return AclState::Loaded;
+    }
+    let state = cx.call(CONTROLLER, GetAclState).await.unwrap_or(AclState::Unread);
+    if let AclState::Loaded = state {
+        authorizer.set_loaded();
+    }
+    state
+}
+
+fn check_while_loading(cx: &Cx, rule: Rule, state: &AclState) -> Result<(), ErrorCode> {
+    let (AclState::InLog { image, is_log_lost }, Rule::Cluster(first, second)) = (state, rule)
+    else {
+        return Err(NOT_LOADED);
+    };
+    let is_between_nodes = first == Operation::ClusterAction;
+    if (is_between_nodes || second == Some(Operation::ClusterAction))
+        && cx.is_node_by(image.acls(), *is_log_lost)
+    {
+        return Ok(());
+    }
+    if is_between_nodes {
+        cx.log_denial(first, ResourceKind::Cluster, CLUSTER);
+    }
+    // Return "not loaded" instead of a denial: the ACL may not have reached this node's log yet,
+    // and an Apache Kafka node exits when it is denied.
+    Err(NOT_LOADED)
+}
+
+fn check_cluster(cx: &Cx, first: Operation, second: Option<Operation>) -> Result<(), ErrorCode> {
+    let may = |operation: &Operation| cx.may(*operation, ResourceKind::Cluster, CLUSTER);
+    let Some(granted) = Some(first).filter(may).or_else(|| second.filter(may)) else {
+        // If ClusterAction would also allow the request, log the denial for that operation: its log
+        // line explains how to fix the ACLs for a node. But DescribeFacts mostly comes from users.
+        let is_of_nodes = cx.row.key != ApiKey::DescribeFacts;
+        let denied = second.filter(|it| *it == Operation::ClusterAction && is_of_nodes);
+        let denied = denied.unwrap_or(first);
+        cx.log_denial(denied, ResourceKind::Cluster, CLUSTER);
+        return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+    };
+    // DescribeCluster needs ALTER on a controller, but changes nothing, so it is not logged.
+    if granted.changes() && cx.row.key != ApiKey::DescribeCluster {
+        cx.note(granted, ResourceKind::Cluster, CLUSTER);
+        audit::request(cx);
+    }
+    Ok(())
+}
+
+fn check_own_login(cx: &Cx) -> Result<(), ErrorCode> {
+    let identity = cx.conn.identity.borrow();
+    let has_own_login = match (identity.origin, cx.listener().security) {
+        _ if identity.is_by_token() => false,
+        // A forwarded request: the broker has already checked the listener that its client used.
+        // The listener of this connection is only the one that the broker used.
+        (Origin::Envelope { .. }, _) => true,
+        (Origin::Direct, ListenerSecurity::Plaintext) => false,
+        (Origin::Direct, ListenerSecurity::Ssl) => identity.principal != Principal::anonymous(),
+        (Origin::Direct, _) => true,
+    };
+    if has_own_login { Ok(()) } else { Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED) }
+}
+
+impl Serve<ApiCore, ColdApis> for GetAclState {
+    fn serve(core: Rc<ApiCore>, _: Self) -> impl Future<Output = AclState> + 'static {
+        cold::boxed(async move {
+            if core.authorizer.is_loaded() {
+                return AclState::Loaded;
+            }
+            let Some(replayed) = core.authorizer.replayed() else { return AclState::Unread };
+            // A node that starts with an old or empty disk may receive newer ACLs before it has loaded
+            // all metadata. Use whichever image is newer.
+            let committed = core.quorum.replica.get().map(|replica| replica.image());
+            let newer =
+                committed.filter(|image| image.provenance().end >= replayed.provenance().end);
+            let image = Box::new(newer.unwrap_or(replayed));
+            AclState::InLog { image, is_log_lost: core.authorizer.is_log_lost() }
+        })
+    }
+}
+
+/// Kafka has no code of its own for an authorizer that is not ready.
+const NOT_LOADED: ErrorCode = ErrorCode::UNKNOWN_SERVER_ERROR;

@@ -1,0 +1,109 @@
+//! InitProducerId (22), v0–5: gives a producer its id and epoch.
+//!
+//! The controller allocates ids in blocks of 1000, and each core has its own block. As in Kafka, an
+//! idempotent producer that sends its current id and epoch (v3 and later; both or neither) gets a
+//! new id. A request with a transactional id goes to its coordinator, on the core that owns its
+//! partition of `__transaction_state`.
+
+use std::rc::Rc;
+
+use coordinator::host::{Now, Ticket};
+use coordinator::txn::{self, Producer, Shard, TxnError};
+use wire::error_code::ErrorCode;
+use wire::msg::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
+
+use super::ApiCore;
+use super::authz::{CLUSTER, Operation, ResourceKind};
+use super::{Cx, txns};
+use crate::ColdApis;
+use crate::calls::transactions::{InitTxnProducer, TxnProducer};
+use crate::conn::reply::Reply;
+use crate::core::Serve;
+use crate::error_codes::Coded;
+
+pub(super) async fn handle(cx: &Cx, request: InitProducerIdRequest<'_>) -> Reply {
+    let has_id = request.producer_id != -1;
+    let outcome = match request.transactional_id {
+        Some(id) => init(cx, id, &request).await,
+        None if has_id != (request.producer_epoch != -1) => Err(ErrorCode::INVALID_REQUEST),
+        None => next_id(cx).await.map(|id| Producer { id, epoch: 0 }),
+    };
+    let throttle_time_ms = cx.throttle_ms();
+    cx.reply(&match outcome {
+        Ok(Producer { id, epoch }) => InitProducerIdResponse {
+            throttle_time_ms,
+            error_code: ErrorCode::NONE.into(),
+            producer_id: id,
+            producer_epoch: epoch,
+        },
+        Err(code) => InitProducerIdResponse {
+            throttle_time_ms,
+            error_code: txns::fenced(code, cx.version >= 4).into(),
+            producer_epoch: -1,
+            ..Default::default()
+        },
+    })
+}
+
+async fn init(cx: &Cx, id: &str, request: &InitProducerIdRequest<'_>) -> TxnProducer {
+    let (shard, core) = txns::home(cx, id)?;
+    let call = InitTxnProducer {
+        shard,
+        id: id.to_owned(),
+        timeout_ms: request.transaction_timeout_ms,
+        current: Producer { id: request.producer_id, epoch: request.producer_epoch },
+    };
+    cx.call(core, call).await.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))
+}
+
+async fn next_id(cx: &Cx) -> Result<i64, ErrorCode> {
+    let cluster = cx.may(Operation::IdempotentWrite, ResourceKind::Cluster, CLUSTER);
+    if !cluster && !cx.may_any(Operation::Write, ResourceKind::Topic) && !cx.permits(CLUSTER) {
+        return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+    }
+    loop {
+        if let Some(id) = cx.core.controller.producer_ids.take() {
+            return Ok(id);
+        }
+        wait_for_ids(&cx.core).await?;
+    }
+}
+
+/// Waits for a block of producer ids if the core has none left.
+async fn wait_for_ids(core: &Rc<ApiCore>) -> Result<(), ErrorCode> {
+    let Some(request) = core.controller.request_producer_ids() else { return Ok(()) };
+    let outcome = request.await.map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
+    outcome.map_err(|failure| failure.code)
+}
+
+/// Calls a coordinator that may need a new producer id. The controller is contacted only if an id
+/// is needed and this core has none left.
+pub(super) async fn call_with_ids(
+    core: &Rc<ApiCore>,
+    shard: i32,
+    call: impl Fn(&mut Shard, Now, Ticket),
+) -> TxnProducer {
+    let outcome = txns::ask(core, shard, &call).await;
+    // A coordinator that is still loading returns the same error code.
+    if outcome != Err(TxnError::NoProducerId.code())
+        || core.coordinator.transactions.host(shard).is_err()
+    {
+        return outcome;
+    }
+    wait_for_ids(core).await?;
+    txns::ask(core, shard, &call).await
+}
+
+/// Runs on the core that owns the transaction's coordinator.
+impl Serve<ApiCore, ColdApis> for InitTxnProducer {
+    fn serve(core: Rc<ApiCore>, call: Self) -> impl Future<Output = TxnProducer> + 'static {
+        cold::boxed(async move {
+            let Self { shard, id, timeout_ms, current } = call;
+            let known = call_with_ids(&core, shard, |shard, now, ticket| {
+                let request = txn::InitProducerId { id: &id, timeout_ms, current };
+                shard.init_producer_id(now, ticket, request);
+            });
+            known.await
+        })
+    }
+}

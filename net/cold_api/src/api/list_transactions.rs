@@ -1,0 +1,103 @@
+//! ListTransactions (66), v0–2: the transactional ids that this broker coordinates. Calls every
+//! core.
+
+use std::rc::Rc;
+
+use cold::{Sort, join_all};
+use coordinator::group::Pattern;
+use coordinator::txn::{Filter, TxnState};
+use wire::error_code::ErrorCode;
+use wire::msg::list_transactions::{
+    ListTransactionsRequest, ListTransactionsResponse, TransactionState,
+};
+
+use super::ApiCore;
+use super::Cx;
+use crate::ColdApis;
+use crate::calls::transactions::{ListTxns, TxnListings};
+use crate::conn::reply::Reply;
+use crate::coordinator::NoHost;
+use crate::core::Serve;
+use crate::error_codes::Coded;
+
+pub(super) async fn handle(cx: &Cx, request: ListTransactionsRequest<'_>) -> Reply {
+    let throttle_time_ms = cx.throttle_ms();
+    let (mut states, mut unknown) = (Vec::new(), Vec::new());
+    for name in &request.state_filters {
+        match TxnState::named(name) {
+            Some(state) => states.push(state),
+            // Valid state names in Kafka, but Odradek never uses these states, so they match nothing.
+            None if IN_MEMORY.contains(&name) => {}
+            None => unknown.push(name),
+        }
+    }
+    let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
+    if pattern.is_some_and(|pattern| Pattern::new(pattern).is_err()) {
+        return cx.reply(&ListTransactionsResponse {
+            throttle_time_ms,
+            error_code: ErrorCode::INVALID_REGULAR_EXPRESSION.into(),
+            ..ListTransactionsResponse::default()
+        });
+    }
+    let no_state_matches = states.is_empty() && !request.state_filters.is_empty();
+    let calls = cx.core.mesh.cores().filter(|_| !no_state_matches).map(|core| {
+        let call = ListTxns {
+            states: states.clone(),
+            producer_ids: request.producer_id_filters.iter().collect(),
+            open_for_ms: request.duration_filter,
+            pattern: pattern.map(str::to_owned),
+        };
+        cx.call(core, call)
+    });
+    let (mut listed, mut code) = (Vec::new(), ErrorCode::NONE);
+    for outcome in join_all(calls).await {
+        match outcome.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)) {
+            Ok(some) => listed.extend(some),
+            Err(error) => code = error,
+        }
+    }
+    if code != ErrorCode::NONE {
+        listed.clear();
+    }
+    listed.retain(|txn| cx.permits(&txn.id));
+    listed.cold_sort_by(|a, b| a.id.cmp(&b.id));
+    cx.claim(listed.len()).await;
+    let states = listed.iter().map(|txn| TransactionState {
+        transactional_id: &txn.id,
+        producer_id: txn.producer_id,
+        transaction_state: txn.state.name(),
+    });
+    let transaction_states = states.collect();
+    cx.reply(&ListTransactionsResponse {
+        throttle_time_ms,
+        error_code: code.into(),
+        unknown_state_filters: unknown.into(),
+        transaction_states,
+    })
+}
+
+/// Runs on every core, and lists the transactions that it coordinates.
+impl Serve<ApiCore, ColdApis> for ListTxns {
+    fn serve(core: Rc<ApiCore>, requested: Self) -> impl Future<Output = TxnListings> + 'static {
+        cold::boxed(async move {
+            let Self { states, producer_ids, open_for_ms, pattern } = requested;
+            let pattern = pattern.and_then(|pattern| Pattern::new(&pattern).ok());
+            let filter = Filter { producer_ids, states, open_for_ms: Some(open_for_ms), pattern };
+            let mut listed = Vec::new();
+            for host in core.coordinator.transactions.all() {
+                match host.check_serving() {
+                    Ok(()) => host.with(|shard, now| listed.extend(shard.list(now, &filter))),
+                    // This coordinator's transactions are not known now, so the list would be
+                    // incomplete.
+                    Err(error @ (NoHost::Loading | NoHost::CutOff)) => return Err(error.code()),
+                    Err(NoHost::Elsewhere) => {}
+                }
+                core.rt.yield_now().await;
+            }
+            Ok(listed)
+        })
+    }
+}
+
+/// Transaction states that exist only in Kafka's memory, never in the log.
+const IN_MEMORY: [&str; 2] = ["Dead", "PrepareEpochFence"];

@@ -1,0 +1,135 @@
+//! The handlers of the `cold` rows of the API table, and what the dispatcher does before any handler
+//! runs. The comment at the top of [`net_api::api`] says how to add an API.
+
+mod audit;
+mod forward;
+mod gate;
+mod loggers;
+mod quorum;
+mod reject;
+pub mod resources;
+mod scrub;
+mod share_state;
+mod tokens;
+
+mod add_offsets_to_txn;
+mod add_raft_voter;
+mod allocate_producer_ids;
+mod alter_client_quotas;
+mod alter_configs;
+mod alter_partition;
+mod alter_partition_reassignments;
+mod alter_replica_log_dirs;
+mod alter_share_group_offsets;
+mod alter_user_scram_credentials;
+mod api_versions;
+mod assign_replicas_to_dirs;
+mod begin_quorum_epoch;
+mod broker_heartbeat;
+mod broker_registration;
+mod consumer_group_describe;
+mod consumer_group_heartbeat;
+mod controller_registration;
+mod create_acls;
+mod create_delegation_token;
+mod create_partitions;
+mod create_topics;
+mod delete_acls;
+mod delete_groups;
+pub mod delete_records;
+mod delete_share_group_offsets;
+mod delete_share_group_state;
+mod delete_topics;
+mod describe_acls;
+mod describe_client_quotas;
+mod describe_cluster;
+mod describe_configs;
+mod describe_delegation_token;
+mod describe_facts;
+mod describe_groups;
+mod describe_log_dirs;
+mod describe_producers;
+mod describe_quorum;
+mod describe_share_group_offsets;
+mod describe_topic_partitions;
+mod describe_transactions;
+mod describe_user_scram_credentials;
+mod elect_leaders;
+mod end_quorum_epoch;
+mod end_txn;
+mod envelope;
+mod expire_delegation_token;
+mod fetch_snapshot;
+mod find_coordinator;
+mod get_telemetry_subscriptions;
+mod heartbeat;
+mod incremental_alter_configs;
+mod init_producer_id;
+mod initialize_share_group_state;
+mod join_cluster;
+mod join_group;
+mod leave_group;
+mod list_config_resources;
+mod list_groups;
+mod list_partition_reassignments;
+mod list_transactions;
+mod manage_tier;
+mod offset_delete;
+mod offset_fetch;
+mod offset_for_leader_epoch;
+mod push_telemetry;
+mod read_share_group_state;
+mod read_share_group_state_summary;
+mod remove_raft_voter;
+mod renew_delegation_token;
+mod restore_metadata;
+mod sasl_authenticate;
+mod sasl_handshake;
+mod share_group_describe;
+mod share_group_heartbeat;
+mod share_inspect;
+mod streams_group_describe;
+mod streams_group_heartbeat;
+mod streams_group_topology_description_update;
+mod sync_group;
+mod txn_offset_commit;
+mod unregister_broker;
+mod unregister_controller;
+mod update_features;
+mod update_raft_voter;
+mod vote;
+mod write_share_group_state;
+mod write_txn_markers;
+
+use futures_util::future::LocalBoxFuture;
+use net_api::api::authz::{Operation, ResourceKind};
+use net_api::api::*;
+use net_api::run_handler;
+use wire::api_key::ApiKey;
+
+use crate::conn::read::Frame;
+use crate::conn::reply::Reply;
+
+/// Returns the controller's response or a rejection, or `None` if the handler should run.
+pub fn intercept<'a>(cx: &'a Cx, frame: &'a Frame) -> LocalBoxFuture<'a, Option<Reply>> {
+    Box::pin(gate::intercept(cx, frame))
+}
+
+macro_rules! handle {
+    ($($key:ident: $heat:ident $module:ident($input:ident) $order:ident $(, $rule:ident $value:tt)*;)*) => {
+        /// Runs the handler of a cold row. Each is boxed by itself, so that the largest of them does
+        /// not set the size of every request's future.
+        pub fn handle(cx: Cx, frame: Frame) -> LocalBoxFuture<'static, Reply> {
+            match cx.row.key {
+                $(ApiKey::$key => handle!(@run $heat $module $input cx frame),)*
+                _ => unreachable!("a request has a row"),
+            }
+        }
+    };
+    (@run hot $($row:ident)*) => { unreachable!("the row is not cold") };
+    (@run cold $module:ident $input:ident $cx:ident $frame:ident) => {
+        Box::pin(async move { run_handler!($module $input $cx $frame) })
+    };
+}
+
+net_api::every_api!(handle);

@@ -1,0 +1,87 @@
+//! OffsetForLeaderEpoch (23), v2–4: the end offset of a leader epoch. Runs on the owner cores: one
+//! call per core.
+
+use std::rc::Rc;
+
+use engine::ids::LeaderEpoch;
+use engine::partition::EpochEnd;
+use wire::error_code::ErrorCode;
+use wire::msg::offset_for_leader_epoch::{
+    EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+    OffsetForLeaderTopicResult,
+};
+use wire::primitives::Uuid;
+
+use super::ApiCore;
+use super::Cx;
+use super::scatter::Scatter;
+use crate::ColdApis;
+use crate::broker::leadership::{self, Access};
+use crate::calls::logs::{EpochEnds, FindEpochEnd, FindEpochEnds};
+use crate::conn::reply::Reply;
+use crate::core::Serve;
+use crate::error_codes::Coded;
+
+pub(super) async fn handle(cx: &Cx, request: OffsetForLeaderEpochRequest<'_>) -> Reply {
+    let mut found = Vec::new();
+    let mut scatter = Scatter::new();
+    let is_node = cx.is_node();
+    for topic in &request.topics {
+        let id = match is_node {
+            true => cx.topic_id_for_node(topic.topic),
+            false => cx.topic_id(topic.topic, Uuid::ZERO, i16::MAX),
+        };
+        for requested in &topic.partitions {
+            let slot = found.len();
+            found.push(match id.and_then(|id| cx.home(id, requested.partition)) {
+                Err(code) => Err(code),
+                Ok((key, home)) => {
+                    let known = LeaderEpoch(requested.current_leader_epoch);
+                    let asked = LeaderEpoch(requested.leader_epoch);
+                    scatter.add(home.core, slot, FindEpochEnd { key, known, asked });
+                    Ok(None)
+                }
+            });
+        }
+    }
+    for (slot, outcome) in scatter.ask(cx, |parts| FindEpochEnds(parts.into_vec())).await {
+        found[slot] = outcome.unwrap_or_else(|error| Err(error.code()));
+    }
+    let mut found = found.into_iter();
+    let topics = request.topics.iter().map(|topic| OffsetForLeaderTopicResult {
+        topic: topic.topic,
+        partitions: topic
+            .partitions
+            .iter()
+            .map(|requested| epoch_end(requested.partition, found.next().expect("one for each")))
+            .collect(),
+    });
+    let topics = topics.collect();
+    cx.reply(&OffsetForLeaderEpochResponse { throttle_time_ms: cx.throttle_ms(), topics })
+}
+
+fn epoch_end(partition: i32, found: Result<Option<EpochEnd>, ErrorCode>) -> EpochEndOffset {
+    let none = EpochEndOffset { partition, ..EpochEndOffset::default() };
+    match found {
+        Ok(Some(end)) => {
+            EpochEndOffset { leader_epoch: end.epoch.0, end_offset: end.end.0, ..none }
+        }
+        Ok(None) => none,
+        Err(code) => EpochEndOffset { error_code: code.into(), ..none },
+    }
+}
+
+/// Runs on the core that owns the partitions.
+impl Serve<ApiCore, ColdApis> for FindEpochEnds {
+    fn serve(core: Rc<ApiCore>, Self(parts): Self) -> impl Future<Output = EpochEnds> + 'static {
+        cold::boxed(async move {
+            let find = |part: FindEpochEnd| {
+                let access =
+                    Access { current_epoch: part.known, read_epoch: part.asked, ..Access::LEADER };
+                let partition = leadership::open(&core.broker, part.key, access)?;
+                partition.confirmed_epoch_end(part.asked).map_err(|error| error.code())
+            };
+            parts.into_iter().map(find).collect()
+        })
+    }
+}

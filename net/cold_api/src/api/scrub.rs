@@ -1,0 +1,115 @@
+//! Odradek's extra fields in AlterReplicaLogDirs, which start scrubs (checks of stored records for
+//! damage), and in DescribeLogDirs, which report the results.
+
+use std::rc::Rc;
+
+use engine::ids::PartitionId;
+use replication::cores::PartitionKey;
+use wire::error_code::ErrorCode;
+use wire::msg::alter_replica_log_dirs::AlterReplicaLogDirsRequest;
+use wire::msg::describe_log_dirs;
+
+use super::ApiCore;
+use super::Cx;
+use super::scatter::Scatter;
+use crate::ColdApis;
+use crate::calls::logs::{DamageReport, ScrubPartitions};
+use crate::core::Serve;
+use crate::core::partitions::Owned;
+use crate::error_codes::Coded;
+
+/// Queues the request's scrubs, and its orders to discard damaged records. Returns the outcome for
+/// each partition.
+pub(super) async fn start<'a>(
+    cx: &Cx,
+    request: &AlterReplicaLogDirsRequest<'a>,
+) -> Vec<((&'a str, i32), ErrorCode)> {
+    let mut wanted = Vec::new();
+    for (topics, discards) in [(&request.scrub, false), (&request.discard_damaged, true)] {
+        for topic in topics {
+            wanted.extend(topic.partitions.iter().map(|index| (topic.name, index, discards)));
+        }
+    }
+    if wanted.is_empty() {
+        return Vec::new();
+    }
+    cx.claim(wanted.len()).await;
+    let (image, mut scatter, mut results) = (cx.image(), Scatter::new(), Vec::new());
+    for (slot, (name, index, discards)) in wanted.into_iter().enumerate() {
+        let partition = PartitionId(index);
+        let topic = image.topics().named(name).filter(|it| it.partition(partition).is_some());
+        let key = topic.map(|topic| PartitionKey { topic: topic.id, partition });
+        let code = match key.map(|key| (key, cx.core.partitions.home(key))) {
+            Some((key, Some(home))) => {
+                scatter.add(home.core, slot, (key, discards));
+                ErrorCode::NONE
+            }
+            Some((_, None)) => ErrorCode::REPLICA_NOT_AVAILABLE,
+            None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        };
+        results.push(((name, index), code));
+    }
+    for (slot, outcome) in scatter.ask(cx, |parts| ScrubPartitions(parts.into_vec())).await {
+        results[slot].1 = outcome.unwrap_or_else(|error| error.code());
+    }
+    results
+}
+
+impl Serve<ApiCore, ColdApis> for ScrubPartitions {
+    fn serve(
+        core: Rc<ApiCore>,
+        Self(parts): Self,
+    ) -> impl Future<Output = Vec<ErrorCode>> + 'static {
+        cold::boxed(async move {
+            let queue = |(key, discards): (PartitionKey, bool)| match core.partitions.open(key) {
+                Ok(_) if discards => {
+                    core.broker.repairs.request_discard(key, core.rt.now());
+                    ErrorCode::NONE
+                }
+                Ok(_) => {
+                    core.broker.repairs.request_scrub(key);
+                    ErrorCode::NONE
+                }
+                Err(error) => error.code(),
+            };
+            parts.into_iter().map(queue).collect()
+        })
+    }
+}
+
+/// The scrub reports of this core's replicas for which `is_wanted` is true.
+pub(super) fn reports(
+    core: &ApiCore,
+    is_wanted: impl Fn(&PartitionKey) -> bool,
+) -> Vec<DamageReport> {
+    let image = core.image();
+    let report = |key: PartitionKey, owned: &Owned| match owned {
+        _ if !is_wanted(&key) => None,
+        Owned::Open(partition) if partition.failure().is_none() => {
+            core.broker.repairs.report(key, partition)
+        }
+        _ => Some(DamageReport {
+            topic: image.topics().get(key.topic)?.name.to_string(),
+            partition: key.partition.0,
+            error: Some("the replica is offline; the broker's log says why".to_owned()),
+            ..DamageReport::default()
+        }),
+    };
+    core.partitions.select(report).into_iter().map(|(_, report)| report).collect()
+}
+
+pub(super) fn encode(report: &DamageReport) -> describe_log_dirs::DamageReport<'_> {
+    let ranges = report.damaged.iter().take(RANGES_MAX);
+    describe_log_dirs::DamageReport {
+        topic: &report.topic,
+        partition_index: report.partition,
+        is_busy: report.is_busy,
+        repairs: i32::try_from(report.repairs).unwrap_or(i32::MAX),
+        damaged_offsets: ranges.flat_map(|range| [range.start.0, range.end.0]).collect(),
+        error_message: report.error.as_deref(),
+    }
+}
+
+/// Limit on one replica's damaged ranges in a response. The broker logs all of them when it finds
+/// them.
+const RANGES_MAX: usize = 100;

@@ -1,0 +1,127 @@
+//! ShareGroupDescribe (77), v1: share groups with their members (KIP-932).
+//!
+//! Runs on the cores that own the groups' partitions of `__consumer_offsets`: one call per core.
+
+use std::rc::Rc;
+
+use cold::join_all;
+use coordinator::group::{ShareDescription, ShareMemberDescription};
+use engine::ids::TopicId;
+use replication::image::Image;
+use wire::error_code::ErrorCode;
+use wire::msg::share_group_describe::{
+    Assignment, DescribedGroup, Member, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
+    TopicPartitions,
+};
+
+use super::authz::{Operation, ResourceKind};
+use super::consumer_group_describe::HIDDEN;
+use super::{ApiCore, Cx, groups};
+use crate::ColdApis;
+use crate::calls::share_groups::{DescribeShareGroups, ShareGroupDescriptions};
+use crate::conn::reply::Reply;
+use crate::coordinator::features::GroupFeature;
+use crate::core::Serve;
+use crate::error_codes::Failure;
+
+pub(super) async fn handle(cx: &Cx, request: ShareGroupDescribeRequest<'_>) -> Reply {
+    let names = groups::distinct(request.group_ids.iter());
+    let found = find(cx, &names).await;
+    let members = found.iter().flatten().flat_map(|group| &group.members);
+    let size = |member: &ShareMemberDescription| {
+        let assigned: usize = member.assignment.iter().map(|(_, ids)| 1 + ids.len()).sum();
+        1 + member.topics.len() + assigned
+    };
+    cx.claim(names.len() + members.map(size).sum::<usize>()).await;
+    let image = cx.image();
+    let groups = names.iter().zip(&found).map(|(name, found)| match found {
+        Ok(group) => DescribedGroup {
+            authorized_operations: match request.include_authorized_operations {
+                true => cx.allowed_operations(ResourceKind::Group, name),
+                false => i32::MIN,
+            },
+            ..described(&image, name, group)
+        },
+        Err(failure) => DescribedGroup {
+            error_code: failure.code.into(),
+            error_message: failure.message.as_deref(),
+            group_id: name,
+            ..DescribedGroup::default()
+        },
+    });
+    let groups = groups.collect();
+    cx.reply(&ShareGroupDescribeResponse { throttle_time_ms: cx.throttle_ms(), groups })
+}
+
+async fn find(cx: &Cx, names: &[&str]) -> Vec<Result<ShareDescription, Failure>> {
+    if let Err(failure) = GroupFeature::Share.check_level(&cx.image()) {
+        return vec![Err(failure); names.len()];
+    }
+    let found = groups::ask(cx, names, DescribeShareGroups).await;
+    let image = cx.image();
+    let found =
+        names.iter().zip(found).map(|(name, found)| match found.map_err(Failure::bare)? {
+            Ok(group) if group.members.iter().any(|member| is_hidden(cx, &image, member)) => {
+                Err(Failure::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, HIDDEN))
+            }
+            Ok(group) => Ok(group),
+            Err(_) if name.is_empty() => Err(Failure::bare(ErrorCode::INVALID_GROUP_ID)),
+            Err(absent) => Err(Failure::new(ErrorCode::GROUP_ID_NOT_FOUND, absent.message(name))),
+        });
+    found.collect()
+}
+
+/// Whether the member subscribes to, or is assigned, a topic that the principal may not describe.
+fn is_hidden(cx: &Cx, image: &Image, member: &ShareMemberDescription) -> bool {
+    let assigned = member.assignment.iter().filter_map(|(id, _)| image.topics().get(TopicId(*id)));
+    let mut topics = assigned.map(|it| &*it.name).chain(member.topics.iter().map(String::as_str));
+    topics.any(|topic| !cx.allows(Operation::Describe, ResourceKind::Topic, topic))
+}
+
+fn described<'a>(
+    image: &'a Image,
+    group_id: &'a str,
+    group: &'a ShareDescription,
+) -> DescribedGroup<'a> {
+    let members = group.members.iter().map(|member| {
+        // Deleted topics are omitted, as their names are unknown.
+        let topics = member.assignment.iter().filter_map(|(topic_id, partitions)| {
+            let topic_name = &*image.topics().get(TopicId(*topic_id))?.name;
+            Some(TopicPartitions { topic_id: *topic_id, topic_name, partitions: partitions.into() })
+        });
+        Member {
+            member_id: &member.member,
+            rack_id: member.rack.as_deref(),
+            member_epoch: member.epoch,
+            client_id: &member.client_id,
+            client_host: &member.client_host,
+            subscribed_topic_names: member.topics.iter().map(String::as_str).collect(),
+            assignment: Assignment { topic_partitions: topics.collect() },
+        }
+    });
+    DescribedGroup {
+        group_id,
+        group_state: group.state,
+        group_epoch: group.epoch,
+        assignment_epoch: group.target_epoch,
+        assignor_name: group.assignor,
+        members: members.collect(),
+        ..DescribedGroup::default()
+    }
+}
+
+/// Runs on the core that owns the groups' coordinators.
+impl Serve<ApiCore, ColdApis> for DescribeShareGroups {
+    fn serve(
+        core: Rc<ApiCore>,
+        Self(groups): Self,
+    ) -> impl Future<Output = ShareGroupDescriptions> + 'static {
+        cold::boxed(async move {
+            let describe = async |(shard, group): (i32, String)| {
+                let host = core.coordinator.groups.host(shard)?;
+                Ok(host.read(|shard| shard.describe_share(&group)).await?)
+            };
+            join_all(groups.into_iter().map(describe)).await
+        })
+    }
+}

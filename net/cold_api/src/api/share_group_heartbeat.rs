@@ -1,0 +1,100 @@
+//! ShareGroupHeartbeat (76), v1: a member of a share group reports its subscription, and receives
+//! its assignment (KIP-932).
+//!
+//! Runs on the core that owns the group's partition of `__consumer_offsets`, in one call. Responds
+//! when the changes are durable.
+
+use std::rc::Rc;
+
+use coordinator::group::{Answer, ShareHeartbeat};
+use wire::error_code::ErrorCode;
+use wire::msg::share_group_heartbeat::{
+    Assignment, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicPartitions,
+};
+
+use super::authz::{Operation, ResourceKind};
+use super::{ApiCore, Cx, groups};
+use crate::ColdApis;
+use crate::calls::groups::ConsumerGroupBeatOutcome;
+use crate::calls::share_groups::ShareGroupBeat;
+use crate::conn::reply::Reply;
+use crate::coordinator::NoHost;
+use crate::coordinator::features::GroupFeature;
+use crate::core::Serve;
+use crate::error_codes::{Coded, Failure};
+
+pub(super) async fn handle(cx: &Cx, request: ShareGroupHeartbeatRequest<'_>) -> Reply {
+    let throttle_time_ms = cx.throttle_ms();
+    let outcome = match beat(cx, &request).await {
+        Ok(outcome) => outcome,
+        Err(failure) => {
+            return cx.reply(&ShareGroupHeartbeatResponse {
+                throttle_time_ms,
+                error_code: failure.code.into(),
+                error_message: failure.message.as_deref(),
+                ..ShareGroupHeartbeatResponse::default()
+            });
+        }
+    };
+    cx.claim(outcome.assignment.iter().flatten().map(|(_, ids)| 1 + ids.len()).sum()).await;
+    let assignment = outcome.assignment.as_ref().map(|topics| Assignment {
+        topic_partitions: topics
+            .iter()
+            .map(|(topic_id, ids)| TopicPartitions { topic_id: *topic_id, partitions: ids.into() })
+            .collect(),
+    });
+    cx.reply(&ShareGroupHeartbeatResponse {
+        throttle_time_ms,
+        member_id: Some(&outcome.member),
+        member_epoch: outcome.epoch,
+        heartbeat_interval_ms: outcome.interval_ms,
+        assignment,
+        ..ShareGroupHeartbeatResponse::default()
+    })
+}
+
+async fn beat(cx: &Cx, request: &ShareGroupHeartbeatRequest<'_>) -> ConsumerGroupBeatOutcome {
+    GroupFeature::Share.check_level(&cx.image())?;
+    cx.permits_group(request.group_id).map_err(Failure::bare)?;
+    let topics = request.subscribed_topic_names.as_ref();
+    let hidden = |topic: &str| !cx.allows(Operation::Describe, ResourceKind::Topic, topic);
+    if topics.into_iter().flatten().any(hidden) {
+        return Err(Failure::bare(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
+    }
+    // Members that run are not stopped by a broker that cannot be reached.
+    if request.member_epoch == 0 {
+        GroupFeature::Share.check(&cx.core.coordinator).await?;
+    }
+    let (shard, core) = groups::home(cx, request.group_id).map_err(Failure::bare)?;
+    let beat = Box::new(ShareHeartbeat {
+        group: request.group_id.to_owned(),
+        member: request.member_id.to_owned(),
+        epoch: request.member_epoch,
+        rack: request.rack_id.map(str::to_owned),
+        topics: topics.map(|topics| topics.iter().map(str::to_owned).collect()),
+        client_id: cx.client_id.to_string(),
+        client_host: cx.conn.host.to_string(),
+    });
+    let outcome = cx.call(core, ShareGroupBeat { shard, beat }).await;
+    outcome.unwrap_or(Err(Failure::bare(ErrorCode::COORDINATOR_NOT_AVAILABLE)))
+}
+
+/// Runs on the core that owns the group's coordinator.
+impl Serve<ApiCore, ColdApis> for ShareGroupBeat {
+    fn serve(
+        core: Rc<ApiCore>,
+        Self { shard, beat }: Self,
+    ) -> impl Future<Output = ConsumerGroupBeatOutcome> + 'static {
+        cold::boxed(async move {
+            let no_host = |error: NoHost| Failure::bare(error.code());
+            let host = core.coordinator.groups.host(shard).map_err(no_host)?;
+            let outcome = host.ask(|shard, now, ticket| shard.share_heartbeat(now, ticket, &beat));
+            match outcome.await.map_err(no_host)? {
+                Answer::Heartbeat(outcome) => {
+                    outcome.map_err(|error| Failure::new(error.code(), error.message(&beat.group)))
+                }
+                _ => unreachable!("a heartbeat gets a heartbeat response"),
+            }
+        })
+    }
+}

@@ -1,0 +1,139 @@
+//! Calls and state for moving a connection to another core.
+
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use engine::ids::BrokerId;
+use engine::rt::{Instant, StreamHandoff};
+use security::tls::rustls::Connection;
+
+use super::login::Login;
+use super::share_partitions::ShareSession;
+
+/// A connection that moves to another core: its socket, received bytes beyond the last request, and
+/// the state that later requests depend on.
+pub struct Handover {
+    pub stream: StreamHandoff,
+    /// None without TLS, and before the handshake.
+    pub tls: Option<Box<TlsSession>>,
+    pub unread: Vec<u8>,
+    pub identity: Identity,
+    pub share_sessions: Vec<ShareSession>,
+}
+
+/// The keys and buffers of a connection with TLS.
+pub struct TlsSession {
+    pub tls: Connection,
+    /// The receive buffer, and the part of it that is not decrypted yet.
+    pub received: Vec<u8>,
+    pub unread: std::ops::Range<usize>,
+}
+
+/// Who the client is and how it connected.
+#[derive(Clone, Debug)]
+pub struct Identity {
+    /// The peer's address.
+    pub peer: SocketAddr,
+    /// Index of the listener in the node's list.
+    pub listener: usize,
+    /// The principal that the authorizer checks.
+    pub principal: Principal,
+    pub origin: Origin,
+    /// The SASL state, on listeners that require authentication.
+    pub login: Option<Box<Login>>,
+    /// Library and version, from ApiVersions 3 and later.
+    pub software: Option<(String, String)>,
+    /// The connection's slot in the connection limits.
+    pub slot: ConnectionSlot,
+    /// How often the connection has moved to another core. Each move raises the threshold for the next.
+    pub moves: u32,
+    /// The broker that sends its heartbeats over this connection, if any.
+    pub broker: Option<BrokerOf>,
+    /// The connection's usage when it last moved to another core.
+    pub moved_with: Option<Box<Usage>>,
+}
+
+/// What a connection has done since it was accepted.
+#[derive(Clone, Debug)]
+pub struct Usage {
+    pub opened: Instant,
+    pub requests: u64,
+    pub throttled: Duration,
+    /// That of its latest request.
+    pub client_id: String,
+}
+
+impl Identity {
+    /// Whether the client authenticated with a delegation token.
+    pub fn is_by_token(&self) -> bool {
+        let session = self.login.as_ref().and_then(|login| login.session);
+        session.is_some_and(|session| session.by_token)
+            || self.origin == Origin::Envelope { by_token: true }
+    }
+}
+
+/// How a principal's requests reach this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// Over the client's own connection.
+    Direct,
+    /// Forwarded by a broker in an Envelope, which says whether the client used a delegation token.
+    Envelope { by_token: bool },
+}
+
+/// A broker id with its broker epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BrokerOf {
+    pub id: BrokerId,
+    pub epoch: i64,
+}
+
+/// To core 0: a broker's heartbeat connection was closed.
+pub struct BrokerHungUp(pub BrokerOf);
+
+/// A Kafka principal, `type:name`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Principal {
+    /// The principal type; always `User` for clients.
+    pub kind: &'static str,
+    /// The name within the type.
+    pub name: String,
+}
+
+impl Principal {
+    /// A client that has not authenticated.
+    pub fn anonymous() -> Self {
+        Self::user("ANONYMOUS")
+    }
+
+    /// The user of this name.
+    pub fn user(name: &str) -> Self {
+        Self { kind: "User", name: name.to_owned() }
+    }
+}
+
+/// A connection's slot in the connection limits; returned to core 0 when the connection closes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConnectionSlot {
+    pub listener: usize,
+    pub ip: IpAddr,
+}
+
+/// To core 0: a connection of the sending core has closed, so its slot is free.
+pub struct ConnectionClosed(pub ConnectionSlot);
+
+/// To core 0: a connection of the sending core has moved to the given core.
+pub struct ConnectionMoved(pub engine::ids::CoreId);
+
+impl fmt::Debug for Handover {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Handover").field("identity", &self.identity).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Display for Principal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.kind, self.name)
+    }
+}

@@ -1,0 +1,47 @@
+//! The calls that collect a node's facts from its cores.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use engine::ids::Offset;
+use engine::rt::Instant;
+use replication::cores::PartitionKey;
+use wire::msg::describe_facts::{
+    ClientFacts, DenialFacts, DirFacts, GroupFacts, QuorumFacts, ReplicaFacts,
+};
+
+/// Requests a core's part of these sections of DescribeFacts.
+pub struct GatherFacts {
+    pub sections: i32,
+    /// Empty for all.
+    pub topics: Arc<BTreeSet<String>>,
+}
+
+/// One core's part of the facts, before ACLs are applied.
+#[derive(Default)]
+pub struct CoreFacts {
+    /// In the order of `log.dirs`, with only what a core knows: errors, sizes and growth.
+    pub dirs: Vec<DirFacts>,
+    pub replicas: Vec<ReplicaFacts>,
+    pub groups: Vec<GroupFacts>,
+    pub clients: Vec<ClientFacts>,
+    pub denials: Vec<DenialFacts>,
+    /// Why this core's requests to the object store fail.
+    pub store_failure: Option<String>,
+    /// Why the backup that this core writes is not up to date.
+    pub backup_failure: Option<String>,
+    /// A size limit was reached.
+    pub is_partial: bool,
+}
+
+/// Requests core 0's view of the quorum.
+pub struct GetQuorumFacts;
+
+/// `None` until the metadata log is open.
+pub type QuorumView = Option<Box<QuorumFacts>>;
+
+/// Requests the age of the first record from each offset on. The response ends early at `until`.
+pub struct FindAges {
+    pub parts: Vec<(PartitionKey, Offset)>,
+    pub until: Instant,
+}

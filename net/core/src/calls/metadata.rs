@@ -1,0 +1,150 @@
+//! Calls to core 0 that change the metadata or query the controller.
+
+use engine::ids::{BrokerId, PartitionId};
+use replication::controller::acls::{self, AclCreated};
+use replication::controller::configs::AlterOutcome;
+use replication::controller::create::TopicOutcome;
+use replication::controller::create_partitions::GrowOutcome;
+use replication::controller::credentials::CredentialOutcome;
+use replication::controller::delete::{DeleteOutcome, TopicRef};
+use replication::controller::directories::AssignOutcome;
+use replication::controller::elect::{ElectionKind, ElectionOutcome};
+use replication::controller::heartbeat::HeartbeatReply;
+use replication::controller::isr::AlterIsrOutcome;
+use replication::controller::producer_ids::ProducerIdBlock;
+use replication::controller::quotas::QuotaAltered;
+use replication::controller::reassign::{Ongoing, ReassignOutcome};
+use replication::controller::restore::RestoreStep;
+use replication::controller::tokens::TokenMade;
+use replication::controller::{Refusal, TooLarge};
+use replication::quorum::QuorumDescription;
+use wire::error_code::ErrorCode;
+use wire::msg::restore_metadata::RestoreMetadataRequest;
+
+/// The controller's result, or why the request had no effect.
+pub type Decided<T> = Result<T, ProposeError>;
+
+/// Why a metadata change was not applied.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ProposeError {
+    /// The metadata log could not be written. It may work again once there is disk space.
+    #[error("failed to write the metadata log: {0}")]
+    Log(String),
+    /// The change does not fit into one batch.
+    #[error(transparent)]
+    TooLarge(#[from] TooLarge),
+    /// This core or node is not, or is no longer, the quorum's leader.
+    #[error("not the controller")]
+    NotController,
+    /// The controller panicked; the panic is in the log.
+    #[error("the controller failed at this request")]
+    Defect,
+    /// The controller on another node rejected the request.
+    #[error("{}", .0.message())]
+    Refused(ErrorCode),
+    /// The controller on another node could not be reached.
+    #[error("the controller cannot be reached: {0}")]
+    Unreachable(String),
+}
+
+pub type TopicsCreated = Decided<Vec<TopicOutcome>>;
+pub type TopicsDeleted = Decided<Vec<DeleteOutcome>>;
+pub type PartitionsCreated = Decided<Vec<GrowOutcome>>;
+pub type ConfigsAltered = Decided<Vec<AlterOutcome>>;
+pub type CredentialsAltered = Decided<Vec<CredentialOutcome>>;
+pub type QuotasAltered = Decided<Vec<QuotaAltered>>;
+pub type TokenCreated = Decided<Result<TokenMade, Refusal>>;
+/// The token's expiry, in Unix milliseconds.
+pub type TokenChanged = Decided<Result<i64, Refusal>>;
+pub type AclsCreated = Decided<Vec<AclCreated>>;
+pub type AclsDeleted = Decided<Vec<acls::AclsDeleted>>;
+pub type Accepted = Decided<Result<(), Refusal>>;
+pub type LeadersElected = Decided<Vec<ElectionOutcome>>;
+pub type ReassignmentsAltered = Decided<Vec<ReassignOutcome>>;
+pub type Reassignments = Decided<Vec<Ongoing>>;
+pub type Quorum = Decided<QuorumDescription>;
+/// The broker epoch of the registration.
+pub type Registered = Decided<Result<i64, Refusal>>;
+pub type HeartbeatTaken = Decided<Result<HeartbeatReply, Refusal>>;
+pub type IsrsAltered = Decided<Result<Vec<AlterIsrOutcome>, Refusal>>;
+pub type DirectoriesAssigned = Decided<Result<Vec<AssignOutcome>, Refusal>>;
+pub type ProducerIds = Decided<Result<ProducerIdBlock, Refusal>>;
+/// The settings that were left out.
+pub type MetadataRestored = Decided<Result<Vec<String>, Refusal>>;
+
+/// One step of a restore from the object store.
+pub struct RestoreMetadata(pub Box<RestoreMetadataRequest>);
+
+impl RestoreMetadata {
+    pub fn of(step: RestoreStep) -> Self {
+        Self(Box::new(RestoreMetadataRequest {
+            source: step.source,
+            is_drill: step.is_drill,
+            with_unlisted: step.with_unlisted,
+            phase: step.phase,
+            validate_only: step.validate_only,
+            next_producer_id: step.next_producer_id,
+            settings: step.settings,
+            topics: step.topics,
+        }))
+    }
+
+    pub fn step(&self) -> RestoreStep {
+        let request = (*self.0).clone();
+        RestoreStep {
+            source: request.source,
+            is_drill: request.is_drill,
+            with_unlisted: request.with_unlisted,
+            phase: request.phase,
+            validate_only: request.validate_only,
+            next_producer_id: request.next_producer_id,
+            settings: request.settings,
+            topics: request.topics,
+        }
+    }
+}
+
+/// A client's request, to be forwarded unchanged to the controller on another node.
+pub struct Forward {
+    /// The request's header and body.
+    pub request: Vec<u8>,
+    /// The client's principal, serialized as Kafka does.
+    pub principal: Vec<u8>,
+    /// The client's address: 4 or 16 bytes.
+    pub host: Vec<u8>,
+}
+
+/// The response to a forwarded request, header included.
+pub type Forwarded = Decided<Vec<u8>>;
+
+/// Topics to delete.
+pub struct DeleteTopics(pub Vec<TopicRef>);
+
+/// Leaders to elect: of the partitions given, or of all that need one.
+pub struct ElectLeaders {
+    pub kind: ElectionKind,
+    pub partitions: Option<Vec<(String, PartitionId)>>,
+}
+
+/// Reassignments to list: of the partitions given, or all.
+pub struct ListReassignments(pub Option<Vec<(String, PartitionId)>>);
+
+/// Requests the state of the metadata quorum.
+pub struct DescribeQuorum;
+
+/// A broker to unregister.
+pub struct UnregisterBroker {
+    pub id: BrokerId,
+    /// Whether the node may not register or vote again.
+    pub for_good: bool,
+}
+
+/// A controller to unregister.
+pub struct UnregisterController(pub BrokerId);
+
+/// Requests a block of producer ids for a broker.
+pub struct AllocateProducerIds {
+    pub broker: BrokerId,
+    /// The broker epoch.
+    pub epoch: i64,
+}

@@ -1,0 +1,284 @@
+//! The messages that the cores of a node send each other: plain data, one file per family.
+//!
+//! A call is a type with a row in the table below. The receiving core serves it through
+//! [`Serve`](crate::core::Serve). That trait is implemented in the file that does the work, so
+//! neither this folder nor the transport depends on any handler.
+
+pub mod acls;
+pub mod append;
+pub mod broker;
+pub mod connections;
+pub mod core_moves;
+pub mod counts;
+pub mod facts;
+mod failure;
+pub mod fetch;
+pub mod fetch_watch;
+pub mod groups;
+pub mod login;
+pub mod logs;
+pub mod metadata;
+pub mod no_host;
+pub mod node;
+pub mod produce;
+pub mod quorum;
+pub mod sessions;
+pub mod share_groups;
+pub mod share_partitions;
+pub mod share_state;
+pub mod streams;
+pub mod tier;
+pub mod transactions;
+
+use replication::controller::acls::{CreateAcls, DeleteAcls};
+use replication::controller::activate::RegisterController;
+use replication::controller::brokers::RegisterBroker;
+use replication::controller::configs::AlterConfigs;
+use replication::controller::create::CreateTopics;
+use replication::controller::create_partitions::CreatePartitions;
+use replication::controller::credentials::AlterCredentials;
+use replication::controller::directories::AssignDirectories;
+use replication::controller::heartbeat::Heartbeat;
+use replication::controller::isr::AlterPartition;
+use replication::controller::quotas::AlterQuotas;
+use replication::controller::reassign::AlterReassignments;
+use replication::controller::tokens::{ChangeToken, CreateToken};
+use replication::controller::update_features::UpdateFeatures;
+use smallvec::SmallVec;
+
+use self::acls::GetAclState;
+use self::append::AppendBatch;
+use self::broker::{
+    ApplyChange, ChooseNewDirectories, DeletePartitions, FailDirectory, GatherLogEnds,
+    GatherPositions, MeasureLoads, MovePartitions, OpenPartitions, PartitionMoved,
+    PreferDirectories, ReportImpaired,
+};
+use self::core_moves::{
+    AdoptPartition, DropCheckpointEntry, PausePartition, ReleasePartition, ResumePartition,
+    WriteCheckpoint,
+};
+use self::counts::{GatherCounts, GatherHighWatermarks, GatherSample, ReadHeader};
+use self::facts::{FindAges, GatherFacts, GetQuorumFacts};
+pub use self::failure::Failure;
+use self::fetch::{FetchCall, FetchWait};
+use self::fetch_watch::WatchedFetch;
+use self::groups::{
+    CommitOffsets, ConsumerGroupBeat, DeleteGroups, DeleteOffsets, DescribeConsumerGroups,
+    DescribeGroups, FetchOffsets, GroupHeartbeat, JoinGroup, LeaveGroup, ListGroups, SyncGroup,
+};
+use self::logs::{
+    DeleteRecords, DescribeLogDirs, FindEpochEnds, ListOffsets, ListProducers, ScrubPartitions,
+};
+use self::metadata::{
+    AllocateProducerIds, DeleteTopics, DescribeQuorum, ElectLeaders, Forward, ListReassignments,
+    RestoreMetadata, UnregisterBroker, UnregisterController,
+};
+use self::node::{ClosePartitions, DrainConnections};
+use self::produce::ProduceCall;
+use self::quorum::{
+    AdmitNode, AwaitMetadataLog, ChangeVoters, DescribeLeader, ForeignRequest, GetQuorumLeader,
+    ListControllers, ReadMetadataLog, ReadSnapshot, VoterRequest,
+};
+use self::sessions::SessionCall;
+use self::share_groups::{
+    ChangeShareOffsets, DescribeShareGroups, ListSharePartitions, ShareGroupBeat,
+};
+use self::share_partitions::{InspectSharePartition, ShareCall, ShareWait};
+use self::share_state::ShareStateCall;
+use self::streams::{
+    BeginTopicCreation, DescribeStreamsGroups, EndTopicCreation, StreamsGroupBeat,
+};
+use self::tier::{
+    AppendRemoteMetadata, CheckFence, ManageTier, ReadRemoteMetadata, SubscribeCatalog,
+    TrimRemoteMetadata, UpdateCatalog,
+};
+use self::transactions::{
+    AddToTxn, CommitTxnOffsets, DescribeTxns, EndTransactions, EndTxn, FindOpenTransactions,
+    InitTxnProducer, ListTxns, MarkPartitions,
+};
+
+/// The parts of a client's request that one core serves. Usually there is one, which needs no
+/// allocation.
+pub type Parts<T> = SmallVec<[T; 1]>;
+
+/// A request from one core to another.
+pub trait Call: Sized + 'static {
+    /// The type of the response.
+    type Answer: 'static;
+    /// Whether serving is cancelled when the caller drops its future. Only for calls that do nothing but
+    /// wait.
+    const CANCELLABLE: bool;
+
+    fn into_request(self) -> Request;
+    /// Extracts the response; `None` if the reply belongs to another type of call.
+    fn answer(reply: Reply) -> Option<Self::Answer>;
+}
+
+/// Hands the table of all calls to another macro: `Call -> Answer;`, and `cancellable` where the
+/// call only waits.
+///
+/// Records pass through the hot calls, which are served without an allocation. The others return
+/// a boxed future; see [`Serve`](crate::core::Serve).
+#[macro_export]
+macro_rules! every_call {
+    ($then:ident) => {
+        $then! {
+            hot {
+                ProduceCall -> produce::Produced;
+                FetchCall -> fetch::Fetched;
+                FetchWait -> (), cancellable;
+                WatchedFetch -> fetch_watch::FetchedAndWatched;
+                SessionCall -> sessions::SessionOutcome;
+                ShareCall -> Vec<share_partitions::ShareOutcome>;
+                ShareWait -> (), cancellable;
+                CommitOffsets -> groups::PartOutcomes;
+            }
+            cold {
+                OpenPartitions -> broker::Opened;
+                ApplyChange -> ();
+                DeletePartitions -> ();
+                FailDirectory -> ();
+                MovePartitions -> broker::MovesBegun;
+                PartitionMoved -> bool;
+                ReleasePartition -> core_moves::Release;
+                PausePartition -> ();
+                AdoptPartition -> ();
+                ResumePartition -> ();
+                WriteCheckpoint -> bool;
+                DropCheckpointEntry -> ();
+                ReportImpaired -> ();
+                GatherLogEnds -> Vec<replication::controller::recovery::LogEnd>;
+                ChooseNewDirectories -> broker::Placed;
+                PreferDirectories -> ();
+                GatherPositions -> broker::PositionsByDir;
+                MeasureLoads -> broker::Loads;
+                DrainConnections -> usize;
+                ClosePartitions -> Vec<String>;
+                GatherCounts -> admin::counts::CoreReport;
+                GatherSample -> Box<counts::CoreSample>;
+                GatherHighWatermarks -> Vec<(replication::cores::PartitionKey, i64)>;
+                ReadHeader -> Option<engine::batch::BatchHeader>;
+                FindOpenTransactions -> Vec<transactions::Open>;
+                EndTransactions -> bool;
+                InspectSharePartition -> share_partitions::Inspected;
+                AppendBatch -> append::BatchAppended;
+                SubscribeCatalog -> Result<(), String>;
+                UpdateCatalog -> bool;
+                ReadRemoteMetadata -> tier::RemoteMetadataRead, cancellable;
+                AppendRemoteMetadata -> Result<bool, Failure>;
+                TrimRemoteMetadata -> Result<(), Failure>;
+                CheckFence -> tier::FenceChecked;
+                ManageTier -> tier::TierManaged;
+                ListOffsets -> logs::FoundOffsets;
+                FindEpochEnds -> logs::EpochEnds;
+                ListProducers -> logs::Producers;
+                DeleteRecords -> logs::NewStarts;
+                DescribeLogDirs -> logs::Replicas;
+                ScrubPartitions -> logs::ScrubsQueued;
+                GatherFacts -> Box<facts::CoreFacts>;
+                GetQuorumFacts -> facts::QuorumView;
+                FindAges -> Vec<i64>;
+                CreateTopics -> metadata::TopicsCreated;
+                DeleteTopics -> metadata::TopicsDeleted;
+                CreatePartitions -> metadata::PartitionsCreated;
+                AlterConfigs -> metadata::ConfigsAltered;
+                UpdateFeatures -> metadata::Accepted;
+                AlterCredentials -> metadata::CredentialsAltered;
+                AlterQuotas -> metadata::QuotasAltered;
+                CreateToken -> metadata::TokenCreated;
+                ChangeToken -> metadata::TokenChanged;
+                CreateAcls -> metadata::AclsCreated;
+                DeleteAcls -> metadata::AclsDeleted;
+                UnregisterBroker -> metadata::Accepted;
+                UnregisterController -> metadata::Accepted;
+                ElectLeaders -> metadata::LeadersElected;
+                AlterReassignments -> metadata::ReassignmentsAltered;
+                ListReassignments -> metadata::Reassignments;
+                DescribeQuorum -> metadata::Quorum;
+                RegisterBroker -> metadata::Registered;
+                Heartbeat -> metadata::HeartbeatTaken;
+                AlterPartition -> metadata::IsrsAltered;
+                AssignDirectories -> metadata::DirectoriesAssigned;
+                AllocateProducerIds -> metadata::ProducerIds;
+                RestoreMetadata -> metadata::MetadataRestored;
+                Forward -> metadata::Forwarded;
+                RegisterController -> metadata::Accepted;
+                GetAclState -> acls::AclState;
+                GetQuorumLeader -> quorum::Leader;
+                ReadMetadataLog -> Option<quorum::MetadataLogRead>;
+                AwaitMetadataLog -> (), cancellable;
+                ReadSnapshot -> Option<quorum::SnapshotRead>;
+                VoterRequest -> quorum::VoterResponse;
+                DescribeLeader -> Option<quorum::KnownLeader>;
+                ChangeVoters -> quorum::VotersChanged;
+                ListControllers -> quorum::ListedControllers;
+                AdmitNode -> quorum::NodeAdmitted;
+                ForeignRequest -> ();
+                JoinGroup -> groups::JoinOutcome, cancellable;
+                SyncGroup -> groups::SyncOutcome, cancellable;
+                GroupHeartbeat -> groups::ClassicHeartbeatOutcome;
+                LeaveGroup -> groups::PartOutcomes;
+                ConsumerGroupBeat -> groups::ConsumerGroupBeatOutcome;
+                StreamsGroupBeat -> streams::StreamsGroupBeatOutcome;
+                BeginTopicCreation -> streams::TopicCreationBegun;
+                EndTopicCreation -> ();
+                DescribeStreamsGroups -> streams::StreamsGroupDescriptions;
+                FetchOffsets -> groups::OffsetsOfGroups;
+                DeleteOffsets -> groups::PartOutcomes;
+                DescribeConsumerGroups -> groups::ConsumerGroupDescriptions;
+                DescribeGroups -> groups::GroupDescriptions;
+                ListGroups -> groups::GroupListing;
+                DeleteGroups -> groups::GroupsDeleted;
+                ShareStateCall -> share_state::StateOutcomes;
+                ShareGroupBeat -> groups::ConsumerGroupBeatOutcome;
+                DescribeShareGroups -> share_groups::ShareGroupDescriptions;
+                ListSharePartitions -> share_groups::SharePartitionLists;
+                ChangeShareOffsets -> share_groups::ShareOffsetsChanged;
+                InitTxnProducer -> transactions::TxnProducer;
+                AddToTxn -> transactions::AddedToTxn;
+                EndTxn -> transactions::TxnProducer;
+                CommitTxnOffsets -> groups::PartOutcomes;
+                MarkPartitions -> transactions::PartitionsMarked;
+                DescribeTxns -> transactions::TxnDescriptions;
+                ListTxns -> transactions::TxnListings;
+            }
+        }
+    };
+}
+
+macro_rules! declare {
+    (hot { $($hot:tt)* } cold { $($cold:tt)* }) => {
+        declare! { $($hot)* $($cold)* }
+    };
+    ($($call:ident -> $answer:ty $(, $cancellable:ident)?;)*) => {
+        /// A call on its way to another core.
+        pub enum Request {
+            $($call($call),)*
+        }
+
+        /// The response to a call, on its way back.
+        pub enum Reply {
+            $($call($answer),)*
+        }
+
+        $(impl Call for $call {
+            type Answer = $answer;
+            const CANCELLABLE: bool = declare!(@flag $($cancellable)?);
+
+            fn into_request(self) -> Request {
+                Request::$call(self)
+            }
+
+            fn answer(reply: Reply) -> Option<$answer> {
+                match reply {
+                    Reply::$call(answer) => Some(answer),
+                    _ => None,
+                }
+            }
+        })*
+    };
+    (@flag) => { false };
+    (@flag cancellable) => { true };
+}
+
+every_call!(declare);

@@ -1,0 +1,42 @@
+//! The call that appends the batches of a Produce request.
+
+use std::time::Duration;
+
+use engine::batch::validate::RecordError;
+use engine::buf::Slice;
+use engine::partition::{Acks, Appended};
+use replication::cores::PartitionKey;
+
+use super::transactions::ProducingTxn;
+use super::{Failure, Parts};
+
+/// Appends to the partitions that one core owns.
+pub struct ProduceCall {
+    pub acks: Acks,
+    pub timeout: Duration,
+    pub parts: Parts<ProducePart>,
+    /// The transaction that the records belong to. Boxed, as most belong to none.
+    pub txn: Option<Box<ProducingTxn>>,
+}
+
+/// One partition's batches.
+pub struct ProducePart {
+    pub key: PartitionKey,
+    pub records: Slice,
+}
+
+/// The result for each partition, in request order.
+pub type Produced = Parts<Result<Appended, ProduceRejection>>;
+
+/// Why a partition's batches were not appended, or not acknowledged.
+#[derive(Debug)]
+pub struct ProduceRejection {
+    pub failure: Failure,
+    pub records: Vec<RecordError>,
+}
+
+impl From<Failure> for ProduceRejection {
+    fn from(failure: Failure) -> Self {
+        Self { failure, records: Vec::new() }
+    }
+}

@@ -1,0 +1,131 @@
+//! Calls to the core that holds a fetch session (KIP-227).
+
+use std::sync::Arc;
+
+use engine::rt::Instant;
+use wire::primitives::Uuid;
+
+use super::fetch::Want;
+
+/// A topic as the client names it: by id from Fetch 13 on, by name before.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TopicRef {
+    Name(Arc<str>),
+    Id(Uuid),
+}
+
+/// One partition of a fetch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequestedPartition {
+    pub topic: TopicRef,
+    pub partition: i32,
+    pub want: Want,
+}
+
+/// What a Fetch response is about to report for a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartitionStatus {
+    pub high_watermark: i64,
+    pub log_start: i64,
+    /// Whether the response has records for the partition.
+    pub records: bool,
+    /// Whether the partition must be in the response even if its offsets are unchanged: it has an error, or a
+    /// diverging epoch.
+    pub urgent: bool,
+    pub failed: bool,
+}
+
+/// Why a fetch session cannot continue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SessionError {
+    /// The session was evicted, or never existed.
+    #[error("no such fetch session")]
+    NotFound,
+    /// The request has the wrong session epoch: an earlier request was lost, or this one is a duplicate.
+    #[error("the fetch session is at epoch {current}")]
+    Epoch { current: i32 },
+    /// The client changed between topic names and topic ids.
+    #[error("the request switches between topic names and topic ids within a fetch session")]
+    TopicIds,
+}
+
+/// A request for a new session.
+#[derive(Debug)]
+pub struct Opening {
+    pub of_replica: bool,
+    pub by_id: bool,
+    pub parts: Vec<(RequestedPartition, PartitionStatus)>,
+}
+
+/// A request within a session.
+#[derive(Debug)]
+pub struct Resuming {
+    pub id: i32,
+    pub epoch: i32,
+    pub by_id: bool,
+    pub changed: Vec<RequestedPartition>,
+    pub forgotten: Vec<(TopicRef, i32)>,
+}
+
+/// The partitions that an incremental Fetch request covers.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Resumed {
+    /// The session continues with these partitions, in this order.
+    Goes(Vec<RequestedPartition>),
+    /// The request removed the last partition, which ends the session.
+    Ended,
+}
+
+/// A partition of a session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cached {
+    pub requested: RequestedPartition,
+    /// The value last sent to the client. −1 forces the partition into the next response.
+    pub high_watermark: i64,
+    pub log_start: i64,
+}
+
+/// A session on its way to another core.
+#[derive(Debug, PartialEq, Eq)]
+pub struct MovedSession {
+    pub id: i32,
+    pub of_replica: bool,
+    pub by_id: bool,
+    pub created: Instant,
+    /// The session epoch that the next request must have.
+    pub epoch: i32,
+    /// In the order in which they are served.
+    pub parts: Vec<Cached>,
+}
+
+/// A call to a fetch session that another core holds.
+#[derive(Debug)]
+pub enum SessionCall {
+    Close(i32),
+    /// Hands the session over to the calling core, if it is at `epoch` and has at most `room` partitions.
+    Take {
+        id: i32,
+        epoch: i32,
+        room: usize,
+    },
+    Resume(Resuming),
+    /// Records what the response at `epoch` reports, in the order of the resumed partitions.
+    Settle {
+        id: i32,
+        epoch: i32,
+        said: Vec<PartitionStatus>,
+    },
+}
+
+/// The response to a [`SessionCall`].
+#[derive(Debug, PartialEq, Eq)]
+pub enum SessionResponse {
+    Closed,
+    /// `None` if the session stays where it is.
+    Taken(Option<Box<MovedSession>>),
+    Resumed(Resumed),
+    /// For each partition, whether the Fetch response must include it.
+    Settled(Vec<bool>),
+}
+
+pub type SessionOutcome = Result<SessionResponse, SessionError>;

@@ -1,0 +1,219 @@
+//! A connection's end of its fetch watches: what it knows of the partitions on each core between two Fetch
+//! requests. `api::fetch::watch` explains the protocol.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll, Waker};
+
+use engine::ids::{BrokerId, CoreId};
+use engine::partition::{Offsets, ReadBound};
+use engine::rt::Instant;
+use replication::cores::PartitionKey;
+
+use super::ConnCore;
+use crate::calls::fetch::FetchPart;
+use crate::calls::fetch_watch::{WatchId, WatchNotice, WatchedPart};
+use crate::core::Notice;
+
+/// The watches of one connection: at most one on each core.
+pub struct FetchWatches {
+    pub reader: WatchReader,
+    /// The owner cores of the last request.
+    pub cores: BTreeMap<CoreId, WatchedCore>,
+    signal: Rc<Signal>,
+}
+
+/// The fields of a request that decide what it may see. Watches serve only requests with the same.
+#[derive(PartialEq, Eq)]
+pub struct WatchReader {
+    pub bound: ReadBound,
+    /// A follower's id and broker epoch.
+    pub replica: Option<(BrokerId, i64)>,
+    pub rack: Option<Arc<str>>,
+    pub from_followers: bool,
+}
+
+/// What a connection keeps about one owner core.
+#[derive(Default)]
+pub struct WatchedCore {
+    /// How many partitions of the current request are on that core, and what the request needs from it.
+    pub partitions: usize,
+    pub need: Need,
+    pub watch: Option<FetchWatch>,
+    /// Whether the connection has had nothing to read there since it last found records. If not, the client
+    /// does not keep up with that core, and a watch would end before it is of use.
+    pub was_quiet: bool,
+    /// When a follower's fetch was last passed on to that core.
+    pub reported_at: Option<Instant>,
+    /// How often that was done by a notice since the last call.
+    pub reports: u8,
+}
+
+/// What a request needs from one core. Each includes those before it.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Need {
+    #[default]
+    Nothing,
+    /// The core must learn the follower's offsets.
+    Report,
+    /// The core must check its partitions.
+    Call,
+}
+
+/// One watch. Dropping it ends the watch on the owner core.
+pub struct FetchWatch {
+    core: Rc<ConnCore>,
+    owner: CoreId,
+    pub id: WatchId,
+    pub changes: Arc<AtomicU64>,
+    view: Rc<RefCell<View>>,
+}
+
+/// What the owner core has reported. Notices may be handled before the response that starts the watch.
+struct View {
+    /// In order of key. Empty until the watch has started, and after its end.
+    parts: Vec<WatchedPart>,
+    /// Offsets from the last notice, which replace those in `parts`.
+    offsets: Option<Vec<Offsets>>,
+    /// How many changes the offsets include.
+    changes: u64,
+    has_ended: bool,
+    signal: Rc<Signal>,
+}
+
+/// Wakes a long poll when one of its connection's watches ends.
+#[derive(Default)]
+struct Signal {
+    is_raised: Cell<bool>,
+    waker: Cell<Option<Waker>>,
+}
+
+/// The watches of all connections of one core, by their numbers, so that notices can find them.
+#[derive(Default)]
+pub struct WatchViews {
+    by_number: RefCell<BTreeMap<u64, Rc<RefCell<View>>>>,
+    next_number: Cell<u64>,
+}
+
+impl FetchWatches {
+    pub fn new(reader: WatchReader) -> Self {
+        Self { reader, cores: BTreeMap::new(), signal: Rc::default() }
+    }
+
+    /// What is kept about an owner core.
+    pub fn of(&mut self, core: CoreId) -> &mut WatchedCore {
+        self.cores.entry(core).or_default()
+    }
+
+    /// Whether there is a watch on this core.
+    pub fn covers(&self, core: CoreId) -> bool {
+        self.cores.get(&core).is_some_and(|watched| watched.watch.is_some())
+    }
+
+    /// A new watch, which the caller must ask core `owner` to start.
+    pub fn prepare(&self, core: &Rc<ConnCore>, owner: CoreId) -> FetchWatch {
+        let views = &core.fetch_views;
+        let number = views.next_number.replace(views.next_number.get() + 1);
+        let signal = Rc::clone(&self.signal);
+        let view = View { parts: Vec::new(), offsets: None, changes: 0, has_ended: false, signal };
+        let view = Rc::new(RefCell::new(view));
+        views.by_number.borrow_mut().insert(number, Rc::clone(&view));
+        let id = WatchId { core: core.id(), number };
+        FetchWatch { core: Rc::clone(core), owner, id, changes: Arc::default(), view }
+    }
+
+    /// Makes [`Self::poll_ended`] ignore the watches that have ended so far.
+    pub fn reset(&self) {
+        self.signal.is_raised.set(false);
+        self.signal.waker.set(None);
+    }
+
+    /// Ready if a watch has ended since the last [`Self::reset`].
+    pub fn poll_ended(&self, cx: &Context<'_>) -> Poll<()> {
+        if self.signal.is_raised.get() {
+            return Poll::Ready(());
+        }
+        self.signal.waker.set(Some(cx.waker().clone()));
+        Poll::Pending
+    }
+}
+
+impl FetchWatch {
+    /// Records the partitions with which the owner core has started the watch.
+    pub fn started(&self, parts: Vec<WatchedPart>) {
+        let mut view = self.view.borrow_mut();
+        if !view.has_ended {
+            view.parts = parts;
+        }
+    }
+
+    /// Drops the watch without a notice, because the owner core has not started it or ends it anyway.
+    pub fn discard(self) -> WatchId {
+        self.view.borrow_mut().has_ended = true;
+        self.id
+    }
+
+    /// Whether the watch is on so many partitions, and all their changes until now are known here.
+    pub fn is_current(&self, partitions: usize) -> bool {
+        let view = self.view.borrow();
+        view.parts.len() == partitions && view.changes == self.changes.load(Ordering::Acquire)
+    }
+
+    /// The last known state of a watched partition.
+    pub fn part(&self, key: PartitionKey) -> Option<WatchedPart> {
+        let view = self.view.borrow();
+        let at = view.position(key)?;
+        let offsets = view.offsets.as_ref().map_or(view.parts[at].offsets, |offsets| offsets[at]);
+        Some(WatchedPart { offsets, ..view.parts[at] })
+    }
+
+    /// Records the fields that were sent to the owner core.
+    pub fn reported(&self, parts: &[FetchPart]) {
+        let mut view = self.view.borrow_mut();
+        for part in parts {
+            if let Some(at) = view.position(part.key) {
+                view.parts[at].part = *part;
+            }
+        }
+    }
+}
+
+impl Drop for FetchWatch {
+    fn drop(&mut self) {
+        self.core.fetch_views.by_number.borrow_mut().remove(&self.id.number);
+        if !self.view.borrow().has_ended {
+            self.core.notify(self.owner, Notice::FetchWatch(WatchNotice::Cancel(self.id)));
+        }
+    }
+}
+
+impl View {
+    fn position(&self, key: PartitionKey) -> Option<usize> {
+        self.parts.binary_search_by_key(&key, |watched| watched.part.key).ok()
+    }
+}
+
+impl WatchViews {
+    /// Handles [`WatchNotice::Committed`].
+    pub fn committed(&self, id: WatchId, changes: u64, offsets: Vec<Offsets>) {
+        if let Some(view) = self.by_number.borrow().get(&id.number) {
+            let mut view = view.borrow_mut();
+            (view.changes, view.offsets) = (changes, Some(offsets));
+        }
+    }
+
+    /// Handles [`WatchNotice::Ended`].
+    pub fn ended(&self, id: WatchId) {
+        let Some(view) = self.by_number.borrow_mut().remove(&id.number) else { return };
+        let mut view = view.borrow_mut();
+        // Only the owner cores limit the watches, so an idle connection must not keep this memory.
+        (view.parts, view.offsets, view.has_ended) = (Vec::new(), None, true);
+        view.signal.is_raised.set(true);
+        if let Some(waker) = view.signal.waker.take() {
+            waker.wake();
+        }
+    }
+}

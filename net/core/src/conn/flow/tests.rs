@@ -1,0 +1,291 @@
+//! The order in which a connection reads and starts its requests.
+
+use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use engine::rt::Stream;
+use wire::api_key::ApiKey;
+use wire::cursor::Cursor;
+use wire::header::RequestHeader;
+use wire::msg::fetch::FetchRequest;
+use wire::msg::metadata::MetadataRequest;
+use wire::msg::produce::ProduceRequest;
+use wire::writer::Writer;
+
+use super::*;
+use crate::calls::connections::ConnectionSlot;
+use crate::calls::connections::{Identity, Principal};
+use crate::conn::budget::BudgetWait;
+use crate::conn::reply::Records;
+use crate::testing::{BareCores, Client, frame, frame_bytes};
+
+type Job = Pin<Box<dyn Future<Output = Reply>>>;
+
+/// Orders requests and charges their memory as the API layer does, and has no handlers.
+struct Charging(Rc<ConnCore>);
+
+struct Charged {
+    frame: Frame,
+    order: Order,
+    turn: Option<BudgetWait>,
+    large: bool,
+}
+
+impl Service for Charging {
+    type Request = Charged;
+
+    fn conns(&self) -> &Rc<ConnCore> {
+        &self.0
+    }
+
+    fn read(self: &Rc<Self>, _: &Rc<Conn>, frame: Frame) -> Result<Charged, RequestError> {
+        let header = RequestHeader::decode(&mut Cursor::new(&frame.bytes)).expect("a header");
+        let order = match header.api {
+            ApiKey::Produce => Order::Pipelined,
+            ApiKey::Fetch => Order::Serial,
+            _ => Order::Ordered,
+        };
+        let large = frame.ticket.is_some();
+        let turn = (!large).then(|| self.0.memory.serving.acquire(frame.bytes.len() + 4096));
+        Ok(Charged { frame, order, turn, large })
+    }
+
+    fn closed(&self, _: &Conn) {}
+}
+
+impl Request for Charged {
+    fn order(&self) -> Order {
+        self.order
+    }
+
+    fn hurries(&self) -> bool {
+        self.large || self.order != Order::Serial
+    }
+
+    fn is_large(&self) -> bool {
+        self.large
+    }
+
+    fn keeps(&self) -> Kinds {
+        Kinds { large: self.large, ..Kinds::default() }
+    }
+
+    fn poll_admission(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(turn) = &mut self.turn else { return Poll::Ready(()) };
+        Pin::new(turn).poll(cx).map(|ticket| {
+            self.frame.ticket = Some(ticket);
+            self.turn = None;
+        })
+    }
+
+    async fn serve(self) -> Reply {
+        unreachable!("jobs stand in for the handlers")
+    }
+}
+
+/// A job that responds with one byte once the gate is open.
+fn gated_job(rt: &engine::rt::Rt, gate: &Rc<Cell<bool>>) -> Job {
+    let (rt, gate) = (rt.clone(), Rc::clone(gate));
+    Box::pin(async move {
+        while !gate.get() {
+            rt.sleep(Duration::from_millis(1)).await;
+        }
+        let mut writer = Writer::new();
+        let mark = writer.begin_frame();
+        writer.bytes(b"x");
+        writer.end_frame(mark).expect("short");
+        Reply::Send(Response::new(writer.finish(), Records::default()))
+    })
+}
+
+/// Serves the one connection that comes to `addr` with these jobs in place of handlers.
+async fn serve(core: Rc<ConnCore>, addr: SocketAddr, jobs: Vec<Job>) {
+    let listener = core.rt.listen(addr, 1).await.expect("the port is free");
+    let (handoff, peer) = listener.accept().await.expect("somebody comes");
+    // Wait until everything that fits into the socket has arrived.
+    core.rt.sleep(Duration::from_millis(500)).await;
+    let stream = Stream::adopt(&core.rt, handoff).expect("a fresh socket");
+    let stream = Socket::Plain(stream);
+    let identity = Identity {
+        peer,
+        listener: 0,
+        principal: Principal::anonymous(),
+        origin: crate::calls::connections::Origin::Direct,
+        login: None,
+        software: None,
+        slot: ConnectionSlot { listener: 0, ip: peer.ip() },
+        moves: 0,
+        broker: None,
+        moved_with: None,
+    };
+    let conn = Conn::new(&core, identity);
+    let mut flow = Flow {
+        service: &Rc::new(Charging(Rc::clone(&core))),
+        core: &core,
+        conn: &conn,
+        reader: Some(Reader::new(
+            stream.clone(),
+            Rc::clone(&core.memory),
+            &[],
+            Rc::clone(&conn.frame_bytes_max),
+        )),
+        stream,
+        next: None,
+        lane: Lane::new(IN_FLIGHT_MAX),
+        ended: None,
+        deaf: false,
+        destination: None,
+        unmuting: None,
+    };
+    let jobs = RefCell::new(jobs.into_iter());
+    let start = |_| jobs.borrow_mut().next().expect("a job for every request");
+    drop(flow.run(start, Reader::fill).await);
+}
+
+fn padded(mut bytes: Vec<u8>, len: usize) -> Vec<u8> {
+    bytes.resize(4 + len, 0);
+    bytes[..4].copy_from_slice(&i32::try_from(len).expect("a frame").to_be_bytes());
+    bytes
+}
+
+#[test]
+fn a_large_frame_behind_requests_that_wait_is_left_whole() {
+    let produce = || frame(ApiKey::Produce, 9, 1, &ProduceRequest::default());
+    let ordered = frame(ApiKey::Metadata, 9, 2, &MetadataRequest::default());
+    let large = padded(produce(), 100_000);
+    // Each case gives the bytes used in the receive buffer, and how many of them belong to the
+    // large frame. If little room is left and the connection has sent a large frame before, the
+    // next large frame gets its own buffer at once.
+    for (used, begun) in [(13_000, 1000), (55_000, 5000), (60_000, 500), (60_000, 3000)] {
+        let shell = BareCores::start(15, 1);
+        let core = Rc::clone(&shell.cores[0]);
+        let addr = SocketAddr::new(shell.ip, 9093);
+        let gate = Rc::new(Cell::new(true));
+        let jobs = (0..5).map(|_| gated_job(&core.rt, &gate)).collect();
+        core.rt.spawn("flow", serve(Rc::clone(&core), addr, jobs)).detach();
+        let (pending, ordered, large) = (padded(produce(), used), ordered.clone(), large.clone());
+        shell.run(move |rt| async move {
+            let client = Client::connect(&rt, addr).await;
+            client.send(&large).await.expect("sent");
+            assert!(client.recv_frame().await.is_some());
+            gate.set(false);
+            let (head, tail) = large.split_at(begun);
+            client.send(&[&pending, &ordered, head].concat()).await.expect("sent");
+            rt.sleep(Duration::from_millis(100)).await;
+            let rest = [tail, &produce()].concat();
+            let sending = async { client.send(&rest).await.expect("sent") };
+            let opening = async {
+                rt.sleep(Duration::from_secs(5)).await;
+                gate.set(true);
+            };
+            futures_util::future::join(sending, opening).await;
+            for turn in 1..5 {
+                assert!(client.recv_frame().await.is_some(), "answer {turn}: {used} {begun}");
+            }
+        });
+        assert_eq!(frame_bytes(&shell.cores[0]), 0);
+    }
+}
+
+#[test]
+fn whole_frames_behind_a_request_that_waits_are_served_in_their_turn() {
+    let produce = frame(ApiKey::Produce, 9, 1, &ProduceRequest::default());
+    let fetch = frame(ApiKey::Fetch, 12, 2, &FetchRequest::default());
+    let metadata = frame(ApiKey::Metadata, 9, 3, &MetadataRequest::default());
+    for (first, next) in [(&produce, &metadata), (&metadata, &produce), (&fetch, &fetch)] {
+        // Send the frames in one piece, and then with the last frame split in two.
+        for cut in [0, 10] {
+            let shell = BareCores::start(16, 1);
+            let core = Rc::clone(&shell.cores[0]);
+            let addr = SocketAddr::new(shell.ip, 9093);
+            let gate = Rc::new(Cell::new(false));
+            let jobs = (0..5).map(|_| gated_job(&core.rt, &gate)).collect();
+            core.rt.spawn("flow", serve(Rc::clone(&core), addr, jobs)).detach();
+            let all = [first, next, next, next, next].map(Vec::as_slice).concat();
+            shell.run(move |rt| async move {
+                let client = Client::connect(&rt, addr).await;
+                let (head, tail) = all.split_at(all.len() - cut);
+                client.send(head).await.expect("sent");
+                rt.sleep(Duration::from_millis(100)).await;
+                client.send(tail).await.expect("sent");
+                rt.sleep(Duration::from_millis(100)).await;
+                gate.set(true);
+                for turn in 0..5 {
+                    assert!(client.recv_frame().await.is_some(), "answer {turn}, cut {cut}");
+                }
+            });
+            assert_eq!(frame_bytes(&shell.cores[0]), 0);
+        }
+    }
+}
+
+#[test]
+fn others_have_a_turn_between_large_requests_that_have_arrived() {
+    let shell = BareCores::start(17, 1);
+    let core = Rc::clone(&shell.cores[0]);
+    let addr = SocketAddr::new(shell.ip, 9093);
+    let (turns, begun) = (Rc::new(Cell::new(0_u64)), Rc::new(RefCell::new(Vec::new())));
+    let job = |_| -> Job {
+        let (turns, begun) = (Rc::clone(&turns), Rc::clone(&begun));
+        Box::pin(async move {
+            begun.borrow_mut().push(turns.get());
+            std::future::pending().await
+        })
+    };
+    core.rt.spawn("flow", serve(Rc::clone(&core), addr, (0..8).map(job).collect())).detach();
+    let (rt, seen) = (core.rt.clone(), Rc::clone(&begun));
+    let other = async move {
+        while seen.borrow().len() < 8 {
+            turns.set(turns.get() + 1);
+            rt.sleep(Duration::from_micros(1)).await;
+        }
+    };
+    core.rt.spawn("other", other).detach();
+    shell.run(move |rt| async move {
+        let client = Client::connect(&rt, addr).await;
+        let produce = frame(ApiKey::Produce, 9, 1, &ProduceRequest::default());
+        let large = padded(produce, 30_000);
+        client.send(&large.repeat(8)).await.expect("sent");
+        rt.sleep(Duration::from_secs(5)).await;
+    });
+    let begun = begun.borrow();
+    assert!(begun.len() == 8 && begun[0] < begun[7], "begun in these turns of others: {begun:?}");
+}
+
+#[test]
+fn requests_keep_running_while_a_response_is_unread() {
+    let shell = BareCores::start(14, 1);
+    let core = Rc::clone(&shell.cores[0]);
+    let addr = SocketAddr::new(shell.ip, 9093);
+    let (held, released) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(false)));
+    let first: Job = {
+        let (rt, held) = (core.rt.clone(), Rc::clone(&held));
+        Box::pin(async move {
+            while !held.get() {
+                rt.sleep(Duration::from_millis(1)).await;
+            }
+            let mut writer = Writer::new();
+            writer.bytes(&vec![0; 64 << 20]);
+            Reply::Send(Response::new(writer.finish(), Records::default()))
+        })
+    };
+    let second: Job = {
+        let (rt, released) = (core.rt.clone(), Rc::clone(&released));
+        Box::pin(async move {
+            held.set(true);
+            rt.sleep(Duration::from_secs(1)).await;
+            released.set(true);
+            Reply::Silent
+        })
+    };
+    core.rt.spawn("flow", serve(Rc::clone(&core), addr, vec![first, second])).detach();
+    shell.run(move |rt| async move {
+        let client = Client::connect(&rt, addr).await;
+        let first = frame(ApiKey::Fetch, 12, 1, &FetchRequest::default());
+        let second = frame(ApiKey::Produce, 9, 2, &ProduceRequest::default());
+        client.send(&[first, second].concat()).await.expect("sent");
+        rt.sleep(Duration::from_secs(10)).await;
+        assert!(released.get(), "the second request waits for the first one's answer to go");
+    });
+}

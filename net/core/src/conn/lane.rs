@@ -1,0 +1,299 @@
+//! The requests of one connection that are being served, in the order in which they arrived.
+//!
+//! Responses are sent in this order. Pipelined requests (Produce, OffsetCommit) run concurrently,
+//! together with at most one serial request (Fetch). Any other request starts once all earlier ones
+//! have their responses, and runs alone.
+//!
+//! Requests are first polled in arrival order, so two appends to one partition on one connection
+//! keep their order. A request's future is never dropped halfway: if the connection closes, another
+//! task runs the lane to its end ([`Lane::drain`]).
+
+use std::any::Any;
+use std::collections::VecDeque;
+use std::future::{Future, poll_fn};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use crate::conn::reply::Reply;
+
+/// Whether requests of one connection may run concurrently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// Runs concurrently with other pipelined requests. Responses are sent in request order.
+    Pipelined,
+    /// Runs concurrently with pipelined requests, but only one serial request at a time. So a
+    /// client that stops reading pins cache memory for just one response, and the requests of a
+    /// fetch session stay in order.
+    Serial,
+    /// Runs alone: it starts when all earlier requests have their responses, and later ones wait
+    /// for it.
+    Ordered,
+}
+
+/// The in-flight requests of one connection, in arrival order. `F` is the future that serves a request.
+pub(crate) struct Lane<F> {
+    slots: VecDeque<(Order, Slot<F>)>,
+    /// The last request in the lane must get its response before another starts.
+    barrier: bool,
+    /// The number of requests at the end that [`Lane::poll_again`] must not skip.
+    unpolled: usize,
+    /// Allocations to reuse for the futures of later requests.
+    spare: Vec<Pin<Box<Option<F>>>>,
+    limit: usize,
+}
+
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a box would be allocated for each response; slots are reused"
+)]
+enum Slot<F> {
+    Running(Pin<Box<Option<F>>>),
+    Done(Reply),
+}
+
+impl<F: Future<Output = Reply>> Lane<F> {
+    /// A lane for at most `limit` requests at a time.
+    pub fn new(limit: usize) -> Self {
+        Self { slots: VecDeque::new(), barrier: false, unpolled: 0, spare: Vec::new(), limit }
+    }
+
+    /// Nothing is being served and nothing waits to be sent.
+    pub fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    /// The number of in-flight requests.
+    pub fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// Whether a request of this order may start now.
+    pub fn admits(&self, order: Order) -> bool {
+        match order {
+            Order::Pipelined => !self.barrier && self.slots.len() < self.limit,
+            Order::Serial => {
+                self.admits(Order::Pipelined)
+                    && self.slots.iter().all(|(known, _)| *known != Order::Serial)
+            }
+            Order::Ordered => self.slots.is_empty(),
+        }
+    }
+
+    /// Adds a request; it starts with the next [`Lane::poll`]. Its future has some kilobytes, so it is made
+    /// only once its memory is there.
+    #[inline]
+    pub fn push(&mut self, order: Order, request: impl FnOnce() -> F) {
+        assert!(self.admits(order), "the caller checked that the lane admits it");
+        self.barrier = order == Order::Ordered;
+        let mut future = self.spare.pop().unwrap_or_else(|| Box::pin(None));
+        future.set(Some(request()));
+        self.unpolled += 1;
+        self.slots.push_back((order, Slot::Running(future)));
+    }
+
+    /// Polls every request, in order. Ready when the response to the oldest request can be sent.
+    pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.unpolled = self.slots.len();
+        self.poll_again(cx)
+    }
+
+    /// Like [`Lane::poll`], later in the same poll of the task. It skips the pipelined requests that were
+    /// polled already, because they wake the task when they can continue.
+    pub(crate) fn poll_again(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let polled = self.slots.len() - std::mem::take(&mut self.unpolled);
+        for (index, (order, slot)) in self.slots.iter_mut().enumerate() {
+            let Slot::Running(future) = slot else { continue };
+            if index < polled && *order == Order::Pipelined {
+                continue;
+            }
+            let Poll::Ready(reply) = step(future, cx) else { continue };
+            let Slot::Running(mut empty) = std::mem::replace(slot, Slot::Done(reply)) else {
+                unreachable!("it was running just now")
+            };
+            empty.set(None);
+            self.spare.push(empty);
+        }
+        if self.head().is_some() { Poll::Ready(()) } else { Poll::Pending }
+    }
+
+    /// The response to the oldest request, if it is ready, without removing it.
+    pub fn head(&self) -> Option<&Reply> {
+        match self.slots.front() {
+            Some((_, Slot::Done(reply))) => Some(reply),
+            _ => None,
+        }
+    }
+
+    /// Removes and returns the response to the oldest request, if it is ready.
+    pub fn pop(&mut self) -> Option<Reply> {
+        self.head()?;
+        let Some((_, Slot::Done(reply))) = self.slots.pop_front() else {
+            unreachable!("checked just above")
+        };
+        if self.slots.is_empty() {
+            self.barrier = false;
+        }
+        Some(reply)
+    }
+
+    /// Frees the spare allocations of an idle connection.
+    pub fn rest(&mut self) {
+        self.spare.truncate(SPARE_AT_REST);
+        self.spare.shrink_to_fit();
+    }
+
+    /// Runs the remaining requests to completion and discards their responses.
+    pub async fn drain(mut self) {
+        while !self.is_empty() {
+            poll_fn(|cx| self.poll(cx)).await;
+            while self.pop().is_some() {}
+        }
+    }
+}
+
+/// Polls one request once. A panic closes the connection, but does not abort its other requests.
+fn step<F: Future<Output = Reply>>(
+    future: &mut Pin<Box<Option<F>>>,
+    cx: &mut Context<'_>,
+) -> Poll<Reply> {
+    let running = future.as_mut().as_pin_mut().expect("a running slot holds its future");
+    catch_unwind(AssertUnwindSafe(|| running.poll(cx)))
+        .unwrap_or_else(|payload| Poll::Ready(Reply::Panicked(message(payload.as_ref()))))
+}
+
+fn message(payload: &(dyn Any + Send)) -> String {
+    let text = payload.downcast_ref::<&'static str>().copied();
+    text.or_else(|| payload.downcast_ref::<String>().map(String::as_str))
+        .unwrap_or("a panic without a message")
+        .to_owned()
+}
+
+/// Spare allocations that an idle connection keeps for its next request.
+const SPARE_AT_REST: usize = 1;
+
+#[cfg(test)]
+mod tests {
+    use std::cell::{Cell, RefCell};
+    use std::rc::Rc;
+    use std::task::Waker;
+
+    use super::*;
+
+    type Job = Pin<Box<dyn Future<Output = Reply>>>;
+
+    fn poll(lane: &mut Lane<Job>) -> Poll<()> {
+        lane.poll(&mut Context::from_waker(Waker::noop()))
+    }
+
+    fn at_once() -> Job {
+        Box::pin(async { Reply::Silent })
+    }
+
+    fn when(gate: &Rc<Cell<bool>>) -> Job {
+        let gate = Rc::clone(gate);
+        Box::pin(poll_fn(
+            move |_| if gate.get() { Poll::Ready(Reply::Silent) } else { Poll::Pending },
+        ))
+    }
+
+    #[test]
+    fn responses_are_sent_in_request_order() {
+        let gate = Rc::new(Cell::new(false));
+        let mut lane = Lane::new(8);
+        lane.push(Order::Pipelined, || when(&gate));
+        lane.push(Order::Pipelined, at_once);
+        assert!(poll(&mut lane).is_pending(), "the second one is done, but waits behind the first");
+        assert!(lane.pop().is_none());
+        gate.set(true);
+        assert!(poll(&mut lane).is_ready());
+        assert!(lane.pop().is_some() && lane.pop().is_some() && lane.pop().is_none());
+    }
+
+    #[test]
+    fn an_ordered_request_waits_and_makes_wait() {
+        let mut lane = Lane::new(8);
+        lane.push(Order::Pipelined, at_once);
+        assert!(lane.admits(Order::Pipelined) && !lane.admits(Order::Ordered));
+        assert!(poll(&mut lane).is_ready());
+        assert!(!lane.admits(Order::Ordered), "its answer is not sent yet");
+        drop(lane.pop());
+        lane.push(Order::Ordered, at_once);
+        assert!(!lane.admits(Order::Pipelined));
+        assert!(poll(&mut lane).is_ready());
+        drop(lane.pop());
+        assert!(lane.admits(Order::Pipelined));
+    }
+
+    #[test]
+    fn one_serial_request_runs_beside_pipelined_ones() {
+        let gate = Rc::new(Cell::new(false));
+        let mut lane = Lane::new(8);
+        lane.push(Order::Serial, || when(&gate));
+        assert!(lane.admits(Order::Pipelined) && !lane.admits(Order::Serial));
+        lane.push(Order::Pipelined, || when(&gate));
+        gate.set(true);
+        assert!(poll(&mut lane).is_ready());
+        assert!(!lane.admits(Order::Serial), "its answer is not sent yet");
+        drop(lane.pop());
+        assert!(lane.admits(Order::Serial));
+    }
+
+    #[test]
+    fn the_lane_is_bounded() {
+        let gate = Rc::new(Cell::new(false));
+        let mut lane = Lane::new(2);
+        lane.push(Order::Pipelined, || when(&gate));
+        lane.push(Order::Pipelined, || when(&gate));
+        assert!(!lane.admits(Order::Pipelined));
+    }
+
+    #[test]
+    fn requests_start_in_order() {
+        let seen = Rc::new(RefCell::new(Vec::new()));
+        let mut lane: Lane<Job> = Lane::new(8);
+        for n in 0..5 {
+            let seen = Rc::clone(&seen);
+            lane.push(Order::Pipelined, || {
+                Box::pin(async move {
+                    seen.borrow_mut().push(n);
+                    Reply::Silent
+                })
+            });
+        }
+        assert!(poll(&mut lane).is_ready());
+        assert_eq!(*seen.borrow(), [0, 1, 2, 3, 4]);
+    }
+
+    #[test]
+    fn a_waiting_pipelined_request_is_polled_once_for_each_poll_of_the_task() {
+        let polls = Rc::new(Cell::new(0));
+        let counted = || -> Job {
+            let polls = Rc::clone(&polls);
+            Box::pin(poll_fn(move |_| {
+                polls.set(polls.get() + 1);
+                Poll::Pending
+            }))
+        };
+        let mut lane = Lane::new(8);
+        let mut polls_after = |order| {
+            lane.push(order, counted);
+            assert!(lane.poll_again(&mut Context::from_waker(Waker::noop())).is_pending());
+            polls.take()
+        };
+        let orders = [Order::Pipelined, Order::Pipelined, Order::Serial, Order::Pipelined];
+        assert_eq!(orders.map(&mut polls_after), [1, 1, 1, 2], "a long poll may have to end");
+        assert!(poll(&mut lane).is_pending());
+        assert_eq!(polls.get(), 4);
+    }
+
+    #[test]
+    fn a_panic_stays_in_its_slot() {
+        let mut lane: Lane<Job> = Lane::new(8);
+        lane.push(Order::Pipelined, || Box::pin(async { panic!("on purpose") }));
+        lane.push(Order::Pipelined, at_once);
+        assert!(poll(&mut lane).is_ready());
+        assert!(matches!(lane.pop(), Some(Reply::Panicked(text)) if text == "on purpose"));
+        assert!(matches!(lane.pop(), Some(Reply::Silent)));
+    }
+}

@@ -1,0 +1,388 @@
+//! Reads frames from the socket, and chooses the memory that holds the bytes received so far.
+//!
+//! ```text
+//! idle         256 bytes inside the connection; a frame that fits is copied out of them, and once
+//!              more comes than fits, the next buffer is a pooled one
+//! small        a pooled buffer of 4 to 64 KiB, many frames per receive; each frame is a slice of it
+//! large        a frame above 64 KiB: its first 64 KiB, then one more byte, then a reservation
+//!              of its full size from the core's budget, then a buffer of that size
+//! ```
+//!
+//! A length prefix alone reserves nothing: a peer holds memory in proportion to what it has sent,
+//! and the full size only while bytes keep arriving ([`super::watch`] reclaims it otherwise). A
+//! connection that has completed a large frame before gets the next one's buffer at once if the
+//! budget has room, which saves copying the first 64 KiB.
+
+use std::cell::Cell;
+use std::fmt;
+use std::io;
+use std::rc::Rc;
+
+use engine::buf::{FrameBuf, FramePool, Slice};
+
+use super::budget::{Budget, Ticket};
+use super::framing::{BadPrefix, Prefix};
+use super::socket::Socket;
+use super::watch::{Activity, Kinds, Watch};
+
+/// Where the memory for frames comes from, on one core.
+pub struct Memory {
+    /// The pool of receive buffers.
+    pub pool: FramePool,
+    /// Budget for the buffers that small frames (up to 64 KiB) are received in.
+    pub(crate) filling: Rc<Budget>,
+    /// Budget for small frames while their requests are served.
+    pub serving: Rc<Budget>,
+    /// Budget for the buffers that receive the first 64 KiB of larger frames. Separate from
+    /// `filling`, so that queued large frames cannot block small ones.
+    pub(crate) probing: Rc<Budget>,
+    /// Budget for frames above [`SMALL_MAX`], held until their request has been served.
+    pub large: Rc<Budget>,
+    /// `socket.request.max.bytes`.
+    pub frame_bytes_max: usize,
+}
+
+/// One request as received, without its length prefix, and the memory reserved for it.
+#[derive(Debug)]
+pub struct Frame {
+    /// Header and body; only the body once the header has been decoded.
+    pub bytes: Slice,
+    /// The memory reservation; `None` for a small frame that has not reserved its memory yet.
+    pub ticket: Option<Ticket>,
+}
+
+/// Why a receive returned no bytes.
+#[derive(Debug)]
+pub enum ReadEnd {
+    /// The peer has closed its sending side.
+    Closed,
+    /// The connection is broken.
+    Broken(io::Error),
+}
+
+/// The receiving half of a connection.
+pub struct Reader {
+    stream: Socket,
+    memory: Rc<Memory>,
+    inline: [u8; INLINE],
+    inline_len: usize,
+    /// The last receive filled the connection's 256-byte inline buffer, so much more may be waiting.
+    crowded: bool,
+    buf: Option<Filling>,
+    /// Size of the next buffer for small frames; adapts to the traffic.
+    next_size: usize,
+    /// The peer has sent a complete large frame before, so the next one may get its full buffer at once.
+    proven: bool,
+    /// Largest frame that the peer may send now.
+    frame_bytes_max: Rc<Cell<usize>>,
+}
+
+/// A receive buffer, how much of it is filled, and its memory reservation.
+struct Filling {
+    bytes: FrameBuf,
+    len: usize,
+    ticket: Ticket,
+    kind: Kind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// Frames up to [`SMALL_MAX`].
+    Small,
+    /// The first [`SMALL_MAX`] bytes of a larger frame.
+    Probing,
+    /// All of a larger frame.
+    Large,
+}
+
+impl Reader {
+    /// A reader that starts with bytes received before, on another core.
+    pub fn new(
+        stream: Socket,
+        memory: Rc<Memory>,
+        unread: &[u8],
+        frame_bytes_max: Rc<Cell<usize>>,
+    ) -> Self {
+        let mut reader = Self {
+            stream,
+            memory,
+            inline: [0; INLINE],
+            inline_len: 0,
+            crowded: false,
+            buf: None,
+            next_size: SMALL_MIN,
+            proven: false,
+            frame_bytes_max,
+        };
+        reader.inline[..unread.len()].copy_from_slice(unread);
+        reader.inline_len = unread.len();
+        reader
+    }
+
+    /// The next whole frame, if it has arrived.
+    pub fn frame(&mut self) -> Result<Option<Frame>, BadPrefix> {
+        let Prefix::Frame(len) = Prefix::read(self.pending(), self.frame_bytes_max.get())? else {
+            return Ok(None);
+        };
+        let whole = PREFIX + len;
+        if self.pending().len() < whole {
+            return Ok(None);
+        }
+        let Some(buf) = &mut self.buf else {
+            let mut copy = self.memory.pool.take(len);
+            copy[..len].copy_from_slice(&self.inline[PREFIX..whole]);
+            self.inline.copy_within(whole..self.inline_len, 0);
+            self.inline_len -= whole;
+            return Ok(Some(Frame { bytes: copy.split_to(len), ticket: None }));
+        };
+        let _prefix = buf.bytes.split_to(PREFIX);
+        let bytes = buf.bytes.split_to(len);
+        buf.len -= whole;
+        let ticket = if buf.kind == Kind::Large {
+            self.proven = true;
+            assert_eq!(buf.len, 0, "a large buffer is filled with one frame");
+            self.buf.take().map(|buf| buf.ticket)
+        } else {
+            None
+        };
+        Ok(Some(Frame { bytes, ticket }))
+    }
+
+    /// Bytes received that are not handed out as frames yet.
+    pub(crate) fn pending(&self) -> &[u8] {
+        match &self.buf {
+            Some(buf) => &buf.bytes[..buf.len],
+            None => &self.inline[..self.inline_len],
+        }
+    }
+
+    /// Whether to receive more bytes now, into the current buffer. False while a complete frame is
+    /// buffered: its request would not start until more bytes arrive, and the client may be waiting
+    /// for the response before it sends any.
+    pub fn has_room(&self) -> bool {
+        if self.missing() == Some(0) {
+            return false;
+        }
+        match &self.buf {
+            // The buffer may have spare capacity (sizes are powers of two), but a large one holds
+            // only one frame.
+            Some(buf) if buf.kind == Kind::Large => true,
+            Some(buf) => buf.len < buf.bytes.len(),
+            None => self.inline_len < INLINE,
+        }
+    }
+
+    /// The kind of memory that the reader holds now.
+    pub(crate) fn keeps(&self) -> Kinds {
+        match self.buf.as_ref().map(|buf| buf.kind) {
+            None => Kinds::default(),
+            Some(Kind::Small) => Kinds { filling: true, ..Kinds::default() },
+            Some(Kind::Probing) => Kinds { probing: true, ..Kinds::default() },
+            Some(Kind::Large) => Kinds { large: true, ..Kinds::default() },
+        }
+    }
+
+    /// Gives the buffers back if nothing is in them.
+    pub fn rest(&mut self) {
+        self.stream.rest();
+        self.crowded = false;
+        if self.buf.as_ref().is_some_and(|buf| buf.len == 0) {
+            self.buf = None;
+            self.next_size = SMALL_MIN;
+        }
+    }
+
+    /// Whether the bytes received beyond the last frame are few enough to move with the connection.
+    pub(crate) fn is_portable(&self) -> bool {
+        self.pending().len() <= INLINE
+    }
+
+    /// The socket and the bytes received beyond the last frame, for another core.
+    pub(crate) fn into_parts(self) -> (Socket, Vec<u8>) {
+        assert!(self.is_portable(), "the caller checked that the reader can move");
+        let unread = self.pending().to_vec();
+        (self.stream, unread)
+    }
+
+    /// Receives at least one byte, first reserving memory if the current frame needs it. Returns
+    /// the reader and whether bytes arrived; false means that `Watch::interrupt` ended the wait.
+    pub async fn fill(mut self, watch: Rc<Watch>) -> (Self, Result<bool, ReadEnd>) {
+        let outcome = self.fill_in_place(&watch).await;
+        watch.enter(Activity::Paused);
+        (self, outcome)
+    }
+
+    async fn fill_in_place(&mut self, watch: &Watch) -> Result<bool, ReadEnd> {
+        let proof = self.make_room(watch).await?;
+        if let (Some(byte), Some(buf)) = (proof, &mut self.buf) {
+            buf.bytes[buf.len] = byte;
+            buf.len += 1;
+        }
+        let missing = self.missing();
+        if self.buf.is_some() || self.stream.has_spare_memory() {
+            watch.note_spare_memory();
+        }
+        watch.enter(match &self.buf {
+            _ if self.pending().is_empty() => Activity::Idle,
+            None => Activity::Inline,
+            Some(buf) => match buf.kind {
+                Kind::Small => Activity::Filling,
+                Kind::Probing => Activity::Probing,
+                Kind::Large => Activity::Large,
+            },
+        });
+        let space = match &mut self.buf {
+            // Read only this frame: it takes the whole buffer, and later bytes go into another.
+            Some(buf) if buf.kind == Kind::Large => {
+                let missing = missing.expect("a large buffer begins with a frame's length");
+                &mut buf.bytes[buf.len..][..missing]
+            }
+            Some(buf) => &mut buf.bytes[buf.len..],
+            None => &mut self.inline[self.inline_len..],
+        };
+        let space_len = space.len();
+        assert!(space_len > 0, "a receive of nothing would look like the peer's end");
+        let receive = async {
+            match missing {
+                Some(missing) if missing > HINT_MIN => {
+                    let expect = missing.min(space_len);
+                    self.stream.recv_hint(&mut space[..expect], expect).await
+                }
+                _ => self.stream.recv(space).await,
+            }
+        };
+        let received = match watch.unless_interrupted(receive).await {
+            Some(received) => received.map_err(ReadEnd::Broken)?,
+            None => return Ok(false),
+        };
+        if received == 0 {
+            return Err(ReadEnd::Closed);
+        }
+        watch.received(received);
+        match &mut self.buf {
+            Some(buf) => buf.len += received,
+            None => self.inline_len += received,
+        }
+        let filled = received == space_len;
+        self.crowded = filled && self.buf.is_none();
+        if filled && self.next_size < SMALL_MAX {
+            self.next_size *= 4;
+        }
+        Ok(true)
+    }
+
+    /// Bytes that the frame at the head lacks, once its length is known.
+    fn missing(&self) -> Option<usize> {
+        let pending = self.pending();
+        match Prefix::read(pending, self.frame_bytes_max.get()) {
+            Ok(Prefix::Frame(len)) => Some((PREFIX + len).saturating_sub(pending.len())),
+            _ => None,
+        }
+    }
+
+    /// Makes room for at least one byte. Before reserving a large buffer, it receives one more byte
+    /// to check that the peer is still sending; it then returns that byte.
+    async fn make_room(&mut self, watch: &Watch) -> Result<Option<u8>, ReadEnd> {
+        let held = self.pending().len();
+        let whole = self.missing().map_or(PREFIX, |missing| held + missing);
+        let room = match &self.buf {
+            Some(buf) => buf.bytes.len(),
+            None => INLINE,
+        };
+        let nearly_full = self.buf.as_ref().is_some_and(|buf| {
+            let few = buf.bytes.capacity() / 4;
+            buf.kind == Kind::Small && held < few && room - held < few
+        });
+        if held < room && (whole <= room || whole > SMALL_MAX) && !nearly_full {
+            // Switch to a pooled buffer, so that many small frames arrive in one receive.
+            if self.crowded
+                && whole <= room
+                && let Some(ticket) = self.memory.filling.try_acquire(self.next_size)
+            {
+                self.replace(self.next_size, ticket, Kind::Small);
+            }
+            return Ok(None);
+        }
+        if whole <= SMALL_MAX {
+            self.make_room_small(whole, watch).await;
+            return Ok(None);
+        }
+        if self.proven
+            && let Some(ticket) = self.memory.large.try_acquire(whole)
+        {
+            self.replace(whole, ticket, Kind::Large);
+            return Ok(None);
+        }
+        if held < SMALL_MAX {
+            watch.enter(self.in_line());
+            let ticket = self.memory.probing.acquire(SMALL_MAX).await;
+            self.replace(SMALL_MAX, ticket, Kind::Probing);
+            return Ok(None);
+        }
+        let mut proof = [0];
+        watch.enter(Activity::Probing);
+        if self.stream.recv(&mut proof).await.map_err(ReadEnd::Broken)? == 0 {
+            return Err(ReadEnd::Closed);
+        }
+        watch.received(proof.len());
+        watch.enter(Activity::InLine);
+        let ticket = self.memory.large.acquire(whole).await;
+        self.replace(whole, ticket, Kind::Large);
+        Ok(Some(proof[0]))
+    }
+
+    /// Moves the received bytes into a buffer for small frames; the first frame is `whole` bytes
+    /// long. The memory reservation moves to the new buffer. The old buffer is now used only by the
+    /// frames sliced from it, and those have their own reservations while they are served.
+    async fn make_room_small(&mut self, whole: usize, watch: &Watch) {
+        let least = whole.max(SMALL_MIN).next_power_of_two();
+        let held =
+            self.buf.as_ref().filter(|buf| buf.kind == Kind::Small).map(|buf| buf.ticket.bytes());
+        let wanted = least.max(self.next_size);
+        if held != Some(wanted)
+            && let Some(ticket) = self.memory.filling.try_acquire(wanted)
+        {
+            return self.replace(wanted, ticket, Kind::Small);
+        }
+        if held.is_some_and(|held| held >= least) {
+            let old = self.buf.take().expect("it is held");
+            let mut bytes = self.memory.pool.take(old.ticket.bytes());
+            bytes[..old.len].copy_from_slice(&old.bytes[..old.len]);
+            self.buf = Some(Filling { bytes, ..old });
+            return;
+        }
+        watch.enter(self.in_line());
+        let ticket = self.memory.filling.acquire(least).await;
+        self.replace(least, ticket, Kind::Small);
+    }
+
+    fn in_line(&self) -> Activity {
+        if self.buf.is_some() { Activity::InLineHolding } else { Activity::InLine }
+    }
+
+    fn replace(&mut self, size: usize, ticket: Ticket, kind: Kind) {
+        let mut bytes = self.memory.pool.take(size);
+        let len = self.pending().len();
+        bytes[..len].copy_from_slice(self.pending());
+        self.inline_len = 0;
+        self.buf = Some(Filling { bytes, len, ticket, kind });
+    }
+}
+
+impl fmt::Debug for Reader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reader").field("pending", &self.pending().len()).finish_non_exhaustive()
+    }
+}
+
+/// Bytes of the length prefix.
+const PREFIX: usize = size_of::<i32>();
+/// What an idle connection can receive without a pooled buffer; most requests of idle clients
+/// (ApiVersions, Metadata, Heartbeat) fit.
+const INLINE: usize = 256;
+/// Smallest pooled buffer: a page.
+const SMALL_MIN: usize = 4 << 10;
+/// Largest buffer for small frames. A larger frame gets this much before its full size is reserved.
+const SMALL_MAX: usize = 64 << 10;
+/// If a frame lacks more bytes than this, the socket wakes the task only when all of them have arrived.
+const HINT_MIN: usize = 64 << 10;

@@ -1,0 +1,242 @@
+//! The result of a handler: a response, no response, or closing the connection.
+
+use engine::buf::Slice;
+use engine::rt::Outgoing;
+use smallvec::SmallVec;
+use wire::writer::{Encoded, Piece};
+
+use crate::conn::budget::Ticket;
+use crate::conn::watch::Kinds;
+
+/// The outcome of one request, seen from its connection.
+#[derive(Debug)]
+pub enum Reply {
+    /// A frame to send.
+    Send(Response),
+    /// A frame to send, after which the connection is closed.
+    Last(Response, RequestError),
+    /// No response is expected (Produce with acks=0).
+    Silent,
+    /// The connection is closed once the earlier responses are sent.
+    Close(RequestError),
+    /// The handler panicked with this message; the connection is closed.
+    Panicked(String),
+}
+
+/// Why a request is rejected by closing the connection, as Kafka does.
+#[derive(Debug, PartialEq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RequestError {
+    /// The header or the body does not match the request's API key and version.
+    #[error("sent a request that cannot be read: {0}")]
+    Malformed(#[from] wire::error::DecodeError),
+    /// Longer than any request of its kind needs to be.
+    #[error("sent a {api} of {len} bytes; at most {max} are allowed")]
+    TooLong { api: &'static str, len: usize, max: usize },
+    /// An API that this listener does not serve.
+    #[error("sent a request with API key {0}, which this listener does not serve")]
+    UnknownApi(i16),
+    /// A version outside the advertised range.
+    #[error("sent {api} version {version}; the supported versions are {min} to {max}")]
+    UnsupportedVersion { api: &'static str, version: i16, min: i16, max: i16 },
+    /// The client sent a request before it authenticated.
+    #[error(
+        "sent a {api} before it logged in; set security.protocol to {protocol} in the client, and \
+         sasl.mechanism to one of {offered}"
+    )]
+    Unauthenticated { api: &'static str, protocol: &'static str, offered: String },
+    /// The client's session expired, and it did not re-authenticate.
+    #[error(
+        "did not log in again before its login ended (connections.max.reauth.ms, or its token); newer clients do"
+    )]
+    Expired,
+    /// The client chose a SASL mechanism that the listener does not offer.
+    #[error("requested SASL mechanism {requested:?}; this listener offers {offered}{}", if .requested == "GSSAPI" { KERBEROS } else { "" })]
+    UnknownMechanism { requested: String, offered: String },
+    /// Authentication failed.
+    #[error("could not log in as {user:?} by {mechanism}: {why}")]
+    LoginFailed { user: String, mechanism: &'static str, why: String },
+    /// A Produce with acks=0 failed. It gets no response, so only closing the connection notifies the client.
+    #[error("sent a Produce with acks=0 that failed: {0}")]
+    Unacknowledged(String),
+    /// A request could not be forwarded to the controller on another node.
+    #[error("sent a request for the controller, which did not respond: {0}")]
+    NotForwarded(String),
+    /// The response cannot be encoded in its version: a bug in this program.
+    #[error("sent a request whose response could not be encoded: {0}")]
+    Unencodable(#[from] wire::error::EncodeError),
+}
+
+/// An encoded response, and the record bytes to insert into it when it is sent.
+#[derive(Debug, Default)]
+pub struct Response {
+    encoded: Encoded,
+    records: Records,
+    /// The reservation of working memory for the response, released once it is sent.
+    claimed: Option<Ticket>,
+    /// The reservation for the cache memory that the response's records occupy until it is sent.
+    _pinned: Option<Ticket>,
+}
+
+/// The record bytes of one response, as runs of cache slices. The encoded response has a
+/// placeholder (a token) where each run belongs.
+#[derive(Debug, Default)]
+pub struct Records {
+    slices: SmallVec<[Slice; 2]>,
+    /// Where each run ends in `slices`.
+    ends: SmallVec<[usize; 1]>,
+}
+
+impl Reply {
+    /// The same response, after which the connection is closed.
+    pub fn and_close(self, error: RequestError) -> Self {
+        match self {
+            Self::Send(response) => Self::Last(response, error),
+            other => other,
+        }
+    }
+}
+
+impl Response {
+    /// A response from its encoded fields, and the `records` that their placeholders refer to.
+    pub fn new(encoded: Encoded, records: Records) -> Self {
+        Self { encoded, records, claimed: None, _pinned: None }
+    }
+
+    /// Keeps these memory reservations until the response is sent. `claimed` is resized to what the
+    /// response uses.
+    pub fn charged(mut self, claimed: Option<Ticket>, pinned: Option<Ticket>) -> Self {
+        self.claimed = claimed.map(|mut ticket| {
+            ticket.resize(self.encoded.head.capacity());
+            ticket
+        });
+        self._pinned = pinned;
+        self
+    }
+
+    /// The kinds of memory that the response holds.
+    pub(crate) fn keeps(&self) -> Kinds {
+        Kinds {
+            pinned: !self.records.slices.is_empty(),
+            working: self.claimed.is_some(),
+            ..Kinds::default()
+        }
+    }
+
+    /// Bytes on the wire, the length prefix included.
+    pub fn len(&self) -> usize {
+        self.encoded.len()
+    }
+
+    /// The response's bytes in order, without copying any. Each call counts the long slices as sent
+    /// once more, which decides when they switch to zero-copy sends (`Slice::lend`).
+    pub fn pieces(&self) -> impl Iterator<Item = Outgoing<'_>> {
+        self.encoded.pieces().flat_map(|piece| {
+            let (head, run) = match piece {
+                Piece::Head(bytes) => (Some(Outgoing::Copied(bytes)), &[][..]),
+                Piece::Splice(splice) => (None, self.records.run(splice.token)),
+            };
+            let run = run.iter().map(|slice| match slice.lend() {
+                Some(lent) => Outgoing::Lent(lent),
+                None => Outgoing::Copied(slice),
+            });
+            head.into_iter().chain(run)
+        })
+    }
+
+    /// Returns the buffers of a sent response, for reuse.
+    pub fn into_spent(self) -> Encoded {
+        self.encoded
+    }
+}
+
+impl Records {
+    /// Adds a run of record slices. Returns the token that stands for it in the encoded response,
+    /// and its length in bytes.
+    pub fn push(&mut self, run: impl IntoIterator<Item = Slice>) -> (u32, u32) {
+        let start = self.slices.len();
+        self.slices.extend(run);
+        self.ends.push(self.slices.len());
+        let len: usize = self.slices[start..].iter().map(|slice| slice.len()).sum();
+        let token = self.ends.len() - 1;
+        (
+            u32::try_from(token).expect("a response has fewer runs than bytes"),
+            u32::try_from(len).expect("a read is bounded by an i32 of bytes"),
+        )
+    }
+
+    /// Bytes of all slices.
+    pub fn len(&self) -> usize {
+        self.slices.iter().map(|slice| slice.len()).sum()
+    }
+
+    /// Bytes of cache that the slices keep in memory.
+    pub fn pinned_bytes(&self) -> usize {
+        self.slices.iter().map(Slice::region_bytes).sum()
+    }
+
+    /// If the slices pin more than `bytes_max` of cache, copies those that pin much more than their
+    /// own length.
+    pub fn relieve(&mut self, bytes_max: usize) {
+        if self.pinned_bytes() <= bytes_max {
+            return;
+        }
+        for slice in &mut self.slices {
+            if slice.len() <= slice.region_bytes() / WORTH_COPYING {
+                *slice = Slice::from_vec(slice.to_vec());
+            }
+        }
+    }
+
+    fn run(&self, token: u32) -> &[Slice] {
+        let token = token as usize;
+        let start = token.checked_sub(1).map_or(0, |before| self.ends[before]);
+        &self.slices[start..self.ends[token]]
+    }
+}
+
+/// A slice is copied if the cache region that it pins is this many times its length.
+const WORTH_COPYING: usize = 4;
+
+const KERBEROS: &str =
+    ". Kerberos is the default of most clients and is not built; set sasl.mechanism in the client";
+
+#[cfg(test)]
+mod tests {
+    use wire::writer::Writer;
+
+    use super::*;
+
+    #[test]
+    fn pieces_interleave_head_and_records() {
+        let mut records = Records::default();
+        let (first, len) =
+            records.push([Slice::from_vec(b"ab".to_vec()), Slice::from_vec(b"c".to_vec())]);
+        assert_eq!(len, 3);
+        let (second, _) = records.push([Slice::from_vec(b"xyz".to_vec())]);
+        let mut writer = Writer::new();
+        writer.bytes(b"<");
+        writer.splice(first, 3);
+        writer.bytes(b"|");
+        writer.splice(second, 3);
+        writer.bytes(b">");
+        let response = Response::new(writer.finish(), records);
+        let pieces: Vec<_> = response.pieces().map(|piece| piece.bytes()).collect();
+        assert_eq!(pieces.concat(), b"<abc|xyz>");
+        assert_eq!(response.len(), 9);
+    }
+
+    #[test]
+    fn short_slices_of_long_regions_are_copied_when_they_keep_too_much() {
+        let region = Slice::from_vec(vec![7; 1000]);
+        let mut records = Records::default();
+        let (token, _) = records.push([region.slice(..10), region.slice(10..800)]);
+        assert_eq!(records.pinned_bytes(), 2000);
+        records.relieve(2000);
+        assert_eq!(records.pinned_bytes(), 2000);
+        records.relieve(1999);
+        assert_eq!(records.pinned_bytes(), 1010);
+        let bytes: Vec<u8> = records.run(token).iter().flat_map(|slice| slice.to_vec()).collect();
+        assert_eq!(bytes, vec![7; 800]);
+    }
+}

@@ -1,0 +1,47 @@
+//! The interface between a connection and the API layer that serves its requests. Both traits are
+//! resolved at compile time.
+
+use std::rc::Rc;
+use std::task::{Context, Poll};
+
+use super::read::Frame;
+use super::reply::{Reply, RequestError};
+use super::watch::Kinds;
+use super::{Conn, ConnCore, Order};
+
+/// Turns the frames of a core's connections into requests.
+pub trait Service: 'static {
+    type Request: Request;
+
+    fn conns(&self) -> &Rc<ConnCore>;
+
+    /// Reads the header of a request. An error closes the connection.
+    fn read(self: &Rc<Self>, conn: &Rc<Conn>, frame: Frame) -> Result<Self::Request, RequestError>;
+
+    /// Releases what belongs to a connection that has closed. Its last requests may still be running.
+    fn closed(&self, conn: &Conn);
+}
+
+/// A request that has arrived and has not started.
+pub trait Request: 'static {
+    /// Which other requests of the connection may run concurrently with this one.
+    fn order(&self) -> Order;
+
+    /// Whether earlier long polls on the connection must end so that this request can start. False
+    /// for a small consumer Fetch: otherwise a consumer that pipelines fetches would never wait.
+    fn hurries(&self) -> bool;
+
+    /// Whether the request holds much memory. It is then not delayed by a quota, because others
+    /// would wait for that memory.
+    fn is_large(&self) -> bool;
+
+    /// The kind of memory that the request holds while it waits to start.
+    fn keeps(&self) -> Kinds;
+
+    /// Ready once the frame is charged to the core's memory.
+    fn poll_admission(&mut self, cx: &mut Context<'_>) -> Poll<()>;
+
+    /// Runs the handler, if the client's authentication state allows the request. Any earlier SASL
+    /// request has completed by now.
+    fn serve(self) -> impl Future<Output = Reply> + 'static;
+}

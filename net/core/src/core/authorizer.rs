@@ -1,0 +1,263 @@
+//! Authorization as in Kafka's StandardAuthorizer: super users may do everything, other principals
+//! what the ACLs allow. Without `authorizer.class.name` everything is allowed.
+
+use std::cell::{Cell, RefCell};
+use std::net::IpAddr;
+
+use config::Settings;
+use replication::image::{AccessQuestion, Acls, Image, Verdict};
+
+use crate::calls::connections::Principal;
+
+/// An operation on a resource; Kafka's `AclOperation`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(i8)]
+pub enum Operation {
+    Read = 3,
+    Write = 4,
+    Create = 5,
+    Delete = 6,
+    Alter = 7,
+    Describe = 8,
+    ClusterAction = 9,
+    DescribeConfigs = 10,
+    AlterConfigs = 11,
+    IdempotentWrite = 12,
+    CreateTokens = 13,
+    DescribeTokens = 14,
+}
+
+impl Operation {
+    /// Whether the operation changes the cluster, as opposed to producing, consuming or describing.
+    pub const fn changes(self) -> bool {
+        matches!(
+            self,
+            Self::Create | Self::Delete | Self::Alter | Self::AlterConfigs | Self::CreateTokens
+        )
+    }
+}
+
+/// The type of a resource; Kafka's `ResourceType`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(i8)]
+pub enum ResourceKind {
+    Topic = 2,
+    Group = 3,
+    Cluster = 4,
+    TransactionalId = 5,
+    DelegationToken = 6,
+    /// The owner of delegation tokens.
+    User = 7,
+}
+
+/// The name of the one resource of kind [`ResourceKind::Cluster`].
+pub const CLUSTER: &str = "kafka-cluster";
+
+/// One core's authorizer.
+#[derive(Debug, Default)]
+pub struct Authorizer {
+    /// `None` if no authorizer is configured, so that everything is allowed.
+    rules: Option<Rules>,
+    /// Incremented whenever the ACLs change.
+    generation: Cell<u64>,
+    /// Whether this core knows that the node has loaded the ACLs. Core 0 knows it first.
+    is_loaded: Cell<bool>,
+    /// On core 0 until the ACLs are loaded: the metadata in the node's log at startup, committed or
+    /// not.
+    replayed: RefCell<Option<Image>>,
+    /// On core 0: whether the metadata log replaces a lost one, so that it may lack any ACL.
+    is_log_lost: Cell<bool>,
+}
+
+/// Caches the last permission granted to a connection. A producer or consumer needs the same one
+/// for every request.
+#[derive(Debug, Default)]
+pub struct LastGrant {
+    /// The operation and resource kind, with the [`Authorizer::generation`] in which they were
+    /// granted.
+    what: Option<(u64, Operation, ResourceKind)>,
+    name: String,
+}
+
+#[derive(Debug)]
+struct Rules {
+    super_users: Vec<Principal>,
+    /// Whether resources without ACLs are open to everyone.
+    open: bool,
+}
+
+/// The principal and address from which a request comes.
+#[derive(Clone, Copy, Debug)]
+pub struct Requester<'a> {
+    pub principal: &'a Principal,
+    pub host: IpAddr,
+}
+
+impl Authorizer {
+    /// The authorizer for these settings.
+    pub fn new(settings: &Settings) -> Self {
+        let rules = (!settings.authorizer_class_name.is_empty()).then(|| Rules {
+            super_users: settings
+                .super_users
+                .split(';')
+                .filter_map(|user| user.trim().strip_prefix("User:").map(Principal::user))
+                .collect(),
+            open: settings.allow_everyone_if_no_acl_found,
+        });
+        Self { rules, ..Self::default() }
+    }
+
+    /// Stores the image that the node replayed from its own metadata log, whose ACLs apply until the current
+    /// ones are loaded.
+    pub fn set_replayed(&self, image: &Image, is_log_lost: bool) {
+        self.replayed.replace(Some(image.clone()));
+        self.is_log_lost.set(is_log_lost);
+    }
+
+    /// Records that the published metadata now has the cluster's current ACLs.
+    pub fn set_loaded(&self) {
+        self.is_loaded.set(true);
+        self.replayed.take();
+    }
+
+    /// See [`Self::set_loaded`].
+    pub fn is_loaded(&self) -> bool {
+        self.is_loaded.get()
+    }
+
+    /// See [`Self::set_replayed`].
+    pub fn replayed(&self) -> Option<Image> {
+        self.replayed.borrow().clone()
+    }
+
+    /// See [`Self::set_replayed`].
+    pub fn is_log_lost(&self) -> bool {
+        self.is_log_lost.get()
+    }
+
+    /// Whether an ACL allows the operation, ignoring `allow.everyone.if.no.acl.found`.
+    pub fn allows_explicitly(
+        acls: &Acls,
+        requester: Requester<'_>,
+        operation: Operation,
+        kind: ResourceKind,
+        name: &str,
+    ) -> bool {
+        matches!(acls.decide(&access(requester, operation, kind, name)), Verdict::Allowed)
+    }
+
+    /// Whether the ACLs do not matter for this principal.
+    pub fn allows_everything(&self, principal: &Principal) -> bool {
+        self.rules.as_ref().is_none_or(|rules| rules.super_users.contains(principal))
+    }
+
+    /// Invalidates cached permissions if the new image has different ACLs.
+    pub fn published(&self, old: &Image, new: &Image) {
+        if !std::ptr::eq(old.acls(), new.acls()) {
+            self.generation.set(self.generation.get() + 1);
+        }
+    }
+
+    /// Calls `decide`, unless `last` already caches this permission and the ACLs have not changed since.
+    pub fn remembering(
+        &self,
+        last: &mut LastGrant,
+        (operation, kind, name): (Operation, ResourceKind, &str),
+        decide: impl FnOnce() -> bool,
+    ) -> bool {
+        let what = Some((self.generation.get(), operation, kind));
+        if last.what == what && last.name == name {
+            return true;
+        }
+        let allowed = decide();
+        if allowed && self.is_on() && name.len() <= NAME_LEN_KEPT {
+            last.what = what;
+            name.clone_into(&mut last.name);
+        }
+        allowed
+    }
+
+    /// Whether an authorizer is configured.
+    pub fn is_on(&self) -> bool {
+        self.rules.is_some()
+    }
+
+    /// Whether the principal may do `operation` to the resource.
+    pub fn allows(
+        &self,
+        acls: &Acls,
+        requester: Requester<'_>,
+        operation: Operation,
+        kind: ResourceKind,
+        name: &str,
+    ) -> bool {
+        let Some(rules) = &self.rules else { return true };
+        if rules.super_users.contains(requester.principal) {
+            return true;
+        }
+        match acls.decide(&access(requester, operation, kind, name)) {
+            Verdict::Allowed => true,
+            Verdict::Denied | Verdict::Silent => false,
+            Verdict::Unruled => rules.open,
+        }
+    }
+
+    /// Whether the principal may do `operation` to some resource of the kind.
+    pub fn allows_any(
+        &self,
+        acls: &Acls,
+        requester: Requester<'_>,
+        operation: Operation,
+        kind: ResourceKind,
+    ) -> bool {
+        let Some(rules) = &self.rules else { return true };
+        rules.super_users.contains(requester.principal)
+            || rules.open
+            || acls.allow_any(&access(requester, operation, kind, ""))
+    }
+}
+
+fn access<'a>(
+    requester: Requester<'a>,
+    operation: Operation,
+    kind: ResourceKind,
+    resource_name: &'a str,
+) -> AccessQuestion<'a> {
+    AccessQuestion {
+        user: &requester.principal.name,
+        host: requester.host,
+        operation: operation as i8,
+        resource_type: kind as i8,
+        resource_name,
+    }
+}
+
+/// The longest resource name that a connection caches: the limit for topics. Group names may be
+/// longer.
+const NAME_LEN_KEPT: usize = 249;
+
+#[cfg(test)]
+mod tests {
+    use config::Config;
+
+    use super::*;
+
+    #[test]
+    fn a_granted_permission_is_cached_until_the_acls_change() {
+        let class = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+        let authorizer = Authorizer::new(&Config::builder().set(class).build().expect("valid"));
+        let mut last = LastGrant::default();
+        let mut allows = |access, verdict| authorizer.remembering(&mut last, access, || verdict);
+        let write = (Operation::Write, ResourceKind::Topic, "t");
+        assert!(!allows(write, false));
+        assert!(allows(write, true), "a denial is not remembered");
+        assert!(!allows((Operation::Read, ResourceKind::Topic, "t"), false));
+        assert!(!allows((Operation::Write, ResourceKind::Group, "t"), false));
+        assert!(!allows((Operation::Write, ResourceKind::Topic, "u"), false));
+        let image = Image::default();
+        authorizer.published(&image, &image);
+        assert!(allows(write, false), "the ACLs are the same");
+        authorizer.published(&image, &Image::default());
+        assert!(!allows(write, false));
+    }
+}

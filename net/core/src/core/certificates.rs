@@ -1,0 +1,187 @@
+//! Loads and reloads a listener's certificates. When a file or its path changes, new connections
+//! get the new certificate within seconds; existing connections keep theirs.
+
+use std::fs;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use config::client::ClientSecurity;
+use config::tls::{StoreAt, Tls};
+use security::client::{ClientOptions, Security, load_identity, load_trusted, trust_warnings};
+use security::tls::rustls::ServerConfig;
+use security::tls::{Certificate, ClientAuth, PrincipalRules, ServerOptions, describe};
+
+use super::expiry::{Expiry, unix_seconds};
+
+/// TLS on one listener; all cores share it.
+#[derive(Debug)]
+pub struct Certificates {
+    listener: String,
+    /// The rules that map client certificates to principals.
+    pub rules: PrincipalRules,
+    /// The TLS configuration for new connections. The lock is held only briefly.
+    current: Mutex<Arc<ServerConfig>>,
+    pub expiry: Expiry,
+    seen: Seen,
+}
+
+impl Certificates {
+    /// Reads the keystore and truststore. Blocks.
+    pub fn load(listener: &str, settings: &Tls) -> Result<Self, String> {
+        let rules = PrincipalRules::read(&settings.mapping_rules)
+            .map_err(|error| format!("ssl.principal.mapping.rules: {error}"))?;
+        let seen = Seen::of(stores(settings));
+        let (config, certificate) = read(settings)?;
+        let expiry = Expiry::default();
+        expiry.set(certificate);
+        expiry.log(listener);
+        warn_of_trust(listener, settings);
+        let listener = listener.to_owned();
+        Ok(Self { listener, rules, current: Mutex::new(Arc::new(config)), expiry, seen })
+    }
+
+    /// The TLS configuration for a new connection.
+    pub fn current(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Reloads the keystore and truststore if they have changed, and warns if the certificate
+    /// expires soon. Blocks.
+    pub fn refresh(&self, settings: &Tls) {
+        if self.seen.update(stores(settings)) {
+            self.reload(settings);
+        }
+        self.expiry.log(&self.listener);
+    }
+
+    fn reload(&self, settings: &Tls) {
+        let listener = &self.listener;
+        match read(settings) {
+            Ok((config, certificate)) => {
+                warn_of_trust(listener, settings);
+                self.expiry.set(certificate);
+                *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
+            }
+            Err(error) => logging::error!(
+                listener,
+                "failed to load the changed certificates, keeping the old ones: {error}"
+            ),
+        }
+    }
+}
+
+fn warn_of_trust(listener: &str, settings: &Tls) {
+    for warning in settings.trusted.iter().flat_map(trust_warnings) {
+        logging::warn!(listener, "in the trust store, {warning}");
+    }
+}
+
+/// How often the files are checked for changes.
+pub const REFRESH: Duration = Duration::from_secs(10);
+
+/// The security settings with which this node connects to other nodes; all cores share them.
+#[derive(Debug, Default)]
+pub struct Outgoing {
+    /// The settings for new connections. The lock is held only briefly.
+    current: Mutex<Security>,
+    pub expiry: Expiry,
+    seen: Seen,
+}
+
+impl Outgoing {
+    /// Reads the keystore and truststore. Blocks.
+    pub fn load(settings: &ClientSecurity) -> Result<Self, String> {
+        let seen = Seen::of(outgoing_stores(settings));
+        let current = Security::load(settings).map_err(|error| error.to_string())?;
+        let expiry = Expiry::default();
+        expiry.set(client_certificate(settings));
+        Ok(Self { current: Mutex::new(current), expiry, seen })
+    }
+
+    /// The security settings for a new connection.
+    pub fn current(&self) -> Security {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Reads the stores again if they have changed. Blocks.
+    pub fn refresh(&self, settings: &ClientSecurity) {
+        if !self.seen.update(outgoing_stores(settings)) {
+            return;
+        }
+        match Security::load(settings) {
+            Ok(new) => {
+                self.expiry.set(client_certificate(settings));
+                *self.current.lock().unwrap_or_else(PoisonError::into_inner) = new;
+            }
+            Err(error) => logging::error!(
+                "failed to load the changed certificates for connections to other nodes, keeping \
+                 the old ones: {error}"
+            ),
+        }
+    }
+}
+
+/// The stores that were last read, each with its file's modification time.
+#[derive(Debug, Default)]
+struct Seen(Mutex<Vec<(StoreAt, Option<SystemTime>)>>);
+
+impl Seen {
+    fn of<'a>(stores: impl Iterator<Item = &'a StoreAt>) -> Self {
+        let seen = Self::default();
+        seen.update(stores);
+        seen
+    }
+
+    /// Records the path and modification time of each store, and returns whether any has changed.
+    fn update<'a>(&self, stores: impl Iterator<Item = &'a StoreAt>) -> bool {
+        let time = |store: &StoreAt| match store {
+            StoreAt::File { path, .. } => fs::metadata(path).and_then(|it| it.modified()).ok(),
+            StoreAt::Inline(_) => None,
+        };
+        let now: Vec<_> = stores.map(|store| (store.clone(), time(store))).collect();
+        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut *seen, now) != *seen
+    }
+}
+
+/// Whether a listener could use these stores. Blocks.
+pub fn check(settings: &Tls) -> Result<(), String> {
+    read(settings).map(drop)
+}
+
+/// Reads the stores. An expired certificate is rejected: no client would accept it.
+fn read(settings: &Tls) -> Result<(ServerConfig, Option<Certificate>), String> {
+    let key_password = settings.key_password.as_ref().map(|it| it.reveal());
+    let identity = load_identity(&settings.identity, key_password)?;
+    let trusted = settings.trusted.as_ref().map(load_trusted).transpose()?.unwrap_or_default();
+    let certificate = identity.chain.first().and_then(describe);
+    if let Some(expired) = certificate.as_ref().filter(|it| it.until <= unix_seconds()) {
+        return Err(format!("the certificate of {} has expired; renew it", expired.subject));
+    }
+    let options = ServerOptions {
+        identity,
+        trusted,
+        client_auth: match &*settings.client_auth {
+            "required" => ClientAuth::Required,
+            "requested" => ClientAuth::Requested,
+            _ => ClientAuth::None,
+        },
+        protocols: &settings.protocols,
+        cipher_suites: &settings.cipher_suites,
+    };
+    Ok((options.build().map_err(|error| error.to_string())?, certificate))
+}
+
+/// The client certificate that this node presents to other nodes. Blocks.
+fn client_certificate(settings: &ClientSecurity) -> Option<Certificate> {
+    let identity = ClientOptions::load(settings.tls.as_ref()?).ok()?.identity?;
+    describe(identity.chain.first()?)
+}
+
+fn stores(settings: &Tls) -> impl Iterator<Item = &StoreAt> {
+    std::iter::once(&settings.identity).chain(&settings.trusted)
+}
+
+fn outgoing_stores(settings: &ClientSecurity) -> impl Iterator<Item = &StoreAt> {
+    settings.tls.iter().flat_map(|tls| tls.identity.iter().chain(&tls.trusted))
+}

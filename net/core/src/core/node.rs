@@ -1,0 +1,177 @@
+//! Facts that all cores of a node share from the start, and the metadata published to them later.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI16, Ordering};
+
+use config::Config;
+use config::listener::ListenerSecurity;
+use config::logins::Logins;
+use engine::ids::BrokerId;
+use engine::log::dir::DirContents;
+use engine::rt::Instant;
+use replication::features::SUPPORTED;
+use replication::image::{Endpoint, LevelRange};
+use wire::api_key::ApiKey;
+
+use crate::calls::share_partitions::SessionCount;
+use crate::core::busyness::Busyness;
+use crate::core::certificates::{Certificates, Outgoing};
+use crate::core::events::Events;
+use crate::core::history::History;
+use crate::core::probes::Probes;
+use crate::core::quotas::Accounts;
+use crate::core::telemetry::Telemetry;
+use crate::core::token_keys::TokenKeys;
+use logging::Loggers;
+
+/// The node's state that all cores share, set up before they start.
+#[derive(Debug)]
+pub struct Node {
+    pub id: BrokerId,
+    /// The cluster's id as Kafka writes it.
+    pub cluster_id: String,
+    /// The static configuration: file, command line and defaults. Dynamic settings are published
+    /// with the metadata.
+    pub config: Config,
+    /// Every API that is served.
+    pub apis: &'static [ApiKey],
+    /// The level of `kraft.version`, from the metadata log.
+    pub kraft_version: AtomicI16,
+    /// Whether this node is the quorum's only voter, so that there is no remote controller.
+    pub decides_alone: AtomicBool,
+    /// Whether no controller has accepted a heartbeat of this broker for `broker.session.timeout.ms`.
+    pub session_has_expired: AtomicBool,
+    /// The number of cores.
+    pub cores: usize,
+    /// How busy each of them is.
+    pub busyness: Busyness,
+    /// The bound listeners, in the order of the `listeners` setting.
+    pub listeners: Vec<Listening>,
+    /// The listeners of `controller.listener.names`. Their indices follow those of
+    /// [`Self::listeners`].
+    pub controller_listeners: Vec<Listening>,
+    /// The process's log levels; `None` if they cannot be changed.
+    pub loggers: Option<Arc<dyn Loggers>>,
+    /// The contents of each log directory, in the order of `log.dirs`.
+    pub dirs: Vec<Arc<DirContents>>,
+    /// Index of the directory with the metadata log; `None` if that is not one of `log.dirs`.
+    pub metadata_dir: Option<usize>,
+    /// The metadata log's directory, if it is not one of `log.dirs`.
+    pub separate_metadata_dir: Option<Arc<DirContents>>,
+    /// The security settings for connections to other brokers, and to controllers.
+    pub to_brokers: Arc<Outgoing>,
+    pub to_controllers: Arc<Outgoing>,
+    pub of_clients: OfClients,
+    /// Which other brokers are known to be alive.
+    pub probes: Probes,
+    pub past: Past,
+}
+
+/// What the node remembers for DescribeFacts. It is lost when the node stops.
+#[derive(Debug, Default)]
+pub struct Past {
+    pub events: Events,
+    pub history: History,
+}
+
+/// What the node holds for its clients, within limits for all cores together.
+#[derive(Debug, Default)]
+pub struct OfClients {
+    /// What they have used of their quotas.
+    pub accounts: Accounts,
+    /// The metrics that they push.
+    pub telemetry: Telemetry,
+    pub share_sessions: SessionCount,
+}
+
+impl Node {
+    /// Whether the listener of that number is for controllers.
+    pub(crate) fn is_for_controllers(&self, index: usize) -> bool {
+        index >= self.listeners.len()
+    }
+
+    /// Reloads changed certificate files, and refreshes the OAuth token keys. Blocks.
+    pub fn renew_certificates(&self, config: &Config, now: Instant) {
+        for listener in self.listeners.iter().chain(&self.controller_listeners) {
+            if let (Some(certificates), Some(tls)) = (&listener.tls, config.tls(&listener.name)) {
+                certificates.refresh(tls);
+            }
+            listener.token_keys.iter().for_each(|it| it.refresh_in_background(now));
+        }
+        self.to_brokers.refresh(config.to_brokers());
+        self.to_controllers.refresh(config.to_controllers());
+        // With a controller listener, this certificate's expiry is already logged for that
+        // listener.
+        if self.controller_listeners.is_empty() {
+            self.to_controllers.expiry.log(config.controller_listener_name());
+        }
+    }
+
+    /// When the certificates in use expire, in Unix seconds by listener.
+    pub fn certificate_expiries(&self) -> Vec<(String, i64)> {
+        let listeners = self.listeners.iter().chain(&self.controller_listeners);
+        let served = listeners.filter_map(|it| Some((&*it.name, &it.tls.as_ref()?.expiry)));
+        let shown = (self.config.controller_listener_name(), &self.to_controllers.expiry);
+        let all = served.chain(self.controller_listeners.is_empty().then_some(shown));
+        all.filter_map(|(name, expiry)| Some((name.to_owned(), expiry.until()?))).collect()
+    }
+
+    /// Whether any listener or outgoing connection has certificates or OAuth token keys to refresh.
+    pub fn has_certificates(&self) -> bool {
+        let mut listeners = self.listeners.iter().chain(&self.controller_listeners);
+        listeners.any(|listener| listener.tls.is_some() || listener.token_keys.is_some())
+            || self.config.to_controllers().tls.is_some()
+    }
+
+    /// Whether this node is the quorum's only voter.
+    pub fn decides_alone(&self) -> bool {
+        self.decides_alone.load(Ordering::Relaxed)
+    }
+
+    /// Whether this broker's session with the controller has expired; see [`Self::session_has_expired`].
+    pub fn has_expired_session(&self) -> bool {
+        self.session_has_expired.load(Ordering::Relaxed)
+    }
+
+    /// The listener with this index. A connection stores only the index of its listener.
+    pub fn listening(&self, index: usize) -> &Listening {
+        self.listeners
+            .get(index)
+            .unwrap_or_else(|| &self.controller_listeners[index - self.listeners.len()])
+    }
+}
+
+/// A listener that is bound.
+#[derive(Clone, Debug)]
+pub struct Listening {
+    pub name: String,
+    pub security: ListenerSecurity,
+    /// The listener's certificates, if it uses TLS.
+    pub tls: Option<Arc<Certificates>>,
+    /// The SASL settings, if clients must authenticate.
+    pub logins: Option<Arc<Logins>>,
+    /// The keys that verify tokens, if OAUTHBEARER is offered.
+    pub token_keys: Option<Arc<TokenKeys>>,
+    /// The address advertised to clients of this listener.
+    pub advertised_host: String,
+    pub advertised_port: u16,
+}
+
+/// Converts listeners into the endpoints of a registration.
+pub fn endpoints(listeners: &[Listening]) -> Vec<Endpoint> {
+    let named = listeners.iter().map(|listener| Endpoint {
+        name: listener.name.as_str().into(),
+        host: listener.advertised_host.as_str().into(),
+        port: listener.advertised_port,
+        security_protocol: listener.security.id(),
+    });
+    named.collect()
+}
+
+/// The feature levels that this program supports.
+pub fn supported_features() -> Vec<(String, LevelRange)> {
+    let ranges = SUPPORTED.iter().map(|feature| {
+        (feature.name.to_owned(), LevelRange { min: feature.min, max: feature.max })
+    });
+    ranges.collect()
+}

@@ -1,0 +1,191 @@
+//! The partitions of this node. Every core knows the owner core of each partition, and holds the state of
+//! those that it owns.
+
+mod pause;
+
+use std::cell::{Cell, RefCell};
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::ids::ProducerId;
+use engine::partition::Partition;
+use engine::rt::{Instant, Map, Rt};
+use futures_util::lock::Mutex;
+use replication::cores::PartitionKey;
+use replication::image::Image;
+
+use self::pause::Pauses;
+use crate::calls::broker::Home;
+use crate::mesh::held::HELD;
+
+/// A partition that this core owns.
+#[derive(Clone)]
+pub enum Owned {
+    /// The log is open. Whether it serves clients depends on its leader or follower role.
+    Open(Rc<Partition>),
+    /// The log could not be opened. Its files are unchanged.
+    Offline {
+        /// Why the partition is offline.
+        reason: Arc<str>,
+        reopen: Reopen,
+    },
+}
+
+/// When an offline partition is opened again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reopen {
+    /// Not before the next start.
+    Never,
+    /// Every few seconds, because the disk was only full.
+    WithRoom,
+    /// After a backoff: the error may pass, or the operator may correct it.
+    Later,
+    /// The log's files are gone. It is recreated empty once its records can be fetched from another replica.
+    Empty,
+}
+
+/// Why a partition is not served here.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unserved {
+    /// Another core or node has it, or none does: the client's metadata is stale.
+    #[error("the partition is not here")]
+    NotHere,
+    /// Its files could not be opened.
+    #[error("{0}")]
+    Offline(Arc<str>),
+}
+
+/// One core's view of the node's partitions.
+pub struct Partitions {
+    homes: RefCell<Map<PartitionKey, Home>>,
+    owned: RefCell<Map<PartitionKey, Owned>>,
+    /// When a client first and last named a leader epoch that the partition has not reached.
+    doubts: RefCell<Map<PartitionKey, (Instant, Instant)>>,
+    /// Partitions opened since the metadata was last published.
+    opened: RefCell<Vec<Weak<Partition>>>,
+    /// Held while partitions are opened, deleted or closed.
+    pub change_lock: Mutex<()>,
+    /// Set once shutdown has closed the partitions.
+    pub are_closed: Cell<bool>,
+    pauses: Pauses,
+    /// The number of partitions that have moved to this core while they served.
+    pub moved_here: Cell<u64>,
+}
+
+impl Partitions {
+    pub fn new(rt: &Rt) -> Self {
+        Self {
+            homes: RefCell::new(Map::with_hasher(rt.hash_state())),
+            owned: RefCell::new(Map::with_hasher(rt.hash_state())),
+            doubts: RefCell::new(Map::with_hasher(rt.hash_state())),
+            opened: RefCell::default(),
+            change_lock: Mutex::new(()),
+            are_closed: Cell::new(false),
+            pauses: Pauses::default(),
+            moved_here: Cell::new(0),
+        }
+    }
+
+    /// A partition's owner core and log directory; `None` if this node has no replica of it. While the
+    /// partition moves between cores its owner is [`HELD`], so use the owner only for a call, and before the
+    /// next await.
+    pub fn home(&self, key: PartitionKey) -> Option<Home> {
+        self.homes.borrow().get(&key).copied()
+    }
+
+    /// An open partition of this core, or why it is not served.
+    pub fn open(&self, key: PartitionKey) -> Result<Rc<Partition>, Unserved> {
+        match self.owned.borrow().get(&key) {
+            Some(Owned::Open(partition)) => Ok(Rc::clone(partition)),
+            Some(Owned::Offline { reason, .. }) => Err(Unserved::Offline(Arc::clone(reason))),
+            None => Err(Unserved::NotHere),
+        }
+    }
+
+    /// A partition of this core, whatever its state.
+    pub fn owned(&self, key: PartitionKey) -> Option<Owned> {
+        self.owned.borrow().get(&key).cloned()
+    }
+
+    /// All open partitions of this core, in order of key.
+    pub fn all_open(&self) -> Vec<(PartitionKey, Rc<Partition>)> {
+        let owned = self.owned.borrow();
+        let open = owned.iter().filter_map(|(key, owned)| match owned {
+            Owned::Open(partition) => Some((*key, Rc::clone(partition))),
+            Owned::Offline { .. } => None,
+        });
+        let mut open: Vec<_> = open.collect();
+        open.sort_unstable_by_key(|(key, _)| *key);
+        open
+    }
+
+    /// The same for a loop that waits between partitions. It holds only the current one, because a partition
+    /// cannot move to another core while it is held.
+    pub fn each_open(&self) -> impl Iterator<Item = (PartitionKey, Rc<Partition>)> + use<> {
+        let open = self.all_open().into_iter().map(|(key, it)| (key, Rc::downgrade(&it)));
+        let open: Vec<_> = open.collect();
+        open.into_iter().filter_map(|(key, partition)| Some((key, partition.upgrade()?)))
+    }
+
+    /// How many partitions of this core could not be opened.
+    pub fn offline(&self) -> usize {
+        let owned = self.owned.borrow();
+        owned.values().filter(|owned| matches!(owned, Owned::Offline { .. })).count()
+    }
+
+    /// What `pick` finds in the partitions of this core, in order of key.
+    pub fn select<T>(
+        &self,
+        pick: impl Fn(PartitionKey, &Owned) -> Option<T>,
+    ) -> Vec<(PartitionKey, T)> {
+        let owned = self.owned.borrow();
+        let picked = owned.iter().filter_map(|(key, owned)| Some((*key, pick(*key, owned)?)));
+        let mut picked: Vec<_> = picked.collect();
+        picked.sort_unstable_by_key(|(key, _)| *key);
+        picked
+    }
+
+    /// Passes the next unallocated producer id of `image` to newly opened partitions. They then know that a
+    /// producer with this id or a higher one started after they were opened.
+    pub fn published(&self, image: &Image) {
+        let first_new = image.next_producer_id().unwrap_or(ProducerId(0));
+        for partition in self.opened.take().iter().filter_map(Weak::upgrade) {
+            partition.set_first_new_producer_id(first_new);
+        }
+    }
+
+    /// Records that a client sent a newer leader epoch than the partition has. Returns for how long such
+    /// requests have been arriving with no gap longer than `pause_max`.
+    pub fn note_doubt(&self, key: PartitionKey, now: Instant, pause_max: Duration) -> Duration {
+        let mut doubts = self.doubts.borrow_mut();
+        let (first, last) = doubts.entry(key).or_insert((now, now));
+        if now.since(*last) > pause_max {
+            *first = now;
+        }
+        *last = now;
+        now.since(*first)
+    }
+
+    pub fn settle(&self, key: PartitionKey, home: Home) {
+        let core = if self.is_paused(key) { HELD } else { home.core };
+        self.homes.borrow_mut().insert(key, Home { core, ..home });
+    }
+
+    pub fn unsettle(&self, key: PartitionKey) {
+        self.homes.borrow_mut().remove(&key);
+    }
+
+    /// Sets a partition's state, and returns the previous one.
+    pub fn insert(&self, key: PartitionKey, owned: Owned) -> Option<Owned> {
+        if let Owned::Open(partition) = &owned {
+            self.opened.borrow_mut().push(Rc::downgrade(partition));
+        }
+        self.owned.borrow_mut().insert(key, owned)
+    }
+
+    pub fn remove(&self, key: PartitionKey) -> Option<Owned> {
+        self.doubts.borrow_mut().remove(&key);
+        self.owned.borrow_mut().remove(&key)
+    }
+}

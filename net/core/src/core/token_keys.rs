@@ -1,0 +1,282 @@
+//! The keys that verify OAUTHBEARER tokens on a listener. They are refetched periodically, and when
+//! a token names an unknown key.
+
+use std::fs;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::{Duration, SystemTime};
+
+use config::client::{ClientSecurity, ClientTls};
+use config::oauth::{KeysAt, OAuth};
+use engine::rt::Instant;
+use security::client::{Security, fetch};
+use security::oauth::KeySet;
+
+/// One listener's token keys; all cores share them.
+#[derive(Debug)]
+pub struct TokenKeys {
+    listener: String,
+    settings: OAuth,
+    /// The TLS settings for fetching the keys.
+    security: Security,
+    /// The keys in use. The lock is held only briefly.
+    current: Mutex<Arc<KeySet>>,
+    /// Set when a token named an unknown key.
+    wanted: AtomicBool,
+    seen: Mutex<Seen>,
+    /// The last refresh, which may still run.
+    refreshing: Mutex<Option<thread::JoinHandle<()>>>,
+}
+
+/// When the keys were last loaded.
+#[derive(Debug, Default)]
+struct Seen {
+    /// When they were last fetched, and whether that succeeded.
+    fetched: Option<(Instant, bool)>,
+    /// The modification time of their file.
+    changed: Option<SystemTime>,
+}
+
+impl TokenKeys {
+    /// Reads or fetches the keys. An unreachable provider is retried later; until then no client
+    /// can authenticate. Blocks.
+    pub fn load(listener: &str, settings: &OAuth, now: Instant) -> Result<Self, String> {
+        let security = match &settings.keys {
+            KeysAt::Url { url, trusted } => {
+                let (trusted, identity, key_password) = (trusted.clone(), None, None);
+                let tls = ClientTls { trusted, identity, key_password, checks_names: true };
+                let settings = ClientSecurity { tls: Some(tls), login: None };
+                match Security::load(&settings) {
+                    Ok(security) => security,
+                    Err(error) if url.starts_with("https:") => return Err(error.to_string()),
+                    // A plain HTTP URL needs TLS only if it redirects, so ignore the error.
+                    Err(_) => Security::default(),
+                }
+            }
+            KeysAt::File(_) => Security::default(),
+        };
+        let keys = Self {
+            listener: listener.to_owned(),
+            settings: settings.clone(),
+            security,
+            current: Mutex::default(),
+            wanted: AtomicBool::new(false),
+            seen: Mutex::default(),
+            refreshing: Mutex::default(),
+        };
+        if settings.issuer.is_none() {
+            logging::warn!(
+                listener,
+                "tokens of any issuer are accepted if one of the keys signed them, and providers \
+                 may share keys between tenants; set sasl.oauthbearer.expected.issuer"
+            );
+        }
+        match (&settings.keys, keys.read(now)) {
+            (KeysAt::File(_), Err(why)) => Err(why),
+            _ => Ok(keys),
+        }
+    }
+
+    /// The keys to verify a token with.
+    pub fn current(&self) -> Arc<KeySet> {
+        Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Requests an early refresh, because a token named an unknown key.
+    pub fn want(&self) {
+        self.wanted.store(true, Ordering::Relaxed);
+    }
+
+    /// Refreshes the keys if that is due. It uses its own thread, so that a slow provider delays
+    /// neither the reload of certificates nor the few threads that file operations share.
+    pub(crate) fn refresh_in_background(self: &Arc<Self>, now: Instant) {
+        let mut refreshing = self.refreshing.lock().unwrap_or_else(PoisonError::into_inner);
+        if refreshing.as_ref().is_some_and(|thread| !thread.is_finished()) || !self.is_due(now) {
+            return;
+        }
+        let keys = Arc::clone(self);
+        match thread::Builder::new().name("token-keys".into()).spawn(move || keys.refresh(now)) {
+            Ok(thread) => *refreshing = Some(thread),
+            Err(error) => {
+                logging::warn!("cannot start a thread to fetch the OAuth signing keys: {error}")
+            }
+        }
+    }
+
+    /// Refreshes the keys if that is due. Blocks.
+    fn refresh(&self, now: Instant) {
+        if self.is_due(now) {
+            self.wanted.store(false, Ordering::Relaxed);
+            // A failure has been logged already.
+            drop(self.read(now));
+        }
+    }
+
+    fn is_due(&self, now: Instant) -> bool {
+        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        if let KeysAt::File(path) = &self.settings.keys {
+            return seen.changed != changed(path);
+        }
+        match seen.fetched {
+            Some((at, true)) => {
+                let age = now.since(at);
+                let is_wanted = self.wanted.load(Ordering::Relaxed);
+                age >= self.settings.refresh || (is_wanted && age >= BETWEEN_WANTED)
+            }
+            _ => true,
+        }
+    }
+
+    fn read(&self, now: Instant) -> Result<(), String> {
+        let (bytes, place, changed) = match &self.settings.keys {
+            KeysAt::File(path) => {
+                let changed = changed(path);
+                let bytes = fs::read(path).map_err(|error| error.to_string());
+                (bytes, path.display().to_string(), changed)
+            }
+            KeysAt::Url { url, .. } => (fetch(url, &self.security), url.clone(), None),
+        };
+        let keys = bytes.and_then(|bytes| KeySet::read(&bytes));
+        let seen = Seen { fetched: Some((now, keys.is_ok())), changed };
+        *self.seen.lock().unwrap_or_else(PoisonError::into_inner) = seen;
+        let listener = &self.listener;
+        match keys {
+            Ok(keys) => {
+                let count = keys.count();
+                logging::debug!(listener, place, count, "loaded the OAuth signing keys");
+                let known = self.current();
+                for skipped in keys.skipped().iter().filter(|key| !known.skipped().contains(key)) {
+                    logging::warn!(listener, place, "{skipped}; tokens that it signs are rejected");
+                }
+                *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(keys);
+                Ok(())
+            }
+            Err(why) => {
+                logging::warn!(
+                    listener,
+                    "failed to load the OAuth signing keys, keeping the previous ones: {place}: \
+                     {why}"
+                );
+                Err(format!("{place}: {why}"))
+            }
+        }
+    }
+}
+
+fn changed(path: &Path) -> Option<SystemTime> {
+    fs::metadata(path).and_then(|found| found.modified()).ok()
+}
+
+/// Minimum time between refreshes for unknown keys, so that forged tokens cannot cause constant
+/// fetching.
+const BETWEEN_WANTED: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    fn settings(keys: KeysAt) -> OAuth {
+        OAuth {
+            keys,
+            refresh: Duration::from_secs(3600),
+            audiences: Vec::new(),
+            issuer: None,
+            skew_s: 30,
+            user_claim: "sub".to_owned(),
+            scope_claim: "scope".to_owned(),
+        }
+    }
+
+    fn at(second: u64) -> Instant {
+        Instant::from_nanos(second * 1_000_000_000)
+    }
+
+    fn jwks(count: usize) -> String {
+        let key = r#"{"kty":"OKP","crv":"Ed25519","x":"AAAA"}"#;
+        format!(r#"{{"keys":[{}]}}"#, vec![key; count].join(","))
+    }
+
+    #[test]
+    fn keys_are_fetched_when_it_is_time() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let url = format!("http://{}/keys", listener.local_addr().expect("bound"));
+        thread::spawn(move || {
+            for count in 1.. {
+                let (mut stream, _) = listener.accept().expect("a client");
+                let _ = stream.read(&mut [0; 4096]).expect("a request");
+                let response = format!("HTTP/1.1 200 OK\r\n\r\n{}", jwks(count));
+                stream.write_all(response.as_bytes()).expect("sent");
+            }
+        });
+        let keys = TokenKeys::load("L", &settings(KeysAt::Url { url, trusted: None }), at(1));
+        let keys = keys.expect("loaded");
+        let after = |second| {
+            keys.refresh(at(second));
+            keys.current().count()
+        };
+        assert_eq!((after(1), after(900)), (1, 1));
+        keys.want();
+        assert_eq!((after(901), after(902)), (2, 2));
+        keys.want();
+        assert_eq!((after(930), after(961)), (2, 3), "once a minute at most");
+        assert_eq!((after(4000), after(4561)), (3, 4));
+    }
+
+    #[test]
+    fn a_slow_provider_holds_up_nobody_and_gets_one_request() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let url = format!("http://{}/keys", listener.local_addr().expect("bound"));
+        let accept = || {
+            let (mut stream, _) = listener.accept().expect("a client");
+            let _ = stream.read(&mut [0; 4096]).expect("a request");
+            stream
+        };
+        let respond = |count| format!("HTTP/1.1 200 OK\r\n\r\n{}", jwks(count));
+        let keys = thread::scope(|scope| {
+            scope.spawn(|| accept().write_all(respond(1).as_bytes()).expect("sent"));
+            TokenKeys::load("L", &settings(KeysAt::Url { url, trusted: None }), at(1))
+        });
+        let keys = Arc::new(keys.expect("loaded"));
+        keys.refresh_in_background(at(4000));
+        let mut waiting = accept();
+        keys.refresh_in_background(at(4010));
+        assert_eq!(keys.current().count(), 1);
+        waiting.write_all(respond(2).as_bytes()).expect("sent");
+        drop(waiting);
+        let thread = keys.refreshing.lock().expect("not poisoned").take();
+        thread.expect("it was started").join().expect("it ends");
+        assert_eq!(keys.current().count(), 2);
+        listener.set_nonblocking(true).expect("a socket");
+        assert!(listener.accept().is_err(), "there was no second request");
+    }
+
+    #[test]
+    fn an_unreachable_provider_is_retried_but_a_missing_file_is_an_error() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let url = format!("http://{}/keys", listener.local_addr().expect("bound"));
+        drop(listener);
+        let keys = TokenKeys::load("L", &settings(KeysAt::Url { url, trusted: None }), at(1));
+        assert_eq!(keys.expect("without keys").current().count(), 0);
+
+        let home = tempfile::tempdir().expect("a directory");
+        let file = home.path().join("keys.json");
+        let of_file = settings(KeysAt::File(file.clone()));
+        assert!(TokenKeys::load("L", &of_file, at(1)).is_err());
+        fs::write(&file, jwks(1)).expect("written");
+        let keys = TokenKeys::load("L", &of_file, at(1)).expect("loaded");
+        fs::write(&file, jwks(2)).expect("written");
+        let later = SystemTime::now() + Duration::from_secs(5);
+        fs::File::options()
+            .write(true)
+            .open(&file)
+            .and_then(|it| it.set_modified(later))
+            .expect("set");
+        keys.refresh(at(2));
+        assert_eq!(keys.current().count(), 2);
+    }
+}

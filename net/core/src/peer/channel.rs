@@ -1,0 +1,385 @@
+//! One connection to another node. Requests may be pipelined, and responses arrive in the same
+//! order.
+
+use std::cell::{Cell, Ref, RefCell};
+use std::collections::VecDeque;
+use std::io;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::buf::{FrameBuf, FramePool, Slice};
+use engine::rt::Rt;
+use futures_util::future::{Either, select};
+use futures_util::lock::Mutex;
+use wire::client::{Client, ClientError, Sent, Versions, response_length};
+use wire::msg::api_versions::ApiVersionsResponse;
+use wire::schema::Message;
+
+use super::Endpoint;
+use super::connect::connect;
+use super::login::Login;
+use crate::conn::socket::Socket;
+use crate::core::certificates::Outgoing;
+
+/// The options for opening a connection.
+#[derive(Clone)]
+pub struct ChannelOptions {
+    /// The client id sent in requests.
+    pub client_id: Rc<str>,
+    /// The largest response that is accepted.
+    pub response_bytes_max: usize,
+    /// Memory for responses.
+    pub pool: FramePool,
+    /// The TLS and SASL settings that the other node requires.
+    pub way: Arc<Outgoing>,
+}
+
+/// A connection that knows which API versions the other node serves. It re-authenticates when due
+/// as part of sending, so one task must both send and receive. After an error it is unusable.
+pub struct Channel {
+    pub(super) rt: Rt,
+    endpoint: Endpoint,
+    pub(super) options: ChannelOptions,
+    stream: Socket,
+    client: RefCell<Client>,
+    in_flight: RefCell<VecDeque<Sent>>,
+    /// Held while a request is sent.
+    sending: Mutex<()>,
+    inbound: Mutex<Inbound>,
+    /// Responses to earlier requests that arrived during a re-authentication.
+    early: RefCell<VecDeque<PeerResponse>>,
+    pub(super) login: Cell<Login>,
+    broken: Cell<bool>,
+}
+
+/// A partly received response. It is kept here so that a receive can be cancelled and resumed.
+#[derive(Default)]
+struct Inbound {
+    prefix: [u8; 4],
+    frame: Option<FrameBuf>,
+    length: usize,
+    /// Bytes received so far: first of the prefix, then of the frame.
+    filled: usize,
+}
+
+/// A response that is not decoded yet.
+pub struct PeerResponse {
+    frame: Slice,
+    sent: Sent,
+    endpoint: Endpoint,
+}
+
+/// Why a request to another node got no response.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PeerError {
+    /// The connection could not be established.
+    #[error("cannot connect to {endpoint}: {reason}")]
+    Unreachable {
+        endpoint: Endpoint,
+        reason: String,
+        /// Whether the connection was refused, which means that the process is gone.
+        refused: bool,
+    },
+    /// The connection closed before the response arrived.
+    #[error("{endpoint} closed the connection: {reason}")]
+    Closed { endpoint: Endpoint, reason: String },
+    /// The other node rejected this node's authentication.
+    #[error("cannot log in at {endpoint}: {reason}")]
+    Stranger { endpoint: Endpoint, reason: String },
+    /// The request timed out.
+    #[error("{endpoint} does not respond in time")]
+    Silent { endpoint: Endpoint },
+    /// The response is malformed, or the request cannot be encoded for this node.
+    #[error("{endpoint}: {error}")]
+    Protocol { endpoint: Endpoint, error: ClientError },
+}
+
+impl PeerError {
+    /// The other node.
+    pub fn endpoint(&self) -> &Endpoint {
+        match self {
+            Self::Unreachable { endpoint, .. }
+            | Self::Closed { endpoint, .. }
+            | Self::Stranger { endpoint, .. }
+            | Self::Silent { endpoint }
+            | Self::Protocol { endpoint, .. } => endpoint,
+        }
+    }
+}
+
+impl PeerResponse {
+    /// Decodes the response.
+    ///
+    /// # Errors
+    /// If it is not a valid response to the request.
+    pub fn read<'r, R: Message<'r>>(&'r self) -> Result<R, PeerError> {
+        let endpoint = || self.endpoint.clone();
+        self.sent
+            .read(&self.frame)
+            .map_err(|error| PeerError::Protocol { endpoint: endpoint(), error })
+    }
+
+    /// The response's API version.
+    pub fn version(&self) -> i16 {
+        self.sent.version()
+    }
+
+    /// A part of the response, to keep without a copy. `part` must borrow from what [`Self::read`]
+    /// returned.
+    pub fn keep(&self, part: &[u8]) -> Slice {
+        self.frame.subslice_of(part)
+    }
+}
+
+impl Channel {
+    /// Connects, requests the API versions that the other node serves, and authenticates.
+    ///
+    /// # Errors
+    /// If that fails or times out.
+    pub async fn open(
+        rt: &Rt,
+        endpoint: &Endpoint,
+        options: &ChannelOptions,
+        timeout: Duration,
+    ) -> Result<Self, PeerError> {
+        let deadline = rt.now() + timeout;
+        let silent = || PeerError::Silent { endpoint: endpoint.clone() };
+        let tls = options.way.current().tls;
+        let connected = within(rt, timeout, connect(rt, endpoint, tls)).await;
+        let stream = connected.ok_or_else(silent)??;
+        let channel = Self {
+            rt: rt.clone(),
+            endpoint: endpoint.clone(),
+            options: options.clone(),
+            stream,
+            client: RefCell::new(Client::new(&*options.client_id)),
+            in_flight: RefCell::default(),
+            sending: Mutex::default(),
+            inbound: Mutex::default(),
+            early: RefCell::default(),
+            login: Cell::new(Login::Unlimited),
+            broken: Cell::new(false),
+        };
+        let greeting = channel.client.borrow_mut().greet(SOFTWARE, env!("CARGO_PKG_VERSION"));
+        let (bytes, sent) = greeting.map_err(|error| channel.failed(error))?;
+        let greet = async {
+            channel.send_bytes(&bytes, sent).await?;
+            channel.receive().await
+        };
+        let response = within(rt, super::until(rt, deadline), greet).await.ok_or_else(silent)??;
+        let versions = response.read::<ApiVersionsResponse<'_>>()?;
+        let learnt = channel.client.borrow_mut().learn(&versions);
+        learnt.map_err(|error| channel.failed(error))?;
+        within(rt, super::until(rt, deadline), channel.log_in()).await.ok_or_else(silent)??;
+        Ok(channel)
+    }
+
+    /// The other node's address.
+    pub fn endpoint(&self) -> &Endpoint {
+        &self.endpoint
+    }
+
+    /// The API versions that the other node serves.
+    pub fn versions(&self) -> Ref<'_, Versions> {
+        Ref::map(self.client.borrow(), Client::versions)
+    }
+
+    /// Whether an error has made the connection unusable.
+    pub fn is_broken(&self) -> bool {
+        self.broken.get() || self.login.get() == Login::Unfinished
+    }
+
+    /// The number of requests that await their response.
+    pub fn in_flight(&self) -> usize {
+        self.in_flight.borrow().len() + self.early.borrow().len()
+    }
+
+    /// Sends a request and waits for its response. Nothing else may be in flight.
+    ///
+    /// # Errors
+    /// Any error makes the connection unusable, except that the request cannot be encoded for the
+    /// other node.
+    pub async fn ask<'q, Q: Message<'q>>(
+        &self,
+        request: &Q,
+        timeout: Duration,
+    ) -> Result<PeerResponse, PeerError> {
+        let exchange = async {
+            self.send(request).await?;
+            self.receive().await
+        };
+        self.in_time(timeout, exchange).await
+    }
+
+    /// Sends one SASL request and returns its response. Responses to earlier requests are kept for
+    /// [`Self::receive`].
+    pub(super) async fn exchange<'q, Q: Message<'q>>(
+        &self,
+        request: &Q,
+        timeout: Duration,
+    ) -> Result<PeerResponse, PeerError> {
+        let exchange = async {
+            self.send_newest(request).await?;
+            loop {
+                let response = self.read_response().await?;
+                if self.in_flight.borrow().is_empty() {
+                    return Ok(response);
+                }
+                self.early.borrow_mut().push_back(response);
+            }
+        };
+        self.in_time(timeout, exchange).await
+    }
+
+    async fn in_time(
+        &self,
+        timeout: Duration,
+        exchange: impl Future<Output = Result<PeerResponse, PeerError>>,
+    ) -> Result<PeerResponse, PeerError> {
+        match within(&self.rt, timeout, exchange).await {
+            Some(outcome) => outcome,
+            None => {
+                self.broken.set(true);
+                Err(PeerError::Silent { endpoint: self.endpoint.clone() })
+            }
+        }
+    }
+
+    /// Sends a request, in the newest version that both sides support. [`Self::receive`] returns
+    /// its response after those to earlier requests.
+    ///
+    /// # Errors
+    /// If the connection is broken, or the request cannot be encoded for the other node.
+    pub async fn send<'q, Q: Message<'q>>(&self, request: &Q) -> Result<(), PeerError> {
+        self.prepare().await?;
+        self.send_newest(request).await
+    }
+
+    async fn send_newest<'q, Q: Message<'q>>(&self, request: &Q) -> Result<(), PeerError> {
+        let encoded = self.client.borrow_mut().request(request);
+        let (bytes, sent) = encoded.map_err(|error| self.protocol(error))?;
+        self.send_bytes(&bytes, sent).await
+    }
+
+    /// As [`Self::send`], in a version of the caller's choice.
+    pub async fn send_in<'q, Q: Message<'q>>(
+        &self,
+        version: i16,
+        request: &Q,
+    ) -> Result<(), PeerError> {
+        self.prepare().await?;
+        let encoded = self.client.borrow_mut().request_in(version, request);
+        let (bytes, sent) = encoded.map_err(|error| self.protocol(error))?;
+        self.send_bytes(&bytes, sent).await
+    }
+
+    /// Checks that the connection is usable, and re-authenticates if that is due.
+    async fn prepare(&self) -> Result<(), PeerError> {
+        if self.is_broken() {
+            return Err(self.closed("after an error"));
+        }
+        self.renew_login().await
+    }
+
+    async fn send_bytes(&self, bytes: &[u8], sent: Sent) -> Result<(), PeerError> {
+        let _turn = self.sending.lock().await;
+        self.check()?;
+        self.in_flight.borrow_mut().push_back(sent);
+        // Mark it broken meanwhile: a cancelled send leaves the other node with half a request.
+        self.broken.set(true);
+        let outcome = self.stream.send(bytes).await;
+        self.broken.set(outcome.is_err());
+        outcome.map_err(|error| self.closed(&error.to_string()))
+    }
+
+    /// Receives the next response. Cancel-safe.
+    ///
+    /// # Errors
+    /// If the connection is broken, or the response is malformed.
+    pub async fn receive(&self) -> Result<PeerResponse, PeerError> {
+        let early = self.early.borrow_mut().pop_front();
+        match early {
+            Some(response) => Ok(response),
+            None => self.read_response().await,
+        }
+    }
+
+    async fn read_response(&self) -> Result<PeerResponse, PeerError> {
+        let mut inbound = self.inbound.lock().await;
+        let received = self.fill(&mut inbound).await;
+        self.broken.set(self.broken.get() || received.is_err());
+        let frame = received?;
+        let sent = self.in_flight.borrow_mut().pop_front();
+        let sent = sent.ok_or_else(|| {
+            self.broken.set(true);
+            self.closed("it sent a response without a request")
+        })?;
+        // A wrong correlation id means that responses are out of step with requests.
+        sent.open(&frame).map_err(|error| self.failed(error))?;
+        Ok(PeerResponse { frame, sent, endpoint: self.endpoint.clone() })
+    }
+
+    /// Receives the rest of a frame.
+    async fn fill(&self, inbound: &mut Inbound) -> Result<Slice, PeerError> {
+        while inbound.frame.is_none() {
+            let room = &mut inbound.prefix[inbound.filled..];
+            inbound.filled += self.arrived(self.stream.recv(room).await)?;
+            if inbound.filled == inbound.prefix.len() {
+                let length = response_length(inbound.prefix, self.options.response_bytes_max);
+                inbound.length = length.map_err(|error| self.protocol(error))?;
+                inbound.frame = Some(self.options.pool.take(inbound.length));
+                inbound.filled = 0;
+            }
+        }
+        let frame = inbound.frame.as_mut().expect("taken just now or before");
+        while inbound.filled < inbound.length {
+            let room = &mut frame[inbound.filled..inbound.length];
+            let expect = room.len().min(EXPECT_MAX);
+            inbound.filled += self.arrived(self.stream.recv_hint(room, expect).await)?;
+        }
+        let whole = frame.split_to(inbound.length);
+        *inbound = Inbound::default();
+        Ok(whole)
+    }
+
+    fn arrived(&self, received: io::Result<usize>) -> Result<usize, PeerError> {
+        match received {
+            Ok(0) => Err(self.closed("without a response")),
+            Ok(count) => Ok(count),
+            Err(error) => Err(self.closed(&error.to_string())),
+        }
+    }
+
+    fn check(&self) -> Result<(), PeerError> {
+        if self.broken.get() { Err(self.closed("after an error")) } else { Ok(()) }
+    }
+
+    fn closed(&self, reason: &str) -> PeerError {
+        PeerError::Closed { endpoint: self.endpoint.clone(), reason: reason.to_owned() }
+    }
+
+    fn protocol(&self, error: ClientError) -> PeerError {
+        PeerError::Protocol { endpoint: self.endpoint.clone(), error }
+    }
+
+    /// As [`Self::protocol`], for errors that make the connection unusable.
+    fn failed(&self, error: ClientError) -> PeerError {
+        self.broken.set(true);
+        self.protocol(error)
+    }
+}
+
+/// The output of `task`; `None` if it times out.
+async fn within<T>(rt: &Rt, timeout: Duration, task: impl Future<Output = T>) -> Option<T> {
+    match select(pin!(task), pin!(rt.sleep(timeout))).await {
+        Either::Left((outcome, _)) => Some(outcome),
+        Either::Right(_) => None,
+    }
+}
+
+const SOFTWARE: &str = "odradek";
+/// The reader of a large response is woken at least every this many bytes, because socket buffers
+/// are limited.
+const EXPECT_MAX: usize = 64 << 10;

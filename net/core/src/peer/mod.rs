@@ -1,0 +1,227 @@
+//! Connections that this node opens to others.
+//!
+//! | what | for |
+//! |---|---|
+//! | [`Channel`] | one connection with one owner: pipelined requests, and large responses without a copy |
+//! | [`Peers`] | small requests to any node, over a few connections that are kept |
+//!
+//! Versions are negotiated with ApiVersions. Every wait has a timeout, every length from the wire
+//! has a limit, and an unreachable node is retried only after a backoff.
+
+mod channel;
+mod connect;
+pub mod facts;
+mod login;
+pub mod measure;
+pub mod offsets;
+mod probe;
+mod state;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use config::listener::HostPort as Endpoint;
+use engine::buf::FramePool;
+use engine::rt::{Instant, Rt};
+use replication::backoff::Backoff;
+use wire::schema::Message;
+
+pub use self::channel::{Channel, ChannelOptions, PeerError, PeerResponse};
+pub use self::connect::reach;
+pub use self::state::PeerCore;
+use crate::core::certificates::Outgoing;
+
+/// A core's pool of connections for small requests. Each connection carries one request at a time,
+/// so a slow request delays no other. Requests that must never wait use a separate `Peers`.
+pub struct Peers {
+    rt: Rt,
+    options: ChannelOptions,
+    known: RefCell<BTreeMap<Endpoint, Pool>>,
+}
+
+/// The connections to one other node, and its backoff.
+#[derive(Default)]
+struct Pool {
+    /// Idle connections, each with the time of its last use; the most recent is last.
+    idle: Vec<(Rc<Channel>, Instant)>,
+    /// Connections in use.
+    busy: usize,
+    /// After failures to connect: the end of the backoff, and its length.
+    pause: Option<(Instant, Backoff)>,
+}
+
+impl Peers {
+    /// An empty pool whose requests carry `client_id`.
+    pub fn new(rt: &Rt, client_id: impl Into<Rc<str>>, way: &Arc<Outgoing>) -> Self {
+        let options = ChannelOptions {
+            client_id: client_id.into(),
+            response_bytes_max: RESPONSE_BYTES_MAX,
+            pool: FramePool::new(POOL_BYTES),
+            way: Arc::clone(way),
+        };
+        Self { rt: rt.clone(), options, known: RefCell::default() }
+    }
+
+    /// Sends a request in the newest version that both sides support, and waits for its response.
+    /// The timeout includes connecting.
+    ///
+    /// # Errors
+    /// If no response arrives. The request may still have been carried out.
+    pub async fn ask<'q, Q: Message<'q>>(
+        &self,
+        endpoint: &Endpoint,
+        request: &Q,
+        timeout: Duration,
+    ) -> Result<PeerResponse, PeerError> {
+        let deadline = self.rt.now() + timeout;
+        let lent = self.take(endpoint, deadline).await?;
+        let response = lent.channel.ask(request, until(&self.rt, deadline)).await;
+        match &response {
+            Ok(_) => lent.give_back(),
+            // The peer's process may have exited, so drop its idle connections too.
+            Err(PeerError::Closed { .. }) => {
+                if let Some(known) = self.known.borrow_mut().get_mut(endpoint) {
+                    known.idle.clear();
+                }
+            }
+            Err(_) => {}
+        }
+        response
+    }
+
+    /// Opens a connection outside the pool, for large or long-running requests.
+    pub async fn open(&self, endpoint: &Endpoint, timeout: Duration) -> Result<Channel, PeerError> {
+        Channel::open(&self.rt, endpoint, &self.options, timeout).await
+    }
+
+    async fn take(&self, endpoint: &Endpoint, deadline: Instant) -> Result<Lent<'_>, PeerError> {
+        loop {
+            let now = self.rt.now();
+            if now >= deadline {
+                return Err(PeerError::Silent { endpoint: endpoint.clone() });
+            }
+            let wait = {
+                let mut all = self.known.borrow_mut();
+                forget_idle(&mut all, now);
+                let known = all.entry(endpoint.clone()).or_default();
+                if let Some((channel, _)) = known.idle.pop() {
+                    known.busy += 1;
+                    return Ok(Lent { peers: self, channel });
+                }
+                match known.pause {
+                    Some((until, _)) if until > now => Some(until),
+                    _ if known.busy >= CONNECTIONS_MAX => Some(now + POLL_INTERVAL),
+                    _ => {
+                        known.busy += 1;
+                        None
+                    }
+                }
+            };
+            match wait {
+                Some(until) => self.rt.sleep_until(until.min(deadline)).await,
+                None => return self.connect(endpoint, deadline).await,
+            }
+        }
+    }
+
+    /// Opens a connection in a slot that is already counted as busy.
+    async fn connect(&self, endpoint: &Endpoint, deadline: Instant) -> Result<Lent<'_>, PeerError> {
+        let mut place = BusySlot { peers: self, endpoint, kept: false };
+        let opened =
+            Channel::open(&self.rt, endpoint, &self.options, until(&self.rt, deadline)).await;
+        let mut all = self.known.borrow_mut();
+        let known = all.entry(endpoint.clone()).or_default();
+        match opened {
+            Ok(channel) => {
+                known.pause = None;
+                place.kept = true;
+                Ok(Lent { peers: self, channel: Rc::new(channel) })
+            }
+            Err(error) => {
+                let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+                if let Some((_, last)) = known.pause {
+                    backoff = last;
+                    backoff.grow();
+                }
+                known.pause = Some((self.rt.now() + backoff.pause(), backoff));
+                drop(all);
+                Err(error)
+            }
+        }
+    }
+
+    fn release(&self, endpoint: &Endpoint) {
+        if let Some(known) = self.known.borrow_mut().get_mut(endpoint) {
+            known.busy -= 1;
+        }
+    }
+}
+
+/// Reserves one of a node's `CONNECTIONS_MAX` connections while connecting. Dropping it releases the
+/// reservation, unless the connection was established.
+struct BusySlot<'a> {
+    peers: &'a Peers,
+    endpoint: &'a Endpoint,
+    kept: bool,
+}
+
+impl Drop for BusySlot<'_> {
+    fn drop(&mut self) {
+        if !self.kept {
+            self.peers.release(self.endpoint);
+        }
+    }
+}
+
+/// A connection in use. Dropping it closes it, because a response may still be in flight.
+struct Lent<'a> {
+    peers: &'a Peers,
+    channel: Rc<Channel>,
+}
+
+impl Lent<'_> {
+    fn give_back(self) {
+        let now = self.peers.rt.now();
+        if let Some(known) = self.peers.known.borrow_mut().get_mut(self.channel.endpoint()) {
+            known.idle.push((Rc::clone(&self.channel), now));
+        }
+    }
+}
+
+impl Drop for Lent<'_> {
+    fn drop(&mut self) {
+        self.peers.release(self.channel.endpoint());
+    }
+}
+
+/// Closes idle connections before the other side does, and drops the state of unused nodes.
+fn forget_idle(all: &mut BTreeMap<Endpoint, Pool>, now: Instant) {
+    all.retain(|_, known| {
+        known.idle.retain(|(_, since)| now.since(*since) < IDLE_MAX);
+        let pausing = known.pause.is_some_and(|(until, backoff)| until + backoff.pause() > now);
+        known.busy > 0 || !known.idle.is_empty() || pausing
+    });
+}
+
+fn until(rt: &Rt, deadline: Instant) -> Duration {
+    let now = rt.now();
+    if now >= deadline { Duration::ZERO } else { deadline.since(now) }
+}
+
+/// The largest response to a small request: enough for the configuration of many topics.
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
+/// Bytes of buffers kept for reuse by later responses.
+const POOL_BYTES: usize = 1 << 20;
+/// Maximum number of connections to one node; further requests wait.
+const CONNECTIONS_MAX: usize = 16;
+/// How often a waiting request checks for a free connection.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How long a connection may stay idle. Brokers close theirs after ten minutes.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+/// The range of backoffs between attempts to connect. They are short, because a restarted node is
+/// needed at once.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(320);

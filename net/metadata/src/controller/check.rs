@@ -1,0 +1,201 @@
+//! Checks at startup whether this node can use its metadata, before anything on disk is changed. It
+//! inspects the files, and tests whether its own controller would register the broker.
+
+use std::time::Duration;
+
+use config::Config;
+use engine::ids::{BrokerId, Offset, PartitionId, TopicId};
+use engine::partition::Partition;
+use engine::rt::Rt;
+use replication::controller::brokers::RegisterBroker;
+use replication::controller::{Controller, ControllerOptions, Random, Turn};
+use replication::image::Loader;
+use replication::quorum::{ElectionState, Quorum};
+use wire::primitives::Uuid;
+
+use super::session_timeout;
+use crate::boot_error::BootError;
+use crate::core::node::{Listening, endpoints, supported_features};
+use crate::dirs::{Found, METADATA_TOPIC, random_id};
+use crate::quorum::replay::{Checked, Replayed, Scan};
+use crate::quorum::{BlankMark, MetaFiles, SyncedEndFile, classify, damage, format, quorum_config};
+
+/// Rejects metadata that this node cannot start from. The quorum's only voter must have all of it;
+/// any other node loads what it has and fetches the rest.
+pub async fn check(
+    rt: &Rt,
+    config: &Config,
+    listeners: &[Listening],
+    found: &Found,
+) -> Result<Checked, BootError> {
+    let files = MetaFiles::below(rt, found.metadata_root());
+    let synced_end = SyncedEndFile::read(&files).await?;
+    let synced = found.synced(METADATA_TOPIC, PartitionId(0));
+    let follows = Checked { replayed: None, kraft_version: 0, is_alone: false, synced };
+    if !config.roles().controller {
+        return Ok(follows);
+    }
+    // Find out whether there are other voters without reading the log, which may be damaged. The settings are
+    // the last resort, because they need not list the voters.
+    let has_lost = matches!(files.blank_mark().await?, Some(BlankMark::Lost(_)));
+    let recorded = synced_end.newest().map(|recorded| recorded.has_other_voters);
+    let has_others = has_lost || recorded.unwrap_or(!config.is_only_controller());
+    let scan = if has_others { Scan::Everything } else { Scan::Needed };
+    // A separate directory has no recovery point, but no journal either, so its files must hold all
+    // that was synced. Other nodes than the only voter check that when they open the log.
+    let recorded_end = synced_end.newest().filter(|_| found.has_separate_metadata() && !has_others);
+    let replayed = match replay(&files, recorded_end.map_or(synced, |it| it.end), scan).await {
+        Ok(Some(replayed)) => replayed,
+        // The log can be fetched from the other voters. It is checked again when it is opened, after the
+        // journal is replayed, and damaged data is set aside then.
+        Ok(None) | Err(BootError::DamagedMetadata(_)) if has_others => return Ok(follows),
+        // The node was once the only voter, and is now configured to join a cluster.
+        Ok(None) if !config.is_only_controller() => return Ok(follows),
+        Ok(None) => {
+            found.reject_orphans()?;
+            reject_second_cluster(&files, &synced_end)?;
+            return check_alone(rt, config, listeners, found, None).await;
+        }
+        Err(error) => return Err(damage::with_remedy(error, &synced_end)),
+    };
+    // A log that lost its tail may show an outdated voter set with only this node.
+    if has_others && (has_lost || damage::check_end(&replayed, &synced_end).is_err()) {
+        check_voters(config, &replayed)?;
+        return Ok(Checked { replayed: Some(replayed), ..follows });
+    }
+    check_voters(config, &replayed)?;
+    match replayed.quorum.voters()[..] {
+        [only] if only.0 == config.node_id => {
+            check_alone(rt, config, listeners, found, Some(replayed)).await
+        }
+        [] if config.is_only_controller() => {
+            check_alone(rt, config, listeners, found, Some(replayed)).await
+        }
+        _ => {
+            if config.is_only_controller() && !config.is_joinable() {
+                logging::warn!(
+                    "the quorum has other voters, but this node's settings name none of them, so on an empty \
+                     disk it would begin a second cluster; set controller.quorum.bootstrap.servers to all \
+                     controllers"
+                );
+            }
+            // Reuse the replayed state only if the whole log was scanned.
+            Ok(Checked { replayed: has_others.then_some(replayed), ..follows })
+        }
+    }
+}
+
+/// Replays the metadata log from its files; `None` if there is no log yet.
+async fn replay(
+    files: &MetaFiles,
+    synced: Offset,
+    scan: Scan,
+) -> Result<Option<Replayed>, BootError> {
+    if files.is_new().await? {
+        return Ok(None);
+    }
+    let inspected = Partition::inspect(&files.rt, &files.dir, TopicId(Uuid::ONE)).await;
+    inspected
+        .map_err(|error| if scan == Scan::Everything { classify(error) } else { error.into() })?;
+    Replayed::from_files(files, synced, scan).await.map(Some)
+}
+
+/// Rejects a missing metadata log if `odradek-metadata-end` shows that there was one. On a controller without
+/// partitions, that file is the only evidence.
+fn reject_second_cluster(files: &MetaFiles, synced_end: &SyncedEndFile) -> Result<(), BootError> {
+    let Some(synced) = synced_end.newest() else { return Ok(()) };
+    Err(BootError::DamagedMetadata(format!(
+        "{} is gone, and held the metadata up to offset {}; restore it from a copy, or remove {} to begin with \
+         empty metadata",
+        files.dir.display(),
+        synced.end,
+        synced_end.path.display()
+    )))
+}
+
+/// Checks the configured voters against the stored ones. Until the voter set is in the metadata log, all
+/// controllers need the same list, because two lists would allow two majorities.
+fn check_voters(config: &Config, replayed: &Replayed) -> Result<(), BootError> {
+    let known: Vec<i32> = replayed.quorum.voters().iter().map(|id| id.0).collect();
+    let mut configured: Vec<i32> = config.voters().iter().map(|voter| voter.id).collect();
+    configured.sort_unstable();
+    if known.is_empty() || replayed.quorum.names_voters() || configured == known {
+        return Ok(());
+    }
+    if configured.is_empty() {
+        let is_alone = known[..] == [config.node_id];
+        return if is_alone { Ok(()) } else { Err(unnamed(&known)) };
+    }
+    Err(BootError::Mismatch(format!(
+        "controller.quorum.voters names {configured:?}, but the quorum of this log directory has the voters \
+         {known:?}; name these on every controller. Voters are added and removed while the cluster runs, once \
+         kraft.version is 1 (odradek feature upgrade kraft.version=1)"
+    )))
+}
+
+fn unnamed(known: &[i32]) -> BootError {
+    BootError::Mismatch(format!(
+        "the quorum of this log directory has the voters {known:?}, but their addresses are not \
+         configured: set controller.quorum.voters as on the others"
+    ))
+}
+
+/// For the only voter: fails if its own controller would not activate, or would reject the broker's
+/// registration.
+async fn check_alone(
+    rt: &Rt,
+    config: &Config,
+    listeners: &[Listening],
+    found: &Found,
+    replayed: Option<Replayed>,
+) -> Result<Checked, BootError> {
+    let root = found.metadata_root();
+    let now = Duration::from_nanos(rt.now().as_nanos());
+    let mut loader = Loader::default();
+    let mut kraft_version = NEW_KRAFT_VERSION;
+    if let Some(replayed) = &replayed {
+        loader = replayed.loader.clone();
+        let mut recovered = replayed.quorum.clone();
+        if replayed.is_only_formatted() {
+            // This start begins a cluster.
+            found.reject_orphans()?;
+            let voters = config.voters().iter().map(|voter| BrokerId(voter.id)).collect();
+            recovered.election =
+                Some(ElectionState { epoch: 0, leader: None, voted: None, voters });
+        }
+        let directory = found.metadata_directory();
+        let config = quorum_config(config, directory, listeners, &[]);
+        let (quorum, _) = Quorum::start(now, config, recovered)?;
+        kraft_version = quorum.kraft_version();
+    }
+    let bootstrap = format::bootstrap(rt, root).await?;
+    let id = BrokerId(config.node_id);
+    let options = ControllerOptions {
+        node: id,
+        cluster_id: String::new(),
+        kraft_version,
+        session_timeout: session_timeout(config),
+        config: config.clone(),
+    };
+    let next = loader.image().provenance().end.max(Offset::ZERO);
+    let (mut controller, _) = Controller::activate(now, options, &loader, next, &bootstrap)?;
+    let request = RegisterBroker {
+        id,
+        cluster_id: String::new(),
+        incarnation: random_id(rt),
+        endpoints: endpoints(listeners),
+        features: supported_features(),
+        rack: config.broker_rack.clone(),
+        directories: found.directories(rt),
+        previous_epoch: -1,
+    };
+    let mut bits = || rt.random_u64();
+    let mut turn = Turn { now, random: Random::new(&mut bits) };
+    let registered = controller.register_broker(&mut turn, &request).outcome;
+    registered.map_err(|rejection| BootError::Metadata(rejection.to_string()))?;
+    let synced = found.synced(METADATA_TOPIC, PartitionId(0));
+    Ok(Checked { replayed, kraft_version, is_alone: true, synced })
+}
+
+/// The `kraft.version` of a newly formatted cluster.
+const NEW_KRAFT_VERSION: i16 = 1;

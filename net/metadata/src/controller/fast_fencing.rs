@@ -1,0 +1,274 @@
+//! Fast fencing: a broker whose process has exited is fenced at once, without waiting for its
+//! session to time out.
+//!
+//! ```text
+//! unfenced ─▶ reached once at its address          connection closed ─▶ port refuses, twice ─▶ fenced
+//! ```
+//!
+//! Only a refused connection counts, and only at an address that this controller has reached during
+//! the broker's current registration. An address that never worked from here, or an unreachable
+//! machine, proves nothing. If several ports start refusing together, the fault may be on this
+//! side, so the session timeout decides.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::ids::BrokerId;
+use engine::rt::Rt;
+use futures_util::future::{Either, select};
+use replication::backoff::Backoff;
+use replication::image::Image;
+
+use super::ActiveController;
+use super::ControllerCore;
+use crate::calls::connections::BrokerOf;
+use crate::quorum::{MetadataReplica, monotonic};
+
+/// What this node knows about brokers that may have exited. A standby controller tracks this too,
+/// because a broker may exit together with the previous active controller.
+#[derive(Default)]
+pub(crate) struct FastFencing {
+    /// The address at which each broker was reached.
+    reached: RefCell<BTreeMap<BrokerOf, SocketAddr>>,
+    /// Brokers whose port is being probed, and when each last disconnected.
+    sought: RefCell<BTreeMap<BrokerOf, Duration>>,
+    /// Brokers whose port recently began to refuse connections, and when.
+    lately: RefCell<Vec<(Duration, BrokerOf)>>,
+}
+
+impl FastFencing {
+    /// Records that a broker's port refuses connections. A disconnect alone does not count: the
+    /// broker may just have closed an unused connection. A broker that dies twice counts once.
+    fn note(&self, now: Duration, broker: BrokerOf) {
+        self.lately.borrow_mut().retain(|&(_, known)| known.id != broker.id);
+        self.lately.borrow_mut().push((now, broker));
+    }
+
+    /// How many brokers began to refuse connections within `TOGETHER`, not counting those that have since
+    /// been unfenced in a new broker epoch.
+    fn together(&self, now: Duration, unfenced: &[BrokerOf]) -> usize {
+        let mut lately = self.lately.borrow_mut();
+        let is_back =
+            |of: &BrokerOf| unfenced.iter().any(|it| it.id == of.id && it.epoch > of.epoch);
+        lately.retain(|(at, broker)| *at + TOGETHER > now && !is_back(broker));
+        lately.len()
+    }
+}
+
+impl ControllerCore {
+    /// A broker has closed the connection on which it sent heartbeats: checks whether it is gone.
+    pub fn broker_hung_up(&self, broker: BrokerOf) {
+        let Some(active) = self.active.get().filter(|active| !active.is_over()) else { return };
+        logging::debug!(
+            broker = broker.id.0,
+            epoch = broker.epoch,
+            "a broker closed its heartbeat connection"
+        );
+        if unfenced(&active.replica).contains(&broker) {
+            active.probe(broker);
+        }
+    }
+}
+
+impl ActiveController {
+    /// Probes every unfenced broker: some may have died with the previous controller.
+    pub(super) fn probe_all(self: &Rc<Self>) {
+        unfenced(&self.replica).into_iter().for_each(|broker| self.probe(broker));
+    }
+
+    fn probe(self: &Rc<Self>, broker: BrokerOf) {
+        let address = self.lost.reached.borrow().get(&broker).copied();
+        logging::debug!(
+            broker = broker.id.0,
+            ?address,
+            "checking whether a broker's process has exited"
+        );
+        let hung_up = monotonic(&self.core);
+        if let Some(address) = address
+            && self.lost.sought.borrow_mut().insert(broker, hung_up).is_none()
+        {
+            let active = Rc::clone(self);
+            self.core.rt.spawn("broker-lost", probe(active, broker, address)).detach();
+        }
+    }
+}
+
+/// The unfenced brokers other than this node.
+fn unfenced(replica: &MetadataReplica) -> Vec<BrokerOf> {
+    let own = replica.core.node.id;
+    replica.committed(|loader| {
+        let brokers = loader.image().brokers().iter();
+        let brokers = brokers.filter(|broker| !broker.fenced && broker.id != own);
+        brokers.map(|broker| BrokerOf { id: broker.id, epoch: broker.epoch }).collect()
+    })
+}
+
+/// Probes a broker that disconnected, and fences it if its process has exited.
+async fn probe(active: Rc<ActiveController>, broker: BrokerOf, address: SocketAddr) {
+    let begins = || active.lost.note(monotonic(&active.core), broker);
+    // A new disconnect extends the probe: the broker may close one connection, and die later.
+    let is_sought = || {
+        let hung_up = active.lost.sought.borrow().get(&broker).copied().unwrap_or_default();
+        monotonic(&active.core) < hung_up + TIMEOUT
+    };
+    let is_gone = refuses(&active.core.rt, address, is_sought, begins).await;
+    active.lost.sought.borrow_mut().remove(&broker);
+    if !is_gone {
+        return;
+    }
+    let unfenced = unfenced(&active.replica);
+    let together = active.lost.together(monotonic(&active.core), &unfenced);
+    if together > (unfenced.len() / 3).max(1) {
+        logging::warn!(
+            broker = broker.id.0,
+            together,
+            "a broker's port refuses connections, but several brokers failed at once, so it is \
+             fenced only when its session times out"
+        );
+        if let Some(controller) = &mut *active.state.borrow_mut() {
+            controller.doubt_broker(broker.id, broker.epoch);
+        }
+        return;
+    }
+    let BrokerOf { id, epoch } = broker;
+    let fenced = active
+        .propose_only(move |controller, turn| controller.fence_ended_broker(turn.now, id, epoch));
+    if fenced.await == Ok(true) {
+        logging::warn!(broker = id.0, "broker fenced: its process has ended");
+    }
+}
+
+/// Whether the port refuses connections, twice in a row; `begins` is called at the first. A process that was
+/// just killed may hold its port for some milliseconds more.
+async fn refuses(
+    rt: &Rt,
+    address: SocketAddr,
+    is_sought: impl Fn() -> bool,
+    begins: impl Fn(),
+) -> bool {
+    let mut refused = 0;
+    while is_sought() {
+        match connect(rt, address).await {
+            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                refused += 1;
+                begins();
+            }
+            // The connection was accepted by a process that was exiting.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => refused = 0,
+            Err(error) => {
+                logging::debug!(%address, %error, "a broker is unreachable, but this may be a network failure, so it is not fenced yet");
+                return false;
+            }
+            Ok(()) => refused = 0,
+        }
+        if refused == 2 {
+            return true;
+        }
+        rt.sleep(BETWEEN).await;
+    }
+    false
+}
+
+async fn connect(rt: &Rt, address: SocketAddr) -> io::Result<()> {
+    match select(pin!(rt.connect(address)), pin!(rt.sleep(TIMEOUT))).await {
+        Either::Left((Ok(stream), _)) => {
+            stream.shutdown().await;
+            Ok(())
+        }
+        Either::Left((Err(error), _)) => Err(error),
+        Either::Right(_) => Err(io::ErrorKind::TimedOut.into()),
+    }
+}
+
+/// Keeps trying each registered broker's address until it has been reached once. This happens in
+/// advance, because a broker may die as soon as it starts serving.
+pub(crate) async fn reach(replica: Rc<MetadataReplica>, lost: Rc<FastFencing>) {
+    let core = &replica.core;
+    let others = |image: &Image| {
+        let others = image.brokers().iter().filter(|broker| broker.id != core.node.id);
+        others.map(|broker| BrokerOf { id: broker.id, epoch: broker.epoch }).collect::<Vec<_>>()
+    };
+    // Reset the backoff when a broker is unfenced, because it opens its port then. The backoff may have grown
+    // during its log recovery.
+    let watched = |image: &Image| {
+        (others(image), image.brokers().iter().map(|broker| broker.fenced).collect::<Vec<_>>())
+    };
+    let mut backoff = Backoff::new(REACH_MIN, REACH_MAX);
+    while !core.is_draining() {
+        let seen = replica.committed(|loader| watched(loader.image()));
+        let registered = &seen.0;
+        lost.reached.borrow_mut().retain(|broker, _| registered.contains(broker));
+        let mut is_done = true;
+        for &broker in registered {
+            if lost.reached.borrow().contains_key(&broker) {
+                continue;
+            }
+            match reached(&replica, broker.id).await {
+                Some(address) => drop(lost.reached.borrow_mut().insert(broker, address)),
+                None => is_done = false,
+            }
+        }
+        let changed = replica.differs(&seen, watched);
+        if is_done {
+            changed.await;
+            backoff.reset();
+            continue;
+        }
+        match select(pin!(changed), pin!(core.rt.sleep(backoff.pause()))).await {
+            Either::Left(_) => backoff.reset(),
+            Either::Right(_) => backoff.grow(),
+        }
+    }
+}
+
+/// The first address in a broker's registration that accepts a connection.
+async fn reached(replica: &MetadataReplica, id: BrokerId) -> Option<SocketAddr> {
+    let endpoints = replica.committed(|loader| {
+        let broker = loader.image().brokers().get(id)?;
+        let endpoints = broker.endpoints.iter();
+        Some(endpoints.map(|end| (end.host.to_string(), end.port)).collect::<Vec<_>>())
+    });
+    let rt = &replica.core.rt;
+    for (host, port) in endpoints? {
+        for address in rt.resolve(&host, port).await.unwrap_or_default() {
+            if connect(rt, address).await.is_ok() {
+                return Some(address);
+            }
+        }
+    }
+    None
+}
+
+/// The initial delay between attempts to reach brokers that were not reached yet.
+const REACH_MIN: Duration = Duration::from_millis(25);
+const REACH_MAX: Duration = Duration::from_millis(500);
+/// Delay between two probes of a broker's port.
+const BETWEEN: Duration = Duration::from_millis(50);
+/// How long a broker is probed after it disconnects, and the timeout of one connection attempt.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// Ports that begin to refuse connections within this time count as failing together.
+const TOGETHER: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restarted_broker_does_not_count_as_failing_with_others() {
+        let broker = |id, epoch| BrokerOf { id: BrokerId(id), epoch };
+        let (lost, now) = (FastFencing::default(), Duration::from_secs(5));
+        lost.note(now, broker(2, 7));
+        lost.note(now, broker(3, 8));
+        lost.note(now, broker(3, 8));
+        assert_eq!(lost.together(now, &[broker(1, 5), broker(2, 7), broker(3, 8)]), 2);
+        assert_eq!(lost.together(now, &[broker(1, 5), broker(2, 9), broker(3, 8)]), 1);
+        lost.note(now, broker(3, 10));
+        assert_eq!(lost.together(now, &[]), 1, "it died twice");
+        assert_eq!(lost.together(now + TOGETHER, &[]), 0);
+    }
+}

@@ -1,0 +1,445 @@
+//! Requests to the active controller on another node: converts calls into Kafka requests, and the
+//! responses back.
+//!
+//! A request is retried until its timeout while no controller is known, it does not respond, or it
+//! is no longer active. Clients' requests are [forwarded](Forward) unchanged.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::ids::{BrokerId, LeaderEpoch, PartitionId, ProducerId, TopicId};
+use replication::controller::Refusal;
+use replication::controller::acls::{CreateAcls, DeleteAcls};
+use replication::controller::activate::RegisterController;
+use replication::controller::brokers::RegisterBroker;
+use replication::controller::configs::AlterConfigs;
+use replication::controller::create::{CreateTopics, CreatedTopic, NewTopic, TopicOutcome};
+use replication::controller::create_partitions::CreatePartitions;
+use replication::controller::credentials::AlterCredentials;
+use replication::controller::directories::{AssignDirectories, AssignOutcome};
+use replication::controller::heartbeat::{Heartbeat, HeartbeatReply};
+use replication::controller::isr::{AlterIsr, AlterIsrOutcome, AlterPartition};
+use replication::controller::producer_ids::ProducerIdBlock;
+use replication::controller::quotas::AlterQuotas;
+use replication::controller::reassign::AlterReassignments;
+use replication::controller::recovery::LogEnd;
+use replication::controller::tokens::{ChangeToken, CreateToken};
+use replication::controller::update_features::UpdateFeatures;
+use replication::image::{LeaderRecovery, Partition};
+use wire::error_code::ErrorCode;
+use wire::msg::allocate_producer_ids::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
+use wire::msg::alter_partition::{self, AlterPartitionRequest, AlterPartitionResponse};
+use wire::msg::assign_replicas_to_dirs::{
+    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, DirectoryData, PartitionData,
+    TopicData,
+};
+use wire::msg::broker_heartbeat::{self, BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use wire::msg::broker_registration::{
+    BrokerRegistrationRequest, BrokerRegistrationResponse, Feature, Listener,
+};
+use wire::msg::create_topics::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+    CreateTopicsResponse,
+};
+use wire::msg::envelope::{EnvelopeRequest, EnvelopeResponse};
+use wire::msg::restore_metadata::RestoreMetadataResponse;
+use wire::schema::Message;
+
+use super::ActiveController;
+use super::ControllerCore;
+use crate::calls::Call;
+use crate::calls::metadata::{
+    AllocateProducerIds, DeleteTopics, DirectoriesAssigned, ElectLeaders, Forward, Forwarded,
+    HeartbeatTaken, IsrsAltered, MetadataRestored, ProducerIds, ProposeError, Registered,
+    RestoreMetadata, TopicsCreated, UnregisterBroker, UnregisterController,
+};
+use crate::core::{Core, Serve};
+use crate::error_codes::rejection_of;
+use crate::peer::{PeerError, PeerResponse, Peers};
+
+/// A request that may have to go to a controller on another node.
+pub(super) trait RemoteCall: Call {
+    /// Sends the request to the remote controller; runs on core 0. Returns
+    /// [`ProposeError::NotController`] if this node becomes the active controller.
+    fn ask(core: &Rc<ControllerCore>, call: &Self) -> impl Future<Output = Self::Answer>;
+}
+
+/// Timeouts for a controller request: for each attempt, and for all attempts together.
+#[derive(Clone, Copy)]
+pub(super) struct Timeouts {
+    each: Duration,
+    all: Duration,
+}
+
+/// A decoded response: its error code and its contents.
+type Decoded<T> = Result<(i16, T), PeerError>;
+
+/// This node's own controller, while it is the active one.
+pub(super) fn active_controller(core: &ControllerCore) -> Option<Rc<ActiveController>> {
+    core.active.get().filter(|active| active.decides())
+}
+
+/// Sends a request to the active controller, retrying until it responds or the timeout expires.
+pub(super) async fn exchange<'q, Q: Message<'q>, T>(
+    core: &ControllerCore,
+    peers: &Peers,
+    timeouts: Timeouts,
+    request: &Q,
+    read: impl Fn(&PeerResponse) -> Decoded<T>,
+) -> Result<T, ProposeError> {
+    // This node is the only voter and its controller is not active, so there is no other to try.
+    if core.node.decides_alone() {
+        return Err(ProposeError::NotController);
+    }
+    let deadline = core.rt.now() + timeouts.all;
+    loop {
+        if active_controller(core).is_some() {
+            return Err(ProposeError::NotController);
+        }
+        let controller = core.quorum.replica.get().and_then(|replica| replica.active_controller());
+        let why = match controller {
+            None => "no active controller is known".to_owned(),
+            Some(endpoint) => {
+                let frame = peers.ask(&endpoint, request, timeouts.each).await;
+                match frame.and_then(|frame| read(&frame)) {
+                    Ok((code, response)) if code == ErrorCode::NONE.0 => return Ok(response),
+                    Ok((code, _)) if code == ErrorCode::NOT_CONTROLLER.0 => {
+                        format!("{endpoint} is not the active controller any more")
+                    }
+                    Ok((code, _)) => return Err(ProposeError::Refused(ErrorCode(code))),
+                    Err(error) => error.to_string(),
+                }
+            }
+        };
+        if core.rt.now() >= deadline {
+            return Err(ProposeError::Unreachable(why));
+        }
+        core.rt.sleep(AGAIN).await;
+    }
+}
+
+impl RemoteCall for RegisterBroker {
+    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> Registered {
+        let listeners = call.endpoints.iter().map(|endpoint| Listener {
+            name: &endpoint.name,
+            host: &endpoint.host,
+            port: endpoint.port,
+            security_protocol: endpoint.security_protocol,
+        });
+        let features = call.features.iter().map(|(name, range)| Feature {
+            name,
+            min_supported_version: range.min,
+            max_supported_version: range.max,
+        });
+        let request = BrokerRegistrationRequest {
+            broker_id: call.id.0,
+            cluster_id: &call.cluster_id,
+            incarnation_id: call.incarnation,
+            listeners: listeners.collect(),
+            features: features.collect(),
+            rack: call.rack.as_deref(),
+            log_dirs: (&call.directories).into(),
+            previous_broker_epoch: call.previous_epoch,
+            ..BrokerRegistrationRequest::default()
+        };
+        let read = |frame: &PeerResponse| {
+            let response = frame.read::<BrokerRegistrationResponse>()?;
+            Ok((response.error_code, response.broker_epoch))
+        };
+        exchange(core, &core.peers.heartbeats, SHORT, &request, read).await.map(Ok)
+    }
+}
+
+impl RemoteCall for Heartbeat {
+    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> HeartbeatTaken {
+        let request = BrokerHeartbeatRequest {
+            broker_id: call.broker.0,
+            broker_epoch: call.epoch,
+            current_metadata_offset: call.metadata_offset,
+            want_fence: call.want_fence,
+            want_shut_down: call.want_shutdown,
+            offline_log_dirs: (&call.offline_directories).into(),
+            cordoned_log_dirs: call.cordoned_directories.as_ref().map(Into::into),
+            log_ends: call.log_ends.as_ref().map(|logs| logs.iter().map(log_end).collect()),
+        };
+        let read = |frame: &PeerResponse| {
+            let response = frame.read::<BrokerHeartbeatResponse>()?;
+            let reply = HeartbeatReply {
+                is_caught_up: response.is_caught_up,
+                is_fenced: response.is_fenced,
+                should_shut_down: response.should_shut_down,
+            };
+            Ok((response.error_code, reply))
+        };
+        exchange(core, &core.peers.heartbeats, SHORT, &request, read).await.map(Ok)
+    }
+}
+
+fn log_end(log: &LogEnd) -> broker_heartbeat::LogEnd {
+    broker_heartbeat::LogEnd {
+        topic_id: log.key.topic.0,
+        partition_index: log.key.partition.0,
+        leader_epoch: log.leader_epoch.0,
+        last_epoch: log.last_epoch.map_or(-1, |epoch| epoch.0),
+        end_offset: log.end.map_or(-1, |end| end.0),
+        integrity: log.integrity as i8,
+    }
+}
+
+impl RemoteCall for AlterPartition {
+    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> IsrsAltered {
+        let mut topics: BTreeMap<TopicId, Vec<alter_partition::PartitionData<'_>>> =
+            BTreeMap::new();
+        for change in &call.partitions {
+            topics.entry(change.topic).or_default().push(new_isr(change));
+        }
+        let topics = topics.into_iter().map(|(id, partitions)| alter_partition::TopicData {
+            topic_id: id.0,
+            partitions: partitions.into(),
+        });
+        let request = AlterPartitionRequest {
+            broker_id: call.broker.0,
+            broker_epoch: call.epoch,
+            topics: topics.collect(),
+        };
+        let read = |frame: &PeerResponse| {
+            let response = frame.read::<AlterPartitionResponse<'_>>()?;
+            let topics = response.topics.iter();
+            let outcomes = topics.flat_map(|topic| {
+                let id = TopicId(topic.topic_id);
+                topic.partitions.to_vec().into_iter().map(move |part| (id, part))
+            });
+            let outcomes = outcomes.map(|(topic, part)| outcome(core, topic, &part));
+            Ok((response.error_code, outcomes.collect()))
+        };
+        exchange(core, &core.peers.controllers, SHORT, &request, read).await.map(Ok)
+    }
+}
+
+fn new_isr(change: &AlterIsr) -> alter_partition::PartitionData<'static> {
+    let members = change
+        .isr
+        .iter()
+        .map(|(id, epoch)| alter_partition::BrokerState { broker_id: id.0, broker_epoch: *epoch });
+    alter_partition::PartitionData {
+        partition_index: change.partition.0,
+        leader_epoch: change.leader_epoch.0,
+        new_isr_with_epochs: members.collect(),
+        leader_recovery_state: change.recovery as i8,
+        partition_epoch: change.partition_epoch,
+        ..alter_partition::PartitionData::default()
+    }
+}
+
+fn outcome(
+    core: &Core,
+    topic: TopicId,
+    part: &alter_partition::PartitionResult<'_>,
+) -> AlterIsrOutcome {
+    let partition = PartitionId(part.partition_index);
+    let state = || {
+        // The response has only the fields that can change; take the rest from the image.
+        let image = core.image();
+        let known = image.topics().partition(topic, partition);
+        Partition {
+            leader: (part.leader_id >= 0).then_some(BrokerId(part.leader_id)),
+            leader_epoch: LeaderEpoch(part.leader_epoch),
+            isr: part.isr.iter().map(BrokerId).collect(),
+            partition_epoch: part.partition_epoch,
+            recovery: LeaderRecovery::from_code(part.leader_recovery_state).unwrap_or_default(),
+            ..known.map(|known| Partition::clone(known)).unwrap_or_default()
+        }
+    };
+    let result = match part.error_code {
+        0 => Ok(state()),
+        code => Err(rejection_of(ErrorCode(code))),
+    };
+    AlterIsrOutcome { topic, partition, result }
+}
+
+impl RemoteCall for AssignDirectories {
+    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> DirectoriesAssigned {
+        let mut sorted: BTreeMap<_, BTreeMap<TopicId, Vec<PartitionData>>> = BTreeMap::new();
+        for (topic, partition, dir) in &call.assignments {
+            let part = PartitionData { partition_index: partition.0 };
+            sorted.entry(*dir).or_default().entry(*topic).or_default().push(part);
+        }
+        let directories = sorted.into_iter().map(|(id, topics)| {
+            let topics = topics.into_iter().map(|(topic, partitions)| TopicData {
+                topic_id: topic.0,
+                partitions: partitions.into(),
+            });
+            DirectoryData { id, topics: topics.collect() }
+        });
+        let request = AssignReplicasToDirsRequest {
+            broker_id: call.broker.0,
+            broker_epoch: call.epoch,
+            directories: directories.collect(),
+        };
+        let read = |frame: &PeerResponse| {
+            let response = frame.read::<AssignReplicasToDirsResponse<'_>>()?;
+            let mut outcomes = Vec::new();
+            for dir in response.directories.iter() {
+                for topic in dir.topics.iter() {
+                    outcomes.extend(topic.partitions.iter().map(|part| AssignOutcome {
+                        topic: TopicId(topic.topic_id),
+                        partition: PartitionId(part.partition_index),
+                        directory: dir.id,
+                        result: match part.error_code {
+                            0 => Ok(()),
+                            code => Err(rejection_of(ErrorCode(code))),
+                        },
+                    }));
+                }
+            }
+            Ok((response.error_code, outcomes))
+        };
+        exchange(core, &core.peers.controllers, SHORT, &request, read).await.map(Ok)
+    }
+}
+
+impl RemoteCall for AllocateProducerIds {
+    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> ProducerIds {
+        let request =
+            AllocateProducerIdsRequest { broker_id: call.broker.0, broker_epoch: call.epoch };
+        let read = |frame: &PeerResponse| {
+            let response = frame.read::<AllocateProducerIdsResponse>()?;
+            let first = ProducerId(response.producer_id_start);
+            Ok((response.error_code, ProducerIdBlock { first, len: response.producer_id_len }))
+        };
+        exchange(core, &core.peers.controllers, SHORT, &request, read).await.map(Ok)
+    }
+}
+
+/// For topics that the broker creates itself: auto-created topics and the coordinators' internal
+/// topics.
+impl RemoteCall for CreateTopics {
+    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> TopicsCreated {
+        let request = CreateTopicsRequest {
+            topics: call.topics.iter().map(new_topic).collect(),
+            validate_only: call.validate_only,
+            ..CreateTopicsRequest::default()
+        };
+        let read = |frame: &PeerResponse| {
+            let response = frame.read::<CreateTopicsResponse<'_>>()?;
+            let outcomes = response.topics.iter().map(|topic| TopicOutcome {
+                name: topic.name.to_owned(),
+                result: match topic.error_code {
+                    0 => Ok(CreatedTopic {
+                        id: TopicId(topic.topic_id),
+                        partitions: topic.num_partitions,
+                        replication_factor: topic.replication_factor,
+                        configs: BTreeMap::new(),
+                    }),
+                    code => Err(rejection_of(ErrorCode(code))),
+                },
+            });
+            let outcomes: Vec<_> = outcomes.collect();
+            let other =
+                response.topics.iter().any(|it| it.error_code == ErrorCode::NOT_CONTROLLER.0);
+            Ok((if other { ErrorCode::NOT_CONTROLLER.0 } else { 0 }, outcomes))
+        };
+        let outcomes = exchange(core, &core.peers.controllers, LONG, &request, read).await?;
+        // As on the controller's own node, return only once the topics are usable here.
+        let made = outcomes.iter().filter_map(|outcome| Some(outcome.result.as_ref().ok()?.id));
+        let made: Vec<_> = made.filter(|_| !call.validate_only).collect();
+        if let Some(replica) = core.quorum.replica.get().filter(|_| !made.is_empty()) {
+            replica
+                .until(|image| made.iter().all(|id| image.topics().get(*id).is_some()), SOON)
+                .await;
+            replica.waiting.settled().await;
+        }
+        Ok(outcomes)
+    }
+}
+
+fn new_topic(topic: &NewTopic) -> CreatableTopic<'_> {
+    let assignments = topic.assignments.iter().map(|(partition, brokers)| {
+        let broker_ids = brokers.iter().map(|broker| broker.0).collect();
+        CreatableReplicaAssignment { partition_index: partition.0, broker_ids }
+    });
+    let configs = topic
+        .configs
+        .iter()
+        .map(|(name, value)| CreatableTopicConfig { name, value: value.as_deref() });
+    CreatableTopic {
+        name: &topic.name,
+        num_partitions: topic.partitions,
+        replication_factor: topic.replication_factor,
+        assignments: assignments.collect(),
+        configs: configs.collect(),
+    }
+}
+
+impl RemoteCall for RestoreMetadata {
+    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> MetadataRestored {
+        let read = |frame: &PeerResponse| {
+            let response = frame.read::<RestoreMetadataResponse>()?;
+            Ok(match (ErrorCode(response.error_code), response.error_message) {
+                (ErrorCode::NONE | ErrorCode::NOT_CONTROLLER, _) | (_, None) => {
+                    (response.error_code, Ok(response.rejections))
+                }
+                (code, message) => (0, Err(Refusal { message, ..rejection_of(code) })),
+            })
+        };
+        exchange(core, &core.peers.controllers, LONG, &*call.0, read).await
+    }
+}
+
+impl Serve<ControllerCore> for Forward {
+    fn serve(core: Rc<ControllerCore>, call: Self) -> impl Future<Output = Forwarded> + 'static {
+        cold::boxed(async move {
+            let request = EnvelopeRequest {
+                request_data: &call.request,
+                request_principal: Some(&call.principal),
+                client_host_address: &call.host,
+            };
+            let read = |frame: &PeerResponse| {
+                let response = frame.read::<EnvelopeResponse<'_>>()?;
+                Ok((response.error_code, response.response_data.unwrap_or_default().to_vec()))
+            };
+            exchange(&core, &core.peers.controllers, LONG, &request, read).await
+        })
+    }
+}
+
+/// Calls that never go to a remote controller: the client's request is [forwarded](Forward) before
+/// it becomes one of these.
+macro_rules! forwarded {
+    ($($request:ty),*) => {
+        $(impl RemoteCall for $request {
+            async fn ask(_: &Rc<ControllerCore>, _: &Self) -> <Self as Call>::Answer {
+                Err(ProposeError::NotController)
+            }
+        })*
+    };
+}
+
+forwarded!(
+    DeleteTopics,
+    CreatePartitions,
+    AlterConfigs,
+    UpdateFeatures,
+    UnregisterBroker,
+    UnregisterController,
+    ElectLeaders,
+    AlterReassignments,
+    AlterCredentials,
+    AlterQuotas,
+    CreateToken,
+    ChangeToken,
+    CreateAcls,
+    DeleteAcls,
+    RegisterController
+);
+
+/// Delay before a request is retried.
+const AGAIN: Duration = Duration::from_millis(20);
+/// Timeouts for requests that the controller decides at once.
+pub(super) const SHORT: Timeouts =
+    Timeouts { each: Duration::from_secs(2), all: Duration::from_secs(4) };
+/// Timeouts for clients' requests. Clients wait 30 s by default.
+const LONG: Timeouts = Timeouts { each: Duration::from_secs(20), all: Duration::from_secs(25) };
+/// How long to wait for a committed change to reach this node.
+const SOON: Duration = Duration::from_secs(2);

@@ -1,0 +1,42 @@
+//! The controller's state on one core.
+
+use std::ops::Deref;
+use std::rc::Rc;
+
+use super::ActiveController;
+use super::producer_ids::ProducerIds;
+use crate::core::{Core, Floor, Role};
+use crate::peer::PeerCore;
+use crate::quorum::QuorumCore;
+
+/// A core, with the node's controller and the core's block of producer ids.
+pub struct ControllerCore {
+    base: Rc<Core>,
+    pub(super) peers: Rc<PeerCore>,
+    pub(super) quorum: Rc<QuorumCore>,
+    /// The active controller. Only core 0 has it, and only while this node leads the quorum.
+    pub active: Role<ActiveController>,
+    pub producer_ids: ProducerIds,
+}
+
+impl ControllerCore {
+    pub fn new(quorum: &Rc<QuorumCore>) -> Rc<Self> {
+        Rc::new(Self {
+            base: Rc::<Core>::clone(quorum),
+            peers: Rc::clone(&quorum.peers),
+            quorum: Rc::clone(quorum),
+            active: Role::default(),
+            producer_ids: ProducerIds::default(),
+        })
+    }
+}
+
+impl Deref for ControllerCore {
+    type Target = Rc<Core>;
+
+    fn deref(&self) -> &Rc<Core> {
+        &self.base
+    }
+}
+
+impl Floor for ControllerCore {}

@@ -1,0 +1,145 @@
+//! The controller's periodic tasks: leader elections, and fencing brokers whose session has
+//! expired.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use replication::controller::preferred::Returns;
+use replication::controller::{Controller, Decision, Turn};
+use wire::plant::Plant;
+
+use super::ActiveController;
+use crate::core::deadlines::millis;
+use crate::quorum::monotonic;
+
+/// Elects the preferred leaders, unless `auto.leader.rebalance.enable` is off: soon after they are
+/// in sync, or at Kafka's interval if that is set.
+pub(crate) async fn balance(active: Rc<ActiveController>) {
+    let config = &active.core.node.config;
+    if !config.auto_leader_rebalance_enable {
+        return;
+    }
+    if config.origin("leader.imbalance.check.interval.seconds").is_some() {
+        let seconds = config.leader_imbalance_check_interval_seconds.unsigned_abs();
+        let interval = Duration::from_secs(seconds).min(INTERVAL_MAX);
+        return elect_every(&active, interval, Controller::balance_leaders).await;
+    }
+    let mut returns = Returns::default();
+    loop {
+        active.core.rt.sleep(RETURN_INTERVAL).await;
+        if active.is_over() {
+            return;
+        }
+        let now = monotonic(&active.core);
+        let due = active.read(|it| returns.due(now, it.image(), ELECTIONS_MAX)).unwrap_or_default();
+        if !due.is_empty() {
+            // Partitions whose election fails become due again.
+            let _ =
+                active.propose_only(move |controller, _| controller.elect_preferred(&due)).await;
+        }
+    }
+}
+
+/// Holds unclean elections for the topics that allow them, for ever.
+pub(crate) async fn elect_leaderless(active: Rc<ActiveController>) {
+    elect_every(&active, UNCLEAN_INTERVAL, Controller::elect_leaderless).await;
+}
+
+/// Runs elections at every interval until `elect` has no more to do, in batches, so that other requests are
+/// served in between.
+async fn elect_every(
+    active: &ActiveController,
+    interval: Duration,
+    elect: fn(&mut Controller, usize) -> Decision<bool>,
+) {
+    loop {
+        active.core.rt.sleep(interval).await;
+        if active.is_over() {
+            return;
+        }
+        let batch =
+            move |controller: &mut Controller, _: &mut Turn<'_>| elect(controller, ELECTIONS_MAX);
+        while !active.is_over() && active.propose_only(batch).await == Ok(true) {}
+    }
+}
+
+/// Fences brokers whose session has expired, while the controller is active.
+pub async fn watch(active: Rc<ActiveController>) {
+    loop {
+        // `None` while there is no controller or no session to watch.
+        let deadline = active.read(Controller::next_session_deadline).ok().flatten();
+        let left = deadline.map(|at| at.saturating_sub(monotonic(&active.core)));
+        active.core.rt.sleep(left.unwrap_or(HEARTBEAT) + PAST_DEADLINE).await;
+        if active.is_over() {
+            return;
+        }
+        if deadline.is_none() || active.read(Controller::next_session_deadline) != Ok(deadline) {
+            continue;
+        }
+        if active.core.rt.planted(Plant::EndlessSessions) {
+            return;
+        }
+        while let Ok(Some(silent)) =
+            active.propose_only(|controller, turn| controller.fence_stale_broker(turn.now)).await
+        {
+            logging::warn!(
+                broker = silent.0,
+                "broker fenced: it sent no heartbeat within broker.session.timeout.ms"
+            );
+        }
+    }
+}
+
+/// Appends a no-op record whenever the metadata log has been idle for an interval. Kafka's brokers
+/// and tools use the log's progress to judge which nodes are up to date.
+pub(crate) async fn write_no_ops(active: Rc<ActiveController>) {
+    let interval = active.core.node.config.metadata_max_idle_interval_ms;
+    let interval = match u64::try_from(interval) {
+        Ok(interval @ 1..) => Duration::from_millis(interval),
+        _ => return,
+    };
+    let mut seen = active.replica.end();
+    loop {
+        active.core.rt.sleep(interval).await;
+        if active.is_over() {
+            return;
+        }
+        if active.replica.end() == seen {
+            // A failure is logged where it happens.
+            let _ = active.propose_only(|controller, _| controller.no_op()).await;
+        }
+        seen = active.replica.end();
+    }
+}
+
+/// Periodically removes expired delegation tokens.
+pub(crate) async fn remove_tokens(active: Rc<ActiveController>) {
+    let interval = active.core.node.config.delegation_token_expiry_check_interval_ms;
+    let interval = millis(interval);
+    loop {
+        active.core.rt.sleep(interval).await;
+        if active.is_over() {
+            return;
+        }
+        let now_ms = active.core.rt.wall_ms();
+        while let Ok(1..) = active
+            .propose_only(move |controller, _| controller.remove_ended_tokens(now_ms, TOKENS_MAX))
+            .await
+        {}
+    }
+}
+
+/// The polling interval while there is no session: the default of `broker.heartbeat.interval.ms`.
+const HEARTBEAT: Duration = Duration::from_secs(2);
+/// Extra wait after a deadline, because a session is still alive at the exact deadline.
+const PAST_DEADLINE: Duration = Duration::from_millis(1);
+/// The time between two batches of preferred leaders that return.
+const RETURN_INTERVAL: Duration = Duration::from_secs(1);
+/// Kafka's default of `unclean.leader.election.interval.ms`.
+const UNCLEAN_INTERVAL: Duration = Duration::from_secs(300);
+/// Caps the interval at ten years: as good as never, and the clock does not overflow.
+const INTERVAL_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
+/// Tokens removed in one batch, as in Kafka.
+const TOKENS_MAX: usize = 1000;
+/// Elections in one batch, as in Kafka.
+const ELECTIONS_MAX: usize = 1000;

@@ -1,0 +1,124 @@
+//! Finds the addresses of the other controllers.
+//!
+//! Addresses come from the newest voter set, or else from `controller.quorum.voters`. A controller
+//! with a new address may be elected before this node has read that address, so the leader's
+//! address in a request or response takes precedence. That holds only for its epoch: a controller
+//! must restart to change its address, and never leads in the same epoch again.
+
+use std::collections::BTreeMap;
+
+use engine::ids::BrokerId;
+use replication::controller::notes::Note;
+use replication::quorum::{Known, VoterEndpoint};
+use wire::plant::Plant;
+
+use super::MetadataReplica;
+use super::leader_address::LeaderAddress;
+use crate::dirs::controllers::ADDRESSES_MAX;
+use crate::peer::Endpoint;
+
+impl MetadataReplica {
+    /// The address of the quorum's leader, if it is known and another node.
+    pub(crate) fn active_controller(&self) -> Option<Endpoint> {
+        let leader = self.quorum.borrow().leader()?;
+        (leader != self.core.node.id).then(|| self.address_of(leader))?
+    }
+
+    /// The address of a controller.
+    pub(crate) fn address_of(&self, controller: BrokerId) -> Option<Endpoint> {
+        self.address_as_leader(controller).or_else(|| self.address_as_voter(controller))
+    }
+
+    /// The addresses at which other controllers may be: the voters, and the bootstrap servers.
+    pub fn controllers(&self) -> Vec<Endpoint> {
+        let node = &self.core.node;
+        let voters: Vec<BrokerId> = self.quorum.borrow().voters().ids().collect();
+        let others = || voters.iter().copied().filter(|id| *id != node.id);
+        let is_own = |server: &Endpoint| {
+            let voters = node.config.voters().iter();
+            let mut named = voters.filter(|voter| voter.address == *server);
+            let own = &node.controller_listeners;
+            let mut own = own.iter().map(|it| (&it.advertised_host, it.advertised_port));
+            named.any(|voter| voter.id == node.id.0)
+                || own.any(|(host, port)| *host == server.host && port == server.port)
+        };
+        let servers = node.config.bootstrap_servers().iter().filter(|server| !is_own(server));
+        // The reported address of the leader may be wrong, so its address as a voter is tried too.
+        let is_tried = |_: &BrokerId| !self.core.rt.planted(Plant::StaleAddresses);
+        let candidates = others()
+            .filter_map(|id| self.address_of(id))
+            .chain(others().filter(is_tried).filter_map(|id| self.address_as_voter(id)))
+            .chain(self.active_controller())
+            .chain(servers.cloned());
+        let mut found = Vec::new();
+        for candidate in candidates {
+            if !found.contains(&candidate) {
+                found.push(candidate);
+            }
+        }
+        found
+    }
+
+    /// The voters, and then the other controllers that were started with `--cluster` or `--join`.
+    /// This node may be among them.
+    pub(crate) fn known_controllers(&self) -> Vec<(BrokerId, Endpoint)> {
+        let mut ids: Vec<BrokerId> = self.quorum.borrow().voters().ids().collect();
+        self.committed(|loader| {
+            let registered = loader.image().controllers().iter().map(|controller| controller.id);
+            let is_other =
+                |id: &BrokerId| !ids.contains(id) && Note::Member(*id).is_set(loader.image());
+            let others: Vec<_> = registered.filter(is_other).collect();
+            ids.extend(others);
+        });
+        let address = |id| Some((id, self.address_of(id).or_else(|| self.registered_address(id))?));
+        ids.into_iter().filter_map(address).take(ADDRESSES_MAX).collect()
+    }
+
+    /// The address in a controller's registration.
+    pub(super) fn registered_address(&self, controller: BrokerId) -> Option<Endpoint> {
+        let name = self.core.node.config.controller_listener_name();
+        self.committed(|loader| {
+            let all = &loader.image().controllers().get(controller)?.endpoints;
+            let named = all.iter().find(|it| it.name.eq_ignore_ascii_case(name)).or(all.first())?;
+            Some(Endpoint { host: named.host.to_string(), port: named.port })
+        })
+    }
+
+    /// Records the leader's address as given in a request or response.
+    pub(super) fn note_leader_address(&self, leader: BrokerId, address: LeaderAddress) {
+        let mut known = self.follower_state.addresses.0.borrow_mut();
+        if self.core.rt.planted(Plant::StaleAddresses) {
+            return known.extend((!address.is_first_hand).then_some((leader, address)));
+        }
+        let rank = |it: &LeaderAddress| (it.epoch, it.is_first_hand);
+        let is_current = address.epoch >= self.epoch();
+        if is_current && known.values().all(|known| rank(known) <= rank(&address)) {
+            *known = BTreeMap::from([(leader, address)]);
+        }
+    }
+
+    /// Picks, from a controller's endpoints, the one that this node connects to.
+    pub(crate) fn listener_among(&self, endpoints: &[VoterEndpoint]) -> Option<Endpoint> {
+        let name = self.core.node.config.controller_listener_name();
+        let named = endpoints.iter().find(|it| it.name.eq_ignore_ascii_case(name));
+        let endpoint = named.or(endpoints.first())?;
+        Some(Endpoint { host: endpoint.host.to_string(), port: endpoint.port })
+    }
+
+    pub(super) fn address_as_leader(&self, controller: BrokerId) -> Option<Endpoint> {
+        let known = self.follower_state.addresses.0.borrow();
+        let address = known.get(&controller)?;
+        let leads = self.quorum.borrow().known()
+            == Known { epoch: address.epoch, leader: Some(controller) };
+        (leads || self.core.rt.planted(Plant::StaleAddresses)).then(|| address.endpoint.clone())
+    }
+
+    fn address_as_voter(&self, controller: BrokerId) -> Option<Endpoint> {
+        let quorum = self.quorum.borrow();
+        let voter = quorum.voters().voters.get(&controller);
+        voter.and_then(|voter| self.listener_among(&voter.endpoints)).or_else(|| {
+            let voters = self.core.node.config.voters();
+            Some(voters.iter().find(|voter| voter.id == controller.0)?.address.clone())
+        })
+    }
+}

@@ -1,0 +1,133 @@
+//! Applies committed records of the metadata log to the image.
+
+use std::time::Duration;
+
+use engine::batch::header::{BatchView, Batches};
+use engine::ids::Offset;
+use engine::partition::{ReadBound, ReadSpec};
+use replication::fact::Fact;
+use replication::features;
+use replication::image::Image;
+use replication::record::{self, Content};
+
+use super::replay::{Removed, note_removal};
+use super::uncommitted::Batch;
+use super::{MetadataReplica, monotonic};
+
+impl MetadataReplica {
+    /// Applies all records below `high_watermark` to the image. This node's own proposals come from
+    /// memory, and everything else is read from the log.
+    pub(super) async fn apply_through(&self, high_watermark: Offset) -> Result<(), String> {
+        let mut news = false;
+        while self.applied.get() < high_watermark {
+            let from = self.applied.get();
+            if let Some(batch) = self.uncommitted.take(from, high_watermark) {
+                self.apply_decided(batch)?;
+                continue;
+            }
+            news = true;
+            let (max_bytes, up_to) = (READ_BYTES, ReadBound::LogEnd);
+            let spec = ReadSpec { from, max_bytes, at_least_one: true, up_to };
+            let read = self.log.partition().read(spec).await.map_err(|error| error.to_string())?;
+            let bytes: Vec<u8> =
+                read.slices.iter().flat_map(|slice| slice.iter().copied()).collect();
+            for batch in Batches::new(&bytes) {
+                let batch = batch.map_err(|error| error.to_string())?;
+                if batch.next_offset() > high_watermark {
+                    break;
+                }
+                // An image that skipped records would differ from the other nodes' without any error.
+                let (next, base) = (self.applied.get(), batch.base_offset);
+                if base > next {
+                    return Err(format!(
+                        "offset {next} is missing; the next batch begins at {base}"
+                    ));
+                }
+                self.apply(&batch)?;
+            }
+            if self.applied.get() == from {
+                return Err(format!("nothing that is committed can be read at offset {from}"));
+            }
+            self.core.rt.yield_now().await;
+        }
+        self.progress.note();
+        // Check the feature levels and wake the publisher only for records read from the log. This node's own
+        // proposals were checked already, and their callers wake the publisher.
+        if news {
+            features::check(self.image().features()).map_err(|error| error.to_string())?;
+            self.waiting.want(Vec::new());
+        }
+        Ok(())
+    }
+
+    fn apply_decided(&self, batch: Batch) -> Result<(), String> {
+        let Batch { info, end, bytes, records } = batch;
+        let mut loader = self.loader.borrow_mut();
+        match records {
+            Some(records) => {
+                let applied = loader.apply_records(info, &records);
+                applied.map_err(|error| error.to_string())?;
+                self.snapshots.borrow_mut().applied(monotonic(&self.core), bytes);
+            }
+            None => loader.skip_control(info, end),
+        }
+        self.applied.set(end);
+        self.core.rt.report(|| Fact::Applied(loader.image().clone()));
+        Ok(())
+    }
+
+    fn apply(&self, batch: &BatchView<'_>) -> Result<(), String> {
+        let opened = record::open(batch).map_err(|error| error.to_string())?;
+        let mut loader = self.loader.borrow_mut();
+        match opened.content {
+            Content::Metadata(records) => {
+                if let Some(removed) = &mut *self.removed.borrow_mut() {
+                    let image = loader.image();
+                    records.iter().for_each(|record| note_removal(removed, image, record));
+                }
+                let applied = loader.apply_records(opened.info, &records);
+                applied.map_err(|error| error.to_string())?;
+            }
+            Content::Control(_) => loader.skip_control(opened.info, opened.end),
+        }
+        self.applied.set(opened.end);
+        self.core.rt.report(|| Fact::Applied(loader.image().clone()));
+        self.snapshots.borrow_mut().applied(monotonic(&self.core), batch.bytes().len());
+        Ok(())
+    }
+
+    /// Takes the topics that committed records have deleted since startup, and stops tracking
+    /// deletions.
+    pub fn take_removed(&self) -> Removed {
+        self.removed.borrow_mut().take().unwrap_or_default()
+    }
+
+    /// Waits until the committed metadata satisfies the predicate. Returns false on timeout.
+    pub async fn until(&self, so: impl Fn(&Image) -> bool, timeout: Duration) -> bool {
+        let deadline = self.core.rt.now() + timeout;
+        while !self.committed(|loader| so(loader.image())) {
+            if self.core.rt.now() >= deadline {
+                return false;
+            }
+            self.core.rt.sleep(POLL_INTERVAL).await;
+        }
+        true
+    }
+}
+
+impl MetadataReplica {
+    /// Waits until `part` of the committed metadata is no longer equal to `was`.
+    pub(crate) async fn differs<T: PartialEq>(&self, was: &T, part: impl Fn(&Image) -> T) {
+        loop {
+            let turn = self.progress.turn();
+            if self.committed(|loader| part(loader.image())) != *was {
+                return;
+            }
+            self.progress.since(turn).await;
+        }
+    }
+}
+
+const READ_BYTES: usize = 1 << 20;
+/// The polling interval while waiting for a metadata change.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);

@@ -1,0 +1,172 @@
+//! Whether this node has an active controller, which voters it reaches, and whether it votes.
+//!
+//! Voters are probed only for a scrape of the metrics, or while there is no active controller.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use admin::counts::{Standing, Vote};
+use cold::join_all;
+use engine::ids::BrokerId;
+use replication::quorum::outage::{Outage, Reach};
+use replication::quorum::{QuorumDescription, ReplicaKey};
+use replication::streak::Streak;
+use wire::msg::api_versions::ApiVersionsRequest;
+
+use super::{MetadataReplica, monotonic};
+use crate::core::deadlines::millis;
+use crate::peer::Peers;
+
+/// The result of the last probe, while there is no active controller.
+#[derive(Default)]
+pub(super) struct Contact(RefCell<Option<Reach>>);
+
+impl MetadataReplica {
+    /// Whether this node leads the quorum, or its last fetch from the leader succeeded a moment ago.
+    pub fn has_controller(&self) -> bool {
+        let is_recent = |(_, at)| monotonic(&self.core) < at + self.silence_max();
+        self.leads.get().is_some()
+            || self.follower_state.error.borrow().is_none()
+                && self.last_heard().is_some_and(is_recent)
+    }
+
+    /// Records a failed request to the controller, and returns whether to log it. A failover is not
+    /// logged, and a lasting lack of a controller has a warning of its own.
+    pub fn is_worth_a_warning(&self, failures: &mut Streak) -> bool {
+        if !self.has_controller() {
+            // Start the streak again, so that a new controller gets its time to become active.
+            failures.end();
+        }
+        failures.fail(self.core.rt.now())
+    }
+
+    /// This node's place in the quorum, without any I/O.
+    pub fn standing(&self) -> Standing {
+        let (core, quorum) = (&self.core, self.quorum.borrow());
+        let own = ReplicaKey { id: core.node.id, directory: quorum.directory() };
+        let roles = core.node.config.roles();
+        let vote = match quorum.voters().has(own) {
+            _ if !roles.controller || !quorum.voters().voters.contains_key(&own.id) => {
+                Vote::Observer
+            }
+            false => Vote::Lost,
+            true if quorum.is_blank() => Vote::Suspended,
+            true => Vote::Voter,
+        };
+        let applied = core.with_image(|image| image.provenance());
+        let is_old = core.rt.wall_ms().saturating_sub(applied.timestamp_ms) > STALE_MS;
+        let committed = self.follower_state.committed.get().max(self.applied.get().0);
+        let lacks_controller = !self.has_controller();
+        Standing {
+            is_controller_only: !roles.broker,
+            lacks_controller,
+            metadata_behind: if is_old { (committed - applied.end.0).max(0) } else { 0 },
+            vote,
+            reach: self.contact.0.borrow().clone().filter(|_| lacks_controller),
+        }
+    }
+
+    /// Finds out which voters respond. The leader knows that from their fetches; other nodes probe them.
+    pub async fn reach_voters(&self) -> Reach {
+        if let Ok(quorum) = self.describe() {
+            return self.fetching_voters(&quorum);
+        }
+        let node = &self.core.node;
+        let mut voters: Vec<_> = self.quorum.borrow().voters().ids().collect();
+        if voters.is_empty() {
+            voters.extend(node.config.voters().iter().map(|voter| BrokerId(voter.id)));
+        }
+        // New connections, because the backoff of a shared pool would delay elections and heartbeats.
+        let peers = &Peers::new(&self.core.rt, node.id.0.to_string(), &node.to_controllers);
+        let others = voters.iter().filter(|id| **id != node.id);
+        let probes = others.map(async |id| Some((*id, self.probe(peers, *id).await.err()?)));
+        let unreachable = join_all(probes).await.into_iter().flatten().collect();
+        Reach { voters: voters.len(), unreachable }
+    }
+
+    fn fetching_voters(&self, quorum: &QuorumDescription) -> Reach {
+        let silence_ms = i64::try_from(self.silence_max().as_millis()).unwrap_or(i64::MAX);
+        let since_ms = self.core.rt.wall_ms().saturating_sub(silence_ms);
+        let silent =
+            quorum.voters.iter().filter(|it| it.last_fetch_ms.is_none_or(|at| at < since_ms));
+        let unreachable = silent.map(|it| (it.id, "it does not fetch".to_owned())).collect();
+        Reach { voters: quorum.voters.len(), unreachable }
+    }
+
+    async fn probe(&self, peers: &Peers, voter: BrokerId) -> Result<(), String> {
+        let endpoint = self.address_of(voter).ok_or("its address is unknown")?;
+        let request = ApiVersionsRequest {
+            client_software_name: "odradek",
+            client_software_version: env!("CARGO_PKG_VERSION"),
+            ..Default::default()
+        };
+        let response = peers.ask(&endpoint, &request, PROBE_TIMEOUT).await;
+        response.map(drop).map_err(|error| error.to_string())
+    }
+
+    /// How long leader and follower may not hear from each other before an election begins.
+    fn silence_max(&self) -> Duration {
+        millis(self.core.node.config.controller_quorum_fetch_timeout_ms)
+    }
+
+    /// Adapts the warning to a controller without metadata, whose cluster may not have begun yet.
+    fn explain_if_new(&self, warning: String, reach: &Reach) -> String {
+        if self.has_history() || !self.core.node.config.roles().controller {
+            return warning;
+        }
+        if reach.voters == 0 {
+            return format!("{warning}. {NO_FIRST_VOTERS}");
+        }
+        if !self.quorum.borrow().is_blank() || reach.unreachable.is_empty() {
+            return warning;
+        }
+        let missing = reach.unreachable.iter().map(|(id, why)| format!("voter {id}: {why}"));
+        format!(
+            "no active controller: this voter has no metadata yet, and the first election waits \
+             for all {} of controller.quorum.voters; start the others ({})",
+            reach.voters,
+            missing.collect::<Vec<_>>().join("; ")
+        )
+    }
+
+    /// Logs when this node has no active controller for longer than a failover, and when it has one again.
+    pub(super) async fn watch_contact(self: Rc<Self>) {
+        let (rt, mut outage) = (&self.core.rt, Outage::default());
+        loop {
+            rt.sleep(INTERVAL).await;
+            if self.core.is_draining() || self.follower_state.ended.get() {
+                return;
+            }
+            if self.has_controller() {
+                self.contact.0.take();
+                if let Some(lasted) = outage.end(rt.now()) {
+                    let controller = self.quorum.borrow().leader().map(|leader| leader.0);
+                    let seconds = lasted.as_secs();
+                    logging::info!(
+                        controller,
+                        "there is an active controller again, after {seconds} s"
+                    );
+                }
+            } else if outage.lasts(rt.now()) {
+                let reach = self.reach_voters().await;
+                let error = self.follower_state.error.borrow().as_ref().map(ToString::to_string);
+                let error = error.as_deref().unwrap_or("none has responded yet");
+                if !self.has_controller()
+                    && let Some(warning) = outage.probed(rt.now(), &reach, error)
+                {
+                    logging::warn!("{}", self.explain_if_new(warning, &reach));
+                }
+                self.contact.0.replace(Some(reach));
+            }
+        }
+    }
+}
+
+/// Advice for controllers that may all be waiting to join each other.
+pub const NO_FIRST_VOTERS: &str = "If the cluster is new, no controller is set up to begin it: \
+    set controller.quorum.voters on all of them, or prepare one with `kafka-storage format --standalone`";
+const INTERVAL: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Every node is behind for a moment after each commit. That counts only if its newest record is this old.
+const STALE_MS: i64 = 2_000;

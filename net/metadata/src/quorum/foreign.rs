@@ -1,0 +1,108 @@
+//! Two clusters at one address. That happens if a node starts with an empty disk while the other
+//! nodes are down, or without `--join`.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use engine::ids::BrokerId;
+
+use super::{MetadataReplica, monotonic};
+use crate::boot_error::BootError;
+use crate::calls::quorum::ForeignRequest;
+use crate::peer::Endpoint;
+
+/// What this node has seen of other clusters.
+#[derive(Default)]
+pub(super) struct Foreign {
+    incidents: RefCell<Incidents>,
+    /// The controller addresses that have rejected this node's cluster id in a Fetch.
+    controllers: RefCell<BTreeSet<Endpoint>>,
+}
+
+/// When a node of another cluster was last seen at the address of each node of this one.
+#[derive(Default)]
+struct Incidents(BTreeMap<BrokerId, Duration>);
+
+impl Incidents {
+    /// Notes a sighting, and returns whether it begins an incident.
+    fn begins(&mut self, id: BrokerId, now: Duration) -> bool {
+        self.0.retain(|_, seen| now < *seen + INCIDENT_GAP);
+        self.0.insert(id, now).is_none()
+    }
+}
+
+impl MetadataReplica {
+    fn is_new_incident(&self, id: BrokerId) -> bool {
+        self.follower_state.foreign.incidents.borrow_mut().begins(id, monotonic(&self.core))
+    }
+
+    /// Warns, once per incident, that a node of another cluster responds at a node's address.
+    pub(crate) fn warn_of_stray(&self, id: BrokerId, at: &Endpoint) {
+        if self.is_new_incident(id) {
+            logging::warn!(
+                "node {id} is missing, because the node at its address {at} belongs to another \
+                 cluster; if it has lost its disk, stop it, empty its log directories, and start \
+                 it with --join. Until then its clients use that other cluster"
+            );
+        }
+    }
+
+    /// Handles a Vote or BeginQuorumEpoch of another cluster. A lone node that has taken the place
+    /// of that cluster's voter stops, so that clients write no more into a cluster that must go.
+    pub(crate) fn note_foreign_request(&self, request: &ForeignRequest) {
+        let (node, other) = (&self.core.node, request.cluster_id.escape_debug());
+        let is_lone = self.is_alone()
+            && self.committed(|loader| {
+                let image = loader.image();
+                image.brokers().iter().all(|broker| broker.id == node.id)
+                    && image.controllers().iter().all(|controller| controller.id == node.id)
+            });
+        let what = format!(
+            "cluster {other} expects one of its controllers at this node's address, but this node \
+             belongs to cluster {}; if it was a node of {other} and has lost its disk, empty its \
+             log directories, which deletes what clients wrote to it since, and start it with \
+             --join. Otherwise give it another address, or correct the other cluster's settings",
+            node.cluster_id
+        );
+        // A wrong address in another node's settings comes without a directory, and stops nothing.
+        if is_lone && request.names_directory && node.config.is_joinable() {
+            self.stop_node(BootError::Mismatch(what));
+        } else if self.is_new_incident(node.id) {
+            logging::warn!("{what}");
+        }
+    }
+
+    /// Notes that the controller at this address has rejected this node's cluster id.
+    pub(super) fn note_foreign_controller(&self, at: &Endpoint) {
+        let known = self.controllers();
+        let mut foreign = self.follower_state.foreign.controllers.borrow_mut();
+        foreign.insert(at.clone());
+        foreign.retain(|it| known.contains(it));
+    }
+
+    /// Whether this node's start goes on although a controller belongs to another cluster. One
+    /// node with a new disk or a wrong `cluster.id` must not keep the others from starting.
+    pub(super) fn outlasts_foreign_controller(&self) -> bool {
+        let (known, foreign) = (self.controllers(), &self.follower_state.foreign.controllers);
+        let may_be_needed = self.end().0 > 0 || self.is_voter();
+        self.core.node.config.is_joinable() && known.len() > 1
+            || may_be_needed && known.iter().any(|it| !foreign.borrow().contains(it))
+    }
+}
+
+/// Sightings that are further apart belong to two incidents.
+const INCIDENT_GAP: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_incident_is_logged_once_however_long_it_lasts() {
+        let mut incidents = Incidents::default();
+        let mut begins = |id, seconds| incidents.begins(BrokerId(id), Duration::from_secs(seconds));
+        assert_eq!((0..600).filter(|second| begins(1, *second)).count(), 1);
+        assert!(begins(2, 600) && begins(1, 700));
+    }
+}

@@ -1,0 +1,319 @@
+//! The metadata log on disk: appended to, synced, and trimmed.
+//!
+//! It is an ordinary partition on core 0, in `metadata.log.dir` or the log directory that
+//! already holds it. Kafka's other files lie beside its segments: see [`MetaFiles`].
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+use cold::Collect;
+use config::{Config, TopicConfig};
+use engine::buf::Slice;
+use engine::error::{AppendError, FollowError};
+use engine::ids::{BrokerId, LeaderEpoch, Offset};
+use engine::log::dir::Reserve;
+use engine::partition::{
+    Acks, AppendOptions, Appended, FollowerSpec, LeaderLog, LeaderSpec, Origin, Partition,
+};
+use futures_util::lock::Mutex;
+use replication::quorum::{DataVersion, ElectionState, QuorumConfig, SnapshotId, VoterEndpoint};
+use wire::primitives::Uuid;
+
+use super::files::MetaFiles;
+use super::synced_end::{SyncedEnd, SyncedEndFile};
+use crate::boot_error::BootError;
+use crate::core::node::Listening;
+
+/// The open log.
+pub(crate) struct MetaLog {
+    pub files: MetaFiles,
+    pub(super) reserve: Reserve,
+    partition: Rc<Partition>,
+    synced_end: Option<Mutex<SyncedEndFile>>,
+    /// The log start offset that a follower's log should move to.
+    wanted_start: Cell<Offset>,
+    /// The epoch of the snapshot after which the log starts.
+    base_epoch: Cell<LeaderEpoch>,
+    /// If startup found damage in the log below a snapshot: that snapshot's end offset. The log is intact
+    /// from there on.
+    pub(super) intact_from: Offset,
+}
+
+impl MetaLog {
+    /// Wraps a log that is neither leader nor follower yet. Only a controller has `synced_end`, because no
+    /// other node relies on a broker's copy of the log.
+    pub(super) fn new(
+        files: MetaFiles,
+        reserve: Reserve,
+        partition: Rc<Partition>,
+        synced_end: Option<SyncedEndFile>,
+    ) -> Self {
+        partition.become_follower(FollowerSpec { epoch: LeaderEpoch::NONE });
+        let wanted_start = Cell::new(partition.offsets().log_start);
+        let (base_epoch, synced_end) = (Cell::new(LeaderEpoch(0)), synced_end.map(Mutex::new));
+        let intact_from = Offset::ZERO;
+        Self { files, reserve, partition, synced_end, wanted_start, base_epoch, intact_from }
+    }
+
+    /// Lowers the recorded synced offset to `end`. Must be called before the log is truncated to `end`.
+    pub(super) async fn prepare_cut(&self, end: Offset) -> Result<(), String> {
+        let Some(file) = &self.synced_end else { return Ok(()) };
+        let mut file = file.lock().await;
+        file.retreat(end).await.map_err(|error| format!("{}: {error}", file.path.display()))
+    }
+
+    /// Records how far the log is synced, before another node may rely on that. `synced` is called
+    /// once no other write is in progress, and returns `None` if the log may have been truncated
+    /// meanwhile.
+    pub(super) async fn record_synced(&self, synced: impl FnOnce() -> Option<SyncedEnd>) {
+        let Some(file) = &self.synced_end else { return };
+        let mut file = file.lock().await;
+        if let Some(synced) = synced().filter(|synced| synced.end > Offset::ZERO) {
+            file.advance(synced).await;
+        }
+    }
+
+    /// Closes the log's files.
+    pub(super) async fn close(&self) -> Result<(), BootError> {
+        if let Some(file) = &self.synced_end {
+            file.lock().await.close().await;
+        }
+        Ok(self.partition.close().await?)
+    }
+
+    /// Restarts a follower's log at the end of its newest snapshot, if the log does not cover that
+    /// offset. The leader sends the later records again.
+    pub(super) async fn fit_snapshot(&self) -> Result<(), BootError> {
+        let newest = self.files.snapshots().await?.pop();
+        let offsets = self.partition.offsets();
+        let id = newest.unwrap_or(SnapshotId::EMPTY_LOG);
+        self.base_epoch.set(LeaderEpoch(id.epoch));
+        if !(offsets.log_start..=offsets.log_end).contains(&id.end) {
+            let restarted = self.restart_at(LeaderEpoch::NONE, id).await;
+            restarted.map_err(BootError::Metadata)?;
+        }
+        Ok(())
+    }
+
+    /// Follows the leader of `epoch` from now on.
+    pub async fn follow(&self, epoch: LeaderEpoch) {
+        self.partition.become_follower(FollowerSpec { epoch });
+        self.partition.settled().await;
+    }
+
+    /// Empties the log and restarts it at the end of a snapshot, as a follower in `epoch`.
+    pub(crate) async fn restart_at(
+        &self,
+        epoch: LeaderEpoch,
+        id: SnapshotId,
+    ) -> Result<(), String> {
+        let restarted = self.partition.restart_at(epoch, id.end).await;
+        restarted.map_err(|error| error.to_string())?;
+        self.base_epoch.set(LeaderEpoch(id.epoch));
+        self.wanted_start.set(id.end);
+        Ok(())
+    }
+
+    /// The log start offset for [`engine::partition::LeaderLog`]. It follows this node's own
+    /// snapshots, not the leader's.
+    pub(crate) fn wanted_start(&self) -> Offset {
+        self.wanted_start.get()
+    }
+
+    /// The epoch of the snapshot after which the log starts; 0 for none.
+    pub(crate) fn base_epoch(&self) -> LeaderEpoch {
+        self.base_epoch.get()
+    }
+
+    /// Whether the log has stopped for good.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.partition.failure().is_some()
+    }
+
+    /// Becomes the leader in `epoch`, which later appends carry.
+    pub fn lead(&self, epoch: LeaderEpoch) {
+        if let Err(error) = self.partition.become_leader(LeaderSpec::alone(epoch)) {
+            logging::error!(
+                "failed to become the leader of the metadata log, so it accepts no records: {error}"
+            );
+        }
+    }
+
+    /// Appends a batch whose offsets and epoch are set. In memory only: see [`MetaLog::durable`].
+    pub async fn append(&self, batch: Vec<u8>) -> Result<Appended, String> {
+        let options = AppendOptions {
+            acks: Acks::All,
+            origin: Origin::Controller,
+            ..AppendOptions::default()
+        };
+        let (batch, mut releases) = (Slice::from_vec(batch), 0);
+        let place = || (self.partition.leadership().map(|leads| leads.epoch), self.end());
+        let first = place();
+        loop {
+            match self.partition.append_as_leader(batch.clone(), options).await {
+                // The batch was made for this epoch and offset, which may pass while space is released.
+                Err(AppendError::Log(error))
+                    if error.lacks_room()
+                        && self.make_room(&mut releases).await
+                        && place() == first => {}
+                appended => return appended.map_err(|error| error.to_string()),
+            }
+        }
+    }
+
+    /// Appends what the leader has sent, and returns the log end offset.
+    pub(super) async fn append_fetched(
+        &self,
+        records: Slice,
+        leader: LeaderLog,
+    ) -> Result<Offset, FollowError> {
+        let mut releases = 0;
+        loop {
+            match self.partition.append_as_follower(records.clone(), leader).await {
+                Err(FollowError::Log(error))
+                    if error.lacks_room() && self.make_room(&mut releases).await => {}
+                appended => return appended,
+            }
+        }
+    }
+
+    /// Releases some of the reserve for an append. Returns whether to retry it, which must happen at once.
+    async fn make_room(&self, releases: &mut u32) -> bool {
+        let has_released = self.reserve.release(releases).await;
+        self.partition.note_room();
+        has_released
+    }
+
+    /// Replaces `quorum-state`.
+    pub(super) async fn persist(
+        &self,
+        state: &ElectionState,
+        version: DataVersion,
+    ) -> io::Result<()> {
+        let mut releases = 0;
+        loop {
+            match self.files.persist(state, version).await {
+                Err(error)
+                    if engine::error::is_full(&error)
+                        && self.reserve.release(&mut releases).await => {}
+                persisted => return persisted,
+            }
+        }
+    }
+
+    /// Waits until all that the leader of `epoch` has appended is on disk.
+    pub(crate) async fn durable(&self, epoch: LeaderEpoch) -> Result<(), String> {
+        self.partition
+            .acked(self.partition.log_end_in(epoch))
+            .await
+            .map_err(|error| error.to_string())
+    }
+
+    /// Waits until the whole log is synced, and returns its end offset; `None` if the log has
+    /// failed.
+    pub async fn on_disk(&self) -> Option<Offset> {
+        loop {
+            if self.has_failed() {
+                return None;
+            }
+            let (end, durable) = (self.end(), self.partition.durable_end());
+            if durable >= end {
+                return Some(end);
+            }
+            self.partition.durable_past(durable).await;
+        }
+    }
+
+    /// The epoch of the last record, or of the snapshot after which the log starts.
+    pub fn last_epoch(&self) -> LeaderEpoch {
+        self.partition.last_epoch().unwrap_or_else(|| self.base_epoch())
+    }
+
+    /// The log end offset.
+    pub fn end(&self) -> Offset {
+        self.partition.offsets().log_end
+    }
+
+    /// The partition, for reads.
+    pub fn partition(&self) -> &Rc<Partition> {
+        &self.partition
+    }
+
+    /// Durably moves the log start offset to the end of a snapshot, and deletes the segments below
+    /// it.
+    pub(crate) async fn start_at(&self, snapshot: SnapshotId) -> Result<(), String> {
+        // Remember the snapshot's epoch, because the log may be empty after this or after a truncation. A
+        // Fetch with an older last epoch would always get a diverging epoch in response.
+        self.base_epoch.set(LeaderEpoch(snapshot.epoch));
+        let start = snapshot.end;
+        if !self.partition.is_leader() {
+            self.wanted_start.set(start);
+            return self.started_at(start).await;
+        }
+        let moved = self.partition.delete_records(start).await;
+        moved.map_err(|error| error.to_string())?;
+        let kept = self.partition.housekeep(self.files.rt.wall_ms()).await;
+        kept.map_err(|error| error.to_string())
+    }
+
+    /// Waits until a follower's log starts at `start`. The next Fetch responses move it there.
+    async fn started_at(&self, start: Offset) -> Result<(), String> {
+        for _ in 0..START_POLLS {
+            if self.partition.offsets().log_start >= start {
+                let kept = self.partition.housekeep(self.files.rt.wall_ms()).await;
+                return kept.map_err(|error| error.to_string());
+            }
+            self.files.rt.sleep(START_POLL_INTERVAL).await;
+        }
+        Err(format!("the log does not start at {start} yet"))
+    }
+}
+
+/// This node's quorum identity and endpoints. `controllers` are its controller listeners; a
+/// controller without any is its cluster's only one, and uses its first listener.
+pub(crate) fn quorum_config(
+    config: &Config,
+    directory: Uuid,
+    listeners: &[Listening],
+    controllers: &[Listening],
+) -> QuorumConfig {
+    let endpoint = |name: &str, listener: &Listening| VoterEndpoint {
+        name: name.into(),
+        host: listener.advertised_host.as_str().into(),
+        port: listener.advertised_port,
+    };
+    let endpoints = match controllers {
+        _ if !config.roles().controller => Vec::new(),
+        [] => listeners.first().map(|own| endpoint(CONTROLLER_LISTENER, own)).into_iter().collect(),
+        own => own.iter().map(|listener| endpoint(&listener.name, listener)).collect(),
+    };
+    QuorumConfig { node: BrokerId(config.node_id), directory, endpoints }
+}
+
+/// The metadata log's configuration: no retention, because snapshots decide what is deleted, and a
+/// sync for every batch.
+pub(super) fn topic_config(config: &Config) -> TopicConfig {
+    let set = [
+        ("segment.bytes", config.metadata_log_segment_bytes.to_string()),
+        ("segment.ms", config.metadata_log_segment_ms.to_string()),
+        ("retention.ms", "-1".to_owned()),
+        ("retention.bytes", "-1".to_owned()),
+        ("max.message.bytes", BATCH_BYTES_MAX.to_string()),
+        ("compression.type", "producer".to_owned()),
+        ("odradek.durability", "sync".to_owned()),
+    ];
+    let set: BTreeMap<_, _> =
+        set.into_iter().map(|(key, value)| (key.to_owned(), value)).cold_collect();
+    TopicConfig::effective(&Config::default(), &set)
+}
+
+/// Name of the listener by which other controllers would reach this one.
+const CONTROLLER_LISTENER: &str = "CONTROLLER";
+/// How many times, and at which interval, a follower checks whether its log start offset has moved.
+const START_POLLS: usize = 100;
+const START_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Kafka's limit on a batch of the metadata log.
+const BATCH_BYTES_MAX: usize = 8 << 20;

@@ -1,0 +1,224 @@
+//! Sends this node's quorum requests (Vote, BeginQuorumEpoch, EndQuorumEpoch) to other voters, and
+//! decodes their responses.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::ids::{BrokerId, LeaderEpoch};
+use replication::fact::Fact;
+use replication::quorum::{Answer, Event, Fault, Known, ReplicaKey, Request, Vote};
+use wire::error_code::ErrorCode;
+use wire::msg::begin_quorum_epoch::{self as begin, BeginQuorumEpochRequest};
+use wire::msg::end_quorum_epoch::{self as end, EndQuorumEpochRequest};
+use wire::msg::vote::{self, VoteRequest};
+
+use super::MetadataReplica;
+use crate::core::node::Node;
+use crate::peer::{Endpoint, PeerError, Peers};
+
+impl MetadataReplica {
+    /// Sends a request to another voter; its response arrives as an event. The quorum's state
+    /// machine decides when to retry.
+    pub(super) fn send(self: &Rc<Self>, to: BrokerId, request: Request) {
+        let Some(endpoint) = self.address_of(to) else {
+            logging::warn!(
+                controller = to.0,
+                "cannot send a request to a voter, because its address is unknown"
+            );
+            return;
+        };
+        self.report_vote(&request);
+        let replica = Rc::clone(self);
+        self.sending.set(self.sending.get() + 1);
+        let sending = async move {
+            let (peers, node) = (&replica.core.peers.heartbeats, &replica.core.node);
+            let voter = Voter { peers, endpoint: &endpoint, node, id: to };
+            let mut answer = voter.ask(&request).await;
+            // Retry at once: the pooled connection may predate that node's restart, and an election
+            // is waiting.
+            if let Err(PeerError::Closed { .. }) = answer {
+                answer = voter.ask(&request).await;
+            }
+            match answer {
+                Ok(Ok(answer)) => drop(replica.note(Event::Answered { from: to, answer }).await),
+                Ok(Err(ErrorCode::INCONSISTENT_CLUSTER_ID)) => replica.warn_of_stray(to, &endpoint),
+                // It is starting or stopping.
+                Ok(Err(ErrorCode::BROKER_NOT_AVAILABLE)) => {}
+                Ok(Err(code)) => {
+                    logging::warn!(%endpoint, "a voter rejected a quorum request: {}", code.name())
+                }
+                Err(error) => {
+                    logging::debug!(controller = to.0, "a voter did not respond: {error}")
+                }
+            }
+            replica.sending.set(replica.sending.get() - 1);
+        };
+        self.core.rt.spawn("voter", sending).detach();
+    }
+
+    /// Announces this leader to a controller that does not vote. If it has lost its disk, it learns
+    /// of its cluster in this way. The response does not matter.
+    pub(crate) fn invite(self: &Rc<Self>, id: BrokerId) {
+        let Some((endpoint, epoch)) = self.registered_address(id).zip(self.leader_epoch()) else {
+            return;
+        };
+        let replica = Rc::clone(self);
+        let inviting = async move {
+            let (peers, node) = (&replica.core.peers.controllers, &replica.core.node);
+            let absent = Voter { peers, endpoint: &endpoint, node, id };
+            drop(absent.begin_epoch(node.id, epoch, None).await);
+        };
+        self.core.rt.spawn("invitation", inviting).detach();
+    }
+
+    /// Reports to the simulator that this node casts the vote in `request`.
+    pub(super) fn report_vote(&self, request: &Request) {
+        if let Request::Vote(vote) = request
+            && !vote.pre_vote
+        {
+            self.core.rt.report(|| Fact::Voted { epoch: vote.epoch, candidate: vote.candidate.id });
+        }
+    }
+}
+
+/// A voter's response, or the error code with which it rejected the request as a whole.
+type Outcome = Result<Answer, ErrorCode>;
+
+/// Another voter, and the connections for sending requests to it.
+#[derive(Clone, Copy)]
+struct Voter<'a> {
+    peers: &'a Peers,
+    endpoint: &'a Endpoint,
+    node: &'a Node,
+    id: BrokerId,
+}
+
+impl Voter<'_> {
+    async fn ask(self, request: &Request) -> Result<Outcome, PeerError> {
+        match request {
+            Request::Vote(vote_request) => self.vote(vote_request).await,
+            Request::BeginEpoch { leader, epoch, receiver } => {
+                self.begin_epoch(*leader, *epoch, receiver.as_ref()).await
+            }
+            Request::EndEpoch { leader, epoch, successors } => {
+                self.end_epoch(*leader, *epoch, successors).await
+            }
+            _ => Ok(Err(ErrorCode::INVALID_REQUEST)),
+        }
+    }
+
+    async fn vote(
+        self,
+        vote_request: &replication::quorum::VoteRequest,
+    ) -> Result<Outcome, PeerError> {
+        let partition = vote::PartitionData {
+            partition_index: 0,
+            replica_epoch: vote_request.epoch.0,
+            replica_id: vote_request.candidate.id.0,
+            replica_directory_id: vote_request.candidate.directory,
+            voter_directory_id: vote_request.receiver.map(|it| it.directory).unwrap_or_default(),
+            last_offset_epoch: vote_request.last_epoch.0,
+            last_offset: vote_request.log_end.0,
+            pre_vote: vote_request.pre_vote,
+        };
+        let topic = vote::TopicData { topic_name: TOPIC, partitions: vec![partition].into() };
+        let request = VoteRequest {
+            cluster_id: Some(&self.node.cluster_id),
+            voter_id: self.id.0,
+            topics: vec![topic].into(),
+        };
+        let response = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
+        let response = response.read::<vote::VoteResponse<'_>>()?;
+        let part = response.topics.first().and_then(|topic| topic.partitions.first());
+        let part = part.ok_or(ErrorCode(response.error_code));
+        Ok(part.map(|part| Answer {
+            vote: Some(Vote { pre_vote: vote_request.pre_vote, granted: part.vote_granted }),
+            ..to_response(part.error_code, part.leader_id, part.leader_epoch)
+        }))
+    }
+
+    async fn begin_epoch(
+        self,
+        leader: BrokerId,
+        epoch: LeaderEpoch,
+        receiver: Option<&ReplicaKey>,
+    ) -> Result<Outcome, PeerError> {
+        let partition = begin::PartitionData {
+            partition_index: 0,
+            voter_directory_id: receiver.map(|it| it.directory).unwrap_or_default(),
+            leader_id: leader.0,
+            leader_epoch: epoch.0,
+        };
+        let topic = begin::TopicData { topic_name: TOPIC, partitions: vec![partition].into() };
+        let endpoints = self.node.controller_listeners.iter().map(|own| begin::LeaderEndpoint {
+            name: &own.name,
+            host: &own.advertised_host,
+            port: own.advertised_port,
+        });
+        let request = BeginQuorumEpochRequest {
+            cluster_id: Some(&self.node.cluster_id),
+            voter_id: self.id.0,
+            topics: vec![topic].into(),
+            leader_endpoints: endpoints.collect(),
+        };
+        let response = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
+        let response = response.read::<begin::BeginQuorumEpochResponse<'_>>()?;
+        let part = response.topics.first().and_then(|topic| topic.partitions.first());
+        let part = part.ok_or(ErrorCode(response.error_code));
+        Ok(part.map(|part| to_response(part.error_code, part.leader_id, part.leader_epoch)))
+    }
+
+    async fn end_epoch(
+        self,
+        leader: BrokerId,
+        epoch: LeaderEpoch,
+        successors: &[ReplicaKey],
+    ) -> Result<Outcome, PeerError> {
+        let candidate = |key: &ReplicaKey| end::ReplicaInfo {
+            candidate_id: key.id.0,
+            candidate_directory_id: key.directory,
+        };
+        let partition = end::PartitionData {
+            partition_index: 0,
+            leader_id: leader.0,
+            leader_epoch: epoch.0,
+            preferred_successors: successors.iter().map(|key| key.id.0).collect(),
+            preferred_candidates: successors.iter().map(candidate).collect(),
+        };
+        let topic = end::TopicData { topic_name: TOPIC, partitions: vec![partition].into() };
+        // Include this leader's endpoints: an Apache Kafka voter shuts down if it learns of a leader whose
+        // address is neither in this request nor in its voter set.
+        let endpoints = self.node.controller_listeners.iter().map(|own| end::LeaderEndpoint {
+            name: &own.name,
+            host: &own.advertised_host,
+            port: own.advertised_port,
+        });
+        let request = EndQuorumEpochRequest {
+            cluster_id: Some(&self.node.cluster_id),
+            topics: vec![topic].into(),
+            leader_endpoints: endpoints.collect(),
+        };
+        let response = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
+        let response = response.read::<end::EndQuorumEpochResponse<'_>>()?;
+        let part = response.topics.first().and_then(|topic| topic.partitions.first());
+        let part = part.ok_or(ErrorCode(response.error_code));
+        Ok(part.map(|part| to_response(part.error_code, part.leader_id, part.leader_epoch)))
+    }
+}
+
+fn to_response(code: i16, leader: i32, epoch: i32) -> Answer {
+    let leader = (leader >= 0).then_some(BrokerId(leader));
+    let fault = match ErrorCode(code) {
+        ErrorCode::NONE => None,
+        ErrorCode::FENCED_LEADER_EPOCH => Some(Fault::OldEpoch),
+        ErrorCode::UNKNOWN_LEADER_EPOCH => Some(Fault::UnknownEpoch),
+        ErrorCode::NOT_LEADER_OR_FOLLOWER => Some(Fault::NotLeader),
+        ErrorCode::INVALID_VOTER_KEY => Some(Fault::OtherReplica),
+        _ => Some(Fault::Contradiction),
+    };
+    Answer { known: Known { epoch: LeaderEpoch(epoch), leader }, fault, vote: None }
+}
+
+const TOPIC: &str = "__cluster_metadata";
+/// The request timeout: the default of `controller.quorum.request.timeout.ms`.
+const TIMEOUT: Duration = Duration::from_secs(2);

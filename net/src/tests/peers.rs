@@ -1,0 +1,193 @@
+//! Tests of this node as a client of another Odradek node, and of a misbehaving one.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::Config;
+use engine::rt::sim::{Crash, SimOptions, World};
+use engine::rt::{Rt, Stream};
+use wire::msg::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use wire::msg::vote::VoteRequest;
+
+use crate::core::certificates::Outgoing;
+use crate::peer::{Endpoint, PeerError, Peers};
+use crate::testing::Shell;
+
+const GREETING: ApiVersionsRequest<'_> = ApiVersionsRequest {
+    client_software_name: "odradek",
+    client_software_version: "1",
+    cluster_id: None,
+    node_id: -1,
+};
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+fn endpoint(addr: SocketAddr) -> Endpoint {
+    Endpoint { host: addr.ip().to_string(), port: addr.port() }
+}
+
+#[test]
+fn requests_share_what_connections_there_are() {
+    let shell = Shell::start(1, 2, &[]);
+    let opened = shell.run(Duration::from_secs(60), |rt, addr| async move {
+        let peers = Peers::new(&rt, "1", &Arc::default());
+        let to = endpoint(addr);
+        for _ in 0..5 {
+            let response = peers.ask(&to, &GREETING, TIMEOUT).await.expect("answered");
+            let versions = response.read::<ApiVersionsResponse<'_>>().expect("what was asked for");
+            assert!(!versions.api_keys.is_empty());
+        }
+        let unknown = peers.ask(&to, &VoteRequest::default(), TIMEOUT).await.err();
+        assert!(matches!(unknown, Some(PeerError::Protocol { .. })), "{unknown:?}");
+        let requests = (0..40).map(|_| peers.ask(&to, &GREETING, TIMEOUT));
+        let responses = futures_util::future::join_all(requests).await;
+        assert!(responses.iter().all(Result::is_ok));
+        let known = peers.known.borrow();
+        (known[&to].idle.len(), known[&to].busy)
+    });
+    assert_eq!(opened, (crate::peer::CONNECTIONS_MAX, 0));
+}
+
+#[test]
+fn a_channel_has_several_requests_on_their_way() {
+    let shell = Shell::start(2, 1, &[]);
+    shell.run(Duration::from_secs(60), |rt, addr| async move {
+        let peers = Peers::new(&rt, "1", &Arc::default());
+        let channel = peers.open(&endpoint(addr), TIMEOUT).await.expect("it listens");
+        for version in [4, 3, 0] {
+            channel.send_in(version, &GREETING).await.expect("sent");
+        }
+        for version in [4, 3, 0] {
+            let response = channel.receive().await.expect("answered");
+            assert_eq!(response.version(), version);
+            response.read::<ApiVersionsResponse<'_>>().expect("in this version");
+        }
+        assert_eq!((channel.in_flight(), channel.is_broken()), (0, false));
+    });
+}
+
+/// The error that a client gets from a server that handles each connection with the given function.
+fn against<F: Future<Output = ()> + 'static>(handle: fn(Rt, Stream) -> F) -> PeerError {
+    let world = World::new(3, SimOptions::default());
+    let node = world.add_node(1);
+    let addr = SocketAddr::new(world.ip(node), 9092);
+    world.start_core(node, engine::ids::CoreId(0), move |rt| async move {
+        let listener = rt.listen(addr, 16).await.expect("the port is free");
+        while let Ok((handoff, _)) = listener.accept().await {
+            let stream = Stream::adopt(&rt, handoff).expect("usable");
+            handle(rt.clone(), stream).await;
+        }
+    });
+    world.run_for(Duration::from_secs(1));
+    let rt = world.client_rt();
+    let requests = async move {
+        let peers = Peers::new(&rt, "1", &Arc::default());
+        let began = rt.now();
+        let response = peers.ask(&endpoint(addr), &GREETING, TIMEOUT).await;
+        assert!(rt.now().since(began) <= TIMEOUT + Duration::from_millis(1));
+        response.map(drop).expect_err("no answer")
+    };
+    world.block_on(Duration::from_secs(60), requests).expect("it ends")
+}
+
+#[test]
+fn a_misbehaving_peer_fails_the_request() {
+    let silent = against(|rt, stream| async move {
+        rt.sleep(Duration::from_secs(99)).await;
+        drop(stream);
+    });
+    assert!(matches!(silent, PeerError::Silent { .. }), "{silent}");
+    let closed = against(|_, _stream| async {});
+    assert!(matches!(closed, PeerError::Closed { .. }), "{closed}");
+    let half = against(|_, stream| async move {
+        drop(stream.send(&[&[0, 0, 0, 99, 0, 0, 0, 1, 7]]).await);
+    });
+    assert!(matches!(half, PeerError::Closed { .. }), "{half}");
+    let huge = against(|rt, stream| async move {
+        drop(stream.send(&[&[0x7f, 0xff, 0xff, 0xff]]).await);
+        rt.sleep(Duration::from_secs(99)).await;
+    });
+    assert!(huge.to_string().contains("the limit is"), "{huge}");
+    let other = against(|rt, stream| async move {
+        drop(stream.send(&[&[0, 0, 0, 4, 0, 0, 0, 77]]).await);
+        rt.sleep(Duration::from_secs(99)).await;
+    });
+    assert!(other.to_string().contains("response has correlation id 77"), "{other}");
+}
+
+#[test]
+fn a_refused_connection_is_distinguished_from_a_timeout() {
+    let world = World::new(4, SimOptions::default());
+    let node = world.add_node(1);
+    let addr = SocketAddr::new(world.ip(node), 9092);
+    let rt = world.client_rt();
+    let requests = async move {
+        let peers = Peers::new(&rt, "1", &Arc::default());
+        let send = async || peers.ask(&endpoint(addr), &GREETING, TIMEOUT).await.map(drop);
+        let began = rt.now();
+        for _ in 0..4 {
+            let error = send().await.expect_err("nobody listens");
+            assert!(matches!(error, PeerError::Unreachable { refused: true, .. }), "{error}");
+        }
+        // 20, 40 and 80 ms between the attempts.
+        assert!(rt.now().since(began) >= Duration::from_millis(140));
+    };
+    world.block_on(Duration::from_secs(60), requests).expect("it ends");
+}
+
+#[test]
+fn a_silent_address_does_not_hide_the_others() {
+    let shell = Shell::start(5, 1, &[]);
+    let (silent, refusing) = (shell.world.add_node(1), shell.world.add_node(1));
+    shell.world.crash(silent, Crash::PowerLoss);
+    let [silent, refusing] = [silent, refusing].map(|node| shell.world.ip(node));
+    shell.world.set_host("broker", &[silent, refusing, shell.addr.ip()]);
+    shell.world.set_host("cut-off", &[silent, refusing]);
+    shell.run(Duration::from_secs(600), |rt, addr| async move {
+        let peers = Peers::new(&rt, "1", &Arc::default());
+        let to = |host: &str| Endpoint { host: host.to_owned(), port: addr.port() };
+        for _ in 0..10 {
+            peers.open(&to("broker"), TIMEOUT).await.expect("one address accepts");
+            let error = peers.open(&to("cut-off"), 10 * TIMEOUT).await.err();
+            let may_be_alive = matches!(error, Some(PeerError::Unreachable { refused: false, .. }));
+            assert!(may_be_alive, "{error:?}");
+        }
+    });
+}
+
+#[test]
+fn a_channel_logs_in_again_before_its_session_ends() {
+    // The 500 ms session expires before the minimum time between two authentications has passed.
+    for (session_ms, logins) in [(3_000, 5), (500, 11)] {
+        let session = format!("connections.max.reauth.ms={session_ms}");
+        let settings = [
+            "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+            "sasl.enabled.mechanisms=PLAIN",
+            "sasl.mechanism.inter.broker.protocol=PLAIN",
+            "listener.name.plaintext.plain.sasl.jaas.config=\
+             org.apache.kafka.common.security.plain.PlainLoginModule required username=\"node\" \
+             password=\"theirs\" user_node=\"theirs\";",
+            &session,
+        ];
+        let shell = Shell::start(6, 1, &settings);
+        let config = settings.iter().fold(Config::builder(), |builder, set| builder.set(set));
+        let way = Outgoing::load(config.build().expect("valid").to_brokers()).expect("no files");
+        shell.run(Duration::from_secs(60), |rt, addr| async move {
+            let peers = Peers::new(&rt, "1", &Arc::new(way));
+            let channel = peers.open(&endpoint(addr), TIMEOUT).await.expect("it logs in");
+            let end = rt.now() + Duration::from_secs(10);
+            // One request is in flight at each login, and its response comes first.
+            channel.send_in(0, &GREETING).await.expect("sent");
+            for (before, version) in [(0, 3), (3, 0)].into_iter().cycle() {
+                rt.sleep(Duration::from_millis(50)).await;
+                channel.send_in(version, &GREETING).await.expect("sent");
+                assert_eq!(channel.receive().await.expect("a response").version(), before);
+                if rt.now() >= end {
+                    break;
+                }
+            }
+        });
+        let metrics = &shell.cores[0].metrics;
+        assert_eq!((metrics.logins.get(), metrics.connections_refused.get()), (logins, 0));
+    }
+}

@@ -1,0 +1,179 @@
+//! Whether this cluster may change the store. Of a cluster and its restored copy, at most one may.
+//!
+//! The copy waits until the operator confirms it. The original learns of the copy by a marker in its
+//! [folder](super::folder), for which it needs no conditional write:
+//!
+//! ```text
+//! a broker:    writes `alive` ─ finds no `restored` ─ may upload and delete for two periods
+//! a restore:   writes `restored` ─ finds `alive` older than three periods ─ goes on
+//! ```
+//!
+//! Each side writes before it reads, so at least one notices the other.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::ids::CoreId;
+use engine::rt::Instant;
+use engine::rt::store::{Store, StoreError};
+use engine::tier::Tier;
+use futures_util::lock::Mutex;
+use replication::controller::restore::Restore;
+use replication::image::Image;
+use wire::record::backup::phase;
+
+use super::TierCore;
+use super::delete::ATTEMPTS;
+use super::folder::{self, ALIVE, Folder, RESTORED};
+use crate::calls::tier::{CheckFence, FenceChecked};
+use crate::core::deadlines::millis;
+use crate::core::{Floor, Serve};
+
+/// What this core knows of restores from its store.
+#[derive(Default)]
+pub(crate) struct Fence {
+    /// Until when the last look for the marker allows changes.
+    open_until: Cell<Instant>,
+    /// On core 0: when the last look ended, if it found the marker or failed, and that reason.
+    closed: RefCell<Option<(Instant, String)>>,
+    is_marked: Cell<bool>,
+    looking: Mutex<()>,
+}
+
+impl TierCore {
+    /// Fails with the reason unless objects may be written and deleted now.
+    pub(crate) async fn check_fence(self: &Rc<Self>) -> Result<(), String> {
+        self.with_image(check_confirmed)?;
+        if self.rt.now() >= self.fence.open_until.get() {
+            let checked = self.call(CoreId(0), CheckFence).await;
+            self.fence.open_until.set(checked.map_err(|error| error.to_string())??);
+        }
+        Ok(())
+    }
+
+    /// Writes or deletes a manifest, which decides whether a restore includes the segment. The fence is
+    /// checked before each attempt, because retries can take longer than a restore waits.
+    pub(super) async fn change_manifest(
+        self: &Rc<Self>,
+        request: impl AsyncFnMut(&Store) -> Result<(), StoreError>,
+    ) -> Result<(), String> {
+        self.check_fence().await?;
+        let (tier, fenced) = (self.tier()?, Cell::new(None));
+        let is_open =
+            async || self.check_fence().await.map_err(|why| fenced.set(Some(why))).is_ok();
+        let changed = tier.retry_while(ATTEMPTS, is_open, request).await;
+        changed.map_err(|error| fenced.take().unwrap_or_else(|| error.to_string()))
+    }
+
+    /// Fails if the store rejects a small write. The caller has checked the fence.
+    pub(super) async fn try_write(&self, tier: &Tier) -> Result<(), String> {
+        let Some(name) = &folder::own_name(self) else { return Ok(()) };
+        Folder { tier, name }.write_within(1, ALIVE, alive_text(tier).into()).await
+    }
+}
+
+/// Fails in a restored cluster, until the operator has confirmed it.
+pub(super) fn check_confirmed(image: &Image) -> Result<(), String> {
+    let reason = match Restore::of(image) {
+        Some(restore) if restore.phase == phase::RUNNING => {
+            "its restore is not finished; if `odradek tier restore` has ended, repeat it"
+        }
+        Some(restore) if restore.is_drill => "it is a drill of a restore",
+        Some(restore) if restore.phase == phase::DONE => {
+            "its restore is not confirmed; check the data, and run `odradek tier confirm`"
+        }
+        _ => return Ok(()),
+    };
+    Err(format!("this cluster neither uploads nor deletes remote segments, because {reason}"))
+}
+
+/// How often a broker writes `alive`.
+pub(super) fn period(tier: &Tier) -> Duration {
+    millis(tier.config.backup_interval_ms).clamp(PERIOD_MIN, PERIOD_MAX)
+}
+
+fn alive_text(tier: &Tier) -> String {
+    period(tier).as_millis().to_string()
+}
+
+/// How old `alive` must be before its cluster counts as stopped. Stores give times in whole seconds.
+pub(super) fn silence(period: Duration) -> Duration {
+    period.min(PERIOD_MAX) * 3 + Duration::from_secs(1)
+}
+
+impl Serve<TierCore> for CheckFence {
+    fn serve(core: Rc<TierCore>, _: Self) -> impl Future<Output = FenceChecked> + 'static {
+        cold::boxed(async move {
+            let _turn = core.fence.looking.lock().await;
+            let (now, closed) = (core.rt.now(), core.fence.closed.borrow().clone());
+            match closed {
+                Some((at, reason)) if now.since(at) < SHARED_FOR => Err(reason),
+                _ if now < core.fence.open_until.get() => Ok(core.fence.open_until.get()),
+                _ => look(&core).await,
+            }
+        })
+    }
+}
+
+/// Looks for the marker. The caller holds the lock.
+async fn look(core: &TierCore) -> FenceChecked {
+    let (tier, fence, began) = (&core.tier()?, &core.fence, core.rt.now());
+    let name = &folder::own_name(core).ok_or("the cluster has no tiered topic yet")?;
+    let folder = Folder { tier, name };
+    let mut open_until = began + period(tier) * 2;
+    if !fence.is_marked.get() && folder.write(ALIVE, alive_text(tier)).await.is_err() {
+        // A full store rejects this, but deletions must go on to make room. A restore then takes this
+        // cluster for stopped and does not wait, so its marker has to be noticed at once.
+        open_until = core.rt.now() + SHARED_FOR;
+    }
+    let reason = match folder.text(RESTORED).await {
+        Ok(None) => {
+            if fence.is_marked.replace(false) {
+                logging::info!("the marker of the restore is gone; uploads and deletions go on");
+                return Box::pin(look(core)).await;
+            }
+            fence.closed.take();
+            fence.open_until.set(open_until);
+            return Ok(open_until);
+        }
+        Ok(Some(successor)) => {
+            let reason = marked(&successor);
+            fence.open_until.set(began);
+            if !fence.is_marked.replace(true) {
+                logging::error!("{reason}");
+            }
+            reason
+        }
+        // The last look still holds.
+        Err(reason) if core.rt.now() < fence.open_until.get() => return Err(reason),
+        Err(reason) => reason,
+    };
+    fence.closed.replace(Some((core.rt.now(), reason.clone())));
+    Err(reason)
+}
+
+/// What the operator is told in a cluster whose folder has the marker.
+pub(super) fn marked(successor: &str) -> String {
+    format!(
+        "this cluster neither uploads nor deletes remote segments, because cluster {successor} was \
+         restored from them; move the clients there, or stop it and run `odradek tier resume` here"
+    )
+}
+
+/// Shows that this broker is alive even while it has nothing to upload. Runs on core 0, forever.
+pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
+    while !core.is_draining() {
+        if core.broker.uptime() > Duration::ZERO && core.with_image(check_confirmed).is_ok() {
+            let _turn = core.fence.looking.lock().await;
+            // Those who need the store are told of a failure when they check.
+            drop(look(&core).await);
+        }
+        core.rt.sleep(period(&tier)).await;
+    }
+}
+
+const PERIOD_MIN: Duration = Duration::from_millis(500);
+const PERIOD_MAX: Duration = Duration::from_secs(20);
+/// Lets the partitions that wait share one look.
+const SHARED_FOR: Duration = Duration::from_millis(500);

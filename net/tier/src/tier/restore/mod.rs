@@ -1,0 +1,99 @@
+//! `odradek tier restore`: makes this cluster the successor of one whose disks are lost.
+//!
+//! ```text
+//! choose the source ─ wait until it is silent ─ plan ─┬─ a dry run ends here
+//!   ┌─────────────────────────────────────────────────┘
+//!   └─ stop this cluster's deletions ─ marker ─ records ─ topics ─ aborts ─ offsets ─ settings ─ done
+//! ```
+//!
+//! Every step may be repeated, so the same command finishes a restore that was interrupted.
+
+mod apply;
+mod groups;
+mod partition;
+mod plan;
+mod source;
+#[cfg(test)]
+mod tests;
+
+use replication::controller::restore::Restore;
+use wire::msg::manage_tier::TierTopic;
+use wire::record::backup::phase;
+
+use self::plan::Plan;
+use self::source::Source;
+pub(super) use self::source::{confirm, resume};
+use super::folder::KAFKA;
+use super::inventory::Inventory;
+use super::manage::Job;
+
+pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
+    let Job { request, report, .. } = job;
+    let source = Source::choose(job).await?;
+    let (is_drill, with_unlisted) = (request.is_drill, request.with_unlisted);
+    let restore =
+        Restore { source: source.name.clone(), is_drill, with_unlisted, phase: phase::RUNNING };
+    match apply::validate(job, restore.step(phase::RUNNING)).await {
+        // A cluster that cannot be restored into would take its own segments for Kafka's.
+        Err(reason) if request.is_dry_run && source.name != KAFKA => {
+            report.problem("rejected", reason)
+        }
+        validated => validated?,
+    }
+    let inventory = source.inventory_at_rest(job).await?;
+    let plan = Plan::make(job, &source, inventory).await?;
+    describe(job, &plan);
+    let (topics, name) = (plan.topics.len(), &source.name);
+    let what = format!("{topics} topics with {} segments from {name}", report.count("segments", 0));
+    match apply::validate_topics(job, &restore, &plan).await {
+        Err(reason) if !request.is_dry_run => return Err(reason),
+        Err(reason) if report.count("rejected", 0) == 0 => report.problem("rejected", reason),
+        _ => {}
+    }
+    if request.is_dry_run {
+        return Ok(match report.count("rejected", 0) {
+            0 => format!("Would restore {what}. Nothing was changed."),
+            _ => format!("The restore of {what} would fail. Nothing was changed."),
+        });
+    }
+    apply::begin(job, &restore, &plan).await?;
+    if !is_drill {
+        source.mark(job).await?;
+    }
+    apply::finish(job, &restore, &plan).await?;
+    report.log();
+    logging::info!("restored {what}");
+    Ok(match is_drill {
+        true => format!("Restored {what}, as a drill: this cluster will never change the store."),
+        false => format!(
+            "Restored {what}. Check the data, and then run `odradek tier confirm`; until then this \
+             cluster neither uploads nor deletes."
+        ),
+    })
+}
+
+fn describe(Job { report, .. }: Job<'_>, plan: &Plan) {
+    for topic in &plan.topics {
+        let segments = || topic.logs.values().flat_map(|log| &log.segments);
+        let offsets = topic.logs.values().map(|log| log.start.offsets());
+        let described = TierTopic {
+            name: topic.new.name.clone(),
+            partitions: i32::try_from(topic.new.partitions.len()).unwrap_or(i32::MAX),
+            replication_factor: topic.new.replication_factor,
+            segments: segments().count() as i64,
+            bytes: segments().map(|it| i64::from(it.size)).sum(),
+            offsets: offsets.map(|it| it.end - it.start).fold(0, i64::saturating_add),
+        };
+        report.count("segments", described.segments);
+        report.topic(described);
+    }
+    report.count("groups", plan.groups.len());
+    report.count("settings", plan.settings.len());
+}
+
+impl Inventory {
+    /// When the latest object of a topic that `counts` was written.
+    fn newest_ms(&self, counts: impl Fn(engine::ids::TopicId) -> bool) -> Option<i64> {
+        self.topics.iter().filter(|(id, _)| counts(**id)).map(|(_, topic)| topic.newest_ms).max()
+    }
+}

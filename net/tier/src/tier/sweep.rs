@@ -1,0 +1,215 @@
+//! The sweeper: deletes the remote segments that no partition's leader will, and trims the metadata topic.
+//!
+//! It runs on core 0 of the leader of each partition of that topic, so it also sees segments whose replicas
+//! are gone. The [`Ledger`] decides. An object that no record names is never deleted.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::buf::Slice;
+use engine::ids::{LeaderEpoch, Offset};
+use engine::tier::Tier;
+use engine::tier::record::{METADATA_TOPIC, RemoteSegment, SegmentState};
+use futures_util::future::{Either, select};
+use futures_util::{StreamExt, stream};
+use replication::cores::PartitionKey;
+use replication::image::Image;
+use wire::error_code::ErrorCode;
+use wire::primitives::Uuid;
+
+use super::delete::{DELETIONS_MAX, delete_objects, delete_segment, update};
+use super::ledger::{Ledger, Segment};
+use super::{TierCore, fence, metadata_log};
+use crate::broker::leadership::{self, Access};
+use crate::calls::Failure;
+use crate::calls::tier::{AppendRemoteMetadata, TrimRemoteMetadata};
+use crate::core::deadlines::millis;
+use crate::core::{Floor, Serve};
+
+/// The sweeper of one partition of the metadata topic, for one leader epoch.
+#[derive(Default)]
+struct Sweeper {
+    ledger: Ledger,
+    trimmed_to: i64,
+    /// The sweeps that have failed in a row.
+    failures: u32,
+}
+
+/// Sweeps the partitions that this broker leads, forever.
+pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
+    let mut sweepers = BTreeMap::<(PartitionKey, LeaderEpoch), Sweeper>::new();
+    while !core.is_draining() {
+        core.rt.sleep(millis(tier.config.sweep_interval_ms)).await;
+        let led = core.with_image(|image| led_by(&core, image));
+        sweepers.retain(|it, _| led.contains(it));
+        for (key, epoch) in led {
+            // The fence tells the operator by itself.
+            if core.is_draining() || core.check_fence().await.is_err() {
+                break;
+            }
+            let sweeper = sweepers.entry((key, epoch)).or_default();
+            let outcome = sweeper.sweep(&core, &tier, key).await;
+            sweeper.failures = if outcome.is_ok() { 0 } else { sweeper.failures.saturating_add(1) };
+            // A single failure is usual while a leader changes.
+            if let Err(reason) = outcome
+                && sweeper.failures > 1
+                && let Some(suppressed) = core.log_limit.pass(core.rt.now())
+            {
+                let partition = key.partition.0;
+                logging::warn!(
+                    suppressed,
+                    "cannot sweep {METADATA_TOPIC}-{partition}, will retry: {reason}"
+                );
+            }
+        }
+    }
+}
+
+fn led_by(core: &TierCore, image: &Image) -> Vec<(PartitionKey, LeaderEpoch)> {
+    let Some(topic) = image.topics().named(METADATA_TOPIC) else { return Vec::new() };
+    let led = topic.partitions().filter(|(_, it)| it.leader == Some(core.node.id));
+    led.map(|(partition, it)| (PartitionKey { topic: topic.id, partition }, it.leader_epoch))
+        .collect()
+}
+
+impl Sweeper {
+    async fn sweep(
+        &mut self,
+        core: &Rc<TierCore>,
+        tier: &Tier,
+        key: PartitionKey,
+    ) -> Result<(), String> {
+        let grace_ms = tier.config.sweep_interval_ms;
+        // An object that cannot be deleted must not hold back the others.
+        let mut failed = BTreeMap::new();
+        for _ in 0..ROUNDS_MAX {
+            self.ledger.read(core, key).await?;
+            let mut image = Image::clone(&core.image());
+            if self.ledger.partitions.keys().any(|it| !image.is_tiered(it.topic)) {
+                let current = core.broker.controller.current_image().await;
+                image = current.map_err(|error| error.to_string())?;
+            }
+            // A restore writes the records before it creates their topics.
+            if fence::check_confirmed(&image).is_err() {
+                return Ok(());
+            }
+            self.ledger
+                .forget_deposed(|it| image.topics().partition(it.topic, it.partition)?.leader);
+            let now_ms = core.rt.wall_ms();
+            let count = BATCH_MAX + failed.len();
+            let mut doomed = self.ledger.doomed(|it| image.is_tiered(it), now_ms, grace_ms, count);
+            doomed.retain(|(id, _)| !failed.contains_key(&id.id));
+            doomed.truncate(BATCH_MAX);
+            if doomed.is_empty() || core.is_draining() {
+                break;
+            }
+            failed.extend(self.delete(core, key, doomed).await?);
+        }
+        let repeated = self.repeat_deletions(core, tier).await;
+        self.trim(core, key).await?;
+        failed.into_values().next().map_or(repeated, Err)
+    }
+
+    /// Does nothing if the partition has a record that the ledger lacks: it could be a COPY_FINISHED, after
+    /// which a replica drops its local segment. Returns the segments that remain, each with the reason.
+    async fn delete(
+        &self,
+        core: &Rc<TierCore>,
+        key: PartitionKey,
+        doomed: Vec<Segment>,
+    ) -> Result<Vec<(Uuid, String)>, String> {
+        core.check_fence().await?;
+        let state = SegmentState::DeleteStarted;
+        let started: Vec<_> = doomed
+            .iter()
+            .filter(|(_, it)| it.state != state)
+            .map(|(id, it)| update(core, id, it, state))
+            .collect();
+        if !started.is_empty() {
+            let (end, batch) = (self.ledger.next, metadata_log::batch_of(core, &started));
+            if !call_home(core, key, AppendRemoteMetadata { key, end, batch }).await? {
+                return Ok(Vec::new());
+            }
+            (end..).zip(&started).for_each(|(at, record)| metadata_log::report(core, at, record));
+        }
+        let delete = async |(id, segment): Segment| {
+            let deleted = delete_segment(core, &id, &RemoteSegment { state, ..segment }).await;
+            deleted.err().map(|reason| (id.id, reason))
+        };
+        let deletions = stream::iter(doomed).map(delete).buffer_unordered(DELETIONS_MAX);
+        Ok(deletions.filter_map(std::future::ready).collect().await)
+    }
+
+    async fn repeat_deletions(&mut self, core: &Rc<TierCore>, tier: &Tier) -> Result<(), String> {
+        let now_ms = core.rt.wall_ms();
+        let late = self.ledger.late(now_ms, tier.config.sweep_interval_ms).take(BATCH_MAX);
+        let late: Vec<_> = late.map(|(at, segment)| (at, segment.clone())).collect();
+        for (at, (id, segment)) in late {
+            core.check_fence().await?;
+            delete_objects(core, tier, &id, &segment).await?;
+            self.ledger.repeated(at, now_ms);
+        }
+        Ok(())
+    }
+
+    async fn trim(&mut self, core: &Rc<TierCore>, key: PartitionKey) -> Result<(), String> {
+        let needed_from = self.ledger.needed_from(core.rt.wall_ms());
+        if needed_from > self.trimmed_to {
+            call_home(core, key, TrimRemoteMetadata(key, needed_from)).await?;
+            self.trimmed_to = needed_from;
+        }
+        Ok(())
+    }
+}
+
+/// Sends a call to the core that owns the partition.
+async fn call_home<T, C>(core: &Rc<TierCore>, key: PartitionKey, call: C) -> Result<T, String>
+where
+    C: Serve<TierCore, Answer = Result<T, Failure>>,
+{
+    let home = core.partitions.home(key).ok_or("the partition has left this broker")?;
+    let outcome = core.call(home.core, call).await.map_err(|error| error.to_string())?;
+    outcome.map_err(|failure| failure.to_string())
+}
+
+impl Serve<TierCore> for AppendRemoteMetadata {
+    fn serve(
+        core: Rc<TierCore>,
+        Self { key, end, batch }: Self,
+    ) -> impl Future<Output = Result<bool, Failure>> + 'static {
+        cold::boxed(async move {
+            let log = leadership::open(&core.broker, key, Access::LEADER).map_err(Failure::bare)?;
+            let Some(appended) = log.append_at(Slice::from_vec(batch), Offset(end)).await else {
+                return Ok(false);
+            };
+            let end = appended.map_err(|error| Failure::from_error(&error))?.end();
+            match select(pin!(log.acked(end)), core.rt.sleep(COMMIT_TIMEOUT)).await {
+                Either::Left((acked, _)) => {
+                    acked.map(|()| true).map_err(|it| Failure::from_error(&it))
+                }
+                Either::Right(_) => Err(Failure::bare(ErrorCode::REQUEST_TIMED_OUT)),
+            }
+        })
+    }
+}
+
+impl Serve<TierCore> for TrimRemoteMetadata {
+    fn serve(
+        core: Rc<TierCore>,
+        Self(key, before): Self,
+    ) -> impl Future<Output = Result<(), Failure>> + 'static {
+        cold::boxed(async move {
+            let log = leadership::open(&core.broker, key, Access::LEADER).map_err(Failure::bare)?;
+            let deleted = log.delete_records(Offset(before)).await;
+            deleted.map(drop).map_err(|error| Failure::from_error(&error))
+        })
+    }
+}
+
+/// The segments whose DELETE_STARTED records share a batch.
+const BATCH_MAX: usize = 500;
+/// The batches of one sweep, including those that lost against another writer.
+const ROUNDS_MAX: usize = 100;
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
