@@ -41,6 +41,7 @@ macro_rules! api_keys {
 
             /// The API with this key, if there is one.
             #[must_use]
+            #[inline]
             pub const fn from_key(key: i16) -> Option<Self> {
                 match key {
                     $( $key => Some(Self::$name), )+
@@ -48,6 +49,7 @@ macro_rules! api_keys {
                 }
             }
 
+            #[inline]
             const fn row(self) -> Row {
                 match self {
                     $( Self::$name => Row {
@@ -74,6 +76,7 @@ struct Row {
 impl ApiKey {
     /// The API key, as sent on the wire.
     #[must_use]
+    #[inline]
     pub const fn key(self) -> i16 {
         self as i16
     }
@@ -86,24 +89,28 @@ impl ApiKey {
 
     /// Lowest version understood.
     #[must_use]
+    #[inline]
     pub const fn min_version(self) -> i16 {
         self.row().min
     }
 
     /// Highest version understood.
     #[must_use]
+    #[inline]
     pub const fn max_version(self) -> i16 {
         self.row().max
     }
 
     /// Versions understood.
     #[must_use]
+    #[inline]
     pub const fn versions(self) -> RangeInclusive<i16> {
         self.min_version()..=self.max_version()
     }
 
     /// Whether the version is understood.
     #[must_use]
+    #[inline]
     pub const fn supports(self, version: i16) -> bool {
         self.min_version() <= version && version <= self.max_version()
     }
@@ -132,24 +139,28 @@ impl ApiKey {
 
     /// First flexible version; `i16::MAX` for none.
     #[must_use]
+    #[inline]
     pub const fn flexible_from(self) -> i16 {
         self.row().flexible_from
     }
 
     /// Whether the version has compact lengths and tagged fields.
     #[must_use]
+    #[inline]
     pub const fn is_flexible(self, version: i16) -> bool {
         version >= self.flexible_from()
     }
 
     /// The request header version for this API version: 1 or 2.
     #[must_use]
+    #[inline]
     pub const fn request_header_version(self, version: i16) -> i16 {
         if self.is_flexible(version) { 2 } else { 1 }
     }
 
     /// The response header version for this API version: 0 or 1, and always 0 for ApiVersions.
     #[must_use]
+    #[inline]
     pub const fn response_header_version(self, version: i16) -> i16 {
         match self {
             Self::ApiVersions => 0,

@@ -135,7 +135,9 @@ impl Client {
         };
         // Odradek's own APIs grow by tagged fields, so they have only one version.
         let own = ApiKey::ALL.iter().filter(is_announced).map(|api| (api.key(), (0, 0)));
-        self.versions = Versions(versions.chain(own).collect());
+        // Not `collect`, which would compile a sort.
+        self.versions.0.clear();
+        self.versions.0.extend(versions.chain(own));
         Ok(())
     }
 

@@ -18,6 +18,7 @@ pub struct Cursor<'a> {
 impl<'a> Cursor<'a> {
     /// A cursor over all of `bytes`.
     #[must_use]
+    #[inline]
     pub const fn new(bytes: &'a [u8]) -> Self {
         Self::with_elements_max(bytes, usize::MAX)
     }
@@ -25,12 +26,14 @@ impl<'a> Cursor<'a> {
     /// A cursor that rejects input whose arrays, nested ones included, have more than
     /// `elements_max` elements in total. An element takes many times its wire size in memory.
     #[must_use]
+    #[inline]
     pub const fn with_elements_max(bytes: &'a [u8], elements_max: usize) -> Self {
         Self { rest: bytes, elements_left: elements_max }
     }
 
     /// How much of the limit of [`Cursor::with_elements_max`] is unused.
     #[must_use]
+    #[inline]
     pub const fn elements_left(&self) -> usize {
         self.elements_left
     }
@@ -47,23 +50,27 @@ impl<'a> Cursor<'a> {
 
     /// Bytes not read yet.
     #[must_use]
+    #[inline]
     pub const fn rest(&self) -> &'a [u8] {
         self.rest
     }
 
     /// Number of bytes not read yet.
     #[must_use]
+    #[inline]
     pub const fn remaining(&self) -> usize {
         self.rest.len()
     }
 
     /// Whether everything has been read.
     #[must_use]
+    #[inline]
     pub const fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
 
     /// Fails unless everything has been read.
+    #[inline]
     pub fn finish(&self) -> Result<()> {
         if self.is_empty() { Ok(()) } else { Err(DecodeFault::Trailing(self.remaining()).into()) }
     }

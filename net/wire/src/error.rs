@@ -12,6 +12,7 @@ pub struct DecodeError {
 impl DecodeError {
     /// Sets the field name, unless a nested field has already set it.
     #[must_use]
+    #[inline]
     pub fn within(mut self, field: &'static str) -> Self {
         if self.field.is_empty() {
             self.field = field;
@@ -21,6 +22,7 @@ impl DecodeError {
 }
 
 impl From<DecodeFault> for DecodeError {
+    #[inline]
     fn from(fault: DecodeFault) -> Self {
         Self { field: "", fault }
     }
@@ -149,6 +151,7 @@ pub enum EncodeError {
 impl EncodeError {
     /// Sets the field name, unless a nested field has already set it.
     #[must_use]
+    #[inline]
     pub fn within(mut self, name: &'static str) -> Self {
         if let Self::TooLong { field, .. } = &mut self
             && field.is_empty()

@@ -12,6 +12,7 @@ pub struct ErrorCode(pub i16);
 impl ErrorCode {
     /// Whether this is [`ErrorCode::NONE`].
     #[must_use]
+    #[inline]
     pub const fn is_ok(self) -> bool {
         self.0 == 0
     }
@@ -66,12 +67,14 @@ impl fmt::Debug for ErrorCode {
 }
 
 impl From<i16> for ErrorCode {
+    #[inline]
     fn from(code: i16) -> Self {
         Self(code)
     }
 }
 
 impl From<ErrorCode> for i16 {
+    #[inline]
     fn from(code: ErrorCode) -> Self {
         code.0
     }

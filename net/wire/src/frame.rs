@@ -56,6 +56,7 @@ pub enum FrameError {
 }
 
 /// Finds the frame at the start of `buffer`. `limit` is the maximum size of a frame's content.
+#[inline]
 pub fn next(buffer: &[u8], limit: usize) -> Result<Frame, FrameError> {
     let Some((prefix, content)) = buffer.split_first_chunk::<PREFIX_LEN>() else {
         return Ok(Frame::Partial { missing: PREFIX_LEN - buffer.len() });

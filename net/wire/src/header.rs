@@ -65,6 +65,7 @@ impl<'a> RequestHeader<'a> {
 
     /// The header of the response to this request.
     #[must_use]
+    #[inline]
     pub const fn response(&self) -> ResponseHeader {
         ResponseHeader { correlation_id: self.correlation_id }
     }
@@ -89,6 +90,7 @@ impl ResponseHeader {
     }
 
     /// Writes the header of a response to `api` in `version`.
+    #[inline]
     pub fn encode(&self, w: &mut Writer, api: ApiKey, version: i16) {
         w.i32(self.correlation_id);
         if api.response_header_version(version) >= 1 {

@@ -156,18 +156,31 @@ enum IterRepr<'l, 'a, T> {
     Items(std::slice::Iter<'l, T>),
 }
 
+impl<'a, T: Value<'a>> Iter<'_, 'a, T> {
+    #[inline]
+    fn step(&mut self) -> Option<T> {
+        match &mut self.0 {
+            IterRepr::Wire { cur, left, at } => {
+                *left = left.checked_sub(1)?;
+                Some(T::read(cur, *at).expect(VALIDATED))
+            }
+            IterRepr::Items(items) => items.next().cloned(),
+        }
+    }
+
+    /// Keeps the clone of an element, and of the arrays in it, out of every loop over them.
+    #[inline(never)]
+    fn step_shared(&mut self) -> Option<T> {
+        self.step()
+    }
+}
+
 impl<'a, T: Value<'a>> Iterator for Iter<'_, 'a, T> {
     type Item = T;
 
     #[inline]
     fn next(&mut self) -> Option<T> {
-        match &mut self.0 {
-            IterRepr::Wire { cur, left, at } => {
-                *left = left.checked_sub(1)?;
-                Some(T::read(cur, *at).expect("the elements were valid when the list was decoded"))
-            }
-            IterRepr::Items(items) => items.next().cloned(),
-        }
+        if T::UNROLLED { self.step() } else { self.step_shared() }
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -189,23 +202,31 @@ impl<'a, T: Value<'a>> Value<'a> for List<'a, T> {
         Self::null_size(at)
     }
 
+    #[inline]
     fn empty() -> Self {
         Self::new()
     }
 
+    #[inline]
+    fn is_unset(&self) -> bool {
+        self.is_empty()
+    }
+
+    #[inline]
     fn read(cur: &mut Cursor<'a>, at: At) -> Result<Self, DecodeError> {
         Self::read_nullable(cur, at)?.ok_or(DecodeError::from(DecodeFault::Null))
     }
 
+    #[inline]
     fn write(&self, w: &mut Writer, at: At) -> Result<(), EncodeError> {
-        match &self.repr {
-            Repr::Wire { .. } => {
-                w.long_len(self.len(), at.flexible)?;
-                self.iter().try_for_each(|item| item.write(w, at))
+        let items: &[T] = match &self.repr {
+            Repr::Wire { bytes, len, at: from } => {
+                return write_view(bytes, *len, *from, w, at, copy::<T>);
             }
-            Repr::Slice(items) => write_all(items, w, at),
-            Repr::Owned(items) => write_all(items, w, at),
-        }
+            Repr::Slice(items) => items,
+            Repr::Owned(items) => items,
+        };
+        write_all(items, w, at)
     }
 }
 
@@ -215,28 +236,22 @@ impl<'a, T: Value<'a>> Nullable<'a> for List<'a, T> {
         if at.flexible { 1 } else { 4 }
     }
 
+    #[inline]
     fn read_nullable(cur: &mut Cursor<'a>, at: At) -> Result<Option<Self>, DecodeError> {
-        let Some(len) = read_count::<T>(cur, at)? else { return Ok(None) };
-        let whole = cur.rest();
-        match T::FIXED_SIZE {
-            Some(size) => {
-                cur.take(len * size)?;
-            }
-            None => {
-                for _ in 0..len {
-                    T::read(cur, at)?;
-                }
-            }
-        }
-        let used = whole.len() - cur.remaining();
-        let bytes = whole.get(..used).expect("the cursor moved inside these bytes");
-        Ok(Some(Self { repr: Repr::Wire { bytes, len, at } }))
+        let view = if T::UNROLLED {
+            read_view(cur, at, T::min_size, T::FIXED_SIZE, skip::<T>)?
+        } else {
+            read_view_shared(cur, at, T::min_size, skip::<T>)?
+        };
+        Ok(view.map(|(bytes, len)| Self { repr: Repr::Wire { bytes, len, at } }))
     }
 
+    #[inline]
     fn write_present(&self, w: &mut Writer, at: At) -> Result<(), EncodeError> {
         self.write(w, at)
     }
 
+    #[inline]
     fn write_null(w: &mut Writer, at: At) {
         write_null::long_len(w, at.flexible);
     }
@@ -250,10 +265,17 @@ impl<'a, T: Value<'a>> Value<'a> for Vec<T> {
         Self::null_size(at)
     }
 
+    #[inline]
     fn empty() -> Self {
         Self::new()
     }
 
+    #[inline]
+    fn is_unset(&self) -> bool {
+        self.is_empty()
+    }
+
+    #[inline]
     fn read(cur: &mut Cursor<'a>, at: At) -> Result<Self, DecodeError> {
         Self::read_nullable(cur, at)?.ok_or(DecodeError::from(DecodeFault::Null))
     }
@@ -270,7 +292,7 @@ impl<'a, T: Value<'a>> Nullable<'a> for Vec<T> {
     }
 
     fn read_nullable(cur: &mut Cursor<'a>, at: At) -> Result<Option<Self>, DecodeError> {
-        let Some(len) = read_count::<T>(cur, at)? else { return Ok(None) };
+        let Some(len) = read_count(cur, at, T::min_size)? else { return Ok(None) };
         let mut items = Self::with_capacity(len.min(VEC_FIRST_BYTES / size_of::<T>().max(1)));
         for _ in 0..len {
             items.push(T::read(cur, at)?);
@@ -278,10 +300,12 @@ impl<'a, T: Value<'a>> Nullable<'a> for Vec<T> {
         Ok(Some(items))
     }
 
+    #[inline]
     fn write_present(&self, w: &mut Writer, at: At) -> Result<(), EncodeError> {
         self.write(w, at)
     }
 
+    #[inline]
     fn write_null(w: &mut Writer, at: At) {
         write_null::long_len(w, at.flexible);
     }
@@ -292,22 +316,109 @@ impl<'a, T: Value<'a>> Nullable<'a> for Vec<T> {
 const VEC_FIRST_BYTES: usize = 16 * 1024;
 
 /// Reads an array's element count, and rejects it if the remaining bytes cannot hold that many.
-fn read_count<'a, T: Value<'a>>(
-    cur: &mut Cursor<'a>,
+#[inline]
+fn read_count(
+    cur: &mut Cursor<'_>,
     at: At,
+    min_size: impl FnOnce(At) -> usize,
 ) -> Result<Option<usize>, DecodeError> {
     let Some(count) = read::long_len(cur, at.flexible)? else { return Ok(None) };
     let left = cur.remaining();
-    if count > left / T::min_size(at).max(1) {
+    if count > left / min_size(at).max(1) {
         return Err(DecodeFault::Count { count, left }.into());
     }
     cur.count_elements(count)?;
     Ok(Some(count))
 }
 
+/// The bytes of an array's elements, and their number; `None` for null.
+type View<'a> = Option<(&'a [u8], usize)>;
+
+/// Reads an array, and validates each element with `skip`.
+// Always inlined, so that `fixed_size` is a constant.
+#[inline(always)]
+fn read_view<'a>(
+    cur: &mut Cursor<'a>,
+    at: At,
+    min_size: impl FnOnce(At) -> usize,
+    fixed_size: Option<usize>,
+    skip: impl Fn(&mut Cursor<'a>, At) -> Result<(), DecodeError>,
+) -> Result<View<'a>, DecodeError> {
+    let Some(len) = read_count(cur, at, min_size)? else { return Ok(None) };
+    let whole = cur.rest();
+    match fixed_size {
+        Some(size) => {
+            cur.take(len * size)?;
+        }
+        None => {
+            for _ in 0..len {
+                skip(cur, at)?;
+            }
+        }
+    }
+    let used = whole.len() - cur.remaining();
+    Ok(Some((whole.get(..used).expect("the cursor moved inside these bytes"), len)))
+}
+
+/// The one copy of [`read_view`] for all types that are not [`Value::UNROLLED`].
+#[inline(never)]
+fn read_view_shared<'a>(
+    cur: &mut Cursor<'a>,
+    at: At,
+    min_size: fn(At) -> usize,
+    skip: fn(&mut Cursor<'a>, At) -> Result<(), DecodeError>,
+) -> Result<View<'a>, DecodeError> {
+    read_view(cur, at, min_size, None, skip)
+}
+
+#[inline]
+fn skip<'a, T: Value<'a>>(cur: &mut Cursor<'a>, at: At) -> Result<(), DecodeError> {
+    T::read(cur, at)?;
+    Ok(())
+}
+
+/// Writes an array that was received in version `from`.
+#[inline(never)]
+fn write_view<'a>(
+    bytes: &'a [u8],
+    len: usize,
+    from: At,
+    w: &mut Writer,
+    at: At,
+    copy: fn(&mut Cursor<'a>, At, &mut Writer, At) -> Result<(), EncodeError>,
+) -> Result<(), EncodeError> {
+    w.long_len(len, at.flexible)?;
+    let mut cur = Cursor::new(bytes);
+    (0..len).try_for_each(|_| copy(&mut cur, from, w, at))
+}
+
+fn copy<'a, T: Value<'a>>(
+    cur: &mut Cursor<'a>,
+    from: At,
+    w: &mut Writer,
+    at: At,
+) -> Result<(), EncodeError> {
+    T::read(cur, from).expect(VALIDATED).write(w, at)
+}
+
+const VALIDATED: &str = "the elements were valid when the list was decoded";
+
+#[inline]
 fn write_all<'a, T: Value<'a>>(items: &[T], w: &mut Writer, at: At) -> Result<(), EncodeError> {
-    w.long_len(items.len(), at.flexible)?;
-    items.iter().try_for_each(|item| item.write(w, at))
+    if T::UNROLLED {
+        w.long_len(items.len(), at.flexible)?;
+    } else {
+        write_count_shared(items.len(), w, at)?;
+    }
+    for item in items {
+        item.write(w, at)?;
+    }
+    Ok(())
+}
+
+#[inline(never)]
+fn write_count_shared(count: usize, w: &mut Writer, at: At) -> Result<(), EncodeError> {
+    w.long_len(count, at.flexible)
 }
 
 #[cfg(test)]

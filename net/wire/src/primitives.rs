@@ -13,6 +13,7 @@
 //! A string holds at most 32 767 bytes. Text that is not UTF-8 is rejected, whereas Kafka would
 //! insert replacement characters.
 
+use std::convert::Infallible;
 use std::fmt;
 use std::str::FromStr;
 
@@ -21,7 +22,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use crate::cursor::Cursor;
 use crate::error::{DecodeError, DecodeFault, EncodeError};
-use crate::schema::{At, Nullable, Shape, Value};
+use crate::schema::{At, Nullable, Preset, Shape, Value};
 use crate::writer::Writer;
 
 /// A 128-bit id as Kafka writes it: 16 bytes on the wire, 22 characters of unpadded base64url
@@ -38,6 +39,7 @@ impl Uuid {
 
     /// Whether this is [`Uuid::ZERO`].
     #[must_use]
+    #[inline]
     pub fn is_zero(self) -> bool {
         self == Self::ZERO
     }
@@ -73,6 +75,7 @@ pub enum Records<'a> {
 impl<'a> Records<'a> {
     /// Length in bytes.
     #[must_use]
+    #[inline]
     pub fn len(&self) -> usize {
         match self {
             Self::Inline(bytes) => bytes.len(),
@@ -82,12 +85,14 @@ impl<'a> Records<'a> {
 
     /// Whether there are no bytes.
     #[must_use]
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// The bytes, unless they are spliced. Decoded records are always inline.
     #[must_use]
+    #[inline]
     pub fn inline(&self) -> Option<&'a [u8]> {
         match self {
             Self::Inline(bytes) => Some(bytes),
@@ -122,6 +127,7 @@ macro_rules! fixed {
                 $bytes
             }
 
+            #[inline]
             fn empty() -> Self {
                 $zero
             }
@@ -137,9 +143,18 @@ macro_rules! fixed {
                 Ok(())
             }
 
-            $(fn $error(&self) -> i16 {
+            $(#[inline] fn $error(&self) -> i16 {
                 *self
             })?
+        }
+
+        impl Preset for $ty {
+            type Default = Self;
+
+            #[inline]
+            fn equals(&self, default: Self) -> bool {
+                *self == default
+            }
         }
     )+ };
 }
@@ -158,7 +173,7 @@ fixed! {
 
 /// Implements `Value` for strings, bytes and records: a length prefix, then the bytes.
 macro_rules! prefixed {
-    ($($ty:ty = $shape:ident, $plain_prefix:literal, $len:ident, $from:expr, $put:expr;)+) => { $(
+    ($($ty:ty = $shape:ident, $plain_prefix:literal, $len:ident, $empty:expr, $from:expr, $put:expr;)+) => { $(
         impl<'a> Value<'a> for $ty {
             const SHAPE: Shape = Shape::$shape;
 
@@ -167,9 +182,9 @@ macro_rules! prefixed {
                 if at.flexible { 1 } else { $plain_prefix }
             }
 
+            #[inline]
             fn empty() -> Self {
-                let from: fn(&'a [u8]) -> Result<Self, DecodeFault> = $from;
-                from(&[]).expect("no bytes are a valid empty value")
+                $empty
             }
 
             #[inline]
@@ -214,14 +229,16 @@ macro_rules! prefixed {
 }
 
 prefixed! {
-    &'a str = Str, 2, string_len, text, |w, text| w.bytes(text.as_bytes());
-    String = Str, 2, string_len, |bytes| text(bytes).map(str::to_owned), |w, text| w.bytes(text.as_bytes());
-    &'a [u8] = Bytes, 4, long_len, Ok, |w, bytes| w.bytes(bytes);
-    Vec<u8> = Bytes, 4, long_len, |bytes| Ok(bytes.to_vec()), |w, bytes| w.bytes(bytes);
-    Records<'a> = Records, 4, long_len, |bytes| Ok(Records::Inline(bytes)), |w, records| match records {
-        Records::Inline(bytes) => w.bytes(bytes),
-        Records::Spliced { token, len } => w.splice(*token, *len),
-    };
+    &'a str = Str, 2, string_len, "", text, |w, text| w.bytes(text.as_bytes());
+    String = Str, 2, string_len, Self::new(), |bytes| text(bytes).map(str::to_owned),
+        |w, text| w.bytes(text.as_bytes());
+    &'a [u8] = Bytes, 4, long_len, &[], Ok, |w, bytes| w.bytes(bytes);
+    Vec<u8> = Bytes, 4, long_len, Self::new(), |bytes| Ok(bytes.to_vec()), |w, bytes| w.bytes(bytes);
+    Records<'a> = Records, 4, long_len, Self::Inline(&[]), |bytes| Ok(Records::Inline(bytes)),
+        |w, records| match records {
+            Records::Inline(bytes) => w.bytes(bytes),
+            Records::Spliced { token, len } => w.splice(*token, *len),
+        };
 }
 
 impl<'a, T: Nullable<'a>> Value<'a> for Option<T> {
@@ -232,8 +249,14 @@ impl<'a, T: Nullable<'a>> Value<'a> for Option<T> {
         T::null_size(at)
     }
 
+    #[inline]
     fn empty() -> Self {
         Some(T::empty())
+    }
+
+    #[inline]
+    fn is_unset(&self) -> bool {
+        self.as_ref().is_some_and(T::is_unset)
     }
 
     #[inline]
@@ -272,6 +295,17 @@ impl<'a, T: Nullable<'a>> Value<'a> for Option<T> {
     }
 }
 
+impl<T> Preset for Option<T> {
+    /// Only `None`, so that no `T` has to be compared.
+    type Default = Option<Infallible>;
+
+    #[inline]
+    fn equals(&self, _: Self::Default) -> bool {
+        self.is_none()
+    }
+}
+
+#[inline]
 fn text(bytes: &[u8]) -> Result<&str, DecodeFault> {
     std::str::from_utf8(bytes).map_err(|_| DecodeFault::Utf8)
 }
@@ -281,6 +315,7 @@ pub(crate) mod read {
     use crate::cursor::Cursor;
     use crate::error::{DecodeError, DecodeFault};
 
+    #[inline]
     pub(crate) fn string_len(
         cur: &mut Cursor<'_>,
         compact: bool,
@@ -307,10 +342,12 @@ pub(crate) mod read {
 pub(crate) mod write_null {
     use crate::writer::Writer;
 
+    #[inline]
     pub(crate) fn string_len(w: &mut Writer, compact: bool) {
         if compact { w.uvarint(0) } else { w.i16(-1) }
     }
 
+    #[inline]
     pub(crate) fn long_len(w: &mut Writer, compact: bool) {
         if compact { w.uvarint(0) } else { w.i32(-1) }
     }

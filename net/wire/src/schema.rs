@@ -6,6 +6,8 @@
 //! for tools and tests that walk a message generically.
 
 pub mod declare;
+mod table;
+mod unrolled;
 
 use std::fmt;
 
@@ -32,12 +34,23 @@ pub trait Value<'a>: Sized + Clone + PartialEq + fmt::Debug {
     /// Size in bytes, where it is the same for all values and versions.
     const FIXED_SIZE: Option<usize> = None;
 
+    /// Whether arrays of this type get a loop of their own, instead of sharing one through function
+    /// pointers.
+    const UNROLLED: bool = true;
+
     /// The fewest bytes that a value can take. Used to reject impossible element counts.
     fn min_size(at: At) -> usize;
 
     /// Kafka's default if a schema gives none: 0, false, "" or an empty array. As in Kafka, an
     /// `Option` defaults to an empty value, not to null.
     fn empty() -> Self;
+
+    /// Whether this equals [`Value::empty`]. Arrays and structs implement it without `==`, which would
+    /// compile the comparison of every type that they contain.
+    #[inline]
+    fn is_unset(&self) -> bool {
+        *self == Self::empty()
+    }
 
     /// Reads exactly one value.
     fn read(cur: &mut Cursor<'a>, at: At) -> Result<Self, DecodeError>;
@@ -57,6 +70,7 @@ pub trait Value<'a>: Sized + Clone + PartialEq + fmt::Debug {
     }
 
     /// Whether this is null.
+    #[inline]
     fn is_null(&self) -> bool {
         false
     }
@@ -93,6 +107,50 @@ pub trait Nullable<'a>: Value<'a> {
     }
 }
 
+/// A struct that `wire!` declares.
+pub trait Struct<'a>: Value<'a> {
+    /// Its fields in wire order.
+    const FIELDS: &'static [(Spec, Shape)];
+}
+
+// Generic, so that it is compiled only for the few structs that are nullable somewhere.
+impl<'a, T: Struct<'a>> Nullable<'a> for T {
+    fn null_size(_: At) -> usize {
+        1
+    }
+
+    /// A negative byte means null, and any other byte is followed by the struct.
+    fn read_nullable(cur: &mut Cursor<'a>, at: At) -> Result<Option<Self>, DecodeError> {
+        if cur.i8()? < 0 { Ok(None) } else { T::read(cur, at).map(Some) }
+    }
+
+    fn write_present(&self, w: &mut Writer, at: At) -> Result<(), EncodeError> {
+        w.i8(1);
+        self.write(w, at)
+    }
+
+    fn write_null(w: &mut Writer, _: At) {
+        w.i8(-1);
+    }
+
+    /// A varint of zero means null, and any other is followed by the struct.
+    fn read_nullable_tagged(cur: &mut Cursor<'a>, at: At) -> Result<Option<Self>, DecodeError> {
+        if cur.uvarint()? == 0 { Ok(None) } else { T::read(cur, at).map(Some) }
+    }
+
+    fn write_null_tagged(w: &mut Writer, _: At) {
+        w.uvarint(0);
+    }
+}
+
+/// A type whose fields can be declared with a default of their own.
+pub(crate) trait Preset {
+    /// What that default can be.
+    type Default;
+
+    fn equals(&self, default: Self::Default) -> bool;
+}
+
 /// A top-level struct: a request, a response or a record.
 pub trait Message<'a>: Value<'a> + Default {
     /// Kafka's name for the message.
@@ -109,6 +167,7 @@ pub trait Message<'a>: Value<'a> + Default {
 
 /// Reads a message. Fields that the version lacks get their defaults, and unknown tagged fields are
 /// skipped. Bytes may follow; call [`Cursor::finish`] if none should.
+#[inline]
 pub fn decode<'a, M: Message<'a>>(cur: &mut Cursor<'a>, version: i16) -> Result<M, DecodeError> {
     let (min, max) = (M::MIN_VERSION, M::MAX_VERSION);
     if version < min || version > max {
@@ -118,6 +177,7 @@ pub fn decode<'a, M: Message<'a>>(cur: &mut Cursor<'a>, version: i16) -> Result<
 }
 
 /// Writes a message. On an error the writer holds half a message: see [`Writer::rewind`].
+#[inline]
 pub fn encode<'a, M: Message<'a>>(
     message: &M,
     w: &mut Writer,
@@ -196,7 +256,7 @@ impl Spec {
 
     /// Whether the version has the field as a regular, untagged one.
     #[inline]
-    const fn inline(&self, at: At) -> bool {
+    const fn is_regular(&self, at: At) -> bool {
         self.tag.is_none() && self.present(at)
     }
 
@@ -206,140 +266,18 @@ impl Spec {
         self.tag == Some(tag) && self.present(at)
     }
 
-    #[inline]
-    pub(crate) fn min_size<'a, T: Value<'a>>(&self, at: At) -> usize {
-        if self.inline(at) { T::min_size(at) } else { 0 }
-    }
-
-    /// Reads the field if it is a regular one in this version; otherwise returns its default.
-    #[inline]
-    pub(crate) fn read<'a, T: Value<'a>>(
-        &self,
-        cur: &mut Cursor<'a>,
-        at: At,
-        default: impl FnOnce() -> T,
-    ) -> Result<T, DecodeError> {
-        if self.inline(at) { self.read_value(cur, at) } else { Ok(default()) }
-    }
-
-    #[inline]
-    fn read_value<'a, T: Value<'a>>(&self, cur: &mut Cursor<'a>, at: At) -> Result<T, DecodeError> {
-        let value = T::read(cur, at).map_err(|e| e.within(self.name))?;
-        self.check_read(&value, at)?;
-        Ok(value)
-    }
-
-    /// Reads the value of this tagged field.
-    pub(crate) fn read_tagged<'a, T: Value<'a>>(
-        &self,
-        cur: &mut Cursor<'a>,
-        at: At,
-    ) -> Result<T, DecodeError> {
-        let value = T::read_tagged(cur, at).map_err(|e| e.within(self.name))?;
-        self.check_read(&value, at)?;
-        Ok(value)
-    }
-
-    #[inline]
-    fn check_read<'a, T: Value<'a>>(&self, value: &T, at: At) -> Result<(), DecodeError> {
-        if value.is_null() && at.version < self.null_since {
-            return Err(DecodeError { field: self.name, fault: DecodeFault::Null });
-        }
-        Ok(())
-    }
-
-    /// Writes the field if it is a regular one in this version; otherwise checks that omitting it
-    /// loses nothing.
-    #[inline]
-    pub(crate) fn write<'a, T: Value<'a>>(
-        &self,
-        w: &mut Writer,
-        at: At,
-        value: &T,
-        default: impl FnOnce() -> T,
-    ) -> Result<(), EncodeError> {
-        if self.inline(at) {
-            self.write_value(w, at, value)
-        } else if self.present(at) || self.ignorable || *value == default() {
-            Ok(())
-        } else {
-            Err(EncodeError::NotInVersion { field: self.name, version: at.version })
-        }
-    }
-
-    #[inline]
-    fn write_value<'a, T: Value<'a>>(
-        &self,
-        w: &mut Writer,
-        at: At,
-        value: &T,
-    ) -> Result<(), EncodeError> {
-        self.check_written(w, at, value)?;
-        value.write(w, at).map_err(|e| e.within(self.name))
-    }
-
-    #[inline]
-    fn check_written<'a, T: Value<'a>>(
-        &self,
-        w: &mut Writer,
-        at: At,
-        value: &T,
-    ) -> Result<(), EncodeError> {
-        if value.is_null() && at.version < self.null_since {
-            return Err(EncodeError::Null { field: self.name, version: at.version });
-        }
-        if self.error {
-            w.note_error(value.error_code());
-        }
-        Ok(())
-    }
-
-    /// 1 if this field must be written as a tagged field, otherwise 0. A default value is omitted.
-    #[inline]
-    pub(crate) fn tagged<'a, T: Value<'a>>(
-        &self,
-        at: At,
-        value: &T,
-        default: impl FnOnce() -> T,
-    ) -> u32 {
-        u32::from(self.tag.is_some() && self.present(at) && *value != default())
-    }
-
-    #[inline]
-    pub(crate) fn write_tagged<'a, T: Value<'a>>(
-        &self,
-        w: &mut Writer,
-        at: At,
-        value: &T,
-        default: impl FnOnce() -> T,
-    ) -> Result<(), EncodeError> {
-        match self.tag {
-            Some(tag) if self.tagged(at, value, default) > 0 => w.tagged(tag, |w| {
-                self.check_written(w, at, value)?;
-                value.write_tagged(w, at).map_err(|e| e.within(self.name))
-            }),
-            _ => Ok(()),
-        }
-    }
-
-    /// Fails the build unless tagged fields are declared in ascending order of their tags.
-    pub(crate) const fn check(mut fields: &[Self]) {
-        let mut tag_min = 0;
-        while let [first, rest @ ..] = fields {
+    /// Returns a struct's fields. Fails the build unless its tagged fields are declared in ascending
+    /// order of their tags.
+    pub(crate) const fn checked(fields: &[(Self, Shape)]) -> &[(Self, Shape)] {
+        let (mut unchecked, mut tag_min) = (fields, 0);
+        while let [(first, _), rest @ ..] = unchecked {
             if let Some(tag) = first.tag {
                 assert!(tag >= tag_min, "tagged fields are declared by ascending tag");
                 tag_min = tag + 1;
             }
-            fields = rest;
+            unchecked = rest;
         }
-    }
-
-    /// Whether any of a struct's fields is tagged.
-    pub(crate) const fn any_tagged(fields: &[Self]) -> bool {
-        match fields {
-            [] => false,
-            [first, rest @ ..] => first.tag.is_some() || Self::any_tagged(rest),
-        }
+        fields
     }
 }
 
@@ -370,13 +308,6 @@ pub(crate) fn read_tagged<'a>(
     }
 }
 
-/// Skips the tagged fields of a struct that declares none. Most structs are like that, and with this
-/// one closure they share one copy of `read_tags`.
-#[inline(always)]
-pub(crate) fn skip_tagged(cur: &mut Cursor<'_>) -> Result<(), DecodeError> {
-    read_tagged(cur, |_, _| Ok(false))
-}
-
 #[inline(never)]
 fn read_tags<'a>(
     cur: &mut Cursor<'a>,
@@ -393,24 +324,6 @@ fn read_tags<'a>(
         }
     }
     Ok(())
-}
-
-/// Reads a nullable struct: a negative byte means null, and any other byte is followed by the
-/// struct.
-pub(crate) fn read_nullable<'a, T: Value<'a>>(
-    cur: &mut Cursor<'a>,
-    at: At,
-) -> Result<Option<T>, DecodeError> {
-    if cur.i8()? < 0 { Ok(None) } else { T::read(cur, at).map(Some) }
-}
-
-/// Reads a nullable struct in a tagged field: a varint of zero means null, and any other is
-/// followed by the struct.
-pub(crate) fn read_nullable_tagged<'a, T: Value<'a>>(
-    cur: &mut Cursor<'a>,
-    at: At,
-) -> Result<Option<T>, DecodeError> {
-    if cur.uvarint()? == 0 { Ok(None) } else { T::read(cur, at).map(Some) }
 }
 
 /// A type's serialized form, as data.

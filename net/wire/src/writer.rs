@@ -36,17 +36,20 @@ pub struct Encoded {
 impl Encoded {
     /// Total length in bytes, spliced bytes included.
     #[must_use]
+    #[inline]
     pub fn len(&self) -> usize {
         self.head.len() + spliced(&self.splices)
     }
 
     /// Whether there is nothing to send.
     #[must_use]
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// The bytes to send, in order: pieces of the head, and the splices between them.
+    #[inline]
     pub fn pieces(&self) -> impl Iterator<Item = Piece<'_>> {
         let ends = self.splices.iter().map(|splice| (splice.at, Some(*splice)));
         let ends = ends.chain(std::iter::once((self.head.len(), None)));
@@ -89,12 +92,14 @@ pub struct Mark {
 impl Writer {
     /// An empty writer; allocates on first use.
     #[must_use]
+    #[inline]
     pub fn new() -> Self {
         Self::default()
     }
 
     /// A writer that reuses the buffers of a message already sent.
     #[must_use]
+    #[inline]
     pub fn recycle(mut spent: Encoded) -> Self {
         spent.head.clear();
         spent.splices.clear();
@@ -102,18 +107,21 @@ impl Writer {
     }
 
     /// Makes room for `additional` more bytes of head.
+    #[inline]
     pub fn reserve(&mut self, additional: usize) {
         self.head.reserve(additional);
     }
 
     /// Bytes of head written so far.
     #[must_use]
+    #[inline]
     pub fn head(&self) -> &[u8] {
         &self.head
     }
 
     /// The error codes written so far, each with its count. Code 0 (NONE) is not counted.
     #[must_use]
+    #[inline]
     pub fn errors(&self) -> &[(i16, u32)] {
         &self.errors
     }
@@ -136,17 +144,20 @@ impl Writer {
 
     /// The current position, for [`Writer::rewind`] or [`Writer::end_frame`].
     #[must_use]
+    #[inline]
     pub fn mark(&self) -> Mark {
         Mark { head: self.head.len(), splices: self.splices.len() }
     }
 
     /// Discards everything written since `mark`. Use it after a failed encode.
+    #[inline]
     pub fn rewind(&mut self, mark: Mark) {
         self.head.truncate(mark.head);
         self.splices.truncate(mark.splices);
     }
 
     /// Starts a frame: leaves room for its length.
+    #[inline]
     pub fn begin_frame(&mut self) -> Mark {
         let mark = self.mark();
         self.i32(0);
@@ -155,6 +166,7 @@ impl Writer {
 
     /// Ends the frame begun at `mark`: fills in its length, spliced bytes included, and returns the
     /// frame's total size, prefix included. A frame over 2 GiB is rejected and rewound.
+    #[inline]
     pub fn end_frame(&mut self, mark: Mark) -> Result<usize, EncodeError> {
         let total = self.written_since(mark);
         let body = total.saturating_sub(size_of::<i32>());
@@ -169,6 +181,7 @@ impl Writer {
 
     /// Returns the encoded message: its head and splices.
     #[must_use]
+    #[inline]
     pub fn finish(self) -> Encoded {
         Encoded { head: self.head, splices: self.splices }
     }
@@ -184,6 +197,7 @@ impl Writer {
     }
 
     /// Records that `len` bytes, identified by `token`, belong at this position.
+    #[inline]
     pub fn splice(&mut self, token: u32, len: u32) {
         if len > 0 {
             self.splices.push(Splice { at: self.head.len(), token, len });
@@ -326,6 +340,7 @@ impl Writer {
         Ok(())
     }
 
+    #[inline]
     fn written_since(&self, mark: Mark) -> usize {
         let splices = self.splices.get(mark.splices..).unwrap_or_default();
         self.head.len() - mark.head + spliced(splices)
@@ -341,6 +356,7 @@ impl Writer {
     }
 }
 
+#[inline]
 fn spliced(splices: &[Splice]) -> usize {
     splices.iter().map(|splice| splice.len as usize).sum()
 }

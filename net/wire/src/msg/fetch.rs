@@ -21,6 +21,8 @@ use crate::schema::wire;
 pub const DEBUGGING_REPLICA: i32 = -2;
 
 wire! {
+    hot:
+
     /// The partitions to read or, in a fetch session, the changes to that list.
     request FetchRequest<'a> 1, 4..=18, flexible 12 {
         /// Sent by members of the metadata quorum; must match the receiver's cluster id.

@@ -9,6 +9,8 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
+    hot:
+
     /// The partitions and timestamps to look up.
     request ListOffsetsRequest<'a> 2, 1..=11, flexible 6 {
         /// −1 for a consumer, −2 for a tool that sees past the high watermark.

@@ -14,6 +14,8 @@ use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
+    hot:
+
     /// Which topics to describe.
     request MetadataRequest<'a> 3, 0..=13, flexible 9 {
         /// Null (v0: empty) for all.

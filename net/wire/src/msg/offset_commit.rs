@@ -11,6 +11,8 @@ use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
+    hot:
+
     /// The offsets to commit.
     request OffsetCommitRequest<'a> 8, 2..=10, flexible 8 {
         group_id: &'a str,

@@ -12,6 +12,8 @@ use crate::primitives::{Records, Uuid};
 use crate::schema::wire;
 
 wire! {
+    hot:
+
     /// Batches to append.
     request ProduceRequest<'a> 0, 3..=13, flexible 9 {
         /// Null outside transactions.

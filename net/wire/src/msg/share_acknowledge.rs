@@ -7,6 +7,8 @@ use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
+    hot:
+
     /// The next request of a share session. Epoch −1 closes the session.
     request ShareAcknowledgeRequest<'a> 79, 1..=2, flexible 0 {
         group_id: Option<&'a str> = None,

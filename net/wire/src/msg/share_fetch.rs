@@ -7,6 +7,8 @@ use crate::primitives::{Records, Uuid};
 use crate::schema::wire;
 
 wire! {
+    hot:
+
     /// The next request of a share session. Epoch 0 opens the session, and −1 closes it.
     request ShareFetchRequest<'a> 78, 1..=2, flexible 0 {
         group_id: Option<&'a str> = None,

@@ -216,6 +216,8 @@ impl OffsetCommitValue {
 
 // The number after each record name is its record type.
 wire! {
+    hot:
+
     /// The group and partition of a committed offset.
     record OffsetCommitKey 1, 0..=0, flexible never {
         group: String,

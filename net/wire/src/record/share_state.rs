@@ -109,6 +109,8 @@ fn invalid<M: for<'a> Message<'a>>(error: DecodeError) -> ShareStateRecordError 
 }
 
 wire! {
+    hot:
+
     /// A share partition. The key of an update has the same fields.
     record ShareSnapshotKey 0, 0..=0, flexible never {
         group_id: String,

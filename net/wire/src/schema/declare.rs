@@ -57,15 +57,26 @@
 //! A nullable struct is preceded by a byte that says whether it is null, in every version that has
 //! the field.
 //!
+//! A default can be given to a type of fixed size, and `None` to an `Option`.
+//!
 //! **Expansion**: each struct expands to the struct itself (`Clone`, `Debug`, `PartialEq`,
-//! `Default`) and a [`Value`](super::Value) impl with one line per field. A message also gets
-//! [`Message`](super::Message) and inherent `decode` and `encode`. Each field's versions are
-//! constants, so the compiler can simplify the version checks. The macro recurses once per
-//! attribute, never per field or token.
+//! `Default`), a table of its fields, and a [`Value`](super::Value) impl that passes the table to a
+//! shared decoder and encoder. A message also gets [`Message`](super::Message) and inherent `decode`
+//! and `encode`. The macro recurses once per attribute, never per field or token.
+//!
+//! **`wire! { hot: … }`** gives each struct a decoder and an encoder of its own instead. They are
+//! faster, and take far longer to compile. Use it for what a busy client sends all the time, or what
+//! carries records.
 
 /// Declares messages; see the [module](self).
 macro_rules! wire {
-    ($(
+    (hot: $($items:tt)+) => { $crate::schema::declare::declare_items! { unrolled $($items)+ } };
+    ($($items:tt)+) => { $crate::schema::declare::declare_items! { table $($items)+ } };
+}
+
+/// Parses the items of a `wire!`.
+macro_rules! declare_items {
+    ($codec:ident $(
         $(#[$meta:meta])*
         $kind:ident $name:ident $(<$lt:lifetime>)?
             $($key:literal, $min:literal ..= $max:literal, flexible $flexible:tt)?
@@ -74,7 +85,7 @@ macro_rules! wire {
                $([ $($attr:tt)+ ])? $(= $default:expr)? ),* $(,)?
         }
     )+) => { $(
-        $crate::schema::declare::declare_struct! { ($($lt)?)
+        $crate::schema::declare::declare_struct! { ($($lt)?) $codec
             $(#[$meta])* $name {
                 $( $(#[$field_meta])* $field: $ty, [$($($attr)+)?], [$($default)?] )*
             }
@@ -85,7 +96,7 @@ macro_rules! wire {
     )+ };
 }
 
-/// Generates the struct, its defaults, and its decoder and encoder.
+/// Generates the struct and its defaults. The macro `$codec` adds its decoder and encoder.
 macro_rules! declare_struct {
     (() $($item:tt)+) => {
         $crate::schema::declare::declare_struct! { @ ['wire] [] $($item)+ }
@@ -93,7 +104,7 @@ macro_rules! declare_struct {
     (($lt:lifetime) $($item:tt)+) => {
         $crate::schema::declare::declare_struct! { @ [$lt] [<$lt>] $($item)+ }
     };
-    (@ [$lt:lifetime] [$($generics:tt)*]
+    (@ [$lt:lifetime] [$($generics:tt)*] $codec:ident
         $(#[$meta:meta])* $name:ident {
             $( $(#[$field_meta:meta])* $field:ident : $ty:ty, [$($attr:tt)*], [$($default:expr)?] )*
         }
@@ -107,134 +118,36 @@ macro_rules! declare_struct {
         const _: () = {
             use $crate::schema::declare::scope;
 
-            /// Holds the `Spec` of each field as a constant.
-            enum Fields {}
-
-            // The constants are named like the fields, so that one macro repetition can refer to
-            // both.
-            #[allow(non_upper_case_globals)]
-            impl Fields {
-                $( const $field: scope::Spec = scope::spec!(
-                    [scope::Spec::new(stringify!($field))] $($attr)*
-                ); )*
-                const ALL: &[scope::Spec] = &[$( Self::$field ),*];
-            }
-
-            scope::Spec::check(Fields::ALL);
-
             impl<$lt> Default for $name $($generics)* {
+                #[inline]
                 fn default() -> Self {
                     Self { $( $field: scope::default_of!($ty $(, $default)?), )* }
                 }
             }
 
-            impl<$lt> scope::Value<$lt> for $name $($generics)* {
+            impl<$lt> scope::Struct<$lt> for $name $($generics)* {
+                const FIELDS: &'static [(scope::Spec, scope::Shape)] = scope::Spec::checked(&[$( (
+                    scope::spec!([scope::Spec::new(stringify!($field))] $($attr)*),
+                    <$ty as scope::Value<$lt>>::SHAPE,
+                ) ),*]);
+            }
+
+            $crate::schema::declare::scope::$codec! { [$lt] $name $($generics)* {
                 const SHAPE: scope::Shape = scope::Shape::Struct(&scope::StructShape {
                     name: stringify!($name),
-                    fields: &[$( (Fields::$field, <$ty as scope::Value<$lt>>::SHAPE) ),*],
+                    fields: <Self as scope::Struct<$lt>>::FIELDS,
                 });
 
-                fn min_size(at: scope::At) -> usize {
-                    usize::from(at.flexible) $( + Fields::$field.min_size::<$ty>(at) )*
-                }
-
+                #[inline]
                 fn empty() -> Self {
                     Self::default()
                 }
 
-                // The arguments are unused if the struct has no fields.
-                #[allow(unused_mut)]
-                fn read(
-                    cur: &mut scope::Cursor<$lt>,
-                    at: scope::At,
-                ) -> Result<Self, scope::DecodeError> {
-                    let mut this = Self { $(
-                        $field: Fields::$field.read(
-                            cur, at, || scope::default_of!($ty $(, $default)?)
-                        )?,
-                    )* };
-                    if const { !scope::Spec::any_tagged(Fields::ALL) } {
-                        if at.flexible {
-                            scope::skip_tagged(cur)?;
-                        }
-                    } else if at.flexible {
-                        scope::read_tagged(cur, |_tag, _value| {
-                            // A constant condition, so no code is generated for untagged fields.
-                            $( if const { Fields::$field.tag.is_some() }
-                                && Fields::$field.takes(_tag, at)
-                            {
-                                this.$field = Fields::$field.read_tagged(_value, at)?;
-                                return Ok(true);
-                            } )*
-                            Ok(false)
-                        })?;
-                    }
-                    Ok(this)
+                #[inline]
+                fn is_unset(&self) -> bool {
+                    true $( && scope::is_default!(&self.$field $(, $default)?) )*
                 }
-
-                fn write(
-                    &self,
-                    w: &mut scope::Writer,
-                    at: scope::At,
-                ) -> Result<(), scope::EncodeError> {
-                    $( Fields::$field.write(
-                        w, at, &self.$field, || scope::default_of!($ty $(, $default)?)
-                    )?; )*
-                    if at.flexible {
-                        let count = 0 $( + if const { Fields::$field.tag.is_some() } {
-                            Fields::$field.tagged(
-                                at, &self.$field, || scope::default_of!($ty $(, $default)?)
-                            )
-                        } else {
-                            0
-                        } )*;
-                        w.uvarint(count);
-                        $( if const { Fields::$field.tag.is_some() } && count > 0 {
-                            Fields::$field.write_tagged(
-                                w, at, &self.$field, || scope::default_of!($ty $(, $default)?)
-                            )?;
-                        } )*
-                    }
-                    Ok(())
-                }
-            }
-
-            impl<$lt> scope::Nullable<$lt> for $name $($generics)* {
-                fn null_size(_: scope::At) -> usize {
-                    1
-                }
-
-                fn read_nullable(
-                    cur: &mut scope::Cursor<$lt>,
-                    at: scope::At,
-                ) -> Result<Option<Self>, scope::DecodeError> {
-                    scope::read_nullable(cur, at)
-                }
-
-                fn write_present(
-                    &self,
-                    w: &mut scope::Writer,
-                    at: scope::At,
-                ) -> Result<(), scope::EncodeError> {
-                    w.i8(1);
-                    scope::Value::write(self, w, at)
-                }
-
-                fn write_null(w: &mut scope::Writer, _: scope::At) {
-                    w.i8(-1);
-                }
-
-                fn read_nullable_tagged(
-                    cur: &mut scope::Cursor<$lt>,
-                    at: scope::At,
-                ) -> Result<Option<Self>, scope::DecodeError> {
-                    scope::read_nullable_tagged(cur, at)
-                }
-
-                fn write_null_tagged(w: &mut scope::Writer, _: scope::At) {
-                    w.uvarint(0);
-                }
-            }
+            } $( $field: $ty, [$($attr)*], [$($default)?] )* }
         };
     };
 }
@@ -266,6 +179,7 @@ macro_rules! declare_message {
 
             impl<$lt> $name $($generics)* {
                 /// Reads the message; see [`crate::schema::decode`].
+                #[inline]
                 pub fn decode(
                     cur: &mut scope::Cursor<$lt>,
                     version: i16,
@@ -274,6 +188,7 @@ macro_rules! declare_message {
                 }
 
                 /// Writes the message; see [`crate::schema::encode`].
+                #[inline]
                 pub fn encode(
                     &self,
                     w: &mut scope::Writer,
@@ -319,6 +234,16 @@ macro_rules! default_of {
     };
 }
 
+/// Whether a field has its default.
+macro_rules! is_default {
+    ($value:expr) => {
+        $crate::schema::Value::is_unset($value)
+    };
+    ($value:expr, $default:expr) => {
+        $crate::schema::Preset::equals($value, $default)
+    };
+}
+
 /// Converts `flexible 4` or `flexible never` into the first flexible version.
 macro_rules! flexible_from {
     (never) => {
@@ -343,15 +268,19 @@ pub(crate) mod scope {
     pub(crate) use crate::api_key::ApiKey;
     pub(crate) use crate::cursor::Cursor;
     pub(crate) use crate::error::{DecodeError, EncodeError};
+    pub(crate) use crate::schema::table::{
+        may_be_omitted, min_size, read_fields, table, write_fields,
+    };
+    pub(crate) use crate::schema::unrolled::{skip_tagged, unrolled};
     pub(crate) use crate::schema::{
-        At, Message, Nullable, Shape, Spec, StructShape, Value, decode, encode, read_nullable,
-        read_nullable_tagged, read_tagged, skip_tagged,
+        At, Message, Shape, Spec, Struct, StructShape, Value, decode, encode, read_tagged,
     };
     pub(crate) use crate::writer::Writer;
 
-    pub(crate) use super::{check_table, default_of, flexible_from, spec};
+    pub(crate) use super::{check_table, default_of, flexible_from, is_default, spec};
 }
 
 pub(crate) use {
-    check_table, declare_message, declare_struct, default_of, flexible_from, spec, wire,
+    check_table, declare_items, declare_message, declare_struct, default_of, flexible_from,
+    is_default, spec, wire,
 };

@@ -1,6 +1,8 @@
 // `wire!` declares public items, which these tests neither export nor all use.
 #![allow(unreachable_pub, dead_code)]
 
+mod both_codecs;
+
 use super::*;
 use crate::list::List;
 

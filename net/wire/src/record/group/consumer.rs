@@ -64,8 +64,7 @@ wire! {
         server_assignor: Option<String> = None,
         /// Set for a member that uses the classic protocol. Kafka reads a missing field as a
         /// classic member, so null must be written explicitly.
-        classic_member_metadata: Option<ClassicMemberMetadata> [tag 0]
-            = Some(ClassicMemberMetadata::default()),
+        classic_member_metadata: Option<ClassicMemberMetadata> [tag 0],
     }
 
     /// The metadata of a member that uses the classic protocol.
