@@ -135,6 +135,26 @@ fn errors_are_counted_by_code() {
 }
 
 #[test]
+fn only_get_and_head_are_served() {
+    let broker = Broker::own(&[]);
+    let admin = broker.admin();
+    let send = |line: &str| {
+        let request = format!("{line} HTTP/1.1\r\nHost: test\r\n\r\n");
+        exchange(admin, request.as_bytes()).expect("a response")
+    };
+    let (page, head) = (send("GET /?query"), send("HEAD /"));
+    assert_eq!((page.status, head.status, &*head.body), (200, 200, ""));
+    let length = format!("content-length: {}", page.body.len());
+    for header in ["content-type: text/html; charset=utf-8", &length] {
+        assert!(head.head.lines().any(|line| line == header), "{}", head.head);
+    }
+    let posted = send("POST /readyz");
+    assert_eq!(posted.status, 405);
+    assert!(posted.head.contains("allow: GET,HEAD"), "{}", posted.head);
+    assert_eq!(send("POST /metrics/").status, 404);
+}
+
+#[test]
 fn health_follows_the_node() {
     let mut broker = Broker::own(&["odradek.drain.timeout.ms=600000"]);
     let admin = broker.admin();

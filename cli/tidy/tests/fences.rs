@@ -21,7 +21,7 @@ pub(super) fn tokio(tree: &Tree) -> Vec<Finding> {
         "cli/src/console/claim",
     ];
     let outside = product(tree).filter(|s| !s.is_in(&users));
-    named(outside, &["tokio", "axum", "object_store"], "belongs to net::node::side and admin")
+    named(outside, &["tokio", "object_store"], "belongs to net::node::side and admin")
 }
 
 /// State must be passed as arguments, so that the simulator can run many nodes on one thread.

@@ -56,7 +56,6 @@ const FOR_ALL: &str = "cold";
 const HOMES: &[(&str, &[&str])] = &[
     ("glommio", &["engine", "engine/ring"]),
     ("tokio", &["net", "net/admin", "net/store", "cli"]),
-    ("axum", &["net/admin"]),
     ("object_store", &["net/store"]),
     ("anyhow", &["cli", "perf"]),
     // The reference decoder allocates whatever size a message claims, so only tests may use it.

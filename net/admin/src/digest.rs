@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::Duration;
 
+use cold::{Collect, Sort};
 use engine::ids::TopicId;
 use engine::meter::{Metrics, Snapshot};
 
@@ -55,7 +56,7 @@ struct Shown(BTreeSet<TopicId>);
 impl Shown {
     /// Chooses the topics to show, from `topics` in order of name.
     fn choose(&mut self, topics: &[(&str, TopicId)], limit: usize) {
-        let there: BTreeSet<_> = topics.iter().map(|(_, id)| *id).collect();
+        let there: BTreeSet<_> = topics.iter().map(|(_, id)| *id).cold_collect();
         self.0.retain(|id| there.contains(id));
         for (_, id) in topics {
             if self.0.len() >= limit {
@@ -205,7 +206,7 @@ fn topics(
     let named =
         by_topic.keys().filter_map(|id| Some((&*report.image.topics().get(*id)?.name, *id)));
     let mut named: Vec<(&str, TopicId)> = named.collect();
-    named.sort_unstable();
+    named.cold_sort();
     shown.choose(&named, limit);
     let mut rows: Vec<(&str, Snapshot)> = Vec::new();
     let mut other: Option<Snapshot> = None;
@@ -252,7 +253,7 @@ fn partitions<'a>(
     }
     metrics.unopened.set(counts.map(|counts| level(counts.unopened as u64)).sum());
     let failed = report.cores.iter().flatten().flat_map(|shot| shot.failed_dirs.iter());
-    let failed: BTreeSet<_> = failed.map(|(path, _)| path).collect();
+    let failed: BTreeSet<_> = failed.map(|(path, _)| path).cold_collect();
     metrics.log_dirs_offline.set(level(failed.len() as u64));
     metrics
 }
@@ -308,7 +309,7 @@ fn lags<'a>(
         ((group.as_str(), topic.as_str()), lag.snapshot())
     });
     let mut lags: Vec<_> = lags.collect();
-    lags.sort_unstable_by_key(|(pair, _)| *pair);
+    lags.cold_sort_by_key(|(pair, _)| *pair);
     metrics.lags_untold.add(level(lags.len().saturating_sub(limit) as u64));
     lags.truncate(limit);
     let rows = lags.iter().map(|((group, topic), lag)| (vec![*group, *topic], lag));

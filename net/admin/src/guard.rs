@@ -4,12 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Request, State};
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
 use config::logins::Secret;
 use config::tls::Tls;
+use hyper::header::{self, HeaderMap};
 use security::plain::is_same_secret;
 use tokio_rustls::rustls::ServerConfig;
 
@@ -36,25 +33,8 @@ pub(super) async fn renew(certificates: Arc<dyn Certificate>, settings: Tls) {
     }
 }
 
-/// Rejects requests without the token. Load balancers and orchestrators can seldom keep a secret,
-/// so health checks return their status code without a token, but no details.
-pub(super) async fn check_token(
-    State(token): State<Option<Secret>>,
-    request: Request,
-    next: Next,
-) -> Response {
-    if token.is_none_or(|token| has_token(request.headers(), &token)) {
-        return next.run(request).await;
-    }
-    if matches!(request.uri().path(), "/healthz" | "/readyz" | "/caughtupz") {
-        return next.run(request).await.status().into_response();
-    }
-    let remedy =
-        "send the header `Authorization: Bearer TOKEN` with this node's odradek.admin.token\n";
-    (StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, "Bearer")], remedy).into_response()
-}
-
-fn has_token(headers: &HeaderMap, token: &Secret) -> bool {
+/// Whether the request carries the token.
+pub(super) fn has_token(headers: &HeaderMap, token: &Secret) -> bool {
     let value = headers.get(header::AUTHORIZATION);
     let value = value.and_then(|value| std::str::from_utf8(value.as_bytes()).ok());
     value.and_then(|value| value.split_once(' ')).is_some_and(|(scheme, sent)| {

@@ -1,5 +1,6 @@
 //! The health checks: whether a node is alive, ready for clients, and caught up.
 
+use cold::Sort;
 use engine::ids::PartitionId;
 use replication::image::{ConfigResource, Topic, directory};
 
@@ -36,7 +37,7 @@ pub fn missing(report: &Report) -> Vec<String> {
     }
     let mut failed: Vec<_> =
         report.cores.iter().flatten().flat_map(|shot| shot.failed_dirs.iter()).collect();
-    failed.sort_unstable();
+    failed.cold_sort();
     // Each core reports a failed directory separately.
     failed.dedup_by(|later, first| later.0 == first.0);
     missing.extend(

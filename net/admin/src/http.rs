@@ -9,23 +9,20 @@
 //! Each log line names its target, because users know this logger as `net.admin`.
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::io;
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use axum::Router;
-use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::middleware::from_fn_with_state;
-use axum::response::{Html, IntoResponse, Response};
-use axum::routing::get;
 use config::Config;
 use config::listener::parse_host_port;
+use hyper::Request;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
@@ -35,8 +32,8 @@ use tokio_rustls::TlsAcceptor;
 
 use super::NodeChannel;
 use super::guard::{self, Certificate};
-use super::reporter::{Reporter, Verdict};
-use super::text::Form;
+use super::reporter::Reporter;
+use super::routes::Routes;
 
 /// The bound admin port.
 #[derive(Debug)]
@@ -129,9 +126,9 @@ impl Port {
                 );
             }
         };
-        let reporter = Arc::new(Reporter::new(node, &self.config, self.tls.clone()));
+        let reporter = Reporter::new(node, &self.config, self.tls.clone());
         let token = self.config.admin_token().cloned();
-        let routes = routes(reporter).layer(from_fn_with_state(token, guard::check_token));
+        let routes = Arc::new(Routes { reporter, token });
         if let (Some(tls), Some(settings)) =
             (&self.tls, self.config.tls(config::tls::ADMIN_LISTENER))
         {
@@ -150,13 +147,13 @@ impl Port {
             {
                 oldest.abort();
             }
-            let life = timeout(LIFE_LIMIT, connect(stream, self.tls.clone(), routes.clone()));
+            let life = timeout(LIFE_LIMIT, connect(stream, self.tls.clone(), Arc::clone(&routes)));
             connections.push_back(tokio::spawn(life).abort_handle());
         }
     }
 }
 
-async fn connect(stream: TcpStream, tls: Option<Arc<dyn Certificate>>, routes: Router) {
+async fn connect(stream: TcpStream, tls: Option<Arc<dyn Certificate>>, routes: Arc<Routes>) {
     let Some(tls) = tls else { return serve_connection(Box::new(stream), routes).await };
     match timeout(HEAD_LIMIT, TlsAcceptor::from(tls.current()).accept(stream)).await {
         Ok(Ok(stream)) => serve_connection(Box::new(stream), routes).await,
@@ -177,8 +174,11 @@ trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
 
-async fn serve_connection(stream: Box<dyn Io>, routes: Router) {
-    let service = TowerToHyperService::new(routes);
+async fn serve_connection(stream: Box<dyn Io>, routes: Arc<Routes>) {
+    let service = service_fn(move |request: Request<Incoming>| {
+        let (routes, (head, _)) = (Arc::clone(&routes), request.into_parts());
+        async move { Ok::<_, Infallible>(routes.respond(&head).await) }
+    });
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_LIMIT)
@@ -190,52 +190,6 @@ async fn serve_connection(stream: Box<dyn Io>, routes: Router) {
         tracing::debug!(target: "net::admin::http", "a connection to the admin port failed: {error}");
     }
 }
-
-fn routes(reporter: Arc<Reporter>) -> Router {
-    Router::new()
-        .route("/", get(async || Html(LINKS)))
-        .route("/metrics", get(metrics))
-        .route(
-            "/healthz",
-            get(async |State(reporter): State<Arc<Reporter>>| verdict(reporter.alive().await)),
-        )
-        .route(
-            "/readyz",
-            get(async |State(reporter): State<Arc<Reporter>>| verdict(reporter.ready().await)),
-        )
-        .route(
-            "/caughtupz",
-            get(async |State(reporter): State<Arc<Reporter>>| verdict(reporter.caught_up().await)),
-        )
-        .with_state(reporter)
-}
-
-async fn metrics(State(reporter): State<Arc<Reporter>>, headers: HeaderMap) -> Response {
-    let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
-    let form = Form::accepted(accept.unwrap_or_default());
-    match reporter.page(form).await {
-        Some(page) => ([(header::CONTENT_TYPE, form.content_type())], page).into_response(),
-        None => (StatusCode::SERVICE_UNAVAILABLE, "core 0 does not answer\n").into_response(),
-    }
-}
-
-fn verdict(verdict: Verdict) -> (StatusCode, String) {
-    match verdict {
-        Ok(words) => (StatusCode::OK, words),
-        Err(words) => (StatusCode::SERVICE_UNAVAILABLE, words),
-    }
-}
-
-const LINKS: &str = "<!doctype html>
-<html lang=\"en\"><meta charset=\"utf-8\"><title>Odradek</title>
-<h1>Odradek</h1>
-<ul>
-<li><a href=\"/metrics\">metrics</a>, for Prometheus
-<li><a href=\"/healthz\">healthz</a>: whether the process is alive
-<li><a href=\"/readyz\">readyz</a>: whether the node is ready for clients
-<li><a href=\"/caughtupz\">caughtupz</a>: whether the node is in sync with its cluster
-</ul>
-";
 
 /// Limit on open connections: enough for a scraper, a few health probes and manual requests.
 const CONNECTIONS_MAX: usize = 32;

@@ -7,6 +7,7 @@
 //! ```
 //!
 //! - `http`: the admin port, served outside the cores, with few and short-lived connections.
+//! - `routes`: the response to each request; `guard`: its certificate and token.
 //! - `reporter`: requests one report at a time from the node, and caches it briefly.
 //! - `counts`: what each core reports; it copies its counters, and does no work on labels.
 //! - `digest`: aggregates the counters of all cores by topic, group and so on.
@@ -28,6 +29,7 @@ pub mod health;
 mod http;
 pub mod pushed;
 mod reporter;
+mod routes;
 mod text;
 
 #[cfg(test)]

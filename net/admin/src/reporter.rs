@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use axum::body::Bytes;
 use config::Config;
 use config::tls::ADMIN_LISTENER;
+use hyper::body::Bytes;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 

@@ -3,6 +3,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
+use cold::Sort;
 use rustls::pki_types::CertificateDer;
 
 use super::{StoreError, decrypt};
@@ -126,7 +127,7 @@ fn markers(text: &str) -> Vec<Marker> {
         }
         offset += content.len();
     }
-    markers.sort_by_key(|marker| marker.start);
+    markers.cold_sort_by_key(|marker| marker.start);
     markers
 }
 
