@@ -4,10 +4,13 @@
 //! the repository follows it, and one next to the rule checks that it reports a violation and
 //! accepts a valid counterpart. Checks that the compiler or clippy already make are not repeated.
 
+mod circles;
 mod coverage;
 mod docs;
 mod fences;
+mod fields;
 mod floors;
+mod imports;
 mod keys;
 mod layers;
 mod layout;
@@ -51,18 +54,18 @@ fn folders_of_the_shell_import_only_what_they_may() {
 }
 
 #[test]
-fn no_folders_of_the_shell_import_each_other() {
-    assert_kept(floors::folder_circles);
+fn no_folders_of_a_crate_import_each_other() {
+    assert_kept(circles::folders);
 }
 
 #[test]
 fn structs_of_the_shell_stay_small() {
-    assert_kept(floors::large_structs);
+    assert_kept(fields::large_structs);
 }
 
 #[test]
 fn few_files_of_the_shell_import_each_other() {
-    assert_kept(floors::circles);
+    assert_kept(circles::files);
 }
 
 #[test]
