@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::error::ConfigError;
 use crate::keys::{self, foreign};
-use crate::table::{Key, Kind};
+use crate::kind::Kind;
+use crate::table::Key;
 
 /// `AlterConfigOp.OpType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

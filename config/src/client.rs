@@ -8,11 +8,11 @@ use crate::error::Origin;
 use crate::file::Entry;
 use crate::jaas::{self, Mistake};
 use crate::jaas_file::JaasFile;
-use crate::logins::{MechanismKind, Secret};
-use crate::oauth;
+use crate::location::{StoreAt, path_of};
 use crate::providers::{Providers, Variables};
-use crate::secret::redact;
-use crate::tls::StoreAt;
+pub use crate::sasl::module_of;
+use crate::sasl::{JAAS, MechanismKind};
+use crate::secret::{Secret, redact};
 
 /// A client's security settings: `security.protocol` and the related properties.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -157,7 +157,7 @@ fn login(get: &mut impl FnMut(&'static str) -> Option<String>) -> Result<ClientL
     if mechanism == MechanismKind::OAuthBearer {
         // The OAUTHBEARER login module holds nothing that we need, so it is read and ignored.
         get(JAAS);
-        let token = get(TOKEN).as_deref().and_then(oauth::path_of).ok_or_else(|| {
+        let token = get(TOKEN).as_deref().and_then(path_of).ok_or_else(|| {
             format!(
                 "{TOKEN} is missing or is not a file URL; set it to the token's location, such \
                  as file:///run/token"
@@ -200,20 +200,6 @@ pub(crate) fn from_jaas(mechanism: MechanismKind, line: &str) -> Result<ClientLo
     Ok(ClientLogin { mechanism, user, password, token: None, is_delegated })
 }
 
-/// The Java class name of the login module for this mechanism.
-#[must_use]
-pub fn module_of(mechanism: MechanismKind) -> &'static str {
-    match mechanism {
-        MechanismKind::Plain => "org.apache.kafka.common.security.plain.PlainLoginModule",
-        MechanismKind::ScramSha256 | MechanismKind::ScramSha512 => {
-            "org.apache.kafka.common.security.scram.ScramLoginModule"
-        }
-        MechanismKind::OAuthBearer => {
-            "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
-        }
-    }
-}
-
 /// Formats as the value of `security.protocol`.
 impl fmt::Display for ClientSecurity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -226,7 +212,6 @@ impl fmt::Display for ClientSecurity {
     }
 }
 
-const JAAS: &str = "sasl.jaas.config";
 const TOKEN: &str = "sasl.oauthbearer.token.endpoint.url";
 
 #[cfg(test)]

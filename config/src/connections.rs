@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use crate::keys::Settings;
-use crate::logins::PerListenerSettings;
+use crate::listener_settings::PerListenerSettings;
 
 /// The limits set under `listener.name.<listener>.`. The broker-wide limits apply as well.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -2,14 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::error::Problem;
 use crate::keys::Settings;
-use crate::value::Value;
-
-/// The name of the key.
-pub const KEY: &str = "cordoned.log.dirs";
-/// The value that cordons all directories of a broker.
-pub const ALL: &str = "*";
+pub use crate::keys::cordon::{ALL, KEY};
 
 impl Settings {
     /// Whether the log directory at `path` is cordoned.
@@ -43,15 +37,6 @@ impl Settings {
 /// `log.dirs` may be relative, while DescribeLogDirs shows absolute paths. Both spellings count.
 fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
-}
-
-pub(crate) fn check_value(value: &Value) -> Result<(), Problem> {
-    match value {
-        Value::List(dirs) if dirs.len() > 1 && dirs.iter().any(|dir| dir == ALL) => Err(
-            Problem::Text(format!("When {KEY} is set to {ALL}, it must not contain other values")),
-        ),
-        _ => Ok(()),
-    }
 }
 
 #[cfg(test)]

@@ -4,12 +4,12 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use crate::dynamic;
 use crate::group;
-use crate::keys;
-use crate::layer::{Found, Source};
+use crate::keys::{self, foreign};
+use crate::kind::Kind;
+use crate::layer::{Found, Inert, Source};
 use crate::node::Config;
-use crate::table::{Key, Kind, Scope};
+use crate::table::{Key, Scope};
 use crate::topic;
 use crate::value::Value;
 
@@ -64,7 +64,7 @@ impl Config {
             read_only: false,
             ..self.describe(key)
         });
-        all.chain(of_listeners).chain(dynamic::describe(self.layers().inert.iter().rev())).collect()
+        all.chain(of_listeners).chain(describe_inert(self.layers().inert.iter().rev())).collect()
     }
 
     /// The cluster-wide defaults, which DescribeConfigs returns for the broker with the empty name.
@@ -80,7 +80,7 @@ impl Config {
         };
         let inert =
             self.layers().inert.iter().filter(|it| it.source == Source::DynamicDefaultBroker);
-        keys::broker_keys().filter(set).map(cluster).chain(dynamic::describe(inert)).collect()
+        keys::broker_keys().filter(set).map(cluster).chain(describe_inert(inert)).collect()
     }
 
     /// Every key of a topic with these overrides.
@@ -91,7 +91,7 @@ impl Config {
             if let Some(value) = topic::set(key, overrides) {
                 described.set(key, &value, Source::DynamicTopic);
             }
-            let mut limits = crate::tier::topic::segment_limits(self, overrides);
+            let mut limits = topic::tier::segment_limits(self, overrides);
             if let Some((_, limiting, limit)) = limits.find(|(name, ..)| *name == key.name)
                 && limit < self.layers().effective(key).number()
                 && let Some(limiting) = keys::broker_key(limiting)
@@ -185,6 +185,26 @@ impl Described {
 
 fn shown(key: &Key, value: &Value) -> Option<String> {
     if key.sensitive() { None } else { value.text() }
+}
+
+/// Describes each key once. `set` is in the order of precedence.
+fn describe_inert<'a>(set: impl Iterator<Item = &'a Inert>) -> Vec<Described> {
+    let mut all = BTreeMap::new();
+    for it in set {
+        let described = all.entry(&it.name).or_insert_with(|| Described {
+            name: it.name.clone().into(),
+            value: it.shown(),
+            source: it.source,
+            read_only: false,
+            sensitive: it.kind.is_none(),
+            kind: it.kind.unwrap_or(Kind::String),
+            synonyms: Vec::new(),
+            doc: "This key of Kafka's has no effect here.",
+        });
+        let synonym = |name| DescribedSynonym { name, value: it.shown(), source: it.source };
+        described.synonyms.extend(foreign::defined_name(&it.name).map(synonym));
+    }
+    all.into_values().collect()
 }
 
 #[cfg(test)]

@@ -7,8 +7,9 @@ use std::fmt::Write as _;
 
 use crate::keys;
 use crate::keys::foreign::{self, Effect};
+use crate::kind::Kind;
 use crate::layer::Layers;
-use crate::table::{Key, Kind, Scope, Standing, Unit};
+use crate::table::{Key, Scope, Standing, Unit};
 use crate::value::Value;
 
 /// `cli/manual/reference/config.md`: every key in tables.

@@ -1,23 +1,18 @@
 //! Dynamic broker configs that Kafka knows and that have no effect here. They are validated, stored
 //! and described as in Kafka, because tools set them and read them back.
 
-use crate::describe::{Described, DescribedSynonym};
 use crate::error::ConfigError;
 use crate::keys::foreign;
-use crate::layer::Source;
-use crate::node::BrokerScope;
-use crate::table::Kind;
+use crate::layer::{Inert, Source};
 use crate::{keys, per_listener, secret, value};
 
-/// One such config.
-#[derive(Clone, Debug)]
-pub(crate) struct Inert {
-    pub(crate) name: String,
-    pub(crate) why: &'static str,
-    pub(crate) source: Source,
-    text: String,
-    /// `None` for a key that Kafka 4 does not define.
-    kind: Option<Kind>,
+/// Which brokers a dynamic key is set for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BrokerScope {
+    /// All brokers of the cluster: the config resource with the empty name.
+    ClusterDefault,
+    /// One broker, identified by its id.
+    Broker,
 }
 
 impl Inert {
@@ -65,29 +60,9 @@ impl Inert {
     }
 
     /// As in Kafka, the value of a key of unknown type is hidden, because it may be a secret.
-    fn shown(&self) -> Option<String> {
+    pub(crate) fn shown(&self) -> Option<String> {
         self.kind.map(|_| self.text.clone())
     }
-}
-
-/// Describes each key once. `set` is in the order of precedence.
-pub(crate) fn describe<'a>(set: impl Iterator<Item = &'a Inert>) -> Vec<Described> {
-    let mut all = std::collections::BTreeMap::new();
-    for it in set {
-        let described = all.entry(&it.name).or_insert_with(|| Described {
-            name: it.name.clone().into(),
-            value: it.shown(),
-            source: it.source,
-            read_only: false,
-            sensitive: it.kind.is_none(),
-            kind: it.kind.unwrap_or(Kind::String),
-            synonyms: Vec::new(),
-            doc: "This key of Kafka's has no effect here.",
-        });
-        let synonym = |name| DescribedSynonym { name, value: it.shown(), source: it.source };
-        described.synonyms.extend(foreign::defined_name(&it.name).map(synonym));
-    }
-    all.into_values().collect()
 }
 
 /// The keys outside our table that Kafka 4.3 updates for all brokers or for one.

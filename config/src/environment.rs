@@ -14,7 +14,7 @@ mod bitnami;
 mod bitnami_users;
 #[cfg(test)]
 mod image_tests;
-pub(crate) mod jvm;
+mod jaas_sections;
 mod secrets;
 mod target;
 
@@ -26,7 +26,7 @@ use crate::choice::LogLevel;
 use crate::error::{LoadError, Origin};
 use crate::file::Entry;
 use crate::keys::foreign::{self, Effect};
-use crate::node::Notes;
+use crate::notes::Notes;
 use crate::providers::Variables;
 use crate::{properties, text};
 
@@ -121,7 +121,7 @@ fn read_secret(variable: &str, path: &Path) -> Result<String, LoadError> {
     Ok(text::decode_or_latin1(&bytes).trim_end_matches(['\r', '\n']).to_owned())
 }
 
-pub(crate) fn error_of(variable: &str, message: String) -> LoadError {
+fn error_of(variable: &str, message: String) -> LoadError {
     LoadError { origin: Origin::Environment(variable.to_owned()), message }
 }
 

@@ -6,7 +6,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use crate::table::Kind;
+use crate::kind::Kind;
 
 /// A key or value that a client may not set.
 ///

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use crate::error::ConfigError;
+use crate::group_limits::LIMITS;
 use crate::keys::{self, GroupConfig, ShareGroupConfig, StreamsGroupConfig};
-use crate::layer::Layers;
 use crate::node::{self, Config};
 use crate::table::Key;
 use crate::value::Value;
@@ -74,23 +74,6 @@ pub fn validate_group_change(
     Ok(())
 }
 
-/// Checks that the broker's defaults for groups are within its own limits. The error holds the
-/// offending key and a message.
-pub(crate) fn check_defaults(layers: &Layers) -> Result<(), (&'static str, String)> {
-    let value = |key: &'static Key| layers.effective(key).number();
-    for key in keys::group_keys() {
-        let default = key.synonyms.first().and_then(|synonym| keys::broker_key(synonym.name));
-        let Some(default) = default else { continue };
-        let limits = LIMITS.iter().filter(|limit| limit.key == key.name);
-        let mut faults =
-            limits.filter_map(|limit| limit.fault(default.name, value(default), layers));
-        if let Some(fault) = faults.next() {
-            return Err((default.name, fault));
-        }
-    }
-    Ok(())
-}
-
 /// Checks the new configuration of a telemetry subscription.
 pub fn validate_subscription(after: &BTreeMap<String, String>) -> Result<(), ConfigError> {
     for (name, text) in after {
@@ -128,67 +111,6 @@ fn is_match(pattern: &str) -> bool {
     let value = value.trim();
     KNOWN_OF_CLIENTS.contains(&name.trim()) && !value.is_empty() && regex::Regex::new(value).is_ok()
 }
-
-/// The broker's limits for a group key, from `group.*.min.*` and `group.*.max.*`.
-struct Limit {
-    key: &'static str,
-    /// Kafka's default minimum and maximum, which are used if Odradek has no broker key for the limit. `None`
-    /// if Kafka has no such limit.
-    least: Option<i64>,
-    most: Option<i64>,
-}
-
-impl Limit {
-    const fn most(key: &'static str, most: i64) -> Self {
-        Self { key, least: None, most: Some(most) }
-    }
-
-    const fn between(key: &'static str, least: i64, most: i64) -> Self {
-        Self { key, least: Some(least), most: Some(most) }
-    }
-
-    /// The error message if `value` is outside the limits for `key`.
-    fn fault(&self, key: &str, value: i64, layers: &Layers) -> Option<String> {
-        let limit = |bound: &str, fixed| {
-            let name = self.broker_key(bound);
-            let own = keys::broker_key(&name).map(|key| layers.effective(key).number());
-            (own.unwrap_or(fixed), name)
-        };
-        let least = self.least.map(|least| limit("min", least));
-        if let Some((_, name)) = least.filter(|(least, _)| value < *least) {
-            return Some(format!("{key} must be greater than or equal to {name}"));
-        }
-        let most = self.most.map(|most| limit("max", most));
-        let (_, name) = most.filter(|(most, _)| value > *most)?;
-        Some(format!("{key} must be less than or equal to {name}"))
-    }
-
-    /// The broker key for a limit. For example, `share.session.timeout.ms` and `min` give
-    /// `group.share.min.session.timeout.ms`.
-    fn broker_key(&self, bound: &str) -> String {
-        let (kind, what) = self.key.split_once('.').expect("keys of groups begin with the kind");
-        format!("group.{kind}.{bound}.{}", what.strip_prefix("num.").unwrap_or(what))
-    }
-}
-
-/// The limits of group keys, in the order in which Kafka checks them.
-const LIMITS: &[Limit] = &[
-    Limit::between("consumer.heartbeat.interval.ms", 5_000, 15_000),
-    Limit::between("consumer.session.timeout.ms", 45_000, 60_000),
-    Limit::between("consumer.assignment.interval.ms", 0, 15_000),
-    Limit::between("share.heartbeat.interval.ms", 5_000, 15_000),
-    Limit::between("share.session.timeout.ms", 45_000, 60_000),
-    Limit::between("share.assignment.interval.ms", 0, 15_000),
-    Limit::between("share.record.lock.duration.ms", 15_000, 60_000),
-    Limit::between("share.delivery.count.limit", 2, 10),
-    Limit::between("share.partition.max.record.locks", 100, 4_000),
-    Limit::between("streams.heartbeat.interval.ms", 5_000, 15_000),
-    Limit::between("streams.session.timeout.ms", 45_000, 60_000),
-    Limit::between("streams.assignment.interval.ms", 0, 15_000),
-    Limit::most("streams.num.standby.replicas", 2),
-    Limit { key: "streams.task.offset.interval.ms", least: Some(15_000), most: None },
-    Limit::most("streams.num.warmup.replicas", 20),
-];
 
 const INTERVAL_MS: std::ops::RangeInclusive<i64> = 100..=3_600_000;
 const KNOWN_OF_CLIENTS: &[&str] = &[

@@ -7,13 +7,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::{fmt, fs};
 
-use crate::client::module_of;
-use crate::environment::{Target, error_of, jvm};
-use crate::error::LoadError;
 use crate::jaas::{self, LoginModule};
-use crate::logins::{JAAS, MechanismKind};
 use crate::providers::Variables;
-use crate::{file_kind, text};
+use crate::sasl::{MechanismKind, module_of};
+use crate::{file_kind, jvm, text};
 
 /// Where a JAAS file is.
 pub(crate) struct JaasFile {
@@ -52,7 +49,7 @@ impl JaasFile {
         }
     }
 
-    fn parse(&self, bytes: &[u8]) -> Result<BTreeMap<String, Vec<LoginModule>>, String> {
+    pub(crate) fn parse(&self, bytes: &[u8]) -> Result<BTreeMap<String, Vec<LoginModule>>, String> {
         let checked = file_kind::check_jaas(&self.path, bytes);
         checked.map_err(|other| format!("{self}: line {}: {other}", other.line))?;
         let sections = jaas::parse_file(&text::decode_or_latin1(bytes));
@@ -62,7 +59,7 @@ impl JaasFile {
 
 /// All modules of a mechanism as one, and whether every `${name}` in it was replaced. As in Kafka,
 /// the first module that has an option decides.
-fn merged(
+pub(crate) fn merged(
     section: &[LoginModule],
     kind: MechanismKind,
     variables: &Variables,
@@ -78,54 +75,8 @@ fn merged(
     (!modules.is_empty()).then(|| (LoginModule::new(class, options), is_complete))
 }
 
-/// Gives each SASL listener the login modules of its section. Without a SASL listener the file is
-/// not read. A file that cannot be read is only noted, because the node may not need it.
-pub(crate) fn apply(file: &JaasFile, target: &mut Target<'_>) -> Result<(), LoadError> {
-    target.notes.idle.remove(file.variable);
-    let names = target.listeners.iter().filter(|it| it.security.is_sasl()).map(|it| &it.name);
-    let mut lacking: Vec<_> =
-        names.flat_map(|name| MechanismKind::ALL.map(|kind| (name, kind))).collect();
-    lacking.retain(|(name, kind)| target.of_listeners.find(name, kind.name(), JAAS).is_none());
-    if lacking.is_empty() {
-        return Ok(());
-    }
-    let bytes = match fs::read(&file.path) {
-        Ok(bytes) => bytes,
-        Err(error) => {
-            target.notes.idle.insert(file.variable.to_owned(), UNREAD);
-            target.notes.login_hints.insert(format!("{file}: {error}"));
-            return Ok(());
-        }
-    };
-    let sections = file.parse(&bytes).map_err(|why| error_of(file.variable, why))?;
-    for (name, kind) in lacking {
-        let own = format!("{}.{SERVER}", name.to_ascii_lowercase());
-        let section = if sections.contains_key(&own) { &own } else { SERVER };
-        let found = sections.get(section).and_then(|it| merged(it, kind, target.variables));
-        let mut options = found.iter().flat_map(|(module, _)| module.options.keys());
-        if kind == MechanismKind::Plain && !options.any(|key| key.starts_with("user_")) {
-            let hint = format!("{file} has no PlainLoginModule with users in a section {section}");
-            target.notes.login_hints.insert(hint);
-        }
-        let Some((module, is_complete)) = found else { continue };
-        // The placeholder of a template would be a password that anyone can guess.
-        let is_placeholder = |value: &String| value.starts_with("${") && value.ends_with('}');
-        if !is_complete && module.options.values().any(is_placeholder) {
-            return Err(error_of(file.variable, format!("{file}: {UNSET}")));
-        }
-        if !is_complete {
-            target.notes.warnings.insert(format!("{file}: {UNSET}; it is used as it is written"));
-        }
-        let key = format!("{name}.{}.{JAAS}", kind.name());
-        target.set_of_listener(file.variable, &key, &module.line())?;
-    }
-    Ok(())
-}
-
-const SERVER: &str = "KafkaServer";
 const CLIENT: &str = "KafkaClient";
-const UNREAD: &str = "the JAAS file that it names cannot be read";
-const UNSET: &str = "a value has ${NAME}, which Java replaces with a system property, but \
+pub(crate) const UNSET: &str = "a value has ${NAME}, which Java replaces with a system property, but \
     KAFKA_OPTS has no -DNAME=VALUE";
 
 #[cfg(test)]

@@ -25,6 +25,7 @@
 //! [`Key`].
 
 pub mod broker;
+pub(crate) mod cordon;
 pub mod defaults;
 pub mod foreign;
 pub mod group;
@@ -118,7 +119,7 @@ macro_rules! column {
     (CleanupPolicy, $name:expr) => { $crate::keys::column!(@ List, None, $name) };
     (Password, $name:expr) => { $crate::keys::column!(@ Password, None, $name) };
     (@ $kind:ident, $unit:ident, $name:expr) => {
-        $crate::table::Key::new($name, $crate::table::Kind::$kind, $crate::table::Unit::$unit)
+        $crate::table::Key::new($name, $crate::kind::Kind::$kind, $crate::table::Unit::$unit)
     };
     ($text:ident, $name:expr) => { $crate::keys::column!(@ String, None, $name) };
 }

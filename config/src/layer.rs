@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::dynamic::Inert;
 use crate::error::Origin;
 use crate::keys;
+use crate::kind::Kind;
 use crate::table::{Key, Scope, Synonym};
 use crate::value::Value;
 
@@ -80,6 +80,17 @@ pub(crate) struct Found {
 pub(crate) struct Static {
     pub(crate) value: Value,
     pub(crate) origin: Origin,
+}
+
+/// A dynamic broker config that Kafka knows and that has no effect here.
+#[derive(Clone, Debug)]
+pub(crate) struct Inert {
+    pub(crate) name: String,
+    pub(crate) why: &'static str,
+    pub(crate) source: Source,
+    pub(crate) text: String,
+    /// `None` for a key that Kafka 4 does not define.
+    pub(crate) kind: Option<Kind>,
 }
 
 /// The values set on a broker, by source (static, cluster-wide default, per broker). Each has already been

@@ -39,16 +39,24 @@ mod environment;
 mod error;
 mod file;
 mod group;
+mod group_limits;
 mod jaas;
 mod jaas_file;
 mod join;
+mod jvm;
+mod kind;
 mod layer;
+mod listener_settings;
 mod load;
+mod location;
 mod memory;
 mod node;
+mod node_listeners;
+mod notes;
 mod per_listener;
 mod providers;
 mod quorum;
+mod sasl;
 mod stores;
 mod table;
 mod topic;
@@ -60,6 +68,7 @@ pub use choice::{
 };
 pub use connections::ListenerLimits;
 pub use describe::{Described, DescribedSynonym};
+pub use dynamic::BrokerScope;
 pub use error::{ConfigError, LoadError, LoadErrors, Origin, Problem};
 pub use group::{validate_group_change, validate_subscription};
 pub use keys::share::FirstStart;
@@ -67,13 +76,15 @@ pub use keys::{
     GroupConfig, Settings, ShareBrokerConfig, ShareGroupConfig, StreamsBrokerConfig,
     StreamsGroupConfig, TopicConfig,
 };
+pub use kind::Kind;
 pub use layer::Source;
+pub use listener::Voter;
 pub use load::ConfigBuilder;
 pub use memory::CoreMemory;
-pub use node::{BrokerScope, Config, validate_broker_dynamic};
-pub use quorum::{Roles, Voter};
+pub use node::{Config, validate_broker_dynamic};
+pub use quorum::Roles;
 pub use stores::listener_of_store;
-pub use table::{DefaultValue, Key, Kind, Scope, Standing, Synonym, Unit};
+pub use table::{DefaultValue, Key, Scope, Standing, Synonym, Unit};
 pub use topic::{
     inert_topic_overrides, validate_internal_overrides, validate_topic_change,
     validate_topic_overrides,

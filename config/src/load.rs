@@ -30,6 +30,21 @@ impl fmt::Debug for ConfigBuilder {
     }
 }
 
+impl Config {
+    /// Starts from the defaults.
+    #[must_use]
+    pub fn builder() -> ConfigBuilder {
+        ConfigBuilder::default()
+    }
+}
+
+impl Default for Config {
+    /// The configuration in which no key is set.
+    fn default() -> Self {
+        Self::builder().build().expect("the table test builds the defaults")
+    }
+}
+
 impl ConfigBuilder {
     /// Reads a file: TOML, or Kafka's properties where its name ends in `.properties`.
     #[must_use]

@@ -8,15 +8,17 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::fmt;
 
-use crate::client::{self, ClientLogin};
 use crate::error::{LoadError, Origin};
 use crate::jaas::{self, Mistake};
 use crate::keys::{self, Settings};
 use crate::listener::Listener;
+use crate::listener_settings::PerListenerSettings;
 use crate::oauth::{self, OAuth};
+use crate::sasl::JAAS;
+pub use crate::sasl::MechanismKind;
 use crate::secret;
+pub use crate::secret::Secret;
 use crate::tls;
 use crate::value::Value;
 
@@ -37,76 +39,6 @@ pub struct Mechanism {
     pub kind: MechanismKind,
     /// The session lifetime in milliseconds. 0 means no limit.
     pub session_max_ms: i64,
-}
-
-/// A SASL mechanism.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum MechanismKind {
-    /// User name and password in clear text (RFC 4616).
-    #[default]
-    Plain,
-    /// SCRAM with SHA-256 (RFC 7677).
-    ScramSha256,
-    /// SCRAM with SHA-512.
-    ScramSha512,
-    /// Tokens signed by an external issuer (RFC 7628).
-    OAuthBearer,
-}
-
-impl MechanismKind {
-    /// All supported mechanisms.
-    pub const ALL: [Self; 4] =
-        [Self::Plain, Self::ScramSha256, Self::ScramSha512, Self::OAuthBearer];
-
-    /// The mechanism's name in the protocol.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Plain => "PLAIN",
-            Self::ScramSha256 => "SCRAM-SHA-256",
-            Self::ScramSha512 => "SCRAM-SHA-512",
-            Self::OAuthBearer => "OAUTHBEARER",
-        }
-    }
-}
-
-/// A secret text, such as a password, which is never printed.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Secret(String);
-
-impl Secret {
-    /// The secret in clear text. Compare it in constant time, and never log it.
-    #[must_use]
-    pub fn reveal(&self) -> &str {
-        &self.0
-    }
-}
-
-impl From<String> for Secret {
-    fn from(text: String) -> Self {
-        Self(text)
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(secret::HIDDEN)
-    }
-}
-
-/// The per-listener settings (`listener.name.…`).
-#[derive(Debug, Default)]
-pub(crate) struct PerListenerSettings(BTreeMap<Place, (Secret, Origin)>);
-
-/// Identifies a per-listener setting by listener, mechanism and key.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
-    /// The listener's name in upper case.
-    listener: String,
-    /// The mechanism's name in lower case, or empty for all mechanisms.
-    mechanism: String,
-    key: &'static str,
 }
 
 impl PerListenerSettings {
@@ -134,24 +66,8 @@ impl PerListenerSettings {
             let parsed = row.parse(text);
             parsed.map_err(|problem| format!("listener.name.{name}: {problem}"))?;
         }
-        let listener = listener.to_ascii_uppercase();
-        let place = Place { listener, mechanism: mechanism.to_owned(), key };
-        self.0.insert(place, (Secret(text.to_owned()), origin));
+        self.insert(&listener, mechanism, key, (text.to_owned().into(), origin));
         Ok(())
-    }
-
-    /// The value set for this mechanism of the listener, or else for the whole listener.
-    pub(crate) fn find(
-        &self,
-        listener: &str,
-        mechanism: &str,
-        key: &'static str,
-    ) -> Option<&(Secret, Origin)> {
-        let at = |mechanism: &str| {
-            let (listener, mechanism) = (listener.to_owned(), mechanism.to_ascii_lowercase());
-            self.0.get(&Place { listener, mechanism, key })
-        };
-        at(mechanism).or_else(|| at(""))
     }
 
     /// The SASL settings by listener name. Listeners without SASL have no entry.
@@ -205,34 +121,6 @@ impl PerListenerSettings {
         Ok(logins)
     }
 
-    /// The credentials that this node uses to connect to the same listener on other nodes, if any
-    /// are configured.
-    pub(crate) fn own_login(
-        &self,
-        listener: &str,
-        mechanism: &str,
-    ) -> Result<Option<ClientLogin>, LoadError> {
-        if mechanism == MechanismKind::OAuthBearer.name() {
-            let message = format!(
-                "nodes cannot authenticate to each other with {mechanism} on the listener \
-                 {listener}; use PLAIN, whose user is in the configuration, or SCRAM"
-            );
-            return Err(LoadError { origin: Origin::Default, message });
-        }
-        let Ok(kind) = client::mechanism(mechanism) else { return Ok(None) };
-        let Some((line, origin)) = self.find(listener, kind.name(), JAAS) else { return Ok(None) };
-        let login = client::from_jaas(kind, line.reveal()).map_err(|why| LoadError {
-            origin: origin.clone(),
-            message: format!(
-                "listener.name.{}.{}.{JAAS}, which this broker uses to authenticate to other \
-                 nodes: {why}",
-                listener.to_ascii_lowercase(),
-                kind.name().to_ascii_lowercase()
-            ),
-        });
-        login.map(Some)
-    }
-
     /// The users of PLAIN, from the listener's JAAS line.
     fn users(&self, listener: &str, key: &str) -> Result<BTreeMap<String, Secret>, LoadError> {
         let Some((line, origin)) = self.find(listener, "plain", JAAS) else {
@@ -269,12 +157,11 @@ fn users_in(line: &Secret) -> Result<BTreeMap<String, Secret>, Mistake> {
     let users = options.filter_map(|(key, password)| Some((key.strip_prefix("user_")?, password)));
     let users = users.map(|(user, password)| match user.is_empty() || password.is_empty() {
         true => Err(Mistake::EmptyUser),
-        false => Ok((user.to_owned(), Secret(password.clone()))),
+        false => Ok((user.to_owned(), password.clone().into())),
     });
     users.collect()
 }
 
-pub(crate) const JAAS: &str = "sasl.jaas.config";
 pub(crate) const ENABLED: &str = "sasl.enabled.mechanisms";
 const REAUTH: &str = "connections.max.reauth.ms";
 /// Keys that can be set for one listener.

@@ -37,7 +37,7 @@ impl CoreMemory {
         share.max(TOTAL_BASE).min(limit / 2).max(Self::TOTAL_MIN)
     }
 
-    pub(crate) fn divide(config: &Config, cores: usize) -> Self {
+    fn divide(config: &Config, cores: usize) -> Self {
         let cores = u64::try_from(cores.max(1)).unwrap_or(u64::MAX);
         let total = config.cores_memory_bytes;
         let share =
@@ -66,6 +66,12 @@ impl CoreMemory {
 }
 
 impl Config {
+    /// One core's share of the memory when `cores` cores run.
+    #[must_use]
+    pub fn core_memory(&self, cores: usize) -> CoreMemory {
+        CoreMemory::divide(self, cores)
+    }
+
     /// A copy whose defaults fit `cores` cores in a process that may use `limit` bytes. Keys that are
     /// set keep their values. Only a real node calls this, so nothing else depends on the machine.
     #[must_use]

@@ -9,20 +9,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use start::AtStart;
-pub(crate) use start::{Notes, Start};
+pub(crate) use start::Start;
 
 use crate::client::{ClientLogin, ClientSecurity};
 use crate::connections::ListenerLimits;
-use crate::dynamic::Inert;
+use crate::dynamic::BrokerScope;
 use crate::error::{ConfigError, Origin, Problem};
-use crate::group;
+use crate::group_limits;
 use crate::keys::{self, Settings, ShareBrokerConfig, StreamsBrokerConfig, TierSettings};
-use crate::layer::{Layers, Static};
-use crate::listener::{Advertised, HostPort, Listener};
-use crate::load::ConfigBuilder;
-use crate::logins::{Logins, Secret};
-use crate::memory::CoreMemory;
-use crate::quorum::{Roles, Voter};
+use crate::layer::{Inert, Layers, Static};
+use crate::listener::{Advertised, HostPort, Listener, Voter};
+use crate::logins::Logins;
+use crate::node_listeners::between;
+use crate::quorum::Roles;
+use crate::secret::Secret;
 use crate::stores::{self, Stores};
 use crate::table::{Key, Scope, Standing};
 use crate::tier::TierConfig;
@@ -75,22 +75,7 @@ impl fmt::Debug for Inner {
     }
 }
 
-/// Which brokers a dynamic key is set for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BrokerScope {
-    /// All brokers of the cluster: the config resource with the empty name.
-    ClusterDefault,
-    /// One broker, identified by its id.
-    Broker,
-}
-
 impl Config {
-    /// Starts from the defaults.
-    #[must_use]
-    pub fn builder() -> ConfigBuilder {
-        ConfigBuilder::default()
-    }
-
     /// Returns this configuration with the dynamic configs from the cluster metadata applied.
     ///
     /// An invalid key or value is reported and otherwise treated as not set, because the metadata
@@ -124,7 +109,7 @@ impl Config {
             inert,
             fitted: self.inner.layers.fitted.clone(),
         };
-        while let Err((key, fault)) = group::check_defaults(&layers) {
+        while let Err((key, fault)) = group_limits::check_defaults(&layers) {
             // Static values were validated at startup, so the offending value must be dynamic.
             let set = layers.broker.remove(key).or_else(|| layers.cluster.remove(key));
             errors.push(ConfigError::Conflict(fault));
@@ -276,12 +261,6 @@ impl Config {
         }
     }
 
-    /// One core's share of the memory when `cores` cores run.
-    #[must_use]
-    pub fn core_memory(&self, cores: usize) -> CoreMemory {
-        CoreMemory::divide(self, cores)
-    }
-
     /// `process.roles`.
     #[must_use]
     pub fn roles(&self) -> Roles {
@@ -421,13 +400,6 @@ impl Deref for Config {
     }
 }
 
-impl Default for Config {
-    /// The configuration in which no key is set.
-    fn default() -> Self {
-        Self::builder().build().expect("the table test builds the defaults")
-    }
-}
-
 /// Validates a change of a broker's dynamic configs. `before` and `after` are the complete sets,
 /// and `config` is the current configuration.
 ///
@@ -471,7 +443,7 @@ pub fn validate_broker_dynamic(
         supported(key, text, &value)?;
         layers.broker.insert(key.name, value);
     }
-    group::check_defaults(&layers).map_err(|(_, fault)| ConfigError::Conflict(fault))?;
+    group_limits::check_defaults(&layers).map_err(|(_, fault)| ConfigError::Conflict(fault))?;
     if elr && before.get(MIN_ISR) != after.get(MIN_ISR) {
         match scope {
             BrokerScope::Broker => return Err(ConfigError::MinIsrOfBrokerWithElr),
@@ -538,14 +510,6 @@ fn dynamic_key(scope: BrokerScope, name: &str) -> Result<&'static Key, ConfigErr
         }
         (Scope::PerBroker | Scope::ClusterWide, _) => Ok(key),
     }
-}
-
-/// The inter-broker listener.
-pub(crate) fn between<'a>(settings: &Settings, listeners: &'a [Listener]) -> Option<&'a Listener> {
-    let name = settings.inter_broker_listener_name.as_ref();
-    let wanted = name.unwrap_or(&settings.security_inter_broker_protocol);
-    let named = listeners.iter().find(|listener| listener.name.eq_ignore_ascii_case(wanted));
-    named.or(listeners.first())
 }
 
 #[cfg(test)]

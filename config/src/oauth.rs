@@ -8,8 +8,10 @@ use std::time::Duration;
 use crate::error::{LoadError, Origin};
 use crate::jaas;
 use crate::keys::Settings;
-use crate::logins::{JAAS, PerListenerSettings, Secret};
-use crate::tls::StoreAt;
+use crate::listener_settings::PerListenerSettings;
+use crate::location::{StoreAt, path_of};
+use crate::sasl::JAAS;
+use crate::secret::Secret;
 use crate::value::{self, Value};
 
 /// The settings for validating tokens.
@@ -44,13 +46,6 @@ pub enum KeysAt {
         /// certificates are used.
         trusted: Option<StoreAt>,
     },
-}
-
-/// The path of a `file:` URL.
-pub(crate) fn path_of(url: &str) -> Option<PathBuf> {
-    let rest = url.strip_prefix("file:")?;
-    let path = rest.strip_prefix("//localhost").or(rest.strip_prefix("//")).unwrap_or(rest);
-    path.starts_with('/').then(|| path.into())
 }
 
 /// Reads the token validation settings of this listener.

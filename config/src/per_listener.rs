@@ -5,8 +5,10 @@ use crate::error::LoadError;
 use crate::file::Entry;
 use crate::keys::{self, Settings, foreign};
 use crate::listener::{self, Listener};
-use crate::logins::{self, JAAS, PerListenerSettings};
-use crate::node::Notes;
+use crate::listener_settings::PerListenerSettings;
+use crate::logins;
+use crate::notes::Notes;
+use crate::sasl::JAAS;
 use crate::secret::{self, redact};
 use crate::tls::{ADMIN_LISTENER, CONSOLE_LISTENER};
 

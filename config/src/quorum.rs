@@ -4,8 +4,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use crate::client::{self, ClientSecurity};
 use crate::keys::Settings;
-use crate::listener::{self, Fault, HostName, HostPort, Listener};
-use crate::logins::MechanismKind;
+use crate::listener::{self, Fault, HostPort, Listener, Voter, parse_voter};
+use crate::node_listeners::HostName;
+use crate::sasl::MechanismKind;
 
 /// A node's roles. It has at least one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,15 +15,6 @@ pub struct Roles {
     pub broker: bool,
     /// Votes in the metadata quorum.
     pub controller: bool,
-}
-
-/// One of `controller.quorum.voters`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Voter {
-    /// The voter's `node.id`.
-    pub id: i32,
-    /// The address of the voter's controller listener.
-    pub address: HostPort,
 }
 
 /// The quorum as configured.
@@ -46,15 +38,6 @@ impl Members {
             }
         }
     }
-}
-
-/// One of `controller.quorum.voters`, `ID@HOST:PORT`.
-pub(crate) fn parse_voter(text: &str) -> Result<Voter, String> {
-    let wrong = |why: &str| format!("{text}: {why}; write ID@HOST:PORT, as 1@localhost:9093");
-    let (id, address) = text.split_once('@').ok_or_else(|| wrong("the node id is missing"))?;
-    let (host, port) = listener::parse_host_port(address).map_err(wrong)?;
-    let id = id.trim().parse().map_err(|_| wrong("the node id is not a number"))?;
-    Ok(Voter { id, address: HostPort { host, port } })
 }
 
 pub(crate) fn read(

@@ -6,8 +6,34 @@
 //! known, non-secret keys. Errors about JAAS lines and providers have types that cannot hold input
 //! at all.
 
+use std::fmt;
+
 use crate::keys::{self, foreign};
-use crate::table::Kind;
+use crate::kind::Kind;
+
+/// A secret text, such as a password, which is never printed.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Secret(String);
+
+impl Secret {
+    /// The secret in clear text. Compare it in constant time, and never log it.
+    #[must_use]
+    pub fn reveal(&self) -> &str {
+        &self.0
+    }
+}
+
+impl From<String> for Secret {
+    fn from(text: String) -> Self {
+        Self(text)
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(HIDDEN)
+    }
+}
 
 /// The placeholder for redacted text in a message.
 pub const HIDDEN: &str = "[hidden]";

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use crate::client::ClientSecurity;
 use crate::keys;
-use crate::logins::Secret;
+use crate::location::StoreAt;
+use crate::secret::Secret;
 use crate::table::Key;
-use crate::tls::{StoreAt, Tls};
+use crate::tls::Tls;
 
 /// All settings of a node that refer to a key store or trust store.
 #[derive(Clone, Debug)]

@@ -2,9 +2,8 @@
 //!
 //! A row is a chain of `const` calls on [`Key`]; the macro in [`crate::keys`] writes the chain.
 
-use std::fmt;
-
 use crate::error::Problem;
+use crate::kind::Kind;
 use crate::value::{self, Value};
 
 /// The definition of one config key.
@@ -35,27 +34,6 @@ pub struct Key {
     /// The value that the example file shows if there is no default.
     pub example: &'static str,
     pub(crate) check: Check,
-}
-
-/// Kafka's `ConfigDef.Type`, which clients see in DescribeConfigs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// `true` or `false`.
-    Bool,
-    /// Text.
-    String,
-    /// A 16-bit number.
-    Short,
-    /// A 32-bit number.
-    Int,
-    /// A 64-bit number.
-    Long,
-    /// A floating point number.
-    Double,
-    /// Comma-separated texts.
-    List,
-    /// Text that is never shown.
-    Password,
 }
 
 /// The unit of a numeric value, shown in the reference page.
@@ -369,61 +347,6 @@ impl Check {
     }
 }
 
-impl Kind {
-    pub(crate) const ALL: [Self; 8] = [
-        Self::Bool,
-        Self::String,
-        Self::Short,
-        Self::Int,
-        Self::Long,
-        Self::Double,
-        Self::List,
-        Self::Password,
-    ];
-
-    /// The id of the `ConfigDef.Type` in a DescribeConfigs response.
-    #[must_use]
-    pub fn id(self) -> i8 {
-        match self {
-            Self::Bool => 1,
-            Self::String => 2,
-            Self::Int => 3,
-            Self::Short => 4,
-            Self::Long => 5,
-            Self::Double => 6,
-            Self::List => 7,
-            Self::Password => 9,
-        }
-    }
-
-    /// Kafka's name of the type.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Bool => "BOOLEAN",
-            Self::String => "STRING",
-            Self::Int => "INT",
-            Self::Short => "SHORT",
-            Self::Long => "LONG",
-            Self::Double => "DOUBLE",
-            Self::List => "LIST",
-            Self::Password => "PASSWORD",
-        }
-    }
-
-    fn allowed(self) -> &'static str {
-        match self {
-            Self::Bool => "true or false",
-            Self::String | Self::Password => "text",
-            Self::Short => "a 16-bit number",
-            Self::Int => "a 32-bit number",
-            Self::Long => "a 64-bit number",
-            Self::Double => "a number",
-            Self::List => "a comma-separated list",
-        }
-    }
-}
-
 impl Synonym {
     /// A broker key in the same unit.
     pub(crate) const fn same(name: &'static str) -> Self {
@@ -433,12 +356,6 @@ impl Synonym {
     /// A broker key in a coarser unit. Its value is multiplied by `scale`.
     pub(crate) const fn scaled(name: &'static str, scale: i64) -> Self {
         Self { name, scale }
-    }
-}
-
-impl fmt::Display for Kind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
     }
 }
 

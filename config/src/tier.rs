@@ -3,13 +3,12 @@
 mod store;
 #[cfg(test)]
 mod tests;
-pub(crate) mod topic;
 
 use std::path::PathBuf;
 
 pub(crate) use self::store::{Location, locate};
 use crate::keys::TierSettings;
-use crate::logins::Secret;
+use crate::secret::Secret;
 
 /// The internal topic that lists the remote segments.
 pub const METADATA_TOPIC: &str = "__remote_log_metadata";

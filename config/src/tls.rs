@@ -9,7 +9,9 @@ use crate::error::{LoadError, Origin};
 use crate::keys;
 use crate::layer::Layers;
 use crate::listener::{Listener, ListenerSecurity};
-use crate::logins::{PerListenerSettings, Secret};
+use crate::listener_settings::PerListenerSettings;
+pub use crate::location::StoreAt;
+use crate::secret::Secret;
 use crate::value::{self, Value};
 
 /// TLS on one listener.
@@ -29,20 +31,6 @@ pub struct Tls {
     pub cipher_suites: Vec<String>,
     /// `ssl.principal.mapping.rules`.
     pub mapping_rules: String,
-}
-
-/// Where a key or trust store is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StoreAt {
-    /// In a PEM, PKCS12 or JKS file.
-    File {
-        /// The path as configured.
-        path: PathBuf,
-        /// The store's password.
-        password: Option<Secret>,
-    },
-    /// In the configuration itself, as PEM.
-    Inline(Secret),
 }
 
 /// Looks up the TLS keys for one listener.

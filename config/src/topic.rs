@@ -1,12 +1,13 @@
 //! A topic's configuration: its own overrides on top of the broker's defaults.
 
+pub(crate) mod tier;
+
 use std::collections::BTreeMap;
 
 use crate::error::ConfigError;
 use crate::keys::{self, TopicConfig};
 use crate::node::{self, Config};
 use crate::table::{Key, Standing};
-use crate::tier;
 use crate::value::Value;
 
 impl TopicConfig {
@@ -18,7 +19,7 @@ impl TopicConfig {
     #[must_use]
     pub fn effective(config: &Config, overrides: &BTreeMap<String, String>) -> Self {
         let mut defaults = config.topic_defaults().iter();
-        let limits: Vec<_> = tier::topic::segment_limits(config, overrides).collect();
+        let limits: Vec<_> = tier::segment_limits(config, overrides).collect();
         let mut topic = Self::read(|key| {
             let default = defaults.next().expect("a value for each row, in order");
             match limits.iter().find(|(name, ..)| *name == key.name) {
@@ -85,7 +86,7 @@ pub fn validate_topic_change(
         let value = node::parse(key, text)?;
         node::supported(key, text, &value)?;
     }
-    tier::topic::check_change(config, before, after)?;
+    tier::check_change(config, before, after)?;
     let changes = |name: &str| before.get(name) != after.get(name);
     if !changes("min.compaction.lag.ms") && !changes("max.compaction.lag.ms") {
         return Ok(());

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::error::Problem;
-use crate::table::Kind;
+use crate::kind::Kind;
 
 /// A value of one of Kafka's config types. `Display` is Kafka's text form.
 #[derive(Clone, Debug, PartialEq)]
@@ -103,7 +103,7 @@ pub(crate) trait Typed {
     fn read(value: &Value) -> Self::Out;
 }
 
-/// The Rust type behind a column of the key table; see `keys!`.
+/// The Rust type behind a column of the key table; see `keys!`. A table imports the choices that it uses.
 macro_rules! rust_type {
     (Bool) => { bool };
     (Int) => { i32 };
@@ -120,7 +120,7 @@ macro_rules! rust_type {
     (Text) => { String };
     (OptText) => { Option<String> };
     (List) => { Vec<String> };
-    ($choice:ident) => { crate::choice::$choice };
+    ($choice:ident) => { $choice };
 }
 pub(crate) use rust_type;
 

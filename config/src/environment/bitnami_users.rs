@@ -7,8 +7,9 @@ use crate::client::{self, ClientLogin};
 use crate::error::LoadError;
 use crate::jaas::LoginModule;
 use crate::listener::Listener;
-use crate::logins::{ENABLED, JAAS, MechanismKind};
-use crate::node;
+use crate::logins::ENABLED;
+use crate::node_listeners;
+use crate::sasl::{JAAS, MechanismKind};
 
 /// The variables for one kind of user, and the name that is used if only a password is set.
 struct Account {
@@ -65,7 +66,7 @@ pub(super) fn apply(target: &mut Target<'_>) -> Result<Vec<ClientLogin>, LoadErr
     for listener in listeners.iter().filter(|it| it.security.is_sasl()) {
         let own = match is_of_controllers(listener) {
             true => Some((&CONTROLLER, to_controllers)),
-            false => (node::between(settings, &of_brokers) == Some(listener))
+            false => (node_listeners::between(settings, &of_brokers) == Some(listener))
                 .then_some((&BROKER, to_brokers)),
         };
         let own = own.and_then(|(account, name)| Some((account, client::mechanism(name).ok()?)));

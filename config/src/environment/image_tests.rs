@@ -1,6 +1,6 @@
 //! Whole sets of variables, as compose files and Testcontainers give them to Kafka's images.
 
-use crate::tls::StoreAt;
+use crate::location::StoreAt;
 use crate::{Config, LogLevel};
 
 /// Each variable is `NAME=VALUE` without `KAFKA_`. `DIR` stands for a directory with these files,

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use super::{bitnami, error_of, secrets};
+use super::{bitnami, error_of, jaas_sections, secrets};
 use crate::client::ClientLogin;
 use crate::error::{LoadError, Origin};
-use crate::jaas_file::{self, JaasFile};
+use crate::jaas_file::JaasFile;
 use crate::keys::{self, Settings};
 use crate::layer::{Layers, Static};
 use crate::listener::Listener;
-use crate::logins::PerListenerSettings;
-use crate::node::Notes;
+use crate::listener_settings::PerListenerSettings;
+use crate::notes::Notes;
 use crate::providers::Variables;
 
 /// The configuration to which derived settings are added.
@@ -31,7 +31,7 @@ impl<'a> Target<'a> {
         let file =
             JaasFile::named_in(self.variables).or_else(|| bitnami::jaas_file(self.variables));
         if let Some(file) = file {
-            jaas_file::apply(&file, &mut self)?;
+            jaas_sections::apply(&file, &mut self)?;
         }
         bitnami::apply(&mut self)
     }
@@ -69,7 +69,7 @@ impl<'a> Target<'a> {
     }
 
     /// Sets `listener.name.NAME`.
-    pub(crate) fn set_of_listener(
+    pub(super) fn set_of_listener(
         &mut self,
         variable: &str,
         name: &str,

@@ -4,7 +4,6 @@ use super::keys;
 use crate::choice::{IoMode, LogFormat, LogLevel};
 use crate::error::Problem;
 use crate::listener;
-use crate::quorum;
 use crate::value::Value;
 
 keys! {
@@ -51,7 +50,7 @@ keys! {
             "Directory that holds the cluster's metadata. If not set, the first of `log.dirs` \
              holds it.";
         "cordoned.log.dirs" cordoned_log_dirs: List = "",
-            checked(crate::cordon::check_value, "entries of `log.dirs`, or `*` for all"), per_broker,
+            checked(super::cordon::check_value, "entries of `log.dirs`, or `*` for all"), per_broker,
             "Log directories that get no new replicas. A broker whose directories are all \
              cordoned gets none at all. `odradek node drain` sets it.";
     }
@@ -739,7 +738,7 @@ fn metadata_log_dir(value: &Value) -> Result<(), Problem> {
 
 fn voters(value: &Value) -> Result<(), Problem> {
     let Value::List(voters) = value else { return Ok(()) };
-    voters.iter().try_for_each(|it| quorum::parse_voter(it).map(drop)).map_err(Problem::Text)
+    voters.iter().try_for_each(|it| listener::parse_voter(it).map(drop)).map_err(Problem::Text)
 }
 
 fn bootstrap_servers(value: &Value) -> Result<(), Problem> {

@@ -3,7 +3,7 @@
 //! A name that ends in a dot matches every key with that prefix. When a key's feature is implemented, the key
 //! gets a row in the table and is removed from its rule.
 
-use crate::table::Kind;
+use crate::kind::Kind;
 use crate::value;
 
 /// How such a key is handled.

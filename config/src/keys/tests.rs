@@ -1,7 +1,8 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::table::{Kind, Scope, Standing};
+use crate::kind::Kind;
+use crate::table::{Scope, Standing};
 use crate::value::{self, Value};
 
 fn all() -> Vec<&'static Key> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::{Config, Inner, between};
+use super::{Config, Inner};
 use crate::client::ClientLogin;
 use crate::connections::ListenerLimits;
 use crate::environment::Target;
@@ -12,12 +12,17 @@ use crate::error::{LoadError, Origin};
 use crate::file::Entry;
 use crate::keys::{self, Settings};
 use crate::layer::{Layers, Static};
-use crate::listener::{self, Advertised, Fault, HostName, Listener, Listeners};
-use crate::logins::{JAAS, Logins, MechanismKind, PerListenerSettings, Secret};
+use crate::listener::{self, Advertised, Fault, Listener};
+use crate::listener_settings::PerListenerSettings;
+use crate::logins::Logins;
+use crate::node_listeners::{self, HostName, Listeners, between};
+use crate::notes::Notes;
 use crate::providers::{self, Variables};
 use crate::quorum::{self, Members};
+use crate::sasl::{JAAS, MechanismKind};
+use crate::secret::Secret;
 use crate::stores::Stores;
-use crate::{group, join, per_listener, tier, tls};
+use crate::{group_limits, join, per_listener, tier, tls};
 
 /// Values derived from keys that are read only at startup.
 #[derive(Clone, Debug)]
@@ -53,17 +58,6 @@ pub(crate) struct Start {
     pub(crate) host_name: Option<fn() -> Option<String>>,
 }
 
-/// What the operator should know about the settings. It holds no secrets.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Notes {
-    /// Variables, and keys outside the table, each with the reason why it has no effect.
-    pub(crate) idle: BTreeMap<String, &'static str>,
-    /// See [`Config::warnings`].
-    pub(crate) warnings: BTreeSet<String>,
-    /// Possible causes, to be shown if the SASL settings turn out to be incomplete.
-    pub(crate) login_hints: BTreeSet<String>,
-}
-
 impl Config {
     /// Builds the configuration and checks consistency between keys. Each value has already been
     /// validated individually.
@@ -75,12 +69,13 @@ impl Config {
         let fault = |fault| located(&layers, fault);
         let host = HostName::new(host_name);
         let Listeners { listeners, advertised, controllers, controllers_advertised } =
-            listener::read(&settings, &host).map_err(fault)?;
+            node_listeners::read(&settings, &host).map_err(fault)?;
         check_between(&settings, &listeners).map_err(fault)?;
         let mut all = [&*listeners, &controllers].concat();
         all.extend(settings.odradek_admin_tls.then(|| tls::http_listener(tls::ADMIN_LISTENER)));
         all.extend(settings.odradek_console_tls.then(|| tls::http_listener(tls::CONSOLE_LISTENER)));
-        let of_controllers = listener::of_controllers(&settings, &controllers).map_err(fault)?;
+        let of_controllers =
+            node_listeners::of_controllers(&settings, &controllers).map_err(fault)?;
         let used: Vec<_> = all.iter().chain([&of_controllers]).cloned().collect();
         let mut of_listeners = per_listener::assign(&of_listeners, &settings, &used, &mut notes)?;
         let target = Target {
@@ -108,7 +103,7 @@ impl Config {
         quorum::check_login(&settings, &members, &of_controllers, &to_controllers.1)
             .map_err(fault)?;
         let (cpus, interrupt_cpus) = cpus(&settings).map_err(fault)?;
-        group::check_defaults(&layers).map_err(fault)?;
+        group_limits::check_defaults(&layers).map_err(fault)?;
         let cordoned = settings.cordoned_log_dirs.iter().map(String::as_str);
         settings.check_cordoned(cordoned).map_err(|why| fault((crate::cordon::KEY, why)))?;
         let limits =

@@ -8,9 +8,9 @@ use super::{Credentials, S3Config, StoreConfig};
 use crate::keys::{self, TierSettings};
 use crate::layer::Layers;
 use crate::listener::Fault;
-use crate::logins::Secret;
-use crate::node::Notes;
+use crate::notes::Notes;
 use crate::providers::Variables;
+use crate::secret::Secret;
 
 /// Where the objects are.
 #[derive(Clone, Debug)]

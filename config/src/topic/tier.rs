@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::METADATA_TOPIC;
 use crate::error::{ConfigError, Problem};
 use crate::keys::TopicConfig;
 use crate::node::Config;
+use crate::tier::METADATA_TOPIC;
 
 impl TopicConfig {
     /// The local retention that equals the full one.

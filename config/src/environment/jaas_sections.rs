@@ -1,0 +1,55 @@
+//! Applies the sections of a JAAS file to the listeners.
+
+use std::fs;
+
+use super::{Target, error_of};
+use crate::error::LoadError;
+use crate::jaas_file::{JaasFile, UNSET, merged};
+use crate::sasl::{JAAS, MechanismKind};
+
+/// Gives each SASL listener the login modules of its section. Without a SASL listener the file is
+/// not read. A file that cannot be read is only noted, because the node may not need it.
+pub(super) fn apply(file: &JaasFile, target: &mut Target<'_>) -> Result<(), LoadError> {
+    target.notes.idle.remove(file.variable);
+    let names = target.listeners.iter().filter(|it| it.security.is_sasl()).map(|it| &it.name);
+    let mut lacking: Vec<_> =
+        names.flat_map(|name| MechanismKind::ALL.map(|kind| (name, kind))).collect();
+    lacking.retain(|(name, kind)| target.of_listeners.find(name, kind.name(), JAAS).is_none());
+    if lacking.is_empty() {
+        return Ok(());
+    }
+    let bytes = match fs::read(&file.path) {
+        Ok(bytes) => bytes,
+        Err(error) => {
+            target.notes.idle.insert(file.variable.to_owned(), UNREAD);
+            target.notes.login_hints.insert(format!("{file}: {error}"));
+            return Ok(());
+        }
+    };
+    let sections = file.parse(&bytes).map_err(|why| error_of(file.variable, why))?;
+    for (name, kind) in lacking {
+        let own = format!("{}.{SERVER}", name.to_ascii_lowercase());
+        let section = if sections.contains_key(&own) { &own } else { SERVER };
+        let found = sections.get(section).and_then(|it| merged(it, kind, target.variables));
+        let mut options = found.iter().flat_map(|(module, _)| module.options.keys());
+        if kind == MechanismKind::Plain && !options.any(|key| key.starts_with("user_")) {
+            let hint = format!("{file} has no PlainLoginModule with users in a section {section}");
+            target.notes.login_hints.insert(hint);
+        }
+        let Some((module, is_complete)) = found else { continue };
+        // The placeholder of a template would be a password that anyone can guess.
+        let is_placeholder = |value: &String| value.starts_with("${") && value.ends_with('}');
+        if !is_complete && module.options.values().any(is_placeholder) {
+            return Err(error_of(file.variable, format!("{file}: {UNSET}")));
+        }
+        if !is_complete {
+            target.notes.warnings.insert(format!("{file}: {UNSET}; it is used as it is written"));
+        }
+        let key = format!("{name}.{}.{JAAS}", kind.name());
+        target.set_of_listener(file.variable, &key, &module.line())?;
+    }
+    Ok(())
+}
+
+const SERVER: &str = "KafkaServer";
+const UNREAD: &str = "the JAAS file that it names cannot be read";

@@ -1,0 +1,78 @@
+//! The values of the keys `listener.name.…`.
+
+use std::collections::BTreeMap;
+
+use crate::client::{self, ClientLogin};
+use crate::error::{LoadError, Origin};
+use crate::sasl::{JAAS, MechanismKind};
+use crate::secret::Secret;
+
+/// The per-listener settings (`listener.name.…`).
+#[derive(Debug, Default)]
+pub(crate) struct PerListenerSettings(BTreeMap<Place, (Secret, Origin)>);
+
+/// Identifies a per-listener setting by listener, mechanism and key.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Place {
+    /// The listener's name in upper case.
+    listener: String,
+    /// The mechanism's name in lower case, or empty for all mechanisms.
+    mechanism: String,
+    key: &'static str,
+}
+
+impl PerListenerSettings {
+    /// Sets a value that has been validated. An empty `mechanism` stands for all.
+    pub(crate) fn insert(
+        &mut self,
+        listener: &str,
+        mechanism: &str,
+        key: &'static str,
+        value: (Secret, Origin),
+    ) {
+        let (listener, mechanism) = (listener.to_ascii_uppercase(), mechanism.to_owned());
+        self.0.insert(Place { listener, mechanism, key }, value);
+    }
+
+    /// The value set for this mechanism of the listener, or else for the whole listener.
+    pub(crate) fn find(
+        &self,
+        listener: &str,
+        mechanism: &str,
+        key: &'static str,
+    ) -> Option<&(Secret, Origin)> {
+        let at = |mechanism: &str| {
+            let (listener, mechanism) = (listener.to_owned(), mechanism.to_ascii_lowercase());
+            self.0.get(&Place { listener, mechanism, key })
+        };
+        at(mechanism).or_else(|| at(""))
+    }
+
+    /// The credentials that this node uses to connect to the same listener on other nodes, if any
+    /// are configured.
+    pub(crate) fn own_login(
+        &self,
+        listener: &str,
+        mechanism: &str,
+    ) -> Result<Option<ClientLogin>, LoadError> {
+        if mechanism == MechanismKind::OAuthBearer.name() {
+            let message = format!(
+                "nodes cannot authenticate to each other with {mechanism} on the listener \
+                 {listener}; use PLAIN, whose user is in the configuration, or SCRAM"
+            );
+            return Err(LoadError { origin: Origin::Default, message });
+        }
+        let Ok(kind) = client::mechanism(mechanism) else { return Ok(None) };
+        let Some((line, origin)) = self.find(listener, kind.name(), JAAS) else { return Ok(None) };
+        let login = client::from_jaas(kind, line.reveal()).map_err(|why| LoadError {
+            origin: origin.clone(),
+            message: format!(
+                "listener.name.{}.{}.{JAAS}, which this broker uses to authenticate to other \
+                 nodes: {why}",
+                listener.to_ascii_lowercase(),
+                kind.name().to_ascii_lowercase()
+            ),
+        });
+        login.map(Some)
+    }
+}

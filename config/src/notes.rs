@@ -1,0 +1,14 @@
+//! Remarks on the settings, which a node logs when it starts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What the operator should know about the settings. It holds no secrets.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Notes {
+    /// Variables, and keys outside the table, each with the reason why it has no effect.
+    pub(crate) idle: BTreeMap<String, &'static str>,
+    /// See [`crate::Config::warnings`].
+    pub(crate) warnings: BTreeSet<String>,
+    /// Possible causes, to be shown if the SASL settings turn out to be incomplete.
+    pub(crate) login_hints: BTreeSet<String>,
+}
