@@ -4,11 +4,13 @@
 //! partition   which offsets a replica keeps apart, who leads it, what may be appended and read
 //!   producer    idempotent and transactional producers of a partition
 //!   log         its segments, journal, recovery, compaction, moves: one partition's files
+//!     cx          what all logs of one core share
 //!     cache       what a core keeps of its files in memory
 //! tier        closed segments in an object store
+//! formats     indexes, block checksums and Odradek's own small files
 //! batch       Kafka's record batches: read, check, build; `compress` and `checksum` for them
 //! buf         memory that crosses cores without being copied
-//! cx, meter   what all logs of one core share; metrics
+//! meter       metrics
 //! rt          clocks, random numbers, files, sockets and cores, real (io_uring or epoll) or simulated
 //! ```
 //!
@@ -20,8 +22,8 @@ pub mod buf;
 mod cache;
 pub mod checksum;
 pub mod compress;
-pub mod cx;
 pub mod error;
+mod formats;
 pub mod ids;
 pub mod log;
 pub mod meter;
@@ -32,3 +34,5 @@ pub mod rt;
 mod testing;
 pub mod tier;
 mod waiters;
+
+pub use log::cx;

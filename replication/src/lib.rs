@@ -35,6 +35,7 @@ pub mod fetcher;
 pub mod image;
 pub mod incident;
 pub mod isr;
+pub mod names;
 pub mod quorum;
 pub mod record;
 pub mod streak;

@@ -23,8 +23,6 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::txn::Producer;
-
 /// The current time, passed into every call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Now {
@@ -41,6 +39,20 @@ pub struct Ticket(pub u64);
 /// Identifies an append of one coordinator. Later appends have higher ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AppendId(u64);
+
+/// A producer id with its epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Producer {
+    /// The producer id, unique in the cluster.
+    pub id: i64,
+    /// Of two producers with the same id, the one with the lower epoch is fenced.
+    pub epoch: i16,
+}
+
+impl Producer {
+    /// The value for "no producer" in requests and responses.
+    pub const NONE: Self = Self { id: -1, epoch: -1 };
+}
 
 /// An action for the host. `A` is the type of responses, `Q` the type of outgoing requests.
 #[derive(Clone, Debug, PartialEq)]

@@ -10,6 +10,7 @@ pub(crate) mod compact;
 pub mod control;
 pub mod header;
 pub mod legacy;
+mod range;
 pub mod records;
 mod scratch;
 pub mod search;
@@ -21,5 +22,6 @@ mod tests;
 
 pub use builder::{BatchBuilder, BatchOptions, NewRecord};
 pub use header::{BatchError, BatchHeader, BatchView, Batches, TimestampType};
+pub(crate) use range::ReadRange;
 pub use records::{Record, Records};
 pub use scratch::Scratch;

@@ -10,7 +10,7 @@ use std::ptr::NonNull;
 use std::rc::Rc;
 
 use super::lease::{Lease, LeasePool, Memory, PoolUsage};
-use super::slice::Slice;
+use crate::rt::slice::Slice;
 use crate::rt::{DmaBuf, Rt};
 
 /// The unit of device writes, and the most that a torn write can leave half written.

@@ -11,7 +11,7 @@ use std::ptr::NonNull;
 use std::rc::Rc;
 
 use super::lease::{Lease, LeasePool, Memory, PoolUsage};
-use super::slice::Slice;
+use crate::rt::slice::Slice;
 
 /// Recycles frame buffers by power-of-two size; keeps at most `keep_bytes` for reuse.
 #[derive(Clone)]

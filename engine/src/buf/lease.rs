@@ -11,7 +11,7 @@ use std::ptr::NonNull;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::slice::{Slice, Token};
+use crate::rt::slice::{Slice, Token};
 
 /// Memory with a stable address, as a pool holds it.
 pub(super) trait Memory: 'static {

@@ -14,11 +14,10 @@
 mod chunk;
 mod frame;
 mod lease;
-mod slice;
 
+pub use crate::rt::slice::Slice;
 pub use chunk::{Chunk, ChunkPool};
 pub use frame::{FrameBuf, FramePool};
 pub use lease::PoolUsage;
-pub use slice::Slice;
 
 pub(crate) use chunk::BLOCK;

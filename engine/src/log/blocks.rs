@@ -6,11 +6,11 @@ use std::rc::Rc;
 
 use super::FileKind;
 use super::segment::Segment;
-use super::sidecar::{BLOCK_BYTES, FILE_MAX, PageOwner, Sidecar};
 use crate::buf::BLOCK;
 use crate::checksum::CrcTrail;
 use crate::cx::EngineCx;
 use crate::error::{LogError, is_bad_sector};
+use crate::formats::sidecar::{BLOCK_BYTES, FILE_MAX, PageOwner, Sidecar};
 use crate::rt::OpenMode;
 
 /// Sidecar pages that are ready to be written to its file.

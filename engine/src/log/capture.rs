@@ -6,7 +6,6 @@ use std::rc::Rc;
 use super::checkpoint::{Entry, LastBatch};
 use super::dir::{CheckpointOffsets, TopicPartition};
 use super::epochs::EpochCache;
-use super::index::{OffsetIndex, TimeIndex};
 use super::segment::Segment;
 use super::{FileKind, Log, State};
 use crate::batch::header::BatchHeader;
@@ -14,6 +13,7 @@ use crate::batch::legacy::stored_header;
 use crate::buf::BLOCK;
 use crate::cx::EngineCx;
 use crate::error::LogError;
+use crate::formats::index::{OffsetIndex, TimeIndex};
 use crate::rt::OpenMode;
 use crate::waiters::FifoGuard;
 

@@ -11,7 +11,7 @@ use rkyv::rancor;
 use rkyv::{Archive, Deserialize, Serialize};
 use wire::primitives::Uuid;
 
-use super::own::{self, Kind, OwnFileError};
+use crate::formats::own::{self, Kind, OwnFileError};
 use crate::producer::ProducerImage;
 
 /// The file's payload.
@@ -102,7 +102,7 @@ const SUFFIX: &str = ".checkpoint";
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::log::own::tests::check_damage;
+    use crate::formats::own::tests::check_damage;
 
     /// A sample entry for tests.
     pub(in crate::log) fn a_log() -> Entry {

@@ -13,14 +13,14 @@
 //! | what happens | modules |
 //! |---|---|
 //! | records come in | `write`, `appender`, `flush`, `journal`, `epochs` |
-//! | records are read | `reader`, `time`, `segments`, `segment`, `index`, `blocks` and `sidecar` (checksums) |
+//! | records are read | `reader`, `time`, `segments`, `segment`, `blocks` (checksums) |
 //! | records go | `retention`, `truncate`, `restart`, `clean` (compaction) |
 //! | they are copied to an object store | `tiered` |
 //! | a log is opened | `open`, `recovery`, `scan`, `relearn`, `aside` |
 //! | it is noted and closed | `capture`, `checkpoint`, `close`, `idle` |
 //! | it moves to another core | `handover` |
-//! | its directory | `dir`, `relocate`, `names`, `site`, `own` and `text` (formats of small files) |
-//! | memory, open files | `shelf`, `open_files` |
+//! | its directory | `dir`, `relocate`, `names`, `site`, `text` (formats of small files) |
+//! | what all logs of one core share | `cx`, `segment_lru`, `open_files` |
 //! | damage is found and repaired | `scrub`, `repair` |
 //!
 //! There are four locks, taken in this order: `rewrite_lock` while compaction or a repair rewrites
@@ -35,18 +35,17 @@ mod capture;
 pub(crate) mod checkpoint;
 mod clean;
 mod close;
+pub mod cx;
 pub mod dir;
 mod drive;
 mod epochs;
 mod flush;
 pub(crate) mod handover;
 mod idle;
-mod index;
 pub mod journal;
 mod names;
 mod open;
 pub(crate) mod open_files;
-pub(crate) mod own;
 mod reader;
 mod recovery;
 mod relearn;
@@ -59,7 +58,6 @@ mod scrub;
 mod segment;
 pub(crate) mod segment_lru;
 mod segments;
-mod sidecar;
 mod site;
 mod text;
 mod tiered;
@@ -77,11 +75,10 @@ use close::Extent;
 pub use drive::{Drive, Work};
 use epochs::EpochCache;
 pub use epochs::EpochEnd;
-pub(crate) use index::{OffsetIndex, TimeIndex};
 pub(crate) use names::FileKind;
 pub(crate) use names::deleted_dir_name;
 pub(crate) use open::LogSpec;
-pub(crate) use reader::{Bytes, ReadRange};
+pub(crate) use reader::Bytes;
 use recovery::Leftover;
 pub use recovery::Report as RecoveryReport;
 pub(crate) use repair::Alarm;
@@ -90,7 +87,6 @@ pub use repair::{Fetched, OtherReplicas};
 pub(crate) use segment::Segment;
 pub use segment_lru::ShelfLimits;
 use segments::Segments;
-pub(crate) use sidecar::{PageOwner, Sidecar};
 pub(crate) use tiered::Uploaded;
 pub use tiered::{ClosedSegment, RemoteStart, SegmentFiles};
 pub(crate) use write::Load;

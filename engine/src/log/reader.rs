@@ -10,6 +10,7 @@ use smallvec::SmallVec;
 
 use super::Log;
 use super::segment::Segment;
+use crate::batch::ReadRange;
 use crate::batch::header::{BatchHeader, HEADER_BYTES};
 use crate::batch::legacy::stored_header;
 use crate::buf::{Chunk, Slice};
@@ -38,18 +39,6 @@ pub(crate) struct BatchPosition {
     pub(crate) segment: Rc<Segment>,
     pub(crate) position: u64,
     pub(crate) header: BatchHeader,
-}
-
-/// How much to read.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ReadRange {
-    /// The read starts with the batch that contains this offset.
-    pub(crate) from: i64,
-    /// Only batches that start below this offset are returned.
-    pub(crate) below: i64,
-    pub(crate) max_bytes: u64,
-    /// Whether to return the first batch even if it is larger than `max_bytes`.
-    pub(crate) at_least_one: bool,
 }
 
 /// The result of a read: whole batches.

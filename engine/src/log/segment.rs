@@ -10,16 +10,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::checkpoint::LastBatch;
-use super::index::{OffsetIndex, TimeIndex};
 use super::names::FileKind;
 use super::repair::health::Health;
 use super::repair::raw::read_what_is_readable;
-use super::sidecar::Sidecar;
 use crate::batch::header::BatchHeader;
 use crate::buf::{BLOCK, Chunk};
 use crate::cache::{SegmentUid, WINDOW};
 use crate::cx::EngineCx;
 use crate::error::{LogError, is_bad_sector, is_out_of_files};
+use crate::formats::index::{OffsetIndex, TimeIndex};
+use crate::formats::sidecar::Sidecar;
 use crate::ids::Offset;
 use crate::producer::txn_index::{AbortedTxn, TxnIndex};
 use crate::rt::{File, Instant, OpenMode};

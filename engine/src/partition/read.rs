@@ -8,10 +8,11 @@ use smallvec::SmallVec;
 use super::Partition;
 use super::read_remote::Step;
 use super::state::Offsets;
+use crate::batch::ReadRange;
 use crate::buf::Slice;
 use crate::error::{ReadError, RemoteError};
 use crate::ids::{LeaderEpoch, Offset};
-use crate::log::{Bytes, EpochEnd, ReadRange};
+use crate::log::{Bytes, EpochEnd};
 
 pub use crate::producer::txn_index::AbortedTxn;
 

@@ -9,6 +9,7 @@ use wire::plant::Plant;
 
 use super::Partition;
 use super::read::{AbortedTxn, ReadBound, ReadResult, ReadSpec};
+use crate::batch::ReadRange;
 use crate::batch::header::{BatchHeader, BatchView};
 use crate::batch::legacy::to_format_2;
 use crate::batch::search::{self, Dated, SearchError};
@@ -16,7 +17,6 @@ use crate::buf::Slice;
 use crate::compress::DecompressError;
 use crate::error::{ReadError, RemoteError};
 use crate::ids::Offset;
-use crate::log::ReadRange;
 use crate::rt::Instant;
 use crate::rt::store::StoreErrorKind;
 use crate::tier::names::ObjectNames;

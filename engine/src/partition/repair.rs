@@ -7,9 +7,10 @@ use std::rc::Rc;
 use futures_util::future::LocalBoxFuture;
 
 use super::Partition;
+use crate::batch::ReadRange;
 use crate::error::{LogError, ReadError, RemoteError};
 use crate::ids::{LeaderEpoch, Offset};
-use crate::log::{Fetched, OtherReplicas, ReadRange, Throttle};
+use crate::log::{Fetched, OtherReplicas, Throttle};
 
 impl Partition {
     /// Whether damage is known or suspected.

@@ -15,7 +15,7 @@ impl<'a> Lent<'a> {
     /// # Safety
     /// Once `mark` is set, nothing may write to the pages of `bytes`. Their memory must get new
     /// pages before it is reused.
-    pub(crate) unsafe fn new(bytes: &'a [u8], mark: &'a AtomicBool) -> Self {
+    pub(super) unsafe fn new(bytes: &'a [u8], mark: &'a AtomicBool) -> Self {
         Self { bytes, mark }
     }
 

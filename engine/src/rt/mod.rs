@@ -32,6 +32,7 @@ mod names;
 pub mod real;
 mod rng;
 pub mod sim;
+pub(crate) mod slice;
 pub mod store;
 mod stream;
 mod task;

@@ -1,4 +1,4 @@
-//! The object that holds a cluster's [`Backup`]: the [common header](crate::log::own), the length of the
+//! The object that holds a cluster's [`Backup`]: the [common header](crate::formats::own), the length of the
 //! record, and the record as one zstd frame.
 
 use wire::cursor::Cursor;
@@ -8,7 +8,7 @@ use wire::writer::Writer;
 
 use super::chunks::{pack, unpack};
 use super::record::FormatError;
-use crate::log::own::{self, Kind, OwnFileError};
+use crate::formats::own::{self, Kind, OwnFileError};
 
 /// The size of the largest backup, before compression.
 pub const BYTES_MAX: usize = 256 << 20;

@@ -14,8 +14,8 @@ use wire::writer::Writer;
 use super::record::{
     Custom, FormatError, MetadataRecord, RemoteSegment, SegmentState, custom_bytes,
 };
+use crate::formats::own;
 use crate::ids::TopicId;
-use crate::log::own;
 
 /// The segments of a partition that are not yet deleted.
 #[derive(Clone, Debug, Default)]

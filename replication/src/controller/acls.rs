@@ -8,30 +8,12 @@ use wire::record::metadata::{
 };
 
 use super::{Controller, Decision, ErrorKind, Refusal, STRING_LEN_MAX, Turn};
+pub use crate::image::security::NewAcl;
 use crate::image::{Acl, Hosts};
 
 /// A CreateAcls request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CreateAcls(pub Vec<NewAcl>);
-
-/// An ACL to add. The numeric codes are Kafka's, as in [`Acl`].
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct NewAcl {
-    /// Kafka's code of the resource type.
-    pub resource_type: i8,
-    /// Name, prefix or `*`.
-    pub resource_name: String,
-    /// 3 literal, 4 prefixed.
-    pub pattern_type: i8,
-    /// `User:name`.
-    pub principal: String,
-    /// An IP address, a network, or `*`.
-    pub host: String,
-    /// Kafka's code of the operation that is allowed or denied.
-    pub operation: i8,
-    /// 2 deny, 3 allow.
-    pub permission_type: i8,
-}
 
 /// A DeleteAcls request: removes the ACLs that match any of these filters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -36,7 +36,6 @@ pub mod elect;
 pub mod heartbeat;
 pub mod isr;
 pub mod leave;
-pub mod names;
 pub mod notes;
 pub mod place;
 pub mod preferred;
@@ -64,6 +63,7 @@ pub use self::refusal::{ErrorKind, Refusal};
 use self::sessions::Sessions;
 use crate::features::{ELR_VERSION, MetadataVersion};
 use crate::image::{Image, Topic, directory};
+pub use crate::names;
 use crate::record::{self, BATCH_BYTES_MAX, BatchPlace, MetadataRecord};
 
 /// The fixed settings of a controller.

@@ -12,7 +12,7 @@ use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 use wire::primitives::Uuid;
 
 use super::security::{Acl, Acls};
-use crate::controller::names;
+use crate::names;
 
 /// An authorization check: a user, an operation and a resource. The numeric codes are Kafka's.
 #[derive(Clone, Copy, Debug)]

@@ -7,7 +7,7 @@
 //!
 //! | family | records |
 //! |---|---|
-//! | [`features`] | FeatureLevel |
+//! | [`Features`] | FeatureLevel |
 //! | [`brokers`] | RegisterBroker, UnregisterBroker, Fence-, UnfenceBroker, BrokerRegistrationChange, Register-, UnregisterController |
 //! | [`topics`] | Topic, RemoveTopic, Partition, PartitionChange, ClearElr |
 //! | [`configs`] | Config |
@@ -20,7 +20,6 @@ pub mod brokers;
 pub mod configs;
 mod cordon;
 pub mod delta;
-pub mod features;
 pub mod loader;
 pub mod quotas;
 mod replay;
@@ -40,7 +39,6 @@ pub use self::access::{AccessQuestion, Verdict, matches_no_topic};
 pub use self::brokers::{Broker, Brokers, ControllerNode, Controllers, Endpoint, LevelRange};
 pub use self::configs::{ConfigMap, ConfigResource, Configs, ResourceKind};
 pub use self::delta::{ConfigChange, Delta, PartitionChange, delta};
-pub use self::features::Features;
 pub use self::loader::{BatchInfo, LoadError, Loader};
 pub use self::quotas::{QuotaEntity, QuotaLimits, Quotas};
 pub(crate) use self::replay::NO_LEADER_CHANGE;
@@ -49,6 +47,7 @@ pub use self::security::{
 };
 pub(crate) use self::snapshot::{ids, partition_record, register_controller};
 pub use self::topics::{LeaderRecovery, Partition, Topic, Topics, directory};
+pub use crate::features::Features;
 
 /// The metadata after some prefix of the log.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -6,7 +6,6 @@ use rpds::RedBlackTreeMapSync;
 use wire::primitives::Uuid;
 
 use super::access::AccessIndex;
-use crate::controller::acls::NewAcl;
 
 /// Access control entries by id.
 #[derive(Clone, Debug, Default)]
@@ -32,6 +31,25 @@ pub struct Acl {
     /// An IP address, a network, or `*`.
     pub host: Arc<str>,
     /// Kafka's operation code: 2 all, 3 read, 4 write, and so on.
+    pub operation: i8,
+    /// 2 deny, 3 allow.
+    pub permission_type: i8,
+}
+
+/// An ACL to add. The numeric codes are Kafka's, as in [`Acl`].
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NewAcl {
+    /// Kafka's code of the resource type.
+    pub resource_type: i8,
+    /// Name, prefix or `*`.
+    pub resource_name: String,
+    /// 3 literal, 4 prefixed.
+    pub pattern_type: i8,
+    /// `User:name`.
+    pub principal: String,
+    /// An IP address, a network, or `*`.
+    pub host: String,
+    /// Kafka's code of the operation that is allowed or denied.
     pub operation: i8,
     /// 2 deny, 3 allow.
     pub permission_type: i8,

@@ -12,8 +12,7 @@ use wire::record::group::{GroupRecord, OffsetCommitKey, OffsetCommitValue};
 use super::offsets::Change;
 use super::out::{AfterAppend, Answer};
 use super::{CommitRequest, Now, Shard, Ticket};
-use crate::host::{InTxn, TxnEnd};
-use crate::txn::Producer;
+use crate::host::{InTxn, Producer, TxnEnd};
 
 /// The transaction that an offset commit belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

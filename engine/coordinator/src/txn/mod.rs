@@ -65,26 +65,13 @@ pub use self::markers::{
 };
 pub use self::metadata::TxnState;
 pub use self::partitions::Partitions;
+pub use crate::host::Producer;
 
 use self::markers::Sender;
 use self::metadata::Metadata;
 use self::waiting::Waiting;
 use crate::host::{AppendFailure, AppendId, Coordinator, Effect, Entry, Now, Outbox, Ticket};
 use crate::memory::{Charge, Memory};
-
-/// A producer id with its epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Producer {
-    /// The producer id, unique in the cluster.
-    pub id: i64,
-    /// Of two producers with the same id, the one with the lower epoch is fenced.
-    pub epoch: i16,
-}
-
-impl Producer {
-    /// The value for "no producer" in requests and responses.
-    pub const NONE: Self = Self { id: -1, epoch: -1 };
-}
 
 /// The version of the transaction protocol that a producer uses. The request version shows it:
 /// Produce 12, TxnOffsetCommit 5 and EndTxn 5 are the first of [`Protocol::V2`]. Partition leaders

@@ -8,9 +8,9 @@
 use std::io;
 use std::path::Path;
 
-use super::super::own::{self, Kind, OwnFileError};
 use super::CleanShutdown;
 use crate::error::DirError;
+use crate::formats::own::{self, Kind, OwnFileError};
 use crate::rt::Rt;
 
 /// The content of `odradek.state`.

@@ -12,8 +12,8 @@ use rkyv::{Archive, Deserialize, Serialize};
 use wire::primitives::Uuid;
 
 use super::super::checkpoint::Entry;
-use super::super::own::{self, Kind, OwnFileError};
 use crate::error::LogError;
+use crate::formats::own::{self, Kind, OwnFileError};
 use crate::rt::Rt;
 
 /// The file's payload.
@@ -76,8 +76,8 @@ const NOTE_MAX: usize = 1 << 30;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::formats::own::tests::check_damage;
     use crate::log::checkpoint::tests::a_log;
-    use crate::log::own::tests::check_damage;
 
     fn sample() -> Note {
         Note { from: [1; 16], id: [2; 16], entry: a_log() }

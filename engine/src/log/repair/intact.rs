@@ -4,11 +4,11 @@ use std::io;
 
 use super::super::scan::{Found, Scanner};
 use super::super::segment::Segment;
-use super::super::sidecar::Sidecar;
 use super::super::{FileKind, Log};
 use super::raw::RawReader;
 use super::walk::{Step, Walk};
 use crate::error::LogError;
+use crate::formats::sidecar::Sidecar;
 
 impl Log {
     /// Calls `visit` with each intact batch from `position` on. The segment ends at offset `end`. New damage

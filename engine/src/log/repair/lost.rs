@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::index::OffsetIndex;
 use super::super::open::LogSpec;
 use super::super::segment::read_index_file;
 use super::super::site::Site;
@@ -15,6 +14,7 @@ use super::marks::Marks;
 use crate::batch::legacy::stored_header;
 use crate::buf::BLOCK;
 use crate::error::LogError;
+use crate::formats::index::OffsetIndex;
 use crate::rt::{DirEntry, DirFiles, OpenMode};
 
 /// Creates an empty file for each lost segment, and adds those and the emptied segments to `marks`.

@@ -6,12 +6,12 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use super::super::segment::Segment;
-use super::super::sidecar::{BLOCK_BYTES, Sidecar};
 use super::super::{FileKind, Throttle};
 use crate::buf::BLOCK;
 use crate::cache::WINDOW;
 use crate::cx::EngineCx;
 use crate::error::{LogError, is_bad_sector};
+use crate::formats::sidecar::{BLOCK_BYTES, Sidecar};
 use crate::rt::{DmaBuf, File, Rt};
 
 /// The result of verifying some bytes against the block checksums.

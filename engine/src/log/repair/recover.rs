@@ -9,12 +9,12 @@ use std::rc::Rc;
 
 use super::super::epochs::EpochCache;
 use super::super::segment::Segment;
-use super::super::sidecar::Sidecar;
 use super::super::site::Site;
 use super::raw::RawReader;
 use super::walk::{Step, Walk};
 use crate::batch::header::BatchHeader;
 use crate::error::LogError;
+use crate::formats::sidecar::Sidecar;
 
 /// Where recovery has stopped in a segment.
 pub(in crate::log) struct Stop<'a> {

@@ -8,10 +8,10 @@ use std::ops::Range;
 
 use super::super::Log;
 use super::super::segment::Segment;
-use super::super::sidecar::{BLOCK_BYTES, Sidecar};
 use super::raw::RawReader;
 use super::walk::{Step, Walk};
 use crate::error::LogError;
+use crate::formats::sidecar::{BLOCK_BYTES, Sidecar};
 
 impl Log {
     /// Whether the segment's block checksums may be saved. If the bytes are damaged, the

@@ -5,9 +5,9 @@ use std::rc::Rc;
 
 use super::{Indexes, Segment, TimestampOffset};
 use crate::cx::EngineCx;
+use crate::formats::sidecar::Sidecar;
 use crate::log::checkpoint::LastBatch;
 use crate::log::repair::health::Verified;
-use crate::log::sidecar::Sidecar;
 use crate::log::site::Site;
 use crate::producer::txn_index::TxnIndex;
 

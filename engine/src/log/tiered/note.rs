@@ -1,7 +1,7 @@
 //! `local-start.odradek`: where the segment files of a tiered log begin.
 //!
 //! Without it, a start could not tell a lost first segment from one that was uploaded and dropped. Replacing
-//! it is also the step that commits a [join](super::join). It has the [common header](crate::log::own).
+//! it is also the step that commits a [join](super::join). It has the [common header](crate::formats::own).
 
 use std::io;
 use std::path::Path;
@@ -10,9 +10,9 @@ use rkyv::{Archive, Deserialize, Serialize, rancor};
 
 use super::RemoteStart;
 use crate::error::{LogError, OpenError};
+use crate::formats::own::{self, Kind, OwnFileError};
 use crate::log::Log;
 use crate::log::open::SMALL_FILE_MAX;
-use crate::log::own::{self, Kind, OwnFileError};
 use crate::log::truncate::remove_if_there;
 use crate::rt::{DirFiles, Rt};
 

@@ -10,8 +10,8 @@ use smallvec::SmallVec;
 use crate::buf::Slice;
 use crate::cache::WINDOW;
 use crate::error::LogError;
+use crate::formats::sidecar::PageOwner;
 use crate::log::segment::Segment;
-use crate::log::sidecar::PageOwner;
 use crate::log::{Log, Throttle, Work, text};
 use crate::rt::store::Pace;
 

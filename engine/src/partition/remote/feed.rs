@@ -1,6 +1,6 @@
 //! Applies the records of `__remote_log_metadata` to the catalog, and saves it in `remote-segments.odradek`.
 //!
-//! After the [common header](crate::log::own), that file has the metadata topic's id and the next offset to
+//! After the [common header](crate::formats::own), that file has the metadata topic's id and the next offset to
 //! read. Each segment follows as its id and the fields of its [record](crate::tier::record).
 
 use std::io;

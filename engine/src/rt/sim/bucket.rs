@@ -9,8 +9,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::{Core, Later, NodeId, Shared, World};
-use crate::buf::Slice;
 use crate::ids::CoreId;
+use crate::rt::slice::Slice;
 use crate::rt::store::{Action, Listing, Object, Request, Response, StoreError, StoreErrorKind};
 
 /// A handle for inspecting the bucket and for injecting faults.

@@ -18,7 +18,7 @@ use std::rc::Rc;
 pub use self::pace::Pace;
 pub use self::queue::{Intake, Reply, StorePort, queues};
 use super::{Rt, RtForm, sim};
-use crate::buf::Slice;
+use crate::rt::slice::Slice;
 
 /// One core's handle of the object store. Cheap to clone.
 #[derive(Clone)]

@@ -6,9 +6,9 @@ use config::tier::{StoreConfig, TierConfig};
 use wire::primitives::Uuid;
 
 use super::{Lack, LogKey, Lookup, RemoteLog};
+use crate::batch::ReadRange;
 use crate::buf::Slice;
 use crate::ids::{Offset, ProducerId, TopicId};
-use crate::log::ReadRange;
 use crate::producer::txn_index::AbortedTxn;
 use crate::rt::sim::{SimOptions, World};
 use crate::rt::store::{StoreError, StoreErrorKind};

@@ -99,13 +99,13 @@ const MAGIC: &[u8; 8] = b"odradek\n";
 const FRAME: usize = 32;
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use super::*;
 
     const KIND: Kind = Kind { name: *b"TEST", version: 3 };
 
     /// Damages each byte of a file in turn.
-    pub(in crate::log) fn check_damage(file: &[u8], decodes: impl Fn(&[u8]) -> bool) {
+    pub(crate) fn check_damage(file: &[u8], decodes: impl Fn(&[u8]) -> bool) {
         for at in 0..file.len() {
             let mut bad = file.to_vec();
             bad[at] ^= 0x10;

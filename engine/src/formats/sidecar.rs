@@ -404,8 +404,8 @@ mod tests {
     fn the_released_format_is_still_read() {
         let bytes = data(50_000);
         let files = [
-            (Code::Crc32, include_bytes!("fixtures/blocks-v1.bin")),
-            (Code::Crc32c, include_bytes!("fixtures/blocks-v2.bin")),
+            (Code::Crc32, include_bytes!("../log/fixtures/blocks-v1.bin")),
+            (Code::Crc32c, include_bytes!("../log/fixtures/blocks-v2.bin")),
         ];
         for (code, file) in files {
             let mut read = Sidecar::decode(file, OWNER).expect("known");

@@ -6,7 +6,7 @@ use std::ptr::NonNull;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::rt::Lent;
+use super::Lent;
 
 /// Immutable bytes that are cheap to clone and to subslice, and may move between cores.
 ///
@@ -26,7 +26,7 @@ pub struct Slice {
 unsafe impl Send for Slice {}
 
 /// Keeps a region alive; the reference count is the number of slices plus the owner's own.
-pub(super) struct Token {
+pub(crate) struct Token {
     /// Owns the bytes if they do not come from a pool.
     _heap: Option<Box<[u8]>>,
     region_bytes: usize,
@@ -39,7 +39,7 @@ pub(super) struct Token {
 }
 
 impl Token {
-    pub(super) fn pooled(region_bytes: usize, is_lendable: bool) -> Self {
+    pub(crate) fn pooled(region_bytes: usize, is_lendable: bool) -> Self {
         Self::new(None, region_bytes, is_lendable)
     }
 
@@ -52,13 +52,13 @@ impl Token {
     ///
     /// # Panics
     /// If `spare` is shared.
-    pub(super) fn renew(mut spare: Arc<Self>, renewed: Self) -> Arc<Self> {
+    pub(crate) fn renew(mut spare: Arc<Self>, renewed: Self) -> Arc<Self> {
         *Arc::get_mut(&mut spare).expect("tokens are kept when nobody shares them") = renewed;
         spare
     }
 
     /// Whether the region was used in a zero-copy send. Reliable only once no slice holds the token.
-    pub(super) fn was_lent(&self) -> bool {
+    pub(crate) fn was_lent(&self) -> bool {
         self.lent.load(Ordering::Relaxed)
     }
 }
@@ -82,7 +82,7 @@ impl Slice {
     /// # Safety
     /// `ptr..ptr + len` is initialised, is not written while the token is shared, and stays
     /// allocated until the region's owner finds the token unshared.
-    pub(super) unsafe fn from_raw(ptr: NonNull<u8>, len: usize, token: Arc<Token>) -> Self {
+    pub(crate) unsafe fn from_raw(ptr: NonNull<u8>, len: usize, token: Arc<Token>) -> Self {
         Self { ptr, len, token }
     }
 
