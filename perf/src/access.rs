@@ -8,9 +8,6 @@ use anyhow::{Context, Result, anyhow};
 use config::client::ClientLogin;
 use security::client::{ClientStream, Options, PASSWORD, Security};
 
-use crate::control::Control;
-use crate::load::link::{Link, connect};
-
 /// The security settings shared by all connections to a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
@@ -64,17 +61,5 @@ impl Access {
         drop(names);
         ClientStream::open(socket, &host, self.security.tls.as_ref())
             .with_context(|| format!("TLS handshake with {address} failed"))
-    }
-
-    /// Opens and authenticates a connection for a load.
-    pub(crate) fn link(&self, address: SocketAddr) -> Result<Link> {
-        let open = || {
-            let mut stream = self.over(connect(address)?, address)?;
-            if self.security.login.is_some() {
-                stream = Control::greet(stream, address, self)?.into_stream();
-            }
-            anyhow::Ok(Link::over(stream)?)
-        };
-        open().with_context(|| format!("connecting to {address}"))
     }
 }

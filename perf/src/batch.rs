@@ -10,9 +10,8 @@
 use anyhow::{Context, Result, bail, ensure};
 use crc_fast::{CrcAlgorithm, Digest};
 
-use crate::codec;
+use crate::codec::{self, Codec};
 use crate::stamp::STAMP_BYTES;
-use crate::workload::Codec;
 
 /// A producer's id and epoch.
 pub(crate) type Identity = (i64, i16);

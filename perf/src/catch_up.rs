@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 
+use crate::columns;
 use crate::compare::CompareOptions;
 use crate::control::Control;
 use crate::disk_idle;
 use crate::figure::main_load;
-use crate::report::table;
 use crate::run::{RunOptions, run};
 use crate::start::{Broker, StartSpec};
 use crate::units::{Bytes, Span, nanos};
@@ -27,7 +27,7 @@ pub(crate) fn measure(options: &CompareOptions, backlog: Bytes, span: Span) -> R
             rows.push(one(spec, options, backlog, span).with_context(|| spec.label.clone())?);
         }
     }
-    Ok(table::render(&HEAD, &rows))
+    Ok(columns::render(&HEAD, &rows))
 }
 
 fn one(

@@ -3,8 +3,24 @@
 use std::io::{Read, Write};
 
 use anyhow::{Result, bail};
+use serde::{Deserialize, Serialize};
 
-use crate::workload::Codec;
+/// Codec of the batches of a client load.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Codec {
+    /// No compression.
+    #[default]
+    None,
+    /// DEFLATE.
+    Gzip,
+    /// Snappy.
+    Snappy,
+    /// LZ4 frames.
+    Lz4,
+    /// Zstandard.
+    Zstd,
+}
 
 /// Compresses the records of a batch.
 pub(crate) fn compress(codec: Codec, records: &[u8]) -> Result<Vec<u8>> {

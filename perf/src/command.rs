@@ -12,6 +12,7 @@ use security::client::Options;
 pub use self::scale::ScaleArgs;
 use crate::access::Access;
 use crate::catch_up;
+use crate::columns;
 use crate::compare::{CompareOptions, Compared, Comparison, Contestant, compare};
 use crate::connect;
 use crate::figure::main_load;
@@ -329,7 +330,7 @@ fn merge(files: &[PathBuf]) -> Result<()> {
         .collect();
     let merged = hlog::merge(texts?)?;
     let rows: Vec<_> = merged.iter().map(|(name, sum)| table::latency_row(name, sum)).collect();
-    print!("{}", table::render(table::LATENCY_HEAD, &rows));
+    print!("{}", columns::render(table::LATENCY_HEAD, &rows));
     Ok(())
 }
 

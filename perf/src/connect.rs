@@ -7,11 +7,11 @@ use anyhow::{Context, Result, ensure};
 use hdrhistogram::Histogram;
 
 use crate::access::Access;
+use crate::columns;
 use crate::compare::{CompareOptions, Contestant, first_warmup};
 use crate::control::Control;
 use crate::cost::{Sample, listener};
 use crate::measure::{Percentiles, add, histogram};
-use crate::report::table;
 use crate::start::Broker;
 use crate::units::{digits, nanos};
 
@@ -54,7 +54,7 @@ pub(crate) fn measure(
             ]);
         }
     }
-    Ok(table::render(&HEAD, &rows))
+    Ok(columns::render(&HEAD, &rows))
 }
 
 impl Target {

@@ -27,7 +27,7 @@ use wire::writer::{Encoded, Writer};
 
 use crate::access::Access;
 use crate::batch::Identity;
-use crate::load::link::connect;
+use crate::link::{Link, connect};
 use crate::workload::Topic;
 
 /// A blocking connection with one request in flight.
@@ -38,6 +38,13 @@ pub(crate) struct Control {
     address: SocketAddr,
     client: Client,
     answer: Vec<u8>,
+}
+
+/// The start and end offset of each partition when the loads were built.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Bounds {
+    pub(crate) start: Vec<i64>,
+    pub(crate) end: Vec<i64>,
 }
 
 /// A topic's name, id and leaders.
@@ -66,6 +73,20 @@ fn addresses(bootstrap: &str, access: &Access) -> Result<Vec<SocketAddr>> {
         }
     }
     Ok(found)
+}
+
+impl Access {
+    /// Opens and authenticates a connection for a load.
+    pub(crate) fn link(&self, address: SocketAddr) -> Result<Link> {
+        let open = || {
+            let mut stream = self.over(connect(address)?, address)?;
+            if self.login().is_some() {
+                stream = Control::greet(stream, address, self)?.into_stream();
+            }
+            anyhow::Ok(Link::over(stream)?)
+        };
+        open().with_context(|| format!("connecting to {address}"))
+    }
 }
 
 impl Control {

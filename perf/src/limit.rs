@@ -18,9 +18,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 use serde::{Deserialize, Serialize};
 
+use crate::columns::render;
 use crate::cost::Stopwatch;
 use crate::measure::{Percentiles, histogram};
-use crate::report::table::render;
 use crate::units::{Bytes, digits, nanos};
 use crate::workload::Workload;
 pub use ceiling::Ceiling;

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
+use crate::columns;
 use crate::compare::CompareOptions;
 use crate::control::Control;
-use crate::report::table;
 use crate::start::{Broker, StartSpec};
 use crate::workload::Topic;
 
@@ -31,7 +31,7 @@ pub(crate) fn measure(options: &CompareOptions, counts: &[u32]) -> Result<String
             }
         }
     }
-    Ok(table::render(&HEAD, &rows))
+    Ok(columns::render(&HEAD, &rows))
 }
 
 fn one(spec: &StartSpec, options: &CompareOptions, count: u32) -> Result<Took> {

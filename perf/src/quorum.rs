@@ -17,11 +17,11 @@ use wire::msg::describe_quorum::{DescribeQuorumRequest, PartitionRequest, TopicR
 use wire::primitives::Uuid;
 
 use crate::access::Access;
+use crate::columns;
 use crate::compare::CompareOptions;
 use crate::control::{Control, check};
 use crate::cost::Sample;
 use crate::partitions::topics;
-use crate::report::table;
 use crate::start::{Broker, CLUSTER, CONTROLLER_ID, StartSpec};
 use crate::units::nanos;
 use crate::workload::Topic;
@@ -39,7 +39,7 @@ pub(crate) fn measure(options: &CompareOptions, counts: &[u32]) -> Result<String
             }
         }
     }
-    Ok(table::render(&HEAD, &rows))
+    Ok(columns::render(&HEAD, &rows))
 }
 
 /// Runs all steps. Returns the duration of each, with the memory of the controller that performed

@@ -8,9 +8,9 @@ use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use wire::primitives::{Records, Uuid};
 
 use crate::batch::next_batch;
-use crate::control::{Control, TopicView, check};
+use crate::control::{Bounds, Control, TopicView, check};
 use crate::load::template::FIRST_BY_ID;
-use crate::setup::{Bounds, bounds, brokers};
+use crate::setup::{bounds, brokers};
 use crate::verify::{Checker, Lanes, Tally, sum};
 
 /// Reads one partition back. If the partition exceeds the byte budget, reads only its beginning and

@@ -17,10 +17,10 @@ use wire::msg::produce::ProduceRequest;
 
 use crate::batch::Identity;
 use crate::clock::Clock;
-use crate::control::{Control, TopicView};
+use crate::control::{Bounds, Control, TopicView};
+use crate::link::Link;
 use crate::load::client::{Client, ClientPlan, Producer};
 use crate::load::fetch::{Fetch, FetchPlan, Group, Place, Slot};
-use crate::load::link::Link;
 use crate::load::member::Settling;
 use crate::load::produce::{RawPlan, RawProduce, Sender};
 use crate::load::session::Session;
@@ -41,13 +41,6 @@ pub(crate) struct Setup<'a> {
     pub(crate) lanes_used: u32,
     /// The consumer groups that must become stable before anything is measured.
     pub(crate) settling: Settling,
-}
-
-/// The start and end offset of each partition when the loads were built.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Bounds {
-    pub(crate) start: Vec<i64>,
-    pub(crate) end: Vec<i64>,
 }
 
 impl Setup<'_> {

@@ -18,6 +18,7 @@ pub use self::group::{Group, Measured, Protocol};
 pub use self::queue::{Acknowledge, Queue};
 pub use self::transact::Transact;
 use crate::batch::{BATCH_OVERHEAD, RECORD_OVERHEAD};
+pub use crate::codec::Codec;
 use crate::stamp::STAMP_BYTES;
 use crate::units::{Bytes, Span};
 
@@ -159,23 +160,6 @@ pub enum Acks {
     /// Only the leader acknowledges.
     #[serde(rename = "1")]
     Leader,
-}
-
-/// Codec of the batches of a client load.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Codec {
-    /// No compression.
-    #[default]
-    None,
-    /// DEFLATE.
-    Gzip,
-    /// Snappy.
-    Snappy,
-    /// LZ4 frames.
-    Lz4,
-    /// Zstandard.
-    Zstd,
 }
 
 /// A produce load: a set of connections that write.

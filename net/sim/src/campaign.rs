@@ -8,7 +8,8 @@ use std::thread;
 
 use crate::faults::Fault;
 use crate::history::Violation;
-use crate::run::{GroupType, Options, Outcome, run};
+use crate::options::{GroupType, Options, Outcome};
+use crate::run::run;
 
 /// Results of many runs.
 #[derive(Clone, Debug, Default)]

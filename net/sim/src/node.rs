@@ -182,3 +182,35 @@ pub(crate) fn draw_cores(rng: &mut Rng) -> usize {
 const CORES_MAX: usize = 8;
 /// The most operations between two requests for a move between cores.
 const MOVE_GAP_MAX: u64 = 30;
+
+/// Settings with small files and limits, so that a short run reaches the code paths for many and
+/// large files.
+pub(crate) fn node_settings(rng: &mut Rng) -> Vec<String> {
+    let mut settings = vec![
+        "auto.create.topics.enable=false".to_owned(),
+        "offsets.topic.num.partitions=2".to_owned(),
+        "transaction.state.log.num.partitions=2".to_owned(),
+        // Few no-op records: an idle controller is of no interest here.
+        "metadata.max.idle.interval.ms=20000".to_owned(),
+        format!("log.index.interval.bytes={}", rng.pick(&[0, 100, 4_096])),
+    ];
+    // A client that pipelines large batches reaches this size.
+    settings.push("log.segment.bytes=1048576".to_owned());
+    if rng.one_in(2) {
+        settings.push(format!("queued.max.request.bytes={}", rng.pick(&[150_000, 600_000])));
+    }
+    // Most runs use a journal of the smallest size.
+    settings.push(format!("odradek.journal.bytes={}", rng.pick(&[0, 1, 1])));
+    settings.push(format!("odradek.journal.partitions.min={}", rng.pick(&[1, 2, 4])));
+    let largest = rng.pick(&[200, 65_536, 131_072]);
+    settings.push(format!("odradek.journal.append.max.bytes={largest}"));
+    // Half of the runs roll many short segments.
+    if rng.one_in(2) {
+        settings.push(format!("log.roll.ms={}", rng.pick(&[50, 300, 2_000])));
+        // Compact often: committed offsets are in a compacted topic.
+        settings.push(format!("log.cleaner.backoff.ms={}", rng.pick(&[20, 200, 15_000])));
+        settings.push("log.cleaner.min.cleanable.ratio=0".to_owned());
+        settings.push(format!("log.cleaner.delete.retention.ms={}", rng.pick(&[0, 86_400_000])));
+    }
+    settings
+}

@@ -7,7 +7,6 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,110 +15,17 @@ use engine::ids::{BrokerId, CoreId};
 use engine::rt::Rt;
 use engine::rt::sim::{Crash, LinkOptions, NodeId, SimOptions, World};
 use replication::fact::Fact;
-use wire::plant::Plant;
 
 use crate::cluster;
 use crate::faults::{self, Fault};
-use crate::history::{Event, History, Place, Violation};
+use crate::history::{Event, History, Place};
 use crate::invariants;
-use crate::node::{Node, draw_cores, start_moves};
+use crate::node::{Node, draw_cores, node_settings, start_moves};
+use crate::options::{Options, Outcome};
 use crate::rng::Rng;
 use crate::tier::Tiering;
 use crate::workload::member::{SimGroups, settle};
-use crate::workload::transactions;
-use crate::workload::{Client, Scene};
-
-/// The options of a run.
-#[derive(Clone, Copy, Debug)]
-pub struct Options {
-    /// The number of brokers. A single node gets different faults than a cluster.
-    pub nodes: u16,
-    /// The number of dedicated controllers; with 0, every broker is a controller too. By default
-    /// the seed chooses 0, 1 or 3. A single node is always its own controller.
-    pub controllers: Option<u16>,
-    /// The number of completed requests after which the clients stop.
-    pub operations: u32,
-    /// The type of the groups whose members take part.
-    pub groups: GroupType,
-    /// Whether the nodes have tiered storage, with a bucket that has faults of its own.
-    pub is_tiered: bool,
-    /// A bug to plant, to check that the invariants find it.
-    pub plant: Option<Plant>,
-    /// In a cluster, a fault that replaces all that the seed plans. Use it for a bug that needs a
-    /// rare fault.
-    pub fault: Option<Fault>,
-    /// Called with a trace line for everything that happens.
-    pub trace: Option<fn(&str)>,
-}
-
-/// A type of group. A run has only one, so that its few operations reach deep into that type's states.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GroupType {
-    /// Groups with the classic protocol and that of KIP-848, in half of the runs.
-    Consumer,
-    /// A share group.
-    Share,
-    /// Streams groups.
-    Streams,
-}
-
-impl GroupType {
-    /// All types.
-    pub const ALL: [Self; 3] = [Self::Consumer, Self::Share, Self::Streams];
-}
-
-impl fmt::Display for GroupType {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Consumer => "consumer",
-            Self::Share => "share",
-            Self::Streams => "streams",
-        })
-    }
-}
-
-impl Options {
-    /// Options for a run without a planted bug or a trace.
-    #[must_use]
-    pub const fn new(nodes: u16, operations: u32) -> Self {
-        let groups = GroupType::Consumer;
-        Self {
-            nodes,
-            controllers: None,
-            operations,
-            groups,
-            is_tiered: false,
-            plant: None,
-            fault: None,
-            trace: None,
-        }
-    }
-}
-
-/// The result of a run.
-#[derive(Clone, Debug)]
-pub struct Outcome {
-    /// The run's seed.
-    pub seed: u64,
-    /// A hash of the run, which is equal for equal histories.
-    pub hash: u64,
-    /// Requests that got a response.
-    pub operations: u32,
-    /// Faults injected into the node, with their counts.
-    pub faults: BTreeMap<Fault, u32>,
-    /// Times that partitions changed their leader epoch while the node served.
-    pub role_changes: u32,
-    /// Times that a partition moved to another core while its node served.
-    pub core_moves: usize,
-    /// With tiered storage: the faults of the store and the work of the nodes, with their counts.
-    pub tiered: BTreeMap<&'static str, u64>,
-    /// Task polls: the simulation's measure of work.
-    pub polls: u64,
-    /// Virtual time that passed.
-    pub virtual_time: Duration,
-    /// The violated invariants; empty if the run passed.
-    pub violations: Vec<Violation>,
-}
+use crate::workload::{Client, Scene, transactions};
 
 /// Runs one seed.
 #[must_use]
@@ -588,38 +494,6 @@ async fn closed_segments(rt: Rt) -> Vec<(PathBuf, u64)> {
     }
     found.sort();
     found
-}
-
-/// Settings with small files and limits, so that a short run reaches the code paths for many and
-/// large files.
-pub(crate) fn node_settings(rng: &mut Rng) -> Vec<String> {
-    let mut settings = vec![
-        "auto.create.topics.enable=false".to_owned(),
-        "offsets.topic.num.partitions=2".to_owned(),
-        "transaction.state.log.num.partitions=2".to_owned(),
-        // Few no-op records: an idle controller is of no interest here.
-        "metadata.max.idle.interval.ms=20000".to_owned(),
-        format!("log.index.interval.bytes={}", rng.pick(&[0, 100, 4_096])),
-    ];
-    // A client that pipelines large batches reaches this size.
-    settings.push("log.segment.bytes=1048576".to_owned());
-    if rng.one_in(2) {
-        settings.push(format!("queued.max.request.bytes={}", rng.pick(&[150_000, 600_000])));
-    }
-    // Most runs use a journal of the smallest size.
-    settings.push(format!("odradek.journal.bytes={}", rng.pick(&[0, 1, 1])));
-    settings.push(format!("odradek.journal.partitions.min={}", rng.pick(&[1, 2, 4])));
-    let largest = rng.pick(&[200, 65_536, 131_072]);
-    settings.push(format!("odradek.journal.append.max.bytes={largest}"));
-    // Half of the runs roll many short segments.
-    if rng.one_in(2) {
-        settings.push(format!("log.roll.ms={}", rng.pick(&[50, 300, 2_000])));
-        // Compact often: committed offsets are in a compacted topic.
-        settings.push(format!("log.cleaner.backoff.ms={}", rng.pick(&[20, 200, 15_000])));
-        settings.push("log.cleaner.min.cleanable.ratio=0".to_owned());
-        settings.push(format!("log.cleaner.delete.retention.ms={}", rng.pick(&[0, 86_400_000])));
-    }
-    settings
 }
 
 /// Timeout for a start or a shutdown. These take milliseconds, or longer with a slow disk.

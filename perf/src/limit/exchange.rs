@@ -29,7 +29,7 @@ use super::Limit;
 use super::disk::{FILE_BYTES, TestFile};
 use crate::clock::Clock;
 use crate::control::TopicView;
-use crate::load::link::Link;
+use crate::link::Link;
 use crate::load::produce::{RawPlan, RawProduce, Sender};
 use crate::load::template::{BatchTemplate, ProduceTemplate};
 use crate::load::threads::Threads;

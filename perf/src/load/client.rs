@@ -17,12 +17,12 @@ use wire::msg::produce::{PartitionProduceData, ProduceRequest, TopicProduceData}
 use wire::primitives::{Records, Uuid};
 
 use super::arrivals::Arrivals;
-use super::link::Flight;
 use super::produce::read_answer;
 use super::template::{FIRST_BY_ID, Noise};
 use super::{Books, Cx, Load};
 use crate::batch::{BatchBuilder, Identity};
 use crate::control::{TopicView, code_name, encode_frame};
+use crate::link::Flight;
 use crate::stamp::{STAMP_BYTES, Stamp};
 use crate::verify::Lanes;
 use crate::workload::Produce;

@@ -13,12 +13,12 @@ use wire::msg::fetch::{FetchRequest, FetchResponse, PartitionData};
 use wire::primitives::Records;
 use wire::schema;
 
-use super::link::Flight;
 use super::session::Session;
 use super::template::{FetchFrame, FetchTemplate};
 use super::{Books, Cx, Load};
 use crate::batch::next_batch;
 use crate::control::{TopicView, check, code_name};
+use crate::link::Flight;
 use crate::verify::{Checker, Tally};
 use crate::workload::Consume;
 

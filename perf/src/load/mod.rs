@@ -11,7 +11,6 @@
 pub(crate) mod arrivals;
 pub(crate) mod client;
 pub(crate) mod fetch;
-pub(crate) mod link;
 pub(crate) mod member;
 pub(crate) mod produce;
 pub(crate) mod queue;
@@ -26,9 +25,9 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use anyhow::Result;
 
+use crate::link::{Flight, Link};
 use crate::measure::{Recorder, Window};
 use crate::verify::{Lanes, Tally};
-use link::{Flight, Link};
 
 /// The part of a load that runs on one thread.
 pub(crate) trait Load: Send {

@@ -13,11 +13,11 @@ use wire::msg::produce::{ProduceRequest, ProduceResponse};
 use wire::schema;
 
 use super::arrivals::Arrivals;
-use super::link::Flight;
 use super::template::{BatchTemplate, ProduceTemplate, Sending};
 use super::{Books, Cx, Load};
 use crate::batch::Identity;
 use crate::control::code_name;
+use crate::link::Flight;
 use crate::verify::Lanes;
 use crate::workload::Produce;
 

@@ -20,11 +20,10 @@ use wire::msg::share_fetch::{self, FetchPartition, FetchTopic, PartitionData, Sh
 use wire::primitives::{Records, Uuid};
 use wire::schema;
 
-use super::link::Flight;
 use super::{Books, Cx, Load};
 use crate::batch::next_batch;
-use crate::control::{check, code_name, encode_frame};
-use crate::setup::Bounds;
+use crate::control::{Bounds, check, code_name, encode_frame};
+use crate::link::Flight;
 use crate::verify::{Checker, Tally};
 use crate::workload::{Acknowledge, Queue};
 

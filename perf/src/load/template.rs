@@ -18,11 +18,11 @@ use wire::msg::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use wire::msg::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use wire::primitives::{Records, Uuid};
 
-use super::link::Output;
 use crate::batch::{
     BASE_SEQUENCE_AT, BatchBuilder, CRC_AT, CRC_COVERS_FROM, CrcPatch, Identity, next_batch,
 };
 use crate::control::{TopicView, encode_frame};
+use crate::link::Output;
 use crate::stamp::{STAMP_BYTES, Stamp};
 use crate::workload::{Codec, Consume, Produce};
 

@@ -21,12 +21,12 @@ use wire::msg::produce::{PartitionProduceData, ProduceRequest, TopicProduceData}
 use wire::primitives::{Records, Uuid};
 use wire::schema;
 
-use super::link::Flight;
 use super::produce::read_answer;
 use super::template::FIRST_BY_ID;
 use super::{Books, Cx, Load};
 use crate::batch::{BatchBuilder, Identity};
 use crate::control::{TopicView, code_name, encode_frame};
+use crate::link::Flight;
 use crate::workload::{Codec, Transact};
 
 /// The settings shared by all threads of a transactional load.

@@ -9,9 +9,9 @@ use anyhow::{Context, Result};
 use rustix::event::{Timespec, epoll};
 use rustix::fd::OwnedFd;
 
-use super::link::{Flight, Link};
 use super::{Books, Cx, Errors, Load, Shared};
 use crate::clock::Clock;
+use crate::link::{Flight, Link};
 use crate::measure::{Interval, Recorder, Window};
 
 /// One load on one thread, with its connections open.

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use super::svg::{Curve, curve, escape};
 use super::{html, table};
+use crate::columns;
 use crate::figure::Figure;
 use crate::scale::{Point, Scaled, Scaling};
 use crate::units::{digits, nanos};
@@ -66,7 +67,7 @@ pub(crate) fn text(scaled: &Scaled) -> String {
     let mut out = format!("{}: {}\n\n", scaled.load, scaled.about);
     if !scaled.points.is_empty() {
         let (head, rows) = cells(scaled);
-        out += &table::render(&head.iter().map(String::as_str).collect::<Vec<_>>(), &rows);
+        out += &columns::render(&head.iter().map(String::as_str).collect::<Vec<_>>(), &rows);
     }
     for note in notes(scaled) {
         let _ = writeln!(out, "{note}");

@@ -14,8 +14,8 @@ use wire::msg::share_acknowledge::ShareAcknowledgeRequest;
 use wire::msg::share_fetch::ShareFetchRequest;
 use wire::primitives::Uuid;
 
-use super::{Bounds, LEADERS_LIMIT, Setup, brokers, portion};
-use crate::control::Control;
+use super::{LEADERS_LIMIT, Setup, brokers, portion};
+use crate::control::{Bounds, Control};
 use crate::load::queue::{Consumer, Consumers, QueuePlan};
 use crate::load::share;
 use crate::load::worker::Part;

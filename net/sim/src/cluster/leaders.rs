@@ -107,7 +107,7 @@ const SESSION_END_MAX: Duration = Duration::from_secs(15);
 mod tests {
     use super::*;
     use crate::faults::Fault;
-    use crate::run::Options;
+    use crate::options::Options;
 
     /// The planted bug `late-epoch` forces the first fault too; this shows that the fault alone is harmless.
     #[test]

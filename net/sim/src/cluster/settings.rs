@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use crate::node::Node;
+use crate::node::{Node, node_settings};
+use crate::options::Options;
 use crate::rng::Rng;
-use crate::run::{Options, node_settings};
 
 /// The index ranges of the nodes that are brokers and controllers.
 pub(super) struct Layout {

@@ -9,7 +9,7 @@ use wire::primitives::Uuid;
 
 use super::Report;
 use crate::history::History;
-use crate::tier::history::{Remote, TierStep, epoch_at};
+use crate::history::tier::{Remote, TierStep, epoch_at};
 
 pub(super) fn check(history: &History, report: &mut Report) {
     history.tier.replay(|at, step, remote| {

@@ -4,8 +4,8 @@
 use engine::tier::record::SegmentState;
 
 use super::Report;
+use crate::history::tier::{Expiry, TierStep};
 use crate::history::{Event, History};
-use crate::tier::history::{Expiry, TierStep};
 
 pub(super) fn check(history: &History, report: &mut Report) {
     let is_deleted = |topic| {

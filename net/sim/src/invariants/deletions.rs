@@ -4,7 +4,7 @@ use engine::tier::record::SegmentState;
 
 use super::Report;
 use crate::history::History;
-use crate::tier::history::TierStep;
+use crate::history::tier::TierStep;
 
 pub(super) fn check(history: &History, report: &mut Report) {
     history.tier.replay(|at, step, remote| {

@@ -5,8 +5,8 @@ use engine::producer::snapshot;
 use engine::tier::fact::{Occasion, ReplicaState};
 
 use super::Report;
+use crate::history::tier::{TierStep, epoch_at};
 use crate::history::{History, Place};
-use crate::tier::history::{TierStep, epoch_at};
 
 pub(super) fn check(history: &History, report: &mut Report) {
     for (at, step) in &history.tier.steps {

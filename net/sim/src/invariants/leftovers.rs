@@ -8,9 +8,8 @@ use engine::tier::names::{ObjectKind, ObjectNames};
 use engine::tier::record::{RemoteSegment, SegmentState};
 use replication::image::{ConfigResource, Image};
 
+use crate::history::tier::{PREFIX, Remote, parse};
 use crate::history::{History, Place};
-use crate::tier::history::Remote;
-use crate::tier::{PREFIX, parse};
 
 /// What the bucket holds.
 pub(crate) struct Contents {

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Report;
+use crate::history::tier::Expiry;
 use crate::history::{Batch, Event, History, Place};
-use crate::tier::history::Expiry;
 
 pub(super) fn check(history: &History, report: &mut Report) {
     let mut highest: BTreeMap<Place, i64> = BTreeMap::new();

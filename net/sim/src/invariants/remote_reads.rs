@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use super::Report;
+use crate::history::tier::Expiry;
 use crate::history::{Event, History, Place};
-use crate::tier::history::Expiry;
 
 pub(super) fn check(history: &History, report: &mut Report) {
     if history.tier.steps.is_empty() {

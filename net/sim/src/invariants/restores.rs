@@ -3,7 +3,7 @@
 
 use super::Report;
 use crate::history::History;
-use crate::tier::history::Restored;
+use crate::history::tier::Restored;
 
 pub(super) fn check(history: &History, report: &mut Report) {
     for Restored { place, uploaded, audit } in &history.tier.restored {

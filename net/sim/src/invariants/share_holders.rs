@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::Report;
-use crate::deliveries::{Deliveries, Delivery, LOCK_DURATION};
 use crate::history::History;
+use crate::history::deliveries::{Deliveries, Delivery, LOCK_DURATION};
 
 pub(super) fn check(history: &History, report: &mut Report) {
     let deliveries = &history.deliveries;

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use super::Report;
-use crate::deliveries::{Deliveries, Delivery};
+use crate::history::deliveries::{Deliveries, Delivery};
 use crate::history::{Event, History, Place};
 
 pub(super) fn check(history: &History, report: &mut Report) {

@@ -2,8 +2,8 @@
 //! Kafka, only a deposed leader that has not noticed yet may still deliver it.
 
 use super::Report;
-use crate::deliveries::Exchange;
 use crate::history::History;
+use crate::history::deliveries::Exchange;
 
 pub(super) fn check(history: &History, report: &mut Report) {
     for ((place, offset), all) in history.deliveries.by_record() {

@@ -1,7 +1,6 @@
 //! Tiered storage in a run: the nodes' settings, the faults of the bucket, and the record of what the nodes
 //! do with it. The other clients and faults are those of any run.
 
-pub(crate) mod history;
 mod restore;
 mod store_faults;
 
@@ -12,12 +11,12 @@ use std::time::Duration;
 use engine::rt::sim::{Bucket, BucketStep, NodeId, World};
 use engine::rt::store::{Action, Request};
 use engine::tier::fact::{Occasion, TierFact};
-use engine::tier::names::{ObjectKind, ObjectNames, ParsedName};
+use engine::tier::names::{ObjectKind, ObjectNames};
 use engine::tier::record::{MetadataRecord, SegmentState};
 use wire::plant::Plant;
 
-use self::history::{TierStep, place};
 use self::restore::Loss;
+use crate::history::tier::{PREFIX, TierStep, parse, place};
 use crate::invariants::leftovers::{self, Contents};
 use crate::rng::Rng;
 use crate::workload::{Client, Scene, tiered};
@@ -211,12 +210,6 @@ fn note_request(scene: &Scene, node: NodeId, request: &Request) {
     }
 }
 
-/// `None` for our own objects, such as backups.
-pub(crate) fn parse(key: &str) -> Option<ParsedName> {
-    ParsedName::of(PREFIX, key)
-}
-
-pub(crate) const PREFIX: &str = "sim/";
 /// How long a request takes while the store hangs.
 const HANG: Duration = Duration::from_secs(16);
 /// Longer than the longest pauses between retries, and some rounds of the sweeper.

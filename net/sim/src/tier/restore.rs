@@ -10,7 +10,7 @@ use std::time::Duration;
 use engine::rt::sim::{Bucket, BucketCopy, SimOptions, World};
 use wire::plant::Plant;
 
-use super::history::{Expiry, Restored};
+use crate::history::tier::{Expiry, Restored};
 use crate::history::{History, Place};
 use crate::node::Node;
 use crate::rng::Rng;

@@ -17,7 +17,7 @@ use super::admin::SHARED;
 use super::audit::{PATIENCE, whole};
 use super::transactions::LEDGER;
 use crate::history::Place;
-use crate::tier::history::Expiry;
+use crate::history::tier::Expiry;
 
 type Configs = &'static [(&'static str, &'static str)];
 

@@ -28,9 +28,9 @@ use wire::schema;
 
 pub(crate) use self::owners::Owners;
 pub(crate) use self::settling::Settling;
-use super::link::Flight;
 use super::{Books, Cx, Load};
 use crate::control::{TopicView, code_name, encode_frame};
+use crate::link::Flight;
 use crate::workload::{Group, Measured, Protocol};
 
 /// Versions of the requests that members send.

@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::Member;
+use crate::options::GroupType;
 use crate::rng::Rng;
-use crate::run::GroupType;
 use crate::workload::Scene;
 use crate::workload::share::ShareGroup;
 

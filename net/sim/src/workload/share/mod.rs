@@ -17,8 +17,8 @@ use self::session::Session;
 use super::admin::SHARED;
 use super::produce::{Size, prepare};
 use super::{Client, Scene, plain};
-use crate::deliveries::LOCK_DURATION;
 use crate::history::Place;
+use crate::history::deliveries::LOCK_DURATION;
 use crate::rng::Rng;
 
 /// The share group of a run.

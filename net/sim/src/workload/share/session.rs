@@ -9,8 +9,8 @@ use wire::error_code::ErrorCode;
 use super::Consumer;
 use super::requests::{Outcome, Request, Response};
 use crate::client::PATIENCE;
-use crate::deliveries::{Delivery, Exchange};
 use crate::history::Place;
+use crate::history::deliveries::{Delivery, Exchange};
 
 /// A share session.
 pub(super) struct Session {

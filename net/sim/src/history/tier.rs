@@ -12,7 +12,7 @@ use engine::tier::names::ParsedName;
 use engine::tier::record::{MetadataRecord, SegmentState};
 use wire::primitives::Uuid;
 
-use crate::history::{Audit, Place};
+use super::{Audit, Place};
 
 /// The part of a run's history that concerns tiered storage.
 #[derive(Debug, Default)]
@@ -211,3 +211,10 @@ pub(crate) fn place(topic: TopicId, partition: i32) -> Place {
 pub(crate) fn epoch_at(epochs: &[(i32, i64)], offset: i64) -> Option<i32> {
     epochs.iter().rev().find(|(_, start)| *start <= offset).map(|(epoch, _)| *epoch)
 }
+
+/// `None` for our own objects, such as backups.
+pub(crate) fn parse(key: &str) -> Option<ParsedName> {
+    ParsedName::of(PREFIX, key)
+}
+
+pub(crate) const PREFIX: &str = "sim/";

@@ -8,7 +8,7 @@ use engine::ids::{BrokerId, PartitionId, TopicId};
 use replication::fact::Fact;
 use replication::image::Image;
 
-use crate::history::Place;
+use super::Place;
 use crate::record::RecordId;
 
 /// What the share consumers of a run have received and acknowledged.

@@ -1,6 +1,9 @@
 //! The history of a run: what clients did and saw, in order of virtual time. The invariants check
 //! only this.
 
+pub(crate) mod deliveries;
+pub(crate) mod tier;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
@@ -11,10 +14,10 @@ use replication::image::Image;
 use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 
-use crate::deliveries::Deliveries;
+use self::deliveries::Deliveries;
+use self::tier::TierHistory;
 use crate::faults::Fault;
 use crate::record::RecordId;
-use crate::tier::history::TierHistory;
 
 /// A partition of one incarnation of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
