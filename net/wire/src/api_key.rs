@@ -121,11 +121,11 @@ impl ApiKey {
     #[must_use]
     pub const fn capability(self) -> Option<&'static str> {
         match self {
-            Self::DescribeFacts => Some(crate::msg::describe_facts::CAPABILITY),
-            Self::JoinCluster => Some(crate::msg::join_cluster::CAPABILITY),
-            Self::ShareInspect => Some(crate::msg::share_inspect::CAPABILITY),
-            Self::ManageTier => Some(crate::msg::manage_tier::CAPABILITY),
-            Self::RestoreMetadata => Some(crate::msg::restore_metadata::CAPABILITY),
+            Self::DescribeFacts => Some("facts"),
+            Self::JoinCluster => Some("join"),
+            Self::ShareInspect => Some("queues"),
+            Self::ManageTier => Some("tier"),
+            Self::RestoreMetadata => Some("restore"),
             _ => None,
         }
     }

@@ -3,7 +3,7 @@
 //! A nested length opens a [`Cursor::sub`] window, so nothing inside can read outside it.
 
 use crate::error::{DecodeError, DecodeFault};
-use crate::primitives::Uuid;
+use crate::uuid::Uuid;
 
 type Result<T> = std::result::Result<T, DecodeError>;
 

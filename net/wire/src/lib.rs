@@ -26,4 +26,5 @@ pub mod plant;
 pub mod primitives;
 pub mod record;
 pub mod schema;
+mod uuid;
 pub mod writer;

@@ -13,45 +13,11 @@
 //! A string holds at most 32 767 bytes. Text that is not UTF-8 is rejected, whereas Kafka would
 //! insert replacement characters.
 
-use std::fmt;
-use std::str::FromStr;
-
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-
 use crate::cursor::Cursor;
 use crate::error::{DecodeError, DecodeFault, EncodeError};
 use crate::schema::{At, Nullable, Shape, Value};
+pub use crate::uuid::{ParseUuidError, Uuid};
 use crate::writer::Writer;
-
-/// A 128-bit id as Kafka writes it: 16 bytes on the wire, 22 characters of unpadded base64url
-/// in text.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct Uuid(pub [u8; 16]);
-
-impl Uuid {
-    /// "No id": what the protocol sends where a topic id is not known.
-    pub const ZERO: Self = Self([0; 16]);
-
-    /// Id of `__cluster_metadata`, and of an unassigned log directory: (0, 1).
-    pub const ONE: Self = Self([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
-
-    /// Whether this is [`Uuid::ZERO`].
-    #[must_use]
-    pub fn is_zero(self) -> bool {
-        self == Self::ZERO
-    }
-}
-
-impl fmt::Display for Uuid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut text = [0u8; 22];
-        let len = URL_SAFE_NO_PAD.encode_slice(self.0, &mut text).map_err(|_| fmt::Error)?;
-        f.write_str(
-            std::str::from_utf8(text.get(..len).unwrap_or_default()).map_err(|_| fmt::Error)?,
-        )
-    }
-}
 
 /// Record batches inside a request or response.
 ///
@@ -93,20 +59,6 @@ impl<'a> Records<'a> {
             Self::Inline(bytes) => Some(bytes),
             Self::Spliced { .. } => None,
         }
-    }
-}
-
-/// The text is not 22 characters of base64url.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not an id of 22 base64url characters")]
-pub struct ParseUuidError;
-
-impl FromStr for Uuid {
-    type Err = ParseUuidError;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| ParseUuidError)?;
-        bytes.try_into().map(Self).map_err(|_| ParseUuidError)
     }
 }
 
@@ -280,6 +232,7 @@ fn text(bytes: &[u8]) -> Result<&str, DecodeFault> {
 pub(crate) mod read {
     use crate::cursor::Cursor;
     use crate::error::{DecodeError, DecodeFault};
+    use crate::writer::STRING_LEN_MAX;
 
     pub(crate) fn string_len(
         cur: &mut Cursor<'_>,
@@ -287,8 +240,8 @@ pub(crate) mod read {
     ) -> Result<Option<usize>, DecodeError> {
         let len = if compact { cur.compact_len()? } else { cur.len16()? };
         match len {
-            Some(len) if len > super::STRING_LEN_MAX => {
-                Err(DecodeFault::TooLong { len, max: super::STRING_LEN_MAX }.into())
+            Some(len) if len > STRING_LEN_MAX => {
+                Err(DecodeFault::TooLong { len, max: STRING_LEN_MAX }.into())
             }
             len => Ok(len),
         }
@@ -315,9 +268,6 @@ pub(crate) mod write_null {
         if compact { w.uvarint(0) } else { w.i32(-1) }
     }
 }
-
-/// Kafka's strings have 16-bit lengths. Like Kafka, we apply that limit to the compact form too.
-pub(crate) const STRING_LEN_MAX: usize = i16::MAX as usize;
 
 #[cfg(test)]
 mod tests {

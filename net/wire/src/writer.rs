@@ -11,7 +11,7 @@
 //! ```
 
 use crate::error::EncodeError;
-use crate::primitives::{STRING_LEN_MAX, Uuid};
+use crate::uuid::Uuid;
 
 /// The position of bytes that are sent with the head but not stored in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -344,6 +344,9 @@ impl Writer {
 fn spliced(splices: &[Splice]) -> usize {
     splices.iter().map(|splice| splice.len as usize).sum()
 }
+
+/// Kafka's strings have 16-bit lengths. Like Kafka, we apply that limit to the compact form too.
+pub(crate) const STRING_LEN_MAX: usize = i16::MAX as usize;
 
 #[cfg(test)]
 mod tests {

@@ -1,5 +1,5 @@
 //! DescribeFacts (21000), v0: what only one node knows. This API is Odradek's own. It is not among
-//! the API keys of ApiVersions; a node that serves it lists the capability [`CAPABILITY`] there.
+//! the API keys of ApiVersions; a node that serves it lists the capability `facts` there.
 //!
 //! A request selects [sections](section). A later release adds a section as one more bit and one
 //! more tagged field, and the response's `sections` tells the caller which ones it got. A number
@@ -10,9 +10,6 @@ use crate::error_code::ErrorCode;
 use crate::msg::describe_log_dirs::DescribeLogDirsResponse;
 use crate::primitives::Uuid;
 use crate::schema::wire;
-
-/// The capability that announces this API.
-pub const CAPABILITY: &str = "facts";
 
 /// The most entries of `positions` that a node looks up for one request.
 pub const POSITIONS_MAX: usize = 256;

@@ -4,9 +4,6 @@
 use crate::list::List;
 use crate::schema::wire;
 
-/// The capability that announces this API.
-pub const CAPABILITY: &str = "join";
-
 wire! {
     /// The node that joins. A request without any address only looks up the controllers, and any
     /// node serves it.

@@ -6,9 +6,6 @@
 use crate::primitives::Uuid;
 use crate::schema::wire;
 
-/// The capability that announces this API.
-pub const CAPABILITY: &str = "tier";
-
 /// What a job does.
 pub mod action {
     /// Reports the newest backup, and whether a restore keeps the cluster from changing the store.

@@ -4,9 +4,6 @@
 use crate::record::backup::{RestoredSetting, RestoredTopic};
 use crate::schema::wire;
 
-/// The capability that announces this API.
-pub const CAPABILITY: &str = "restore";
-
 wire! {
     /// One step of a restore. Repeating it changes nothing.
     request RestoreMetadataRequest 21004, 0..=0, flexible 0 {

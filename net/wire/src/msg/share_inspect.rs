@@ -3,9 +3,6 @@
 
 use crate::schema::wire;
 
-/// The capability that announces this API.
-pub const CAPABILITY: &str = "queues";
-
 /// What a request does before it lists the records.
 pub mod action {
     /// Nothing.
