@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cold::Collect;
+
 use crate::error::ConfigError;
 use crate::keys::{self, foreign};
 use crate::kind::Kind;
@@ -81,7 +83,7 @@ pub fn apply(
             Op::Set => Some(operand()?.to_owned()),
             Op::Append => {
                 let mut parts = list(resource, current, alteration.key, "APPEND")?;
-                let mut known: BTreeSet<_> = parts.iter().cloned().collect();
+                let mut known: BTreeSet<_> = parts.iter().cloned().cold_collect();
                 for part in split(operand()?) {
                     if known.insert(part.clone()) {
                         parts.push(part);
@@ -91,7 +93,7 @@ pub fn apply(
             }
             Op::Subtract => {
                 let mut parts = list(resource, current, alteration.key, "SUBTRACT")?;
-                let gone: BTreeSet<_> = split(operand()?).collect();
+                let gone: BTreeSet<_> = split(operand()?).cold_collect();
                 parts.retain(|old| !gone.contains(old));
                 Some(parts.join(","))
             }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
+use cold::Collect;
+
 use crate::error::Origin;
 use crate::file::Entry;
 use crate::jaas::{self, Mistake};
@@ -59,7 +61,7 @@ pub struct ClientLogin {
 pub fn resolve(properties: &mut BTreeMap<String, String>) -> Result<(), String> {
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    resolve_with(properties, &variables.collect())
+    resolve_with(properties, &variables.cold_collect())
 }
 
 fn resolve_with(

@@ -5,6 +5,7 @@
 
 use std::path::Path;
 
+use cold::Sort;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -115,7 +116,7 @@ pub(crate) fn toml(path: &Path, text: &str) -> Result<Vec<Entry>, Vec<LoadError>
         }
     }
     let Reader { mut entries, mut errors, .. } = reader;
-    entries.sort_by_key(|(at, _)| *at);
+    entries.cold_sort_by_key(|(at, _)| *at);
     let entries: Vec<Entry> = entries.into_iter().map(|(_, entry)| entry).collect();
     for (i, entry) in entries.iter().enumerate() {
         // TOML rejects duplicate keys, but does not see `"a.b"` and `a.b` as duplicates.

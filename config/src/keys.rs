@@ -74,11 +74,17 @@ macro_rules! keys {
             pub(crate) fn read(
                 mut value: impl FnMut(&'static $crate::table::Key) -> $crate::value::Value,
             ) -> Self {
+                Self::read_rows(&mut value)
+            }
+
+            /// Not generic, because it has code for each of up to hundreds of fields.
+            fn read_rows(
+                value: &mut dyn FnMut(&'static $crate::table::Key) -> $crate::value::Value,
+            ) -> Self {
                 // Struct fields are evaluated in the order written, which is the order of the rows.
-                let mut rows = $TABLE.iter();
-                let mut next = || value(rows.next().expect("each field is one row"));
+                let mut values = $TABLE.iter().map(value);
                 Self { $( $(
-                    $field: <$crate::keys::columns::$column as $crate::value::Typed>::read(&next()),
+                    $field: $crate::value::read_next::<$crate::keys::columns::$column>(&mut values),
                 )+ )+ }
             }
         }

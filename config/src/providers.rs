@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, io};
 
+use cold::Collect;
+
 use crate::error::LoadError;
 use crate::file::Entry;
 use crate::keys::Settings;
@@ -101,7 +103,7 @@ impl Providers {
             };
             Ok((name.to_owned(), provider))
         });
-        declared.collect::<Result<_, _>>().map(Self)
+        Ok(Self(declared.collect::<Result<Vec<_>, _>>()?.into_iter().cold_collect()))
     }
 
     /// Replaces the references in `value`. A `${…}` that names no provider is kept, because it may

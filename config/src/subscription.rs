@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cold::Collect;
 use regex::Regex;
 
 use crate::keys;
@@ -52,7 +53,7 @@ impl Subscription {
         Self {
             interval_ms: interval_ms.unwrap_or(INTERVAL_MS_DEFAULT),
             metrics: list("metrics"),
-            patterns: patterns.collect(),
+            patterns: patterns.cold_collect(),
         }
     }
 

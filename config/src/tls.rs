@@ -2,7 +2,6 @@
 //! one listener, as in `listener.name.<listener>.ssl.keystore.location`.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 use crate::client::{ClientSecurity, ClientTls};
 use crate::error::{LoadError, Origin};

@@ -103,6 +103,12 @@ pub(crate) trait Typed {
     fn read(value: &Value) -> Self::Out;
 }
 
+/// Converts the value of the next row. Not inlined, so that all rows of a column share the code.
+#[inline(never)]
+pub(crate) fn read_next<C: Typed>(values: &mut dyn Iterator<Item = Value>) -> C::Out {
+    C::read(&values.next().expect("each field is one row"))
+}
+
 /// The Rust type behind a column of the key table; see `keys!`. A table imports the choices that it uses.
 macro_rules! rust_type {
     (Bool) => { bool };

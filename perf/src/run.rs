@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::sync::mpsc;
 
 use anyhow::{Context, Result, bail};
+use cold::Sort;
 
 use crate::access::Access;
 use crate::clock::Clock;
-use crate::cold;
 use crate::control::{Bounds, Control, TopicView};
 use crate::cost::{self, Sample};
 use crate::load::member::Settling;
@@ -19,6 +19,7 @@ use crate::load::worker::{Outcome, Part};
 use crate::load::{Books, Errors, Shared};
 use crate::measure::{Percentiles, Window, curve, hlog};
 use crate::open_files;
+use crate::page_cache;
 use crate::progress::Progress;
 use crate::readback::read_back;
 use crate::result::{Direction, LoadResult, RunResult};
@@ -130,7 +131,7 @@ impl Session<'_> {
             ..RunResult::default()
         };
         if self.workload.topic.cold {
-            cold::check(brokers(&self.topic).into_iter().map(|(address, _)| address))?;
+            page_cache::check(brokers(&self.topic).into_iter().map(|(address, _)| address))?;
         }
         // Wait for the leaders: a new partition's leader may be listed before it is ready.
         bounds(control, &self.topic)?;
@@ -156,7 +157,7 @@ impl Session<'_> {
                 if !started.is_empty() {
                     pids = started;
                 }
-                cold::drop_page_cache()?;
+                page_cache::drop_page_cache()?;
                 fresh = Control::open(&self.options.bootstrap, &self.options.access)?;
                 control = &mut fresh;
             }
@@ -345,7 +346,7 @@ impl Session<'_> {
 fn local_listeners(control: &Control, topic: &TopicView) -> Vec<u32> {
     let leaders = brokers(topic).into_iter().map(|(address, _)| address);
     let mut addresses: Vec<_> = leaders.chain([control.address()]).collect();
-    addresses.sort();
+    addresses.cold_sort();
     addresses.dedup();
     let process = |address: SocketAddr| {
         if address.ip().is_loopback() { cost::listener(address) } else { None }

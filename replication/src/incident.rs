@@ -8,6 +8,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 
+use cold::Collect;
 use config::Config;
 use engine::ids::BrokerId;
 
@@ -111,9 +112,10 @@ fn broker_events(delta: &Delta, before: &Image, after: &Image) -> Vec<String> {
     };
     let events: Vec<_> =
         delta.brokers_changed.iter().filter_map(|id| Some((event(*id)?, *id))).collect();
-    let kinds: BTreeSet<_> = events.iter().map(|(kind, _)| *kind).collect();
+    let kinds: BTreeSet<_> = events.iter().map(|(kind, _)| *kind).cold_collect();
     let phrase = |kind: (&str, &str)| {
-        let ids: BTreeSet<_> = events.iter().filter(|it| it.0 == kind).map(|it| it.1).collect();
+        let ids: BTreeSet<_> =
+            events.iter().filter(|it| it.0 == kind).map(|it| it.1).cold_collect();
         format!("{} {}", brokers(&ids), if ids.len() == 1 { kind.0 } else { kind.1 })
     };
     kinds.into_iter().map(phrase).collect()

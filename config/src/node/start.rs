@@ -1,8 +1,10 @@
 //! Builds a node's configuration from its static settings, and checks consistency between keys.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+
+use cold::Collect;
 
 use super::{Config, Inner};
 use crate::client::ClientLogin;
@@ -12,7 +14,7 @@ use crate::error::{LoadError, Origin};
 use crate::file::Entry;
 use crate::keys::{self, Settings};
 use crate::layer::{Layers, Static};
-use crate::listener::{self, Advertised, Fault, Listener};
+use crate::listener::{Advertised, Fault, Listener};
 use crate::listener_settings::PerListenerSettings;
 use crate::logins::Logins;
 use crate::node_listeners::{self, HostName, Listeners, between};
@@ -119,7 +121,7 @@ impl Config {
             controller_advertised: controllers_advertised,
             members,
             stores: stores.clone(),
-            limits: all.iter().map(limits).collect(),
+            limits: all.iter().map(limits).cold_collect(),
             token_secret: secret(&layers, "delegation.token.secret.key"),
             admin_token: secret(&layers, "odradek.admin.token"),
             log_dirs: settings.log_dirs.iter().map(PathBuf::from).collect(),

@@ -13,7 +13,9 @@ pub use sort::Sort;
 /// `collect` without the sort and the bulk insertion that a B-tree's `FromIterator` compiles.
 pub trait Collect: Iterator + Sized {
     /// Inserts the items one by one. Of equal keys, a map keeps the last value, as with `collect`.
-    fn cold_collect<C: Default + Extend<Self::Item>>(self) -> C {
+    ///
+    /// The bound `FromIterator` only lets the compiler infer the same types as for `collect`.
+    fn cold_collect<C: Default + Extend<Self::Item> + FromIterator<Self::Item>>(self) -> C {
         let mut collection = C::default();
         collection.extend(self);
         collection

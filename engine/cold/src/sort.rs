@@ -19,12 +19,23 @@ pub trait Sort<T> {
     fn cold_sort_by_key<K: Ord>(&mut self, mut key: impl FnMut(&T) -> K) {
         self.cold_sort_by(|a, b| key(a).cmp(&key(b)));
     }
+
+    /// Like `sort_by_cached_key`: calls `key` once for each element, in order, if there are several.
+    fn cold_sort_by_cached_key<K: Ord>(&mut self, key: impl FnMut(&T) -> K);
 }
 
 impl<T> Sort<T> for [T] {
     fn cold_sort_by(&mut self, mut compare: impl FnMut(&T, &T) -> Ordering) {
         if self.len() > 1 {
             let sources = sorted_positions(self.len(), &mut |a, b| compare(&self[a], &self[b]));
+            permute(sources, &mut |a, b| self.swap(a, b));
+        }
+    }
+
+    fn cold_sort_by_cached_key<K: Ord>(&mut self, key: impl FnMut(&T) -> K) {
+        if self.len() > 1 {
+            let keys: Vec<K> = self.iter().map(key).collect();
+            let sources = sorted_positions(self.len(), &mut |a, b| keys[a].cmp(&keys[b]));
             permute(sources, &mut |a, b| self.swap(a, b));
         }
     }
@@ -70,6 +81,22 @@ mod tests {
                 list.cold_sort_by_key(|(key, _)| *key);
                 assert_eq!(list, expected);
             }
+        }
+    }
+
+    /// The simulator's keys are random numbers, so each call shows in its histories.
+    #[test]
+    fn cached_keys_are_computed_as_the_standard_library_computes_them() {
+        for len in 0..40_usize {
+            let key = |calls: &mut Vec<usize>, item: usize| {
+                calls.push(item);
+                calls.len() * 7 % 5
+            };
+            let (mut list, mut calls): (Vec<_>, _) = ((0..len).collect(), Vec::new());
+            let (mut expected, mut expected_calls) = (list.clone(), Vec::new());
+            expected.sort_by_cached_key(|item| key(&mut expected_calls, *item));
+            list.cold_sort_by_cached_key(|item| key(&mut calls, *item));
+            assert_eq!((list, calls), (expected, expected_calls));
         }
     }
 

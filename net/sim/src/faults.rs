@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
+use cold::Sort;
 use engine::rt::sim::{Crash, DiskOp};
 
 use crate::rng::Rng;
@@ -215,7 +216,7 @@ pub(crate) fn plan(rng: &mut Rng, operations: u32) -> Vec<(u32, Fault)> {
     for _ in 0..rng.below(4) {
         plan.push((moment(rng, operations), *rng.pick(&Fault::ALL[Fault::FIRST..])));
     }
-    plan.sort_unstable();
+    plan.cold_sort();
     plan
 }
 
@@ -227,7 +228,7 @@ pub(crate) fn plan_for_cluster(rng: &mut Rng, operations: u32) -> Vec<(u32, Faul
     for _ in 0..rng.between(2, 5) {
         plan.push((moment(rng, operations), *rng.pick(&Fault::OF_CLUSTERS)));
     }
-    plan.sort_unstable();
+    plan.cold_sort();
     plan
 }
 

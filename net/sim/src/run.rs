@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::Sort;
 use engine::ids::{BrokerId, CoreId};
 use engine::rt::Rt;
 use engine::rt::sim::{Crash, LinkOptions, NodeId, SimOptions, World};
@@ -488,11 +489,11 @@ async fn closed_segments(rt: Rt) -> Vec<(PathBuf, u64)> {
         let files = rt.list_dir(&dir).await.unwrap_or_default().into_iter();
         let logs = files.filter(|file| file.name.to_string_lossy().ends_with(".log"));
         let mut logs: Vec<_> = logs.map(|file| (dir.join(&file.name), file.len)).collect();
-        logs.sort();
+        logs.cold_sort();
         logs.pop();
         found.extend(logs.into_iter().filter(|(_, len)| *len > 0));
     }
-    found.sort();
+    found.cold_sort();
     found
 }
 

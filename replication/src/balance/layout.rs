@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cold::Collect;
 use engine::ids::BrokerId;
 use smallvec::SmallVec;
 
@@ -67,7 +68,7 @@ impl<'a> Layout<'a> {
             now: Vec::with_capacity(cluster.partitions.len()),
             reasons: vec![None; cluster.partitions.len()],
         };
-        let mut indices: BTreeMap<_, _> = layout.ids.iter().copied().zip(0..).collect();
+        let mut indices: BTreeMap<_, _> = layout.ids.iter().copied().zip(0..).cold_collect();
         for partition in &cluster.partitions {
             let mut replicas = SmallVec::new();
             for id in partition.target() {

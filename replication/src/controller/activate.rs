@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cold::Collect;
 use config::TopicConfig;
 use engine::ids::{BrokerId, Offset};
 use wire::primitives::Uuid;
@@ -102,7 +103,7 @@ impl Controller {
                 .features
                 .iter()
                 .map(|(name, range)| (name.as_str().into(), *range))
-                .collect(),
+                .cold_collect(),
         };
         let record = register_controller(&node);
         self.decide(vec![record.into()], Ok(()))

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use cold::Collect;
 use engine::ids::{BrokerId, PartitionId, TopicId};
 use wire::primitives::Uuid;
 use wire::record::metadata::PartitionChangeRecord;
@@ -207,7 +208,8 @@ impl<'a> Change<'a> {
             self.elr.clear();
             return;
         }
-        let candidates: BTreeSet<_> = self.elr.iter().chain(&self.partition.isr).copied().collect();
+        let candidates: BTreeSet<_> =
+            self.elr.iter().chain(&self.partition.isr).copied().cold_collect();
         let eligible = candidates
             .into_iter()
             .filter(|broker| self.replicas.contains(broker))
@@ -340,7 +342,7 @@ impl<'a> Change<'a> {
             .chain(self.unclean_shutdown)
             .filter(|id| is_outside(id) && self.replicas.contains(id))
             .filter(|_| !is_unclean && self.isr.len() < min_isr)
-            .collect();
+            .cold_collect();
         let known: Vec<_> = match leader.is_some() && crashed.is_empty() {
             true => Vec::new(),
             false => last_leader.into_iter().chain(crashed).collect(),

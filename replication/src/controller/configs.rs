@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cold::Collect;
 use config::alter::{self, Alteration, Op};
 use config::{BrokerScope, ConfigError};
 use engine::ids::BrokerId;
@@ -204,7 +205,7 @@ impl Controller {
             }
             ConfigsChange::Replace(entries) => {
                 let set = entries.iter();
-                set.filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect()
+                set.filter_map(|(key, value)| Some((key.clone(), value.clone()?))).cold_collect()
             }
         };
         Ok((before, after))
@@ -267,7 +268,7 @@ pub fn check_keys(change: &ConfigsChange) -> Result<(), Refusal> {
             entries.iter().map(|(key, value)| (key.as_str(), value.is_none())).collect()
         }
     };
-    if entries.iter().map(|(key, _)| key).collect::<BTreeSet<_>>().len() != entries.len() {
+    if entries.iter().map(|(key, _)| key).cold_collect::<BTreeSet<_>>().len() != entries.len() {
         return invalid_request("Error due to duplicate config keys");
     }
     let nulls: Vec<&str> = entries.iter().filter(|(_, null)| *null).map(|(key, _)| *key).collect();
@@ -334,7 +335,7 @@ fn records(
 ) -> Vec<MetadataRecord> {
     let changed = |key: &String| before.get(key) != after.get(key) || again.contains(key.as_str());
     let keys: BTreeSet<&String> =
-        before.keys().chain(after.keys()).filter(|key| changed(key)).collect();
+        before.keys().chain(after.keys()).filter(|key| changed(key)).cold_collect();
     // If a client asks to delete a key that is not set, a record is written for that too.
     let absent =
         again.iter().filter(|key| !before.contains_key(**key) && !after.contains_key(**key));

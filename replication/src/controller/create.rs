@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cold::Collect;
 use config::TopicConfig;
 use engine::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use wire::record::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
@@ -176,7 +177,7 @@ impl Controller {
             ));
         }
         let set = sent.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
-        let map: ConfigMap = set.collect();
+        let map: ConfigMap = set.cold_collect();
         configs::check_lengths(&map)?;
         let checked = match internal {
             true => config::validate_internal_overrides(&map),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cold::Collect;
 use wire::record::metadata::{
     MetadataRecord, RemoveUserScramCredentialRecord, UserScramCredentialRecord,
 };
@@ -34,7 +35,7 @@ impl AlterCredentials {
     /// The distinct users that the request names.
     #[must_use]
     pub fn users(&self) -> BTreeSet<String> {
-        self.0.iter().map(|change| change.user.clone()).collect()
+        self.0.iter().map(|change| change.user.clone()).cold_collect()
     }
 }
 

@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use cold::Sort;
 use engine::ids::{BrokerId, PartitionId, TopicId};
 use wire::primitives::Uuid;
 use wire::record::metadata::BrokerRegistrationChangeRecord;
@@ -142,7 +143,7 @@ impl Controller {
             }
         }
         let eligible = self.decide(records, ());
-        keys.sort_unstable();
+        keys.cold_sort();
         keys.dedup();
         let records = self.elect_most_complete(now, &keys);
         eligible.then(self.decide(records, ()))

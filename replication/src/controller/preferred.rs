@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::Collect;
 use engine::ids::BrokerId;
 
 use super::change::Election;
@@ -58,7 +59,7 @@ impl Returns {
             });
             Some((key, wait))
         });
-        waits.collect()
+        waits.cold_collect()
     }
 }
 

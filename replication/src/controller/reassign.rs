@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use cold::Collect;
 use engine::ids::{BrokerId, PartitionId};
 
 use super::change::Election;
@@ -137,7 +138,7 @@ impl Controller {
             a.iter()
                 .copied()
                 .filter(|x| !b.contains(x))
-                .collect::<BTreeSet<_>>()
+                .cold_collect::<BTreeSet<_>>()
                 .into_iter()
                 .collect()
         };

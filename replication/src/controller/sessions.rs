@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::Collect;
 use engine::ids::BrokerId;
 
 use crate::image::Brokers;
@@ -45,7 +46,7 @@ impl Sessions {
             is_doubted: !broker.fenced,
             reports_logs: None,
         };
-        Self { by_id: brokers.iter().map(|broker| (broker.id, session(broker))).collect() }
+        Self { by_id: brokers.iter().map(|broker| (broker.id, session(broker))).cold_collect() }
     }
 
     /// Notes a registration at `offset`. The session starts only with a heartbeat.

@@ -13,6 +13,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use cold::Sort;
 use engine::ids::CoreId;
 
 use super::{Move, PartitionKey, first_owner};
@@ -72,7 +73,7 @@ impl HotPartitions {
             }
         }
         let mut quietest: Vec<_> = (0..).map(CoreId).take(cores).collect();
-        quietest.sort_by_key(|core| totals[core.index()]);
+        quietest.cold_sort_by_key(|core| totals[core.index()]);
         let mut targets = quietest.iter().copied().peekable();
         let before = std::mem::replace(&mut self.streaks, vec![0; cores]);
         let mut moves = Vec::new();

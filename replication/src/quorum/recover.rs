@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::Collect;
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use wire::primitives::Uuid;
 
@@ -207,7 +208,7 @@ fn static_voters(config: &QuorumConfig, ids: &[BrokerId]) -> VoterSet {
         let endpoints = if id == config.node { config.endpoints.clone() } else { Vec::new() };
         (id, Voter { directory: Uuid::ZERO, endpoints, kraft_version: OWN_KRAFT_VERSIONS })
     };
-    VoterSet { voters: ids.iter().map(voter).collect() }
+    VoterSet { voters: ids.iter().map(voter).cold_collect() }
 }
 
 fn check_lone_voter(config: &QuorumConfig, set: &VoterSet) -> Result<(), StartError> {

@@ -5,6 +5,7 @@
 //! delete a snapshot, the log start offset moves to the end of the next one, and whole segments
 //! below it are deleted too.
 
+use cold::Sort;
 use engine::ids::Offset;
 
 use super::snapshot::SnapshotId;
@@ -47,7 +48,7 @@ pub fn retain(
     now_ms: i64,
 ) -> RetentionPlan {
     let mut ordered = snapshots.to_vec();
-    ordered.sort_unstable_by_key(|snapshot| snapshot.id);
+    ordered.cold_sort_by_key(|snapshot| snapshot.id);
     let mut bytes = log_bytes + ordered.iter().map(|snapshot| snapshot.bytes).sum::<u64>();
     let mut plan = RetentionPlan::default();
     for pair in ordered.windows(2) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cold::Collect;
 use engine::ids::{BrokerId, Offset};
 use wire::primitives::Uuid;
 use wire::record::control::{self, KRaftVersionFeature, VotersRecord};
@@ -157,7 +158,7 @@ pub(super) fn voter_set(record: &VotersRecord) -> VoterSet {
         let directory = voter.voter_directory_id;
         (BrokerId(voter.voter_id), Voter { directory, endpoints, kraft_version })
     };
-    VoterSet { voters: record.voters.iter().map(voter).collect() }
+    VoterSet { voters: record.voters.iter().map(voter).cold_collect() }
 }
 
 #[cfg(test)]

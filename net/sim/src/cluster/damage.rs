@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use cold::Sort;
 use engine::ids::CoreId;
 use engine::rt::Rt;
 use engine::rt::sim::Crash;
@@ -29,7 +30,9 @@ impl Run {
         down.iter().for_each(|place| self.crash(*place, kind));
         self.damage_files(damaged, |rt, rng| Box::pin(damage(rt, rng)));
         // Favour starting the damaged broker first, because then it could be elected leader.
-        down.sort_by_cached_key(|place| (*place != damaged || self.rng.one_in(2), self.rng.next()));
+        down.cold_sort_by_cached_key(|place| {
+            (*place != damaged || self.rng.one_in(2), self.rng.next())
+        });
         for place in down {
             self.start(place);
             self.last(3_000);

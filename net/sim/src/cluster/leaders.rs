@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cold::Sort;
 use engine::ids::{BrokerId, PartitionId, TopicId};
 use engine::rt::sim::Crash;
 use replication::fact::Fact;
@@ -19,7 +20,7 @@ impl Run {
         // `second` is the active controller if possible, so that leaders can move while `first` is
         // cut off.
         let active = self.active_controller();
-        brokers.sort_by_cached_key(|broker| (*broker != active, self.rng.next()));
+        brokers.cold_sort_by_cached_key(|broker| (*broker != active, self.rng.next()));
         let (&[second, first, third, ..], 2..) = (&brokers[..], places.len()) else { return };
         self.scene.history.borrow_mut().outdated = true;
         self.move_leaders(&places, [first, second, third]);

@@ -21,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::Sort;
 use engine::ids::BrokerId;
 use engine::rt::sim::{Crash, NodeId, SimOptions, World};
 use replication::fact::Fact;
@@ -124,7 +125,7 @@ impl Run {
     fn finish(mut self) -> Outcome {
         let mut plan = faults::plan_for_cluster(&mut self.rng, self.scene.operations_max);
         plan.extend(self.forced.map(|fault| (self.scene.operations_max / 3, fault)));
-        plan.sort_unstable();
+        plan.cold_sort();
         self.start_all();
         self.come_up();
         if self.rng.one_in(3) {

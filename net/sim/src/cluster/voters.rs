@@ -5,6 +5,7 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::Sort;
 use engine::rt::Rt;
 use engine::rt::sim::Crash;
 use replication::fact::Fact;
@@ -90,7 +91,7 @@ impl Run {
         let mut kind = faults::crash(&mut self.rng);
         if self.rng.one_in(2) {
             (down, kind) = ((0..self.nodes.len()).collect(), Crash::PowerLoss);
-            down.sort_by_cached_key(|_| self.rng.next());
+            down.cold_sort_by_cached_key(|_| self.rng.next());
         }
         down.iter().for_each(|place| self.crash(*place, kind));
         self.damage_files(damaged, |rt, rng| Box::pin(async move { damage(&rt, rng).await }));

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+use cold::Collect;
 use engine::ids::{BrokerId, TopicId};
 use replication::fact::Fact;
 use replication::image::Image;
@@ -411,7 +412,7 @@ impl History {
 
     /// The last audit of each partition.
     pub(crate) fn last_audits(&self) -> BTreeMap<Place, &Audit> {
-        self.audits.iter().map(|audit| (audit.place, audit)).collect()
+        self.audits.iter().map(|audit| (audit.place, audit)).cold_collect()
     }
 }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::Collect;
 use engine::ids::{BrokerId, PartitionId, TopicId};
 use replication::fact::Fact;
 
@@ -61,7 +62,7 @@ fn leads_again(history: &History, place: Place, stale: i32, floor: i32) -> bool 
     let reads = history.reads.iter().filter(|read| read.place == place);
     let written = reads.flat_map(|read| &read.batches).map(|batch| batch.epoch);
     let next_written = written.filter(|epoch| *epoch > stale).min();
-    history.several && keeps_records(&leads.collect(), stale, floor, next_written)
+    history.several && keeps_records(&leads.cold_collect(), stale, floor, next_written)
 }
 
 /// Whether a replaced leader may have kept the records that it appended late. It must lead again no later

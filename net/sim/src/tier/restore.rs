@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::Collect;
 use engine::rt::sim::{Bucket, BucketCopy, SimOptions, World};
 use wire::plant::Plant;
 
@@ -47,7 +48,7 @@ pub(super) async fn await_loss(
         (is_kept && !offsets.is_empty()).then_some((*place, offsets))
     });
     let (objects, wall_ms) = (bucket.copy(), scene.rt.wall_ms());
-    loss.replace(Some(Loss { objects, wall_ms, uploaded: uploaded.collect() }));
+    loss.replace(Some(Loss { objects, wall_ms, uploaded: uploaded.cold_collect() }));
 }
 
 impl Loss {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use cold::Collect;
 use wire::error_code::ErrorCode;
 use wire::msg::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use wire::msg::offset_commit::{
@@ -77,7 +78,7 @@ impl Client {
                 Event::Committed { group, place, .. } => Some((group.clone(), *place)),
                 _ => None,
             });
-            committed.collect()
+            committed.cold_collect()
         };
         let deadline = self.scene.now() + super::audit::PATIENCE;
         for (group, place) in committed {

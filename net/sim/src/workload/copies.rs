@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::Sort;
 use engine::ids::BrokerId;
 use replication::image::Image;
 use wire::error_code::ErrorCode;
@@ -182,7 +183,7 @@ fn leads_in(image: &Image) -> Vec<Lead> {
 }
 
 fn sorted(mut leads: Vec<Lead>) -> Vec<Lead> {
-    leads.sort_by_key(|lead| lead.place);
+    leads.cold_sort_by_key(|lead| lead.place);
     leads.iter_mut().for_each(|lead| lead.in_sync.sort_unstable());
     leads
 }

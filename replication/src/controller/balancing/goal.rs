@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
+use cold::Collect;
 use config::tier::METADATA_TOPIC;
 use engine::ids::BrokerId;
 
@@ -114,7 +115,8 @@ impl Goal {
                 && plan.skipped * 10 <= cluster.partitions.len();
         let notable =
             cluster.partitions.iter().filter(|it| it.bytes_in > 0 || it.pauses_for_copy());
-        let notable: BTreeMap<_, _> = notable.map(|it| ((it.topic.clone(), it.id), it)).collect();
+        let notable: BTreeMap<_, _> =
+            notable.map(|it| ((it.topic.clone(), it.id), it)).cold_collect();
         // Kafka's keys decide when preferred leaders return.
         let moves = plan.moves.into_iter().filter(|it| it.reason != Reason::PreferredLeader);
         let moves = moves.map(|planned| {

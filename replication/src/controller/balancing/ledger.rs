@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cold::Collect;
 use engine::ids::{BrokerId, PartitionId};
 use serde::{Deserialize, Serialize};
 use wire::record::metadata::{ConfigRecord, MetadataRecord};
@@ -84,11 +85,11 @@ impl Ledger {
             (controller.image(), controller.config().odradek_balance_bytes_per_second);
         let mut next = Self { moves, rates: BTreeMap::new() };
         let topics: BTreeSet<_> =
-            self.moves.iter().chain(&next.moves).map(|it| &*it.topic).collect();
+            self.moves.iter().chain(&next.moves).map(|it| &*it.topic).cold_collect();
         let lists = topics.into_iter().filter_map(|topic| self.list(image, &next, topic));
         let mut records: Vec<_> = lists.collect();
         let wanted = next.wanted_rates(rate);
-        for &broker in self.rates.keys().chain(wanted.keys()).collect::<BTreeSet<_>>() {
+        for &broker in self.rates.keys().chain(wanted.keys()).cold_collect::<BTreeSet<_>>() {
             let resource = ConfigResource::broker(BrokerId(broker));
             let is_ours = match image.configs().value(&resource, RATE) {
                 Some(set) => self.rates.get(&broker).is_some_and(|it| it.to_string() == set),
@@ -134,7 +135,10 @@ impl Ledger {
             }
         }
         // Rounded, so that the brokers' configuration does not change with every move.
-        written.into_iter().map(|(id, sum)| (id, rate.max((2 * sum).next_power_of_two()))).collect()
+        written
+            .into_iter()
+            .map(|(id, sum)| (id, rate.max((2 * sum).next_power_of_two())))
+            .cold_collect()
     }
 }
 

@@ -5,6 +5,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
+use cold::{Collect, Sort};
 use wire::primitives::Uuid;
 
 use super::{MemberToAssign, Partitions};
@@ -14,7 +15,7 @@ pub(super) fn assign(
     topics: &BTreeMap<Uuid, i32>,
 ) -> Vec<Partitions> {
     let mut order: Vec<usize> = (0..members.len()).collect();
-    order.sort_by(|a, b| by_name(&members[*a], &members[*b]));
+    order.cold_sort_by(|a, b| by_name(&members[*a], &members[*b]));
     let mut dealt = vec![Partitions::new(); members.len()];
     let mut readers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
     for at in order {
@@ -32,7 +33,7 @@ pub(super) fn assign(
             over -= more;
             let until = next + each + more;
             if until > next {
-                dealt[at].insert(topic, (next..until).collect());
+                dealt[at].insert(topic, (next..until).cold_collect());
             }
             next = until;
         }

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use cold::Sort;
 use wire::primitives::Uuid;
 
 use super::{MemberToAssign, Partitions};
@@ -139,7 +140,7 @@ impl PartialAssignment {
             // Partitions per subscriber, in thousandths.
             i64::from(*count) * 1_000 / i64::try_from(among).unwrap_or(i64::MAX)
         };
-        order.sort_by_key(|it| (std::cmp::Reverse(share(it)), it.0));
+        order.cold_sort_by_key(|it| (std::cmp::Reverse(share(it)), it.0));
         for (topic, count) in &order {
             for partition in 0..*count {
                 if !self.taken.contains(&(*topic, partition)) {

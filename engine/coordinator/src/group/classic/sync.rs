@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use cold::Collect;
+
 use super::{AfterStore, Caller, Classic, State};
 use crate::group::cause::RebalanceCause;
 use crate::group::out::Answer;
@@ -121,7 +123,7 @@ impl Classic {
     /// Stores the leader's assignments. They take effect once the record is committed.
     fn assign(&mut self, cx: &mut GroupCx<'_>, sent: Vec<(String, Vec<u8>)>) {
         let mut assignments: BTreeMap<Rc<str>, Vec<u8>> =
-            self.members.keys().map(|id| (Rc::clone(id), Vec::new())).collect();
+            self.members.keys().map(|id| (Rc::clone(id), Vec::new())).cold_collect();
         for (id, assignment) in sent {
             if let Some(place) = assignments.get_mut(&*id) {
                 *place = assignment;

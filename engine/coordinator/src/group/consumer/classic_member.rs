@@ -8,6 +8,8 @@
 
 use std::rc::Rc;
 
+use cold::{Collect, Sort};
+
 use super::heartbeat::MemberIdentity;
 use super::member::{ClassicMember, Phase, Profile};
 use super::{Consumer, GroupCx, MemberUpdate};
@@ -123,7 +125,7 @@ impl Consumer {
             return Err(GroupError::Rebalancing);
         }
         let assigned = current.assigned.iter();
-        let assigned = assigned.map(|(id, ids)| (*id, ids.keys().copied().collect()));
+        let assigned = assigned.map(|(id, ids)| (*id, ids.keys().copied().cold_collect()));
         let assignment = write_assignment(metadata, &by_name(cx.topics, assigned));
         let (protocol_type, protocol) = (CONSUMER.to_owned(), name.to_owned());
         self.members.get_mut(&id).expect("it was checked").sync_by = None;
@@ -223,7 +225,7 @@ fn profile(
     former: &Profile,
 ) -> Profile {
     let mut topics: Vec<Rc<str>> = subscription.topics.into_iter().map(Rc::from).collect();
-    topics.sort();
+    topics.cold_sort();
     topics.dedup();
     let (_, rebalance_timeout) = timeouts(request);
     Profile {

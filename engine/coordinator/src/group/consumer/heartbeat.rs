@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use cold::Sort;
 use wire::plant::Plant;
 use wire::primitives::Uuid;
 
@@ -477,7 +478,7 @@ impl Consumer {
 fn profile(heartbeat: &ConsumerHeartbeat, former: &Profile) -> Profile {
     let topics = heartbeat.topics.as_ref().map(|topics| {
         let mut topics: Vec<Rc<str>> = topics.iter().map(|topic| Rc::from(&**topic)).collect();
-        topics.sort();
+        topics.cold_sort();
         topics.dedup();
         topics
     });

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use cold::{Collect, Sort};
 use wire::primitives::Uuid;
 use wire::record::group::{
     AssignedPartitions, ClassicMemberMetadata, ClassicProtocol, ConsumerGroupKey,
@@ -291,7 +292,7 @@ impl Consumer {
     ) {
         let mut topics: Vec<Rc<str>> =
             value.subscribed_topic_names.into_iter().map(Rc::from).collect();
-        topics.sort();
+        topics.cold_sort();
         topics.dedup();
         let profile = Profile {
             instance: value.instance_id.map(Rc::from),
@@ -362,7 +363,7 @@ fn assigned((topic_id, partitions): (&Uuid, &BTreeSet<i32>)) -> AssignedPartitio
 
 fn target(value: TargetAssignmentMemberValue) -> Partitions {
     let topics = value.topic_partitions.into_iter();
-    topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().collect())).collect()
+    topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().cold_collect())).cold_collect()
 }
 
 fn current_value(current: &CurrentAssignment) -> CurrentMemberAssignmentValue {
@@ -390,9 +391,9 @@ fn current_assignment(value: CurrentMemberAssignmentValue) -> CurrentAssignment 
         let topics = all.into_iter().map(|topic| {
             let since = topic.assignment_epochs.unwrap_or_default();
             let since = since.into_iter().chain(std::iter::repeat(unknown));
-            (topic.topic_id, topic.partitions.into_iter().zip(since).collect())
+            (topic.topic_id, topic.partitions.into_iter().zip(since).cold_collect())
         });
-        topics.collect()
+        topics.cold_collect()
     };
     CurrentAssignment {
         epoch: value.member_epoch,

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use cold::{Collect, Sort};
 use wire::primitives::Uuid;
 
 use crate::group::assign::{MemberToAssign, Partitions};
@@ -26,7 +27,8 @@ pub(super) fn assign(
     };
     let mut pools: Vec<(Vec<Uuid>, Vec<usize>)> = Vec::new();
     if members.iter().all(is_alike) {
-        pools.push((first.topics.iter().copied().collect(), (0..members.len()).collect()));
+        pools
+            .push((first.topics.iter().copied().cold_collect(), (0..members.len()).cold_collect()));
     } else {
         let mut readers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
         for (at, member) in members.iter().enumerate() {
@@ -37,7 +39,7 @@ pub(super) fn assign(
     let mut loads = vec![0; members.len()];
     for (ids, mut readers) in pools {
         // Partitions that are left over go to the members with the fewest of other topics.
-        readers.sort_by_key(|at| loads[*at]);
+        readers.cold_sort_by_key(|at| loads[*at]);
         let partitions = ids.iter().flat_map(|id| places(*id, topics.get(id).copied()));
         let had = readers.iter().map(|at| {
             let had = members[*at].had;
@@ -70,7 +72,8 @@ fn deal(partitions: Vec<Place>, had: &[Vec<Place>]) -> Vec<Vec<Place>> {
     let sharers = had.len().div_ceil(partitions.len());
     let seats = sharers * partitions.len();
     let (quota, mut spare) = (seats / had.len(), seats % had.len());
-    let mut free: BTreeMap<Place, usize> = partitions.into_iter().map(|it| (it, sharers)).collect();
+    let mut free: BTreeMap<Place, usize> =
+        partitions.into_iter().map(|it| (it, sharers)).cold_collect();
     let mut take =
         |place: &Place| free.get_mut(place).filter(|left| **left > 0).map(|left| *left -= 1);
     // Members keep what they had: first up to the quota, and then one more while seats are spare.

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use cold::Collect;
 use wire::record::group::{
     AssignedPartitions, ConsumerGroupKey, ConsumerMemberKey, GroupRecord,
     ShareCurrentAssignmentValue, ShareGroupMetadataValue, ShareMemberMetadataValue, ShareRecord,
@@ -180,5 +181,8 @@ fn listed(partitions: &Partitions) -> Vec<AssignedPartitions> {
 }
 
 fn partitions(listed: Vec<AssignedPartitions>) -> Partitions {
-    listed.into_iter().map(|it| (it.topic_id, it.partitions.into_iter().collect())).collect()
+    listed
+        .into_iter()
+        .map(|it| (it.topic_id, it.partitions.into_iter().cold_collect()))
+        .cold_collect()
 }

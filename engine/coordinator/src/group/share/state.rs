@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::Collect;
 use wire::primitives::Uuid;
 
 use super::admin::Parts;
@@ -77,7 +78,8 @@ impl Shard {
             let Task { purpose, partitions, .. } = share.task.take()?;
             assert_eq!(partitions.len(), results.len(), "one result for each partition");
             let results = partitions.iter().zip(results);
-            let failures = results.filter_map(|(at, result)| Some((*at, result.err()?))).collect();
+            let failures =
+                results.filter_map(|(at, result)| Some((*at, result.err()?))).cold_collect();
             share.end_task(cx, purpose, &partitions, &failures)
         });
         if let Some(ticket) = to_delete.flatten() {

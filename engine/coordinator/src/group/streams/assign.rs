@@ -9,6 +9,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use cold::{Collect, Sort};
+
 use super::layout::SubtopologyTasks;
 use super::tasks::{OffsetSums, Role, Task, Tasks};
 
@@ -36,7 +38,7 @@ pub(super) fn assign(
     let mut slots = slots(members, subtopologies);
     let mut deal = Deal::new(members);
     // Members give up the same partitions of all subtopologies, so that ranges stay aligned.
-    slots.sort_by_key(|slot| slot.task.partition);
+    slots.cold_sort_by_key(|slot| slot.task.partition);
     deal.active(&mut slots);
     deal.standbys(&mut slots, standbys.min(deal.processes.len() - 1));
     deal.dealt
@@ -148,7 +150,7 @@ impl Deal {
             processes[process].members.insert((0, at));
             process_of.push(process);
         }
-        let by_load = (0..processes.len()).map(|process| (0, process)).collect();
+        let by_load = (0..processes.len()).map(|process| (0, process)).cold_collect();
         Self { dealt: vec![Tasks::new(); members.len()], process_of, processes, by_load }
     }
 
@@ -187,7 +189,7 @@ impl Deal {
             !copies.any(|member| self.offer(slot, member, Role::Active, &mut quota))
         });
         // Dealing one subtopology after the other spreads each of them over all members.
-        open.sort_by(|a, b| a.task.cmp(&b.task));
+        open.cold_sort_by(|a, b| a.task.cmp(&b.task));
         for slot in open {
             loop {
                 let least = *self.by_load.first().expect("the quotas add up to all tasks");
@@ -202,7 +204,7 @@ impl Deal {
                 self.by_load.remove(&least);
             }
         }
-        self.by_load = self.processes.iter().map(Process::load).zip(0..).collect();
+        self.by_load = self.processes.iter().map(Process::load).zip(0..).cold_collect();
     }
 
     /// Gives each stateful task `count` standbys. There must be more processes than that.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use cold::{Collect, Sort};
 use wire::record::group::streams::{
     HeldTasks as StoredTasks, StreamsGroupCurrentMemberAssignmentValue, StreamsRecord, TaskIds,
 };
@@ -95,7 +96,7 @@ impl Streams {
 
     /// The tombstones of the empty group, and of former members whose own are not durable yet.
     pub(super) fn all_tombstones(&self, group: &str) -> Vec<GroupRecord> {
-        let mut keys: BTreeSet<_> = self.store.unwritten().cloned().collect();
+        let mut keys: BTreeSet<_> = self.store.unwritten().cloned().cold_collect();
         keys.retain(|key| !matches!(key, Key::Topology | Key::Group | Key::Target));
         let members = keys.iter().rev().map(|key| self.record(group, key));
         let own = [
@@ -111,7 +112,7 @@ impl Streams {
             StreamsRecord::Group(_, value) => {
                 self.metadata = value.unwrap_or_default();
                 let configs = self.metadata.last_assignment_configs.iter_mut();
-                configs.for_each(|configs| configs.sort_by(|a, b| a.key.cmp(&b.key)));
+                configs.for_each(|configs| configs.cold_sort_by(|a, b| a.key.cmp(&b.key)));
             }
             StreamsRecord::Topology(_, value) => {
                 self.topology = value.map(|value| Topology::new(value, memory));
@@ -123,7 +124,7 @@ impl Streams {
             }
             StreamsRecord::Member(key, None) => drop(self.remove(&key.member.into())),
             StreamsRecord::Member(key, Some(mut profile)) => {
-                profile.client_tags.sort_by(|a, b| a.key.cmp(&b.key));
+                profile.client_tags.cold_sort_by(|a, b| a.key.cmp(&b.key));
                 if profile.user_endpoint.is_some() {
                     self.endpoint_epoch = 1;
                 }
@@ -134,7 +135,7 @@ impl Streams {
             StreamsRecord::TargetOf(key, value) => {
                 if let Some(id) = self.loaded_member(&key, value.is_some(), memory) {
                     let member = self.member_mut(&id);
-                    member.target = value.map(|lists| unlisted(&lists).collect());
+                    member.target = value.map(|lists| unlisted(&lists).cold_collect());
                     member.weigh(&id);
                 }
             }
@@ -168,7 +169,8 @@ impl Streams {
             let is_replaced = instance.is_some_and(|it| self.instances.get(it) != Some(id));
             !member.has_profile || self.topology.is_none() || is_replaced
         };
-        let mut gone: BTreeSet<_> = self.members.iter().filter(is_broken).map(|it| it.0).collect();
+        let mut gone: BTreeSet<_> =
+            self.members.iter().filter(is_broken).map(|it| it.0).cold_collect();
         for (task, holders) in &self.holders {
             let active = holders.iter().filter(|(_, role)| *role == Role::Active).map(|it| &it.0);
             let newest =

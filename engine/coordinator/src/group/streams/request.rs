@@ -1,5 +1,6 @@
 //! A StreamsGroupHeartbeat request, and the checks that need no group.
 
+use cold::{Collect, Sort};
 use wire::record::group::streams::{Endpoint, KeyValue};
 
 use super::member::StreamsProfile;
@@ -110,7 +111,7 @@ impl StreamsHeartbeat {
             || StreamsProfile { instance_id: None, rack_id: None, ..StreamsProfile::default() };
         let former = former.cloned().unwrap_or_else(new);
         let tags = self.tags.clone().map(|mut tags| {
-            tags.sort_by(|a, b| a.key.cmp(&b.key));
+            tags.cold_sort_by(|a, b| a.key.cmp(&b.key));
             tags.dedup_by(|a, b| a.key == b.key);
             tags
         });
@@ -136,5 +137,5 @@ pub(super) fn offset_sums(offsets: Vec<TaskOffset>) -> OffsetSums {
     let sum = |it: TaskOffset| {
         (Task { subtopology: it.subtopology.into(), partition: it.partition }, it.offset)
     };
-    offsets.into_iter().map(sum).collect()
+    offsets.into_iter().map(sum).cold_collect()
 }

@@ -24,6 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::Collect;
 use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 
@@ -224,7 +225,7 @@ impl Member {
     }
 
     fn give_up_all(&mut self) {
-        let all = self.has.keys().copied().collect();
+        let all = self.has.keys().copied().cold_collect();
         self.give_up(&all);
     }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::Sort;
 use futures_util::future::join_all;
 
 use super::{Member, Protocol};
@@ -88,7 +89,7 @@ fn agree(board: &[Option<Standing>], partitions: i32) -> bool {
         all.extend(&standing.has);
     }
     groups.into_values().all(|(_, mut all)| {
-        all.sort_unstable();
+        all.cold_sort();
         all.into_iter().eq(0..partitions)
     })
 }
