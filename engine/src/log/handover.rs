@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use cold::Collect;
 use config::TopicConfig;
 
 use super::appender::AppenderSpec;
@@ -142,7 +143,8 @@ impl Log {
         let site = Site::new(cx, site);
         site.repairs.set(from.repairs);
         let segments = from.segments.into_iter().map(|segment| segment.take_over(&site));
-        let segments: BTreeMap<_, _> = segments.map(|segment| (segment.base, segment)).collect();
+        let segments: BTreeMap<_, _> =
+            segments.map(|segment| (segment.base, segment)).cold_collect();
         let active = Rc::clone(segments.values().next_back().expect("a log has a segment"));
         segments.range(..active.base).for_each(|(_, closed)| closed.unpin(cx));
         let is_long = file_end.allocated > active.size();

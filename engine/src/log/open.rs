@@ -32,6 +32,7 @@ use crate::ids::{Offset, TopicId};
 use crate::rt::{DirEntry, DirFiles, Rt};
 use crate::waiters::FifoLock;
 use config::TopicConfig;
+use futures_util::future::LocalBoxFuture;
 
 /// Which log to open.
 pub(crate) struct LogSpec {
@@ -197,19 +198,29 @@ impl Log {
     }
 
     /// Brings a closed segment's indexes into memory, from their files or by reading the segment.
-    pub(super) async fn load_indexes(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
-        if !self.segments.starting_at(segment.base).iter().any(|there| Rc::ptr_eq(there, segment)) {
-            // Compaction replaced the segment, and the files belong to the new one. The caller must
-            // look it up again.
-            return Ok(());
-        }
-        let next = self.segments.next_base(segment).unwrap_or_else(|| self.log_end());
-        match indexes_from_files(&self.site.cx, segment, next).await? {
-            Some(indexes) => adopt_indexes(segment, indexes),
-            None => self.rebuild_indexes(segment).await?,
-        }
-        self.site.cx.shelf.touch(segment);
-        Ok(())
+    pub(super) fn load_indexes<'a>(
+        &'a self,
+        segment: &'a Rc<Segment>,
+    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(async move {
+            if !self
+                .segments
+                .starting_at(segment.base)
+                .iter()
+                .any(|there| Rc::ptr_eq(there, segment))
+            {
+                // Compaction replaced the segment, and the files belong to the new one. The caller must
+                // look it up again.
+                return Ok(());
+            }
+            let next = self.segments.next_base(segment).unwrap_or_else(|| self.log_end());
+            match indexes_from_files(&self.site.cx, segment, next).await? {
+                Some(indexes) => adopt_indexes(segment, indexes),
+                None => self.rebuild_indexes(segment).await?,
+            }
+            self.site.cx.shelf.touch(segment);
+            Ok(())
+        })
     }
 }
 

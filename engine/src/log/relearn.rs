@@ -18,6 +18,7 @@ use crate::ids::Offset;
 use crate::producer::txn_index::AbortedTxn;
 use crate::producer::{AppendPlan, PlanRules, ProducerLimits, ProducerStates};
 use crate::rt::Rt;
+use futures_util::future::LocalBoxFuture;
 use smallvec::SmallVec;
 
 /// Applies a batch that was read from disk to the producer state. Returns the transactions that it
@@ -194,21 +195,26 @@ impl Log {
         Ok(Some(found).filter(|it| it.end().0 == end))
     }
 
-    async fn replay_producers_until(&self, end: i64) -> Result<ProducerStates, LogError> {
-        let (rt, dir) = (&self.site.cx.rt, self.site.path());
-        let (snapshots, limits) = (self.snapshots().await?, self.site.cx.producer_limits());
-        let known = snapshots_at_most(&snapshots, end - 1).iter().copied();
-        let mut producers = load_snapshot(rt, &dir, known, limits, self.local_start()).await?;
-        let from = producers.end().0;
-        for segment in self.segments.starting_at(from).iter().take_while(|it| it.base < end) {
-            let apply = |found: &Found| {
-                if found.header.base_offset.0 >= from {
-                    let _ = replay(&mut producers, found, rt.wall_ms());
-                }
-            };
-            self.visit_intact_batches(segment, 0, self.end_of(segment), apply).await?;
-        }
-        Ok(producers)
+    fn replay_producers_until(
+        &self,
+        end: i64,
+    ) -> LocalBoxFuture<'_, Result<ProducerStates, LogError>> {
+        Box::pin(async move {
+            let (rt, dir) = (&self.site.cx.rt, self.site.path());
+            let (snapshots, limits) = (self.snapshots().await?, self.site.cx.producer_limits());
+            let known = snapshots_at_most(&snapshots, end - 1).iter().copied();
+            let mut producers = load_snapshot(rt, &dir, known, limits, self.local_start()).await?;
+            let from = producers.end().0;
+            for segment in self.segments.starting_at(from).iter().take_while(|it| it.base < end) {
+                let apply = |found: &Found| {
+                    if found.header.base_offset.0 >= from {
+                        let _ = replay(&mut producers, found, rt.wall_ms());
+                    }
+                };
+                self.visit_intact_batches(segment, 0, self.end_of(segment), apply).await?;
+            }
+            Ok(producers)
+        })
     }
 
     /// Makes sure of a producer snapshot at `end`, before the segments are dropped from which it could be

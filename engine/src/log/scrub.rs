@@ -3,6 +3,8 @@
 
 use std::io;
 
+use futures_util::future::LocalBoxFuture;
+
 use super::Throttle;
 use super::dir::LogDir;
 use super::truncate::remove_if_there;
@@ -25,24 +27,27 @@ impl LogDir {
 
     /// Examines all of this core's logs once. Returns how many need repair, and wakes the repair
     /// task for them.
-    pub async fn scrub(&self, throttle: &Throttle) -> usize {
-        let (mut damaged, mut is_complete) = (0, true);
-        for log in self.open_logs() {
-            match log.scrub(throttle).await {
-                Ok(()) => {}
-                // The node may be shutting down: then the next start scrubs again.
-                Err(LogError::Closed) => is_complete = false,
-                Err(error) => {
-                    is_complete = false;
-                    tracing::warn!(partition = &*log.site.name, %error, "failed to scrub a partition");
+    pub fn scrub<'a>(&'a self, throttle: &'a Throttle) -> LocalBoxFuture<'a, usize> {
+        Box::pin(async move {
+            let (mut damaged, mut is_complete) = (0, true);
+            for log in self.open_logs() {
+                match log.scrub(throttle).await {
+                    Ok(()) => {}
+                    // The node may be shutting down: then the next start scrubs again.
+                    Err(LogError::Closed) => is_complete = false,
+                    Err(error) => {
+                        is_complete = false;
+                        tracing::warn!(partition = &*log.site.name, %error, "failed to scrub a partition");
+                    }
                 }
+                damaged += usize::from(log.needs_repair());
             }
-            damaged += usize::from(log.needs_repair());
-        }
-        if is_complete && let Err(error) = remove_if_there(self.rt(), &self.scrub_file()).await {
-            tracing::warn!(%error, "failed to remove the scrub marker file, the next start will scrub again");
-        }
-        damaged
+            if is_complete && let Err(error) = remove_if_there(self.rt(), &self.scrub_file()).await
+            {
+                tracing::warn!(%error, "failed to remove the scrub marker file, the next start will scrub again");
+            }
+            damaged
+        })
     }
 
     fn scrub_file(&self) -> std::path::PathBuf {

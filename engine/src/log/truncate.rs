@@ -2,6 +2,8 @@
 
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
+
 use super::appender::Appender;
 use super::reader::{BatchPosition, Windows};
 use super::segment::Segment;
@@ -147,64 +149,67 @@ impl Log {
         self.cut(segment, position, end, Later::Removed).await
     }
 
-    async fn cut(
-        self: &Rc<Self>,
-        segment: &Rc<Segment>,
+    fn cut<'a>(
+        self: &'a Rc<Self>,
+        segment: &'a Rc<Segment>,
         position: u64,
         end: i64,
         fate: Later,
-    ) -> Result<(), LogError> {
-        let rt = self.site.cx.rt.clone();
-        let later: Vec<_> = self.segments.starting_at(segment.base).into_iter().skip(1).collect();
-        self.appender().leave_journal().await?;
-        let files = self.side_files_lock.lock().await;
-        segment.pin(&self.site.cx);
-        self.appender().stop_and_await_growth().await;
-        for gone in later.iter().rev() {
-            self.forget(gone);
-            let keeps = fate == Later::SetAside && gone.size() > 0;
-            for path in gone.paths() {
-                match keeps && path == gone.path(FileKind::Log) {
-                    true => aside::rename_truncated(&self.site, gone).await?,
-                    false => remove_if_there(&rt, &path).await?,
+    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(async move {
+            let rt = self.site.cx.rt.clone();
+            let later: Vec<_> =
+                self.segments.starting_at(segment.base).into_iter().skip(1).collect();
+            self.appender().leave_journal().await?;
+            let files = self.side_files_lock.lock().await;
+            segment.pin(&self.site.cx);
+            self.appender().stop_and_await_growth().await;
+            for gone in later.iter().rev() {
+                self.forget(gone);
+                let keeps = fate == Later::SetAside && gone.size() > 0;
+                for path in gone.paths() {
+                    match keeps && path == gone.path(FileKind::Log) {
+                        true => aside::rename_truncated(&self.site, gone).await?,
+                        false => remove_if_there(&rt, &path).await?,
+                    }
                 }
             }
-        }
-        let place = self.site.path();
-        if !later.is_empty() {
-            rt.sync_dir(&place).await.map_err(|e| LogError::io("sync", &place, &e))?;
-        }
-        segment.cut_sidecar_file(&self.site.cx, position).await?;
-        let file = segment.file(&self.site.cx).await?;
-        let path = segment.path(FileKind::Log);
-        let failed = |error| LogError::io("truncate", &path, &error);
-        file.truncate(position).await.map_err(failed)?;
-        file.sync().await.map_err(failed)?;
-        self.forget(segment);
-        segment.set_size(position);
-        segment.cut_indexes(position, end);
-        segment.health.truncated(end);
-        // Load the aborted transactions first, because a closed segment may not have them in
-        // memory.
-        segment.txns(&self.site.cx).await?;
-        segment.truncate_txns(end);
-        segment.resume_sidecar(&self.site.cx, position).await?;
-        self.rescan_newest(segment, end).await?;
-        // Stale index entries after the new end would be mistaken for entries of new records.
-        self.save_indexes(segment).await;
-        let appender = self.make_appender(segment, end).await?;
-        self.switch_to(segment, appender, end);
-        self.rebuild_producers(end).await?;
-        self.note_change();
-        self.save_epochs().await;
-        drop(files);
-        // Roll if the segment has a hole (a range of offsets lost to damage). A hole may occupy no bytes, so
-        // with records appended after it, the next start would mistake it for a gap that the leader has too.
-        // At the end of a closed segment it is detected again.
-        if segment.health.has_holes() && end > segment.base {
-            self.roll().await?;
-        }
-        Ok(())
+            let place = self.site.path();
+            if !later.is_empty() {
+                rt.sync_dir(&place).await.map_err(|e| LogError::io("sync", &place, &e))?;
+            }
+            segment.cut_sidecar_file(&self.site.cx, position).await?;
+            let file = segment.file(&self.site.cx).await?;
+            let path = segment.path(FileKind::Log);
+            let failed = |error| LogError::io("truncate", &path, &error);
+            file.truncate(position).await.map_err(failed)?;
+            file.sync().await.map_err(failed)?;
+            self.forget(segment);
+            segment.set_size(position);
+            segment.cut_indexes(position, end);
+            segment.health.truncated(end);
+            // Load the aborted transactions first, because a closed segment may not have them in
+            // memory.
+            segment.txns(&self.site.cx).await?;
+            segment.truncate_txns(end);
+            segment.resume_sidecar(&self.site.cx, position).await?;
+            self.rescan_newest(segment, end).await?;
+            // Stale index entries after the new end would be mistaken for entries of new records.
+            self.save_indexes(segment).await;
+            let appender = self.make_appender(segment, end).await?;
+            self.switch_to(segment, appender, end);
+            self.rebuild_producers(end).await?;
+            self.note_change();
+            self.save_epochs().await;
+            drop(files);
+            // Roll if the segment has a hole (a range of offsets lost to damage). A hole may occupy no bytes, so
+            // with records appended after it, the next start would mistake it for a gap that the leader has too.
+            // At the end of a closed segment it is detected again.
+            if segment.health.has_holes() && end > segment.base {
+                self.roll().await?;
+            }
+            Ok(())
+        })
     }
 
     fn switch_to(&self, segment: &Rc<Segment>, appender: Rc<Appender>, end: i64) {

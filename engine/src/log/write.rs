@@ -2,6 +2,8 @@
 
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
+
 use super::Log;
 use super::appender::{Appender, AppenderSpec};
 use super::aside::{self, Tail};
@@ -72,7 +74,7 @@ impl Log {
     /// Frees some space if this log has a reserve. Returns whether to retry.
     async fn release_reserve(&self, releases: &mut u32) -> bool {
         self.site.topic == config::tier::METADATA_TOPIC
-            && Box::pin(self.site.dir().tier_reserve().release(releases)).await
+            && self.site.dir().tier_reserve().release(releases).await
     }
 
     async fn make_room(self: &Rc<Self>, load: Load) -> Result<(), LogError> {
@@ -174,50 +176,52 @@ impl Log {
     /// any segment with a successor as complete. The old segment's side files are written in the
     /// background under `side_files_lock`. If a crash interrupts that, recovery rescans the
     /// segment.
-    pub(crate) async fn roll(self: &Rc<Self>) -> Result<(), LogError> {
-        self.clear_leftover().await?;
-        let (began, metrics) = (self.site.cx.rt.now(), &self.site.cx.metrics);
-        let (old, appender) = (self.active(), self.appender());
-        appender.drain().await?;
-        if let Err(error) = appender.trim().await {
-            return Err(self.fail(&format!("cannot trim a segment: {error}")));
-        }
-        let base = self.log_end();
-        assert!(base > old.base || old.size() == 0, "a segment is begun behind the one before");
-        // Wait until the previous roll's indexes and snapshot are written, so that at most one segment has
-        // unsaved ones.
-        let files = self.side_files_lock.lock_owned().await;
-        let (fresh, next) = match self.begin_segment(base).await {
-            Ok(begun) => begun,
-            Err(error) if base == old.base => return Err(error),
-            Err(error) => {
-                // Remove the new segment again: an empty segment in the middle of the log would hide the
-                // records that are appended to the old one from now on.
-                if let Err(left) = self.site.discard(base).await {
-                    return Err(
-                        self.fail(&format!("cannot remove a partly created segment: {left}"))
-                    );
-                }
-                return Err(error);
+    pub(crate) fn roll(self: &Rc<Self>) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            self.clear_leftover().await?;
+            let (began, metrics) = (self.site.cx.rt.now(), &self.site.cx.metrics);
+            let (old, appender) = (self.active(), self.appender());
+            appender.drain().await?;
+            if let Err(error) = appender.trim().await {
+                return Err(self.fail(&format!("cannot trim a segment: {error}")));
             }
-        };
-        appender.rest();
-        fresh.start_txns();
-        fresh.with_indexes_mut(|_| ());
-        self.segments.push(&fresh);
-        let mut state = self.state.borrow_mut();
-        state.active = fresh;
-        state.appender = next;
-        drop(state);
-        self.save_closed(&old, base, files);
-        self.note_change();
-        metrics.segments_rolled.inc();
-        metrics.roll_time.record(self.site.cx.rt.now() - began);
-        self.site.dir().checkpoint_soon();
-        if self.is_tiered() {
-            self.site.cx.tier_due.push(self.site.topic_id, PartitionId(self.site.partition));
-        }
-        Ok(())
+            let base = self.log_end();
+            assert!(base > old.base || old.size() == 0, "a segment is begun behind the one before");
+            // Wait until the previous roll's indexes and snapshot are written, so that at most one segment has
+            // unsaved ones.
+            let files = self.side_files_lock.lock_owned().await;
+            let (fresh, next) = match self.begin_segment(base).await {
+                Ok(begun) => begun,
+                Err(error) if base == old.base => return Err(error),
+                Err(error) => {
+                    // Remove the new segment again: an empty segment in the middle of the log would hide the
+                    // records that are appended to the old one from now on.
+                    if let Err(left) = self.site.discard(base).await {
+                        return Err(
+                            self.fail(&format!("cannot remove a partly created segment: {left}"))
+                        );
+                    }
+                    return Err(error);
+                }
+            };
+            appender.rest();
+            fresh.start_txns();
+            fresh.with_indexes_mut(|_| ());
+            self.segments.push(&fresh);
+            let mut state = self.state.borrow_mut();
+            state.active = fresh;
+            state.appender = next;
+            drop(state);
+            self.save_closed(&old, base, files);
+            self.note_change();
+            metrics.segments_rolled.inc();
+            metrics.roll_time.record(self.site.cx.rt.now() - began);
+            self.site.dir().checkpoint_soon();
+            if self.is_tiered() {
+                self.site.cx.tier_due.push(self.site.topic_id, PartitionId(self.site.partition));
+            }
+            Ok(())
+        })
     }
 
     /// In the background, writes the indexes and checksums of segment `old`, which was just closed at offset

@@ -180,7 +180,7 @@ impl Partition {
                 Ok(ControlFlow::Break(known)) => return Ok(known),
                 Err(error) => self.retry_to_search(records, options.origin).ok_or(error)?,
             };
-            Box::pin(self.remember_older_batches(&retry, below)).await?;
+            self.remember_older_batches(&retry, below).await?;
         };
         self.log.prepare(admitted.load()).await?;
         if self.leader()?.epoch != admitted.epoch {

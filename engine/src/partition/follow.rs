@@ -8,6 +8,7 @@ use std::future::Future;
 use std::ops::Range;
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
 use wire::plant::Plant;
 
 use super::read::ReadBound;
@@ -249,14 +250,19 @@ impl Partition {
     /// # Errors
     /// If this broker no longer follows that leader, or the disk has no space for the records to
     /// set aside. Also if the truncation itself fails, after which the log stops serving.
-    pub async fn truncate_to(
+    pub fn truncate_to(
         self: &Rc<Self>,
         epoch: LeaderEpoch,
         end: Offset,
-    ) -> Result<Offset, FollowError> {
-        let me = Rc::clone(self);
-        self.finish("truncation", async move { me.truncate(epoch, |_| end, Keep::Committed).await })
+    ) -> LocalBoxFuture<'_, Result<Offset, FollowError>> {
+        Box::pin(async move {
+            let me = Rc::clone(self);
+            self.finish(
+                "truncation",
+                async move { me.truncate(epoch, |_| end, Keep::Committed).await },
+            )
             .await
+        })
     }
 
     /// Like [`Partition::truncate_to`], for damage that no other replica can repair. All removed
@@ -264,13 +270,16 @@ impl Partition {
     ///
     /// # Errors
     /// As [`Partition::truncate_to`].
-    pub async fn truncate_damaged(
+    pub fn truncate_damaged(
         self: &Rc<Self>,
         epoch: LeaderEpoch,
         end: Offset,
-    ) -> Result<Offset, FollowError> {
-        let me = Rc::clone(self);
-        self.finish("truncation", async move { me.truncate(epoch, |_| end, Keep::All).await }).await
+    ) -> LocalBoxFuture<'_, Result<Offset, FollowError>> {
+        Box::pin(async move {
+            let me = Rc::clone(self);
+            self.finish("truncation", async move { me.truncate(epoch, |_| end, Keep::All).await })
+                .await
+        })
     }
 
     /// Like [`Partition::truncate_to`], when the leader reports a diverging epoch. `leaves` is the diverging
@@ -278,15 +287,20 @@ impl Partition {
     ///
     /// # Errors
     /// As [`Partition::truncate_to`].
-    pub async fn truncate_by_epoch(
+    pub fn truncate_by_epoch(
         self: &Rc<Self>,
         epoch: LeaderEpoch,
         leaves: EpochEnd,
-    ) -> Result<Offset, FollowError> {
-        let me = Rc::clone(self);
-        let common = move |partition: &Self| partition.common_end(leaves);
-        self.finish("truncation", async move { me.truncate(epoch, common, Keep::Committed).await })
+    ) -> LocalBoxFuture<'_, Result<Offset, FollowError>> {
+        Box::pin(async move {
+            let me = Rc::clone(self);
+            let common = move |partition: &Self| partition.common_end(leaves);
+            self.finish(
+                "truncation",
+                async move { me.truncate(epoch, common, Keep::Committed).await },
+            )
             .await
+        })
     }
 
     /// Like [`Partition::truncate_by_epoch`], but for the metadata log, and sets nothing aside. A partition
@@ -295,15 +309,20 @@ impl Partition {
     ///
     /// # Errors
     /// As [`Partition::truncate_to`].
-    pub async fn truncate_uncommitted(
+    pub fn truncate_uncommitted(
         self: &Rc<Self>,
         epoch: LeaderEpoch,
         leaves: EpochEnd,
-    ) -> Result<Offset, FollowError> {
-        let me = Rc::clone(self);
-        let common = move |partition: &Self| partition.common_end(leaves);
-        self.finish("truncation", async move { me.truncate(epoch, common, Keep::Nothing).await })
+    ) -> LocalBoxFuture<'_, Result<Offset, FollowError>> {
+        Box::pin(async move {
+            let me = Rc::clone(self);
+            let common = move |partition: &Self| partition.common_end(leaves);
+            self.finish(
+                "truncation",
+                async move { me.truncate(epoch, common, Keep::Nothing).await },
+            )
             .await
+        })
     }
 
     /// The offset to which [`Partition::truncate_by_epoch`] would truncate the log.
@@ -375,14 +394,19 @@ impl Partition {
     /// # Errors
     /// If this broker no longer follows that leader, or the disk is full; the log is then
     /// unchanged. Also if the restart itself fails, after which the log stops serving.
-    pub async fn restart_at(
+    pub fn restart_at(
         self: &Rc<Self>,
         epoch: LeaderEpoch,
         offset: Offset,
-    ) -> Result<(), FollowError> {
-        let (me, restart) = (Rc::clone(self), Restart::Empty { old_end: self.log.log_end() });
-        self.finish("restart of a log", async move { me.restart(epoch, offset.0, restart).await })
+    ) -> LocalBoxFuture<'_, Result<(), FollowError>> {
+        Box::pin(async move {
+            let (me, restart) = (Rc::clone(self), Restart::Empty { old_end: self.log.log_end() });
+            self.finish(
+                "restart of a log",
+                async move { me.restart(epoch, offset.0, restart).await },
+            )
             .await
+        })
     }
 
     /// Handles an out-of-range fetch from the leader of `epoch`: truncates the log to the leader's
@@ -390,22 +414,24 @@ impl Partition {
     ///
     /// # Errors
     /// As [`Partition::truncate_to`] and [`Partition::restart_at`].
-    pub async fn fit_range(
+    pub fn fit_range(
         self: &Rc<Self>,
         epoch: LeaderEpoch,
         leader: Range<Offset>,
-    ) -> Result<Offset, FollowError> {
-        let Offsets { log_start, log_end, .. } = self.offsets();
-        if leader.end < log_start {
-            // The leader has not deleted these records but lacks them, so committed ones are set aside.
-            self.truncate_to(epoch, log_start).await?;
-        }
-        if leader.end < log_start || log_end < leader.start {
-            let restarted = self.restart_at(epoch, leader.start).await;
-            self.make_room_for(&restarted, epoch, leader.start)?;
-            return restarted.map(|()| leader.start);
-        }
-        self.truncate_to(epoch, leader.end.min(log_end)).await
+    ) -> LocalBoxFuture<'_, Result<Offset, FollowError>> {
+        Box::pin(async move {
+            let Offsets { log_start, log_end, .. } = self.offsets();
+            if leader.end < log_start {
+                // The leader has not deleted these records but lacks them, so committed ones are set aside.
+                self.truncate_to(epoch, log_start).await?;
+            }
+            if leader.end < log_start || log_end < leader.start {
+                let restarted = self.restart_at(epoch, leader.start).await;
+                self.make_room_for(&restarted, epoch, leader.start)?;
+                return restarted.map(|()| leader.start);
+            }
+            self.truncate_to(epoch, leader.end.min(log_end)).await
+        })
     }
 
     /// If a restart had no room, adopts the leader's log start offset, so that retention deletes the old

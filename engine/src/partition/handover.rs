@@ -3,6 +3,8 @@
 
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
+
 use super::remote::RemoteState;
 use super::role::Role;
 use super::{Partition, PartitionSpec, RecoveryReport};
@@ -58,11 +60,16 @@ impl Partition {
     ///
     /// # Errors
     /// If the log or the journal has failed.
-    pub async fn flush_for_handover(&self, done: Option<Flushed>) -> Result<Flushed, LogError> {
-        match done.filter(|done| self.log.is_flushed(*done)) {
-            Some(done) => Ok(done),
-            None => self.log.flush_for_handover().await,
-        }
+    pub fn flush_for_handover(
+        &self,
+        done: Option<Flushed>,
+    ) -> LocalBoxFuture<'_, Result<Flushed, LogError>> {
+        Box::pin(async move {
+            match done.filter(|done| self.log.is_flushed(*done)) {
+                Some(done) => Ok(done),
+                None => self.log.flush_for_handover().await,
+            }
+        })
     }
 
     /// Closes the partition on this core, and returns its state. Requests that still use it would fail, so the

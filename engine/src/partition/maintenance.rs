@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
 use wire::primitives::Uuid;
 
 use super::{Partition, moving};
@@ -26,24 +27,26 @@ impl Partition {
     ///
     /// # Errors
     /// On a file system error. The partition keeps serving.
-    pub async fn housekeep(self: &Rc<Self>, now_ms: i64) -> Result<(), LogError> {
-        self.check_open()?;
-        let high_watermark = self.log.high_watermark.get();
-        let start = self.log.log_start();
-        let applied = match self.is_tiered() {
-            true => self.housekeep_tiered(now_ms).await,
-            false => self.log.apply_retention(high_watermark, now_ms).await.map(drop),
-        };
-        self.wake_tier();
-        // The log start offset may have moved before an error.
-        if self.log.log_start() != start {
-            self.changed();
-            self.check_order();
-        }
-        applied?;
-        self.log.keep_epochs().await;
-        self.log.rest_closed();
-        Ok(())
+    pub fn housekeep(self: &Rc<Self>, now_ms: i64) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            self.check_open()?;
+            let high_watermark = self.log.high_watermark.get();
+            let start = self.log.log_start();
+            let applied = match self.is_tiered() {
+                true => self.housekeep_tiered(now_ms).await,
+                false => self.log.apply_retention(high_watermark, now_ms).await.map(drop),
+            };
+            self.wake_tier();
+            // The log start offset may have moved before an error.
+            if self.log.log_start() != start {
+                self.changed();
+                self.check_order();
+            }
+            applied?;
+            self.log.keep_epochs().await;
+            self.log.rest_closed();
+            Ok(())
+        })
     }
 
     /// Whether it is time to compact the log, and how much there is to do; `now_ms` is the wall
@@ -51,8 +54,11 @@ impl Partition {
     ///
     /// # Errors
     /// When the log is closed, or cannot be read.
-    pub async fn dirty_log(self: &Rc<Self>, now_ms: i64) -> Result<Option<DirtyLog>, LogError> {
-        self.log.dirty_log(self.offsets().last_stable.0, now_ms).await
+    pub fn dirty_log(
+        self: &Rc<Self>,
+        now_ms: i64,
+    ) -> LocalBoxFuture<'_, Result<Option<DirtyLog>, LogError>> {
+        Box::pin(async move { self.log.dirty_log(self.offsets().last_stable.0, now_ms).await })
     }
 
     /// Whether compaction has stopped for this log, because a pass found damage.
@@ -67,13 +73,13 @@ impl Partition {
     /// On a file system error: completed work is kept, and the partition keeps serving except after
     /// [`LogError::Failed`]. [`LogError::Corrupt`] on damage, after which the log is not compacted
     /// until the next start.
-    pub async fn clean(
-        self: &Rc<Self>,
-        cleaner: &Cleaner,
+    pub fn clean<'a>(
+        self: &'a Rc<Self>,
+        cleaner: &'a Cleaner,
         dirty_log: DirtyLog,
         now_ms: i64,
-    ) -> Result<Cleaned, LogError> {
-        self.log.clean(cleaner, dirty_log, now_ms).await
+    ) -> LocalBoxFuture<'a, Result<Cleaned, LogError>> {
+        Box::pin(async move { self.log.clean(cleaner, dirty_log, now_ms).await })
     }
 
     /// Raises the log start offset to `before` (−1 for the high watermark) and returns it. Older
@@ -82,30 +88,35 @@ impl Partition {
     ///
     /// # Errors
     /// `OutOfRange` for an offset above the high watermark; `NotLeader` on a follower.
-    pub async fn delete_records(self: &Rc<Self>, before: Offset) -> Result<Offset, ReadError> {
-        self.check_open()?;
-        let leader = self.leader().map_err(|_: AppendError| ReadError::NotLeader)?;
-        self.settle().await;
-        let high_watermark = self.log.high_watermark.get();
-        let to = if before.0 == -1 { high_watermark } else { before.0 };
-        if to > high_watermark || to < 0 {
-            let offsets = self.offsets();
-            return Err(ReadError::OutOfRange {
-                requested: before,
-                log_start: offsets.log_start,
-                log_end: offsets.high_watermark,
-            });
-        }
-        // Persist the current start too: it may have been raised on a full disk.
-        let to = to.max(self.log.log_start());
-        self.note_log_start_if_room(to).await?;
-        if !self.raise_log_start(leader.epoch, to).await {
-            return Err(ReadError::NotLeader);
-        }
-        // Persist the offset again: a concurrent DeleteRecords that was abandoned may have undone our new log
-        // start offset along with its own.
-        self.note_log_start_if_room(to).await?;
-        Ok(Offset(self.log.log_start()))
+    pub fn delete_records(
+        self: &Rc<Self>,
+        before: Offset,
+    ) -> LocalBoxFuture<'_, Result<Offset, ReadError>> {
+        Box::pin(async move {
+            self.check_open()?;
+            let leader = self.leader().map_err(|_: AppendError| ReadError::NotLeader)?;
+            self.settle().await;
+            let high_watermark = self.log.high_watermark.get();
+            let to = if before.0 == -1 { high_watermark } else { before.0 };
+            if to > high_watermark || to < 0 {
+                let offsets = self.offsets();
+                return Err(ReadError::OutOfRange {
+                    requested: before,
+                    log_start: offsets.log_start,
+                    log_end: offsets.high_watermark,
+                });
+            }
+            // Persist the current start too: it may have been raised on a full disk.
+            let to = to.max(self.log.log_start());
+            self.note_log_start_if_room(to).await?;
+            if !self.raise_log_start(leader.epoch, to).await {
+                return Err(ReadError::NotLeader);
+            }
+            // Persist the offset again: a concurrent DeleteRecords that was abandoned may have undone our new log
+            // start offset along with its own.
+            self.note_log_start_if_room(to).await?;
+            Ok(Offset(self.log.log_start()))
+        })
     }
 
     /// Persists `to` as the log start offset before it takes effect, so that no client sees a start
@@ -127,14 +138,19 @@ impl Partition {
 
     /// Like `note_log_start`, but succeeds without persisting on a full disk: deleting frees space,
     /// so it must not need any. A tiered log then persists the offset that it has now.
-    pub(super) async fn note_log_start_if_room(&self, to: i64) -> Result<(), LogError> {
-        match self.note_log_start(to).await {
-            Err(error) if error.lacks_room() => match self.is_tiered() {
-                true => self.log.keep_log_start().await,
-                false => Ok(()),
-            },
-            noted => noted,
-        }
+    pub(super) fn note_log_start_if_room(
+        &self,
+        to: i64,
+    ) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            match self.note_log_start(to).await {
+                Err(error) if error.lacks_room() => match self.is_tiered() {
+                    true => self.log.keep_log_start().await,
+                    false => Ok(()),
+                },
+                noted => noted,
+            }
+        })
     }
 
     /// Raises the log start offset to the persisted `to`, under the append lock. Returns false if
@@ -164,16 +180,18 @@ impl Partition {
     ///
     /// # Errors
     /// When the directory could not be renamed.
-    pub async fn delete(self: &Rc<Self>) -> Result<(), LogError> {
-        let mut unique = [0; 16];
-        self.cx.rt.fill_random(&mut unique);
-        let name = deleted_dir_name(&self.spec.topic, self.spec.partition.0, Uuid(unique));
-        let copy = self.cancel_move();
-        self.end_role();
-        let deleted = self.log.delete(&name).await;
-        if let Some(to) = copy {
-            moving::discard(&to).await;
-        }
-        deleted
+    pub fn delete(self: &Rc<Self>) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            let mut unique = [0; 16];
+            self.cx.rt.fill_random(&mut unique);
+            let name = deleted_dir_name(&self.spec.topic, self.spec.partition.0, Uuid(unique));
+            let copy = self.cancel_move();
+            self.end_role();
+            let deleted = self.log.delete(&name).await;
+            if let Some(to) = copy {
+                moving::discard(&to).await;
+            }
+            deleted
+        })
     }
 }

@@ -49,7 +49,9 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use cold::Sort;
 use config::{Durability, TopicConfig};
+use futures_util::future::LocalBoxFuture;
 
 pub use crate::batch::validate::Origin;
 pub use crate::log::{EpochEnd, RecoveryReport};
@@ -136,8 +138,12 @@ impl Partition {
     ///
     /// # Errors
     /// As [`Partition::open`].
-    pub async fn inspect(rt: &Rt, path: &Path, topic_id: TopicId) -> Result<(), OpenError> {
-        Log::inspect(rt, path, topic_id).await
+    pub fn inspect<'a>(
+        rt: &'a Rt,
+        path: &'a Path,
+        topic_id: TopicId,
+    ) -> LocalBoxFuture<'a, Result<(), OpenError>> {
+        Box::pin(async move { Log::inspect(rt, path, topic_id).await })
     }
 
     /// Opens the partition's log. Creates it if it does not exist, and recovers it after an unclean
@@ -146,13 +152,18 @@ impl Partition {
     /// # Errors
     /// When the directory is offline, belongs to another topic, or cannot be repaired. Nothing was
     /// deleted then.
-    pub async fn open(cx: &Rc<EngineCx>, spec: PartitionSpec) -> Result<Rc<Self>, OpenError> {
-        let (partition, is_new) = Self::open_one_of_many(cx, spec).await?;
-        if is_new && let Err(error) = partition.log_dir().keep_new().await {
-            partition.give_up();
-            return Err(error.into());
-        }
-        Ok(partition)
+    pub fn open(
+        cx: &Rc<EngineCx>,
+        spec: PartitionSpec,
+    ) -> LocalBoxFuture<'_, Result<Rc<Self>, OpenError>> {
+        Box::pin(async move {
+            let (partition, is_new) = Self::open_one_of_many(cx, spec).await?;
+            if is_new && let Err(error) = partition.log_dir().keep_new().await {
+                partition.give_up();
+                return Err(error.into());
+            }
+            Ok(partition)
+        })
     }
 
     /// Like [`Partition::open`], and also returns whether the partition is new. A new one must not
@@ -161,17 +172,19 @@ impl Partition {
     ///
     /// # Errors
     /// As [`Partition::open`].
-    pub async fn open_one_of_many(
+    pub fn open_one_of_many(
         cx: &Rc<EngineCx>,
         spec: PartitionSpec,
-    ) -> Result<(Rc<Self>, bool), OpenError> {
-        let (dir, topic, id) = (Rc::clone(&spec.log_dir), spec.topic.clone(), spec.topic_id);
-        let partition = spec.partition;
-        let opened = Self::open_here(cx, spec).await;
-        if opened.is_err() {
-            dir.leave_unopened(&topic, id, partition);
-        }
-        opened
+    ) -> LocalBoxFuture<'_, Result<(Rc<Self>, bool), OpenError>> {
+        Box::pin(async move {
+            let (dir, topic, id) = (Rc::clone(&spec.log_dir), spec.topic.clone(), spec.topic_id);
+            let partition = spec.partition;
+            let opened = Self::open_here(cx, spec).await;
+            if opened.is_err() {
+                dir.leave_unopened(&topic, id, partition);
+            }
+            opened
+        })
     }
 
     /// Abandons a new partition that could not be made durable.
@@ -382,10 +395,12 @@ impl Partition {
     ///
     /// # Errors
     /// If something could not be written. The next start then runs recovery.
-    pub async fn close(&self) -> Result<(), LogError> {
-        self.end_role();
-        self.save_catalog().await;
-        self.log.close().await
+    pub fn close(&self) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            self.end_role();
+            self.save_catalog().await;
+            self.log.close().await
+        })
     }
 
     /// The name to use in messages: that of the partition's directory.
@@ -402,7 +417,7 @@ fn entries_of(spec: &PartitionSpec, note: Option<&Note>) -> Vec<Entry> {
     let mut entries = dir.entries(spec.topic_id, spec.partition.0);
     if let Some(note) = note.filter(|_| dir.is_ours()) {
         entries.push(note.entry.clone());
-        entries.sort_by_key(|entry| std::cmp::Reverse(entry.offset));
+        entries.cold_sort_by_key(|entry| std::cmp::Reverse(entry.offset));
     }
     entries
 }

@@ -2,6 +2,8 @@
 
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
+
 use super::Partition;
 use crate::error::LogError;
 use crate::ids::Offset;
@@ -58,37 +60,41 @@ impl Partition {
     ///
     /// # Errors
     /// When the copy cannot be made, or the log is closed.
-    pub async fn begin_move(
-        self: &Rc<Self>,
-        target: &Rc<LogDir>,
-    ) -> Result<Option<Move>, LogError> {
-        self.check_open()?;
-        if self.moving.borrow().as_ref().is_some_and(|to| Rc::ptr_eq(&to.target(), target)) {
-            return Ok(None);
-        }
-        self.call_off_move().await;
-        if Rc::ptr_eq(&self.log_dir(), target) {
-            return Ok(None);
-        }
-        let to = Relocation::begin(&self.log, target).await?;
-        if Rc::ptr_eq(&self.log_dir(), target) {
-            // An earlier move to the same directory has finished meanwhile.
-            discard(&to).await;
-            return Ok(None);
-        }
-        // Another move may have been requested meanwhile: the last request wins.
-        self.call_off_move().await;
-        *self.moving.borrow_mut() = Some(Rc::clone(&to));
-        self.log.moving.set(true);
-        Ok(Some(Move { partition: Rc::clone(self), to }))
+    pub fn begin_move<'a>(
+        self: &'a Rc<Self>,
+        target: &'a Rc<LogDir>,
+    ) -> LocalBoxFuture<'a, Result<Option<Move>, LogError>> {
+        Box::pin(async move {
+            self.check_open()?;
+            if self.moving.borrow().as_ref().is_some_and(|to| Rc::ptr_eq(&to.target(), target)) {
+                return Ok(None);
+            }
+            self.call_off_move().await;
+            if Rc::ptr_eq(&self.log_dir(), target) {
+                return Ok(None);
+            }
+            let to = Relocation::begin(&self.log, target).await?;
+            if Rc::ptr_eq(&self.log_dir(), target) {
+                // An earlier move to the same directory has finished meanwhile.
+                discard(&to).await;
+                return Ok(None);
+            }
+            // Another move may have been requested meanwhile: the last request wins.
+            self.call_off_move().await;
+            *self.moving.borrow_mut() = Some(Rc::clone(&to));
+            self.log.moving.set(true);
+            Ok(Some(Move { partition: Rc::clone(self), to }))
+        })
     }
 
     /// Cancels the current move, if there is one, so that a restart does not resume it. A move in
     /// its last step finishes first.
-    pub async fn call_off_move(&self) {
-        let Some(to) = self.cancel_move() else { return };
-        drop(self.log.append_lock.lock().await);
-        discard(&to).await;
+    pub fn call_off_move(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Some(to) = self.cancel_move() else { return };
+            drop(self.log.append_lock.lock().await);
+            discard(&to).await;
+        })
     }
 
     /// Stops the current move, if there is one, without waiting. The copy is deleted if possible;
@@ -117,33 +123,36 @@ impl Move {
     /// # Errors
     /// The partition stays in its old directory and keeps serving, except after
     /// [`LogError::Failed`].
-    pub async fn run(self, throttle: &Throttle) -> Result<MoveOutcome, LogError> {
-        let Self { partition, to } = self;
-        let from = partition.log_dir();
-        let ended = partition.log.relocate(&to, throttle).await;
-        // Another move may have been begun.
-        let is_mine = partition.moving.borrow().as_ref().is_some_and(|mine| Rc::ptr_eq(mine, &to));
-        if is_mine {
-            partition.moving.take();
-            partition.log.moving.set(false);
-        }
-        match ended {
-            Ok(Ended::Moved) => {
-                keep(&partition).await;
-                Ok(MoveOutcome::Moved { from })
+    pub fn run(self, throttle: &Throttle) -> LocalBoxFuture<'_, Result<MoveOutcome, LogError>> {
+        Box::pin(async move {
+            let Self { partition, to } = self;
+            let from = partition.log_dir();
+            let ended = partition.log.relocate(&to, throttle).await;
+            // Another move may have been begun.
+            let is_mine =
+                partition.moving.borrow().as_ref().is_some_and(|mine| Rc::ptr_eq(mine, &to));
+            if is_mine {
+                partition.moving.take();
+                partition.log.moving.set(false);
             }
-            Ok(Ended::Cancelled) => {
-                discard(&to).await;
-                Ok(MoveOutcome::Cancelled)
+            match ended {
+                Ok(Ended::Moved) => {
+                    keep(&partition).await;
+                    Ok(MoveOutcome::Moved { from })
+                }
+                Ok(Ended::Cancelled) => {
+                    discard(&to).await;
+                    Ok(MoveOutcome::Cancelled)
+                }
+                Err(LogError::Closed) => Ok(MoveOutcome::Interrupted),
+                // If the log failed, keep the copy: the next start resumes the move.
+                Err(error @ LogError::Failed { .. }) => Err(error),
+                Err(error) => {
+                    discard(&to).await;
+                    Err(error)
+                }
             }
-            Err(LogError::Closed) => Ok(MoveOutcome::Interrupted),
-            // If the log failed, keep the copy: the next start resumes the move.
-            Err(error @ LogError::Failed { .. }) => Err(error),
-            Err(error) => {
-                discard(&to).await;
-                Err(error)
-            }
-        }
+        })
     }
 }
 

@@ -3,6 +3,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
+
 use super::Partition;
 use super::read::ReadBound;
 use crate::batch::BatchHeader;
@@ -65,45 +67,47 @@ impl Partition {
     ///
     /// # Errors
     /// When the log cannot be read.
-    pub async fn list_offset_within(
+    pub fn list_offset_within(
         self: &Rc<Self>,
         query: OffsetQuery,
         up_to: ReadBound,
         timeout: Duration,
-    ) -> Result<Option<FoundOffset>, ReadError> {
-        self.check_open()?;
-        if up_to != ReadBound::LogEnd && query.depends_on_end() {
-            self.settle().await;
-        }
-        let log_start = self.log.log_start();
-        match query {
-            OffsetQuery::Earliest => Ok(Some(self.place_of(log_start, -1))),
-            OffsetQuery::EarliestLocal => Ok(Some(self.place_of(self.local_start().0, -1))),
-            OffsetQuery::Latest => {
-                let epoch = self.log.epochs(|epochs| epochs.latest()).map(LeaderEpoch);
-                let offset = Offset(self.visible(up_to));
-                Ok(Some(FoundOffset { offset, timestamp_ms: -1, epoch }))
+    ) -> LocalBoxFuture<'_, Result<Option<FoundOffset>, ReadError>> {
+        Box::pin(async move {
+            self.check_open()?;
+            if up_to != ReadBound::LogEnd && query.depends_on_end() {
+                self.settle().await;
             }
-            OffsetQuery::MaxTimestamp => {
-                let found = self.log.newest_record(self.visible(up_to)).await?;
-                Ok(found.map(|dated| self.place_of(dated.offset.0, dated.timestamp)))
+            let log_start = self.log.log_start();
+            match query {
+                OffsetQuery::Earliest => Ok(Some(self.place_of(log_start, -1))),
+                OffsetQuery::EarliestLocal => Ok(Some(self.place_of(self.local_start().0, -1))),
+                OffsetQuery::Latest => {
+                    let epoch = self.log.epochs(|epochs| epochs.latest()).map(LeaderEpoch);
+                    let offset = Offset(self.visible(up_to));
+                    Ok(Some(FoundOffset { offset, timestamp_ms: -1, epoch }))
+                }
+                OffsetQuery::MaxTimestamp => {
+                    let found = self.log.newest_record(self.visible(up_to)).await?;
+                    Ok(found.map(|dated| self.place_of(dated.offset.0, dated.timestamp)))
+                }
+                OffsetQuery::LatestTiered => {
+                    Ok(self.known_uploaded_end()?.map(|end| self.place_of(end - 1, -1)))
+                }
+                OffsetQuery::EarliestPendingUpload => {
+                    // Without an upload the whole log waits, unless the local start says otherwise.
+                    let is_local = self.is_tiered() && self.local_start().0 == log_start;
+                    let end = self.known_uploaded_end()?.or(is_local.then_some(log_start));
+                    // A new replica begins here, so it must not lie behind records that only this disk has.
+                    let pending = self.first_to_upload();
+                    Ok(end.map(|end| self.place_of(end.min(pending).max(log_start), -1)))
+                }
+                OffsetQuery::AtTime(at_ms) => {
+                    let found = self.record_at_time(at_ms, up_to, timeout).await?;
+                    Ok(found.map(|dated| self.place_of(dated.offset.0, dated.timestamp)))
+                }
             }
-            OffsetQuery::LatestTiered => {
-                Ok(self.known_uploaded_end()?.map(|end| self.place_of(end - 1, -1)))
-            }
-            OffsetQuery::EarliestPendingUpload => {
-                // Without an upload the whole log waits, unless the local start says otherwise.
-                let is_local = self.is_tiered() && self.local_start().0 == log_start;
-                let end = self.known_uploaded_end()?.or(is_local.then_some(log_start));
-                // A new replica begins here, so it must not lie behind records that only this disk has.
-                let pending = self.first_to_upload();
-                Ok(end.map(|end| self.place_of(end.min(pending).max(log_start), -1)))
-            }
-            OffsetQuery::AtTime(at_ms) => {
-                let found = self.record_at_time(at_ms, up_to, timeout).await?;
-                Ok(found.map(|dated| self.place_of(dated.offset.0, dated.timestamp)))
-            }
-        }
+        })
     }
 
     /// The offset after the last uploaded record. `None` if there is none.
@@ -147,20 +151,22 @@ impl Partition {
     ///
     /// # Errors
     /// When the log cannot be read.
-    pub async fn header_within(
+    pub fn header_within(
         &self,
         offset: Offset,
         timeout: Duration,
-    ) -> Result<Option<BatchHeader>, ReadError> {
-        self.check_open()?;
-        let from = offset.0.max(self.log.log_start());
-        if from < self.local_start().0 {
-            let search = self.remote_header_from(from, self.cx.rt.now() + timeout);
-            if let Some(header) = Box::pin(search).await? {
-                return Ok(Some(header));
+    ) -> LocalBoxFuture<'_, Result<Option<BatchHeader>, ReadError>> {
+        Box::pin(async move {
+            self.check_open()?;
+            let from = offset.0.max(self.log.log_start());
+            if from < self.local_start().0 {
+                let search = self.remote_header_from(from, self.cx.rt.now() + timeout);
+                if let Some(header) = Box::pin(search).await? {
+                    return Ok(Some(header));
+                }
             }
-        }
-        Ok(self.log.header_from(from.max(self.local_start().0)).await?)
+            Ok(self.log.header_from(from.max(self.local_start().0)).await?)
+        })
     }
 
     /// Like [`Partition::header_within`], with a timeout that suits metrics.

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use smallvec::SmallVec;
 
 use super::Partition;
@@ -74,8 +75,7 @@ impl Partition {
     pub async fn read(self: &Rc<Self>, spec: ReadSpec) -> Result<ReadResult, ReadError> {
         match self.read_now(spec) {
             Some(read) => read,
-            // Boxed, so that callers' futures do not carry the size of a disk read.
-            None => Box::pin(self.read_slowly(spec, Some(DOWNLOAD_TIMEOUT))).await,
+            None => self.read_slowly(spec, Some(DOWNLOAD_TIMEOUT)).await,
         }
     }
 
@@ -87,7 +87,7 @@ impl Partition {
     pub async fn read_ready(self: &Rc<Self>, spec: ReadSpec) -> Result<ReadResult, ReadError> {
         match self.read_now(spec) {
             Some(read) => read,
-            None => Box::pin(self.read_slowly(spec, None)).await,
+            None => self.read_slowly(spec, None).await,
         }
     }
 
@@ -113,36 +113,39 @@ impl Partition {
         Some(Ok(self.result(spec.up_to, offsets, read, aborted)))
     }
 
-    /// A read that has to wait: for the disk, and up to `timeout` for the object store.
-    async fn read_slowly(
+    /// A read that has to wait: for the disk, and up to `timeout` for the object store. Boxed, so
+    /// that callers' futures do not carry the size of a disk read.
+    fn read_slowly(
         self: &Rc<Self>,
         mut spec: ReadSpec,
         timeout: Option<Duration>,
-    ) -> Result<ReadResult, ReadError> {
-        let deadline = timeout.map(|timeout| self.cx.rt.now() + timeout);
-        loop {
-            match self.read_from_disk(spec).await {
-                Err(ReadError::Remote(_)) => {}
-                read => return read,
-            }
-            match (self.read_remote_now(spec)?, deadline) {
-                (Step::Done(read), _) => return Ok(read),
-                (Step::Download(_), None) => return Ok(ReadResult::empty(self.offsets())),
-                (Step::Download(arrival), Some(deadline)) => {
-                    self.await_download(arrival, deadline).await?;
+    ) -> LocalBoxFuture<'_, Result<ReadResult, ReadError>> {
+        Box::pin(async move {
+            let deadline = timeout.map(|timeout| self.cx.rt.now() + timeout);
+            loop {
+                match self.read_from_disk(spec).await {
+                    Err(ReadError::Remote(_)) => {}
+                    read => return read,
                 }
-                (Step::Local(from), _) => spec.from = from,
-                (Step::LocalTxns(mut read, batches, local), _) => {
-                    let aborted = self.log.aborted(local, batches.until).await;
-                    // Otherwise a local segment was dropped meanwhile, with its part of the list.
-                    if self.local_start().0 <= local {
-                        read.aborted.extend(aborted?);
-                        self.deliver(&batches);
-                        return Ok(read);
+                match (self.read_remote_now(spec)?, deadline) {
+                    (Step::Done(read), _) => return Ok(read),
+                    (Step::Download(_), None) => return Ok(ReadResult::empty(self.offsets())),
+                    (Step::Download(arrival), Some(deadline)) => {
+                        self.await_download(arrival, deadline).await?;
+                    }
+                    (Step::Local(from), _) => spec.from = from,
+                    (Step::LocalTxns(mut read, batches, local), _) => {
+                        let aborted = self.log.aborted(local, batches.until).await;
+                        // Otherwise a local segment was dropped meanwhile, with its part of the list.
+                        if self.local_start().0 <= local {
+                            read.aborted.extend(aborted?);
+                            self.deliver(&batches);
+                            return Ok(read);
+                        }
                     }
                 }
             }
-        }
+        })
     }
 
     async fn read_from_disk(self: &Rc<Self>, spec: ReadSpec) -> Result<ReadResult, ReadError> {

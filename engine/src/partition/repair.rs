@@ -43,23 +43,28 @@ impl Partition {
     ///
     /// # Errors
     /// When the log cannot be truncated.
-    pub async fn cut_future_epoch(self: &Rc<Self>, current: LeaderEpoch) -> Result<(), LogError> {
-        let unconfirmed = self.recovery.unconfirmed_epoch;
-        let Some((epoch, offset)) = unconfirmed.filter(|(epoch, _)| *epoch > current.0) else {
-            return Ok(());
-        };
-        self.cx.metrics.damage_found.inc();
-        tracing::error!(
-            partition = &*self.name(),
-            "the last batch, at offset {offset}, is damaged and set aside: it has leader epoch {epoch}, and the \
-             partition's is {current}"
-        );
-        let _segments = self.log.segments.lock.lock().await;
-        let _appends = self.log.append_lock.lock().await;
-        self.log.truncate_aside(offset).await?;
-        let high_watermark = Offset(self.log.high_watermark.get());
-        self.log.producers_mut(|producers| producers.on_high_watermark(high_watermark));
-        Ok(())
+    pub fn cut_future_epoch(
+        self: &Rc<Self>,
+        current: LeaderEpoch,
+    ) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            let unconfirmed = self.recovery.unconfirmed_epoch;
+            let Some((epoch, offset)) = unconfirmed.filter(|(epoch, _)| *epoch > current.0) else {
+                return Ok(());
+            };
+            self.cx.metrics.damage_found.inc();
+            tracing::error!(
+                partition = &*self.name(),
+                "the last batch, at offset {offset}, is damaged and set aside: it has leader epoch {epoch}, and the \
+                 partition's is {current}"
+            );
+            let _segments = self.log.segments.lock.lock().await;
+            let _appends = self.log.append_lock.lock().await;
+            self.log.truncate_aside(offset).await?;
+            let high_watermark = Offset(self.log.high_watermark.get());
+            self.log.producers_mut(|producers| producers.on_high_watermark(high_watermark));
+            Ok(())
+        })
     }
 
     /// Whether bytes were removed from the log's end when it was opened.
@@ -71,31 +76,39 @@ impl Partition {
 
     /// Verifies the records above the high watermark that recovery did not read, because they may exist on no
     /// other replica. Damage there marks the log as [suspect](Partition::is_suspect).
-    pub async fn check_uncommitted(self: &Rc<Self>) {
-        let (mut from, below) = (self.log.high_watermark.get(), self.recovery.rescanned_from);
-        while from < below {
-            let range = ReadRange { from, below, max_bytes: 1 << 20, at_least_one: true };
-            match self.log.read(range).await {
-                Ok(read) if read.until > from => from = read.until,
-                Ok(_) | Err(_) => return,
+    pub fn check_uncommitted(self: &Rc<Self>) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            let (mut from, below) = (self.log.high_watermark.get(), self.recovery.rescanned_from);
+            while from < below {
+                let range = ReadRange { from, below, max_bytes: 1 << 20, at_least_one: true };
+                match self.log.read(range).await {
+                    Ok(read) if read.until > from => from = read.until,
+                    Ok(_) | Err(_) => return,
+                }
             }
-        }
+        })
     }
 
     /// Reads the whole log and records any damage found.
     ///
     /// # Errors
     /// When the log is closed, or a part of it could not be examined.
-    pub async fn scrub(self: &Rc<Self>, throttle: &Throttle) -> Result<(), LogError> {
-        self.log.scrub(throttle).await
+    pub fn scrub<'a>(
+        self: &'a Rc<Self>,
+        throttle: &'a Throttle,
+    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(async move { self.log.scrub(throttle).await })
     }
 
     /// Finds the damaged ranges in the segments that a read or recovery has marked as suspect.
     ///
     /// # Errors
     /// On a file system error. The segments stay suspect.
-    pub async fn examine(self: &Rc<Self>, throttle: &Throttle) -> Result<(), LogError> {
-        self.log.examine_suspects(throttle).await
+    pub fn examine<'a>(
+        self: &'a Rc<Self>,
+        throttle: &'a Throttle,
+    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(async move { self.log.examine_suspects(throttle).await })
     }
 
     /// Replaces damaged ranges with data from other replicas or remote segments. Appends and reads continue meanwhile,
@@ -103,23 +116,25 @@ impl Partition {
     ///
     /// # Errors
     /// On a file system error, or `Retry` if the log changed meanwhile. Completed repairs are kept.
-    pub async fn repair(
-        self: &Rc<Self>,
-        replicas: &dyn OtherReplicas,
-        throttle: &Throttle,
-    ) -> Result<(), LogError> {
-        let damaged = self.damaged_ranges();
-        let sources = WithStore::new(self, replicas);
-        let repaired = self.log.repair(&sources, throttle).await;
-        if sources.has_supplied.get() && self.damaged_ranges() != damaged {
-            tracing::warn!(
-                partition = &*self.name(),
-                "repaired damaged records from the object store; check this broker's disk"
-            );
-        }
-        // The last stable offset may have moved.
-        self.changed();
-        repaired
+    pub fn repair<'a>(
+        self: &'a Rc<Self>,
+        replicas: &'a dyn OtherReplicas,
+        throttle: &'a Throttle,
+    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(async move {
+            let damaged = self.damaged_ranges();
+            let sources = WithStore::new(self, replicas);
+            let repaired = self.log.repair(&sources, throttle).await;
+            if sources.has_supplied.get() && self.damaged_ranges() != damaged {
+                tracing::warn!(
+                    partition = &*self.name(),
+                    "repaired damaged records from the object store; check this broker's disk"
+                );
+            }
+            // The last stable offset may have moved.
+            self.changed();
+            repaired
+        })
     }
 
     /// Permanently discards the damaged records that `replicas` cannot supply now, so that
@@ -127,13 +142,15 @@ impl Partition {
     ///
     /// # Errors
     /// As [`Partition::repair`].
-    pub async fn discard_damaged(
-        self: &Rc<Self>,
-        replicas: &dyn OtherReplicas,
-        throttle: &Throttle,
-    ) -> Result<Vec<Range<Offset>>, LogError> {
-        let sources = WithStore::new(self, replicas);
-        self.log.discard_damaged(&sources, throttle).await
+    pub fn discard_damaged<'a>(
+        self: &'a Rc<Self>,
+        replicas: &'a dyn OtherReplicas,
+        throttle: &'a Throttle,
+    ) -> LocalBoxFuture<'a, Result<Vec<Range<Offset>>, LogError>> {
+        Box::pin(async move {
+            let sources = WithStore::new(self, replicas);
+            self.log.discard_damaged(&sources, throttle).await
+        })
     }
 }
 

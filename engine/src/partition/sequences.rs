@@ -2,6 +2,8 @@
 
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
+
 use super::{Origin, Partition, ReadBound, ReadSpec, TxnCheckId};
 use crate::batch::header::{BatchHeader, Batches};
 use crate::error::{AppendError, ReadError};
@@ -75,30 +77,32 @@ impl Partition {
     /// Reads the log backwards from `below`, and caches the last batches of the producer of
     /// `retry`. The caller holds the append lock, so that nothing is truncated meanwhile. Remote
     /// segments are not searched, because appends would wait for the object store.
-    pub(super) async fn remember_older_batches(
-        self: &Rc<Self>,
-        retry: &BatchHeader,
+    pub(super) fn remember_older_batches<'a>(
+        self: &'a Rc<Self>,
+        retry: &'a BatchHeader,
         mut below: Offset,
-    ) -> Result<(), AppendError> {
-        let (mut older, mut span, mut budget) =
-            (Vec::<BatchHeader>::new(), 1_i64, SEARCH_BYTES_MAX);
-        while budget > 0
-            && below > self.local_start()
-            && older.len() < MARKS - 1
-            && older.last().is_none_or(|oldest| oldest.base_sequence != 0)
-        {
-            let from = Offset(below.0.saturating_sub(span)).max(self.local_start());
-            let (first, found) = match self.batches_of(retry, from, below, &mut budget).await {
-                Ok(found) => found,
-                Err(ReadError::Log(error)) => return Err(error.into()),
-                // Retention has deleted the older records.
-                Err(_) => break,
-            };
-            older.extend(found.into_iter().rev());
-            (below, span) = (first, span.saturating_mul(2));
-        }
-        self.log.producers_mut(|producers| producers.remember_older(retry.producer_id, &older));
-        Ok(())
+    ) -> LocalBoxFuture<'a, Result<(), AppendError>> {
+        Box::pin(async move {
+            let (mut older, mut span, mut budget) =
+                (Vec::<BatchHeader>::new(), 1_i64, SEARCH_BYTES_MAX);
+            while budget > 0
+                && below > self.local_start()
+                && older.len() < MARKS - 1
+                && older.last().is_none_or(|oldest| oldest.base_sequence != 0)
+            {
+                let from = Offset(below.0.saturating_sub(span)).max(self.local_start());
+                let (first, found) = match self.batches_of(retry, from, below, &mut budget).await {
+                    Ok(found) => found,
+                    Err(ReadError::Log(error)) => return Err(error.into()),
+                    // Retention has deleted the older records.
+                    Err(_) => break,
+                };
+                older.extend(found.into_iter().rev());
+                (below, span) = (first, span.saturating_mul(2));
+            }
+            self.log.producers_mut(|producers| producers.remember_older(retry.producer_id, &older));
+            Ok(())
+        })
     }
 
     /// Reads the batches that the producer of `retry` wrote in offsets `from..below`. Also returns where the

@@ -2,6 +2,8 @@
 
 use std::{ffi::OsString, fmt, io, path::Path, rc::Rc};
 
+use futures_util::future::LocalBoxFuture;
+
 use super::{DMA_ALIGN, DmaBuf, real, sim};
 
 /// How [`super::Rt::open`] treats an existing or a missing file.
@@ -145,11 +147,13 @@ impl File {
     ///
     /// # Errors
     /// Any file system error.
-    pub async fn truncate(&self, len: u64) -> io::Result<()> {
-        match &self.0 {
-            FileForm::Real(file) => file.truncate(len).await,
-            FileForm::Sim(file) => file.truncate(len).await,
-        }
+    pub fn truncate(&self, len: u64) -> LocalBoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            match &self.0 {
+                FileForm::Real(file) => file.truncate(len).await,
+                FileForm::Sim(file) => file.truncate(len).await,
+            }
+        })
     }
 
     /// Reserves space so that the file is at least `len` bytes long; what is new reads as zeros.

@@ -4,6 +4,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use futures_util::future::LocalBoxFuture;
+
 use super::{DirEntry, OpenMode, Rt, RtForm};
 
 /// A directory listing with the contents of selected files.
@@ -51,21 +53,27 @@ impl Rt {
     ///
     /// # Errors
     /// Any file system error. An existing directory or file is not an error.
-    pub async fn make_dir_with(&self, dir: &Path, files: Vec<(String, Vec<u8>)>) -> io::Result<()> {
-        if let RtForm::Real(core) = &self.0 {
-            return core.make_dir_with(dir, files).await;
-        }
-        self.create_dir_all(dir).await?;
-        for (name, contents) in files {
-            let file = self.open(&dir.join(name), OpenMode::Create).await?;
-            file.truncate(0).await?;
-            if !contents.is_empty() {
-                let (buf, len) = self.copied(&contents);
-                file.write_at(buf, len, 0).await?;
-                file.truncate(contents.len() as u64).await?;
+    pub fn make_dir_with<'a>(
+        &'a self,
+        dir: &'a Path,
+        files: Vec<(String, Vec<u8>)>,
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            if let RtForm::Real(core) = &self.0 {
+                return core.make_dir_with(dir, files).await;
             }
-        }
-        Ok(())
+            self.create_dir_all(dir).await?;
+            for (name, contents) in files {
+                let file = self.open(&dir.join(name), OpenMode::Create).await?;
+                file.truncate(0).await?;
+                if !contents.is_empty() {
+                    let (buf, len) = self.copied(&contents);
+                    file.write_at(buf, len, 0).await?;
+                    file.truncate(contents.len() as u64).await?;
+                }
+            }
+            Ok(())
+        })
     }
 
     /// Syncs the directories `dirs` of `root`: their own names, their entries and their files.
@@ -74,42 +82,50 @@ impl Rt {
     ///
     /// # Errors
     /// Any file system error. None of the data may then be considered durable.
-    pub async fn sync_trees(&self, root: &Path, dirs: Vec<PathBuf>) -> io::Result<()> {
-        if let RtForm::Real(core) = &self.0 {
-            return core.sync_trees(root, dirs).await;
-        }
-        for dir in dirs {
-            let Some(entries) = if_there(self.list_dir(&dir).await)? else { continue };
-            for entry in entries.iter().filter(|entry| !entry.is_dir) {
-                let opened = self.open(&dir.join(&entry.name), OpenMode::ReadWrite).await;
-                if let Some(file) = if_there(opened)? {
-                    file.sync().await?;
-                }
+    pub fn sync_trees<'a>(
+        &'a self,
+        root: &'a Path,
+        dirs: Vec<PathBuf>,
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            if let RtForm::Real(core) = &self.0 {
+                return core.sync_trees(root, dirs).await;
             }
-            if_there(self.sync_dir(&dir).await)?;
-        }
-        self.sync_dir(root).await
+            for dir in dirs {
+                let Some(entries) = if_there(self.list_dir(&dir).await)? else { continue };
+                for entry in entries.iter().filter(|entry| !entry.is_dir) {
+                    let opened = self.open(&dir.join(&entry.name), OpenMode::ReadWrite).await;
+                    if let Some(file) = if_there(opened)? {
+                        file.sync().await?;
+                    }
+                }
+                if_there(self.sync_dir(&dir).await)?;
+            }
+            self.sync_dir(root).await
+        })
     }
 
     /// Replaces many small files, each as [`Rt::replace_file`] does, all on the file system of `root`.
     ///
     /// # Errors
     /// Any file system error. Each file then has either its old or its new content.
-    pub async fn replace_files(
-        &self,
-        root: &Path,
+    pub fn replace_files<'a>(
+        &'a self,
+        root: &'a Path,
         files: Vec<(PathBuf, Vec<u8>)>,
-    ) -> io::Result<()> {
-        if let RtForm::Real(core) = &self.0
-            && core.trusts_syncfs
-            && files.len() >= MANY
-        {
-            return core.replace_files(root, files).await;
-        }
-        for (path, contents) in files {
-            self.replace_file(&path, &contents).await?;
-        }
-        Ok(())
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            if let RtForm::Real(core) = &self.0
+                && core.trusts_syncfs
+                && files.len() >= MANY
+            {
+                return core.replace_files(root, files).await;
+            }
+            for (path, contents) in files {
+                self.replace_file(&path, &contents).await?;
+            }
+            Ok(())
+        })
     }
 }
 

@@ -15,7 +15,7 @@
 
 use std::{future::Future, io, net::SocketAddr, path::Path, rc::Rc, time::Duration};
 
-use futures_util::future::try_join_all;
+use futures_util::future::{LocalBoxFuture, try_join_all};
 use wire::plant::Plant;
 
 use crate::ids::CoreId;
@@ -311,70 +311,90 @@ impl Rt {
     ///
     /// # Errors
     /// Any file system error.
-    pub async fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
-        match &self.0 {
-            RtForm::Real(core) => {
-                core.open(path, mode).await.map(|f| File(file::FileForm::Real(Rc::new(f))))
+    pub fn open<'a>(
+        &'a self,
+        path: &'a Path,
+        mode: OpenMode,
+    ) -> LocalBoxFuture<'a, io::Result<File>> {
+        Box::pin(async move {
+            match &self.0 {
+                RtForm::Real(core) => {
+                    core.open(path, mode).await.map(|f| File(file::FileForm::Real(Rc::new(f))))
+                }
+                RtForm::Sim(core) => {
+                    core.open(path, mode).await.map(|f| File(file::FileForm::Sim(Rc::new(f))))
+                }
             }
-            RtForm::Sim(core) => {
-                core.open(path, mode).await.map(|f| File(file::FileForm::Sim(Rc::new(f))))
-            }
-        }
+        })
     }
 
     /// Creates a directory and its missing parents.
     ///
     /// # Errors
     /// Any file system error. An existing directory is not an error.
-    pub async fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        match &self.0 {
-            RtForm::Real(core) => core.create_dir_all(path).await,
-            RtForm::Sim(core) => core.create_dir_all(path).await,
-        }
+    pub fn create_dir_all<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            match &self.0 {
+                RtForm::Real(core) => core.create_dir_all(path).await,
+                RtForm::Sim(core) => core.create_dir_all(path).await,
+            }
+        })
     }
 
     /// Renames a file or directory; an existing file at `to` is replaced atomically.
     ///
     /// # Errors
     /// Any file system error.
-    pub async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        match &self.0 {
-            RtForm::Real(core) => core.rename(from, to).await,
-            RtForm::Sim(core) => core.rename(from, to).await,
-        }
+    pub fn rename<'a>(
+        &'a self,
+        from: &'a Path,
+        to: &'a Path,
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            match &self.0 {
+                RtForm::Real(core) => core.rename(from, to).await,
+                RtForm::Sim(core) => core.rename(from, to).await,
+            }
+        })
     }
 
     /// Removes a file's name; open files stay readable.
     ///
     /// # Errors
     /// Any file system error.
-    pub async fn remove_file(&self, path: &Path) -> io::Result<()> {
-        match &self.0 {
-            RtForm::Real(core) => core.remove_file(path).await,
-            RtForm::Sim(core) => core.remove_file(path).await,
-        }
+    pub fn remove_file<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            match &self.0 {
+                RtForm::Real(core) => core.remove_file(path).await,
+                RtForm::Sim(core) => core.remove_file(path).await,
+            }
+        })
     }
 
     /// Removes a directory with all it holds. Not atomic: a crash may leave part of it.
     ///
     /// # Errors
     /// Any file system error.
-    pub async fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        match &self.0 {
-            RtForm::Real(core) => core.remove_dir_all(path).await,
-            RtForm::Sim(core) => core.remove_dir_all(path).await,
-        }
+    pub fn remove_dir_all<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            match &self.0 {
+                RtForm::Real(core) => core.remove_dir_all(path).await,
+                RtForm::Sim(core) => core.remove_dir_all(path).await,
+            }
+        })
     }
 
     /// The directory's entries, ordered by name.
     ///
     /// # Errors
     /// Any file system error.
-    pub async fn list_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        match &self.0 {
-            RtForm::Real(core) => core.list_dir(path).await,
-            RtForm::Sim(core) => core.list_dir(path).await,
-        }
+    pub fn list_dir<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<Vec<DirEntry>>> {
+        Box::pin(async move {
+            match &self.0 {
+                RtForm::Real(core) => core.list_dir(path).await,
+                RtForm::Sim(core) => core.list_dir(path).await,
+            }
+        })
     }
 
     /// Makes the names in a directory durable: creations, renames and removals that completed
@@ -382,11 +402,13 @@ impl Rt {
     ///
     /// # Errors
     /// Any file system error.
-    pub async fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        match &self.0 {
-            RtForm::Real(core) => core.sync_dir(path).await,
-            RtForm::Sim(core) => core.sync_dir(path).await,
-        }
+    pub fn sync_dir<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            match &self.0 {
+                RtForm::Real(core) => core.sync_dir(path).await,
+                RtForm::Sim(core) => core.sync_dir(path).await,
+            }
+        })
     }
 
     /// Makes all completed writes to `files` durable, with one sync of the file system that holds
@@ -395,31 +417,43 @@ impl Rt {
     ///
     /// # Errors
     /// As for [`File::sync`]. None of the files may then be considered durable.
-    pub async fn sync_files(&self, dir: &Path, files: &[File]) -> io::Result<()> {
-        match &self.0 {
-            RtForm::Real(core) if core.trusts_syncfs => core.sync_file_system(dir).await,
-            RtForm::Real(_) => try_join_all(files.iter().map(File::sync)).await.map(drop),
-            RtForm::Sim(core) => core.sync_files(dir, files).await,
-        }
+    pub fn sync_files<'a>(
+        &'a self,
+        dir: &'a Path,
+        files: &'a [File],
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            match &self.0 {
+                RtForm::Real(core) if core.trusts_syncfs => core.sync_file_system(dir).await,
+                RtForm::Real(_) => try_join_all(files.iter().map(File::sync)).await.map(drop),
+                RtForm::Sim(core) => core.sync_files(dir, files).await,
+            }
+        })
     }
 
     /// True if there is a file or directory at `path`.
     ///
     /// # Errors
     /// Fails if existence cannot be determined. "Not found" is `Ok(false)`.
-    pub async fn exists(&self, path: &Path) -> io::Result<bool> {
-        match &self.0 {
-            RtForm::Real(core) => core.exists(path).await,
-            RtForm::Sim(core) => core.exists(path).await,
-        }
+    pub fn exists<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<bool>> {
+        Box::pin(async move {
+            match &self.0 {
+                RtForm::Real(core) => core.exists(path).await,
+                RtForm::Sim(core) => core.exists(path).await,
+            }
+        })
     }
 
     /// Reads a small file whole.
     ///
     /// # Errors
     /// `FileTooLarge` if the file is longer than `max_len` bytes, or any file system error.
-    pub async fn read_file(&self, path: &Path, max_len: usize) -> io::Result<Vec<u8>> {
-        self.read_file_then(path, max_len, std::convert::identity).await
+    pub fn read_file<'a>(
+        &'a self,
+        path: &'a Path,
+        max_len: usize,
+    ) -> LocalBoxFuture<'a, io::Result<Vec<u8>>> {
+        Box::pin(async move { self.read_file_then(path, max_len, std::convert::identity).await })
     }
 
     /// Like [`Rt::read_file`], but passes the contents to `decode` on the thread that has read them. That
@@ -444,11 +478,17 @@ impl Rt {
     ///
     /// # Errors
     /// Any file system error.
-    pub async fn write_file(&self, path: &Path, contents: &[u8]) -> io::Result<()> {
-        match &self.0 {
-            RtForm::Real(core) => core.write_file(path, contents).await,
-            RtForm::Sim(core) => core.write_file(path, contents).await,
-        }
+    pub fn write_file<'a>(
+        &'a self,
+        path: &'a Path,
+        contents: &'a [u8],
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            match &self.0 {
+                RtForm::Real(core) => core.write_file(path, contents).await,
+                RtForm::Sim(core) => core.write_file(path, contents).await,
+            }
+        })
     }
 
     /// Replaces a small file atomically and durably: after a crash it has the old or the new
@@ -457,29 +497,37 @@ impl Rt {
     /// # Errors
     /// Any file system error. The old file is then untouched, unless only the sync of the directory
     /// failed.
-    pub async fn replace_file(&self, path: &Path, contents: &[u8]) -> io::Result<()> {
-        let mut temporary = path.as_os_str().to_owned();
-        temporary.push(".tmp");
-        let temporary = Path::new(&temporary);
-        if let Err(error) = self.write_file(temporary, contents).await {
-            // On a full disk, the part that was written would keep the last free space.
-            drop(self.remove_file(temporary).await);
-            return Err(error);
-        }
-        self.rename(temporary, path).await?;
-        let parent = path.parent().filter(|p| !p.as_os_str().is_empty());
-        self.sync_dir(parent.unwrap_or(Path::new("."))).await
+    pub fn replace_file<'a>(
+        &'a self,
+        path: &'a Path,
+        contents: &'a [u8],
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            let mut temporary = path.as_os_str().to_owned();
+            temporary.push(".tmp");
+            let temporary = Path::new(&temporary);
+            if let Err(error) = self.write_file(temporary, contents).await {
+                // On a full disk, the part that was written would keep the last free space.
+                drop(self.remove_file(temporary).await);
+                return Err(error);
+            }
+            self.rename(temporary, path).await?;
+            let parent = path.parent().filter(|p| !p.as_os_str().is_empty());
+            self.sync_dir(parent.unwrap_or(Path::new("."))).await
+        })
     }
 
     /// Room on the file system that holds `path`.
     ///
     /// # Errors
     /// Any file system error.
-    pub async fn space(&self, path: &Path) -> io::Result<Space> {
-        match &self.0 {
-            RtForm::Real(core) => core.space(path).await,
-            RtForm::Sim(core) => core.space(path).await,
-        }
+    pub fn space<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<Space>> {
+        Box::pin(async move {
+            match &self.0 {
+                RtForm::Real(core) => core.space(path).await,
+                RtForm::Sim(core) => core.space(path).await,
+            }
+        })
     }
 
     /// Locks a file, creating it if need be, against other processes and other callers. It blocks the core
@@ -501,10 +549,16 @@ impl Rt {
     ///
     /// # Errors
     /// `AddrInUse` if the port is taken, even by another process, or any other system error.
-    pub async fn listen(&self, addr: SocketAddr, backlog: u32) -> io::Result<Listener> {
-        let listener = self.bind(addr, backlog)?;
-        listener.open()?;
-        Ok(listener)
+    pub fn listen(
+        &self,
+        addr: SocketAddr,
+        backlog: u32,
+    ) -> LocalBoxFuture<'_, io::Result<Listener>> {
+        Box::pin(async move {
+            let listener = self.bind(addr, backlog)?;
+            listener.open()?;
+            Ok(listener)
+        })
     }
 
     /// Binds a port. Connections are refused until [`Listener::open`].
@@ -524,37 +578,45 @@ impl Rt {
     ///
     /// # Errors
     /// When no lookup of this name has succeeded yet.
-    pub async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
-        if let Ok(ip) = host.parse() {
-            return Ok(vec![SocketAddr::new(ip, port)]);
-        }
-        let found = match &self.0 {
-            RtForm::Real(core) => {
-                let resolver = core.resolver();
-                resolver.names.resolve(self, host, |lookup| resolver.start(lookup)).await
+    pub fn resolve<'a>(
+        &'a self,
+        host: &'a str,
+        port: u16,
+    ) -> LocalBoxFuture<'a, Result<Vec<SocketAddr>, String>> {
+        Box::pin(async move {
+            if let Ok(ip) = host.parse() {
+                return Ok(vec![SocketAddr::new(ip, port)]);
             }
-            RtForm::Sim(core) => {
-                core.names().resolve(self, host, |lookup| core.look_up(lookup)).await
-            }
-        };
-        let mut addresses = found.map_err(|error| format!("cannot resolve {host}: {error}"))?;
-        addresses.iter_mut().for_each(|address| address.set_port(port));
-        Ok(addresses)
+            let found = match &self.0 {
+                RtForm::Real(core) => {
+                    let resolver = core.resolver();
+                    resolver.names.resolve(self, host, |lookup| resolver.start(lookup)).await
+                }
+                RtForm::Sim(core) => {
+                    core.names().resolve(self, host, |lookup| core.look_up(lookup)).await
+                }
+            };
+            let mut addresses = found.map_err(|error| format!("cannot resolve {host}: {error}"))?;
+            addresses.iter_mut().for_each(|address| address.set_port(port));
+            Ok(addresses)
+        })
     }
 
     /// Connects to `addr`.
     ///
     /// # Errors
     /// `ConnectionRefused`, `TimedOut` or any other system error.
-    pub async fn connect(&self, addr: SocketAddr) -> io::Result<Stream> {
-        match &self.0 {
-            RtForm::Real(core) => {
-                core.connect(addr).await.map(|s| Stream(stream::StreamForm::Real(Rc::new(s))))
+    pub fn connect(&self, addr: SocketAddr) -> LocalBoxFuture<'_, io::Result<Stream>> {
+        Box::pin(async move {
+            match &self.0 {
+                RtForm::Real(core) => {
+                    core.connect(addr).await.map(|s| Stream(stream::StreamForm::Real(Rc::new(s))))
+                }
+                RtForm::Sim(core) => {
+                    core.connect(addr).await.map(|s| Stream(stream::StreamForm::Sim(Rc::new(s))))
+                }
             }
-            RtForm::Sim(core) => {
-                core.connect(addr).await.map(|s| Stream(stream::StreamForm::Sim(Rc::new(s))))
-            }
-        }
+        })
     }
 }
 

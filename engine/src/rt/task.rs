@@ -60,14 +60,8 @@ impl<T: 'static> JoinHandle<T> {
         let join = Rc::new(RefCell::new(Join { result: None, waiter: None }));
         let handle = Self(Rc::clone(&join));
         let task = async move {
-            let result = Fenced(Some(f)).await.map_err(|message| {
-                tracing::error!(task = name, panic = message, "a task panicked");
-                let panicked = TaskPanicked { name, message };
-                if let Some(witness) = witness {
-                    witness(&panicked);
-                }
-                panicked
-            });
+            let result =
+                Fenced(Some(f)).await.map_err(|message| report_task(name, message, witness));
             let waiter = {
                 let mut join = join.borrow_mut();
                 join.result = Some(result);
@@ -104,11 +98,24 @@ impl<T> fmt::Debug for JoinHandle<T> {
 
 /// Runs a closure with its panic caught, for work that leaves the executor's thread.
 pub(super) fn fenced_call<R>(f: impl FnOnce() -> R) -> Result<R, BlockingPanicked> {
-    catch_unwind(AssertUnwindSafe(f)).map_err(|payload| {
-        let message = panic_message(payload.as_ref());
-        tracing::error!(panic = message, "blocking work panicked");
-        BlockingPanicked { message }
-    })
+    catch_unwind(AssertUnwindSafe(f)).map_err(|payload| report_blocking(payload.as_ref()))
+}
+
+/// Apart from its generic caller, so that the log line is compiled once.
+fn report_blocking(payload: &(dyn Any + Send)) -> BlockingPanicked {
+    let message = panic_message(payload);
+    tracing::error!(panic = message, "blocking work panicked");
+    BlockingPanicked { message }
+}
+
+/// Apart from its generic caller, so that the log line is compiled once.
+fn report_task(name: &'static str, message: String, witness: Option<Witness>) -> TaskPanicked {
+    tracing::error!(task = name, panic = message, "a task panicked");
+    let panicked = TaskPanicked { name, message };
+    if let Some(witness) = witness {
+        witness(&panicked);
+    }
+    panicked
 }
 
 /// A panic's message, if it is text.

@@ -3,6 +3,8 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
+
 use super::Tier;
 use crate::rt::Instant;
 use crate::rt::store::{Store, StoreError, StoreErrorKind};
@@ -88,15 +90,17 @@ impl Tier {
     }
 
     /// Reads from the store until it responds, so that a wrong setting is logged before a topic needs it.
-    pub async fn try_store(&self) {
-        let key = format!("{}odradek/probe", self.config.prefix);
-        loop {
-            match self.retry(3, async |store| store.get(&key, 0..1).await).await {
-                Err(error) if error.kind != StoreErrorKind::NotFound => {}
-                _ => return tracing::info!("tiered storage uses {}", self.config.place()),
+    pub fn try_store(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            let key = format!("{}odradek/probe", self.config.prefix);
+            loop {
+                match self.retry(3, async |store| store.get(&key, 0..1).await).await {
+                    Err(error) if error.kind != StoreErrorKind::NotFound => {}
+                    _ => return tracing::info!("tiered storage uses {}", self.config.place()),
+                }
+                self.rt.sleep(PROBE_PAUSE).await;
             }
-            self.rt.sleep(PROBE_PAUSE).await;
-        }
+        })
     }
 
     fn note_outcome(&self, failure: Option<&StoreError>) {

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use wire::primitives::Uuid;
 
 use super::super::names::deleted_dir_name;
@@ -54,10 +55,16 @@ impl LogDir {
     ///
     /// # Errors
     /// Fails if the directory cannot be renamed, or the rename cannot be synced.
-    pub async fn discard(&self, topic: &str, partition: i32) -> Result<(), LogError> {
-        let from = self.partition_path(topic, partition);
-        let renamed = self.put_away(&from, &self.deleted_path(topic, partition)).await;
-        renamed.map_err(|error| LogError::io("rename", &from, &error))
+    pub fn discard<'a>(
+        &'a self,
+        topic: &'a str,
+        partition: i32,
+    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(async move {
+            let from = self.partition_path(topic, partition);
+            let renamed = self.put_away(&from, &self.deleted_path(topic, partition)).await;
+            renamed.map_err(|error| LogError::io("rename", &from, &error))
+        })
     }
 
     /// Renames a directory and schedules its removal.
@@ -74,8 +81,12 @@ impl LogDir {
     }
 
     /// The topic id in a partition's directory, if there is one.
-    pub async fn topic_of(&self, topic: &str, partition: i32) -> Option<TopicId> {
-        topic_id(&self.rt, &self.partition_path(topic, partition)).await
+    pub fn topic_of<'a>(
+        &'a self,
+        topic: &'a str,
+        partition: i32,
+    ) -> LocalBoxFuture<'a, Option<TopicId>> {
+        Box::pin(async move { topic_id(&self.rt, &self.partition_path(topic, partition)).await })
     }
 
     /// Whether the partition's directory exists but is empty, as after a creation that failed on a
@@ -89,23 +100,25 @@ impl LogDir {
     }
 
     /// Removes directories whose delay has passed. Called by the core's housekeeping.
-    pub async fn remove_due(self: &Rc<Self>) {
-        loop {
-            let due = {
-                let mut deleted = self.deleted.borrow_mut();
-                match deleted.queue.front() {
-                    Some((at, _)) if *at <= self.rt.now() => deleted.queue.pop_front(),
-                    _ => None,
+    pub fn remove_due(self: &Rc<Self>) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            loop {
+                let due = {
+                    let mut deleted = self.deleted.borrow_mut();
+                    match deleted.queue.front() {
+                        Some((at, _)) if *at <= self.rt.now() => deleted.queue.pop_front(),
+                        _ => None,
+                    }
+                };
+                let Some((_, paths)) = due else { return };
+                for path in paths {
+                    if let Err(error) = self.remove(&path).await {
+                        tracing::warn!(path = %path.display(), %error, "failed to remove the files of a deleted partition or segment");
+                    }
                 }
-            };
-            let Some((_, paths)) = due else { return };
-            for path in paths {
-                if let Err(error) = self.remove(&path).await {
-                    tracing::warn!(path = %path.display(), %error, "failed to remove the files of a deleted partition or segment");
-                }
+                self.rt.yield_now().await;
             }
-            self.rt.yield_now().await;
-        }
+        })
     }
 
     async fn remove(&self, path: &Path) -> io::Result<()> {

@@ -9,6 +9,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
+
 use super::LogDir;
 use crate::error::LogError;
 use crate::waiters::FifoLock;
@@ -47,39 +49,41 @@ impl LogDir {
     /// # Errors
     /// Fails if either step fails, and then the new logs must not be used. Directories that could
     /// not be synced are removed. A checkpoint that fails on a full disk is not an error.
-    pub async fn keep_new(self: &Rc<Self>) -> Result<(), LogError> {
-        let _appends = self.fresh.lock.lock().await;
-        let made: Vec<PathBuf> = self.fresh.made.borrow().iter().cloned().collect();
-        let synced = match made.is_empty() {
-            true => Ok(()),
-            false => self.rt.sync_trees(self.path(), made.clone()).await,
-        };
-        for path in &made {
-            self.fresh.made.borrow_mut().remove(path);
-        }
-        if let Err(error) = synced {
-            // Once a sync has failed, a later successful one does not prove that the data is durable. So
-            // remove the directories, to be created again.
+    pub fn keep_new(self: &Rc<Self>) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            let _appends = self.fresh.lock.lock().await;
+            let made: Vec<PathBuf> = self.fresh.made.borrow().iter().cloned().collect();
+            let synced = match made.is_empty() {
+                true => Ok(()),
+                false => self.rt.sync_trees(self.path(), made.clone()).await,
+            };
             for path in &made {
-                if let Err(error) = self.rt.remove_dir_all(path).await {
-                    tracing::warn!(path = %path.display(), %error, "failed to remove a new partition's directory after its sync failed");
+                self.fresh.made.borrow_mut().remove(path);
+            }
+            if let Err(error) = synced {
+                // Once a sync has failed, a later successful one does not prove that the data is durable. So
+                // remove the directories, to be created again.
+                for path in &made {
+                    if let Err(error) = self.rt.remove_dir_all(path).await {
+                        tracing::warn!(path = %path.display(), %error, "failed to remove a new partition's directory after its sync failed");
+                    }
                 }
+                return Err(LogError::io("sync", self.path(), &error));
             }
-            return Err(LogError::io("sync", self.path(), &error));
-        }
-        // Earlier checkpoints may have omitted these logs.
-        let is_unnamed = self.fresh.unnamed.replace(false);
-        if made.is_empty() && !is_unnamed {
-            return Ok(());
-        }
-        match self.checkpoint().await {
-            // A broker that starts on a full disk must still serve its existing data.
-            Err(error) if error.lacks_room() => Ok(()),
-            Err(error) => {
-                self.fresh.unnamed.set(true);
-                Err(error)
+            // Earlier checkpoints may have omitted these logs.
+            let is_unnamed = self.fresh.unnamed.replace(false);
+            if made.is_empty() && !is_unnamed {
+                return Ok(());
             }
-            Ok(()) => Ok(()),
-        }
+            match self.checkpoint().await {
+                // A broker that starts on a full disk must still serve its existing data.
+                Err(error) if error.lacks_room() => Ok(()),
+                Err(error) => {
+                    self.fresh.unnamed.set(true);
+                    Err(error)
+                }
+                Ok(()) => Ok(()),
+            }
+        })
     }
 }

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 
+use futures_util::future::LocalBoxFuture;
 use wire::primitives::Uuid;
 
 use super::kafka::TopicPartition;
@@ -194,11 +195,13 @@ impl LogDir {
     ///
     /// # Errors
     /// Fails if the checkpoint cannot be written. The previous one is then unchanged.
-    pub async fn checkpoint(self: &Rc<Self>) -> Result<(), LogError> {
-        let ticket = self.checkpoint_soon();
-        let ledger = &self.ledger;
-        ledger.done.until(ticket - 1, || (ledger.ended.get() >= ticket).then_some(())).await;
-        ledger.failure.borrow().clone().map_or(Ok(()), Err)
+    pub fn checkpoint(self: &Rc<Self>) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            let ticket = self.checkpoint_soon();
+            let ledger = &self.ledger;
+            ledger.done.until(ticket - 1, || (ledger.ended.get() >= ticket).then_some(())).await;
+            ledger.failure.borrow().clone().map_or(Ok(()), Err)
+        })
     }
 
     /// Writes the queued files of closed logs, and then this core's final checkpoint, which omits
@@ -206,10 +209,12 @@ impl LogDir {
     ///
     /// # Errors
     /// Fails if the checkpoint cannot be written. The previous one is then unchanged.
-    pub async fn checkpoint_last(self: &Rc<Self>) -> Result<(), LogError> {
-        self.write_left_behind().await?;
-        self.ledger.entries.borrow_mut().retain(|_, known| !known.inherited);
-        self.checkpoint().await
+    pub fn checkpoint_last(self: &Rc<Self>) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            self.write_left_behind().await?;
+            self.ledger.entries.borrow_mut().retain(|_, known| !known.inherited);
+            self.checkpoint().await
+        })
     }
 
     /// Updates a log's checkpoint entry. Without a new capture, the previous entry is kept.

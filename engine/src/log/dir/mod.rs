@@ -26,6 +26,8 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 
 pub(crate) use closed::Leaving;
+use cold::{Collect, Sort};
+use futures_util::future::LocalBoxFuture;
 pub use kafka::{CleanShutdown, OffsetFile, TopicPartition};
 pub use meta::MetaProperties;
 pub use own::OwnState;
@@ -147,29 +149,39 @@ impl DirContents {
     ///
     /// # Errors
     /// Those of [`DirContents::inspect`].
-    pub async fn inspect_for(rt: &Rt, path: &Path, usage: DirUse) -> Result<DirState, DirError> {
-        let file = path.join(MetaProperties::FILE);
-        match rt.read_file(&file, META_MAX).await {
-            Ok(bytes) => return Ok(DirState::Formatted(MetaProperties::decode(&file, &bytes)?)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(DirError::io("read", &file, &error)),
-        }
-        let entries = match rt.list_dir(path).await {
-            Ok(entries) => entries,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(DirState::Empty),
-            Err(error) => return Err(DirError::io("list", path, &error)),
-        };
-        let foreign = entries.iter().find(|entry| match usage {
-            DirUse::Partitions => !harmless(&entry.name.to_string_lossy()),
-            DirUse::MetadataOnly => entry.name == "__cluster_metadata-0",
-        });
-        match foreign {
-            Some(entry) => Err(DirError::Foreign {
-                path: path.to_owned(),
-                found: entry.name.to_string_lossy().into_owned(),
-            }),
-            None => Ok(DirState::Empty),
-        }
+    pub fn inspect_for<'a>(
+        rt: &'a Rt,
+        path: &'a Path,
+        usage: DirUse,
+    ) -> LocalBoxFuture<'a, Result<DirState, DirError>> {
+        Box::pin(async move {
+            let file = path.join(MetaProperties::FILE);
+            match rt.read_file(&file, META_MAX).await {
+                Ok(bytes) => {
+                    return Ok(DirState::Formatted(MetaProperties::decode(&file, &bytes)?));
+                }
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(DirError::io("read", &file, &error)),
+            }
+            let entries = match rt.list_dir(path).await {
+                Ok(entries) => entries,
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    return Ok(DirState::Empty);
+                }
+                Err(error) => return Err(DirError::io("list", path, &error)),
+            };
+            let foreign = entries.iter().find(|entry| match usage {
+                DirUse::Partitions => !harmless(&entry.name.to_string_lossy()),
+                DirUse::MetadataOnly => entry.name == "__cluster_metadata-0",
+            });
+            match foreign {
+                Some(entry) => Err(DirError::Foreign {
+                    path: path.to_owned(),
+                    found: entry.name.to_string_lossy().into_owned(),
+                }),
+                None => Ok(DirState::Empty),
+            }
+        })
     }
 
     /// Locks the directory for this process. Hold the lock as long as the process runs.
@@ -201,15 +213,21 @@ impl DirContents {
     ///
     /// # Errors
     /// Any file system error.
-    pub async fn format(rt: &Rt, path: &Path, meta: &MetaProperties) -> Result<(), DirError> {
-        let file = path.join(MetaProperties::FILE);
-        let made: io::Result<()> = async {
-            rt.create_dir_all(path).await?;
-            rt.replace_file(&file, meta.encode().as_bytes()).await?;
-            Self::sync_name(rt, path).await
-        }
-        .await;
-        made.map_err(|error| DirError::io("format", path, &error))
+    pub fn format<'a>(
+        rt: &'a Rt,
+        path: &'a Path,
+        meta: &'a MetaProperties,
+    ) -> LocalBoxFuture<'a, Result<(), DirError>> {
+        Box::pin(async move {
+            let file = path.join(MetaProperties::FILE);
+            let made: io::Result<()> = async {
+                rt.create_dir_all(path).await?;
+                rt.replace_file(&file, meta.encode().as_bytes()).await?;
+                Self::sync_name(rt, path).await
+            }
+            .await;
+            made.map_err(|error| DirError::io("format", path, &error))
+        })
     }
 
     /// Syncs the parent directory, so that a power loss cannot lose the whole log directory.
@@ -240,68 +258,74 @@ impl DirContents {
     ///
     /// # Errors
     /// Those of [`DirContents::read`].
-    pub async fn read_for(rt: &Rt, path: &Path, usage: DirUse) -> Result<Self, DirError> {
-        let is_log_dir = usage == DirUse::Partitions;
-        let DirState::Formatted(meta) = Self::inspect_for(rt, path, usage).await? else {
-            let reason = "missing; the directory is not formatted";
-            return Err(DirError::unreadable(&path.join(MetaProperties::FILE), reason));
-        };
-        let entries = rt.list_dir(path).await.map_err(|e| DirError::io("list", path, &e))?;
-        let (mut partitions, mut deleted, mut futures) = (Vec::new(), Vec::new(), Vec::new());
-        for entry in entries.iter().filter(|entry| entry.is_dir) {
-            let name = entry.name.to_string_lossy();
-            match dir_kind(&name) {
-                Some(DirKind::Partition { topic, partition }) => {
-                    partitions.push((topic, partition));
-                }
-                Some(DirKind::Deleted) => deleted.push(path.join(&entry.name)),
-                Some(DirKind::Future { topic, partition }) => {
-                    futures.push(((topic, partition), path.join(&entry.name)));
-                }
-                Some(DirKind::Parked) => {
-                    tracing::warn!(path = %path.join(&entry.name).display(), "ignoring a stray partition directory");
-                }
-                None if !is_log_dir || harmless(&name) => {}
-                None => {
-                    let name = name.into_owned();
-                    return Err(DirError::StrangeDirectory { path: path.to_owned(), name });
+    pub fn read_for<'a>(
+        rt: &'a Rt,
+        path: &'a Path,
+        usage: DirUse,
+    ) -> LocalBoxFuture<'a, Result<Self, DirError>> {
+        Box::pin(async move {
+            let is_log_dir = usage == DirUse::Partitions;
+            let DirState::Formatted(meta) = Self::inspect_for(rt, path, usage).await? else {
+                let reason = "missing; the directory is not formatted";
+                return Err(DirError::unreadable(&path.join(MetaProperties::FILE), reason));
+            };
+            let entries = rt.list_dir(path).await.map_err(|e| DirError::io("list", path, &e))?;
+            let (mut partitions, mut deleted, mut futures) = (Vec::new(), Vec::new(), Vec::new());
+            for entry in entries.iter().filter(|entry| entry.is_dir) {
+                let name = entry.name.to_string_lossy();
+                match dir_kind(&name) {
+                    Some(DirKind::Partition { topic, partition }) => {
+                        partitions.push((topic, partition));
+                    }
+                    Some(DirKind::Deleted) => deleted.push(path.join(&entry.name)),
+                    Some(DirKind::Future { topic, partition }) => {
+                        futures.push(((topic, partition), path.join(&entry.name)));
+                    }
+                    Some(DirKind::Parked) => {
+                        tracing::warn!(path = %path.join(&entry.name).display(), "ignoring a stray partition directory");
+                    }
+                    None if !is_log_dir || harmless(&name) => {}
+                    None => {
+                        let name = name.into_owned();
+                        return Err(DirError::StrangeDirectory { path: path.to_owned(), name });
+                    }
                 }
             }
-        }
-        partitions.sort_unstable();
-        let clean = CleanShutdown::read(rt, path).await?.filter(|_| is_log_dir);
-        let left = OwnState::read(rt, path).await?.filter(|_| is_log_dir);
-        let own = left.filter(|own| own.continues(clean));
-        let checkpoints = read_checkpoints(rt, path, &entries, own).await?;
-        let offsets = async |file: OffsetFile| match file.read(rt, path).await {
-            _ if !is_log_dir => Ok(BTreeMap::new()),
-            // Odradek wrote this file last, so an unknown version means damage and not a newer Kafka.
-            Err(error @ DirError::Unreadable { .. }) if own.is_some() => {
-                tracing::warn!(%error, "ignoring a damaged offset checkpoint file");
-                Ok(BTreeMap::new())
-            }
-            read => read,
-        };
-        Ok(Self {
-            path: path.to_owned(),
-            meta,
-            partitions,
-            deleted,
-            futures,
-            clean,
-            own,
-            has_changed_hands: left != own,
-            on_journal_damage: OnDamage::Fail,
-            drive: Arc::default(),
-            settled: false,
-            generation: own.map_or_else(|| rt.random_u64(), |own| own.generation),
-            checkpoints,
-            gone: Mutex::default(),
-            journal: Arc::default(),
-            recovery_points: offsets(OffsetFile::RecoveryPoint).await?,
-            high_watermarks: offsets(OffsetFile::HighWatermark).await?,
-            log_starts: offsets(OffsetFile::LogStart).await?,
-            cleaned_through: offsets(OffsetFile::Cleaner).await?,
+            partitions.cold_sort();
+            let clean = CleanShutdown::read(rt, path).await?.filter(|_| is_log_dir);
+            let left = OwnState::read(rt, path).await?.filter(|_| is_log_dir);
+            let own = left.filter(|own| own.continues(clean));
+            let checkpoints = read_checkpoints(rt, path, &entries, own).await?;
+            let offsets = async |file: OffsetFile| match file.read(rt, path).await {
+                _ if !is_log_dir => Ok(BTreeMap::new()),
+                // Odradek wrote this file last, so an unknown version means damage and not a newer Kafka.
+                Err(error @ DirError::Unreadable { .. }) if own.is_some() => {
+                    tracing::warn!(%error, "ignoring a damaged offset checkpoint file");
+                    Ok(BTreeMap::new())
+                }
+                read => read,
+            };
+            Ok(Self {
+                path: path.to_owned(),
+                meta,
+                partitions,
+                deleted,
+                futures,
+                clean,
+                own,
+                has_changed_hands: left != own,
+                on_journal_damage: OnDamage::Fail,
+                drive: Arc::default(),
+                settled: false,
+                generation: own.map_or_else(|| rt.random_u64(), |own| own.generation),
+                checkpoints,
+                gone: Mutex::default(),
+                journal: Arc::default(),
+                recovery_points: offsets(OffsetFile::RecoveryPoint).await?,
+                high_watermarks: offsets(OffsetFile::HighWatermark).await?,
+                log_starts: offsets(OffsetFile::LogStart).await?,
+                cleaned_through: offsets(OffsetFile::Cleaner).await?,
+            })
         })
     }
 }
@@ -313,37 +337,41 @@ impl DirContents {
     ///
     /// # Errors
     /// Any file system error.
-    pub async fn begin(&mut self, rt: &Rt) -> Result<(), DirError> {
-        self.settled = self.clean.is_some() || self.settle(rt).await;
-        let running = OwnState { generation: self.generation, stopped: None };
-        let begun: io::Result<()> = async {
-            // Kafka may have lowered a log start offset.
-            for (topic, partition) in self.partitions.iter().filter(|_| self.has_changed_hands) {
-                start_file::remove(rt, &self.path.join(partition_dir(topic, *partition))).await?;
-            }
-            // Replacing the file also syncs the log directory itself, which a killed process may not have
-            // done.
-            match running.write(rt, &self.path).await {
-                // After a crash the file is already correct. Removing it would invalidate the checkpoints,
-                // and only they have the latest log start offsets.
-                Err(error) if is_full(&error) && self.own == Some(running) => {
-                    rt.sync_dir(&self.path).await?;
+    pub fn begin<'a>(&'a mut self, rt: &'a Rt) -> LocalBoxFuture<'a, Result<(), DirError>> {
+        Box::pin(async move {
+            self.settled = self.clean.is_some() || self.settle(rt).await;
+            let running = OwnState { generation: self.generation, stopped: None };
+            let begun: io::Result<()> = async {
+                // Kafka may have lowered a log start offset.
+                for (topic, partition) in self.partitions.iter().filter(|_| self.has_changed_hands)
+                {
+                    start_file::remove(rt, &self.path.join(partition_dir(topic, *partition)))
+                        .await?;
                 }
-                Err(error) if is_full(&error) => {
-                    // The two old files make room for the new one. If it still does not fit, the next start
-                    // trusts no checkpoint, which is slow but safe.
-                    OwnState::forget(rt, &self.path).await?;
-                    CleanShutdown::clear(rt, &self.path).await?;
-                    let written = running.write(rt, &self.path).await;
-                    return written
-                        .or_else(|error| if is_full(&error) { Ok(()) } else { Err(error) });
+                // Replacing the file also syncs the log directory itself, which a killed process may not have
+                // done.
+                match running.write(rt, &self.path).await {
+                    // After a crash the file is already correct. Removing it would invalidate the checkpoints,
+                    // and only they have the latest log start offsets.
+                    Err(error) if is_full(&error) && self.own == Some(running) => {
+                        rt.sync_dir(&self.path).await?;
+                    }
+                    Err(error) if is_full(&error) => {
+                        // The two old files make room for the new one. If it still does not fit, the next start
+                        // trusts no checkpoint, which is slow but safe.
+                        OwnState::forget(rt, &self.path).await?;
+                        CleanShutdown::clear(rt, &self.path).await?;
+                        let written = running.write(rt, &self.path).await;
+                        return written
+                            .or_else(|error| if is_full(&error) { Ok(()) } else { Err(error) });
+                    }
+                    other => other?,
                 }
-                other => other?,
+                CleanShutdown::clear(rt, &self.path).await
             }
-            CleanShutdown::clear(rt, &self.path).await
-        }
-        .await;
-        begun.map_err(|error| DirError::io("start using", &self.path, &error))
+            .await;
+            begun.map_err(|error| DirError::io("start using", &self.path, &error))
+        })
     }
 
     /// Syncs whatever a killed process left unsynced in the partition directories. If that fails,
@@ -363,11 +391,13 @@ impl DirContents {
     ///
     /// # Errors
     /// Those of [`Leftover::check`].
-    pub async fn check_journals(&self, rt: &Rt) -> Result<(), DirError> {
-        for mut journal in Leftover::list(rt, self).await? {
-            journal.check(rt).await?;
-        }
-        Ok(())
+    pub fn check_journals<'a>(&'a self, rt: &'a Rt) -> LocalBoxFuture<'a, Result<(), DirError>> {
+        Box::pin(async move {
+            for mut journal in Leftover::list(rt, self).await? {
+                journal.check(rt).await?;
+            }
+            Ok(())
+        })
     }
 
     /// Replays the [checked](Self::check_journals) journals, one after the other. Call it once, before
@@ -375,13 +405,19 @@ impl DirContents {
     ///
     /// # Errors
     /// Those of [`Leftover::replay`].
-    pub async fn replay_journals(&self, rt: &Rt, is_enabled: bool) -> Result<(), DirError> {
-        let mut replayed = Replayed::default();
-        for journal in Leftover::list(rt, self).await? {
-            replayed.add(journal.replay(rt, is_enabled).await?);
-        }
-        self.log_replay(replayed);
-        Ok(())
+    pub fn replay_journals<'a>(
+        &'a self,
+        rt: &'a Rt,
+        is_enabled: bool,
+    ) -> LocalBoxFuture<'a, Result<(), DirError>> {
+        Box::pin(async move {
+            let mut replayed = Replayed::default();
+            for journal in Leftover::list(rt, self).await? {
+                replayed.add(journal.replay(rt, is_enabled).await?);
+            }
+            self.log_replay(replayed);
+            Ok(())
+        })
     }
 
     /// Logs what the replay of this directory's journals has done, if anything.
@@ -396,25 +432,27 @@ impl DirContents {
     ///
     /// # Errors
     /// Any file system error. Each file then has either its old or its new content.
-    pub async fn write_positions(
-        &self,
-        rt: &Rt,
-        positions: &BTreeMap<TopicPartition, CheckpointOffsets>,
-    ) -> io::Result<()> {
-        let column = |get: fn(&CheckpointOffsets) -> Option<i64>| {
-            let known = positions.iter().filter_map(|(log, at)| Some((log.clone(), get(at)?)));
-            known.collect::<BTreeMap<_, _>>()
-        };
-        let files = [
-            (OffsetFile::RecoveryPoint, column(|at| Some(at.recovery_point))),
-            (OffsetFile::HighWatermark, column(|at| Some(at.high_watermark))),
-            (OffsetFile::LogStart, column(|at| Some(at.log_start))),
-            (OffsetFile::Cleaner, column(|at| at.cleaned_through)),
-        ];
-        for (file, offsets) in files {
-            file.write(rt, &self.path, &offsets).await?;
-        }
-        Ok(())
+    pub fn write_positions<'a>(
+        &'a self,
+        rt: &'a Rt,
+        positions: &'a BTreeMap<TopicPartition, CheckpointOffsets>,
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            let column = |get: fn(&CheckpointOffsets) -> Option<i64>| {
+                let known = positions.iter().filter_map(|(log, at)| Some((log.clone(), get(at)?)));
+                known.cold_collect::<BTreeMap<_, _>>()
+            };
+            let files = [
+                (OffsetFile::RecoveryPoint, column(|at| Some(at.recovery_point))),
+                (OffsetFile::HighWatermark, column(|at| Some(at.high_watermark))),
+                (OffsetFile::LogStart, column(|at| Some(at.log_start))),
+                (OffsetFile::Cleaner, column(|at| at.cleaned_through)),
+            ];
+            for (file, offsets) in files {
+                file.write(rt, &self.path, &offsets).await?;
+            }
+            Ok(())
+        })
     }
 
     /// Records a clean shutdown with `broker_epoch`. All logs must be closed, every core must have
@@ -422,16 +460,18 @@ impl DirContents {
     ///
     /// # Errors
     /// Any file system error. The next start then treats the shutdown as a crash.
-    pub async fn end(
-        &self,
-        rt: &Rt,
-        positions: &BTreeMap<TopicPartition, CheckpointOffsets>,
+    pub fn end<'a>(
+        &'a self,
+        rt: &'a Rt,
+        positions: &'a BTreeMap<TopicPartition, CheckpointOffsets>,
         broker_epoch: i64,
-    ) -> io::Result<()> {
-        self.write_positions(rt, positions).await?;
-        CleanShutdown { broker_epoch }.write(rt, &self.path).await?;
-        let stopped = OwnState { generation: self.generation, stopped: Some(broker_epoch) };
-        stopped.write(rt, &self.path).await
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            self.write_positions(rt, positions).await?;
+            CleanShutdown { broker_epoch }.write(rt, &self.path).await?;
+            let stopped = OwnState { generation: self.generation, stopped: Some(broker_epoch) };
+            stopped.write(rt, &self.path).await
+        })
     }
 
     /// Whether the directory had a partition of this name when it was read.
@@ -471,7 +511,7 @@ impl DirContents {
     /// A log's entries in all checkpoints, highest offset first.
     fn entries(&self, topic_id: TopicId, partition: i32) -> Vec<Entry> {
         let mut entries: Vec<Entry> = self.entries_of(topic_id, partition).cloned().collect();
-        entries.sort_by_key(|entry| std::cmp::Reverse(entry.offset));
+        entries.cold_sort_by_key(|entry| std::cmp::Reverse(entry.offset));
         entries
     }
 }
@@ -490,7 +530,7 @@ async fn read_checkpoints(
         let bytes = bytes.map_err(|error| DirError::io("read", &path, &error))?;
         match Checkpoint::decode(&bytes) {
             Ok(mut found) if own.is_some_and(|own| own.generation == found.generation) => {
-                found.entries.sort_unstable_by_key(Entry::key);
+                found.entries.cold_sort_by_key(Entry::key);
                 checkpoints.insert(core, found.entries);
             }
             Ok(_) => {}
@@ -559,8 +599,8 @@ impl LogDir {
     /// # Errors
     /// Fails if the journal holds data that could not be synced to its log, or if it cannot be
     /// written.
-    pub async fn close_journal(&self) -> Result<(), LogError> {
-        self.journal.close().await
+    pub fn close_journal(&self) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move { self.journal.close().await })
     }
 
     /// A log's checkpoint entries from earlier runs, highest offset first. Each must be verified

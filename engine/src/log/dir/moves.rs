@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
 use wire::primitives::Uuid;
 
 use super::super::names::partition_dir;
@@ -24,23 +25,28 @@ impl DirContents {
     ///
     /// # Errors
     /// Any file system error.
-    pub async fn finish_moves(rt: &Rt, dirs: &mut [Self]) -> Result<(), DirError> {
-        let mut holders: BTreeMap<TopicPartition, Vec<usize>> = BTreeMap::new();
-        for (index, dir) in dirs.iter().enumerate() {
-            for name in &dir.partitions {
-                holders.entry(name.clone()).or_default().push(index);
+    pub fn finish_moves<'a>(
+        rt: &'a Rt,
+        dirs: &'a mut [Self],
+    ) -> LocalBoxFuture<'a, Result<(), DirError>> {
+        Box::pin(async move {
+            let mut holders: BTreeMap<TopicPartition, Vec<usize>> = BTreeMap::new();
+            for (index, dir) in dirs.iter().enumerate() {
+                for name in &dir.partitions {
+                    holders.entry(name.clone()).or_default().push(index);
+                }
             }
-        }
-        for (name, holders) in holders.into_iter().filter(|(_, holders)| holders.len() > 1) {
-            let superseded = superseded(rt, dirs, &name, &holders).await?;
-            if superseded.len() == holders.len() {
-                continue;
+            for (name, holders) in holders.into_iter().filter(|(_, holders)| holders.len() > 1) {
+                let superseded = superseded(rt, dirs, &name, &holders).await?;
+                if superseded.len() == holders.len() {
+                    continue;
+                }
+                for index in superseded {
+                    dirs[index].mark_deleted(rt, &name).await?;
+                }
             }
-            for index in superseded {
-                dirs[index].mark_deleted(rt, &name).await?;
-            }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Renames a partition's directory to mark it for removal.
@@ -93,18 +99,23 @@ impl LogDir {
     ///
     /// # Errors
     /// Any file system error.
-    pub async fn discard_future(&self, path: &Path) -> Result<(), LogError> {
-        match self.put_away(path, &self.deleted_path("moved", 0)).await {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(LogError::io("rename", path, &error))
+    pub fn discard_future<'a>(
+        &'a self,
+        path: &'a Path,
+    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(async move {
+            match self.put_away(path, &self.deleted_path("moved", 0)).await {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    Err(LogError::io("rename", path, &error))
+                }
+                _ => Ok(()),
             }
-            _ => Ok(()),
-        }
+        })
     }
 
     /// The topic id of an incomplete copy, if it has one.
-    pub async fn topic_of_future(&self, path: &Path) -> Option<TopicId> {
-        topic_id(&self.rt, path).await
+    pub fn topic_of_future<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, Option<TopicId>> {
+        Box::pin(async move { topic_id(&self.rt, path).await })
     }
 
     /// Detaches a log that has moved to another directory. Its checkpoint entry stays until the

@@ -11,6 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use config::tier::METADATA_TOPIC;
+use futures_util::future::LocalBoxFuture;
 
 use crate::rt::{OpenMode, Rt};
 
@@ -41,33 +42,39 @@ impl Reserve {
     }
 
     /// Creates the reserve or makes it whole again, if the disk has plenty of room.
-    pub async fn refill(&self) {
-        let refilled = async {
-            if self.rt.space(&self.dir).await?.free_bytes < 2 * BYTES {
-                return Ok(());
+    pub fn refill(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            let refilled = async {
+                if self.rt.space(&self.dir).await?.free_bytes < 2 * BYTES {
+                    return Ok(());
+                }
+                let file = self.rt.open(&self.dir.join(self.file), OpenMode::Create).await?;
+                file.allocate(BYTES).await?;
+                self.floor.set(None);
+                file.close().await
+            };
+            if let Err(error) = refilled.await {
+                tracing::debug!("failed to reserve space for the metadata, will retry: {error}");
             }
-            let file = self.rt.open(&self.dir.join(self.file), OpenMode::Create).await?;
-            file.allocate(BYTES).await?;
-            self.floor.set(None);
-            file.close().await
-        };
-        if let Err(error) = refilled.await {
-            tracing::debug!("failed to reserve space for the metadata, will retry: {error}");
-        }
+        })
     }
 
     /// Makes room for the small files that a start rewrites, if the disk is full.
-    pub async fn release_for_start(&self) {
-        if self.rt.space(&self.dir).await.is_ok_and(|space| space.free_bytes < START_BYTES) {
-            self.shrink(START_BYTES, 0).await;
-        }
+    pub fn release_for_start(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            if self.rt.space(&self.dir).await.is_ok_and(|space| space.free_bytes < START_BYTES) {
+                self.shrink(START_BYTES, 0).await;
+            }
+        })
     }
 
     /// Frees space after a write has found the disk full, and twice as much each time that the same write
     /// fails again. `releases` counts those times. Returns whether to retry.
-    pub async fn release(&self, releases: &mut u32) -> bool {
-        *releases += 1;
-        *releases <= RELEASES_MAX && self.shrink(STEP_BYTES << (*releases - 1), 0).await
+    pub fn release<'a>(&'a self, releases: &'a mut u32) -> LocalBoxFuture<'a, bool> {
+        Box::pin(async move {
+            *releases += 1;
+            *releases <= RELEASES_MAX && self.shrink(STEP_BYTES << (*releases - 1), 0).await
+        })
     }
 
     /// Frees space for a side file of `bytes`, unless the file would not fit even then. Half of the reserve stays

@@ -8,6 +8,8 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
+use cold::Collect;
+
 use super::super::FileKind;
 use super::super::clean::sink::Sink;
 use super::super::clean::source::Source;
@@ -47,7 +49,7 @@ impl<'a> Copies<'a> {
         let cut = log.truncations.get() != self.truncations;
         self.truncations = log.truncations.get();
         let there: BTreeMap<i64, SegmentUid> =
-            log.segments.all().iter().map(|segment| (segment.base, segment.uid)).collect();
+            log.segments.all().iter().map(|segment| (segment.base, segment.uid)).cold_collect();
         let is_there = |base: i64, uid| !cut && there.get(&base) == Some(&uid);
         let open = self.open.take();
         let rt = &log.site.cx.rt;
@@ -195,7 +197,7 @@ impl<'a> Copies<'a> {
         let fresh = sink.finish_open().await?;
         self.put(log, &original, &fresh).await?;
         let mut segments: BTreeMap<_, _> =
-            self.done.iter().map(|(base, (_, fresh))| (*base, Rc::clone(fresh))).collect();
+            self.done.iter().map(|(base, (_, fresh))| (*base, Rc::clone(fresh))).cold_collect();
         segments.insert(fresh.base, Rc::clone(&fresh));
         let there = log.segments.all();
         let same = there

@@ -4,6 +4,8 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
+
 use super::super::aside;
 use super::super::open::indexes_from_files;
 use super::super::recovery::adopt_indexes;
@@ -49,51 +51,54 @@ struct Findings {
 impl Log {
     /// Examines a segment. Returns false if it is the active segment and has a fault, in which case
     /// it must be closed first.
-    pub(in crate::log) async fn examine(
-        self: &Rc<Self>,
-        segment: &Rc<Segment>,
-        throttle: &Throttle,
-    ) -> Result<bool, LogError> {
-        let truncations = self.truncations.get();
-        let subject = match Rc::ptr_eq(segment, &self.active()) {
-            true if segment.size() == 0 && !segment.health.has_holes() => return Ok(true),
-            true if self.is_unlinked(segment).await => return Ok(false),
-            true => self.active_subject(segment).await?,
-            false => self.closed_subject(segment).await?,
-        };
-        let is_closed = subject.is_closed;
-        let mut findings = self.survey(segment, subject, throttle).await?;
-        let _files = self.side_files_lock.lock().await;
-        self.check_open()?;
-        if !self.segments.contains(segment) || truncations != self.truncations.get() {
-            return Err(LogError::Retry);
-        }
-        if !is_closed {
-            let is_sound =
-                findings.holes.is_empty() && findings.indexes.is_some() && findings.are_txns_right;
-            if is_sound {
-                segment.health.set_examined(Vec::new());
-            } else if self.site.is_metadata() {
-                // Report the metadata log's damage now, because no repair task will close and
-                // re-examine its segments. Once the holes are known, the records around them can be read.
-                self.report(segment, &findings.holes);
-                segment.health.set_examined(findings.holes);
+    pub(in crate::log) fn examine<'a>(
+        self: &'a Rc<Self>,
+        segment: &'a Rc<Segment>,
+        throttle: &'a Throttle,
+    ) -> LocalBoxFuture<'a, Result<bool, LogError>> {
+        Box::pin(async move {
+            let truncations = self.truncations.get();
+            let subject = match Rc::ptr_eq(segment, &self.active()) {
+                true if segment.size() == 0 && !segment.health.has_holes() => return Ok(true),
+                true if self.is_unlinked(segment).await => return Ok(false),
+                true => self.active_subject(segment).await?,
+                false => self.closed_subject(segment).await?,
+            };
+            let is_closed = subject.is_closed;
+            let mut findings = self.survey(segment, subject, throttle).await?;
+            let _files = self.side_files_lock.lock().await;
+            self.check_open()?;
+            if !self.segments.contains(segment) || truncations != self.truncations.get() {
+                return Err(LogError::Retry);
             }
-            return Ok(is_sound);
-        }
-        self.report(segment, &findings.holes);
-        if !findings.holes.is_empty() || segment.health.has_holes() {
-            self.site.cx.cold.forget(segment.uid);
-            self.marks.insert(segment.base);
-        }
-        segment.health.set_examined(std::mem::take(&mut findings.holes));
-        if segment.is_pinned() {
-            // Compaction is about to give this segment's file names to another segment.
-            return Err(LogError::Retry);
-        }
-        self.rebuild_derived(segment, findings).await?;
-        self.check_snapshot(segment).await?;
-        Ok(true)
+            if !is_closed {
+                let is_sound = findings.holes.is_empty()
+                    && findings.indexes.is_some()
+                    && findings.are_txns_right;
+                if is_sound {
+                    segment.health.set_examined(Vec::new());
+                } else if self.site.is_metadata() {
+                    // Report the metadata log's damage now, because no repair task will close and
+                    // re-examine its segments. Once the holes are known, the records around them can be read.
+                    self.report(segment, &findings.holes);
+                    segment.health.set_examined(findings.holes);
+                }
+                return Ok(is_sound);
+            }
+            self.report(segment, &findings.holes);
+            if !findings.holes.is_empty() || segment.health.has_holes() {
+                self.site.cx.cold.forget(segment.uid);
+                self.marks.insert(segment.base);
+            }
+            segment.health.set_examined(std::mem::take(&mut findings.holes));
+            if segment.is_pinned() {
+                // Compaction is about to give this segment's file names to another segment.
+                return Err(LogError::Retry);
+            }
+            self.rebuild_derived(segment, findings).await?;
+            self.check_snapshot(segment).await?;
+            Ok(true)
+        })
     }
 
     /// Whether the segment's file is gone, although appends to its open descriptor still succeed.

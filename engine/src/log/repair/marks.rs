@@ -11,6 +11,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::rc::Rc;
 
+use cold::Collect;
+
 use super::super::Log;
 use super::super::segment::Segment;
 use super::super::truncate::remove_if_there;
@@ -34,7 +36,9 @@ impl Marks {
     pub(in crate::log) fn decode(file: Option<&[u8]>) -> Self {
         let text = String::from_utf8_lossy(file.unwrap_or_default());
         Self {
-            segments: RefCell::new(text.lines().filter_map(|line| line.parse().ok()).collect()),
+            segments: RefCell::new(
+                text.lines().filter_map(|line| line.parse().ok()).cold_collect(),
+            ),
             must_refetch: Cell::new(text.lines().any(|line| line == REFETCH)),
             saved: RefCell::new(file.map(<[u8]>::to_vec)),
         }

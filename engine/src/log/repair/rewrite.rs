@@ -4,6 +4,8 @@
 use std::ops::Range;
 use std::rc::Rc;
 
+use cold::Sort;
+
 use super::super::clean::sink::Sink;
 use super::super::epochs::EpochCache;
 use super::super::segment::Segment;
@@ -302,7 +304,7 @@ impl Log {
         // Recovery could not see the epochs that began inside of a hole.
         let mut state = self.state.borrow_mut();
         epochs.extend_from_slice(state.epochs.entries());
-        epochs.sort_unstable();
+        epochs.cold_sort();
         let log_start = state.log_start;
         state.epochs = EpochCache::from_entries(epochs);
         state.epochs.truncate_start(log_start);

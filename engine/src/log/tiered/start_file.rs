@@ -8,6 +8,8 @@
 use std::io;
 use std::path::Path;
 
+use futures_util::future::LocalBoxFuture;
+
 use crate::error::LogError;
 use crate::log::Log;
 use crate::rt::{DirEntry, OpenMode, Rt};
@@ -44,17 +46,19 @@ impl Log {
     }
 
     /// Gives the file this `offset`, and creates it if there is room. The caller holds the segments lock.
-    pub(super) async fn raise_start_file(&self, offset: i64) -> Result<(), LogError> {
-        if self.start_file.get() == Some(offset) {
-            return Ok(());
-        }
-        match self.name_start_file(self.find_start_file().await?, offset).await {
-            Err(error) if error.lacks_room() => {
-                tracing::debug!(log = &*self.site.name, %error, "the log start offset is not durable yet");
-                Ok(())
+    pub(super) fn raise_start_file(&self, offset: i64) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            if self.start_file.get() == Some(offset) {
+                return Ok(());
             }
-            named => named,
-        }
+            match self.name_start_file(self.find_start_file().await?, offset).await {
+                Err(error) if error.lacks_room() => {
+                    tracing::debug!(log = &*self.site.name, %error, "the log start offset is not durable yet");
+                    Ok(())
+                }
+                named => named,
+            }
+        })
     }
 
     /// Lowers the file's offset before the log starts earlier, or a crash would hide the records in between.

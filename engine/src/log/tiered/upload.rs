@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use futures_util::future::try_join_all;
+use futures_util::future::{LocalBoxFuture, try_join_all};
 use smallvec::SmallVec;
 
 use crate::buf::Slice;
@@ -83,8 +83,8 @@ impl ClosedSegment {
     ///
     /// # Errors
     /// If the segment cannot be read.
-    pub async fn newest_ms(&self) -> Result<i64, LogError> {
-        self.log.age_from(&self.segment).await
+    pub fn newest_ms(&self) -> LocalBoxFuture<'_, Result<i64, LogError>> {
+        Box::pin(async move { self.log.age_from(&self.segment).await })
     }
 
     /// Checks that the segment is still a sound part of its log.
@@ -110,49 +110,51 @@ impl ClosedSegment {
     ///
     /// # Errors
     /// As [`Self::check`], or if the segment cannot be read.
-    pub async fn files(&self) -> Result<SegmentFiles, LogError> {
-        let (log, segment, cx) = (&self.log, &self.segment, &self.log.site.cx);
-        self.throttle.use_drive(&log.site.dir().contents().drive, Work::Upload);
-        // The roll may still be writing them.
-        drop(log.side_files_lock.lock().await);
-        segment.load_sidecar(cx).await?;
-        // Only the batches show that a transaction index is missing, and the copy replaces all replicas'.
-        let is_from_files = segment.txns_now().is_none() && !segment.health.is_examined();
-        if is_from_files || segment.checksums().covered() < segment.size() {
-            // This also gives checksums to a segment that Apache Kafka wrote.
-            log.examine(segment, &self.throttle).await?;
+    pub fn files(&self) -> LocalBoxFuture<'_, Result<SegmentFiles, LogError>> {
+        Box::pin(async move {
+            let (log, segment, cx) = (&self.log, &self.segment, &self.log.site.cx);
+            self.throttle.use_drive(&log.site.dir().contents().drive, Work::Upload);
+            // The roll may still be writing them.
+            drop(log.side_files_lock.lock().await);
             segment.load_sidecar(cx).await?;
-        }
-        let mut checksums = segment.checksums();
-        checksums.set_saved(0);
-        let pages = checksums.pages_to_save(PageOwner { generation: 0, base: segment.base });
-        let (offset_index, time_index) = loop {
-            self.check()?;
-            match segment.with_indexes(|it| (it.offsets.encode(0), it.times.encode(0))) {
-                Some(encoded) => break encoded,
-                None => log.load_indexes(segment).await?,
+            // Only the batches show that a transaction index is missing, and the copy replaces all replicas'.
+            let is_from_files = segment.txns_now().is_none() && !segment.health.is_examined();
+            if is_from_files || segment.checksums().covered() < segment.size() {
+                // This also gives checksums to a segment that Apache Kafka wrote.
+                log.examine(segment, &self.throttle).await?;
+                segment.load_sidecar(cx).await?;
             }
-        };
-        let txn_index = segment.txns(cx).await?.borrow().encode();
-        let producer_snapshot = log.producers_at(self.end).await?.snapshot();
-        self.check()?;
-        if let Some(earlier) = log.marked_before(self.end) {
-            // A wrong producer snapshot in the store would reach every replica that joins.
-            return Err(earlier.corrupt(0, "it waits for a repair"));
-        }
-        let mut history = log.epochs(Clone::clone);
-        history.truncate_end(self.end);
-        let lines = history.entries().iter().map(|(epoch, start)| format!("{epoch} {start}"));
-        let leader_epochs = text::encode(lines).into_bytes();
-        history.truncate_start(segment.base);
-        Ok(SegmentFiles {
-            offset_index,
-            time_index,
-            producer_snapshot,
-            leader_epochs,
-            txn_index,
-            checksums: pages.map(|(_, pages)| pages).unwrap_or_default(),
-            epochs: history.entries().into(),
+            let mut checksums = segment.checksums();
+            checksums.set_saved(0);
+            let pages = checksums.pages_to_save(PageOwner { generation: 0, base: segment.base });
+            let (offset_index, time_index) = loop {
+                self.check()?;
+                match segment.with_indexes(|it| (it.offsets.encode(0), it.times.encode(0))) {
+                    Some(encoded) => break encoded,
+                    None => log.load_indexes(segment).await?,
+                }
+            };
+            let txn_index = segment.txns(cx).await?.borrow().encode();
+            let producer_snapshot = log.producers_at(self.end).await?.snapshot();
+            self.check()?;
+            if let Some(earlier) = log.marked_before(self.end) {
+                // A wrong producer snapshot in the store would reach every replica that joins.
+                return Err(earlier.corrupt(0, "it waits for a repair"));
+            }
+            let mut history = log.epochs(Clone::clone);
+            history.truncate_end(self.end);
+            let lines = history.entries().iter().map(|(epoch, start)| format!("{epoch} {start}"));
+            let leader_epochs = text::encode(lines).into_bytes();
+            history.truncate_start(segment.base);
+            Ok(SegmentFiles {
+                offset_index,
+                time_index,
+                producer_snapshot,
+                leader_epochs,
+                txn_index,
+                checksums: pages.map(|(_, pages)| pages).unwrap_or_default(),
+                epochs: history.entries().into(),
+            })
         })
     }
 
@@ -161,25 +163,29 @@ impl ClosedSegment {
     ///
     /// # Errors
     /// As [`Self::check`], or if the bytes cannot be read or are damaged.
-    pub async fn read(&self, bytes: Range<u64>) -> Result<Vec<Slice>, LogError> {
-        let (cx, is_paced) = (&self.log.site.cx, self.is_paced());
-        // This restarts the throttle's clock, so the wait since the last part does not count as I/O time.
-        self.throttle.use_drive(&self.log.site.dir().contents().drive, Work::Upload);
-        self.throttle.set_stretch(if is_paced { PACED_STRETCH } else { 1 });
-        let windows: Vec<u64> =
-            (bytes.start / WINDOW..bytes.end.div_ceil(WINDOW)).map(|it| it * WINDOW).collect();
-        let mut slices = Vec::with_capacity(windows.len());
-        for together in windows.chunks(if is_paced { 1 } else { READS_MAX }) {
-            self.check()?;
-            let read = |start: &u64| Rc::clone(&self.segment).read_window(Rc::clone(cx), *start);
-            for chunk in try_join_all(together.iter().map(read)).await? {
-                slices
-                    .push(chunk.slice(chunk.start().max(bytes.start), chunk.end().min(bytes.end)));
+    pub fn read(&self, bytes: Range<u64>) -> LocalBoxFuture<'_, Result<Vec<Slice>, LogError>> {
+        Box::pin(async move {
+            let (cx, is_paced) = (&self.log.site.cx, self.is_paced());
+            // This restarts the throttle's clock, so the wait since the last part does not count as I/O time.
+            self.throttle.use_drive(&self.log.site.dir().contents().drive, Work::Upload);
+            self.throttle.set_stretch(if is_paced { PACED_STRETCH } else { 1 });
+            let windows: Vec<u64> =
+                (bytes.start / WINDOW..bytes.end.div_ceil(WINDOW)).map(|it| it * WINDOW).collect();
+            let mut slices = Vec::with_capacity(windows.len());
+            for together in windows.chunks(if is_paced { 1 } else { READS_MAX }) {
+                self.check()?;
+                let read =
+                    |start: &u64| Rc::clone(&self.segment).read_window(Rc::clone(cx), *start);
+                for chunk in try_join_all(together.iter().map(read)).await? {
+                    slices.push(
+                        chunk.slice(chunk.start().max(bytes.start), chunk.end().min(bytes.end)),
+                    );
+                }
+                self.throttle.pause(together.len() * WINDOW as usize, cx.rt.now()).await;
             }
-            self.throttle.pause(together.len() * WINDOW as usize, cx.rt.now()).await;
-        }
-        self.check()?;
-        Ok(slices)
+            self.check()?;
+            Ok(slices)
+        })
     }
 
     /// Returns how the store should throttle this upload's writes, or `None` for full speed. A directory

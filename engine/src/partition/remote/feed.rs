@@ -5,6 +5,7 @@
 
 use std::io;
 
+use futures_util::future::LocalBoxFuture;
 use wire::plant::Plant;
 use wire::primitives::Uuid;
 
@@ -39,28 +40,33 @@ pub struct CatalogUpdate {
 impl Partition {
     /// Loads the saved catalog and begins a subscription, unless the replica has one. `metadata_topic` is
     /// the id of that topic: a subscription ends with the topic that it has read.
-    pub async fn subscribe(&self, metadata_topic: Option<TopicId>) -> Option<Subscription> {
-        if !self.remote.state.borrow().is_loaded {
-            let saved = self.read_catalog().await;
-            let mut state = self.remote.state.borrow_mut();
-            if let Some((catalog, position)) = saved {
-                (state.catalog, state.position, state.saved) =
-                    (catalog, Some(position), Some(position));
+    pub fn subscribe(
+        &self,
+        metadata_topic: Option<TopicId>,
+    ) -> LocalBoxFuture<'_, Option<Subscription>> {
+        Box::pin(async move {
+            if !self.remote.state.borrow().is_loaded {
+                let saved = self.read_catalog().await;
+                let mut state = self.remote.state.borrow_mut();
+                if let Some((catalog, position)) = saved {
+                    (state.catalog, state.position, state.saved) =
+                        (catalog, Some(position), Some(position));
+                }
+                state.is_loaded = true;
             }
-            state.is_loaded = true;
-        }
-        let mut state = self.remote.state.borrow_mut();
-        let is_outdated = match state.is_current {
-            true => state.position.map(|it| it.topic) != metadata_topic,
-            false => state.subscribed_to.is_some() && state.subscribed_to != metadata_topic,
-        };
-        if state.subscription.is_some() && !is_outdated {
-            return None;
-        }
-        state.is_current &= !is_outdated;
-        let id = self.cx.rt.random_u64();
-        (state.subscription, state.subscribed_to) = (Some(id), metadata_topic);
-        Some(Subscription { id, from: state.position })
+            let mut state = self.remote.state.borrow_mut();
+            let is_outdated = match state.is_current {
+                true => state.position.map(|it| it.topic) != metadata_topic,
+                false => state.subscribed_to.is_some() && state.subscribed_to != metadata_topic,
+            };
+            if state.subscription.is_some() && !is_outdated {
+                return None;
+            }
+            state.is_current &= !is_outdated;
+            let id = self.cx.rt.random_u64();
+            (state.subscription, state.subscribed_to) = (Some(id), metadata_topic);
+            Some(Subscription { id, from: state.position })
+        })
     }
 
     /// Forgets a subscription that could not begin.

@@ -2,6 +2,8 @@
 
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
+
 use crate::error::{FollowError, LogError};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::RemoteStart;
@@ -16,20 +18,22 @@ impl Partition {
     /// # Errors
     /// As [`Partition::restart_at`], and if the log has grown beyond the end of `start` or is no longer
     /// tiered.
-    pub async fn start_from_remote(
+    pub fn start_from_remote(
         self: &Rc<Self>,
         epoch: LeaderEpoch,
         start: RemoteStart,
-    ) -> Result<(), FollowError> {
-        let me = Rc::clone(self);
-        let starting = async move {
-            let restarted = me.restart(epoch, start.log_start(), Restart::Behind(&start)).await;
-            me.make_room_for(&restarted, epoch, Offset(start.log_start()))?;
-            restarted?;
-            me.report_replica(|| Occasion::Join(me.log.producers(|it| it.snapshot())));
-            Ok(())
-        };
-        self.finish("start from remote segments", starting).await
+    ) -> LocalBoxFuture<'_, Result<(), FollowError>> {
+        Box::pin(async move {
+            let me = Rc::clone(self);
+            let starting = async move {
+                let restarted = me.restart(epoch, start.log_start(), Restart::Behind(&start)).await;
+                me.make_room_for(&restarted, epoch, Offset(start.log_start()))?;
+                restarted?;
+                me.report_replica(|| Occasion::Join(me.log.producers(|it| it.snapshot())));
+                Ok(())
+            };
+            self.finish("start from remote segments", starting).await
+        })
     }
 
     /// Gives a log of a restored cluster its start, unless it has got that far. Call this before the
@@ -37,18 +41,23 @@ impl Partition {
     ///
     /// # Errors
     /// When the log cannot be written.
-    pub async fn begin_restored(self: &Rc<Self>, start: &RemoteStart) -> Result<(), LogError> {
-        let offsets = start.offsets();
-        if (self.log.log_end(), self.log.log_start()) >= (offsets.end, offsets.start) {
-            return Ok(());
-        }
-        self.note_log_start(offsets.start).await?;
-        let _segments = self.log.segments.lock.lock().await;
-        let _appends = self.log.append_lock.lock().await;
-        self.log.start_from(start).await?;
-        self.noted_start.set(self.log.log_start());
-        self.log_dir().checkpoint_soon();
-        self.changed();
-        Ok(())
+    pub fn begin_restored<'a>(
+        self: &'a Rc<Self>,
+        start: &'a RemoteStart,
+    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(async move {
+            let offsets = start.offsets();
+            if (self.log.log_end(), self.log.log_start()) >= (offsets.end, offsets.start) {
+                return Ok(());
+            }
+            self.note_log_start(offsets.start).await?;
+            let _segments = self.log.segments.lock.lock().await;
+            let _appends = self.log.append_lock.lock().await;
+            self.log.start_from(start).await?;
+            self.noted_start.set(self.log.log_start());
+            self.log_dir().checkpoint_soon();
+            self.changed();
+            Ok(())
+        })
     }
 }

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use wire::plant::Plant;
 
 use crate::error::LogError;
@@ -44,27 +45,32 @@ impl Partition {
     ///
     /// # Errors
     /// On a file system error. The partition keeps serving.
-    pub async fn apply_local_retention(self: &Rc<Self>, now_ms: i64) -> Result<(), LogError> {
-        self.move_log_start(self.first_not_deleted()).await?;
-        if !self.is_tiered() {
-            return Ok(());
-        }
-        let space = self.cx.rt.space(self.log_dir().path()).await;
-        // On a small disk, a replica that has resigned needs more than that share to come back.
-        let lacks_room = space.is_ok_and(|it| {
-            it.free_bytes <= it.needed_to_resume().max(it.total_bytes / NEARLY_FULL)
-        });
-        let uploaded = || {
-            let state = self.remote.state.borrow();
-            // An older catalog may list segments that were deleted when tiering was switched off.
-            let is_trusted = state.is_current && self.cx.rt.now() >= state.keeps_files_until;
-            let until = if is_trusted && self.is_tiered() { self.first_to_upload() } else { 0 };
-            let is_early = self.cx.rt.planted(Plant::EarlyLocalRetention);
-            Uploaded { until: if is_early { i64::MAX } else { until }, lacks_room }
-        };
-        let dropped = self.log.drop_uploaded(uploaded, now_ms).await;
-        self.report_replica(|| Occasion::Retention);
-        dropped
+    pub fn apply_local_retention(
+        self: &Rc<Self>,
+        now_ms: i64,
+    ) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            self.move_log_start(self.first_not_deleted()).await?;
+            if !self.is_tiered() {
+                return Ok(());
+            }
+            let space = self.cx.rt.space(self.log_dir().path()).await;
+            // On a small disk, a replica that has resigned needs more than that share to come back.
+            let lacks_room = space.is_ok_and(|it| {
+                it.free_bytes <= it.needed_to_resume().max(it.total_bytes / NEARLY_FULL)
+            });
+            let uploaded = || {
+                let state = self.remote.state.borrow();
+                // An older catalog may list segments that were deleted when tiering was switched off.
+                let is_trusted = state.is_current && self.cx.rt.now() >= state.keeps_files_until;
+                let until = if is_trusted && self.is_tiered() { self.first_to_upload() } else { 0 };
+                let is_early = self.cx.rt.planted(Plant::EarlyLocalRetention);
+                Uploaded { until: if is_early { i64::MAX } else { until }, lacks_room }
+            };
+            let dropped = self.log.drop_uploaded(uploaded, now_ms).await;
+            self.report_replica(|| Occasion::Retention);
+            dropped
+        })
     }
 
     /// Notes that tiering was switched on.
@@ -158,31 +164,34 @@ impl Partition {
     ///
     /// # Errors
     /// If the log start offset cannot be persisted.
-    pub async fn segments_to_delete(
+    pub fn segments_to_delete(
         self: &Rc<Self>,
         count: usize,
-    ) -> Result<(Vec<RemoteSegment>, Offset), LogError> {
-        let (config, log_start) = (self.config(), self.log.log_start());
-        let is_switched_off = !config.remote_storage_enable && config.remote_log_delete_on_disable;
-        let has_deletions = !self.remote.state.borrow().has_no_deletions;
-        let doomed: Vec<_> = self.catalog(|catalog, history, _| {
-            let first_epoch = history.first().map_or(-1, |(epoch, _)| *epoch);
-            // A segment with a later epoch belongs to a leader that this one has not heard of.
-            let is_expired = |it: &RemoteSegment| {
-                it.end < log_start && it.epochs.iter().all(|(epoch, _)| *epoch <= first_epoch)
-            };
-            let searched =
-                |it: &RemoteSegment| is_switched_off || has_deletions || it.start < log_start;
-            let is_doomed = |it: &RemoteSegment| {
-                is_switched_off || it.state == SegmentState::DeleteStarted || is_expired(it)
-            };
-            catalog.iter().take_while(searched).filter(is_doomed).take(count).collect()
-        });
-        match doomed.is_empty() {
-            true => self.remote.state.borrow_mut().has_no_deletions = true,
-            false => self.note_log_start_if_room(log_start).await?,
-        }
-        Ok((doomed, Offset(log_start)))
+    ) -> LocalBoxFuture<'_, Result<(Vec<RemoteSegment>, Offset), LogError>> {
+        Box::pin(async move {
+            let (config, log_start) = (self.config(), self.log.log_start());
+            let is_switched_off =
+                !config.remote_storage_enable && config.remote_log_delete_on_disable;
+            let has_deletions = !self.remote.state.borrow().has_no_deletions;
+            let doomed: Vec<_> = self.catalog(|catalog, history, _| {
+                let first_epoch = history.first().map_or(-1, |(epoch, _)| *epoch);
+                // A segment with a later epoch belongs to a leader that this one has not heard of.
+                let is_expired = |it: &RemoteSegment| {
+                    it.end < log_start && it.epochs.iter().all(|(epoch, _)| *epoch <= first_epoch)
+                };
+                let searched =
+                    |it: &RemoteSegment| is_switched_off || has_deletions || it.start < log_start;
+                let is_doomed = |it: &RemoteSegment| {
+                    is_switched_off || it.state == SegmentState::DeleteStarted || is_expired(it)
+                };
+                catalog.iter().take_while(searched).filter(is_doomed).take(count).collect()
+            });
+            match doomed.is_empty() {
+                true => self.remote.state.borrow_mut().has_no_deletions = true,
+                false => self.note_log_start_if_room(log_start).await?,
+            }
+            Ok((doomed, Offset(log_start)))
+        })
     }
 }
 

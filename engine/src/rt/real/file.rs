@@ -17,6 +17,7 @@ use std::{
     rc::Rc,
 };
 
+use cold::Sort;
 use futures_util::FutureExt as _;
 use glommio::{
     GlommioError,
@@ -459,7 +460,7 @@ pub(super) fn list(path: &Path) -> io::Result<Vec<DirEntry>> {
         let len = if is_dir { 0 } else { metadata.len() };
         entries.push(DirEntry { name: entry.file_name(), is_dir, len });
     }
-    entries.sort_unstable();
+    entries.cold_sort();
     Ok(entries)
 }
 

@@ -15,6 +15,8 @@ use std::fmt;
 use std::ops::Range;
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
+
 pub use self::pace::Pace;
 pub use self::queue::{Intake, Reply, StorePort, queues};
 use super::{Rt, RtForm, sim};
@@ -232,13 +234,19 @@ impl Store {
         Ok(listing)
     }
 
-    async fn call(&self, key: &str, action: Action) -> Result<Response, StoreError> {
-        check_key(key, matches!(action, Action::List { .. }))?;
-        let request = Request { key: key.to_owned(), action, pace: self.pace.clone() };
-        match &self.form {
-            StoreForm::Real(sender) => sender.call(request).await,
-            StoreForm::Sim(core) => core.call_bucket(request).await,
-        }
+    fn call<'a>(
+        &'a self,
+        key: &'a str,
+        action: Action,
+    ) -> LocalBoxFuture<'a, Result<Response, StoreError>> {
+        Box::pin(async move {
+            check_key(key, matches!(action, Action::List { .. }))?;
+            let request = Request { key: key.to_owned(), action, pace: self.pace.clone() };
+            match &self.form {
+                StoreForm::Real(sender) => sender.call(request).await,
+                StoreForm::Sim(core) => core.call_bucket(request).await,
+            }
+        })
     }
 }
 

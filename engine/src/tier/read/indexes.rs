@@ -10,6 +10,7 @@
 use std::ops::Range;
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
 use futures_util::future::join;
 
 use super::size;
@@ -96,14 +97,17 @@ impl Tier {
     ///
     /// # Errors
     /// When the store fails, or one of the two objects is missing or damaged.
-    pub async fn segment_indexes(
-        &self,
-        names: &ObjectNames,
-    ) -> Result<Rc<SegmentIndexes>, StoreError> {
-        let expected = expected_bytes(128 << 20);
-        let limit = super::Limits::of(self).reservation;
-        let _memory = self.memory.reserve(crate::tier::Purpose::Read, expected.min(limit)).await;
-        self.download_indexes(names, expected).await.map(Rc::new)
+    pub fn segment_indexes<'a>(
+        &'a self,
+        names: &'a ObjectNames,
+    ) -> LocalBoxFuture<'a, Result<Rc<SegmentIndexes>, StoreError>> {
+        Box::pin(async move {
+            let expected = expected_bytes(128 << 20);
+            let limit = super::Limits::of(self).reservation;
+            let _memory =
+                self.memory.reserve(crate::tier::Purpose::Read, expected.min(limit)).await;
+            self.download_indexes(names, expected).await.map(Rc::new)
+        })
     }
 
     /// Repeats the download once after damage, which may have happened on the way.

@@ -16,6 +16,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use wire::primitives::Uuid;
 
@@ -142,9 +143,11 @@ impl Leftover {
     /// # Errors
     /// Fails if the journal is damaged, is from a newer release or another directory, if another program
     /// has used the directory since, or if a file cannot be read.
-    pub async fn check(&mut self, rt: &Rt) -> Result<(), DirError> {
-        self.checked = Some(self.read(rt).await?);
-        Ok(())
+    pub fn check<'a>(&'a mut self, rt: &'a Rt) -> LocalBoxFuture<'a, Result<(), DirError>> {
+        Box::pin(async move {
+            self.checked = Some(self.read(rt).await?);
+            Ok(())
+        })
     }
 
     /// Replays the journal, and leaves it empty. Removes it unless it is the directory's journal and
@@ -152,25 +155,31 @@ impl Leftover {
     ///
     /// # Errors
     /// Those of [`Leftover::check`], or a file cannot be written. The next attempt repeats the whole replay.
-    pub async fn replay(mut self, rt: &Rt, is_enabled: bool) -> Result<Replayed, DirError> {
-        let path = self.root.join(&self.name);
-        let checked = match self.checked.take() {
-            Some(checked) => checked,
-            None => self.read(rt).await?,
-        };
-        let writes = checked.patches.into_iter().map(|patch| patch.write(rt));
-        stream::iter(writes).buffer_unordered(LOGS_MAX).try_collect::<()>().await?;
-        if let Some(damage) = &checked.damage {
-            set_aside(rt, &self.root, &path, damage).await?;
-            return Ok(checked.totals);
-        }
-        let emptied = empty(rt, &path, &checked.heads).await;
-        emptied.map_err(|error| DirError::io("empty", &path, &error))?;
-        if !is_enabled || self.name != super::FILE {
-            let removed = rt.remove_file(&path).await;
-            removed.map_err(|error| DirError::io("remove", &path, &error))?;
-        }
-        Ok(checked.totals)
+    pub fn replay(
+        mut self,
+        rt: &Rt,
+        is_enabled: bool,
+    ) -> LocalBoxFuture<'_, Result<Replayed, DirError>> {
+        Box::pin(async move {
+            let path = self.root.join(&self.name);
+            let checked = match self.checked.take() {
+                Some(checked) => checked,
+                None => self.read(rt).await?,
+            };
+            let writes = checked.patches.into_iter().map(|patch| patch.write(rt));
+            stream::iter(writes).buffer_unordered(LOGS_MAX).try_collect::<()>().await?;
+            if let Some(damage) = &checked.damage {
+                set_aside(rt, &self.root, &path, damage).await?;
+                return Ok(checked.totals);
+            }
+            let emptied = empty(rt, &path, &checked.heads).await;
+            emptied.map_err(|error| DirError::io("empty", &path, &error))?;
+            if !is_enabled || self.name != super::FILE {
+                let removed = rt.remove_file(&path).await;
+                removed.map_err(|error| DirError::io("remove", &path, &error))?;
+            }
+            Ok(checked.totals)
+        })
     }
 
     /// Reads the journal, and compares it with its logs.

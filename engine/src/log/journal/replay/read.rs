@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 
+use cold::Sort;
 use futures_util::{StreamExt, stream};
 use wire::primitives::Uuid;
 
@@ -60,7 +61,7 @@ impl Found {
         if heads.is_empty() && damage.first.is_none() {
             return Ok(None);
         }
-        heads.sort_unstable_by_key(|(_, head)| head.generation);
+        heads.cold_sort_by_key(|(_, head)| head.generation);
         let mut wanted = Wanted::new();
         for (start, head) in &heads {
             // Stop at the first damage: later entries could leave a gap in a log, and the lost entries may
