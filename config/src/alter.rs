@@ -3,9 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cold::Collect;
+
 use crate::error::ConfigError;
 use crate::keys::{self, foreign};
-use crate::table::{Key, Kind};
+use crate::kind::Kind;
+use crate::table::Key;
 
 /// `AlterConfigOp.OpType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +83,7 @@ pub fn apply(
             Op::Set => Some(operand()?.to_owned()),
             Op::Append => {
                 let mut parts = list(resource, current, alteration.key, "APPEND")?;
-                let mut known: BTreeSet<_> = parts.iter().cloned().collect();
+                let mut known: BTreeSet<_> = parts.iter().cloned().cold_collect();
                 for part in split(operand()?) {
                     if known.insert(part.clone()) {
                         parts.push(part);
@@ -90,7 +93,7 @@ pub fn apply(
             }
             Op::Subtract => {
                 let mut parts = list(resource, current, alteration.key, "SUBTRACT")?;
-                let gone: BTreeSet<_> = split(operand()?).collect();
+                let gone: BTreeSet<_> = split(operand()?).cold_collect();
                 parts.retain(|old| !gone.contains(old));
                 Some(parts.join(","))
             }

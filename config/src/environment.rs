@@ -14,11 +14,13 @@ mod bitnami;
 mod bitnami_users;
 #[cfg(test)]
 mod image_tests;
-pub(crate) mod jvm;
+mod jaas_sections;
 mod secrets;
 mod target;
 
 use std::path::Path;
+
+use cold::Sort;
 
 pub(crate) use target::Target;
 
@@ -26,7 +28,7 @@ use crate::choice::LogLevel;
 use crate::error::{LoadError, Origin};
 use crate::file::Entry;
 use crate::keys::foreign::{self, Effect};
-use crate::node::Notes;
+use crate::notes::Notes;
 use crate::providers::Variables;
 use crate::{properties, text};
 
@@ -121,7 +123,7 @@ fn read_secret(variable: &str, path: &Path) -> Result<String, LoadError> {
     Ok(text::decode_or_latin1(&bytes).trim_end_matches(['\r', '\n']).to_owned())
 }
 
-pub(crate) fn error_of(variable: &str, message: String) -> LoadError {
+fn error_of(variable: &str, message: String) -> LoadError {
     LoadError { origin: Origin::Environment(variable.to_owned()), message }
 }
 
@@ -155,8 +157,8 @@ fn settings(variables: impl IntoIterator<Item = (String, String)>) -> (Vec<Setti
     if !settings.is_empty() && settings.iter().all(|it| it.key != "cluster.id") {
         settings.extend(cluster);
     }
-    settings.sort_by_key(|it| (bitnami_name(&it.variable).is_none(), it.variable.clone()));
-    strangers.sort();
+    settings.cold_sort_by_key(|it| (bitnami_name(&it.variable).is_none(), it.variable.clone()));
+    strangers.cold_sort();
     (settings, strangers)
 }
 

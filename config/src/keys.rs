@@ -25,6 +25,7 @@
 //! [`Key`].
 
 pub mod broker;
+pub(crate) mod cordon;
 pub mod defaults;
 pub mod foreign;
 pub mod group;
@@ -73,11 +74,17 @@ macro_rules! keys {
             pub(crate) fn read(
                 mut value: impl FnMut(&'static $crate::table::Key) -> $crate::value::Value,
             ) -> Self {
+                Self::read_rows(&mut value)
+            }
+
+            /// Not generic, because it has code for each of up to hundreds of fields.
+            fn read_rows(
+                value: &mut dyn FnMut(&'static $crate::table::Key) -> $crate::value::Value,
+            ) -> Self {
                 // Struct fields are evaluated in the order written, which is the order of the rows.
-                let mut rows = $TABLE.iter();
-                let mut next = || value(rows.next().expect("each field is one row"));
+                let mut values = $TABLE.iter().map(value);
                 Self { $( $(
-                    $field: <$crate::keys::columns::$column as $crate::value::Typed>::read(&next()),
+                    $field: $crate::value::read_next::<$crate::keys::columns::$column>(&mut values),
                 )+ )+ }
             }
         }
@@ -118,7 +125,7 @@ macro_rules! column {
     (CleanupPolicy, $name:expr) => { $crate::keys::column!(@ List, None, $name) };
     (Password, $name:expr) => { $crate::keys::column!(@ Password, None, $name) };
     (@ $kind:ident, $unit:ident, $name:expr) => {
-        $crate::table::Key::new($name, $crate::table::Kind::$kind, $crate::table::Unit::$unit)
+        $crate::table::Key::new($name, $crate::kind::Kind::$kind, $crate::table::Unit::$unit)
     };
     ($text:ident, $name:expr) => { $crate::keys::column!(@ String, None, $name) };
 }

@@ -7,10 +7,11 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::Collect;
 use engine::rt::sim::{Bucket, BucketCopy, SimOptions, World};
 use wire::plant::Plant;
 
-use super::history::{Expiry, Restored};
+use crate::history::tier::{Expiry, Restored};
 use crate::history::{History, Place};
 use crate::node::Node;
 use crate::rng::Rng;
@@ -47,7 +48,7 @@ pub(super) async fn await_loss(
         (is_kept && !offsets.is_empty()).then_some((*place, offsets))
     });
     let (objects, wall_ms) = (bucket.copy(), scene.rt.wall_ms());
-    loss.replace(Some(Loss { objects, wall_ms, uploaded: uploaded.collect() }));
+    loss.replace(Some(Loss { objects, wall_ms, uploaded: uploaded.cold_collect() }));
 }
 
 impl Loss {
