@@ -1,7 +1,8 @@
-//! Counts instructions and compares them with `benches/counts.toml`.
+//! Counts instructions, weighs the `odradek` next to this program, and compares both with
+//! `benches/counts.toml`.
 //!
 //! ```text
-//! counts          compare all; fails where an operation takes 5 % more instructions
+//! counts          compare all; fails where a count has risen by its limit
 //! counts show     count and print, compare nothing
 //! counts renew    write what is counted to counts.toml
 //! ```
@@ -17,7 +18,8 @@ use std::{env, fs, thread};
 
 use odradek_benches::counts::callgrind::{self, CountError};
 use odradek_benches::counts::{
-    CASES, Case, Committed, Comparison, Counts, Tools, Verdict, compare, run,
+    CASES, Case, Committed, Comparison, Counts, Tools, Verdict, compare, compare_weights, run,
+    weigh,
 };
 
 type Failure = Box<dyn std::error::Error>;
@@ -65,7 +67,7 @@ fn check() -> Result<bool, Failure> {
         println!("{FILE} was counted on {there:?}, this is {here:?}: nothing is compared");
         return Ok(true);
     }
-    let comparisons = compare(&committed.instructions, &count()?);
+    let comparisons = compare_all(&committed, &weight()?, &count()?);
     comparisons.iter().for_each(print);
     let any = |verdict| comparisons.iter().any(|comparison| comparison.verdict() == verdict);
     let same_tools = other_tools.is_empty();
@@ -82,11 +84,12 @@ fn check() -> Result<bool, Failure> {
     if any(Verdict::Better) {
         println!("{BETTER}");
     }
-    Ok(!comparisons.iter().any(|comparison| comparison.verdict().fails(same_tools)))
+    // What has no tolerance does not depend on the tools.
+    Ok(!comparisons.iter().any(|it| it.verdict().fails(same_tools || it.limit_percent == 0)))
 }
 
 fn show() -> Result<bool, Failure> {
-    for (case, count) in count()? {
+    for (case, count) in weight()?.into_iter().chain(count()?) {
         println!("{case:28} {count:>10}");
     }
     Ok(true)
@@ -94,12 +97,21 @@ fn show() -> Result<bool, Failure> {
 
 fn renew() -> Result<bool, Failure> {
     let counted_with = callgrind::tools(&env::current_exe()?)?;
-    let instructions = count()?;
+    let (binary, instructions) = (weight()?, count()?);
     if let Ok(before) = Committed::load(Path::new(FILE)) {
-        compare(&before.instructions, &instructions).iter().for_each(print);
+        compare_all(&before, &binary, &instructions).iter().for_each(print);
     }
-    Committed { counted_with, instructions }.store(Path::new(FILE))?;
+    Committed { counted_with, binary, instructions }.store(Path::new(FILE))?;
     Ok(true)
+}
+
+fn compare_all(committed: &Committed, binary: &Counts, instructions: &Counts) -> Vec<Comparison> {
+    let weights = compare_weights(&committed.binary, binary);
+    [weights, compare(&committed.instructions, instructions)].concat()
+}
+
+fn weight() -> Result<Counts, Failure> {
+    Ok(weigh(&env::current_exe()?.with_file_name("odradek"))?)
 }
 
 /// Counts all cases, running one per CPU in parallel.
@@ -142,16 +154,17 @@ fn print(comparison: &Comparison) {
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/counts.toml");
 
 const WORSE: &str = "
-An operation takes 5 % more instructions than before, or worse. If that is what the change is
-worth, renew the counts (`counts renew`) and say why in the commit that holds them.";
+A count has risen by its limit: 5 % of an operation's instructions, 2 % of the machine code, or one
+dependency. If that is what the change is worth, renew the counts (`counts renew`) and say why in
+the commit that holds them.";
 
 const OTHER_TOOLS: &str = "
-An operation takes 5 % more instructions, but that may come from the tools: count the tree without
-the change with the tools of here. If it takes as many, renew the counts (`counts renew`) in a
-commit of their own; if not, the change is the cause.";
+A count has risen by its limit, but that may come from the tools: count the tree without the change
+with the tools of here. If its counts are as high, renew them (`counts renew`) in a commit of their
+own; if not, the change is the cause.";
 
 const CASES_CHANGED: &str = "
 The cases are not those of counts.toml: renew it (`counts renew`).";
 
 const BETTER: &str = "
-An operation got better: renew the counts (`counts renew`), so that it stays so.";
+A count has fallen: renew the counts (`counts renew`), so that it stays so.";

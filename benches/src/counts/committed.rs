@@ -13,6 +13,9 @@ use super::{Counts, Tools};
 pub struct Committed {
     /// The tool versions on which the counts depend.
     pub counted_with: Tools,
+    /// The weight of the release binary.
+    #[serde(default)]
+    pub binary: Counts,
     /// The instruction count of each operation.
     pub instructions: Counts,
 }
@@ -70,13 +73,13 @@ impl Committed {
     }
 
     fn text(&self) -> String {
-        let tables = toml::to_string(self).expect("two tables of plain values");
+        let tables = toml::to_string(self).expect("tables of plain values");
         format!("{HEAD}\n{tables}")
     }
 }
 
 const HEAD: &str = "\
-# Instructions of single operations, compared by `.ci/run` with what a change makes of them.
+# The weight of the binary and the instructions of single operations, which `.ci/counts` compares.
 # Written by `.ci/counts renew`; benches/README.md tells when.
 ";
 
@@ -88,6 +91,7 @@ mod tests {
     fn what_is_stored_is_loaded() {
         let committed = Committed {
             counted_with: [("rustc".to_owned(), "1.2.3 \"x\"".to_owned())].into(),
+            binary: [("dependencies".to_owned(), 3)].into(),
             instructions: [("a/b".to_owned(), 12), ("c".to_owned(), u64::from(u32::MAX) + 1)]
                 .into(),
         };
@@ -103,7 +107,11 @@ mod tests {
     #[test]
     fn another_tool_is_named() {
         let tools = |rustc: &str| Tools::from([("rustc".to_owned(), rustc.to_owned())]);
-        let committed = Committed { counted_with: tools("1.95.0"), instructions: Counts::new() };
+        let committed = Committed {
+            counted_with: tools("1.95.0"),
+            binary: Counts::new(),
+            instructions: Counts::new(),
+        };
         assert!(committed.other_tools(&tools("1.95.0")).is_empty());
         assert_eq!(
             committed.other_tools(&tools("1.96.0")),

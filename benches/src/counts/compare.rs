@@ -11,17 +11,19 @@ pub struct Comparison {
     pub committed: Option<u64>,
     /// The new count; `None` for a case that was removed.
     pub counted: Option<u64>,
+    /// The smallest change that matters; with 0, every change does.
+    pub limit_percent: u128,
 }
 
 /// What a comparison means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The count changed by less than 5 %.
+    /// The count changed by less than the limit.
     Same,
-    /// At least 5 % fewer instructions. Commit the new count, or a later change could lose the gain
+    /// The count fell by the limit. Commit the new count, or a later change could lose the gain
     /// unnoticed.
     Better,
-    /// At least 5 % more instructions.
+    /// The count rose by the limit.
     Worse,
     /// The case has no committed count.
     New,
@@ -39,6 +41,7 @@ pub fn compare(committed: &Counts, counted: &Counts) -> Vec<Comparison> {
         case: case.clone(),
         committed: committed.get(case).copied(),
         counted: counted.get(case).copied(),
+        limit_percent: LIMIT_PERCENT,
     };
     names.into_iter().map(sides).collect()
 }
@@ -53,8 +56,9 @@ impl Comparison {
             (_, None) => return Verdict::Gone,
         };
         match now * 100 {
-            now if now >= before * (100 + LIMIT_PERCENT) => Verdict::Worse,
-            now if now <= before * (100 - LIMIT_PERCENT) => Verdict::Better,
+            now if now == before * 100 => Verdict::Same,
+            now if now >= before * (100 + self.limit_percent) => Verdict::Worse,
+            now if now <= before * (100 - self.limit_percent) => Verdict::Better,
             _ => Verdict::Same,
         }
     }
@@ -80,8 +84,8 @@ impl Verdict {
     }
 }
 
-/// The tolerated change. It is far above the variation between machines, and below the cost of an
-/// extra pass over the bytes or an allocation.
+/// The tolerated change of instructions. It is far above the variation between machines, and below
+/// the cost of an extra pass over the bytes or an allocation.
 const LIMIT_PERCENT: u128 = 5;
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Instruction counts. Load on the machine does not change them, so CI can fail on a regression.
+//! Instruction counts, and the weight of the binary. Load on the machine does not change them, so CI
+//! can fail on a regression.
 //!
 //! ```text
 //! Case ── callgrind::count ──▶ Counted ─┐
@@ -14,14 +15,16 @@ pub mod callgrind;
 mod cases;
 mod committed;
 mod compare;
+mod weight;
 
 pub use cases::{CASES, Case, REPEATS, run};
 pub use committed::{Committed, CommittedError};
 pub use compare::{Comparison, Verdict, compare};
+pub use weight::{compare_weights, weigh};
 
 use std::collections::BTreeMap;
 
-/// Instructions of one operation, by the name of its case.
+/// Counts by name, such as the instructions of each case's operation.
 pub type Counts = BTreeMap<String, u64>;
 
 /// The version of each tool on which the counts depend, by name.
