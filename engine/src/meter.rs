@@ -1,21 +1,14 @@
 //! Metrics: one field in a component's `metrics!` struct is one metric.
 //!
-//! ```
+//! ```text
 //! engine::metrics! {
 //!     /// What the groups of this core do.
 //!     GroupMetrics {
-//!         rebalances: Counter "Rebalances started",
+//!         rebalances: Counter "Rebalances started", // odradek_group_rebalances_total
 //!         members: Gauge "Members now",
 //!         join: Histogram "From the first JoinGroup of a generation to its answer",
 //!     }
 //! }
-//! use engine::meter::Metrics;
-//!
-//! let metrics = GroupMetrics::default();
-//! metrics.rebalances.inc();
-//! metrics.members.set(3);
-//! let shot = metrics.snapshot();
-//! assert_eq!(shot.metrics[0].full_name(), "odradek_group_rebalances_total");
 //! ```
 //!
 //! Each struct lives on one core (`Rc<GroupMetrics>`) and its fields are plain cells, so counting
@@ -507,6 +500,23 @@ mod tests {
             waiting: Gauge "Waiting now",
             took: Histogram "How long",
         }
+    }
+
+    metrics! {
+        /// What the groups of this core do.
+        pub(crate) GroupMetrics {
+            rebalances: Counter "Rebalances started",
+            members: Gauge "Members now",
+            join: Histogram "From the first JoinGroup of a generation to its answer",
+        }
+    }
+
+    #[test]
+    fn the_modules_example_works() {
+        let metrics = GroupMetrics::default();
+        metrics.rebalances.inc();
+        metrics.members.set(3);
+        assert_eq!(metrics.snapshot().metrics[0].full_name(), "odradek_group_rebalances_total");
     }
 
     #[test]

@@ -31,3 +31,8 @@ pub(crate) fn for_seeds<T>(
     };
     (first..first + count).map(run_seed).collect()
 }
+
+/// Whether slow tests run their full form, as in `.ci/long slow`.
+pub(crate) fn is_slow_run() -> bool {
+    std::env::var_os("ODRADEK_SLOW").is_some()
+}

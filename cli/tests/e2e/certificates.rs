@@ -8,10 +8,11 @@ use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 
 use crate::admin_port::scrape;
 use crate::encryption::{kcat, secured, store};
-use crate::logins::{is_missing, run};
+use crate::logins::run;
 use crate::support::broker::{self, Broker, free_port};
 use crate::support::client::LIMIT;
 use crate::support::java::Java;
+use crate::support::needs::Need;
 use crate::support::{eventually, process};
 
 /// Writes a self-signed certificate that expires in `year`, with its own key or a wrong one, and
@@ -40,7 +41,7 @@ fn samples(dir: &Path, names: &[&str]) -> String {
 
 #[test]
 fn version_1_certificates_and_the_settings_of_older_guides_work() {
-    if is_missing() {
+    if Need::Kcat.is_missing() {
         return;
     }
     let home = broker::home();
@@ -95,7 +96,7 @@ fn a_broker_does_not_start_with_a_certificate_that_no_client_takes() {
 
 #[test]
 fn a_client_with_an_expired_certificate_is_refused_and_both_sides_say_why() {
-    if is_missing() {
+    if Need::Kcat.is_missing() {
         return;
     }
     let home = broker::home();
@@ -111,7 +112,7 @@ fn a_client_with_an_expired_certificate_is_refused_and_both_sides_say_why() {
 
 #[test]
 fn kafka_configs_gives_a_listener_another_key_store() {
-    let Some(java) = Java::get().filter(|_| !is_missing()) else { return };
+    let Some(java) = Java::get().filter(|_| !Need::Kcat.is_missing()) else { return };
     let home = broker::home();
     let (plain, tls) = (format!("127.0.0.1:{}", free_port()), format!("localhost:{}", free_port()));
     let mut broker = Broker::own(&[

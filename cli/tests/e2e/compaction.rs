@@ -17,6 +17,7 @@ use crate::support::client::{
 };
 use crate::support::java::Java;
 use crate::support::kafka::Kafka;
+use crate::support::needs::Need;
 use crate::support::{eventually, process};
 
 /// A partition's records: offset, key, value.
@@ -145,7 +146,7 @@ fn the_newest_record_of_every_key_stays() {
         let gone = !seen.iter().any(|(_, key, value)| key == b"deleted" && value.is_none());
         gone.then_some(())
     });
-    if process::available("kcat", "-V") {
+    if !Need::Kcat.is_missing() {
         let mut command = Command::new("kcat");
         command.args(["-b", broker.address(), "-C", "-t", "latest", "-e", "-q", "-f", "%o %k\n"]);
         let lines = process::run(command, b"", LIMIT).expect_success();

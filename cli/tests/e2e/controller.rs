@@ -10,6 +10,7 @@ use crate::support::client::{self, Record, consume, produce};
 use crate::support::eventually;
 use crate::support::java::Java;
 use crate::support::kafka::Kafka;
+use crate::support::needs::is_slow_run;
 
 /// The leaders of a topic's partitions according to this broker; −1 means no leader.
 fn leaders(address: &str, topic: &str) -> Vec<i32> {
@@ -52,6 +53,10 @@ fn a_kafka_broker_joins_serves_leaves_and_is_missed() {
     // Controlled shutdown of Kafka's broker: its partition is leaderless at once.
     kafka.stop();
     assert_led_by(broker.address(), "shared", &[1, -1], LIMIT);
+    // The rest starts Kafka twice more.
+    if !is_slow_run() {
+        return;
+    }
     let kafka = join();
     assert_led_by(broker.address(), "shared", &[1, 2], LIMIT);
     let read = consume(kafka.address(), "shared", 1, Offset::Beginning, 1);

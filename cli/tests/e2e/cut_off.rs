@@ -8,6 +8,7 @@ use crate::quorum::{LIMIT, longest_silence};
 use crate::replicas::{create, in_sync};
 use crate::support::broker::Broker;
 use crate::support::eventually;
+use crate::support::needs::skip_without_devices;
 use crate::support::network::Network;
 
 const TOPIC: &str = "kept";
@@ -76,7 +77,7 @@ fn nodes_that_hang_are_replaced_and_come_back() {
 #[test]
 fn nodes_without_a_network_are_replaced_and_come_back() {
     // Without permission to create namespaces, only the simulator tests network partitions.
-    let Some(network) = Network::new(3) else { return println!("skipped: no right to make one") };
+    let Some(network) = Network::new(3) else { return skip_without_devices() };
     let addresses = [1, 2, 3].map(|node| network.address(node));
     let _nodes =
         start(&addresses, |node, settings| Broker::inside(&network.namespace(node), settings));

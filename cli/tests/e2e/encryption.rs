@@ -9,9 +9,10 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use crate::admin_port::scrape;
-use crate::logins::{is_missing, run};
+use crate::logins::run;
 use crate::support::broker::{self, Broker};
 use crate::support::java::Java;
+use crate::support::needs::Need;
 use crate::support::process::Finished;
 use crate::support::{eventually, unique};
 
@@ -49,7 +50,7 @@ pub(crate) fn kcat(
 
 #[test]
 fn records_travel_encrypted_with_a_store_of_any_kind() {
-    if is_missing() {
+    if Need::Kcat.is_missing() {
         return;
     }
     for (name, password) in
@@ -67,7 +68,7 @@ fn records_travel_encrypted_with_a_store_of_any_kind() {
 
 #[test]
 fn a_certificate_is_who_the_client_is() {
-    if is_missing() {
+    if Need::Kcat.is_missing() {
         return;
     }
     let broker = secured(
@@ -99,7 +100,7 @@ fn a_certificate_is_who_the_client_is() {
 
 #[test]
 fn a_connection_keeps_its_keys_when_it_moves_to_another_core() {
-    if is_missing() {
+    if Need::Kcat.is_missing() {
         return;
     }
     let location = format!("ssl.keystore.location={}", store("server.pem"));
@@ -125,7 +126,7 @@ fn a_connection_keeps_its_keys_when_it_moves_to_another_core() {
 
 #[test]
 fn a_new_certificate_needs_no_restart() {
-    if is_missing() {
+    if Need::Kcat.is_missing() {
         return;
     }
     let home: TempDir = broker::home();

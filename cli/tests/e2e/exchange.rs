@@ -15,6 +15,7 @@ use crate::support::broker::{self, Broker, data_of};
 use crate::support::client::{self, Record, consume, consumer, create_topic, produce};
 use crate::support::java::Java;
 use crate::support::kafka::Kafka;
+use crate::support::needs::is_slow_run;
 use crate::support::process::{self, Finished};
 
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
@@ -104,6 +105,20 @@ fn kafka_boots_on_our_directory_and_we_on_it_again() {
 #[test]
 fn we_boot_on_kafkas_directory() {
     let Some(java) = Java::get() else { return };
+    if is_slow_run() {
+        return boot_on_all_of_kafkas_data_and_go_back(java);
+    }
+    let home = broker::home();
+    let kafka = Kafka::boot(java, home.path(), &data_of(&home), &[]);
+    fill(kafka.address());
+    assert_groups_go_on(kafka.address(), 0);
+    kafka.stop();
+    let broker = Broker::on(home, &[]);
+    assert_groups_go_on(broker.address(), 10);
+    assert_filled(broker.address());
+}
+
+fn boot_on_all_of_kafkas_data_and_go_back(java: &Java) {
     let home = broker::home();
     let settings = kafka_only_data::tiers(java, home.path());
     let settings: Vec<&str> = settings.iter().map(String::as_str).collect();

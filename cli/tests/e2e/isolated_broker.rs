@@ -22,6 +22,7 @@ use crate::support::broker::Broker;
 use crate::support::client::{self, Record};
 use crate::support::cluster::Cluster;
 use crate::support::eventually;
+use crate::support::needs::skip_without_devices;
 use crate::support::network::Network;
 use crate::support::raw::{self, Bytes, Met};
 
@@ -83,7 +84,7 @@ fn assert_names_only_others(cluster: &Cluster, place: usize) {
 #[test]
 fn clients_leave_a_leader_that_is_cut_off_from_the_other_nodes() {
     // Without permission to create namespaces, only the simulator tests network partitions.
-    let Some(network) = Network::new(4) else { return println!("skipped: no right to make one") };
+    let Some(network) = Network::new(4) else { return skip_without_devices() };
     let cluster = start(&network, if rounds().is_some() { &[] } else { &SHORT_SESSION });
     cluster.create_topic(TOPIC, i32::try_from(PARTITIONS).expect("few"), &[]);
     let consumer = client::consumer(&cluster.addresses(), &[]);

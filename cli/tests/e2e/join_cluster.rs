@@ -9,6 +9,7 @@ use crate::support::broker::{self, Broker, data_of};
 use crate::support::client::{self, Record, consume, produce};
 use crate::support::java::Java;
 use crate::support::kafka::Kafka;
+use crate::support::needs::is_left_to_slow_run;
 use crate::support::raw::{self, Bytes, Met};
 use crate::support::{eventually, process};
 
@@ -103,9 +104,13 @@ fn our_broker_joins_a_cluster_with_a_streams_group() {
     });
 }
 
-/// Uses the feature levels of a new 4.4 cluster, which Kafka 4.3 could not join.
+/// Uses the feature levels of a new 4.4 cluster, which Kafka 4.3 could not join. The test with
+/// Kafka 4.3's controller is the short form of this one and the next.
 #[test]
 fn our_broker_serves_under_the_newest_kafkas_controller() {
+    if is_left_to_slow_run() {
+        return;
+    }
     let Some(java) = Java::newest() else { return };
     let home = broker::home();
     let kafka = Kafka::boot(java, home.path(), &data_of(&home), &[]);
@@ -120,6 +125,9 @@ fn our_broker_serves_under_the_newest_kafkas_controller() {
 
 #[test]
 fn our_broker_serves_under_the_newest_kafkas_controller_at_the_levels_of_4_3() {
+    if is_left_to_slow_run() {
+        return;
+    }
     let Some((java, newest)) = Java::get().zip(Java::newest()) else { return };
     let (home, levels) = (broker::home(), ["--release-version", "4.3"]);
     let short = ["broker.session.timeout.ms=4000"];

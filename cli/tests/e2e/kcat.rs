@@ -7,8 +7,9 @@ use rdkafka::consumer::Consumer;
 
 use crate::support::broker::Broker;
 use crate::support::client::{self, create_topic};
+use crate::support::needs::Need;
 use crate::support::process::{self, Finished};
-use crate::support::{eventually, skip, unique};
+use crate::support::{eventually, unique};
 
 fn kcat(broker: &Broker, arguments: &[&str], input: &str) -> Finished {
     let mut command = Command::new("kcat");
@@ -16,17 +17,9 @@ fn kcat(broker: &Broker, arguments: &[&str], input: &str) -> Finished {
     process::run(command, input.as_bytes(), Duration::from_secs(60))
 }
 
-fn missing() -> bool {
-    let missing = !process::available("kcat", "-V");
-    if missing {
-        skip("kcat is not installed");
-    }
-    missing
-}
-
 #[test]
 fn lines_go_in_and_out_with_keys_and_headers() {
-    if missing() {
+    if Need::Kcat.is_missing() {
         return;
     }
     let broker = Broker::start();
@@ -45,7 +38,7 @@ fn lines_go_in_and_out_with_keys_and_headers() {
 
 #[test]
 fn metadata_and_offsets_are_listed() {
-    if missing() {
+    if Need::Kcat.is_missing() {
         return;
     }
     let broker = Broker::start();
@@ -62,7 +55,7 @@ fn metadata_and_offsets_are_listed() {
 
 #[test]
 fn a_member_that_is_killed_is_replaced() {
-    if missing() {
+    if Need::Kcat.is_missing() {
         return;
     }
     let broker = Broker::start();

@@ -22,6 +22,7 @@ use crate::support::broker::Broker;
 use crate::support::client::{self, ENDLESS, LIMIT, Producer, Record};
 use crate::support::cluster::Cluster;
 use crate::support::eventually;
+use crate::support::needs::leave_to_long_checks;
 
 pub(crate) const TOPIC: &str = "replicated";
 pub(crate) const PARTITIONS: usize = 12;
@@ -252,6 +253,15 @@ pub(crate) fn nothing_acknowledged_is_lost_when_brokers_are_killed() {
 /// The number of faults for a long run, from `ODRADEK_KILL_ROUNDS`.
 pub(crate) fn rounds() -> Option<u64> {
     number("ODRADEK_KILL_ROUNDS")
+}
+
+/// As [`rounds`], for a test that only a long run makes. Other runs list it as skipped.
+pub(crate) fn long_rounds() -> Option<u64> {
+    let rounds = rounds();
+    if rounds.is_none() {
+        leave_to_long_checks();
+    }
+    rounds
 }
 
 pub(crate) fn number(variable: &str) -> Option<u64> {

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use crate::support::broker::{self, Broker};
 use crate::support::java::Java;
+use crate::support::needs::Need;
 use crate::support::process::{self, Finished, Running};
 use crate::support::raw::{self, Bytes, Met};
-use crate::support::{eventually, skip, unique};
+use crate::support::{eventually, unique};
 
 const CONFIGS: &str = "kafka.admin.ConfigCommand";
 const PRODUCER: &str = "org.apache.kafka.tools.ProducerPerformance";
@@ -47,14 +48,6 @@ pub(crate) fn run(mut kcat: Command, input: &str) -> Finished {
     process::run(kcat, input.as_bytes(), Duration::from_secs(60))
 }
 
-pub(crate) fn is_missing() -> bool {
-    let is_missing = !process::available("kcat", "-V");
-    if is_missing {
-        skip("kcat is not installed");
-    }
-    is_missing
-}
-
 /// Runs one of Kafka's programs as `admin`.
 pub(crate) fn as_admin(
     java: &Java,
@@ -78,7 +71,7 @@ pub(crate) fn as_admin(
 
 #[test]
 fn a_password_opens_and_nothing_else_does() {
-    if is_missing() {
+    if Need::Kcat.is_missing() {
         return;
     }
     let broker = guarded(&[]);
@@ -108,7 +101,7 @@ fn a_password_opens_and_nothing_else_does() {
 #[test]
 fn users_of_kafka_configs_log_in_by_scram() {
     let Some(java) = Java::get() else { return };
-    if is_missing() {
+    if Need::Kcat.is_missing() {
         return;
     }
     let mut broker = guarded(&[]);

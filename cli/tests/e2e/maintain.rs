@@ -20,6 +20,7 @@ use crate::support::applied::await_same_metadata;
 use crate::support::broker::{self, Broker};
 use crate::support::client::{self, LIMIT, Record};
 use crate::support::eventually;
+use crate::support::needs::is_slow_run;
 use crate::support::process::{self, Finished, Running};
 
 const PAGE: &str = include_str!("../../manual/maintain.md");
@@ -208,19 +209,29 @@ fn five_nodes_are_drained_removed_and_restarted_under_load() {
     cluster.rejects("odradek topic alter orders --replication-factor 6", "needs 6 brokers");
     cluster.rejects("odradek topic alter orders --replication-factor 1", "min.insync.replicas=2");
 
+    if is_slow_run() {
+        run_the_rest_of_the_page(&mut cluster);
+    } else {
+        cluster.run("odradek node remove 5 --yes").expect_success();
+        assert!(cluster.node(5).ended().success(), "a removed node stops by itself");
+        cluster.assert_at_rest(&[5]);
+    }
+    let load = clients.finish();
+    verify(&cluster.any(), "orders", &load);
+}
+
+fn run_the_rest_of_the_page(cluster: &mut Cluster) {
     // At the throttle below, a replica of this topic takes two minutes.
     let voter = cluster.voters()[1];
     cluster.create("bulk", &format!("{voter}:4"));
     let records = vec![Record::of(vec![7; 500_000]); 16];
     client::produce(&cluster.servers(), &[], "bulk", &records);
-    cancel_drains(&mut cluster, voter);
-    remove_a_voter_over_a_failover(&mut cluster, voter);
-    remove_a_dead_node(&mut cluster, voter);
-    restart_in_turn(&mut cluster);
-    remove_the_active_controller(&mut cluster);
+    cancel_drains(cluster, voter);
+    remove_a_voter_over_a_failover(cluster, voter);
+    remove_a_dead_node(cluster, voter);
+    restart_in_turn(cluster);
+    remove_the_active_controller(cluster);
 
-    let load = clients.finish();
-    verify(&cluster.any(), "orders", &load);
     assert_eq!(client::consume(&cluster.any(), "bulk", 0, Offset::Beginning, 16).len(), 16);
     assert_eq!(cluster.unused, BTreeSet::new(), "every command of the page is run");
 }

@@ -1,9 +1,13 @@
 //! Small runs of the `odradek perf` measurements that stop and start nodes.
+//!
+//! Those that write through three brokers first wait for a quiet disk, however small their load.
+//! `.ci/long slow` runs them, and the other two are their short forms.
 
 use std::process::Command;
 use std::time::Duration;
 
 use crate::support::broker::{binary, home};
+use crate::support::needs::is_left_to_slow_run;
 use crate::support::process;
 
 /// Runs `odradek perf` and returns the result row with this label.
@@ -25,6 +29,9 @@ fn a_quorum_is_measured() {
 
 #[test]
 fn catching_up_is_measured() {
+    if is_left_to_slow_run() {
+        return;
+    }
     // A backlog large enough that the partitions take turns in fetches.
     let row = perf("odradek", &["catch-up", "--backlog", "120MiB", "--duration", "1s"]);
     let ratio = row.split_whitespace().last().and_then(|cell| cell.parse::<f64>().ok());
@@ -33,6 +40,9 @@ fn catching_up_is_measured() {
 
 #[test]
 fn three_brokers_are_measured() {
+    if is_left_to_slow_run() {
+        return;
+    }
     let load = ["compare", "replicated-4k", "--nodes", "3", "--duration", "1s", "--warmup", "1s"];
     let row = perf("records checked", &load);
     assert!(row.contains("100 %"), "{row}");

@@ -1,7 +1,7 @@
 //! A running cluster of three Apache Kafka nodes migrates to Odradek and back, node by node and
 //! under load, as `cli/manual/migrate.md` describes.
 //!
-//! A normal run migrates there and back once. A long run repeats that, with more producers, topic
+//! `.ci/long slow` migrates there and back once. A long run repeats that, with more producers, topic
 //! creation and deletion, and load on every CPU:
 //!
 //! ```sh
@@ -26,14 +26,16 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use tempfile::TempDir;
 
 use self::evidence::Evidence;
+use crate::kill_brokers::rounds;
 use crate::kill_nine::{Load, verify};
 use crate::quorum::{CLUSTER, Voters, longest_silence};
 use crate::replicas::{create, in_sync};
 use crate::support::broker::{Broker, binary, data_of, home};
 use crate::support::client::{self, LIMIT};
+use crate::support::eventually;
 use crate::support::java::Java;
 use crate::support::kafka::Kafka;
-use crate::support::{eventually, skip};
+use crate::support::needs::is_left_to_slow_run;
 
 const TOPIC: &str = "moved";
 
@@ -146,9 +148,13 @@ fn assert_runs(kafka: &Kafka) {
     assert!(listens, "a Kafka node has stopped by itself:\n{}", kafka.output());
 }
 
+/// Its short forms are the tests in `exchange`, and the mixed quorum in `older_clusters`.
 #[test]
 fn three_kafka_nodes_are_replaced_one_by_one_and_come_back() {
-    let Some(java) = Java::get() else { return skip("java is missing") };
+    if rounds().is_none() && is_left_to_slow_run() {
+        return;
+    }
+    let Some(java) = Java::get() else { return };
     let mut homes: [TempDir; 3] = [(); 3].map(|()| home());
     let evidence = Evidence::of(&mut homes);
     let mut nodes = Nodes::start(java, homes);
@@ -171,8 +177,8 @@ fn three_kafka_nodes_are_replaced_one_by_one_and_come_back() {
         assert!(records >= load.acked(), "only {records} records were found in the files");
         println!("round {round}: {records} records in all replicas, none twice");
     };
-    match std::env::var("ODRADEK_KILL_ROUNDS").ok().map(|text| text.parse().expect("a number")) {
-        Some(rounds) => stress::beside(&all, || (1..=rounds).for_each(there_and_back)),
+    match rounds() {
+        Some(rounds) => stress::beside(&all, || (1..=rounds as usize).for_each(there_and_back)),
         None => there_and_back(1),
     }
     load.finish();

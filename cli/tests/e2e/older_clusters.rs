@@ -9,13 +9,14 @@ use rdkafka::consumer::Consumer;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 use crate::kill_nine::{Load, verify};
-use crate::logins::{is_missing, kcat};
+use crate::logins::kcat;
 use crate::quorum::{CLUSTER, Voters, join, longest_silence, voters};
 use crate::replicas::{create, in_sync};
 use crate::support::broker::{Broker, data_of, home};
 use crate::support::client::{self, LIMIT, Record};
 use crate::support::java::Java;
 use crate::support::kafka::Kafka;
+use crate::support::needs::Need;
 use crate::support::{eventually, process};
 
 const FEATURES: &str = "org.apache.kafka.tools.FeatureCommand";
@@ -78,7 +79,7 @@ fn a_mixed_quorum_fails_over_at_each_metadata_version_from_3_9_on() {
 
 #[test]
 fn kafkas_users_acls_and_quotas_apply_from_the_first_request() {
-    let Some(java) = Java::get().filter(|_| !is_missing()) else { return };
+    let Some(java) = Java::get().filter(|_| !Need::Kcat.is_missing()) else { return };
     let home = home();
     let authorizer =
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";

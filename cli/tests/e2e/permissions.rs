@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use crate::logins::{as_admin, guarded, is_missing, kcat};
+use crate::logins::{as_admin, guarded, kcat};
 use crate::support::java::Java;
+use crate::support::needs::Need;
 use crate::support::{eventually, unique};
 
 const ACLS: &str = "org.apache.kafka.tools.AclCommand";
@@ -11,7 +12,7 @@ const ACLS: &str = "org.apache.kafka.tools.AclCommand";
 #[test]
 fn users_do_what_acls_allow() {
     let Some(java) = Java::get() else { return };
-    if is_missing() {
+    if Need::Kcat.is_missing() {
         return;
     }
     let broker = guarded(&[

@@ -15,6 +15,7 @@ use crate::support::client::LIMIT;
 use crate::support::cluster::Cluster;
 use crate::support::disks::Disks;
 use crate::support::eventually;
+use crate::support::needs::skip_without_devices;
 
 #[repr(align(4096))]
 struct Block([u8; 4096]);
@@ -37,7 +38,7 @@ fn assert_unsynced_writes_are_lost(disks: &Disks) {
 #[test]
 fn nothing_acknowledged_is_lost_when_all_nodes_lose_power() {
     // Without permission to mount, only the simulator tests power loss.
-    let Some(disks) = Disks::new(4) else { return println!("skipped: no right to mount") };
+    let Some(disks) = Disks::new(4) else { return skip_without_devices() };
     assert_unsynced_writes_are_lost(&disks);
     let rounds = rounds().unwrap_or(2);
     let mut random = Random(0x2545_f491_4f6c_dd1d);

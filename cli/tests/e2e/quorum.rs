@@ -12,7 +12,7 @@ use crate::replicas::{create, in_sync};
 use crate::support::broker::{self, Broker, free_port};
 use crate::support::client::{self, Record};
 use crate::support::java::Java;
-use crate::support::{eventually, process, skip};
+use crate::support::{eventually, process};
 
 pub(crate) const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAAAAg";
 pub(crate) const LIMIT: Duration = Duration::from_secs(40);
@@ -139,7 +139,7 @@ pub(crate) fn voters(address: &str) -> Vec<i32> {
 
 #[test]
 fn a_node_becomes_the_first_of_three_and_one_returns_without_its_disk() {
-    let Some(java) = Java::get() else { return skip("java is missing") };
+    let Some(java) = Java::get() else { return };
     let (mut first, controller) = Broker::with_controller(&[]);
     client::create_topic(first.address(), "old", 1, &[]);
     client::produce(first.address(), &[], "old", &[Record::of("kept")]);

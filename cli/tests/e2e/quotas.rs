@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use crate::logins::{as_admin, guarded, is_missing, kcat};
+use crate::logins::{as_admin, guarded, kcat};
 use crate::support::java::Java;
+use crate::support::needs::Need;
 use crate::support::unique;
 
 const CONFIGS: &str = "kafka.admin.ConfigCommand";
@@ -11,7 +12,7 @@ const CONFIGS: &str = "kafka.admin.ConfigCommand";
 #[test]
 fn users_are_slowed_down_as_kafka_configs_says() {
     let Some(java) = Java::get() else { return };
-    if is_missing() {
+    if Need::Kcat.is_missing() {
         return;
     }
     let mut broker = guarded(&["quota.window.num=1"]);

@@ -10,9 +10,9 @@ use crate::admin_port::scrape;
 use crate::support::broker::{Broker, free_port, home};
 use crate::support::client::{self, LIMIT, Record};
 use crate::support::cluster::Cluster;
+use crate::support::eventually;
 use crate::support::java::Java;
 use crate::support::kafka::Kafka;
-use crate::support::{eventually, skip};
 
 const PARTITIONS: i32 = 6;
 /// The timeout for a failover: long enough for a broker session to expire.
@@ -51,7 +51,7 @@ pub(crate) fn in_sync(address: &str, topic: &str, replicas: usize) {
 
 #[test]
 fn apache_kafka_follows_and_leads_beside_us() {
-    let Some(java) = Java::get() else { return skip("java is missing") };
+    let Some(java) = Java::get() else { return };
     let (first, controller) = Broker::with_controller(&["node.id=1"]);
     let home = home();
     let kafka =
@@ -106,7 +106,7 @@ fn consumers_read_from_the_replica_in_their_rack() {
 
 #[test]
 fn kafkas_tool_moves_a_partition_within_a_rate() {
-    let Some(java) = Java::get() else { return skip("java is missing") };
+    let Some(java) = Java::get() else { return };
     let cluster = Cluster::start(&[]);
     let addresses = cluster.addresses();
     let server = ["--bootstrap-server", &addresses];

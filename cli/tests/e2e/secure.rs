@@ -7,10 +7,11 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use crate::logins::{is_missing, run};
+use crate::logins::run;
 use crate::support::broker::{self, Broker, binary};
 use crate::support::eventually;
 use crate::support::java::Java;
+use crate::support::needs::Need;
 use crate::support::process::{self, Finished};
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -69,7 +70,7 @@ fn a_new_user_has_a_safe_broker_at_once() {
     let stranger = odradek(&["topic", "list", "--bootstrap-server", &server], None, "");
     assert!(stranger.expect_failure().contains("if it wants TLS"));
 
-    if !is_missing() {
+    if !Need::Kcat.is_missing() {
         let mut kcat = Command::new("kcat");
         kcat.args(["-b", &server, "-C", "-t", "orders", "-e", "-q"]);
         for setting in [

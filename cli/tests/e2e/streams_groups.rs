@@ -4,7 +4,7 @@
 use rdkafka::message::{Message as _, OwnedMessage};
 use rdkafka::topic_partition_list::Offset;
 
-use crate::kill_brokers::rounds;
+use crate::kill_brokers::long_rounds;
 use crate::support::broker::{Broker, free_port, home};
 use crate::support::client::{self, Record, assert_drained, assign, create_topic, produce, take};
 use crate::support::eventually;
@@ -40,7 +40,7 @@ pub(crate) fn assert_counted(address: &str, rounds: usize) {
 
 #[test]
 fn an_application_counts_exactly_once_though_it_and_the_broker_are_killed() {
-    let Some(_) = rounds() else { return };
+    let Some(_) = long_rounds() else { return };
     // The newest release sends version 1 of the requests, the other version 0.
     let (Some(newest), Some(older)) = (Java::newest(), Java::get()) else { return };
     let mut broker = Broker::own(&[

@@ -15,6 +15,7 @@ use tempfile::TempDir;
 use crate::support::broker::{self, Broker, binary};
 use crate::support::client::{LIMIT, Record, create_topic, produce};
 use crate::support::java::Java;
+use crate::support::needs::is_slow_run;
 use crate::support::process::{self, Finished};
 use crate::support::{eventually, unique};
 
@@ -410,15 +411,16 @@ fn both_print_the_same_of_everything_else() {
     print_the_same(|script| !matches!(script, "kafka-topics.sh" | "kafka-consumer-groups.sh"));
 }
 
-/// Compares the command lines that `is_meant` selects. Each one starts a JVM, so they are split
-/// over two tests.
+/// Compares the command lines that `is_meant` selects. Each one loads a Java tool, so they are split
+/// over two tests, and only `.ci/long slow` runs more than every fourth.
 fn print_the_same(is_meant: impl Fn(&str) -> bool) {
     let Some(java) = Java::get() else { return };
     let (kafkas, ours, home) = (Scripts::Kafkas(java), Scripts::ours(), broker::home());
     let broker = Broker::own(&["group.initial.rebalance.delay.ms=0"]);
     furnished(&broker, &ours, home.path());
     let mut differences = Vec::new();
-    for &(script, arguments, only_code) in ALIKE.iter().filter(|row| is_meant(row.0)) {
+    let rows = ALIKE.iter().filter(|row| is_meant(row.0));
+    for &(script, arguments, only_code) in rows.step_by(if is_slow_run() { 1 } else { 4 }) {
         let arguments = arguments.replace("HOME", &home.path().display().to_string());
         let mut arguments: Vec<&str> = arguments.split_whitespace().collect();
         arguments.extend(["--bootstrap-server", broker.address()]);

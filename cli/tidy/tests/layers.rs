@@ -44,6 +44,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     // It only reads text, and must stay quick to build.
     ("cli/tidy", &[]),
+    ("cli/wrap-up", &[]),
     ("benches", &["config", "engine", "replication", "net", "wire"]),
     // The load generator uses only the protocol, TLS and SASL, so it cannot favour our broker.
     ("perf", &["config", "security", "wire"]),

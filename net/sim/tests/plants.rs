@@ -17,12 +17,20 @@ fn bugs_of_share_groups_are_found() {
 
 #[test]
 fn bugs_that_only_clusters_show_are_found() {
-    find(&Plant::OF_CLUSTERS, Options::new(3, 300));
+    let few = [Plant::SkippedTruncation, Plant::UnsyncedFetch, Plant::InheritedWatermark];
+    find(if is_slow_run() { &Plant::OF_CLUSTERS } else { &few }, Options::new(3, 300));
 }
 
 #[test]
 fn bugs_of_tiered_storage_are_found() {
-    find(&Plant::OF_TIERS, Options { is_tiered: true, ..Options::new(1, 400) });
+    let few = [Plant::EarlyLocalRetention, Plant::UnannouncedUploads, Plant::RemoteOutOfRange];
+    let plants: &[Plant] = if is_slow_run() { &Plant::OF_TIERS } else { &few };
+    find(plants, Options { is_tiered: true, ..Options::new(1, 400) });
+}
+
+/// `.ci/long slow` plants every bug, also those whose runs take long.
+fn is_slow_run() -> bool {
+    std::env::var_os("ODRADEK_SLOW").is_some()
 }
 
 fn find(plants: &[Plant], options: Options) {

@@ -2,9 +2,13 @@
 
 use sim::{GroupType, Options, Summary, campaign, replay_command, run};
 
+/// `.ci/long slow` runs a thousand; other runs, the first hundred.
 #[test]
 fn a_thousand_seeds_hold() {
-    let summary = campaign(1, SEEDS, OPTIONS, |outcome| {
+    // The averages of fewer seeds vary more.
+    let (count, percent_with_role_changes, moves_per_seed) =
+        if std::env::var_os("ODRADEK_SLOW").is_some() { (1_000, 95, 5) } else { (100, 85, 4) };
+    let summary = campaign(1, count, OPTIONS, |outcome| {
         for violation in &outcome.violations {
             println!("{violation}\n  {}", replay_command(outcome.seed, OPTIONS));
         }
@@ -12,12 +16,20 @@ fn a_thousand_seeds_hold() {
     let Summary { seeds, operations, role_changes, faults, .. } = &summary;
     println!("{operations} operations, {role_changes} of {seeds} with role changes, {faults:?}");
     assert!(summary.failed.is_empty(), "{} seeds failed", summary.failed.len());
-    assert_eq!(summary.seeds, SEEDS);
-    assert!(summary.operations >= SEEDS * u64::from(OPTIONS.operations));
-    assert!(summary.faults.values().sum::<u64>() >= SEEDS);
+    assert_eq!(summary.seeds, count);
+    assert!(summary.operations >= count * u64::from(OPTIONS.operations));
+    assert!(summary.faults.values().sum::<u64>() >= count);
     // Allow a few runs without a leader change: another fault may keep the node from serving at that time.
-    assert!(summary.role_changes >= SEEDS * 19 / 20, "roles changed in {}", summary.role_changes);
-    assert!(summary.core_moves >= SEEDS * 5, "{} moves between cores", summary.core_moves);
+    assert!(
+        summary.role_changes >= count * percent_with_role_changes / 100,
+        "roles changed in {}",
+        summary.role_changes
+    );
+    assert!(
+        summary.core_moves >= count * moves_per_seed,
+        "{} moves between cores",
+        summary.core_moves
+    );
 }
 
 #[test]
@@ -42,4 +54,3 @@ fn the_same_seed_gives_the_same_history() {
 }
 
 const OPTIONS: Options = Options::new(1, 500);
-const SEEDS: u64 = 1_000;

@@ -1,23 +1,7 @@
 //! Frames: a big-endian i32 length, then that many bytes.
 //!
-//! A receive buffer holds any number of whole frames and the beginning of one more:
-//!
-//! ```
-//! use wire::frame::{Frame, next};
-//!
-//! let received = b"\0\0\0\x02hi\0\0\0\x05hel";
-//! let (mut at, mut frames) = (0, Vec::new());
-//! let needed = loop {
-//!     match next(&received[at..], 1024).unwrap() {
-//!         Frame::Whole { body, total } => {
-//!             frames.push(&received[at..][body]);
-//!             at += total;
-//!         }
-//!         Frame::Partial { missing } => break missing,
-//!     }
-//! };
-//! assert_eq!((frames, needed), (vec![&b"hi"[..]], 2));
-//! ```
+//! A receive buffer holds any number of whole frames and the beginning of one more. The first test
+//! below shows how to walk through it.
 
 use std::ops::Range;
 
@@ -78,6 +62,22 @@ pub const PREFIX_LEN: usize = size_of::<i32>();
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_receive_buffer_is_walked_through() {
+        let received = b"\0\0\0\x02hi\0\0\0\x05hel";
+        let (mut at, mut frames) = (0, Vec::new());
+        let needed = loop {
+            match next(&received[at..], 1024).unwrap() {
+                Frame::Whole { body, total } => {
+                    frames.push(&received[at..][body]);
+                    at += total;
+                }
+                Frame::Partial { missing } => break missing,
+            }
+        };
+        assert_eq!((frames, needed), (vec![&b"hi"[..]], 2));
+    }
 
     #[test]
     fn partial_frames_say_what_is_missing() {

@@ -1,43 +1,6 @@
 //! Requests and responses, one module per API. A module's header lists what each version changed.
 //!
-//! How a handler uses them:
-//!
-//! ```
-//! use wire::cursor::Cursor;
-//! use wire::header::RequestHeader;
-//! use wire::msg::list_offsets::*;
-//! use wire::writer::Writer;
-//!
-//! # fn answer(frame: &[u8]) -> Result<Writer, Box<dyn std::error::Error>> {
-//! let mut cur = Cursor::new(frame);
-//! let header = RequestHeader::decode(&mut cur)?;
-//! let request = ListOffsetsRequest::decode(&mut cur, header.api_version)?;
-//!
-//! let topics = request.topics.iter().map(|topic| ListOffsetsTopicResponse {
-//!     name: topic.name,
-//!     partitions: topic.partitions.iter().map(|partition| ListOffsetsPartitionResponse {
-//!         partition_index: partition.partition_index,
-//!         offset: 42,
-//!         ..Default::default()
-//!     }).collect(),
-//! });
-//! let response = ListOffsetsResponse { throttle_time_ms: 0, topics: topics.collect() };
-//!
-//! let mut w = Writer::new();
-//! let frame = w.begin_frame();
-//! header.response().encode(&mut w, header.api, header.api_version);
-//! response.encode(&mut w, header.api_version)?;
-//! w.end_frame(frame)?;
-//! # Ok(w)
-//! # }
-//! # let mut request = Writer::new();
-//! # let header = RequestHeader {
-//! #     api: wire::api_key::ApiKey::ListOffsets, api_version: 11, correlation_id: 1, client_id: None,
-//! # };
-//! # header.encode(&mut request).unwrap();
-//! # ListOffsetsRequest::default().encode(&mut request, 11).unwrap();
-//! # answer(&request.into_bytes()).unwrap();
-//! ```
+//! The test at the end of this file shows how a handler uses them.
 //!
 //! Fields have Kafka's names. A few mean the same everywhere: `throttle_time_ms` is how long the
 //! client is or was throttled, in milliseconds; `error_code` and `error_message` come from the
@@ -287,4 +250,47 @@ apis! {
     share_inspect ShareInspect ShareInspectRequest<'a> => ShareInspectResponse;
     manage_tier ManageTier ManageTierRequest => ManageTierResponse;
     restore_metadata RestoreMetadata RestoreMetadataRequest => RestoreMetadataResponse;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::list_offsets::*;
+    use crate::api_key::ApiKey;
+    use crate::cursor::Cursor;
+    use crate::header::RequestHeader;
+    use crate::writer::Writer;
+
+    fn handle(frame: &[u8]) -> Result<Writer, Box<dyn std::error::Error>> {
+        let mut cur = Cursor::new(frame);
+        let header = RequestHeader::decode(&mut cur)?;
+        let request = ListOffsetsRequest::decode(&mut cur, header.api_version)?;
+
+        let topics = request.topics.iter().map(|topic| {
+            let partitions =
+                topic.partitions.iter().map(|partition| ListOffsetsPartitionResponse {
+                    partition_index: partition.partition_index,
+                    offset: 42,
+                    ..Default::default()
+                });
+            ListOffsetsTopicResponse { name: topic.name, partitions: partitions.collect() }
+        });
+        let response = ListOffsetsResponse { throttle_time_ms: 0, topics: topics.collect() };
+
+        let mut w = Writer::new();
+        let frame = w.begin_frame();
+        header.response().encode(&mut w, header.api, header.api_version);
+        response.encode(&mut w, header.api_version)?;
+        w.end_frame(frame)?;
+        Ok(w)
+    }
+
+    #[test]
+    fn a_handler_decodes_a_request_and_encodes_its_response() {
+        let api = ApiKey::ListOffsets;
+        let header = RequestHeader { api, api_version: 11, correlation_id: 1, client_id: None };
+        let mut request = Writer::new();
+        header.encode(&mut request).unwrap();
+        ListOffsetsRequest::default().encode(&mut request, 11).unwrap();
+        handle(&request.into_bytes()).unwrap();
+    }
 }

@@ -8,15 +8,16 @@ use super::{LIMIT, odradek};
 use crate::admin_port::scrape;
 use crate::support::broker::{self, Broker};
 use crate::support::client::{self, Record};
+use crate::support::eventually;
+use crate::support::needs::skip_without_root;
 use crate::support::small_disk::SmallDisk;
-use crate::support::{eventually, skip};
 
 #[test]
 fn a_node_starts_on_a_full_disk_and_the_operator_frees_it() {
     let home = broker::home();
     let data = broker::data_of(&home);
     std::fs::create_dir(&data).expect("writable");
-    let Some(mounted) = SmallDisk::mount(&data, 64) else { return skip("mounting needs root") };
+    let Some(mounted) = SmallDisk::mount(&data, 64) else { return skip_without_root() };
     let settings = [
         "odradek.journal.bytes=4194304",
         "offsets.topic.num.partitions=1",

@@ -8,7 +8,8 @@ use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::LIMIT;
-use crate::support::{broker, process, skip};
+use crate::support::needs::Need;
+use crate::support::{broker, process};
 
 /// The series of all nodes at one time, as Prometheus would store them.
 #[derive(Clone, Default)]
@@ -109,8 +110,8 @@ fn rules() -> String {
 }
 
 fn promtool(arguments: &[&str], file: &Path) {
-    if !process::available("promtool", "--version") {
-        return skip("promtool is missing");
+    if Need::Promtool.is_missing() {
+        return;
     }
     let mut command = Command::new("promtool");
     command.args(arguments).arg(file);

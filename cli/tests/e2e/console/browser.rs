@@ -6,12 +6,17 @@ use std::process::Command;
 use super::{AS_ADMIN, LIMIT, cluster};
 use crate::support::broker::binary;
 use crate::support::fetched::fetched;
-use crate::support::{process, skip};
+use crate::support::needs::{Need, chromium, is_left_to_slow_run};
+use crate::support::process;
 
 const PLAYWRIGHT: &str = "playwright-core@1.64.1";
 
+/// The test with logins is its short form.
 #[test]
 fn every_page_does_its_task_without_logins() {
+    if is_left_to_slow_run() {
+        return;
+    }
     go_through(false);
 }
 
@@ -21,10 +26,8 @@ fn every_page_does_its_task_with_logins() {
 }
 
 fn go_through(logins: bool) {
-    let chromium = std::env::var("ODRADEK_CHROMIUM").unwrap_or_else(|_| "chromium".to_owned());
-    let programs = [("npm", "--version"), ("kcat", "-V"), (&*chromium, "--version")];
-    if !programs.into_iter().all(|(program, option)| process::available(program, option)) {
-        return skip("npm, kcat and chromium are needed for the console");
+    if [Need::Chromium, Need::Npm, Need::Kcat].into_iter().any(Need::is_missing) {
+        return;
     }
     let home = fetched("playwright", |home| {
         let mut npm = Command::new("npm");
@@ -36,7 +39,7 @@ fn go_through(logins: bool) {
     let (nodes, console) = cluster(logins, &[&changes]);
     let mut node = Command::new("node");
     node.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/console/run.js"));
-    node.args([&chromium, &console.url]).arg(binary()).args(if logins { AS_ADMIN } else { &[] });
+    node.args([&chromium(), &console.url]).arg(binary()).args(if logins { AS_ADMIN } else { &[] });
     node.env("NODE_PATH", home.join("node_modules")).env("ODRADEK_PASSWORD", "admin");
     node.env("ODRADEK_BOOTSTRAP_SERVER", nodes[0].address());
     let out = process::run(node, b"", 4 * LIMIT).expect_success();

@@ -10,6 +10,7 @@ use super::{AS_ADMIN, Console, LIMIT, cluster, odradek};
 use crate::support::broker::{self, Broker, binary, free_port};
 use crate::support::java::Java;
 use crate::support::kafka::Kafka;
+use crate::support::needs::Need;
 use crate::support::{eventually, process};
 
 fn names(page: &Value, table: &str) -> Vec<String> {
@@ -19,6 +20,9 @@ fn names(page: &Value, table: &str) -> Vec<String> {
 
 #[test]
 fn without_logins_it_only_reads_and_only_for_its_own_site() {
+    if Need::Curl.is_missing() {
+        return;
+    }
     let (console, listener) = Console::reserve();
     let node = Broker::own(&[&listener]);
     odradek(&node, &[], &["topic", "create", "kept"]);
@@ -48,6 +52,9 @@ fn without_logins_it_only_reads_and_only_for_its_own_site() {
 
 #[test]
 fn a_user_sees_and_changes_what_the_acls_allow() {
+    if Need::Curl.is_missing() {
+        return;
+    }
     let (nodes, console) = cluster(true, &["sasl.enabled.mechanisms=SCRAM-SHA-512,PLAIN"]);
     for words in [&["topic", "create", "hers"][..], &["topic", "create", "secret"]] {
         odradek(&nodes[0], AS_ADMIN, words);
@@ -91,6 +98,9 @@ fn a_user_sees_and_changes_what_the_acls_allow() {
 
 #[test]
 fn a_hung_broker_and_a_missing_controller_are_marked() {
+    if Need::Curl.is_missing() {
+        return;
+    }
     let (nodes, console) = cluster(false, &[]);
     odradek(&nodes[0], &[], &["topic", "create", "t", "--partitions", "3"]);
     let is_marked = |mark: &str| {
@@ -112,6 +122,9 @@ fn a_hung_broker_and_a_missing_controller_are_marked() {
 
 #[test]
 fn other_machines_need_tls_and_a_login() {
+    if Need::Curl.is_missing() {
+        return;
+    }
     let home = broker::home();
     let rejected = |setting: &str| {
         let mut serve = broker::serve(&broker::data_of(&home), "127.0.0.1:0");
@@ -144,6 +157,9 @@ fn other_machines_need_tls_and_a_login() {
 
 #[test]
 fn it_runs_alone_for_apache_kafka() {
+    if Need::Curl.is_missing() {
+        return;
+    }
     let Some(java) = Java::get() else { return };
     let home = broker::home();
     let kafka = Kafka::boot(java, home.path(), &broker::data_of(&home), &[]);

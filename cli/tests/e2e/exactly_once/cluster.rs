@@ -16,7 +16,6 @@ use crate::support::client::{self, LIMIT, Record, produce};
 use crate::support::java::Java;
 use crate::support::kafka::Kafka;
 use crate::support::raw::{self, Bytes};
-use crate::support::skip;
 
 /// Partitions per topic, so that each of the three brokers leads one.
 const PARTITIONS: i32 = 3;
@@ -128,7 +127,7 @@ fn transactions_span_our_broker_and_apache_kafkas() {
 #[test]
 fn java_copies_exactly_once_while_a_broker_is_killed() {
     const EACH: usize = 500;
-    let Some(java) = Java::get() else { return skip("java is missing") };
+    let Some(java) = Java::get() else { return };
     let (mut brokers, all) = cluster();
     for topic in ["from", "to"] {
         create(brokers[0].address(), topic, PARTITIONS);

@@ -15,8 +15,8 @@ use crate::support::broker::{Broker, home};
 use crate::support::client::{self, Record, assert_drained, assign, create_topic, produce, take};
 use crate::support::fetched::fetched;
 use crate::support::java::Java;
+use crate::support::needs::Need;
 use crate::support::process::{self, Running};
-use crate::support::skip;
 
 const LIMIT: Duration = Duration::from_secs(120);
 
@@ -33,7 +33,7 @@ fn read_committed(address: &str, topic: &str, partition: i32, count: usize) -> V
 fn kafka_streams_counts_right_though_it_and_the_broker_are_killed() {
     const KEYS: i32 = 4;
     const EACH: usize = 400;
-    let Some(java) = Java::get() else { return skip("java is missing") };
+    let Some(java) = Java::get() else { return };
     let mut broker = Broker::own(&["group.initial.rebalance.delay.ms=0"]);
     let address = broker.address().to_owned();
     create_topic(&address, "words", KEYS, &[]);
@@ -95,8 +95,8 @@ pub(crate) fn go_program(folder: &Path, name: &str, source: &str) -> Vec<Command
 fn franz_go_copies_exactly_once() {
     const PARTITIONS: i32 = 3;
     const EACH: usize = 200;
-    if !process::available("go", "version") {
-        return skip("go is needed for franz-go");
+    if Need::Go.is_missing() {
+        return;
     }
     let folder =
         fetched("franz-go", |folder| go_program(folder, "copier", include_str!("copier.go")));

@@ -22,12 +22,13 @@ use serde_json::Value;
 
 use crate::support::broker::{Broker, binary};
 use crate::support::client::{self, LIMIT};
+use crate::support::needs::leave_to_long_checks;
 use crate::support::{eventually, process};
 
 pub(crate) fn is_wanted() -> bool {
     let is_wanted = std::env::var_os("ODRADEK_FIGURES").is_some();
     if !is_wanted {
-        println!("skipped: `.ci/long` measures this");
+        leave_to_long_checks();
     }
     is_wanted
 }

@@ -7,7 +7,7 @@ use std::time::Instant;
 use super::application::{Application, Client, Load};
 use super::{Cluster, is_wanted};
 use crate::quorum::{CLUSTER, Voters};
-use crate::support::broker::Broker;
+use crate::support::broker::{Broker, binary};
 use crate::support::client::LIMIT;
 use crate::support::eventually;
 
@@ -27,7 +27,9 @@ fn no_error_reaches_an_application_in_an_upgrade() {
     }
     let old = std::env::var_os("ODRADEK_OLD_BIN").map(PathBuf::from);
     let old = old.expect("ODRADEK_OLD_BIN names the binary of the earlier release");
-    // That release has no `--join`.
+    // What `status` shows for a release that does not report its version.
+    let old_version = std::env::var("ODRADEK_OLD_VERSION").unwrap_or_else(|_| "Kafka/older".into());
+    // The oldest releases have no `--join`.
     let voters = Voters::new();
     let start = |index: usize| {
         let mut settings = voters.settings(index);
@@ -40,15 +42,17 @@ fn no_error_reaches_an_application_in_an_upgrade() {
         starting.map(|node| node.join().expect("it starts"))
     });
     let mut cluster = Cluster { nodes: nodes.into() };
-    let count_old = |cluster: &Cluster| {
+    let all_show = |cluster: &Cluster, version: &str| {
         let status = cluster.status();
-        (0..3).filter(|index| status["nodes"][index]["version"] == "Kafka/older").count()
+        (0..3).all(|index| status["nodes"][index]["version"] == version)
     };
     eventually("three nodes of the earlier release run", LIMIT, || {
-        (count_old(&cluster) == 3).then_some(())
+        all_show(&cluster, &old_version).then_some(())
     });
     roll(&mut cluster);
-    assert_eq!(count_old(&cluster), 0);
+    assert!(all_show(&cluster, env!("CARGO_PKG_VERSION")), "{}", cluster.status());
+    // Two releases may have the same version.
+    assert!(cluster.nodes.iter().all(|node| node.runs(binary())));
 }
 
 fn roll(cluster: &mut Cluster) {

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use super::witness::Witness;
 use crate::encryption::{kcat, secured, store};
-use crate::logins::is_missing;
 use crate::support::broker::Broker;
 use crate::support::client::{Record, create_topic, produce};
+use crate::support::needs::Need;
 use crate::support::raw::{self, Bytes, Met};
 
 /// The number of half-open connections, if the limit on open files allows it.
@@ -46,7 +46,7 @@ fn crowd(broker: &Broker, count: usize, first_words: &[u8]) -> Vec<TcpStream> {
 fn half_open_connections_wait_without_cost() {
     // Run these in sequence: together they need more open files than a process may have.
     half_open_requests();
-    if !is_missing() {
+    if !Need::Kcat.is_missing() {
         half_open_handshakes();
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Programs;
-use crate::kill_brokers::rounds;
+use crate::kill_brokers::long_rounds;
 use crate::support::broker::{Broker, home};
 use crate::support::client::{Record, create_topic, produce};
 use crate::support::java::Java;
@@ -63,7 +63,7 @@ fn api_versions_are_read() {
 /// Starts Kafka, and so runs only with `ODRADEK_KILL_ROUNDS`.
 #[test]
 fn the_newest_kafka_has_no_api_that_we_lack() {
-    let Some(java) = rounds().and_then(|_| Java::newest()) else { return };
+    let Some(java) = long_rounds().and_then(|_| Java::newest()) else { return };
     let (broker, home) = (Broker::own(&[]), home());
     let kafka = Kafka::boot(java, home.path(), &home.path().join("data"), &[]);
     let served = |address: &str| -> BTreeSet<String> {

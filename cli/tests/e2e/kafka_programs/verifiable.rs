@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::Programs;
 use crate::support::client::{self, Record, create_topic};
+use crate::support::needs::is_slow_run;
 use crate::support::{eventually, process, unique};
 
 const CONSUMER: &str = "org.apache.kafka.tools.VerifiableConsumer";
@@ -106,9 +107,14 @@ fn produce(programs: &Programs, topic: &str, count: &str) {
     assert_eq!(told["acked"].to_string().trim_matches('"'), count, "{told}");
 }
 
+/// Members of the consumer protocol learn of each step of a rebalance by a heartbeat, which they
+/// otherwise send every 5 s.
+const QUICK_HEARTBEATS: [&str; 2] =
+    ["group.consumer.min.heartbeat.interval.ms=500", "group.consumer.heartbeat.interval.ms=500"];
+
 #[test]
 fn each_record_is_taken_once_over_rebalances() {
-    let Some(programs) = Programs::own() else { return };
+    let Some(programs) = Programs::with(&QUICK_HEARTBEATS) else { return };
     for protocol in ["classic", "consumer"] {
         let (topic, group) = (unique("verifiable"), unique(protocol));
         create_topic(programs.address(), &topic, 4, &[]);
@@ -134,8 +140,9 @@ fn each_record_is_taken_once_over_rebalances() {
 
 #[test]
 fn members_change_over_to_the_other_protocol_one_by_one() {
-    let Some(programs) = Programs::own() else { return };
-    for (from, to) in [("classic", "consumer"), ("consumer", "classic")] {
+    let Some(programs) = Programs::with(&QUICK_HEARTBEATS) else { return };
+    let way_back = is_slow_run().then_some(("consumer", "classic"));
+    for (from, to) in [("classic", "consumer")].into_iter().chain(way_back) {
         let (topic, group) = (unique("rolling"), unique(from));
         create_topic(programs.address(), &topic, 4, &[]);
         let join = |protocol| Member::join(&programs, &topic, &group, protocol);
@@ -172,7 +179,8 @@ fn members_change_over_to_the_other_protocol_one_by_one() {
 #[test]
 fn members_that_are_killed_or_asleep_are_replaced() {
     let Some(programs) = Programs::own() else { return };
-    for protocol in ["classic", "consumer"] {
+    // The consumer protocol's sessions last 45 s.
+    for protocol in ["classic"].into_iter().chain(is_slow_run().then_some("consumer")) {
         let (topic, group) = (unique("gone"), unique(protocol));
         create_topic(programs.address(), &topic, 3, &[]);
         let killed = Member::join(&programs, &topic, &group, protocol);

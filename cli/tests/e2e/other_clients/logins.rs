@@ -6,9 +6,10 @@ use std::path::Path;
 use tempfile::TempDir;
 
 use super::*;
-use crate::logins::{is_missing, run};
+use crate::logins::run;
 use crate::support::broker;
 use crate::support::java::Java;
+use crate::support::needs::Need;
 use crate::tokens::Issuer;
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
@@ -95,8 +96,8 @@ fn kafkajs_logs_in() {
 
 #[test]
 fn franz_go_logs_in() {
-    if !process::available("go", "version") {
-        return skip("go is needed for franz-go");
+    if Need::Go.is_missing() {
+        return;
     }
     let folder = fetched("franz-go-logins-and-tokens", |folder| {
         fs::write(folder.join("main.go"), include_str!("logins.go")).expect("a writable folder");
@@ -116,7 +117,7 @@ fn franz_go_logs_in() {
 #[test]
 fn librdkafka_and_java_log_in() {
     let guarded = Guarded::start();
-    if !is_missing() {
+    if !Need::Kcat.is_missing() {
         for mechanism in MECHANISMS {
             let mut kcat = Command::new("kcat");
             kcat.args(["-b", &guarded.address, "-L", "-X", "security.protocol=SASL_SSL"]);

@@ -10,7 +10,8 @@ use std::time::Duration;
 use crate::support::broker::{Broker, binary};
 use crate::support::client::{Record, create_topic, produce};
 use crate::support::fetched::fetched;
-use crate::support::{eventually, process, skip, unique};
+use crate::support::needs::Need;
+use crate::support::{eventually, process, unique};
 
 const CONFLUENT_KAFKA: &str = "confluent-kafka==2.16.1";
 const KAFKAJS: &str = "kafkajs@2.2.4";
@@ -80,8 +81,7 @@ impl Client {
 
 /// The virtual environment that has confluent-kafka.
 pub(crate) fn confluent_kafka() -> Option<PathBuf> {
-    if !process::available("python3", "--version") {
-        skip("python3 is needed for confluent-kafka");
+    if Need::Python.is_missing() {
         return None;
     }
     let home = fetched("confluent-kafka", |home| {
@@ -96,8 +96,7 @@ pub(crate) fn confluent_kafka() -> Option<PathBuf> {
 
 /// The directory that has kafkajs in its `node_modules`.
 pub(crate) fn kafkajs() -> Option<PathBuf> {
-    if !process::available("npm", "--version") {
-        skip("npm is needed for kafkajs");
+    if Need::Npm.is_missing() {
         return None;
     }
     let home = fetched("kafkajs", |home| {

@@ -8,7 +8,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use super::{LIMIT, SMALL, TOPIC};
-use crate::kill_brokers::rounds;
+use crate::kill_brokers::long_rounds;
 use crate::streams_groups::{self, assert_counted, write_words};
 use crate::support::broker::{Broker, binary, data_of, free_port, home};
 use crate::support::client::{Record, create_topic, produce};
@@ -42,7 +42,7 @@ struct Clients {
 
 impl Clients {
     fn new() -> Option<Self> {
-        let (java, home) = (rounds().and_then(|_| Java::newest())?, home());
+        let (java, home) = (long_rounds().and_then(|_| Java::newest())?, home());
         java.compile("Regrouper.java", home.path());
         Some(Self { java, home, turns: 0 })
     }

@@ -16,7 +16,7 @@ use rdkafka::topic_partition_list::Offset;
 
 use super::programs::offsets;
 use super::{EARLIEST, Event, LIMIT, PARTITIONS, SMALL, TOPIC, Worker, configure, job};
-use crate::kill_brokers::rounds;
+use crate::kill_brokers::long_rounds;
 use crate::support::broker::{Broker, home};
 use crate::support::client::{self, ENDLESS, Producer, Record};
 use crate::support::cluster::Cluster;
@@ -136,7 +136,7 @@ fn check(events: &[Event], letters: &BTreeSet<String>, count: i32) {
 
 #[test]
 fn no_record_is_lost_and_none_that_was_confirmed_returns() {
-    let Some(rounds) = rounds().map(|rounds| rounds as usize) else { return };
+    let Some(rounds) = long_rounds().map(|rounds| rounds as usize) else { return };
     let Some(java) = Java::get() else { return };
     let mut cluster = Cluster::start(&SMALL);
     for group in GROUPS {

@@ -10,7 +10,7 @@ use rdkafka::consumer::Consumer as _;
 
 use super::kills::{GROUPS, configure_groups, dead_letter_topic, work_through};
 use super::{LIMIT, SMALL, TOPIC};
-use crate::kill_brokers::rounds;
+use crate::kill_brokers::long_rounds;
 use crate::support::broker::{Broker, free_port, home};
 use crate::support::java::Java;
 use crate::support::kafka::Kafka;
@@ -41,7 +41,7 @@ fn await_all_roles(addresses: &str) {
 
 #[test]
 fn no_record_is_lost_and_none_that_was_confirmed_returns_beside_kafka() {
-    let Some(rounds) = rounds().map(|rounds| rounds as usize) else { return };
+    let Some(rounds) = long_rounds().map(|rounds| rounds as usize) else { return };
     let (Some(java), Some(newest)) = (Java::get(), Java::newest()) else { return };
     let address = format!("127.0.0.1:{}", free_port());
     let (voters, listeners) =

@@ -22,15 +22,16 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::kill_brokers::rounds;
+use crate::kill_brokers::long_rounds;
 use crate::other_clients::confluent_kafka;
 use crate::support::broker::{Broker, home};
 use crate::support::client::{Record, create_topic, produce};
+use crate::support::eventually;
 use crate::support::fetched::fetched;
 use crate::support::java::Java;
-use crate::support::process::{self, Running};
+use crate::support::needs::Need;
+use crate::support::process::Running;
 use crate::support::raw::{self, Bytes, Met};
-use crate::support::{eventually, skip};
 
 const LIMIT: Duration = Duration::from_secs(120);
 const TOPIC: &str = "jobs";
@@ -147,9 +148,9 @@ fn java_workers_share_a_queue() {
 
 #[test]
 fn franz_go_workers_share_a_queue() {
-    let Some(_) = rounds() else { return };
-    if !process::available("go", "version") {
-        return skip("go is needed for franz-go");
+    let Some(_) = long_rounds() else { return };
+    if Need::Go.is_missing() {
+        return;
     }
     let build = |folder: &Path| {
         crate::exactly_once::go_program(folder, "worker", include_str!("worker.go"))
@@ -160,7 +161,7 @@ fn franz_go_workers_share_a_queue() {
 
 #[test]
 fn librdkafka_workers_share_a_queue() {
-    let Some(home) = rounds().and_then(|_| confluent_kafka()) else { return };
+    let Some(home) = long_rounds().and_then(|_| confluent_kafka()) else { return };
     workers_share_a_queue(|| {
         let mut command = Command::new(home.join("bin/python"));
         command.args(["-c", include_str!("worker.py")]);

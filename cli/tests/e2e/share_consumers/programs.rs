@@ -1,7 +1,7 @@
 //! `kafka-console-share-consumer` and `kafka-share-groups`.
 
 use super::{EARLIEST, SMALL, TOPIC, configure};
-use crate::kill_brokers::rounds;
+use crate::kill_brokers::long_rounds;
 use crate::support::broker::Broker;
 use crate::support::client::{Record, create_topic, produce};
 use crate::support::java::Java;
@@ -24,7 +24,7 @@ pub(super) fn offsets(java: &Java, address: &str, group: &str) -> Vec<String> {
 
 #[test]
 fn a_share_group_is_read_described_reset_and_deleted() {
-    let Some(java) = rounds().and_then(|_| Java::get()) else { return };
+    let Some(java) = long_rounds().and_then(|_| Java::get()) else { return };
     let mut broker = Broker::own(&SMALL);
     let address = &broker.address().to_owned();
     let write = |values: &[&str]| {

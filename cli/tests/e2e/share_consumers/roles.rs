@@ -5,7 +5,7 @@ use rdkafka::admin::{NewTopic, TopicReplication};
 
 use super::commands::{Commands, lag};
 use super::{LIMIT, TOPIC};
-use crate::kill_brokers::rounds;
+use crate::kill_brokers::long_rounds;
 use crate::support::broker::{Broker, home};
 use crate::support::client::{Record, create_in_cluster, produce};
 use crate::support::eventually;
@@ -17,7 +17,7 @@ const KAFKA: i32 = 2;
 
 /// Reads and deletes a group that has these coordinators, and one partition on each broker.
 fn work(group_coordinator: i32, share_coordinator: i32) {
-    let Some(java) = rounds().and_then(|_| Java::get()) else { return };
+    let Some(java) = long_rounds().and_then(|_| Java::get()) else { return };
     let (broker, controller) = Broker::with_controller(&[]);
     let (home, voters) = (home(), format!("{OURS}@{controller}"));
     let _kafka = Kafka::join(java, home.path(), KAFKA, &voters, &broker.cluster_id(), 2);

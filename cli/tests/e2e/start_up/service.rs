@@ -12,8 +12,8 @@ use std::time::Instant;
 use crate::quorum::Voters;
 use crate::support::broker::{binary, data_of, home, serve};
 use crate::support::client::LIMIT;
+use crate::support::needs::skip_without_root;
 use crate::support::process::{self, Running};
-use crate::support::skip;
 
 /// Everything that arrives up to the message with this text.
 fn receive_until(socket: &UnixDatagram, wanted: &str) -> String {
@@ -71,7 +71,7 @@ fn a_node_that_waits_for_its_quorum_is_alive_but_not_ready() {
 fn a_volume_that_cannot_be_written_gives_one_line() {
     let volume = tempfile::tempdir().expect("a directory");
     if volume.path().metadata().expect("just made").uid() != 0 {
-        return skip("running as another user needs root");
+        return skip_without_root();
     }
     // The other user may not be allowed to enter the directory of the binary.
     let program = File::open(binary()).expect("the binary");

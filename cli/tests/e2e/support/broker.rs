@@ -108,6 +108,12 @@ impl Broker {
         self.program = None;
     }
 
+    /// Whether its process runs this program.
+    pub(crate) fn runs(&self, program: &Path) -> bool {
+        let running = fs::read_link(self.proc("exe")).expect("it runs");
+        running == program.canonicalize().expect("a program")
+    }
+
     /// Starts a combined node that other brokers can join. Returns it and its controller address.
     pub(crate) fn with_controller(settings: &[&str]) -> (Self, String) {
         Self::with_controller_on(home(), settings)

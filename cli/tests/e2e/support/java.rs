@@ -7,8 +7,9 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use super::broker::Broker;
+use super::needs::Need;
 use super::process::{self, Finished};
-use super::{runner, skip};
+use super::runner;
 
 /// The release whose programs, formats and messages are the reference.
 const VERSION: &str = "4.3.1";
@@ -23,32 +24,25 @@ pub(crate) struct Java {
     libs: PathBuf,
     /// A class data sharing archive, which halves the programs' startup time.
     classes: PathBuf,
-    /// Whether `javac` is available. It is needed for the JVM that runs several programs in turn.
-    has_compiler: bool,
+    /// The JVM that runs several programs in turn works only with the reference release.
+    is_reference: bool,
 }
 
 impl Java {
-    /// Kafka's programs; `None`, with the reason printed, where Java or Maven is missing.
+    /// Kafka's programs; `None` where a JDK or Maven is missing, and the test is listed as skipped.
     pub(crate) fn get() -> Option<&'static Self> {
-        static JAVA: OnceLock<Option<Java>> = OnceLock::new();
+        static JAVA: OnceLock<Java> = OnceLock::new();
         Self::once(&JAVA, VERSION)
     }
 
     /// Like `get`, for Kafka's newest release.
     pub(crate) fn newest() -> Option<&'static Self> {
-        static JAVA: OnceLock<Option<Java>> = OnceLock::new();
+        static JAVA: OnceLock<Java> = OnceLock::new();
         Self::once(&JAVA, NEWEST)
     }
 
-    fn once(java: &'static OnceLock<Option<Self>>, version: &str) -> Option<&'static Self> {
-        let java = java.get_or_init(|| {
-            let programs = process::available("java", "-version");
-            (programs && process::available("mvn", "--version")).then(|| Self::prepare(version))
-        });
-        if java.is_none() {
-            skip("java and mvn are needed for Kafka's own programs");
-        }
-        java.as_ref()
+    fn once(java: &'static OnceLock<Self>, version: &str) -> Option<&'static Self> {
+        (!Need::Java.is_missing()).then(|| java.get_or_init(|| Self::prepare(version)))
     }
 
     /// Runs a program, asserts that it succeeds, and returns its standard output.
@@ -58,7 +52,7 @@ impl Java {
 
     /// Runs a program to its end with `input` on its standard input.
     pub(crate) fn finish(&self, class: &str, arguments: &[&str], input: &[u8]) -> Finished {
-        if self.has_compiler && !ALONE.contains(&class) {
+        if self.is_reference && !ALONE.contains(&class) {
             let start = || self.command(runner::SOURCE, "off");
             return runner::run(start, &[&[class], arguments].concat(), input, TOOL_LIMIT);
         }
@@ -71,6 +65,8 @@ impl Java {
     pub(crate) fn compile(&self, source: &str, classes: &Path) {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/support").join(source);
         let mut command = Command::new("javac");
+        // Without `-proc:none`, it searches every jar for annotation processors.
+        command.args(SHORT_LIFE.map(|option| format!("-J{option}"))).arg("-proc:none");
         command.arg("-cp").arg(self.libs.join("*")).arg("-d").arg(classes).arg(source);
         process::run(command, b"", TOOL_LIMIT).expect_success();
     }
@@ -85,23 +81,27 @@ impl Java {
 
     /// A JVM that runs a class that [`Self::compile`] has put into `classes`.
     pub(crate) fn own_command(&self, class: &str, classes: &Path, arguments: &[&str]) -> Command {
-        let mut command = Command::new("java");
-        let path = format!("{}:{}", classes.display(), self.libs.join("*").display());
-        command.args(SHORT_LIFE).arg(log_level("off")).arg("-cp").arg(path);
+        // The archive is used only if the class path begins with the jars that it was made of.
+        let mut command = self.jvm("off");
+        command.arg(format!("{}:{}", self.libs.join("*").display(), classes.display()));
         command.arg(class).args(arguments);
         command
     }
 
     /// A JVM on Kafka's class path, which logs from `level` on.
     pub(crate) fn command(&self, class: &str, level: &str) -> Command {
+        let mut command = self.jvm(level);
+        command.arg(self.libs.join("*")).arg(class);
+        command
+    }
+
+    /// A JVM whose next argument is its class path.
+    fn jvm(&self, level: &str) -> Command {
         let mut command = Command::new("java");
         // The JVM ignores an archive that is missing or from another version.
         let classes = format!("-XX:SharedArchiveFile={}", self.classes.display());
-        command
-            .args(["-Xmx512m", "-Xlog:disable", &classes])
-            .args(SHORT_LIFE)
-            .arg(log_level(level));
-        command.arg("-cp").arg(self.libs.join("*")).arg(class);
+        command.args(["-Xmx512m", "-Xlog:disable", &classes]).args(SHORT_LIFE);
+        command.arg(log_level(level)).arg("-cp");
         command
     }
 
@@ -112,12 +112,11 @@ impl Java {
         let lock = File::create(target.join(format!("kafka-programs-{version}.lock")))
             .expect("a lock file");
         lock.lock().expect("a lock");
-        // The reusable JVM works only with the reference release's classes.
-        let has_compiler = version == VERSION && process::available("javac", "-version");
+        let is_reference = version == VERSION;
         let classes = folder.join("programs.jsa");
-        let java = Self { libs: fetch(&folder, version), classes, has_compiler };
+        let java = Self { libs: fetch(&folder, version), classes, is_reference };
         // The archive pays off only for the reference release, which runs many programs.
-        if version == VERSION && !java.classes.exists() {
+        if is_reference && !java.classes.exists() {
             java.keep_classes();
         }
         java
@@ -159,14 +158,22 @@ fn fetch(folder: &Path, version: &str) -> PathBuf {
         let project = folder.join("fetch");
         fs::create_dir_all(&project).expect("a writable target directory");
         fs::write(project.join("pom.xml"), pom(version)).expect("a writable target directory");
-        let mut maven = Command::new("mvn");
-        maven.args(["-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=libs"]);
-        maven.current_dir(&project);
-        process::run(maven, b"", FETCH_LIMIT).expect_success();
+        process::run(maven(&project), b"", FETCH_LIMIT).expect_success();
         // Rename last, so that an interrupted download is repeated.
         fs::rename(project.join("libs"), folder.join("libs")).expect("one file system");
     }
     folder.join("libs")
+}
+
+/// Maven, which copies the dependencies of the `pom.xml` in `project` to `libs` there.
+pub(crate) fn maven(project: &Path) -> Command {
+    let mut maven = Command::new("mvn");
+    maven.args(["-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=libs"]);
+    if std::env::var_os("MAVEN_OPTS").is_none() {
+        maven.env("MAVEN_OPTS", SHORT_LIFE.join(" "));
+    }
+    maven.current_dir(project);
+    maven
 }
 
 fn pom(version: &str) -> String {

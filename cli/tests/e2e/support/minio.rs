@@ -8,6 +8,7 @@ use tempfile::TempDir;
 
 use super::broker::free_port;
 use super::eventually;
+use super::needs::Need;
 use super::process::{self, Running};
 
 /// The server is killed on drop.
@@ -18,13 +19,9 @@ pub(crate) struct Minio {
 }
 
 impl Minio {
-    /// Whether the tests can run. If not, it says that they are skipped.
+    /// Whether the tests can run. If not, the caller is listed as skipped.
     pub(crate) fn is_available() -> bool {
-        let is_available = program().is_some() && process::available("curl", "--version");
-        if !is_available {
-            super::skip("minio or curl is not installed; see .ci/run");
-        }
-        is_available
+        !Need::Minio.is_missing() && !Need::Curl.is_missing()
     }
 
     pub(crate) fn start() -> Self {
@@ -132,7 +129,7 @@ impl Minio {
 }
 
 /// `minio` on the PATH, or where `.ci/run` installs it.
-fn program() -> Option<PathBuf> {
+pub(super) fn program() -> Option<PathBuf> {
     let installed = std::env::home_dir().map(|home| home.join(".odradek-minio/bin"));
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).chain(installed).map(|it| it.join("minio")).find(|it| it.is_file())

@@ -13,6 +13,7 @@ pub(crate) mod fetched;
 pub(crate) mod java;
 pub(crate) mod kafka;
 pub(crate) mod minio;
+pub(crate) mod needs;
 pub(crate) mod network;
 pub(crate) mod process;
 pub(crate) mod raw;
@@ -42,8 +43,19 @@ pub(crate) fn eventually<T>(what: &str, limit: Duration, mut ask: impl FnMut() -
     }
 }
 
-/// Reports why a test is skipped. In CI all programs must be installed, so it fails instead.
-pub(crate) fn skip(why: &str) {
-    assert!(std::env::var_os("CI").is_none(), "{why}, and CI must not skip");
-    println!("skipped: {why}");
+/// The loader calls this before `main`, which belongs to the test harness and has no hook.
+#[used]
+#[unsafe(link_section = ".init_array")]
+static BEFORE_MAIN: extern "C" fn() = before_main;
+
+extern "C" fn before_main() {
+    needs::clear_list();
+    // These tests wait for sessions, disks and JVMs more than they compute, so a small machine runs
+    // two for each CPU. Cargo's configuration could only give a fixed number.
+    if std::env::var_os("RUST_TEST_THREADS").is_none() {
+        let cpus = thread::available_parallelism().map_or(1, usize::from);
+        let threads = cpus.max((2 * cpus).min(8));
+        // SAFETY: no other thread exists yet.
+        unsafe { std::env::set_var("RUST_TEST_THREADS", threads.to_string()) };
+    }
 }

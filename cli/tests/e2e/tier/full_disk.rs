@@ -9,15 +9,16 @@ use super::{
 use crate::support::broker::{Broker, data_of, home};
 use crate::support::client::{LIMIT, create_topic};
 use crate::support::cluster::Cluster;
+use crate::support::eventually;
+use crate::support::needs::skip_without_root;
 use crate::support::small_disk::SmallDisk;
-use crate::support::{eventually, skip};
 
 #[test]
 fn uploads_resume_on_a_full_disk() {
     let (home, store) = (home(), home());
     let data = data_of(&home);
     std::fs::create_dir(&data).expect("writable");
-    let Some(mounted) = SmallDisk::mount(&data, 128) else { return skip("mounting needs root") };
+    let Some(mounted) = SmallDisk::mount(&data, 128) else { return skip_without_root() };
     let url = format!("odradek.tier.url=file://{}", store.path().display());
     let broker = Broker::on(home, &[PROMPT[0], PROMPT[1], &url, "odradek.journal.bytes=4194304"]);
     // Declared after the broker, so that it is unmounted before the broker's home is removed.
@@ -53,7 +54,7 @@ fn uploads_resume_on_a_full_disk() {
 #[test]
 fn a_store_that_rejects_writes_does_not_make_the_metadata_topic_grow() {
     let store = home();
-    let Some(disk) = SmallDisk::mount(store.path(), 16) else { return skip("mounting needs root") };
+    let Some(disk) = SmallDisk::mount(store.path(), 16) else { return skip_without_root() };
     let url = format!("odradek.tier.url=file://{}", store.path().display());
     let broker = Broker::own(&[PROMPT[0], PROMPT[1], &url]);
     let address = broker.address();
@@ -91,7 +92,7 @@ fn a_follower_that_has_resigned_on_a_full_disk_deletes_what_its_leader_deletes()
     let settings = [PROMPT[0], PROMPT[1], &url, "odradek.journal.bytes=4194304"];
     let cluster = Cluster::on(third_is_small, &settings);
     // Declared after the cluster, so that it is unmounted before the broker's home is removed.
-    let Some(disk) = mounted.take() else { return skip("mounting needs root") };
+    let Some(disk) = mounted.take() else { return skip_without_root() };
     let addresses = cluster.addresses();
     let more = [("remote.log.copy.disable", "true"), ("file.delete.delay.ms", "0")];
     cluster.create_topic("history", 1, &[TIERED[0], TIERED[1], TIERED[3], more[0], more[1]]);

@@ -3,7 +3,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use rdkafka::admin::{NewTopic, TopicReplication};
@@ -16,8 +15,9 @@ use crate::support::broker::{Broker, free_port, home};
 use crate::support::client::{self, LIMIT};
 use crate::support::eventually;
 use crate::support::fetched::fetched;
-use crate::support::java::Java;
+use crate::support::java::{Java, maven};
 use crate::support::kafka::Kafka;
+use crate::support::needs::is_slow_run;
 
 const TOPIC: &str = "history";
 
@@ -38,10 +38,7 @@ fn plugin() -> PathBuf {
             dependency("storage-filesystem")
         );
         fs::write(folder.join("pom.xml"), pom).expect("a writable target directory");
-        let mut maven = Command::new("mvn");
-        maven.args(["-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=libs"]);
-        maven.current_dir(folder);
-        vec![maven]
+        vec![maven(folder)]
     };
     fetched("aiven-plugin-1.0.0", steps).join("libs")
 }
@@ -120,7 +117,8 @@ fn leaders_move_between_kafka_and_odradek_and_each_reads_the_others_segments() {
     await_local_start(&data[1], 100);
     // Each side joins from the other's segments, and then each takes over as a follower.
     let mut end = 300;
-    for replicas in [&[1][..], &[2], &[1, 2], &[2, 1], &[1, 2]] {
+    let moves = [&[1][..], &[2], &[1, 2], &[2, 1], &[1, 2]];
+    for replicas in moves.into_iter().take(if is_slow_run() { moves.len() } else { 2 }) {
         // The old leader is still uploading these.
         fill(address, TOPIC, end..end + 150);
         move_to(java, address, home.path(), TOPIC, replicas);
@@ -131,6 +129,9 @@ fn leaders_move_between_kafka_and_odradek_and_each_reads_the_others_segments() {
         }
         assert_records(address, TOPIC, 0..end);
         assert_eq!(offset_at(address, TOPIC, time_at(end - 390)), Offset::Offset(end - 390));
+    }
+    if !is_slow_run() {
+        return;
     }
     // Each side's retention deletes segments of both.
     for (replicas, bytes) in [([1, 2], 14_000_000), ([2, 1], 5_000_000)] {

@@ -11,6 +11,7 @@ use crate::support::client::LIMIT;
 use crate::support::cluster::Cluster;
 use crate::support::eventually;
 use crate::support::minio::Minio;
+use crate::support::needs::is_slow_run;
 
 #[test]
 fn no_record_is_lost_and_no_object_leaks_when_brokers_are_killed() {
@@ -26,7 +27,7 @@ fn no_record_is_lost_and_no_object_leaks_when_brokers_are_killed() {
     cluster.create_topic(TOPIC, i32::try_from(PARTITIONS).expect("few"), &configs);
     let load = Load::start(&cluster.addresses(), Random(random.below(u64::MAX) | 1));
     eventually("uploads run", LIMIT, || objects(&minio, TOPIC, ".log").pop());
-    let kills = rounds().unwrap_or(2);
+    let kills = rounds().unwrap_or(if is_slow_run() { 2 } else { 1 });
     for _ in 0..kills {
         let victim = &mut cluster.brokers[usize::try_from(random.below(3)).expect("few")];
         victim.kill();
@@ -41,6 +42,10 @@ fn no_record_is_lost_and_no_object_leaks_when_brokers_are_killed() {
     verify(&cluster, &sent);
     let segments = objects(&minio, TOPIC, ".rsm-manifest").len();
     println!("{} records in {segments} remote segments, {kills} kills", sent.iter().sum::<u64>());
+    // The short form does not wait for the deletion.
+    if rounds().is_none() && !is_slow_run() {
+        return;
+    }
     // An object that no record of the metadata topic names would stay.
     odradek(&cluster.addresses(), &format!("topic delete {TOPIC}")).expect_success();
     eventually("all objects are deleted", LIMIT * 2, || {

@@ -13,6 +13,7 @@ use super::{
 use crate::support::broker::Broker;
 use crate::support::client::{self, LIMIT, create_topic};
 use crate::support::minio::Minio;
+use crate::support::needs::Need;
 use crate::support::{eventually, process};
 
 pub(super) fn offset_at(addresses: &str, topic: &str, time: i64) -> Offset {
@@ -53,7 +54,7 @@ fn records_move_to_the_bucket_and_are_read_by_offset_and_by_time() {
     };
     assert_eq!(offsets("earliest-local"), format!("history:0:{local_start}\n"));
     assert_eq!(offsets("latest-tiered"), format!("history:0:{}\n", local_start - 1));
-    if process::available("kcat", "-V") {
+    if !Need::Kcat.is_missing() {
         let mut kcat = Command::new("kcat");
         kcat.args(["-C", "-b", &address, "-t", "history", "-e", "-q", "-f", "%o\n", "-o"]);
         kcat.arg(format!("s@{}", time_at(3)));

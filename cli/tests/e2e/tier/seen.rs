@@ -15,6 +15,7 @@ use crate::console::Console;
 use crate::support::broker::{self, Broker, binary};
 use crate::support::client::{self, Record};
 use crate::support::eventually;
+use crate::support::needs::Need;
 use crate::support::process::{self, Finished};
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -59,6 +60,9 @@ fn problem(node: &Broker, kind: &str) -> Option<(String, String)> {
 
 #[test]
 fn status_metrics_and_console_name_a_failing_store_and_a_missing_object() {
+    if Need::Curl.is_missing() {
+        return;
+    }
     let home = broker::home();
     let (store, away) = (home.path().join("store"), home.path().join("away"));
     fs::create_dir(&store).expect("writable");

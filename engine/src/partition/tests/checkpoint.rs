@@ -13,6 +13,7 @@ use super::restart::on;
 use crate::ids::CoreId;
 use crate::rt::Rt;
 use crate::rt::sim::{Crash, DiskOp, NodeId, SimOptions, World};
+use crate::testing::is_slow_run;
 
 /// One run of a node that makes checkpoints. The same seed gives the same run.
 struct Life {
@@ -96,13 +97,14 @@ async fn live(rt: Rt, reported: &Reported) {
 
 #[test]
 fn a_power_cut_behind_any_step_of_a_checkpoint_loses_nothing() {
+    let (stride, fates) = if is_slow_run() { (1, FATES) } else { (3, 1) };
     // A few logs are synced one by one, many logs together.
     for (seed, logs) in [(1, 3), (2, 9)] {
         let whole = Life::begin(seed, logs);
         assert!(whole.go_on(|| whole.reported.ended.get()), "seed {seed}: it ends");
         let steps = whole.steps();
-        for step in 0..steps {
-            for fate in 0..FATES {
+        for step in (0..steps).step_by(stride) {
+            for fate in 0..fates {
                 let life = Life::begin(seed, logs);
                 let came = life.go_on(|| life.steps() == step) && !life.reported.ended.get();
                 assert!(came, "seed {seed}: the power goes behind step {step} of {steps}");

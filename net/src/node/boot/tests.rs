@@ -36,6 +36,8 @@ fn boot_again(node: &mut Whole, when: &str) {
 
 #[test]
 fn a_first_start_may_be_cut_short_anywhere() {
+    // `.ci/long slow` tries every step.
+    let stride = if std::env::var_os("ODRADEK_SLOW").is_some() { 1 } else { 11 };
     for (kind, dirs) in [
         (Crash::Kill, "log.dirs=/data"),
         (Crash::PowerLoss, "log.dirs=/data"),
@@ -45,7 +47,7 @@ fn a_first_start_may_be_cut_short_anywhere() {
         let mut served = false;
         let mut polls = 0;
         while !served {
-            polls += 1;
+            polls += stride;
             let mut node = Whole::new(polls, 2, &[dirs]);
             served = node.boot_for(polls);
             node.crash(kind);
