@@ -16,7 +16,7 @@ concurrency:
   cancel-in-progress: true
 
 env:
-  # Lints and the instruction counts in benches/counts.toml depend on the compiler.
+  # Lints and the counts in benches/counts.toml depend on the compiler.
   RUSTUP_TOOLCHAIN: 1.95.0
 
 jobs:
@@ -36,6 +36,12 @@ jobs:
       # As root, because it installs packages, mounts loop devices and creates network namespaces.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/long slow counts
+      # It has the time of every test.
+      - uses: actions/upload-artifact@v4
+        if: ${{ !cancelled() }}
+        with:
+          name: gate-log
+          path: target/gate.log
 
   advisories:
     runs-on: ubuntu-24.04
