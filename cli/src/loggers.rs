@@ -5,9 +5,8 @@
 //! restart, as in Kafka.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::io;
 use std::sync::{Mutex, PoisonError};
+use std::{fmt, io};
 
 use config::{LogFormat, LogLevel};
 use net::loggers::{self, Loggers, ROOT, Severity};

@@ -2,16 +2,17 @@
 
 use std::fs;
 use std::io::{self, Write as _};
-use std::net::ToSocketAddrs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use config::{Config, Origin};
+use commands::args::ServeArgs;
+use commands::output::tell;
+use commands::settings::{Settings, configure};
+use config::Config;
+use console::{NodeConsole, Unusable};
 use net::boot::{CONTROLLERS_FILE, Ready, decode_controllers};
 
-use crate::args::ServeArgs;
-use crate::console::NodeConsole;
 use crate::loggers::Levels;
 
 /// Runs the broker. Errors are printed here, because each kind has its own exit code.
@@ -28,8 +29,12 @@ pub(crate) fn run(args: &ServeArgs) -> ExitCode {
     // Like the other ports, it is bound before anything is written.
     let console = match NodeConsole::bind(&config) {
         Ok(console) => console,
-        Err((code, message)) => {
+        Err((unusable, message)) => {
             tell(&message);
+            let code = match unusable {
+                Unusable::Address => net::boot::ExitCode::Bind,
+                Unusable::Settings => net::boot::ExitCode::Usage,
+            };
             return ExitCode::from(code as u8);
         }
     };
@@ -87,57 +92,6 @@ fn configure_joined_broker(
 
 /// An option, with the key and the value that it stands for.
 type Flag = (&'static str, &'static str, String);
-
-/// Sources of a node's configuration, except for flags that only one command has.
-pub(crate) struct Settings<'a> {
-    /// The file given with `--config`.
-    pub(crate) config: Option<&'a Path>,
-    /// The directory given with `--data`.
-    pub(crate) data: Option<&'a Path>,
-    /// The `KEY=VALUE` pairs given with `--set`.
-    pub(crate) set: &'a [String],
-}
-
-/// Builds the configuration. Later sources override earlier ones: file, environment, `--data` and
-/// `flags`, `--set`. Each of `flags` is an option, with the key and the value that it stands for.
-pub(crate) fn configure(
-    settings: &Settings<'_>,
-    flags: &[(&'static str, &str, String)],
-) -> Result<Config, String> {
-    let mut builder = Config::builder().host_name(host_name);
-    if let Some(file) = settings.config {
-        builder = builder.file(file);
-    }
-    // Skip variables that are not UTF-8: no key has such a name or value.
-    builder =
-        builder.environment(std::env::vars_os().filter_map(|(name, value)| {
-            Some((name.into_string().ok()?, value.into_string().ok()?))
-        }));
-    if let Some(data) = settings.data {
-        let dir = data.to_str().ok_or_else(|| {
-            format!("--data: {} is not UTF-8; give the directory another name", data.display())
-        })?;
-        builder = builder.put("log.dirs", dir, Origin::Flag("--data"));
-    }
-    for (flag, key, value) in flags {
-        builder = builder.put(key, value, Origin::Flag(flag));
-    }
-    let builder = settings.set.iter().fold(builder, |builder, set| builder.set(set));
-    builder.build().map_err(|errors| errors.to_string())
-}
-
-/// This machine's canonical host name, found as Java does for Kafka.
-fn host_name() -> Option<String> {
-    let name = dns_lookup::get_hostname().ok()?;
-    let address = (name.as_str(), 0).to_socket_addrs().ok()?.next()?;
-    Some(dns_lookup::lookup_addr(&address.ip()).unwrap_or(name))
-}
-
-/// Prints why the command failed. Unlike `eprintln!` it does not panic, and so keeps the exit code,
-/// if standard error is closed or its disk is full.
-pub(crate) fn tell(message: &dyn std::fmt::Display) {
-    let _ = writeln!(io::stderr(), "odradek: {message}");
-}
 
 /// Prints the line that scripts wait for. It goes to standard output, the log to standard error.
 fn announce(ready: &Ready, console: Option<String>) {

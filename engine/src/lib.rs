@@ -21,6 +21,7 @@ mod cache;
 pub mod checksum;
 pub mod compress;
 pub mod cx;
+pub mod dir_id;
 pub mod error;
 pub mod ids;
 pub mod log;
@@ -31,4 +32,5 @@ pub mod rt;
 #[cfg(test)]
 mod testing;
 pub mod tier;
+pub mod volume;
 mod waiters;

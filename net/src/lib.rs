@@ -48,5 +48,4 @@ mod tests;
 mod tier;
 
 pub use coordinator::open_txns;
-pub use node::{adopt, boot, limits, serve};
-pub use peer::measure::measure;
+pub use node::{adopt, boot, serve};

@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use config::units::UnitError;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// A number of bytes: a plain number, or one with the suffix `B`, `KB`, `MB`, `GB` (powers of 1000)
@@ -14,13 +15,6 @@ pub struct Bytes(pub u64);
 /// A duration: a number with the suffix `ns`, `us`, `ms`, `s`, `m` or `h`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span(pub Duration);
-
-/// The text is not a number with a valid unit.
-#[derive(Clone, Debug, PartialEq)]
-pub struct UnitError {
-    text: String,
-    units: &'static [(&'static str, f64)],
-}
 
 impl Bytes {
     /// As `usize`, which on every machine this runs on is 64 bits wide.
@@ -48,7 +42,7 @@ impl FromStr for Bytes {
     type Err = UnitError;
 
     fn from_str(text: &str) -> Result<Self, UnitError> {
-        scaled(text, BYTE_UNITS).map(|value| Self(value.round() as u64))
+        config::units::bytes(text).map(Self)
     }
 }
 
@@ -56,10 +50,7 @@ impl FromStr for Span {
     type Err = UnitError;
 
     fn from_str(text: &str) -> Result<Self, UnitError> {
-        let seconds = scaled(text, TIME_UNITS)?;
-        Duration::try_from_secs_f64(seconds)
-            .map(Self)
-            .map_err(|_| UnitError { text: text.to_owned(), units: TIME_UNITS })
+        config::units::duration(text).map(Self)
     }
 }
 
@@ -78,15 +69,6 @@ impl fmt::Display for Span {
         f.write_str(&nanos(self.ns()))
     }
 }
-
-impl fmt::Display for UnitError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let units: Vec<&str> = self.units.iter().map(|(name, _)| *name).collect();
-        write!(f, "{:?} is not a number with one of {}", self.text, units.join(", "))
-    }
-}
-
-impl std::error::Error for UnitError {}
 
 impl<'de> Deserialize<'de> for Bytes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -181,32 +163,6 @@ fn trimmed(text: String) -> String {
         false => text,
     }
 }
-
-fn scaled(text: &str, units: &'static [(&'static str, f64)]) -> Result<f64, UnitError> {
-    let refused = || UnitError { text: text.to_owned(), units };
-    let split = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(split);
-    let unit = unit.trim();
-    let bare = if units.iter().any(|(name, _)| *name == "B") { "B" } else { "" };
-    let unit = if unit.is_empty() { bare } else { unit };
-    let scale = units.iter().find(|(name, _)| *name == unit).map(|(_, scale)| *scale);
-    let value: f64 = number.trim().parse().map_err(|_| refused())?;
-    let value = value * scale.ok_or_else(refused)?;
-    if value.is_finite() && value >= 0.0 { Ok(value) } else { Err(refused()) }
-}
-
-const BYTE_UNITS: &[(&str, f64)] = &[
-    ("B", 1.0),
-    ("KB", 1e3),
-    ("MB", 1e6),
-    ("GB", 1e9),
-    ("KiB", 1024.0),
-    ("MiB", 1_048_576.0),
-    ("GiB", 1_073_741_824.0),
-];
-
-const TIME_UNITS: &[(&str, f64)] =
-    &[("ns", 1e-9), ("us", 1e-6), ("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
 
 #[cfg(test)]
 mod tests {

@@ -17,8 +17,8 @@ pub(super) fn tokio(tree: &Tree) -> Vec<Finding> {
         "net/src/node/side",
         "net/admin",
         "net/store",
-        "cli/src/console/server",
-        "cli/src/console/claim",
+        "cli/console/src/server",
+        "cli/console/src/claim",
     ];
     let outside = product(tree).filter(|s| !s.is_in(&users));
     named(outside, &["tokio", "axum", "object_store"], "belongs to net::node::side and admin")

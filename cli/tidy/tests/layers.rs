@@ -21,14 +21,51 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("net/admin", &["config", "engine", "replication", "security"]),
     // The object store's client, behind `engine::rt::store`.
     ("net/store", &["config", "engine", "security"]),
+    // What the operator's commands decide, without I/O.
+    ("net/operations", &["config", "engine", "replication", "wire"]),
     (
         "net",
-        &["admin", "config", "coordinator", "engine", "replication", "security", "store", "wire"],
+        &[
+            "admin",
+            "config",
+            "coordinator",
+            "engine",
+            "operations",
+            "replication",
+            "security",
+            "store",
+            "wire",
+        ],
     ),
     ("net/sim", &["config", "coordinator", "engine", "replication", "net", "wire"]),
+    // None of these knows the broker, so an edit there does not compile them again.
+    (
+        "cli/client",
+        &["config", "coordinator", "engine", "operations", "replication", "security", "wire"],
+    ),
+    (
+        "cli/console",
+        &["client", "config", "engine", "operations", "replication", "security", "wire"],
+    ),
+    ("cli/files", &["client", "engine", "wire"]),
+    (
+        "cli/commands",
+        &["client", "config", "engine", "files", "operations", "replication", "security", "wire"],
+    ),
+    (
+        "cli/scripts",
+        &["client", "commands", "config", "engine", "files", "replication", "security", "wire"],
+    ),
+    ("cli/tune", &["commands", "config", "perf"]),
     (
         "cli",
         &[
+            "client",
+            "commands",
+            "console",
+            "files",
+            "scripts",
+            "tune",
             "admin",
             "config",
             "coordinator",
@@ -55,10 +92,22 @@ const FOR_ALL: &str = "cold";
 /// Restricted third-party crates, each with the folders whose manifest may depend on it.
 const HOMES: &[(&str, &[&str])] = &[
     ("glommio", &["engine", "engine/ring"]),
-    ("tokio", &["net", "net/admin", "net/store", "cli"]),
+    ("tokio", &["net", "net/admin", "net/store", "cli/console"]),
     ("axum", &["net/admin"]),
     ("object_store", &["net/store"]),
-    ("anyhow", &["cli", "perf"]),
+    (
+        "anyhow",
+        &[
+            "cli",
+            "cli/client",
+            "cli/commands",
+            "cli/console",
+            "cli/files",
+            "cli/scripts",
+            "cli/tune",
+            "perf",
+        ],
+    ),
     // The reference decoder allocates whatever size a message claims, so only tests may use it.
     ("kafka-protocol", &["net/wire"]),
     ("rdkafka", &["cli", "perf"]),
@@ -116,6 +165,13 @@ fn is_workspace_crate(name: &str) -> bool {
             | "sim"
             | "store"
             | "perf"
+            | "operations"
+            | "client"
+            | "commands"
+            | "console"
+            | "files"
+            | "scripts"
+            | "tune"
     ) || name.starts_with("odradek")
 }
 

@@ -6,11 +6,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use operations::model::measure;
 use replication::balance::Cluster;
 use replication::controller::balancing::{Driver, Goal, NewReplica, Next, Planned};
 
 use super::ActiveController;
-use crate::peer::measure::measure;
 use crate::quorum::monotonic;
 
 /// Makes the moves that somebody has asked for, while the controller is active.

@@ -6,85 +6,14 @@
 //! A node that looks for its metadata in the wrong place must not take itself for new. So each log
 //! directory of a node with a separate one has a [`MetadataPointer`].
 
-use std::io;
-use std::path::{Path, PathBuf};
-
 use config::Config;
+pub(crate) use config::dirs::{all_dirs, check_nesting, named_dir, separate_dir};
+use engine::dir_id::MetadataPointer;
 use engine::error::DirError;
 use engine::rt::Rt;
-use wire::primitives::Uuid;
 
-use super::{METADATA_TOPIC, Root, absolute};
+use super::{METADATA_TOPIC, Root};
 use crate::boot_error::BootError;
-
-/// `metadata.log.dir`, if it is set. Otherwise the log may be in any of `log.dirs`.
-#[must_use]
-pub fn named_dir(config: &Config) -> Option<PathBuf> {
-    let is_set = config.metadata_log_dir.as_deref().is_some_and(|dir| !dir.is_empty());
-    is_set.then(|| absolute(config.metadata_log_dir()))
-}
-
-/// `metadata.log.dir`, if it is not one of `log.dirs`.
-pub(crate) fn separate_dir(config: &Config) -> Option<PathBuf> {
-    named_dir(config).filter(|named| config.log_dirs().iter().all(|dir| absolute(dir) != *named))
-}
-
-/// The absolute paths of `log.dirs`, and then that of a separate `metadata.log.dir`.
-#[must_use]
-pub fn all_dirs(config: &Config) -> Vec<PathBuf> {
-    config.log_dirs().iter().map(|dir| absolute(dir)).chain(separate_dir(config)).collect()
-}
-
-/// Checks that a separate metadata directory is not inside a log directory.
-///
-/// # Errors
-/// Names both directories.
-pub fn check_nesting(config: &Config) -> Result<(), String> {
-    let Some(inner) = separate_dir(config) else { return Ok(()) };
-    let outer = config.log_dirs().iter().find(|dir| inner.starts_with(absolute(dir)));
-    outer.map_or(Ok(()), |outer| {
-        let (inner, outer) = (inner.display(), outer.display());
-        Err(format!(
-            "metadata.log.dir {inner} is inside the log directory {outer}, which may hold only \
-             partitions; move it outside, or on a node without partitions set log.dirs={inner}"
-        ))
-    })
-}
-
-/// The file in a log directory that names the separate metadata directory. Its lines are the
-/// format's version, the id and the path.
-#[derive(Debug, PartialEq, Eq)]
-pub struct MetadataPointer {
-    /// Identifies the directory, so that it may be moved or mounted elsewhere.
-    pub(super) id: Uuid,
-    /// Where the directory was at the last start.
-    pub path: PathBuf,
-}
-
-impl MetadataPointer {
-    /// The file's name.
-    pub const FILE: &str = "odradek-metadata-dir";
-
-    /// Reads the contents of the file; `None` if they are damaged or of a newer release.
-    #[must_use]
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let (id, path) = str::from_utf8(bytes).ok()?.strip_prefix("0\n")?.split_once('\n')?;
-        Some(Self { id: id.parse().ok()?, path: path.strip_suffix('\n')?.into() })
-    }
-
-    pub(super) async fn read(rt: &Rt, dir: &Path) -> Result<Option<Self>, DirError> {
-        let path = dir.join(Self::FILE);
-        match rt.read_file(&path, BYTES_MAX).await {
-            Ok(bytes) => Self::decode(&bytes).map(Some).ok_or_else(|| {
-                let reason =
-                    "damaged, or of a newer release; check metadata.log.dir, and remove this file";
-                DirError::Unreadable { path, reason: reason.to_owned() }
-            }),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(DirError::Io { action: "read", path, message: error.to_string() }),
-        }
-    }
-}
 
 /// Makes a log directory's pointer the `wanted` one.
 pub(super) async fn point(
@@ -164,6 +93,3 @@ fn check_separate(roots: &[Root], home: &Root) -> Result<(), String> {
         ))
     })
 }
-
-/// Enough for the longest path.
-const BYTES_MAX: usize = 8 << 10;

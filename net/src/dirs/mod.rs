@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use config::Config;
+use engine::dir_id::{MetadataPointer, id_from};
 use engine::error::DirError;
 use engine::ids::{Offset, PartitionId};
 use engine::log::dir::{DirContents, DirState, DirUse, MetaProperties, Reserve};
@@ -27,7 +28,6 @@ use engine::rt::{FileLock, Rt};
 use futures_util::future::join_all;
 use wire::primitives::Uuid;
 
-use self::metadata::MetadataPointer;
 use self::offline::Offline;
 use self::replay::Journals;
 pub(crate) use self::replay::{Worker, Workers};
@@ -403,13 +403,6 @@ impl Root {
     }
 }
 
-/// The absolute path without a trailing slash, as Kafka's tools show and request it.
-fn absolute(path: &Path) -> PathBuf {
-    // This fails if the working directory was deleted; then keep the path as it is.
-    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    path.components().collect()
-}
-
 /// The cluster that formatted directories and configuration agree on, if any names one.
 fn agree(config: &Config, roots: &[Root]) -> Result<Option<String>, BootError> {
     let mut agreed: Option<(String, String)> =
@@ -464,35 +457,6 @@ pub(crate) fn random_id(rt: &Rt) -> Uuid {
     })
 }
 
-/// A random id that Kafka accepts: not a reserved one, and without a leading dash, which its
-/// command line tools would mistake for an option.
-pub fn id_from(random: impl Fn() -> [u8; 16]) -> Uuid {
-    loop {
-        let mut bytes = random();
-        // Set the bits of UUID version 4, variant 1, as Java does.
-        bytes[6] = bytes[6] & 0x0f | 0x40;
-        bytes[8] = bytes[8] & 0x3f | 0x80;
-        let id = Uuid(bytes);
-        if !id.to_string().starts_with('-') {
-            return id;
-        }
-    }
-}
-
 /// The topic whose only partition is the metadata log.
 pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";
 const METADATA_PARTITION: i32 = 0;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn paths_are_made_absolute() {
-        let shown = |path: &str| absolute(Path::new(path)).display().to_string();
-        let here = std::env::current_dir().expect("tests run somewhere").display().to_string();
-        assert_eq!(shown("./rel/"), format!("{here}/rel"));
-        assert_eq!(shown("rel"), format!("{here}/rel"));
-        assert_eq!(shown("/a/./b//"), "/a/b");
-    }
-}

@@ -3,7 +3,7 @@
 pub mod adopt;
 pub mod boot;
 pub(crate) mod dispatch;
-pub mod limits;
+mod limits;
 mod monitor;
 mod notify;
 mod placement;
@@ -11,4 +11,4 @@ mod principals;
 mod report;
 pub mod serve;
 mod side;
-pub mod volume;
+mod volume;

@@ -12,7 +12,6 @@ mod channel;
 mod connect;
 mod facts;
 mod login;
-pub(crate) mod measure;
 pub(crate) mod offsets;
 mod probe;
 mod state;

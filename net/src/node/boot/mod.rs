@@ -52,10 +52,6 @@ use crate::controller::member;
 use crate::core::node::{Listening, Node};
 use crate::core::{Core, Notice, certificates};
 pub use crate::dirs::controllers::{CONTROLLERS_FILE, decode as decode_controllers};
-pub use crate::dirs::id_from;
-pub use crate::dirs::metadata::{
-    MetadataPointer, all_dirs, check_nesting, named_dir as named_metadata_dir,
-};
 use crate::dirs::{Dirs, Workers};
 use crate::mesh::Msg;
 use crate::node::{adopt, dispatch, monitor};

@@ -1,0 +1,72 @@
+//! Why a command failed, for a caller that needs more than the message.
+
+use std::fmt;
+
+use anyhow::Error;
+use wire::error_code::ErrorCode;
+
+use crate::conn::{code_of, is_broken};
+
+/// The kind of an error.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Cause {
+    /// The arguments are wrong.
+    #[default]
+    Invalid,
+    /// The cluster does not accept the login.
+    Login,
+    /// ACLs deny it.
+    Denied,
+    /// What it names does not exist.
+    Missing,
+    /// The present state does not allow the change.
+    Conflict,
+    /// The cluster does not respond, so it may succeed later.
+    Unavailable,
+}
+
+/// A message with its cause. Unlike a context, it adds no text.
+#[derive(Debug)]
+struct Caused(Cause, String);
+
+impl fmt::Display for Caused {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.1)
+    }
+}
+
+impl std::error::Error for Caused {}
+
+impl Cause {
+    /// An error that neither a broker nor a connection has caused is one of the arguments.
+    pub fn of(error: &Error) -> Self {
+        if let Some(Caused(cause, _)) = error.downcast_ref() {
+            return *cause;
+        }
+        match Self::of_code(code_of(error)) {
+            Self::Invalid if is_broken(error) => Self::Unavailable,
+            cause => cause,
+        }
+    }
+
+    pub(crate) fn of_code(code: ErrorCode) -> Self {
+        match code {
+            ErrorCode::SASL_AUTHENTICATION_FAILED => Self::Login,
+            code if code.name().ends_with("AUTHORIZATION_FAILED") => Self::Denied,
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::GROUP_ID_NOT_FOUND => Self::Missing,
+            ErrorCode::TOPIC_ALREADY_EXISTS
+            | ErrorCode::NON_EMPTY_GROUP
+            // A group with members responds so to the commit of a reset.
+            | ErrorCode::UNKNOWN_MEMBER_ID
+            | ErrorCode::REBALANCE_IN_PROGRESS
+            | ErrorCode::REASSIGNMENT_IN_PROGRESS => Self::Conflict,
+            code if code.is_retriable() => Self::Unavailable,
+            _ => Self::Invalid,
+        }
+    }
+
+    /// An error of this cause.
+    pub fn error(self, message: impl Into<String>) -> Error {
+        Caused(self, message.into()).into()
+    }
+}

@@ -1,0 +1,319 @@
+//! Reads records from all partitions that have a position, with one Fetch to one leader at a time.
+//!
+//! If a broker goes down, the fetcher retries, and continues each partition on its new leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use std::thread;
+use std::time::Duration;
+
+use anyhow::Result;
+use cold::Collect as _;
+use engine::compress::Codecs;
+use wire::error_code::ErrorCode;
+use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+use wire::primitives::{Records, Uuid};
+
+use crate::batches::{Aborted, OPENED_BYTES_MAX, Source, read_batches};
+use crate::cluster::{Cluster, Topic};
+use crate::conn::{check, code_of, is_broken};
+use crate::format::Visit;
+use crate::offsets::{EARLIEST, LATEST, all_at};
+use crate::partitions::{TopicPartition, by_topic};
+use crate::times::now_ms;
+
+/// The backoff before a retry after a retriable error.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// The offset reset policy: applies if a partition has no position, or its position is out of
+/// range.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reset {
+    Earliest,
+    Latest,
+    /// The first record that is not older than this many milliseconds.
+    Ago(i64),
+    /// Do not reset; fail with [`NoPosition`].
+    Refuse,
+}
+
+impl Reset {
+    /// The offsets to read from.
+    pub fn find(
+        self,
+        cluster: &mut Cluster,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, i64>> {
+        let timestamp = match self {
+            Self::Earliest => EARLIEST,
+            Self::Latest => LATEST,
+            // Negative timestamps have special meanings in ListOffsets.
+            Self::Ago(span_ms) => now_ms().saturating_sub(span_ms).max(0),
+            Self::Refuse if partitions.is_empty() => return Ok(BTreeMap::new()),
+            Self::Refuse => {
+                let names: Vec<_> = partitions.iter().map(ToString::to_string).collect();
+                return Err(NoPosition(names.join(", ")).into());
+            }
+        };
+        let mut found = all_at(cluster, partitions, timestamp)?;
+        // If all records of a partition are older, start at its log end offset.
+        let none: Vec<_> =
+            found.iter().filter(|(_, offset)| **offset < 0).map(|(at, _)| at.clone()).collect();
+        if !none.is_empty() {
+            found.extend(all_at(cluster, &none, LATEST)?);
+        }
+        Ok(found)
+    }
+}
+
+/// There is no offset to read from and no reset policy. The message is that of Kafka's consumer.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("Undefined offset with no reset policy for partitions: [{0}]")]
+pub(crate) struct NoPosition(String);
+
+/// Reads partitions, each from its own position.
+pub struct Fetcher {
+    cluster: Cluster,
+    topics: BTreeMap<String, Topic>,
+    codecs: Codecs,
+    /// Next offset to read, by partition.
+    positions: BTreeMap<TopicPartition, i64>,
+    reset: Reset,
+    /// Skip aborted transactions, and stop at the last stable offset.
+    read_committed: bool,
+    waits_for_topics: bool,
+    /// The metadata needs a refresh: a broker returned a retriable error, or a topic was added.
+    stale: bool,
+    /// The connection to a broker was lost. This is reported only once until a poll succeeds again.
+    lost: bool,
+    /// The position at which a storage error was last reported, by partition.
+    unreadable: BTreeMap<TopicPartition, i64>,
+}
+
+impl Fetcher {
+    /// A fetcher without positions.
+    pub fn new(cluster: Cluster, reset: Reset) -> Self {
+        Self {
+            cluster,
+            topics: BTreeMap::new(),
+            codecs: Codecs::default(),
+            positions: BTreeMap::new(),
+            reset,
+            read_committed: false,
+            waits_for_topics: false,
+            stale: false,
+            lost: false,
+            unreadable: BTreeMap::new(),
+        }
+    }
+
+    /// Treats a deleted topic as temporary instead of failing: the group will remove it from the
+    /// assignment.
+    pub(crate) fn wait_for_topics(&mut self) {
+        self.waits_for_topics = true;
+    }
+
+    /// Leaves out records of aborted and open transactions.
+    pub fn read_committed(&mut self, yes: bool) {
+        self.read_committed = yes;
+    }
+
+    /// The cluster that is read from.
+    pub fn cluster(&mut self) -> &mut Cluster {
+        &mut self.cluster
+    }
+
+    /// The next offset to read of each partition.
+    pub(crate) fn positions(&self) -> &BTreeMap<TopicPartition, i64> {
+        &self.positions
+    }
+
+    /// Reads a partition from `offset` on.
+    pub fn seek(&mut self, at: TopicPartition, offset: i64) {
+        self.stale |= !self.topics.contains_key(&at.topic);
+        self.positions.insert(at, offset);
+    }
+
+    /// Stops reading these partitions and returns their positions.
+    pub(crate) fn drop_positions<'a>(
+        &mut self,
+        partitions: impl IntoIterator<Item = &'a TopicPartition>,
+    ) -> BTreeMap<TopicPartition, i64> {
+        partitions.into_iter().filter_map(|at| self.positions.remove_entry(at)).cold_collect()
+    }
+
+    /// Fetches once from every leader and passes each record to `visit`, until it breaks. Waits up
+    /// to `wait_ms` at each broker that has no new records. A lost connection is retried, unless the
+    /// cluster is [brief](Cluster::is_brief).
+    pub(crate) fn poll(&mut self, wait_ms: i32, visit: &mut Visit<'_>) -> Result<ControlFlow<()>> {
+        match self.poll_all(wait_ms, visit) {
+            Err(failure) if is_broken(&failure) && !self.cluster.is_brief() => {
+                if !self.lost {
+                    eprintln!("odradek: {failure:#}; trying again");
+                }
+                (self.lost, self.stale) = (true, true);
+                thread::sleep(RETRY_PAUSE);
+                match self.cluster.reconnect() {
+                    // Retrying does not help with a wrong password.
+                    Err(error) if code_of(&error) == ErrorCode::SASL_AUTHENTICATION_FAILED => {
+                        Err(error)
+                    }
+                    // If reconnecting failed, the next poll fails too and tries again.
+                    _ => Ok(ControlFlow::Continue(())),
+                }
+            }
+            polled => {
+                self.lost = false;
+                polled
+            }
+        }
+    }
+
+    fn poll_all(&mut self, wait_ms: i32, visit: &mut Visit<'_>) -> Result<ControlFlow<()>> {
+        if self.stale {
+            self.refresh()?;
+        }
+        let mut leaders: BTreeMap<i32, Vec<(TopicPartition, i64)>> = BTreeMap::new();
+        for (at, &offset) in &self.positions {
+            match self.leader_of(at) {
+                Some(leader) => leaders.entry(leader).or_default().push((at.clone(), offset)),
+                None => self.stale = true,
+            }
+        }
+        for (leader, wanted) in leaders {
+            if self.poll_broker(leader, &wanted, wait_ms, visit)?.is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+        if self.stale {
+            thread::sleep(RETRY_PAUSE);
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Refreshes the leaders. A deleted topic is an error, unless `waits_for_topics` is set.
+    fn refresh(&mut self) -> Result<()> {
+        let names: BTreeSet<&str> = self.positions.keys().map(|at| &*at.topic).collect();
+        self.topics = self.cluster.topics_of(names.iter().copied())?;
+        let gone = names.into_iter().find(|name| !self.topics.contains_key(*name));
+        if let Some(gone) = gone.filter(|_| !self.waits_for_topics) {
+            check(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0, &format!("topic {gone}"))?;
+        }
+        self.stale = false;
+        Ok(())
+    }
+
+    /// `None` if the partition has no leader or does not exist.
+    fn leader_of(&self, at: &TopicPartition) -> Option<i32> {
+        let partition = self.topics.get(&at.topic)?.partition(at.partition)?;
+        (partition.leader >= 0).then_some(partition.leader)
+    }
+
+    fn poll_broker(
+        &mut self,
+        leader: i32,
+        wanted: &[(TopicPartition, i64)],
+        wait_ms: i32,
+        visit: &mut Visit<'_>,
+    ) -> Result<ControlFlow<()>> {
+        let is_brief = self.cluster.is_brief();
+        let opened_bytes_max = if is_brief { BRIEF_OPENED_BYTES_MAX } else { OPENED_BYTES_MAX };
+        let conn = self.cluster.broker(leader)?;
+        // Version 13 identifies topics only by id, and older versions only by name.
+        let by_id = conn.version::<FetchRequest<'_>>()? >= 13;
+        let partition = |(partition, fetch_offset)| FetchPartition {
+            partition,
+            fetch_offset,
+            partition_max_bytes: PARTITION_BYTES_MAX,
+            ..Default::default()
+        };
+        let names = by_topic(wanted.iter().map(|(at, offset)| (at, *offset)));
+        let topics = names.into_iter().map(|(name, of)| FetchTopic {
+            topic: if by_id { "" } else { name },
+            topic_id: if by_id { self.topics[name].id } else { Uuid::ZERO },
+            partitions: of.into_iter().map(partition).collect::<Vec<_>>().into(),
+        });
+        let request = FetchRequest {
+            max_wait_ms: wait_ms,
+            min_bytes: 1,
+            max_bytes: RESPONSE_BYTES_MAX,
+            session_epoch: -1,
+            isolation_level: i8::from(self.read_committed),
+            topics: topics.collect::<Vec<_>>().into(),
+            ..Default::default()
+        };
+        let answer: FetchResponse<'_> = conn.call(&request)?;
+        check(answer.error_code, "Fetch")?;
+        let (mut outside, mut unreadable) = (Vec::new(), Vec::new());
+        for topic in &answer.responses {
+            let known = match by_id {
+                true => self.topics.values().find(|known| known.id == topic.topic_id),
+                false => self.topics.get(topic.topic),
+            };
+            let Some(name) = known.map(|known| &*known.name) else { continue };
+            for data in &topic.partitions {
+                let at = TopicPartition::new(name, data.partition_index);
+                let code = ErrorCode(data.error_code);
+                if code == ErrorCode::OFFSET_OUT_OF_RANGE {
+                    outside.push(at);
+                    continue;
+                }
+                if code.is_retriable() {
+                    let is_shown = code == ErrorCode::KAFKA_STORAGE_ERROR && !is_brief;
+                    unreadable.extend(is_shown.then_some(at));
+                    self.stale = true;
+                    continue;
+                }
+                check(code.0, &format!("partition {at}"))?;
+                let Some(Records::Inline(bytes)) = data.records else { continue };
+                let Some(position) = self.positions.get_mut(&at) else { continue };
+                let aborted = data.aborted_transactions.iter().flat_map(|list| list.to_vec());
+                let aborted = aborted.map(|it| (it.first_offset, it.producer_id));
+                let aborted = Aborted::new(aborted.filter(|_| self.read_committed));
+                let source = Source { at: &at, aborted, opened_bytes_max };
+                if read_batches(&mut self.codecs, bytes, source, position, visit)?.is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+            }
+        }
+        self.report_unreadable(unreadable);
+        self.seek_again(&outside)
+    }
+
+    /// Says once for each position why the reader waits there.
+    fn report_unreadable(&mut self, partitions: Vec<TopicPartition>) {
+        for at in partitions {
+            if let Some(&offset) = self.positions.get(&at)
+                && self.unreadable.insert(at.clone(), offset) != Some(offset)
+            {
+                eprintln!("odradek: offset {offset} of {at}: {UNREADABLE}; trying again");
+            }
+        }
+    }
+
+    /// Resets out-of-range positions: retention deleted the records, or the log was truncated.
+    fn seek_again(&mut self, outside: &[TopicPartition]) -> Result<ControlFlow<()>> {
+        if !outside.is_empty() {
+            let found = self.reset.find(&mut self.cluster, outside)?;
+            for (at, offset) in &found {
+                let was = self.positions[at];
+                eprintln!("odradek: offset {was} of {at} is out of range; resuming at {offset}");
+            }
+            self.positions.extend(found);
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+}
+
+/// The process that reads our output closed the pipe because it has read enough.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the output is closed")]
+pub(crate) struct OutputGone;
+
+/// What KAFKA_STORAGE_ERROR means to a reader. Kafka's text speaks only of disks.
+pub const UNREADABLE: &str =
+    "the broker cannot read it from its disk or object store, and `odradek status` says why";
+const RESPONSE_BYTES_MAX: i32 = 50 << 20;
+const PARTITION_BYTES_MAX: i32 = 1 << 20;
+/// The limit on a decompressed batch with a brief cluster. The console has one, in a broker's process.
+pub const BRIEF_OPENED_BYTES_MAX: usize = 32 << 20;

@@ -1,0 +1,255 @@
+//! Sends lines of input as records.
+
+use std::io::{self, BufRead, IsTerminal};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use base64::Engine as _;
+use engine::batch::NewRecord;
+use serde_json::Value;
+
+use crate::producer::Producer;
+use crate::times::now_ms;
+
+/// A header's key and value.
+pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
+
+/// A record parsed from a line of input.
+pub struct Line<'a> {
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+    pub headers: Vec<Header<'a>>,
+}
+
+/// The bytes of a record.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Content {
+    pub key: Option<Vec<u8>>,
+    pub value: Option<Vec<u8>>,
+    pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+}
+
+impl Content {
+    /// Parses a line of `produce --json`.
+    pub fn from_json(line: &[u8]) -> Result<Self> {
+        let json: Value = serde_json::from_slice(line).context("it is not JSON")?;
+        // Otherwise any other JSON would become a tombstone.
+        let value = json.get("value").context("it is not an object with the member value")?;
+        let headers = match &json["headers"] {
+            Value::Null => &[][..],
+            other => other.as_array().context("headers is not an array")?.as_slice(),
+        };
+        let header = |it: &Value| -> Result<_> {
+            let key = json_bytes(&it["key"])?.context("a header has no key")?;
+            Ok((key, json_bytes(&it["value"])?))
+        };
+        Ok(Self {
+            key: json_bytes(&json["key"]).context("key")?,
+            value: json_bytes(value).context("value")?,
+            headers: headers.iter().map(header).collect::<Result<_>>()?,
+        })
+    }
+
+    pub fn header_slices(&self) -> Vec<Header<'_>> {
+        self.headers.iter().map(|(key, value)| (key.as_slice(), value.as_deref())).collect()
+    }
+
+    /// The number of its bytes.
+    pub fn size(&self) -> usize {
+        let headers = self.header_slices().into_iter().flat_map(|(key, value)| [Some(key), value]);
+        let fields = headers.chain([self.key.as_deref(), self.value.as_deref()]);
+        fields.flatten().map(<[u8]>::len).sum()
+    }
+}
+
+fn json_bytes(json: &Value) -> Result<Option<Vec<u8>>> {
+    Ok(Some(match (json, json["base64"].as_str(), json["base16"].as_str()) {
+        (Value::Null, ..) => return Ok(None),
+        (Value::String(text), ..) => text.as_bytes().to_vec(),
+        (_, Some(digits), None) => base64::engine::general_purpose::STANDARD.decode(digits)?,
+        (_, None, Some(digits)) => {
+            let digit = |it: &u8| char::from(*it).to_digit(16);
+            let byte =
+                |pair: &[u8]| Some((digit(pair.first()?)? * 16 + digit(pair.get(1)?)?) as u8);
+            let bytes: Option<Vec<u8>> = digits.as_bytes().chunks(2).map(byte).collect();
+            bytes.context("base16 needs pairs of hexadecimal digits")?
+        }
+        _ => bail!("bytes must be null, a string, or an object with base64 or base16"),
+    }))
+}
+
+/// The options for sending lines as records.
+#[derive(Debug, Clone, Copy)]
+pub struct Pace<'a> {
+    /// How long a record waits for others to fill a batch; zero sends each record at once.
+    pub linger: Duration,
+    /// A fixed partition for all records, instead of one by key or round-robin.
+    pub partition: Option<i32>,
+    /// Headers added to every record, before the record's own.
+    pub headers: &'a [Header<'a>],
+    /// Whether to show progress on standard error.
+    pub progress: bool,
+}
+
+/// Sends lines as they arrive, and flushes whenever the input pauses. `parse` receives line numbers
+/// that start at 1.
+pub fn send_lines(
+    input: Box<dyn BufRead + Send>,
+    producer: &mut Producer,
+    pace: Pace<'_>,
+    parse: &mut dyn for<'l> FnMut(u64, &'l [u8]) -> Result<Line<'l>>,
+) -> Result<()> {
+    push_lines(input, producer, pace, &mut |producer, number, line| {
+        push(producer, pace, parse(number, line)?)
+    })
+}
+
+/// Sends lines that are a value, or a key and a value with `separator` between them. `null` is the
+/// text that stands for null.
+pub fn send_text(
+    input: Box<dyn BufRead + Send>,
+    producer: &mut Producer,
+    pace: Pace<'_>,
+    separator: Option<&[u8]>,
+    null: Option<&[u8]>,
+) -> Result<()> {
+    send_lines(input, producer, pace, &mut |_, line| {
+        let (key, value) = split(line, separator);
+        let (key, value) = (unless_null(key, null), unless_null(Some(value), null));
+        Ok(Line { key, value, headers: Vec::new() })
+    })
+}
+
+/// Sends lines that [`Content::from_json`] reads.
+pub fn send_json(
+    input: Box<dyn BufRead + Send>,
+    producer: &mut Producer,
+    pace: Pace<'_>,
+) -> Result<()> {
+    push_lines(input, producer, pace, &mut |producer, number, line| {
+        let content = match Content::from_json(line) {
+            Ok(content) => content,
+            Err(error) => {
+                producer.flush()?;
+                return Err(error.context(format!("only the lines before line {number} are sent")));
+            }
+        };
+        let (key, value) = (content.key.as_deref(), content.value.as_deref());
+        push(producer, pace, Line { key, value, headers: content.header_slices() })
+    })
+}
+
+fn push(producer: &mut Producer, pace: Pace<'_>, line: Line<'_>) -> Result<()> {
+    let Line { key, value, headers } = line;
+    let headers: Vec<_> = pace.headers.iter().copied().chain(headers).collect();
+    let record = NewRecord { timestamp: now_ms(), key, value, headers: &headers };
+    producer.push(pace.partition, &record)
+}
+
+fn push_lines(
+    input: Box<dyn BufRead + Send>,
+    producer: &mut Producer,
+    pace: Pace<'_>,
+    push_line: &mut dyn FnMut(&mut Producer, u64, &[u8]) -> Result<()>,
+) -> Result<()> {
+    let lines = lines(input);
+    let mut shown = Instant::now();
+    for number in 1.. {
+        let line = match lines.recv_timeout(pace.linger) {
+            Ok(line) => line,
+            Err(RecvTimeoutError::Timeout) => {
+                producer.flush()?;
+                match lines.recv() {
+                    Ok(line) => line,
+                    Err(_) => break,
+                }
+            }
+            Err(RecvTimeoutError::Disconnected) => break,
+        };
+        let line = line.context("can't read the input")?;
+        push_line(producer, number, &line)?;
+        if pace.linger.is_zero() {
+            producer.flush()?;
+        }
+        if pace.progress && shown.elapsed() > PROGRESS_EVERY && io::stderr().is_terminal() {
+            eprint!("\r{} records sent", producer.records_sent());
+            shown = Instant::now();
+        }
+    }
+    producer.flush()
+}
+
+/// Reads lines on a separate thread, so that the sender can detect a pause in the input.
+fn lines(mut input: Box<dyn BufRead + Send>) -> Receiver<io::Result<Vec<u8>>> {
+    let (sender, receiver) = mpsc::sync_channel(LINES_AHEAD);
+    thread::spawn(move || {
+        loop {
+            let mut line = Vec::new();
+            let read = input.read_until(b'\n', &mut line);
+            if line.last() == Some(&b'\n') {
+                line.pop();
+                if line.last() == Some(&b'\r') {
+                    line.pop();
+                }
+            }
+            let sent = match read {
+                Ok(0) => return,
+                Ok(_) => sender.send(Ok(line)),
+                Err(e) => {
+                    // The receiver may already have stopped because of its own error.
+                    let _ = sender.send(Err(e));
+                    return;
+                }
+            };
+            if sent.is_err() {
+                return;
+            }
+        }
+    });
+    receiver
+}
+
+/// Returns `None` if the text equals the null marker.
+pub fn unless_null<'l>(text: Option<&'l [u8]>, marker: Option<&[u8]>) -> Option<&'l [u8]> {
+    text.filter(|text| marker != Some(*text))
+}
+
+/// Splits a line into key and value. A line without the separator has no key.
+fn split<'a>(line: &'a [u8], separator: Option<&[u8]>) -> (Option<&'a [u8]>, &'a [u8]) {
+    let Some(separator) = separator else { return (None, line) };
+    match line.windows(separator.len()).position(|w| w == separator) {
+        Some(at) => (Some(&line[..at]), &line[at + separator.len()..]),
+        None => (None, line),
+    }
+}
+
+const PROGRESS_EVERY: Duration = Duration::from_millis(200);
+
+/// How many lines are read ahead: enough to fill batches while one is in flight.
+const LINES_AHEAD: usize = 16 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::{Content, split};
+
+    #[test]
+    fn json_lines_keep_their_bytes() {
+        let line = br#"{"key":{"base16":"ff00"},"value":null,"headers":[{"key":"a","value":""}]}"#;
+        let headers = vec![(b"a".to_vec(), Some(Vec::new()))];
+        let expected = Content { key: Some(vec![255, 0]), value: None, headers };
+        assert_eq!(Content::from_json(line).expect("valid"), expected);
+        for wrong in ["", "[]", r#"{"id":1}"#, r#"{"value":1}"#, r#"{"value":{"base16":"f"}}"#] {
+            assert!(Content::from_json(wrong.as_bytes()).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn the_first_separator_splits() {
+        assert_eq!(split(b"a:b:c", Some(b":")), (Some(&b"a"[..]), &b"b:c"[..]));
+        assert_eq!(split(b"a=>b", Some(b"=>")), (Some(&b"a"[..]), &b"b"[..]));
+        assert_eq!(split(b"plain", Some(b":")), (None, &b"plain"[..]));
+        assert_eq!(split(b"a:b", None), (None, &b"a:b"[..]));
+    }
+}

@@ -1,0 +1,126 @@
+//! A dead letter (KIP-1191), and the record that it stands for.
+
+use crate::format::RecordView;
+use crate::partitions::TopicPartition;
+
+/// The parts of a record that a replay keeps.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Record {
+    pub key: Option<Vec<u8>>,
+    pub value: Option<Vec<u8>>,
+    pub headers: Vec<(String, Option<Vec<u8>>)>,
+}
+
+/// A dead letter of the group that is replayed.
+#[derive(Debug)]
+pub struct Letter {
+    /// Its offset in the dead-letter topic.
+    pub offset: i64,
+    /// The partition and the offset of its record.
+    pub origin: (TopicPartition, i64),
+    /// The letter's own copy of the record, if the group makes copies.
+    copy: Option<Record>,
+}
+
+impl Record {
+    pub(super) fn of(record: &RecordView<'_>) -> Self {
+        let own = record.headers.iter().filter(|(name, _)| !name.starts_with(PREFIX));
+        Self {
+            key: record.key.map(<[u8]>::to_vec),
+            value: record.value.map(<[u8]>::to_vec),
+            headers: own.cloned().collect(),
+        }
+    }
+}
+
+impl Letter {
+    /// `None` if the record is no dead letter of `group`.
+    pub fn of(record: &RecordView<'_>, group: &str) -> Option<Self> {
+        let header = |wanted: &str| header(record, wanted);
+        header("group").filter(|name| *name == group)?;
+        let at = TopicPartition::new(header("topic")?, header("partition")?.parse().ok()?);
+        let offset = header("offset")?.parse().ok().filter(|it| (0..i64::MAX).contains(it))?;
+        let copy = (record.key.is_some() || record.value.is_some()).then(|| Record::of(record));
+        Some(Self { offset: record.offset, origin: (at, offset), copy })
+    }
+
+    /// The record to replay, given what its offset holds now. That is preferred, because Apache
+    /// Kafka copies no headers. If it differs from the copy, the topic was created anew.
+    pub fn record(&self, found: Option<Record>) -> Option<Record> {
+        match (found, &self.copy) {
+            (Some(found), Some(copy)) if (&found.key, &found.value) != (&copy.key, &copy.value) => {
+                Some(copy.clone())
+            }
+            (found, copy) => found.or_else(|| copy.clone()),
+        }
+    }
+}
+
+/// A header that the broker has written, by its name after the common prefix.
+pub fn header<'a>(record: &RecordView<'a>, wanted: &str) -> Option<&'a str> {
+    // The broker's headers come last, after any that it has copied.
+    let mut headers = record.headers.iter().rev();
+    let (_, value) = headers.find(|(name, _)| name.strip_prefix(PREFIX) == Some(wanted))?;
+    str::from_utf8(value.as_deref()?).ok()
+}
+
+/// About how much memory a copy of a record takes.
+pub(super) fn bytes_of(record: &RecordView<'_>) -> usize {
+    let headers = record.headers.iter();
+    let headers = headers.map(|(name, value)| 48 + name.len() + value.as_ref().map_or(0, Vec::len));
+    let own = record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
+    128 + own + headers.sum::<usize>()
+}
+
+const PREFIX: &str = "__dlq.errors.";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn letter(group: &str, offset: &str, value: Option<&[u8]>) -> Option<Letter> {
+        let said = [
+            ("offset", "1"),
+            ("group", group),
+            ("topic", "t"),
+            ("partition", "2"),
+            ("offset", offset),
+        ];
+        let headers = said.map(|(name, text)| (format!("{PREFIX}{name}"), Some(text.into())));
+        let record = RecordView {
+            topic: "dlq.g",
+            partition: 0,
+            offset: 0,
+            timestamp_ms: 0,
+            appended: false,
+            leader_epoch: 0,
+            key: None,
+            value,
+            headers: &headers,
+        };
+        Letter::of(&record, "g")
+    }
+
+    #[test]
+    fn only_letters_of_the_group_are_read() {
+        assert_eq!(
+            letter("g", "7", None).expect("a letter").origin,
+            (TopicPartition::new("t", 2), 7)
+        );
+        assert!(letter("other", "7", None).is_none() && letter("g", "-7", None).is_none());
+    }
+
+    #[test]
+    fn the_original_is_preferred_unless_it_is_another_record() {
+        let record = |value: &str, headers: usize| Record {
+            key: None,
+            value: Some(value.into()),
+            headers: vec![("h".to_owned(), None); headers],
+        };
+        let copied = letter("g", "7", Some(b"v")).expect("a letter");
+        assert_eq!(copied.record(Some(record("v", 1))), Some(record("v", 1)));
+        assert_eq!(copied.record(Some(record("new", 1))), Some(record("v", 0)));
+        assert_eq!(copied.record(None), Some(record("v", 0)));
+        assert_eq!(letter("g", "7", None).expect("a letter").record(None), None);
+    }
+}

@@ -1,0 +1,90 @@
+//! Quotas of users, clients and addresses.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result};
+use cold::Collect as _;
+use wire::msg::alter_client_quotas::{
+    self, AlterClientQuotasRequest, AlterClientQuotasResponse, OpData,
+};
+use wire::msg::describe_client_quotas::{
+    ComponentData, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
+};
+
+use crate::cluster::Cluster;
+use crate::conn::refused;
+
+/// A quota entity: `user`, `client-id` or `ip`, each with a name, or `None` for the default.
+pub type Holder = BTreeMap<String, Option<String>>;
+
+/// Kafka's quota keys and their values.
+pub type Limits = Vec<(String, f64)>;
+
+/// A filter on one component of a quota entity.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Who {
+    Anybody,
+    /// The default entity.
+    Others,
+    One(String),
+}
+
+/// The quotas of the entities that have exactly these components, or all quotas if `parts` is
+/// empty, in the broker's order.
+pub fn describe(cluster: &mut Cluster, parts: &[(&str, Who)]) -> Result<Vec<(Holder, Limits)>> {
+    let components = parts.iter().map(|(entity_type, who)| ComponentData {
+        entity_type,
+        match_type: match who {
+            Who::One(_) => 0,
+            Who::Others => 1,
+            Who::Anybody => 2,
+        },
+        match_: match who {
+            Who::One(name) => Some(name),
+            _ => None,
+        },
+    });
+    let components = components.collect();
+    let request = DescribeClientQuotasRequest { components, strict: !parts.is_empty() };
+    let answer: DescribeClientQuotasResponse<'_> = cluster.any().call(&request)?;
+    refused(answer.error_code, answer.error_message)?;
+    let entries = answer.entries.iter().flat_map(|entries| entries.iter()).map(|entry| {
+        let parts = entry.entity.iter();
+        let holder = parts.map(|it| (it.entity_type.to_owned(), it.entity_name.map(str::to_owned)));
+        let limits = entry.values.iter().map(|limit| (limit.key.to_owned(), limit.value));
+        (holder.cold_collect(), limits.collect())
+    });
+    Ok(entries.collect())
+}
+
+/// Sets limits, and removes those without a value.
+pub fn alter(
+    cluster: &mut Cluster,
+    holder: &Holder,
+    limits: &[(String, Option<f64>)],
+) -> Result<()> {
+    let parts = holder.iter().map(|(entity_type, name)| alter_client_quotas::EntityData {
+        entity_type,
+        entity_name: name.as_deref(),
+    });
+    let ops = limits.iter().map(|(key, value)| OpData {
+        key,
+        value: value.unwrap_or_default(),
+        remove: value.is_none(),
+    });
+    let entry = alter_client_quotas::EntryData { entity: parts.collect(), ops: ops.collect() };
+    let request = AlterClientQuotasRequest { entries: vec![entry].into(), validate_only: false };
+    let answer: AlterClientQuotasResponse<'_> = cluster.any().call(&request)?;
+    let told =
+        answer.entries.first().context("the broker's response has no entry for the quota")?;
+    Ok(refused(told.error_code, told.error_message)?)
+}
+
+/// A quota entity in the command line's syntax.
+pub fn entity_text(holder: &Holder) -> String {
+    let parts = holder.iter().rev().map(|(kind, name)| {
+        let kind = if kind == "client-id" { "client" } else { kind };
+        format!("{kind}:{}", name.as_deref().unwrap_or("*"))
+    });
+    parts.collect::<Vec<_>>().join(",")
+}

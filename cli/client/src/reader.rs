@@ -1,0 +1,261 @@
+//! Consumes as a group member: reads the assigned partitions from their committed offsets.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use cold::Collect as _;
+use wire::error_code::ErrorCode;
+
+use crate::cluster::Cluster;
+use crate::conn::{check, code_of};
+use crate::fetcher::{Fetcher, Reset};
+use crate::format::Visit;
+use crate::groups::{Groups, may_pass};
+use crate::member::{Event, Member, MemberOptions};
+use crate::partitions::TopicPartition;
+
+/// The settings of a [`GroupReader`].
+#[derive(Debug, Clone, Copy)]
+pub struct ReadOptions {
+    /// The reset policy for partitions without a committed offset.
+    pub reset: Reset,
+    /// The auto-commit interval. With `None`, only [`GroupReader::commit`] commits.
+    pub commit_every: Option<Duration>,
+    pub read_committed: bool,
+}
+
+/// A consumer that reads the partitions that its group assigns to it.
+pub struct GroupReader {
+    group: String,
+    member: Member,
+    groups: Groups,
+    fetcher: Fetcher,
+    options: ReadOptions,
+    /// The offsets that are known to be committed.
+    committed: BTreeMap<TopicPartition, i64>,
+    commit_at: Instant,
+    /// Assigned partitions whose start offset is not known yet.
+    fresh: Vec<TopicPartition>,
+    /// When the first assignment arrived, even an empty one.
+    joined: Option<Instant>,
+}
+
+impl GroupReader {
+    /// Joins the group.
+    pub fn join(member: MemberOptions, options: ReadOptions) -> Result<Self> {
+        let mut fetcher = Fetcher::new(member.connect()?, options.reset);
+        fetcher.read_committed(options.read_committed);
+        fetcher.wait_for_topics();
+        Ok(Self {
+            group: member.group.clone(),
+            groups: Groups::of(member.connect()?),
+            member: Member::join(member),
+            fetcher,
+            options,
+            committed: BTreeMap::new(),
+            commit_at: Instant::now(),
+            fresh: Vec::new(),
+            joined: None,
+        })
+    }
+
+    /// Whether this member has its assignment. An empty assignment counts only after a wait, because
+    /// partitions may still arrive once other members have revoked them.
+    pub(crate) fn has_settled(&self) -> bool {
+        let waited = self.joined.is_some_and(|joined| joined.elapsed() > SETTLE_LIMIT);
+        waited || !self.positions().is_empty()
+    }
+
+    /// The position in each assigned partition.
+    pub(crate) fn positions(&self) -> &BTreeMap<TopicPartition, i64> {
+        self.fetcher.positions()
+    }
+
+    /// The cluster that is read from.
+    pub fn cluster(&mut self) -> &mut Cluster {
+        self.fetcher.cluster()
+    }
+
+    /// Returns the records of one round of Fetches, or waits for a while. Commits the records
+    /// returned before, if a commit is due.
+    pub(crate) fn poll(&mut self, wait_ms: i32, visit: &mut Visit<'_>) -> Result<ControlFlow<()>> {
+        if self.options.commit_every.is_some_and(|_| Instant::now() >= self.commit_at) {
+            self.commit()?;
+        }
+        self.begin()?;
+        let idle = self.fetcher.positions().is_empty();
+        let wait = if idle {
+            Duration::from_millis(wait_ms.unsigned_abs().into())
+        } else {
+            Duration::ZERO
+        };
+        if let Some(event) = self.member.next_event(wait)? {
+            self.follow(event)?;
+            return Ok(ControlFlow::Continue(()));
+        }
+        match idle {
+            true => Ok(ControlFlow::Continue(())),
+            false => self.fetcher.poll(wait_ms, visit),
+        }
+    }
+
+    /// Commits the records that were returned.
+    pub(crate) fn commit(&mut self) -> Result<()> {
+        self.commit_at = Instant::now() + self.options.commit_every.unwrap_or(Duration::MAX / 4);
+        self.note(self.fetcher.positions().clone())
+    }
+
+    /// Leaves the group. First commits the positions if `commit` is set and auto-commit is on.
+    pub(crate) fn leave(mut self, commit: bool) -> Result<()> {
+        // A user who wants to stop should not wait long for a broker that is down.
+        self.groups.wait_up_to(LEAVE_LIMIT);
+        let committed = match self.options.commit_every {
+            Some(_) if commit => self.commit(),
+            _ => Ok(()),
+        };
+        self.member.leave();
+        committed
+    }
+
+    fn follow(&mut self, event: Event) -> Result<()> {
+        match event {
+            Event::Assigned(partitions) => {
+                self.joined.get_or_insert_with(Instant::now);
+                let known = self.fetcher.positions();
+                let new = partitions.into_iter().filter(|at| !known.contains_key(at));
+                self.fresh = new.collect();
+                self.begin()
+            }
+            Event::Revoke(partitions) => {
+                let given_up = self.fetcher.drop_positions(&partitions);
+                self.fresh.retain(|at| !partitions.contains(at));
+                if self.options.commit_every.is_some() {
+                    self.note(given_up)?;
+                }
+                self.committed.retain(|at, _| !partitions.contains(at));
+                self.member.gave_up();
+                Ok(())
+            }
+            Event::Lost => {
+                let all: Vec<_> = self.fetcher.positions().keys().cloned().collect();
+                self.fetcher.drop_positions(&all);
+                self.committed.clear();
+                self.fresh.clear();
+                Ok(())
+            }
+            Event::Failed(error) => Err(error),
+        }
+    }
+
+    /// Starts newly assigned partitions at their committed offset, or by the reset policy.
+    fn begin(&mut self) -> Result<()> {
+        let new = std::mem::take(&mut self.fresh);
+        if new.is_empty() {
+            return Ok(());
+        }
+        let known = match self.member_offsets() {
+            // A rebalance is in progress, and a new assignment will follow.
+            Err(error) if is_membership(code_of(&error)) => return Ok(()),
+            Err(error) if may_pass(&error) => {
+                self.fresh = new;
+                return Ok(());
+            }
+            known => known?,
+        };
+        let fresh: Vec<_> = new.iter().filter(|at| !known.contains_key(at)).cloned().collect();
+        let found = self.options.reset.find(self.groups.cluster(), &fresh);
+        let mut starts = match found {
+            Err(error) if may_pass(&error) => {
+                self.fresh = new;
+                // If reconnecting fails, the next attempt fails too and reports it.
+                let _ = self.groups.cluster().reconnect();
+                return Ok(());
+            }
+            // If the topic was deleted meanwhile, the group will soon revoke its partitions.
+            Err(error) if code_of(&error).is_retriable() => {
+                self.fresh = new;
+                return Ok(());
+            }
+            found => found?,
+        };
+        for at in &new {
+            if let Some(&offset) = known.get(at) {
+                self.committed.insert(at.clone(), offset);
+                starts.insert(at.clone(), offset);
+            }
+        }
+        for (at, offset) in starts {
+            self.fetcher.seek(at, offset);
+        }
+        Ok(())
+    }
+
+    fn member_offsets(&mut self) -> Result<BTreeMap<TopicPartition, i64>> {
+        // Retry, because the member epoch may be bumped while the request is in flight.
+        for _ in 0..ATTEMPTS {
+            let identity = self.member.identity();
+            match self.groups.offsets_for(&self.group, &identity.committer()) {
+                Err(error) if code_of(&error) == ErrorCode::STALE_MEMBER_EPOCH => {}
+                found => {
+                    let found = found?.into_iter();
+                    return Ok(found.map(|(at, committed)| (at, committed.offset)).cold_collect());
+                }
+            }
+        }
+        bail!("group {}: the member epoch keeps changing", self.group)
+    }
+
+    /// Commits the positions that changed since the last commit.
+    fn note(&mut self, mut positions: BTreeMap<TopicPartition, i64>) -> Result<()> {
+        positions.retain(|at, offset| self.committed.get(at) != Some(offset));
+        for _ in 0..ATTEMPTS {
+            let identity = self.member.identity();
+            let by = identity.committer();
+            let outcomes = match self.groups.commit(&self.group, &by, &positions) {
+                // The next commit retries these offsets.
+                Err(error) if may_pass(&error) => return Ok(()),
+                outcomes => outcomes?,
+            };
+            let code = outcomes.values().find(|code| !code.is_ok());
+            match code.copied().unwrap_or(ErrorCode::NONE) {
+                ErrorCode::STALE_MEMBER_EPOCH => {}
+                // This consumer is not a member any more, so another one will read these records
+                // again.
+                code if is_membership(code) => return Ok(()),
+                // The next commit retries these offsets. If the topic was deleted, that fails again, which
+                // does no harm.
+                code if code.is_retriable() => return Ok(()),
+                code => {
+                    check(code.0, &format!("offsets of group {}", self.group))?;
+                    self.committed.extend(positions);
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether the error code means that the group has rebalanced or removed this member. The member's
+/// thread notices that too.
+fn is_membership(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::UNKNOWN_MEMBER_ID
+            | ErrorCode::ILLEGAL_GENERATION
+            | ErrorCode::REBALANCE_IN_PROGRESS
+            | ErrorCode::FENCED_MEMBER_EPOCH
+            | ErrorCode::FENCED_INSTANCE_ID
+    )
+}
+
+/// How often a request is tried when it fails with a stale member epoch.
+const ATTEMPTS: u32 = 5;
+
+/// The timeout of the final commit.
+const LEAVE_LIMIT: Duration = Duration::from_secs(5);
+
+/// How long a member with an empty assignment waits for partitions.
+const SETTLE_LIMIT: Duration = Duration::from_secs(10);

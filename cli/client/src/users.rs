@@ -1,0 +1,99 @@
+//! Administers SCRAM users, whose credentials are in the cluster metadata.
+
+use anyhow::Result;
+use security::client::random_text;
+use security::scram::Hash;
+use wire::msg::alter_user_scram_credentials::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, ScramCredentialDeletion,
+    ScramCredentialUpsertion,
+};
+use wire::msg::describe_user_scram_credentials::{
+    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, UserName,
+};
+
+use crate::cluster::Cluster;
+use crate::conn::{Refusal, refused};
+
+/// The SCRAM mechanisms with Kafka's numeric codes.
+pub const MECHANISMS: [(i8, &str, Hash); 2] =
+    [(1, "SCRAM-SHA-256", Hash::Sha256), (2, "SCRAM-SHA-512", Hash::Sha512)];
+
+/// A user and its SCRAM credentials.
+#[derive(Debug, Clone)]
+pub struct User {
+    pub name: String,
+    /// The mechanisms with their iteration counts, or the broker's error for this user.
+    pub logins: Result<Vec<(&'static str, i32)>, Refusal>,
+}
+
+/// A credential to set: mechanism, iterations, password.
+#[derive(Debug, Clone)]
+pub struct NewCredential<'a> {
+    pub mechanism: &'a str,
+    pub iterations: u32,
+    pub password: &'a str,
+}
+
+/// Describes the named users, or all users if `names` is empty.
+pub fn describe(cluster: &mut Cluster, names: &[&str]) -> Result<Vec<User>> {
+    let users = names.iter().map(|name| UserName { name }).collect();
+    let request =
+        DescribeUserScramCredentialsRequest { users: (!names.is_empty()).then_some(users) };
+    let answer: DescribeUserScramCredentialsResponse<'_> = cluster.any().call(&request)?;
+    refused(answer.error_code, answer.error_message)?;
+    let name = |number: i8| {
+        let known = MECHANISMS.iter().find(|(id, ..)| *id == number);
+        known.map_or("unknown", |(_, name, _)| name)
+    };
+    let users = answer.results.iter().map(|user| User {
+        name: user.user.to_owned(),
+        logins: refused(user.error_code, user.error_message).map(|()| {
+            let infos = user.credential_infos.iter();
+            infos.map(|info| (name(info.mechanism), info.iterations)).collect()
+        }),
+    });
+    Ok(users.collect())
+}
+
+/// Sets the credentials in `set` and deletes those of the mechanisms in `remove`. Only the salted
+/// password is sent.
+pub fn alter(
+    cluster: &mut Cluster,
+    user: &str,
+    set: &[NewCredential<'_>],
+    remove: &[&str],
+) -> Result<()> {
+    let number = |name: &str| MECHANISMS.iter().find(|(_, known, _)| *known == name);
+    let salted: Vec<_> = set
+        .iter()
+        .filter_map(|new| {
+            let (mechanism, _, hash) = number(new.mechanism)?;
+            let salt = random_text().into_bytes();
+            let salted = hash.salt_password(new.password, &salt, new.iterations);
+            Some((*mechanism, i32::try_from(new.iterations).unwrap_or(i32::MAX), salt, salted))
+        })
+        .collect();
+    let upsertions =
+        salted.iter().map(|(mechanism, iterations, salt, salted)| ScramCredentialUpsertion {
+            name: user,
+            mechanism: *mechanism,
+            iterations: *iterations,
+            salt,
+            salted_password: salted,
+        });
+    let deletions = remove.iter().filter_map(|name| number(name));
+    let deletions = deletions
+        .map(|(mechanism, ..)| ScramCredentialDeletion { name: user, mechanism: *mechanism });
+    let request = AlterUserScramCredentialsRequest {
+        deletions: deletions.collect(),
+        upsertions: upsertions.collect(),
+    };
+    let answer: AlterUserScramCredentialsResponse<'_> = cluster.any().call(&request)?;
+    for told in &answer.results {
+        refused(told.error_code, told.error_message)?;
+    }
+    Ok(())
+}
+
+/// The iteration count, which slows down password guessing. Kafka's tools use the same.
+pub const ITERATIONS: u32 = 4096;

@@ -1,0 +1,54 @@
+//! The options that say which cluster a command connects to and how it authenticates.
+
+use anyhow::Result;
+use clap::Args;
+use client::cluster::Cluster;
+use client::conn::Access;
+use security::client::Options;
+
+use crate::password;
+
+/// The option that names a cluster.
+#[derive(Debug, Clone, Args)]
+pub(super) struct Servers {
+    /// Broker to connect to first.
+    #[arg(
+        long = "bootstrap-server",
+        visible_alias = "bootstrap",
+        value_name = "HOST:PORT",
+        env = "ODRADEK_BOOTSTRAP_SERVER",
+        default_value = "127.0.0.1:9092"
+    )]
+    pub(super) bootstrap_server: String,
+}
+
+/// How to reach a cluster.
+#[derive(Debug, Clone, Args)]
+pub struct Bootstrap {
+    #[command(flatten)]
+    servers: Servers,
+    #[command(flatten)]
+    security: Options,
+}
+
+impl Bootstrap {
+    /// Connects to the cluster.
+    pub fn connect(&self) -> Result<Cluster> {
+        Cluster::connect(self.access()?)
+    }
+
+    /// Connects for a command that only reads, and that should end soon on an ill cluster.
+    pub(crate) fn connect_briefly(&self) -> Result<Cluster> {
+        Cluster::connect_briefly(self.access()?)
+    }
+
+    /// The bootstrap servers, the client id and the security settings.
+    pub fn access(&self) -> Result<Access> {
+        let servers = self.servers.bootstrap_server.clone();
+        let security = self.security.load(password::of)?;
+        Ok(Access { servers, client_id: CLIENT_ID.to_owned(), security })
+    }
+}
+
+/// The client id of these commands.
+const CLIENT_ID: &str = "odradek-cli";

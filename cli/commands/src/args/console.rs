@@ -1,0 +1,56 @@
+//! `odradek console`.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Result;
+use clap::Args;
+use client::conn::Access;
+use config::client::ClientTls;
+use config::tls::StoreAt;
+use security::client::{ClientOptions, Security};
+
+use super::bootstrap::Servers;
+
+#[derive(Debug, Args)]
+#[command(after_help = "The console has no credentials of its own. If the listener has logins, \
+users log in with their passwords.")]
+pub struct ConsoleArgs {
+    #[command(flatten)]
+    servers: Servers,
+    /// Address of the console. Port 0 picks a free port.
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9645")]
+    pub listen: String,
+    /// Allow changes in a cluster without logins.
+    #[arg(long)]
+    pub allow_changes: bool,
+    /// Connect with TLS, and trust broker certificates signed by the CA in this file.
+    #[arg(long, value_name = "FILE", help_heading = "Security")]
+    ca: Option<PathBuf>,
+    /// Connect with TLS, and trust the system's CAs.
+    #[arg(long, help_heading = "Security")]
+    tls: bool,
+    /// Serve HTTPS, with the private key and the certificates in this PEM file.
+    #[arg(long, value_name = "FILE", help_heading = "Security")]
+    pub https: Option<PathBuf>,
+    /// A host name by which browsers reach the console; may be repeated.
+    #[arg(long, value_name = "NAME", help_heading = "Security")]
+    pub host: Vec<String>,
+    /// Allow an address other than loopback without HTTPS or without logins.
+    #[arg(long, help_heading = "Security")]
+    pub allow_insecure: bool,
+}
+
+impl ConsoleArgs {
+    /// How to reach the cluster, without a login and a client id.
+    pub fn access(&self) -> Result<Access> {
+        let mut security = Security::default();
+        if self.tls || self.ca.is_some() {
+            let trusted = self.ca.clone().map(|path| StoreAt::File { path, password: None });
+            let tls = ClientTls { trusted, identity: None, key_password: None, checks_names: true };
+            security.tls = Some(Arc::new(ClientOptions::load(&tls)?.build()?));
+        }
+        let servers = self.servers.bootstrap_server.clone();
+        Ok(Access { servers, security, ..Access::default() })
+    }
+}

@@ -1,0 +1,107 @@
+//! `odradek group …`.
+
+use clap::{ArgGroup, Args, Subcommand};
+use client::times;
+
+use super::{Bootstrap, ResetTo};
+
+#[derive(Debug, Subcommand)]
+pub enum GroupCommand {
+    /// List the groups.
+    List {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// Only groups in these states, such as stable,empty.
+        #[arg(long, value_name = "STATES", value_delimiter = ',')]
+        state: Vec<String>,
+        /// Only groups of these types: classic, consumer, share, streams.
+        #[arg(long = "type", visible_alias = "kind", value_name = "KINDS", value_delimiter = ',')]
+        kind: Vec<String>,
+    },
+    /// Show the committed offsets, the lag and the assigned consumers of groups.
+    Describe {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// Names of the groups.
+        #[arg(required = true)]
+        groups: Vec<String>,
+        /// Add a column with the age of the oldest record that is not committed; a terminal always
+        /// gets it.
+        #[arg(long)]
+        seconds: bool,
+    },
+    /// Show the members of a group.
+    Members {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// Name of the group.
+        group: String,
+    },
+    /// Show the lag of groups in records, by topic.
+    Lag {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// Names of the groups [default: all].
+        groups: Vec<String>,
+        /// Add a column with the age of the oldest record that is not committed; a terminal always
+        /// gets it.
+        #[arg(long)]
+        seconds: bool,
+    },
+    /// Reset the offsets of groups that have no members.
+    Reset(ResetArgs),
+    /// Delete groups that have no members, and their offsets.
+    Delete {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// Names of the groups.
+        #[arg(required = true)]
+        groups: Vec<String>,
+    },
+}
+
+/// `odradek group reset`.
+#[derive(Debug, Args)]
+#[command(
+    group = ArgGroup::new("to").required(true).args([
+        "to_earliest", "to_latest", "to_current", "to_offset", "shift_by", "to_datetime",
+        "to_timestamp", "by_duration", "from_file",
+    ]),
+    group = ArgGroup::new("of").args(["groups", "all_groups"]).required(true),
+    group = ArgGroup::new("at").args(["topics", "all_topics", "from_file"]).required(true),
+    after_help = "Out-of-range offsets move to the nearer end. Without `--execute` the new
+offsets are only shown. A group that has members is left as it is.
+
+A plan for `--from-file` is CSV, as `--export` prints it and spreadsheets save it: headers, quotes,
+semicolons and offsets such as \"1,500\" are understood. An ambiguous or duplicate row is rejected,
+and the error names its line."
+)]
+pub struct ResetArgs {
+    #[command(flatten)]
+    pub bootstrap: Bootstrap,
+    /// Names of the groups.
+    pub groups: Vec<String>,
+    /// Reset every group but the share groups.
+    #[arg(long)]
+    pub all_groups: bool,
+    /// A topic, or some of its partitions as TOPIC:0,1; may be repeated.
+    #[arg(long = "topic", value_name = "TOPIC")]
+    pub topics: Vec<String>,
+    /// Every partition for which the group has a committed offset.
+    #[arg(long)]
+    pub all_topics: bool,
+    #[command(flatten)]
+    pub to: ResetTo,
+    /// To the first record at or after this time: Unix milliseconds, or YYYY-MM-DDThh:mm:ss in UTC.
+    #[arg(long, value_name = "TIME", value_parser = times::timestamp)]
+    pub(crate) to_timestamp: Option<i64>,
+    /// Print the plan as a file for --from-file.
+    #[arg(long)]
+    pub export: bool,
+    /// Only show the plan, which is also the default without `--execute`.
+    #[arg(long, conflicts_with = "execute")]
+    pub dry_run: bool,
+    /// Apply the plan.
+    #[arg(long)]
+    pub execute: bool,
+}

@@ -1,0 +1,51 @@
+//! `odradek quorum …`.
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+
+use super::Bootstrap;
+
+#[derive(Debug, Subcommand)]
+pub enum QuorumCommand {
+    /// Show the quorum: its leader, voters and observers, and the lag of each.
+    Describe {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+    },
+    /// Add controllers as voters; they must already be running as observers. A controller with
+    /// a new disk replaces the voter that has its id.
+    Add {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// Node ids of the controllers.
+        #[arg(required = true, value_name = "NODE")]
+        nodes: Vec<i32>,
+    },
+    /// Remove controllers from the voters, before they are decommissioned or after they were lost.
+    Remove {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// Node ids of the controllers.
+        #[arg(required = true, value_name = "NODE")]
+        nodes: Vec<i32>,
+    },
+    /// Make a stopped controller the only voter, after a majority of the voters is permanently
+    /// lost.
+    #[command(after_help = "\
+Changes that only the lost controllers had are lost with them: topics, partitions' leaders, settings,
+permissions. Where others had some, they must not come back with their old metadata: delete
+__cluster_metadata-0 and odradek-core-0.checkpoint on the other controllers before they start. Then add
+them (odradek quorum add).
+
+If the lost nodes were brokers too, partitions whose last in-sync replica they held stay offline. To go on
+with the records that are left: odradek topic elect TOPIC --unclean.")]
+    Recover {
+        /// The directory that contains __cluster_metadata-0: metadata.log.dir, or one of log.dirs.
+        #[arg(long, value_name = "DIR", default_value = "./data")]
+        data: PathBuf,
+        /// Confirm that the other controllers are permanently lost.
+        #[arg(long)]
+        others_are_lost: bool,
+    },
+}

@@ -1,0 +1,194 @@
+//! `odradek secure`, `odradek user`, `odradek acl`, `odradek quota`.
+
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use clap::{Args, Subcommand, ValueEnum};
+
+use super::Bootstrap;
+
+#[derive(Debug, Subcommand)]
+pub enum SecureCommand {
+    /// Create a certificate authority, a certificate for each node, an admin user with a password,
+    /// and the settings that use them.
+    Init {
+        /// Directory to create for these files.
+        dir: PathBuf,
+        /// Names or addresses by which clients reach the nodes [default: this machine's name].
+        nodes: Vec<String>,
+        /// Port of the listener; with --adopt, the lowest one to try.
+        #[arg(long, default_value_t = 9093)]
+        port: u16,
+        /// Secure the running cluster at this address instead of a new one: write each node's
+        /// settings for three rolling restarts.
+        #[arg(long, value_name = "HOST:PORT", conflicts_with = "nodes")]
+        adopt: Option<String>,
+    },
+    /// Create certificates and settings for more nodes, or renew them; brokers load a new
+    /// certificate without a restart.
+    Node {
+        /// Directory that `init` created.
+        dir: PathBuf,
+        /// Names or addresses by which clients reach the nodes.
+        #[arg(required = true)]
+        nodes: Vec<String>,
+        /// Port of the listener [default: that of the other nodes].
+        #[arg(long)]
+        port: Option<u16>,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub enum UserCommand {
+    /// List the SCRAM users.
+    List {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+    },
+    /// Create a user or change its password; prompts for the password, or reads it from standard
+    /// input.
+    Set {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// Name of the user.
+        name: String,
+    },
+    /// Remove users. Connections that are already authenticated stay open.
+    Remove {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// Names of the users.
+        #[arg(required = true)]
+        names: Vec<String>,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub enum AclCommand {
+    /// List the ACLs.
+    List {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// Only the ACLs of this user.
+        name: Option<String>,
+    },
+    /// Allow a user actions on resources.
+    Allow(Rule),
+    /// Deny a user actions on resources; this overrides any ACL that allows them.
+    Deny(Rule),
+    /// Remove the ACLs that `allow` or `deny` created from the same arguments.
+    Remove(Rule),
+}
+
+/// The user, actions and resources of an ACL command.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+odradek acl allow alice produce topic:orders
+odradek acl allow bob consume 'topic:orders-*' group:billing
+odradek acl deny '*' delete 'topic:*'")]
+pub struct Rule {
+    #[command(flatten)]
+    pub bootstrap: Bootstrap,
+    /// Name of the user, with or without the User: prefix; * means all users.
+    pub name: String,
+    /// Comma-separated actions: produce, consume, or Kafka's operations such as read, write,
+    /// create, delete, alter, describe and all.
+    pub(crate) actions: Actions,
+    /// topic:NAME, group:NAME, transaction:ID or cluster. A name that ends in * is a prefix.
+    #[arg(required = true)]
+    pub(crate) resources: Vec<String>,
+    /// Only from this address.
+    #[arg(long, value_name = "IP", default_value = "*")]
+    pub host: String,
+}
+
+/// A comma-separated list of actions.
+#[derive(Debug, Clone)]
+pub(crate) struct Actions(pub(crate) Vec<AclAction>);
+
+impl FromStr for Actions {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        // Kafka writes ALTER_CONFIGS in its protocol, and AlterConfigs in its tools.
+        let plain = |name: &str| name.trim().replace(['-', '_'], "").to_ascii_lowercase();
+        let one = |name| {
+            AclAction::value_variants().iter().copied().find(|action| {
+                action.to_possible_value().is_some_and(|it| plain(it.get_name()) == plain(name))
+            })
+        };
+        let all: Option<_> = text.split(',').map(one).collect();
+        all.map(Self).ok_or_else(|| {
+            let known = AclAction::value_variants().iter().filter_map(ValueEnum::to_possible_value);
+            let known: Vec<_> = known.map(|value| value.get_name().to_owned()).collect();
+            format!("the actions are: {}", known.join(", "))
+        })
+    }
+}
+
+/// An action that an ACL allows or denies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum AclAction {
+    /// The operations needed to write to a topic, and to create it.
+    Produce,
+    /// The operations needed to read a topic as a member of a group.
+    Consume,
+    All,
+    Read,
+    Write,
+    Create,
+    Delete,
+    Alter,
+    Describe,
+    ClusterAction,
+    DescribeConfigs,
+    AlterConfigs,
+    IdempotentWrite,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum QuotaCommand {
+    /// List all quotas.
+    List {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+    },
+    /// Set quotas for a user, a client or an IP address; they apply per broker.
+    #[command(after_help = "\
+odradek quota set user:alice produce=10MiB consume=50MiB
+odradek quota set client:reports time=50
+odradek quota set 'user:*' changes=5        every user without a quota of its own
+odradek quota set ip:10.0.0.7 connections=20")]
+    Set {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// user:NAME, client:ID, both separated by a comma, or ip:ADDRESS; * sets the default.
+        whom: String,
+        /// produce=BYTES and consume=BYTES per second, time=PERCENT of a core, changes=PARTITIONS
+        /// created or deleted per second, connections=NUMBER per second.
+        #[arg(required = true, value_name = "LIMIT=VALUE")]
+        limits: Vec<String>,
+    },
+    /// Remove quotas.
+    Remove {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// The user, client or IP address, written as for `set`.
+        whom: String,
+        /// The limits to remove, named as for `set` [default: all].
+        #[arg(value_name = "LIMIT")]
+        limits: Vec<String>,
+    },
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn actions_are_accepted_in_kafkas_spellings() {
+        let actions: Actions = "alter-configs,ALTER_CONFIGS, AlterConfigs".parse().expect("known");
+        assert_eq!(actions.0, [AclAction::AlterConfigs; 3]);
+        assert!("read,configs".parse::<Actions>().is_err());
+    }
+}

@@ -1,0 +1,61 @@
+//! `odradek status` and `odradek report`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::Args;
+use client::observer::Observer;
+
+use super::Bootstrap;
+
+/// How to reach the nodes, and how long to wait for them.
+#[derive(Debug, Clone, Args)]
+pub struct Nodes {
+    #[command(flatten)]
+    pub bootstrap: Bootstrap,
+    /// Time limit for asking all nodes, in milliseconds. A node that is slower counts as silent.
+    #[arg(long, value_name = "MS", default_value_t = 1800)]
+    #[arg(value_parser = clap::value_parser!(u64).range(100..=600_000))]
+    timeout: u64,
+}
+
+impl Nodes {
+    pub(crate) fn observer(&self) -> Result<Observer> {
+        Ok(Observer::of(self.bootstrap.access()?, self.timeout()))
+    }
+
+    pub fn timeout(&self) -> Duration {
+        Duration::from_millis(self.timeout)
+    }
+}
+
+/// `odradek status`.
+#[derive(Debug, Args)]
+#[command(after_help = "Exit codes: 0 the cluster is well, even with warnings; 1 it is at risk or
+failing, or no node responds. --bootstrap-server may name a broker or a controller.")]
+pub struct StatusArgs {
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print one line of JSON.
+    #[arg(long)]
+    pub json: bool,
+    /// Show the status again every two seconds.
+    #[arg(long)]
+    pub(crate) watch: bool,
+    /// Wait until the cluster is well, for at most this long if a time is given.
+    #[arg(long, value_name = "SECONDS")]
+    pub wait: Option<Option<u32>>,
+}
+
+/// `odradek report`.
+#[derive(Debug, Args)]
+#[command(after_help = "The report has no passwords, keys, tokens or records. It has the names of
+hosts, topics, groups, clients and super users. Exits with 1 if a part is missing.")]
+pub struct ReportArgs {
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// A node's log, whose last 2000 lines are included; may be repeated.
+    #[arg(long = "log", value_name = "FILE")]
+    pub(crate) logs: Vec<PathBuf>,
+}

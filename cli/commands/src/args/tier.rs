@@ -1,0 +1,82 @@
+//! `odradek tier …`.
+
+use clap::{Args, Subcommand};
+
+use super::{Bootstrap, Nodes};
+
+#[derive(Debug, Subcommand)]
+pub enum TierCommand {
+    /// Show what each tiered topic has in the object store, what waits and why, and the last backup.
+    #[command(after_help = "Exits with 1 if something keeps records from being uploaded or read.")]
+    Status {
+        #[command(flatten)]
+        nodes: Nodes,
+        /// Print one line of JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Compare the object store with the cluster's list of remote segments.
+    #[command(
+        after_help = "Exits with 1 if an object is missing, has a wrong size, or is unknown."
+    )]
+    Check {
+        #[command(flatten)]
+        job: TierJob,
+        /// Delete the objects of this cluster's topics that the list lacks, unless they may be the
+        /// only copy of some records.
+        #[arg(long)]
+        delete_unknown: bool,
+    },
+    /// Save topics, configs, ACLs and group offsets in the object store now.
+    Backup(TierJob),
+    /// Create the topics of a lost cluster in this one, from the object store.
+    #[command(
+        after_help = "Exits with 1 if the restore failed, or if it reports a problem such as a gap.
+Repeat the command to finish a restore that was interrupted."
+    )]
+    Restore(RestoreArgs),
+    /// Make a restore final: this cluster begins to upload and to delete remote segments.
+    Confirm(TierJob),
+    /// Let the original cluster upload and delete again, after a restore that was not confirmed.
+    Resume(TierJob),
+}
+
+/// The options of every command that a broker carries out.
+#[derive(Debug, Args)]
+pub struct TierJob {
+    #[command(flatten)]
+    pub bootstrap: Bootstrap,
+    /// Print one line of JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// `odradek tier restore`.
+#[derive(Debug, Args)]
+pub struct RestoreArgs {
+    #[command(flatten)]
+    pub(crate) job: TierJob,
+    /// The lost cluster's id or folder, or `kafka` for the segments that are in no backup [default:
+    /// the only cluster in the store].
+    #[arg(long, value_name = "CLUSTER")]
+    pub from: Option<String>,
+    /// Report what would be restored, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Practise while the original runs: this cluster never changes the store, and cannot be
+    /// confirmed.
+    #[arg(long)]
+    pub(crate) drill: bool,
+    /// Also restore topics that have segments but are not in the backup.
+    #[arg(long)]
+    pub(crate) unlisted: bool,
+    /// If a segment is missing, restore the older ones too. Consumers stop at the gap.
+    #[arg(long)]
+    pub(crate) keep_gaps: bool,
+    /// Give the tiered topics unlimited retention, so that old records do not expire at once.
+    #[arg(long)]
+    pub(crate) keep_everything: bool,
+    /// Give all topics this number of replicas [default: the one that each had].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    pub replication_factor: Option<i16>,
+}

@@ -1,0 +1,42 @@
+//! `odradek txn …`.
+
+use std::time::Duration;
+
+use clap::Subcommand;
+
+use super::Bootstrap;
+
+#[derive(Debug, Subcommand)]
+pub enum TxnCommand {
+    /// List the transactional ids and the state of their latest transactions.
+    List {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// Only transactions in these states, such as Ongoing,PrepareCommit.
+        #[arg(long, value_name = "STATES", value_delimiter = ',')]
+        state: Vec<String>,
+        /// Only transactions that have been open for longer than this many seconds.
+        #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+        open_for: Option<Duration>,
+    },
+    /// Show the producer of a transactional id, and the partitions of its open transaction.
+    Describe {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// The transactional ids.
+        #[arg(required = true)]
+        ids: Vec<String>,
+    },
+    /// Abort the open transactions of these ids. Their producers are fenced and must restart.
+    Abort {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// The transactional ids.
+        #[arg(required = true)]
+        ids: Vec<String>,
+    },
+}
+
+fn seconds(text: &str) -> Result<Duration, std::num::ParseIntError> {
+    text.parse().map(Duration::from_secs)
+}

@@ -1,0 +1,230 @@
+//! `odradek acl …`: lists, adds and removes ACLs with a short syntax.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Result, bail};
+use client::acl_words::{
+    ALLOW, CLUSTER, DENY, GROUP, LITERAL, PREFIXED, TOPIC, TRANSACTIONAL_ID, in_words, mistake,
+};
+use client::acls::{self, Acl};
+use client::principal;
+use cold::Collect as _;
+
+use super::table;
+use crate::args::{AclAction, AclCommand, Rule};
+
+/// Runs one of the acl commands.
+pub(crate) fn run(command: AclCommand) -> Result<()> {
+    match command {
+        AclCommand::List { bootstrap, name } => {
+            let mut cluster = bootstrap.connect()?;
+            let mut acls = Vec::new();
+            match name {
+                None => acls = acls::list(&mut cluster, None)?,
+                Some(name) => {
+                    for principal in principal::stored_forms(&name) {
+                        acls.extend(acls::list(&mut cluster, Some(&principal))?);
+                    }
+                }
+            }
+            let rows = acls.iter().map(|acl| in_words(acl).to_vec());
+            table::print(&["USER", "IS", "TO", "WHAT", "FROM"], rows.collect());
+            for mistake in acls.iter().filter_map(mistake).cold_collect::<BTreeSet<_>>() {
+                eprintln!("odradek: warning: {mistake}");
+            }
+        }
+        AclCommand::Allow(rule) => {
+            let entries = to_add(&rule, ALLOW)?;
+            acls::add(&mut rule.bootstrap.connect()?, &entries)?;
+            println!("{} may do that now.", rule.name);
+        }
+        AclCommand::Deny(rule) => {
+            let entries = to_add(&rule, DENY)?;
+            acls::add(&mut rule.bootstrap.connect()?, &entries)?;
+            println!("{} may not do that any more.", rule.name);
+        }
+        AclCommand::Remove(rule) => {
+            let all = to_remove(&rule)?;
+            match acls::remove(&mut rule.bootstrap.connect()?, &all)? {
+                0 => bail!("no ACL matches these arguments; see odradek acl list"),
+                count => println!("Removed {count} entries."),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The ACLs of a new rule. A rule that could never match is rejected, because a denial would
+/// silently deny nothing.
+fn to_add(rule: &Rule, permission: i8) -> Result<Vec<Acl>> {
+    let user = principal::checked_user(&rule.name)?;
+    let acls = entries(rule, &format!("User:{user}"), permission)?;
+    match acls.iter().find_map(mistake) {
+        Some(mistake) => bail!("{mistake}"),
+        None => Ok(acls),
+    }
+}
+
+/// Every ACL that `acl list` shows as this rule, and the forms in which earlier releases stored the rule.
+fn to_remove(rule: &Rule) -> Result<Vec<Acl>> {
+    let mut acls = Vec::new();
+    for principal in principal::stored_forms(&rule.name) {
+        acls.extend(entries(rule, &principal, ALLOW)?);
+        acls.extend(entries(rule, &principal, DENY)?);
+    }
+    let literal = acls.iter().filter(|acl| acl.pattern_type == PREFIXED).map(|acl| Acl {
+        resource_name: format!("{}*", acl.resource_name),
+        pattern_type: LITERAL,
+        ..acl.clone()
+    });
+    Ok(literal.chain(acls.iter().cloned()).collect())
+}
+
+/// Expands a rule into ACLs, one per resource and operation.
+fn entries(rule: &Rule, principal: &str, permission: i8) -> Result<Vec<Acl>> {
+    let mut acls = Vec::new();
+    for resource in &rule.resources {
+        let (resource_type, name) = match resource.split_once(':') {
+            Some(("topic", name)) => (TOPIC, name),
+            Some(("group", name)) => (GROUP, name),
+            Some(("transaction", name)) => (TRANSACTIONAL_ID, name),
+            None if resource == "cluster" => (CLUSTER, "kafka-cluster"),
+            _ => bail!("{resource} is not of the form topic:NAME, group:NAME or cluster"),
+        };
+        // A lone `*` is Kafka's literal wildcard, not a prefix.
+        let (resource_name, pattern_type) = match name.strip_suffix('*') {
+            Some(prefix) if !prefix.is_empty() => (prefix, PREFIXED),
+            _ => (name, LITERAL),
+        };
+        for action in &rule.actions.0 {
+            let operations = operations(*action, resource_type);
+            if operations.is_empty() {
+                bail!("the action {action:?} does not apply to {resource}");
+            }
+            acls.extend(operations.iter().map(|&operation| Acl {
+                principal: principal.to_owned(),
+                resource_type,
+                resource_name: resource_name.to_owned(),
+                pattern_type,
+                operation,
+                permission,
+                host: rule.host.clone(),
+            }));
+        }
+    }
+    Ok(acls)
+}
+
+/// Kafka's operation codes for an action. Read and Write imply Describe.
+fn operations(action: AclAction, resource_type: i8) -> &'static [i8] {
+    match (action, resource_type) {
+        (AclAction::Produce, TOPIC) => &[4, 5],
+        (AclAction::Produce, TRANSACTIONAL_ID) => &[4],
+        (AclAction::Consume, TOPIC | GROUP) => &[3],
+        (AclAction::Produce | AclAction::Consume, _) => &[],
+        (AclAction::All, _) => &[2],
+        (AclAction::Read, _) => &[3],
+        (AclAction::Write, _) => &[4],
+        (AclAction::Create, _) => &[5],
+        (AclAction::Delete, _) => &[6],
+        (AclAction::Alter, _) => &[7],
+        (AclAction::Describe, _) => &[8],
+        (AclAction::ClusterAction, _) => &[9],
+        (AclAction::DescribeConfigs, _) => &[10],
+        (AclAction::AlterConfigs, _) => &[11],
+        (AclAction::IdempotentWrite, _) => &[12],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Parser, ValueEnum};
+
+    use super::*;
+    use crate::args::Command;
+    use client::acl_words::allowing;
+    use client::acl_words::place;
+
+    #[derive(Parser)]
+    struct Cli {
+        #[command(subcommand)]
+        command: Command,
+    }
+
+    #[test]
+    fn the_console_knows_the_actions_of_the_command() {
+        let values = AclAction::value_variants().iter().filter_map(ValueEnum::to_possible_value);
+        let names: Vec<_> = values.map(|it| it.get_name().to_owned()).collect();
+        assert_eq!(names, client::acl_words::ACTIONS);
+    }
+
+    fn rule(line: &str) -> Result<Rule> {
+        let line = ["odradek", "acl", "allow"].into_iter().chain(line.split(' '));
+        let Command::Acl(AclCommand::Allow(rule)) = Cli::try_parse_from(line)?.command else {
+            panic!("it allows")
+        };
+        Ok(rule)
+    }
+
+    fn typed(line: &str) -> Result<Vec<(i8, String, i8)>> {
+        let entries = to_add(&rule(line)?, ALLOW)?.into_iter();
+        Ok(entries.map(|acl| (acl.operation, place(&acl), acl.pattern_type)).collect())
+    }
+
+    #[test]
+    fn plain_words_become_kafkas_entries() {
+        let of = |text: &str| text.to_owned();
+        assert_eq!(
+            typed("alice produce topic:orders").expect("valid"),
+            [(4, of("topic:orders"), LITERAL), (5, of("topic:orders"), LITERAL)]
+        );
+        assert_eq!(
+            typed("bob consume,describe topic:o-* group:*").expect("valid"),
+            [
+                (3, of("topic:o-*"), PREFIXED),
+                (8, of("topic:o-*"), PREFIXED),
+                (3, of("group:*"), LITERAL),
+                (8, of("group:*"), LITERAL),
+            ]
+        );
+        for wrong in ["a produce orders", "a consume cluster", "a fly topic:t", "a read"] {
+            assert!(typed(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn the_command_for_a_denial_allows_no_more_than_was_denied() {
+        let words = allowing("User:-a", "DESCRIBE_CONFIGS", "TOPIC", "t").expect("a command");
+        let allowed = typed(&words[2..].join(" ")).expect("valid");
+        assert_eq!(allowed, [(10, "topic:t".to_owned(), LITERAL)]);
+        let long = "g".repeat(255);
+        for (principal, operation, name) in [
+            ("User:a", "READ", "*"),
+            ("User:a", "READ", "g*"),
+            ("User:*", "READ", "g"),
+            ("User:a", "READ", "g\n"),
+            ("User:a", "READ", &*long),
+            ("User:a", "LOGIN", "g"),
+        ] {
+            assert_eq!(allowing(principal, operation, "GROUP", name), None, "{principal} {name}");
+        }
+    }
+
+    #[test]
+    fn what_could_never_match_is_rejected_and_can_be_removed() {
+        let denial = to_add(&rule("User:anna read topic:t").expect("a rule"), DENY);
+        assert_eq!(denial.expect("valid")[0].principal, "User:anna");
+        for (line, principal, name) in [
+            ("User:User:anna read topic:t", "User:User:anna", "t"),
+            ("Group:ops read topic:t", "Group:ops", "t"),
+            ("anna read topic:a,b", "User:anna", "a,b"),
+            ("anna read group:*-prod", "User:anna", "*-prod"),
+            ("anna read topic:a/*", "User:anna", "a/*"),
+        ] {
+            let rule = rule(line).expect(line);
+            assert!(to_add(&rule, DENY).is_err(), "{line}");
+            let is_it = |acl: &Acl| acl.principal == principal && acl.resource_name == name;
+            assert!(to_remove(&rule).expect(line).iter().any(is_it), "{line}");
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! `odradek group …`: lists, describes, resets and deletes groups of any type.
+
+mod lag;
+mod reset;
+
+use anyhow::Result;
+use client::gaps::Gaps;
+use client::groups::{self, Group, Groups, Kind};
+use client::partitions::in_short;
+use operations::words::count;
+
+use super::table::print;
+use crate::args::{Bootstrap, GroupCommand};
+
+/// Runs one of the group commands.
+pub(crate) fn run(command: GroupCommand) -> Result<()> {
+    match command {
+        GroupCommand::List { bootstrap, state, kind } => {
+            list(&mut briefly(&bootstrap)?, &state, &kind)
+        }
+        GroupCommand::Describe { bootstrap, groups: names, seconds } => {
+            let (mut groups, mut gaps) = (briefly(&bootstrap)?, Gaps::default());
+            for name in &names {
+                describe(&mut groups, name, lag::shows_seconds(seconds), &mut gaps);
+            }
+            gaps.finish()
+        }
+        GroupCommand::Members { bootstrap, group } => members(&mut briefly(&bootstrap)?, &group),
+        GroupCommand::Lag { bootstrap, groups: names, seconds } => {
+            lag::run(&mut briefly(&bootstrap)?, names, lag::shows_seconds(seconds))
+        }
+        GroupCommand::Reset(args) => reset::run(&mut groups(&args.bootstrap)?, &args),
+        GroupCommand::Delete { bootstrap, groups: names } => {
+            let mut groups = groups(&bootstrap)?;
+            names.iter().try_for_each(|group| {
+                groups.delete(group)?;
+                println!("Deleted group {group}.");
+                Ok(())
+            })
+        }
+    }
+}
+
+fn groups(bootstrap: &Bootstrap) -> Result<Groups> {
+    Ok(Groups::of(bootstrap.connect()?))
+}
+
+/// For the commands that only read.
+fn briefly(bootstrap: &Bootstrap) -> Result<Groups> {
+    let mut cluster = bootstrap.connect_briefly()?;
+    // If this shows that coordinators are offline, they are not waited for.
+    cluster.topics()?;
+    Ok(Groups::of(cluster))
+}
+
+fn list(groups: &mut Groups, states: &[String], kinds: &[String]) -> Result<()> {
+    let [states, kinds] = [states, kinds].map(|list| list.iter().map(String::as_str).collect());
+    let (states, kinds): (Vec<&str>, Vec<&str>) = (states, kinds);
+    let mut gaps = Gaps::default();
+    let rows = groups::list_known(groups.cluster(), &states, &kinds, &mut gaps)?.into_iter();
+    let rows = rows.map(|it| vec![it.group, it.kind, it.protocol_type, it.state]);
+    print(&["GROUP", "KIND", "PROTOCOL-TYPE", "STATE"], rows.collect());
+    gaps.finish()
+}
+
+fn describe(groups: &mut Groups, name: &str, with_seconds: bool, gaps: &mut Gaps) {
+    let Some((group, rows)) = lag::known_progress(groups, name, gaps) else { return };
+    summarize(name, &group);
+    let ages = match with_seconds {
+        true => lag::seconds(groups.cluster(), &rows.iter().collect::<Vec<_>>()),
+        false => vec![None; rows.len()],
+    };
+    let head = ["TOPIC", "PARTITION", "OFFSET", "END", "LAG", "MEMBER", "HOST", "SECONDS"];
+    let head = &head[..head.len() - usize::from(!with_seconds)];
+    let rows = rows.into_iter().zip(ages).map(|(row, age)| {
+        let member = row.member.and_then(|index| group.members.get(index));
+        let readers = group.members.iter().filter(|it| it.has.binary_search(&row.at).is_ok());
+        let (reader, host) = match member {
+            Some(_) if group.kind == Kind::Share && readers.count() > 1 => ("several", "-"),
+            Some(member) => (&*member.id, &*member.host),
+            None => ("-", "-"),
+        };
+        let cells = [
+            row.at.topic.clone(),
+            row.at.partition.to_string(),
+            or_dash(row.committed.map(|(offset, _)| offset)),
+            or_dash(row.end),
+            or_dash(row.lag()),
+            reader.to_owned(),
+            host.to_owned(),
+            or_dash(age),
+        ];
+        cells[..head.len()].to_vec()
+    });
+    print(head, rows.collect());
+}
+
+fn members(groups: &mut Groups, name: &str) -> Result<()> {
+    let group = groups.describe_any(name)?;
+    summarize(name, &group);
+    let rows = group.members.into_iter().map(|member| {
+        let epoch = or_dash(member.modern.as_ref().map(|modern| modern.epoch));
+        let has = if member.has.is_empty() { "-".to_owned() } else { in_short(&member.has) };
+        let instance = member.instance.unwrap_or_else(|| "-".to_owned());
+        vec![member.id, instance, member.client, member.host, epoch, has]
+    });
+    let rows = rows.collect();
+    print(&["MEMBER", "INSTANCE", "CLIENT", "HOST", "EPOCH", "ASSIGNMENT"], rows);
+    Ok(())
+}
+
+/// Prints a one-line summary of a group.
+fn summarize(name: &str, group: &Group) {
+    let kind = group.kind.name();
+    let assignor = if group.assignor.is_empty() { "none" } else { &group.assignor };
+    println!(
+        "{name} is {}: {kind} group of {}, assignor {assignor}, coordinator {} ({})",
+        group.state,
+        count(group.members.len(), "member", "members"),
+        group.coordinator.id,
+        group.coordinator.host_port
+    );
+}
+
+fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}

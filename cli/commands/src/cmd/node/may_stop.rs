@@ -1,0 +1,39 @@
+//! `odradek node may-stop`: whether clients would be served as before without a node.
+
+use std::process::ExitCode;
+
+use anyhow::{Error, Result};
+use operations::status::Stop;
+use operations::words::printable;
+
+use crate::args::Nodes;
+use crate::cmd::status::Wait;
+
+pub(super) fn run(nodes: &Nodes, id: i32, wait: Option<Option<u32>>) -> Result<ExitCode> {
+    let (mut observer, mut wait) = (nodes.observer()?, Wait::new(wait));
+    loop {
+        let (survey, status) = match observer.observe(0) {
+            Ok(seen) => seen,
+            Err(error) if wait.is_over() => return Err(error),
+            Err(error) => {
+                wait.pause(&format!("{error:#}"));
+                continue;
+            }
+        };
+        let reasons = match status.may_stop(&survey, id).map_err(Error::msg)? {
+            Stop::Breaks(reasons) => reasons,
+            harmless => {
+                let note = if harmless == Stop::DownAlready { ": it is down already" } else { "" };
+                println!("Node {id} may be stopped{note}.");
+                return Ok(ExitCode::SUCCESS);
+            }
+        };
+        if wait.is_over() {
+            println!("Node {id} may not be stopped now:");
+            reasons.iter().for_each(|reason| println!("  {}", printable(reason)));
+            println!("odradek status shows what to do about it.");
+            return Ok(ExitCode::FAILURE);
+        }
+        wait.pause(&reasons.join("; "));
+    }
+}

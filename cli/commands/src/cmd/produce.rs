@@ -1,0 +1,80 @@
+//! `odradek produce`: sends lines of input as records.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use client::configs::key_values;
+use client::escape::unescape;
+use client::lines::{Pace, send_json, send_text};
+use client::producer::{Producer, ProducerOptions};
+use engine::compress::{Codec as BatchCodec, Compression};
+
+use crate::args::{Acks, Codec, ProduceArgs};
+
+/// Sends every line of the input as a record.
+pub(crate) fn run(args: &ProduceArgs) -> Result<()> {
+    let input: Box<dyn BufRead + Send> = match &args.file {
+        Some(path) => {
+            let file =
+                File::open(path).with_context(|| format!("can't read {}", path.display()))?;
+            Box::new(BufReader::with_capacity(1 << 20, file))
+        }
+        None => Box::new(BufReader::new(io::stdin())),
+    };
+    let options = ProducerOptions {
+        acks: match args.acks {
+            Acks::All => -1,
+            Acks::Leader => 1,
+            Acks::None => 0,
+        },
+        compression: args.compression.into(),
+        batch_bytes_max: args.batch_size,
+        ..Default::default()
+    };
+    let cluster = args.bootstrap.connect()?;
+    let mut producer = Producer::new(cluster, &args.topic, options)?;
+    let headers = key_values(&args.headers)?;
+    let headers: Vec<_> = headers.iter().map(|(k, v)| (k.as_bytes(), Some(v.as_bytes()))).collect();
+    let separator = args.key_separator.as_deref().map(separator).transpose()?;
+    let null = args.null_marker.as_deref().map(str::as_bytes);
+    let pace = Pace {
+        linger: LINGER,
+        partition: args.partition,
+        headers: &headers,
+        progress: args.progress,
+    };
+    if args.json {
+        send_json(input, &mut producer, pace)?;
+    } else {
+        send_text(input, &mut producer, pace, separator.as_deref(), null)?;
+    }
+    if args.progress {
+        eprintln!("\r{} records sent", producer.records_sent());
+    }
+    Ok(())
+}
+
+impl From<Codec> for Compression {
+    fn from(codec: Codec) -> Self {
+        Self::new(match codec {
+            Codec::None => BatchCodec::None,
+            Codec::Gzip => BatchCodec::Gzip,
+            Codec::Snappy => BatchCodec::Snappy,
+            Codec::Lz4 => BatchCodec::Lz4,
+            Codec::Zstd => BatchCodec::Zstd,
+        })
+    }
+}
+
+/// Parses the value of `--key-separator`.
+fn separator(text: &str) -> Result<Vec<u8>> {
+    if text.is_empty() {
+        bail!("--key-separator is empty; leave it out for values without keys");
+    }
+    unescape(text).context("--key-separator")
+}
+
+/// How long a record waits for others before it is sent.
+const LINGER: Duration = Duration::from_millis(5);

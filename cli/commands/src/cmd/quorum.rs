@@ -1,0 +1,166 @@
+//! `odradek quorum …`: describes, changes and recovers the controller quorum.
+
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use client::cluster::{Cluster, Topic};
+use client::conn::Access;
+use client::facts;
+use client::quorum::{self, Quorum, Replica};
+use operations::survey::{Facts, Survey};
+
+use super::recover::{self, Recovered};
+use super::table::print;
+use crate::args::QuorumCommand;
+
+/// Runs one of the quorum commands.
+pub(crate) fn run(command: QuorumCommand) -> Result<()> {
+    match command {
+        QuorumCommand::Describe { bootstrap } => describe(bootstrap.access()?),
+        QuorumCommand::Add { bootstrap, nodes } => {
+            let mut cluster = bootstrap.connect()?;
+            for node in nodes {
+                match quorum::add(&mut cluster, node)? {
+                    true => println!("Controller {node} votes again, with its new disk."),
+                    false => println!("Controller {node} votes."),
+                }
+            }
+            // The votes are given, whether or not the topics can be listed.
+            name_single_copies(&cluster.topics().unwrap_or_default());
+            Ok(())
+        }
+        QuorumCommand::Remove { bootstrap, nodes } => {
+            let mut cluster = bootstrap.connect()?;
+            nodes.iter().try_for_each(|node| {
+                quorum::remove(&mut cluster, *node)?;
+                println!("Controller {node} votes no more.");
+                Ok(())
+            })
+        }
+        QuorumCommand::Recover { data, others_are_lost } => {
+            ensure!(
+                others_are_lost,
+                "nothing was changed: recovery loses the metadata that only other controllers \
+                 have. If they are permanently lost, confirm with --others-are-lost; if not, \
+                 start a majority of them"
+            );
+            let Recovered { node, end, file, set_aside } = recover::run(&data)?;
+            for kept in set_aside {
+                println!("The log is cut at a damaged batch. Kept as it was: {}", kept.display());
+            }
+            println!(
+                "Controller {node} is the only voter from its next start on, with the metadata up to offset {end}.\n\
+                 Delete __cluster_metadata-0 and odradek-core-0.checkpoint on the other controllers before they \
+                 start again. The new voter set is in {}.",
+                file.display()
+            );
+            Ok(())
+        }
+    }
+}
+
+fn describe(access: Access) -> Result<()> {
+    // DescribeQuorum would wait for a leader, so first find out whether there is one.
+    let leaderless = |it: &Survey| !it.has_controller && !it.quorum.voters.is_empty();
+    let mut survey = facts::survey(&access, 0, SURVEY_LIMIT).ok();
+    if survey.as_ref().is_some_and(leaderless) {
+        thread::sleep(ELECTION);
+        survey = facts::survey(&access, 0, SURVEY_LIMIT).ok().or(survey);
+    }
+    let survey = survey.unwrap_or_default();
+    if leaderless(&survey) {
+        return describe_without_leader(&survey);
+    }
+    let quorum = match quorum::describe(&mut Cluster::connect_briefly(access.clone())?) {
+        Ok(quorum) => quorum,
+        // A leader notices only after some seconds that it has lost its majority.
+        Err(error) => {
+            let now = facts::survey(&access, 0, SURVEY_LIMIT).ok().filter(leaderless);
+            return describe_without_leader(&now.ok_or(error)?);
+        }
+    };
+    print(HEADS, quorum.replicas.iter().map(|replica| row(&quorum, replica, &survey)).collect());
+    Ok(())
+}
+
+/// Prints the voters as a node without a leader knows them, and fails.
+fn describe_without_leader(survey: &Survey) -> Result<()> {
+    let (voters, mut reachable) = (&survey.quorum.voters, 0);
+    let mut rows = Vec::new();
+    for voter in voters {
+        let has_disk =
+            |it: &Facts| voter.directory.is_zero() || it.quorum.directory == voter.directory;
+        let seen = match survey.nodes.get(&voter.id) {
+            Some(Ok(facts)) if has_disk(facts) => {
+                reachable += 1;
+                "responds".to_owned()
+            }
+            Some(Ok(_)) => "has another disk".to_owned(),
+            Some(Err(missing)) => missing.to_string(),
+            None => "?".to_owned(),
+        };
+        let (id, address) = (voter.id.to_string(), voter.address.clone());
+        rows.push(vec![id, "voter".into(), "?".into(), seen, address, voter.directory.to_string()]);
+    }
+    print(HEADS, rows);
+    bail!(
+        "the quorum has no leader, so these are the voters that node {} knows: {reachable} of {} \
+         can vote, and {} are needed. Start the others; if they are lost for good, see `odradek \
+         quorum recover --help`",
+        survey.source,
+        voters.len(),
+        voters.len() / 2 + 1
+    )
+}
+
+/// Voters protect only the metadata, which a user who has just added some may not expect.
+fn name_single_copies(topics: &[Topic]) {
+    let is_single = |topic: &&Topic| topic.partitions.iter().any(|it| it.replicas.len() == 1);
+    let names: Vec<_> = topics.iter().filter(is_single).map(|topic| &*topic.name).collect();
+    if names.is_empty() {
+        return;
+    }
+    let more = names.len().saturating_sub(NAMES_MAX);
+    println!(
+        "These topics still have one copy, and fail with its broker: {}{}.\n\
+         Give each more with: odradek topic alter NAME --replication-factor 3",
+        names[..names.len() - more].join(", ").escape_debug(),
+        if more > 0 { format!(" and {more} more") } else { String::new() }
+    );
+}
+
+fn row(quorum: &Quorum, replica: &Replica, survey: &Survey) -> Vec<String> {
+    let role = match replica.votes {
+        true if replica.id == quorum.leader => "leader",
+        true => "voter",
+        false => "observer",
+    };
+    let behind = match replica.end {
+        -1 => "?".to_owned(),
+        end => (quorum.end() - end).max(0).to_string(),
+    };
+    let seen = match replica.seen_ms {
+        -1 => "never".to_owned(),
+        at => format!("{} ms ago", (quorum.now_ms() - at).max(0)),
+    };
+    // An observer that is only a broker has no controller listener.
+    let as_broker = || Some(survey.registered(replica.id)?.address.clone());
+    let address = replica.listeners.first().map(|it| it.address()).or_else(as_broker);
+    let address = address.unwrap_or_else(|| "?".to_owned());
+    vec![
+        replica.id.to_string(),
+        role.to_owned(),
+        behind,
+        seen,
+        address,
+        replica.directory.to_string(),
+    ]
+}
+
+const HEADS: &[&str] = &["NODE", "ROLE", "BEHIND", "SEEN", "ADDRESS", "DIRECTORY"];
+const SURVEY_LIMIT: Duration = Duration::from_millis(1500);
+/// How long an election takes after a leader's process has ended.
+const ELECTION: Duration = Duration::from_millis(400);
+/// The most topics that are named.
+const NAMES_MAX: usize = 20;

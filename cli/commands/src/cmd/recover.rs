@@ -1,0 +1,262 @@
+//! `odradek quorum recover`: recovers from the permanent loss of a majority of the controllers. The
+//! remaining stopped node becomes the only voter, with the metadata that it has.
+//!
+//! The command writes a snapshot at the log end that names only this voter. It sets a damaged end
+//! of the log aside, and deletes the files that would make the node wait for other voters.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Write};
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, Result, bail, ensure};
+use engine::batch::header::{BatchView, Batches, is_zero_header};
+use engine::dir_id::MetadataPointer;
+use engine::ids::{BrokerId, Offset};
+use engine::log::dir::MetaProperties;
+use engine::rt::FileLock;
+use replication::image::{LevelRange, Loader};
+use replication::quorum::{SnapshotId, Voter, VoterSet, snapshot};
+use replication::record::{self, Content};
+
+/// The result of a recovery.
+pub(crate) struct Recovered {
+    /// The only voter from now on.
+    pub(crate) node: i32,
+    /// The end offset of the recovered metadata.
+    pub(crate) end: i64,
+    /// The snapshot file that names the new voter set.
+    pub(crate) file: PathBuf,
+    /// The original segments, from the first damaged batch on, which were set aside.
+    pub(crate) set_aside: Vec<PathBuf>,
+}
+
+/// Makes the node of this log directory the only voter.
+pub(crate) fn run(root: &Path) -> Result<Recovered> {
+    let holds_log = root.join(LOG).is_dir();
+    let (shown, strays) = (root.display(), stray_advice(root));
+    let pointer = fs::read(root.join(MetadataPointer::FILE)).ok().filter(|_| !holds_log);
+    if let Some(pointer) = pointer.as_deref().and_then(MetadataPointer::decode) {
+        bail!("{shown} has no {LOG}: name the node's metadata.log.dir, {}", pointer.path.display());
+    }
+    ensure!(holds_log, "{shown} has no {LOG}: name the log directory that does{strays}");
+    let _lock = match FileLock::take(&root.join(".lock")) {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => {
+            bail!("{shown} is in use: stop the node first")
+        }
+        lock => lock.with_context(|| format!("cannot lock {shown}"))?,
+    };
+    let file = root.join(MetaProperties::FILE);
+    let meta = MetaProperties::decode(&file, &fs::read(&file)?)?;
+    let directory = meta.directory_id.with_context(|| {
+        format!("{} has no directory.id: start the node once with a majority", file.display())
+    })?;
+    let dir = root.join(LOG);
+    let metadata = Metadata::read(&dir)?;
+    let end = metadata.end;
+    ensure!(end > Offset::ZERO, "{} holds no metadata{strays}", dir.display());
+    // Leave the endpoints empty. The node then finds its entry outdated when it starts, and writes the voter
+    // set to the log, where other nodes can read it.
+    let kraft_version = LevelRange { min: 0, max: 1 };
+    let voter = Voter { directory, endpoints: Vec::new(), kraft_version };
+    let voters = (1, VoterSet::of_one(BrokerId(meta.node_id), voter));
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
+    let bytes = snapshot::encode(metadata.loader.image(), Some(&voters), now_ms)?;
+    let id = SnapshotId { end, epoch: metadata.epoch };
+    let (file, part) = (dir.join(id.to_string()), dir.join(format!("{id}.part")));
+    let mut written = File::create(&part)?;
+    written.write_all(&bytes)?;
+    written.sync_all()?;
+    fs::rename(&part, &file)?;
+    File::open(&dir)?.sync_all()?;
+    let set_aside = cut(&dir, &metadata.unread, now_ms)?;
+    forget_other_voters(root)?;
+    Ok(Recovered { node: meta.node_id, end: end.0, file, set_aside })
+}
+
+/// Truncates the log at the first damaged batch, and keeps the original segments under other names.
+/// The node would not start with the damage.
+fn cut(dir: &Path, unread: &[(String, usize)], now_ms: i64) -> Result<Vec<PathBuf>> {
+    let mut set_aside = Vec::new();
+    for (index, (name, at)) in unread.iter().enumerate().rev() {
+        let (path, kept) = (dir.join(name), dir.join(format!("{name}.{now_ms}.aside.odradek")));
+        if index == 0 {
+            fs::copy(&path, &kept).with_context(|| kept.display().to_string())?;
+            File::open(&kept)?.sync_all()?;
+            File::open(dir)?.sync_all()?;
+            let segment = File::options().write(true).open(&path)?;
+            segment.set_len(*at as u64)?;
+            segment.sync_all()?;
+        } else {
+            fs::rename(&path, &kept).with_context(|| kept.display().to_string())?;
+        }
+        set_aside.push(kept);
+    }
+    Ok(set_aside)
+}
+
+/// Deletes the files that would make the node treat a shorter log as damaged and wait to fetch it
+/// from a leader.
+fn forget_other_voters(root: &Path) -> Result<()> {
+    for path in WAIT_FILES.map(|name| root.join(name)) {
+        if let Err(error) = fs::remove_file(&path)
+            && error.kind() != ErrorKind::NotFound
+        {
+            return Err(error).with_context(|| format!("cannot remove {}", path.display()));
+        }
+    }
+    Ok(File::open(root)?.sync_all()?)
+}
+
+/// Advice to append to an error if an earlier start set metadata logs aside. Empty if it did not.
+fn stray_advice(root: &Path) -> String {
+    let entries = fs::read_dir(root).into_iter().flatten().flatten();
+    let mut names: Vec<_> = entries.filter_map(|it| it.file_name().into_string().ok()).collect();
+    names.retain(|name| name.starts_with(&format!("{LOG}.")) && name.ends_with("-stray"));
+    if names.is_empty() {
+        return String::new();
+    }
+    names.sort_unstable();
+    format!(
+        ". A start has set a damaged metadata log aside as {}. To recover what lies before the damage, move \
+         {LOG} out of the log directory if it is there, rename the most recent of these to {LOG}, and run this \
+         command again before you start the node",
+        names.join(", ")
+    )
+}
+
+/// All metadata in the directory, committed or not, because no quorum is left to decide that.
+struct Metadata {
+    loader: Loader,
+    end: Offset,
+    epoch: i32,
+    /// The segments from the first damaged batch on, each with the byte at which its unread part begins.
+    unread: Vec<(String, usize)>,
+}
+
+impl Metadata {
+    fn read(dir: &Path) -> Result<Self> {
+        let mut names: Vec<String> = Vec::new();
+        for entry in fs::read_dir(dir)? {
+            names.extend(entry?.file_name().into_string());
+        }
+        names.sort_unstable();
+        let newest = names.iter().filter_map(|name| SnapshotId::parse(name)).max();
+        let (loader, id) = match newest {
+            Some(id) => {
+                let read = snapshot::decode(id, &fs::read(dir.join(id.to_string()))?)?;
+                (Loader::new(read.image), id)
+            }
+            None => (Loader::default(), SnapshotId::EMPTY_LOG),
+        };
+        let mut metadata = Self { loader, end: id.end, epoch: id.epoch, unread: Vec::new() };
+        names.retain(|name| name.ends_with(".log"));
+        // Skip the segments that the snapshot covers, whether or not they are damaged.
+        let last_replaced = format!("{:020}.log", id.end.0);
+        let needed = names.partition_point(|name| *name <= last_replaced).saturating_sub(1);
+        for name in names.into_iter().skip(needed) {
+            let path = dir.join(&name);
+            let damage = match metadata.unread.is_empty() {
+                true => metadata.segment(&fs::read(&path)?),
+                false => Ok(Some(0)),
+            };
+            let damage = damage.with_context(|| path.display().to_string())?;
+            metadata.unread.extend(damage.map(|at| (name, at)));
+        }
+        Ok(metadata)
+    }
+
+    /// Applies the batches of one segment. Returns the position of the first damaged batch, if any.
+    fn segment(&mut self, bytes: &[u8]) -> Result<Option<usize>> {
+        let (mut batches, mut next) = (Batches::new(bytes), None);
+        loop {
+            let at = batches.position();
+            let batch = match batches.next() {
+                None => return Ok(None),
+                // Segments are preallocated, so zeros mark the end.
+                Some(Err(_)) if is_zero_header(&bytes[at..]) => return Ok(None),
+                Some(Err(_)) => return Ok(Some(at)),
+                Some(Ok(batch)) => batch,
+            };
+            let follows = next.is_none_or(|next| next == batch.base_offset);
+            let is_replaced = batch.next_offset() <= self.end;
+            if !(follows && (is_replaced || batch.base_offset == self.end && self.take(&batch)?)) {
+                return Ok(Some(at));
+            }
+            next = Some(batch.next_offset());
+        }
+    }
+
+    fn take(&mut self, batch: &BatchView<'_>) -> Result<bool> {
+        let Ok(opened) = record::open(batch) else { return Ok(false) };
+        match opened.content {
+            Content::Metadata(records) => self.loader.apply_records(opened.info, &records)?,
+            Content::Control(_) => self.loader.skip_control(opened.info, opened.end),
+        }
+        (self.end, self.epoch) = (opened.end, opened.info.epoch);
+        Ok(true)
+    }
+}
+
+const LOG: &str = "__cluster_metadata-0";
+const WAIT_FILES: [&str; 2] = ["odradek-metadata-end", "odradek-no-vote"];
+
+#[cfg(test)]
+mod tests {
+    use engine::ids::LeaderEpoch;
+    use replication::record::{BatchPlace, ControlRecord};
+    use wire::record::control::KRaftVersionRecord;
+
+    use super::*;
+
+    const SEGMENT: &str = "00000000000000000000.log";
+
+    fn directory(log: &[u8]) -> tempfile::TempDir {
+        let root = tempfile::tempdir().expect("a directory");
+        let meta = "version=1\nnode.id=1\ncluster.id=AAAAAAAAAAAAAAAAAAAAAg\ndirectory.id=zOCx0bKmQ0eY3Jt1dKqL9w\n";
+        fs::write(root.path().join(MetaProperties::FILE), meta).expect("writable");
+        fs::create_dir(root.path().join(LOG)).expect("writable");
+        fs::write(root.path().join(LOG).join(SEGMENT), log).expect("writable");
+        for name in WAIT_FILES {
+            fs::write(root.path().join(name), "L").expect("writable");
+        }
+        root
+    }
+
+    fn batch(base: i64) -> Vec<u8> {
+        let place = BatchPlace { base: Offset(base), epoch: LeaderEpoch(1), timestamp_ms: 1 };
+        let record = ControlRecord::KRaftVersion(KRaftVersionRecord { k_raft_version: 1 });
+        record::control_batch(place, &[record]).expect("a batch")
+    }
+
+    #[test]
+    fn a_damaged_last_batch_is_set_aside_and_nothing_waits_for_other_voters() {
+        let mut log = [batch(0), batch(1)].concat();
+        log[batch(0).len() + 65] ^= 4;
+        let root = directory(&log);
+        let recovered = run(root.path()).expect("recovered");
+        assert_eq!(recovered.end, 1);
+        assert_eq!(fs::read(root.path().join(LOG).join(SEGMENT)).expect("there"), batch(0));
+        assert_eq!(fs::read(&recovered.set_aside[0]).expect("kept"), log);
+        assert_eq!(WAIT_FILES.map(|name| root.path().join(name).exists()), [false; 2]);
+    }
+
+    #[test]
+    fn the_directory_of_a_running_node_is_rejected() {
+        let root = directory(&batch(0));
+        let _held = FileLock::take(&root.path().join(".lock")).expect("as a node locks it");
+        let error = run(root.path()).err().expect("locked").to_string();
+        assert!(error.contains("stop the node first"), "{error}");
+        assert_eq!(WAIT_FILES.map(|name| root.path().join(name).exists()), [true; 2]);
+    }
+
+    #[test]
+    fn an_empty_log_names_the_one_that_was_set_aside() {
+        let (root, stray) = (directory(&[]), format!("{LOG}.0a1b-stray"));
+        fs::create_dir(root.path().join(&stray)).expect("writable");
+        let error = run(root.path()).err().expect("nothing to recover").to_string();
+        assert!(error.contains(&stray) && error.contains("rename"), "{error}");
+        assert_eq!(WAIT_FILES.map(|name| root.path().join(name).exists()), [true; 2]);
+    }
+}

@@ -1,0 +1,39 @@
+//! The web console: a Kafka client that acts as the user who has logged in, and has no rights of
+//! its own.
+//!
+//! ```text
+//! server ─▶ guard ─▶ dispatch ─▶ login ─▶ pages ─▶ view ─▶ HTML or JSON
+//!                                           └─▶ viewer: cache ─▶ client ─▶ the cluster
+//! ```
+//!
+//! `server` does the I/O on one thread, and runs each request on one of a few others. It shares
+//! nothing with the broker's cores, and sends no request to the cluster while no page is open.
+
+mod action;
+mod assets;
+mod cache;
+mod claim;
+mod dispatch;
+mod failure;
+mod guard;
+mod http;
+mod login;
+mod mechanisms;
+mod node;
+mod pages;
+mod readers;
+mod request;
+mod response;
+mod server;
+mod sessions;
+mod settings;
+mod snapshot;
+mod state;
+mod url;
+mod view;
+mod viewer;
+
+pub use self::claim::Claim;
+pub use self::node::{NodeConsole, Unusable};
+pub use self::server::Listener;
+pub use self::settings::{Alone, DEFAULT_ADDRESS, Settings};

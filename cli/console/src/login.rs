@@ -1,0 +1,166 @@
+//! Logins. The cluster checks each password, and the console keeps it in memory for the session,
+//! because every connection to a broker logs in again.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use base64::Engine;
+use client::cluster::Cluster;
+use config::client::ClientLogin;
+use hyper::StatusCode;
+use hyper::header::{self, HeaderMap};
+use maud::html;
+
+use crate::failure::{Failure, status_of};
+use crate::http::{HttpResponse, header_text, with_header};
+use crate::request::Request;
+use crate::response::{Response, finish};
+use crate::state::Console;
+use crate::url::Url;
+use crate::view::Page;
+use crate::viewer::Viewer;
+
+/// Gives the request its viewer. Returns a response instead if it is one of logging in or out.
+pub(crate) fn admit(
+    headers: &HeaderMap,
+    peer: IpAddr,
+    request: &mut Request<'_>,
+) -> Result<Option<HttpResponse>> {
+    let console = request.console;
+    if console.settings.mechanisms.is_empty() {
+        return Ok(None);
+    }
+    let token = console.sessions.token(headers);
+    match (request.path.first().map(String::as_str), request.is_post) {
+        (Some("login"), false) => return Ok(Some(finish(request, form(request, None).into()))),
+        (Some("login"), true) => return Ok(Some(submit(request, peer, token))),
+        (Some("logout"), true) => {
+            console.sessions.end(token);
+            let response = finish(request, Response::Redirect(Url::of(&["login"])));
+            return Ok(Some(with_cookie(console, response, None)));
+        }
+        _ => {}
+    }
+    if let Some(viewer) = token.and_then(|token| console.sessions.resume(token)) {
+        request.viewer = viewer;
+    } else if let Some((user, password)) = basic(headers) {
+        // A caller who is locked out must not learn that a guess is right.
+        console.sessions.attempts.check(peer, &user)?;
+        request.viewer = match console.sessions.known(&user, &password) {
+            Some(viewer) => viewer,
+            None => log_in(console, peer, &user, &password)?,
+        };
+    } else {
+        let text = "The cluster requires a login; give a user's name and password (curl -u NAME)";
+        return Err(Failure(StatusCode::UNAUTHORIZED, text.to_owned()).into());
+    }
+    Ok(None)
+}
+
+/// The response to a request without a login, or with one that the cluster no longer accepts.
+pub(crate) fn rejected(
+    headers: &HeaderMap,
+    request: &mut Request<'_>,
+    error: &anyhow::Error,
+) -> HttpResponse {
+    request.console.sessions.revoke(&request.viewer);
+    request.viewer = Arc::clone(&request.console.anonymous);
+    if request.wants_json || headers.contains_key(header::AUTHORIZATION) {
+        let page = Page::new("Log in").failed(StatusCode::UNAUTHORIZED, error);
+        let response = finish(request, page.into());
+        return with_header(response, header::WWW_AUTHENTICATE, "Basic realm=\"Odradek\"");
+    }
+    let next = if request.is_post { request.path_url() } else { request.url_without(&[]) };
+    finish(request, Response::Redirect(Url::of(&["login"]).with("next", next)))
+}
+
+fn submit(request: &Request<'_>, peer: IpAddr, old_token: Option<&str>) -> HttpResponse {
+    let [user, password] =
+        ["user", "password"].map(|it| request.params.get(it).unwrap_or_default());
+    match log_in(request.console, peer, user, password) {
+        Ok(viewer) => {
+            request.console.sessions.end(old_token);
+            let token = request.console.sessions.begin(viewer);
+            let next = request.params.get("next").and_then(Url::local);
+            let response = finish(request, Response::Redirect(next.unwrap_or(Url::of(&[]))));
+            with_cookie(request.console, response, Some(&token))
+        }
+        Err(error) => finish(request, form(request, Some(&error)).into()),
+    }
+}
+
+/// Tries the password with each mechanism, because a user may have credentials for only one.
+fn log_in(console: &Console, peer: IpAddr, user: &str, password: &str) -> Result<Arc<Viewer>> {
+    let is_usable = |text: &str| (1..=BYTES_MAX).contains(&text.len()) && !text.contains('\0');
+    ensure!(
+        is_usable(user) && is_usable(password),
+        "Give a user name and a password, each of up to {BYTES_MAX} bytes"
+    );
+    console.sessions.attempts.begin(peer, user)?;
+    let mut access = console.anonymous.access();
+    for mechanism in console.mechanisms.for_user(user) {
+        access.security.login = Some(ClientLogin {
+            mechanism,
+            user: user.to_owned(),
+            password: password.to_owned().into(),
+            ..ClientLogin::default()
+        });
+        match Cluster::connect_briefly(access.clone()) {
+            Err(error) if status_of(&error) == StatusCode::UNAUTHORIZED => {}
+            outcome => {
+                console.sessions.attempts.excuse(peer, user);
+                outcome?;
+                console.mechanisms.accepted(user, mechanism);
+                return console.sessions.viewer(access, password);
+            }
+        }
+    }
+    tracing::info!(target: "console", %peer, ?user, "a login at the console failed");
+    Err(Failure(StatusCode::UNAUTHORIZED, "The user name or password is wrong".to_owned()).into())
+}
+
+/// The user and password of HTTP Basic authentication.
+fn basic(headers: &HeaderMap) -> Option<(String, String)> {
+    let (scheme, encoded) = header_text(headers, header::AUTHORIZATION)?.split_once(' ')?;
+    let bytes = base64::engine::general_purpose::STANDARD.decode(encoded.trim()).ok()?;
+    let (user, password) = std::str::from_utf8(&bytes).ok()?.split_once(':')?;
+    scheme.eq_ignore_ascii_case("basic").then(|| (user.to_owned(), password.to_owned()))
+}
+
+/// Sets the session's cookie, or removes it.
+fn with_cookie(console: &Console, response: HttpResponse, token: Option<&str>) -> HttpResponse {
+    let (name, value) = (&console.sessions.cookie, token.unwrap_or_default());
+    let secure = if console.settings.https.is_some() { "; Secure" } else { "" };
+    let ends = if token.is_none() { "; Max-Age=0" } else { "" };
+    // With `Lax`, a link in a chat or an alert opens its page. `guard` stops other sites' forms.
+    let cookie = format!("{name}={value}; Path=/; HttpOnly; SameSite=Lax{secure}{ends}");
+    with_header(response, header::SET_COOKIE, &cookie)
+}
+
+fn form(request: &Request<'_>, error: Option<&anyhow::Error>) -> Page {
+    let mut page = Page::new("Log in").about(html! {
+        "Use a user of the cluster. Its ACLs decide what you can see and change."
+    });
+    if let Some(error) = error {
+        page = page.failed(status_of(error), error);
+    }
+    page.html(html! {
+        form.card.change method="post" action="/login" {
+            input type="hidden" name="next" value=[request.params.get("next")];
+            .field {
+                label for="user" { "User" }
+                input #user name="user" value=[request.params.get("user")] required autofocus
+                    autocomplete="username" autocapitalize="none";
+            }
+            .field {
+                label for="password" { "Password" }
+                input #password type="password" name="password" required
+                    autocomplete="current-password";
+            }
+            .buttons { button.primary { "Log in" } }
+        }
+    })
+}
+
+const BYTES_MAX: usize = 1024;

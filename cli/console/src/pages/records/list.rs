@@ -1,0 +1,338 @@
+//! The list of a topic's records.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use client::producer::partition_of_key;
+use maud::{Markup, html};
+use operations::words::{size, some};
+use serde_json::{Value, json};
+
+use super::filter::REGEX_BYTES_MAX;
+use super::lane::Lane;
+use super::log::Log;
+use super::query::{LANES_MAX, Query, STARTS, Start};
+use super::row::Row;
+use super::scan::Scan;
+use super::{export, value};
+use crate::failure::status_of;
+use crate::pages::topics::frame;
+use crate::request::Request;
+use crate::response::Response;
+use crate::url::Url;
+use crate::view::cell::{self, grouped};
+use crate::view::{Form, Page, Tone, command_line};
+
+/// What one request has read.
+struct Found {
+    query: Query,
+    scan: Scan,
+    lanes: Vec<Lane>,
+    rows: Vec<Row>,
+    partition_count: usize,
+    /// The first partition with records that is beyond this view.
+    next_partition: Option<i32>,
+}
+
+pub(crate) fn list(request: &Request<'_>, topic: &str) -> Result<Response> {
+    let page = frame(topic).button("Send a record", Url::of(&["topics", topic, "send"]));
+    let format = request.params.get("download");
+    let is_exact = request.wants_json || format.is_some();
+    let mut log = Log::open(request, topic)?;
+    let found = match read(request, &mut log, is_exact) {
+        Ok(found) => found,
+        Err(error) if is_exact => return Err(error),
+        Err(error) => return Ok(page.failed(status_of(&error), &error).html(form(request)).into()),
+    };
+    if let Some(format) = format {
+        let is_partial = found.scan.is_cut || !log.missing.is_empty();
+        let stem = format!("{topic}{}", if is_partial { "-partial" } else { "" });
+        return export::download(&stem, format, &found.rows);
+    }
+    let page = match request.wants_json {
+        true => found.json(page)?,
+        false => found.html(request, page.html(form(request)), topic),
+    };
+    Ok(match found.command(request, topic) {
+        Some(command) => page.command(command).into(),
+        None => page.into(),
+    })
+}
+
+fn read(request: &Request<'_>, log: &mut Log, is_exact: bool) -> Result<Found> {
+    let query = Query::of(&request.params)?;
+    let (mut lanes, next_partition) = query.lanes(log)?;
+    let mut scan = Scan::new(query.filter.clone(), query.limit, is_exact, query.is_backward());
+    if is_tail(request, &query) {
+        scan.bytes_max = TAIL_BYTES_MAX;
+    }
+    let rows = log.read(&mut scan, &mut lanes)?;
+    log.missing.extend(lanes.iter().filter_map(|it| Some((it.partition, it.error.clone()?))));
+    let mut by_cause: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    for (partition, why) in &log.missing {
+        by_cause.entry(why.as_str()).or_default().push(*partition);
+    }
+    for (why, partitions) in by_cause {
+        request
+            .gap(format!("Records of these partitions are missing: {}. {why}", some(partitions)));
+    }
+    let partition_count = log.topic.partitions.len();
+    Ok(Found { query, scan, lanes, rows, partition_count, next_partition })
+}
+
+fn is_tail(request: &Request<'_>, query: &Query) -> bool {
+    request.params.flag("tail") && query.start == Start::Newest
+}
+
+fn form(request: &Request<'_>) -> Markup {
+    let mut form = Form::new(request, "Find");
+    for name in ["limit", "key_encoding"] {
+        if let Some(value) = request.params.get(name) {
+            form = form.hidden(name, value);
+        }
+    }
+    let form = form.text("search", "Contains").checkbox("regex", "Regular expression");
+    let form = form.text("key", "Key").number("partition", "Partition");
+    form.number("offset", "From offset").text("time", "From time (UTC)").for_query()
+}
+
+/// This view without its start.
+fn base(request: &Request<'_>) -> Url {
+    request.url_without(&[&STARTS[..], &["tail"]].concat())
+}
+
+impl Found {
+    /// The number of offsets that are left in the direction of reading.
+    fn offsets_left(&self) -> i64 {
+        self.lanes.iter().map(|it| it.beyond(it.cursor())).fold(0, i64::saturating_add)
+    }
+
+    /// The cursors for `before` and `after`.
+    fn cursors(&self) -> (String, String) {
+        let begin = self.query.cursor(&self.lanes, |it| it.begin);
+        let end = self.query.cursor(&self.lanes, Lane::cursor);
+        if self.scan.is_backward { (end, begin) } else { (begin, end) }
+    }
+
+    fn json(&self, page: Page) -> Result<Page> {
+        let records = self.rows.iter().map(export::record_json).collect::<Result<Vec<_>>>()?;
+        let (before, after) = self.cursors();
+        let page = page.json("records", records).json("before", before).json("after", after);
+        let scan = json!({
+            "read_records": self.scan.records_read,
+            "read_bytes": self.scan.bytes_read,
+            "left_offsets": self.offsets_left(),
+            "is_cut": self.scan.is_cut,
+            "partly_searched_fields": self.scan.filter.fields_cut,
+        });
+        let page = page.json("scan", scan).json("next_partition", self.next_partition);
+        let is_single = self.query.partition.is_some() || self.partition_count == 1;
+        Ok(match &self.lanes[..] {
+            [lane] if is_single => {
+                let next = if self.scan.is_backward { lane.begin } else { lane.cursor() };
+                let page = page.json("log_start_offset", lane.log.start);
+                page.json("high_watermark", lane.log.end).json("next_offset", next)
+            }
+            _ => page.json("next_offset", Value::Null),
+        })
+    }
+
+    fn html(&self, request: &Request<'_>, mut page: Page, topic: &str) -> Page {
+        let is_live = is_tail(request, &self.query);
+        if is_live {
+            // Each refresh requests the offsets of all partitions.
+            page = page.refresh_every(if self.partition_count > LANES_MAX { 5 } else { 1 });
+        }
+        for notice in self.notices(request) {
+            page = page.notice(Tone::Plain, notice);
+        }
+        let (before, after) = self.cursors();
+        // A download has the records that are shown, even if more have arrived.
+        let same = match self.scan.is_backward {
+            true => base(request).with("before", &after),
+            false => base(request).with("after", &before),
+        };
+        page.html(html! {
+            .buttons.records-bar {
+                @if is_live {
+                    a.button href=(base(request)) { "Stop live tail" }
+                    span.badge.good { "live" }
+                } @else {
+                    a.button href=(base(request).with("tail", true)) { "Start live tail" }
+                    a.button href=(base(request)) { "Newest" }
+                    a.button href=(base(request).with("offset", 0)) { "Oldest" }
+                    @if !self.rows.is_empty() {
+                        a.button href=(same.clone().with("download", "jsonl")) { "Download JSON lines" }
+                        a.button href=(same.with("download", "csv")) { "Download CSV" }
+                    }
+                }
+            }
+        })
+        .html(html! {
+            section.card #records {
+                header { h2 {
+                    "Records " span.faint {
+                        (self.rows.len()) ", "
+                        (if self.scan.is_backward { "newest first" } else { "oldest first" })
+                    }
+                } }
+                @if self.rows.is_empty() { (self.empty(request, topic)) }
+                @else { (table(topic, &self.rows)) }
+                (self.pager(request, &before, &after))
+            }
+        })
+    }
+
+    fn notices(&self, request: &Request<'_>) -> Vec<Markup> {
+        let mut notices = Vec::new();
+        if let (Start::Offset(offset @ 1..), [lane]) = (&self.query.start, &self.lanes[..])
+            && *offset < lane.log.start
+        {
+            notices
+                .push(html! { "The records below offset " (lane.log.start) " have been deleted." });
+        }
+        if self.next_partition.is_some() || self.query.first_partition > 0 {
+            let all = request.url_without(&["first_partition", "before", "after"]);
+            notices.push(html! {
+                "One view merges up to " (LANES_MAX) " partitions with records. This one has partitions "
+                (self.query.first_partition) " to "
+                (self.next_partition.map_or(self.partition_count as i64, i64::from) - 1) ". "
+                @if let Some(next) = self.next_partition {
+                    a href=(all.with("first_partition", next)) { "Next partitions" }
+                } @else { a href=(all) { "First partitions" } }
+            });
+        }
+        let is_spread = self.scan.is_cut || self.next_partition.is_some();
+        if let Some(key) =
+            self.query.filter.key.as_ref().filter(|_| is_spread && self.lanes.len() > 1)
+        {
+            let partition = partition_of_key(key, self.partition_count);
+            let all = request.url_without(&["partition", "first_partition", "before", "after"]);
+            notices.push(html! {
+                "Java clients and " code { "odradek produce" } " write this key to "
+                a href=(all.with("partition", partition)) { "partition " (partition) } "."
+            });
+        }
+        if self.scan.filter.fields_cut > 0 {
+            notices.push(html! {
+                "Some records are larger than the " (size(REGEX_BYTES_MAX as i64))
+                " that a regular expression searches. A search for text covers all their bytes."
+            });
+        }
+        notices
+    }
+
+    fn empty(&self, request: &Request<'_>, topic: &str) -> Markup {
+        html! {
+            @if self.lanes.iter().all(|it| it.log.is_empty()) {
+                p.empty {
+                    "No records yet. "
+                    a href=(Url::of(&["topics", topic, "send"])) { "Send the first one" } ", or run:"
+                }
+                .body { (command_line(&format!("echo hello | {}", request.command_on(&["produce"], topic, &[])))) }
+            } @else if self.lanes.iter().any(|it| it.error.is_some()) {
+                p.empty { "No record could be read." }
+            } @else if self.scan.filter.is_set() {
+                p.empty { @if self.scan.is_cut { "No match so far." } @else { "No record matches." } }
+            } @else { p.empty { "There are no records from here on." } }
+        }
+    }
+
+    fn pager(&self, request: &Request<'_>, before: &str, after: &str) -> Markup {
+        let (left, is_backward) = (self.offsets_left(), self.scan.is_backward);
+        let has_skipped =
+            self.lanes.iter().any(|it| it.beyond(it.begin) < it.log.end - it.log.start);
+        let (has_older, has_newer) =
+            if is_backward { (left > 0, has_skipped) } else { (has_skipped, left > 0) };
+        let (older, newer) =
+            (base(request).with("before", before), base(request).with("after", after));
+        let is_search = self.scan.filter.is_set();
+        html! {
+            @if has_older || has_newer || is_search {
+                nav.pager aria-label="Pages of records" {
+                    span.faint {
+                        @if is_search {
+                            "Searched " (grouped(self.scan.records_read)) " records ("
+                            (size(self.scan.bytes_read as i64)) "). "
+                            @if left > 0 { "Up to " (grouped(left)) " are left. " }
+                        }
+                        @if self.scan.is_cut { "Stopped at the limit of one request." }
+                    }
+                    @if has_newer {
+                        a.button href=(newer) { (if is_search { "Search newer" } else { "Newer" }) }
+                    }
+                    @if has_older {
+                        a.button href=(older) { (if is_search { "Search older" } else { "Older" }) }
+                    }
+                }
+            }
+        }
+    }
+
+    /// `odradek consume` has no filter, and one start for all partitions.
+    fn command(&self, request: &Request<'_>, topic: &str) -> Option<String> {
+        let limit = self.query.limit;
+        let options = match self.query.start {
+            _ if self.scan.filter.is_set() => return None,
+            Start::Before(_) | Start::After(_) => return None,
+            Start::Newest if is_tail(request, &self.query) => String::new(),
+            Start::Newest => format!("--offset -{limit} --exit-at-end"),
+            Start::Offset(0) => format!("--from-beginning -n {limit} --exit-at-end"),
+            Start::Offset(offset) => format!("--offset {offset} -n {limit} --exit-at-end"),
+            Start::Time(ms) => format!("--timestamp {ms} -n {limit} --exit-at-end"),
+        };
+        let partition = self.query.partition.map(|it| format!("--partition {it}"));
+        let options = format!("{} {options} --json", partition.unwrap_or_default());
+        let options: Vec<_> = options.split_whitespace().collect();
+        Some(request.command_on(&["consume"], topic, &options))
+    }
+}
+
+fn table(topic: &str, rows: &[Row]) -> Markup {
+    html! {
+        .scroll { table.records {
+            thead { tr {
+                th.number scope="col" { "Partition" }
+                th.number scope="col" { "Offset" }
+                @for label in ["Time", "Key", "Value"] { th scope="col" { (label) } }
+            } }
+            tbody { @for row in rows { tr {
+                td.number { (row.partition) }
+                td.number { a href=(Url::record(topic, row.partition, row.offset)) { (row.offset) } }
+                td.nowrap { (cell::time(row.timestamp_ms).html) }
+                (content(row))
+            } } }
+        } }
+    }
+}
+
+fn content(row: &Row) -> Markup {
+    html! {
+        @if let Some(error) = &row.error {
+            td colspan="2" { span.badge.bad { "unreadable" } " " (cell::shown(error)) }
+        } @else if row.state.is_control() {
+            td colspan="2" {
+                (value::state(row.state).html) span.faint { " of producer " (row.producer_id) }
+            }
+        } @else {
+            td.record-key { (value::brief(row.key.as_ref())) }
+            td.record-value {
+                @if row.state.name().is_some() { (value::state(row.state).html) " " }
+                (value::brief(row.value.as_ref()))
+                @if row.header_count > 0 {
+                    .record-headers {
+                        @for (name, content) in &row.headers {
+                            span { (value::brief(Some(name))) ": " (value::brief(content.as_ref())) }
+                        }
+                        @if row.header_count > row.headers.len() {
+                            span { "and " (row.header_count - row.headers.len()) " more" }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// A live tail reads this much at most for each refresh.
+const TAIL_BYTES_MAX: usize = 8 << 20;

@@ -1,0 +1,205 @@
+//! The requests that read a topic. None of them creates it, or commits an offset.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use anyhow::{Result, bail};
+use client::batches::Aborted;
+use client::cluster::{Cluster, Topic};
+use client::conn::{Conn, check, code_of, is_broken};
+use client::fetcher::UNREADABLE;
+use client::offsets::{self, EARLIEST, LATEST};
+use wire::error_code::ErrorCode;
+use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+use wire::primitives::{Records, Uuid};
+
+use super::filter::Filter;
+use super::lane::{FETCH_BYTES_MAX, Fetched, Lane};
+use super::row::Row;
+use super::scan::Scan;
+use crate::failure::{not_found, unavailable};
+use crate::readers::Turn;
+use crate::request::Request;
+
+pub(super) struct Log {
+    pub(super) topic: Topic,
+    /// The partitions whose offsets are not known, and why.
+    pub(super) missing: BTreeMap<i32, String>,
+    cluster: Cluster,
+    _turn: Turn,
+}
+
+impl Log {
+    pub(super) fn open(request: &Request<'_>, topic: &str) -> Result<Self> {
+        let turn = Turn::take(request.shared())?;
+        let mut cluster = request.cluster()?;
+        Ok(Self { topic: cluster.find(topic)?, missing: BTreeMap::new(), cluster, _turn: turn })
+    }
+
+    /// The offset for a timestamp in each partition that responds.
+    pub(super) fn offsets(&mut self, partitions: &[i32], time: i64) -> Result<BTreeMap<i32, i64>> {
+        let mut found = BTreeMap::new();
+        for (at, outcome) in offsets::in_topic(&mut self.cluster, &self.topic, partitions, time)? {
+            match outcome {
+                Ok(it) => {
+                    found.insert(at.partition, it.offset);
+                }
+                Err(error) if error.code.is_retriable() => {
+                    self.missing.insert(at.partition, error.to_string());
+                }
+                Err(error) => return Err(anyhow::Error::new(error).context(at.to_string())),
+            }
+        }
+        Ok(found)
+    }
+
+    /// The offsets of the first `count` partitions that have records, from partition `first` on.
+    pub(super) fn filled(&mut self, first: i32, count: usize) -> Result<Vec<(i32, Range<i64>)>> {
+        let all = self.topic.partitions.iter().map(|it| it.index);
+        let all: Vec<_> = all.filter(|index| *index >= first).collect();
+        let mut logs = Vec::new();
+        for chunk in all.chunks(1_000) {
+            let ends = self.offsets(chunk, LATEST)?;
+            let used: Vec<_> = ends.iter().filter(|it| *it.1 > 0).map(|it| *it.0).collect();
+            let starts = self.offsets(&used, EARLIEST)?.into_iter();
+            let found =
+                starts.filter_map(|(index, start)| Some((index, start..*ends.get(&index)?)));
+            logs.extend(found.filter(|(_, log)| !log.is_empty()));
+            if logs.len() >= count {
+                break;
+            }
+        }
+        logs.truncate(count);
+        Ok(logs)
+    }
+
+    /// The offsets of one partition, which must respond.
+    pub(super) fn range(&mut self, partition: i32) -> Result<Range<i64>> {
+        let (name, count) = (self.topic.name.clone(), self.topic.partitions.len());
+        if self.topic.partition(partition).is_none() {
+            let last = count.saturating_sub(1);
+            let text = format!("Topic {name} has partitions 0 to {last}, but not {partition}");
+            return Err(not_found(text));
+        }
+        let start = self.offsets(&[partition], EARLIEST)?.remove(&partition);
+        let end = self.offsets(&[partition], LATEST)?.remove(&partition);
+        start.zip(end).map(|(start, end)| start..end).ok_or_else(|| {
+            let why = self.missing.remove(&partition).unwrap_or_default();
+            unavailable(format!("{name}-{partition} cannot be read: {why}"))
+        })
+    }
+
+    /// One record with all its bytes.
+    pub(super) fn record(&mut self, partition: &str, offset: &str) -> Result<Row> {
+        let (Ok(partition), Ok(offset)) = (partition.parse::<i32>(), offset.parse::<i64>()) else {
+            return Err(not_found("A record's address has its partition and offset as numbers"));
+        };
+        let log = self.range(partition)?;
+        let at = format!("{}-{partition}", self.topic.name);
+        if !log.contains(&offset) {
+            return Err(not_found(format!(
+                "{at} has no offset {offset}: its log start offset is {}, and its high watermark {}",
+                log.start, log.end
+            )));
+        }
+        let mut lanes = [Lane::new(partition, offset..offset + 1, offset, false)];
+        let mut scan = Scan::new(Filter::default(), 1, true, false);
+        let row = self.read(&mut scan, &mut lanes)?.pop();
+        let [lane] = lanes;
+        match (row, lane.error) {
+            (Some(row), _) => match &row.error {
+                Some(why) => {
+                    bail!("The console cannot read this record: {why}. Use odradek consume")
+                }
+                None => Ok(row),
+            },
+            (None, Some(why)) => Err(unavailable(format!("{at} cannot be read: {why}"))),
+            (None, None) if scan.is_cut => Err(unavailable(format!("{at} responds too slowly"))),
+            (None, None) => {
+                Err(not_found(format!("Compaction has removed offset {offset} of {at}")))
+            }
+        }
+    }
+
+    pub(super) fn read(&mut self, scan: &mut Scan, lanes: &mut [Lane]) -> Result<Vec<Row>> {
+        scan.run(lanes, |scan, lanes| self.fetch(scan, lanes))
+    }
+
+    fn fetch(&mut self, scan: &mut Scan, lanes: Vec<&mut Lane>) -> Result<()> {
+        let mut requests: BTreeMap<(i32, bool), Vec<&mut Lane>> = BTreeMap::new();
+        for lane in lanes {
+            let leader = self.topic.partition(lane.partition).map_or(-1, |it| it.leader);
+            requests.entry((leader, lane.reads_committed())).or_default().push(lane);
+        }
+        for ((leader, _), mut lanes) in requests {
+            if scan.is_spent() {
+                break;
+            }
+            let topic = &self.topic;
+            let fetched = self.cluster.on_broker(leader, |it| fetch(it, topic, scan, &mut lanes));
+            let why = match fetched {
+                Ok(true) => continue,
+                Ok(false) => "its leader returns no records, as it does above a quota".to_owned(),
+                Err(error) if is_broken(&error) || code_of(&error).is_retriable() => {
+                    format!("{error:#}")
+                }
+                Err(error) => return Err(error),
+            };
+            lanes.into_iter().for_each(|lane| lane.error = Some(why.clone()));
+        }
+        Ok(())
+    }
+}
+
+/// Sends one Fetch for lanes with the same isolation level. Returns whether any has advanced.
+fn fetch(conn: &mut Conn, topic: &Topic, scan: &mut Scan, lanes: &mut [&mut Lane]) -> Result<bool> {
+    // Version 13 identifies topics only by id, and older versions only by name.
+    let by_id = conn.version::<FetchRequest<'_>>()? >= 13;
+    let partitions = lanes.iter().map(|lane| FetchPartition {
+        partition: lane.partition,
+        fetch_offset: lane.fetch_offset(),
+        partition_max_bytes: lane.fetch_bytes,
+        ..Default::default()
+    });
+    let topics = vec![FetchTopic {
+        topic: if by_id { "" } else { &topic.name },
+        topic_id: if by_id { topic.id } else { Uuid::ZERO },
+        partitions: partitions.collect::<Vec<_>>().into(),
+    }];
+    let request = FetchRequest {
+        max_wait_ms: 50,
+        min_bytes: 1,
+        max_bytes: FETCH_BYTES_MAX,
+        session_epoch: -1,
+        isolation_level: i8::from(lanes.iter().all(|lane| lane.reads_committed())),
+        topics: topics.into(),
+        ..Default::default()
+    };
+    let response: FetchResponse<'_> = conn.call(&request)?;
+    check(response.error_code, "Fetch")?;
+    let mut has_advanced = false;
+    for data in response.responses.iter().flat_map(|it| it.partitions.to_vec()) {
+        let index = data.partition_index;
+        let Some(lane) = lanes.iter_mut().find(|it| it.partition == index) else { continue };
+        let code = ErrorCode(data.error_code);
+        if code.is_retriable() || code == ErrorCode::OFFSET_OUT_OF_RANGE {
+            let why =
+                if code == ErrorCode::KAFKA_STORAGE_ERROR { UNREADABLE } else { code.message() };
+            (lane.error, has_advanced) = (Some(why.to_owned()), true);
+            continue;
+        }
+        check(code.0, &format!("{}-{index}", topic.name))?;
+        let aborted = data.aborted_transactions.iter().flat_map(|list| list.to_vec());
+        let fetched = Fetched {
+            bytes: if let Some(Records::Inline(bytes)) = data.records { bytes } else { &[] },
+            aborted: Aborted::new(aborted.map(|it| (it.first_offset, it.producer_id))),
+            last_stable: data.last_stable_offset,
+            high_watermark: data.high_watermark,
+        };
+        has_advanced |= lane.accept(scan, fetched)?;
+        if scan.is_spent() {
+            return Ok(true);
+        }
+    }
+    Ok(has_advanced)
+}

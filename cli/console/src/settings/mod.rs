@@ -1,0 +1,150 @@
+//! How a console is set up: inside a node, by its configuration, or alone, by options.
+
+mod https;
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use client::conn::{Access, Conn};
+use config::listener::{host_port, parse_host_port};
+use config::logins::MechanismKind;
+use wire::error_code::ErrorCode;
+use wire::msg::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
+
+pub(crate) use self::https::Https;
+
+pub struct Settings {
+    /// Has no credentials.
+    pub(crate) access: Access,
+    /// The mechanisms with which a password is tried. Empty if the cluster has no logins.
+    pub(crate) mechanisms: Vec<MechanismKind>,
+    /// The names of the listener's users of PLAIN, which only a console in a node knows.
+    pub(crate) plain_users: Vec<String>,
+    /// Whether anybody may make changes in a cluster without logins.
+    pub(crate) allows_changes: bool,
+    /// The names that the `Host` header may have, besides IP addresses and `localhost`.
+    pub(crate) hosts: Vec<String>,
+    pub(crate) https: Option<Https>,
+    pub(crate) is_in_node: bool,
+}
+
+/// The options of `odradek console`.
+pub struct Alone<'a> {
+    /// Has no credentials, and gets the console's client id.
+    pub access: Access,
+    /// The address as it was given, whose name is one of the console's.
+    pub listen: &'a str,
+    pub hosts: &'a [String],
+    /// The PEM file with the private key and the certificates.
+    pub https: Option<&'a Path>,
+    pub allow_changes: bool,
+    pub allow_insecure: bool,
+}
+
+impl Settings {
+    /// For `odradek console`, which is to serve at `address`.
+    pub fn alone(args: Alone<'_>, address: SocketAddr) -> Result<Self> {
+        let access = Access { client_id: CLIENT_ID.to_owned(), ..args.access };
+        let https = args.https.map(Https::from_pem).transpose()?;
+        let mut hosts = args.hosts.to_vec();
+        hosts.extend(parse_host_port(args.listen).map(|(host, _)| host));
+        let (mechanisms, allows_changes) = (probe(&access)?, args.allow_changes);
+        let settings = Self {
+            access,
+            mechanisms,
+            plain_users: Vec::new(),
+            allows_changes,
+            hosts,
+            https,
+            is_in_node: false,
+        };
+        if let Some(lacks) = settings.lacks_at(address).filter(|_| !args.allow_insecure) {
+            bail!(
+                "{address} is not a loopback address, so the console needs {lacks}; give --https \
+                 and a cluster with logins, or waive them with --allow-insecure"
+            );
+        }
+        Ok(settings)
+    }
+
+    /// For `odradek dev`, whose cluster has no logins and may be changed.
+    pub fn for_dev(servers: String) -> Self {
+        Self {
+            access: Access { servers, client_id: CLIENT_ID.to_owned(), ..Access::default() },
+            mechanisms: Vec::new(),
+            plain_users: Vec::new(),
+            allows_changes: true,
+            hosts: Vec::new(),
+            https: None,
+            is_in_node: false,
+        }
+    }
+
+    /// What it lacks to serve other machines safely, if it would serve them.
+    pub(crate) fn lacks_at(&self, address: SocketAddr) -> Option<&'static str> {
+        match (self.https.is_some(), !self.mechanisms.is_empty()) {
+            _ if address.ip().to_canonical().is_loopback() => None,
+            (true, true) => None,
+            (true, false) => Some("a login"),
+            (false, true) => Some("TLS"),
+            (false, false) => Some("TLS and a login"),
+        }
+    }
+
+    pub(crate) fn url(&self, address: SocketAddr) -> String {
+        let scheme = if self.https.is_some() { "https" } else { "http" };
+        let host = match address.ip() {
+            ip if ip.is_unspecified() => "localhost".to_owned(),
+            ip => ip.to_string(),
+        };
+        format!("{scheme}://{}", host_port(&host, address.port()))
+    }
+
+    pub(crate) fn read_only_remedy(&self) -> String {
+        let remedy = match self.is_in_node {
+            true => "set odradek.console.allow.changes=true",
+            false => "start it with --allow-changes",
+        };
+        format!(
+            "This console only reads, because the cluster has no logins. Run the command in a \
+             terminal, or {remedy}."
+        )
+    }
+}
+
+/// Finds out whether the cluster has logins, from a SaslHandshake at the first server that responds.
+fn probe(access: &Access) -> Result<Vec<MechanismKind>> {
+    let open = |server: &str| Conn::open_within(server.trim(), access, Duration::from_secs(5));
+    let mut servers = access.servers.split(',');
+    let first = open(servers.next().unwrap_or_default());
+    let mut conn = servers.fold(first, |conn, server| conn.or_else(|_| open(server))).context(
+        "cannot reach the cluster; a listener with TLS needs --ca or --tls, and one that requires \
+         client certificates cannot be used",
+    )?;
+    let request = SaslHandshakeRequest { mechanism: MechanismKind::ScramSha512.name() };
+    let response: SaslHandshakeResponse<'_> = conn.call(&request)?;
+    if response.error_code == ErrorCode::ILLEGAL_SASL_STATE.0 {
+        return Ok(Vec::new());
+    }
+    let offered: Vec<_> = response.mechanisms.iter().collect();
+    let usable = with_passwords(|kind| offered.contains(&kind.name()));
+    ensure!(
+        !usable.is_empty(),
+        "the listener offers only {}, and the console can pass on only passwords; name a listener \
+         with SCRAM or PLAIN in --bootstrap-server",
+        offered.join(", ")
+    );
+    Ok(usable)
+}
+
+/// The offered mechanisms that take a password. The one that sends it in clear text comes last.
+pub(crate) fn with_passwords(is_offered: impl Fn(MechanismKind) -> bool) -> Vec<MechanismKind> {
+    let all = [MechanismKind::ScramSha512, MechanismKind::ScramSha256, MechanismKind::Plain];
+    all.into_iter().filter(|kind| is_offered(*kind)).collect()
+}
+
+/// The default of `odradek.console.listener`.
+pub const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9645);
+pub(crate) const CLIENT_ID: &str = "odradek-console";

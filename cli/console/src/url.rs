@@ -1,0 +1,96 @@
+//! Links within the console.
+
+use std::fmt::{self, Display};
+
+use anyhow::{Context, Result};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+/// A path with a query, in which every name is encoded.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Url(String);
+
+impl Url {
+    /// Browsers drop the segments `.` and `..`, however they are encoded, but groups can have such
+    /// names. These get a leading `~`, which [`Url::name_in`] removes.
+    pub(crate) fn of(segments: &[&str]) -> Self {
+        let encoded = segments.iter().map(|name| {
+            let needs_mark = matches!(*name, "" | "." | "..") || name.starts_with('~');
+            format!("{}{}", if needs_mark { "~" } else { "" }, utf8_percent_encode(name, ENCODED))
+        });
+        Self(format!("/{}", encoded.collect::<Vec<_>>().join("/")))
+    }
+
+    /// The name in a decoded segment.
+    pub(crate) fn name_in(segment: &str) -> &str {
+        segment.strip_prefix('~').unwrap_or(segment)
+    }
+
+    /// A URL that came from a browser, if it stays within the console.
+    pub(crate) fn local(text: &str) -> Option<Self> {
+        let is_plain = text.bytes().all(|it| it.is_ascii_graphic() && it != b'\\');
+        (is_plain && text.starts_with('/') && !text.starts_with("//")).then(|| Self(text.into()))
+    }
+
+    pub(crate) fn with(mut self, key: &str, value: impl Display) -> Self {
+        let (mark, value) = (if self.0.contains('?') { '&' } else { '?' }, value.to_string());
+        let [key, value] = [key, &value].map(|text| utf8_percent_encode(text, ENCODED));
+        self.0 += &format!("{mark}{key}={value}");
+        self
+    }
+
+    pub(crate) fn topic(name: &str) -> Self {
+        Self::of(&["topics", name])
+    }
+
+    pub(crate) fn records(topic: &str) -> Self {
+        Self::of(&["topics", topic, "records"])
+    }
+
+    pub(crate) fn record(topic: &str, partition: i32, offset: i64) -> Self {
+        Self::of(&["topics", topic, "records", &partition.to_string(), &offset.to_string()])
+    }
+
+    pub(crate) fn group(name: &str) -> Self {
+        Self::of(&["groups", name])
+    }
+
+    pub(crate) fn node(id: i32) -> Self {
+        Self::of(&["nodes", &id.to_string()])
+    }
+}
+
+impl Display for Url {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+pub(super) fn decode(text: &str) -> Result<String> {
+    let decoded = percent_decode_str(text).decode_utf8();
+    Ok(decoded.context("a name or parameter is not UTF-8")?.into_owned())
+}
+
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_name_survives_a_path() {
+        for name in ["a", "", ".", "..", "~", "~a", "a/b?c#d%", "<ü>"] {
+            let url = Url::group(name).to_string();
+            let segment = url.strip_prefix("/groups/").expect("the prefix");
+            assert!(!segment.contains(['/', '?', '#', '<']) && !["", ".", ".."].contains(&segment));
+            assert_eq!(Url::name_in(&decode(segment).expect("UTF-8")), name);
+        }
+    }
+
+    #[test]
+    fn a_link_to_another_site_is_not_local() {
+        for text in ["//other", "/\\other", "http://other", "/\t/other", ""] {
+            assert_eq!(Url::local(text), None, "{text}");
+        }
+        assert_eq!(Url::local("/topics?q=a"), Some(Url::of(&["topics"]).with("q", "a")));
+    }
+}

@@ -1,0 +1,212 @@
+//! Single values. JSON gets the exact number, and people get it with a unit.
+//!
+//! The functions for numbers take an `i64` or an `Option<i64>`. A negative number is one that is not
+//! known, as in Kafka's responses.
+
+use client::times::timestamp;
+use maud::{Markup, html};
+use operations::words::{printable, size, span};
+use serde_json::Value;
+use time::OffsetDateTime;
+
+use crate::url::Url;
+
+#[derive(Clone)]
+pub(crate) struct Cell {
+    /// Tables are also sorted and filtered by this.
+    pub(crate) json: Value,
+    pub(crate) html: Markup,
+}
+
+/// The meaning of a colour.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Tone {
+    Good,
+    Warn,
+    Bad,
+    Plain,
+}
+
+impl Tone {
+    pub(crate) fn class(self) -> &'static str {
+        match self {
+            Self::Good => "good",
+            Self::Warn => "warn",
+            Self::Bad => "bad",
+            Self::Plain => "plain",
+        }
+    }
+}
+
+impl Cell {
+    pub(crate) fn new(json: impl Into<Value>, html: Markup) -> Self {
+        Self { json: json.into(), html }
+    }
+
+    pub(crate) fn link(self, url: &Url) -> Self {
+        Self { html: html! { a href=(url) { (self.html) } }, ..self }
+    }
+
+    pub(crate) fn badge(self, tone: Tone) -> Self {
+        Self { html: html! { span.badge.(tone.class()) { (self.html) } }, ..self }
+    }
+
+    /// Adds a faint remark, for people only.
+    pub(crate) fn note(self, note: &str) -> Self {
+        Self { html: html! { (self.html) " " span.faint { (shown(note)) } }, ..self }
+    }
+}
+
+pub(crate) fn unknown() -> Cell {
+    Cell::new(Value::Null, html! { span.faint { "–" } })
+}
+
+/// A name or a sentence.
+pub(crate) fn text(text: &str) -> Cell {
+    Cell::new(text, html! { (shown(text)) })
+}
+
+/// An id, a path or a setting, in a fixed font.
+pub(crate) fn code(text: &str) -> Cell {
+    Cell::new(text, html! { code { (shown(text)) } })
+}
+
+pub(crate) fn maybe<T>(value: Option<T>, cell: impl FnOnce(T) -> Cell) -> Cell {
+    value.map_or_else(unknown, cell)
+}
+
+pub(crate) fn yes_no(flag: bool) -> Cell {
+    Cell::new(flag, html! { (if flag { "yes" } else { "no" }) })
+}
+
+pub(crate) fn topic(name: &str) -> Cell {
+    text(name).link(&Url::topic(name))
+}
+
+pub(crate) fn group(name: &str) -> Cell {
+    let cell = if name.is_empty() { text(name).note("(no name)") } else { text(name) };
+    cell.link(&Url::group(name))
+}
+
+pub(crate) fn node(id: i32) -> Cell {
+    maybe((id >= 0).then_some(id), |id| plain(i64::from(id)).link(&Url::node(id)))
+}
+
+/// Several values, of which people see the first few.
+pub(crate) fn list(cells: impl IntoIterator<Item = Cell>) -> Cell {
+    let cells: Vec<_> = cells.into_iter().collect();
+    let html = html! {
+        @for (nth, cell) in cells.iter().take(LISTED_MAX).enumerate() {
+            @if nth > 0 { ", " }
+            (cell.html)
+        }
+        @if cells.len() > LISTED_MAX { span.faint { " and " (cells.len() - LISTED_MAX) " more" } }
+        @if cells.is_empty() { span.faint { "none" } }
+    };
+    Cell::new(cells.into_iter().map(|cell| cell.json).collect::<Value>(), html)
+}
+
+fn number(value: impl Into<Option<i64>>, write: fn(i64) -> String) -> Cell {
+    maybe(value.into().filter(|it| *it >= 0), |it| Cell::new(it, html! { (write(it)) }))
+}
+
+/// An id or an offset, which people may want to copy.
+pub(crate) fn plain(value: impl Into<Option<i64>>) -> Cell {
+    number(value, |it| it.to_string())
+}
+
+pub(crate) fn count(value: impl Into<Option<i64>>) -> Cell {
+    number(value, grouped)
+}
+
+/// The length of a list.
+pub(crate) fn len(value: usize) -> Cell {
+    count(i64::try_from(value).ok())
+}
+
+pub(crate) fn bytes(value: impl Into<Option<i64>>) -> Cell {
+    number(value, size)
+}
+
+pub(crate) fn bytes_per_s(value: impl Into<Option<i64>>) -> Cell {
+    number(value, |it| format!("{}/s", size(it)))
+}
+
+/// Records or requests per second.
+pub(crate) fn per_s(value: f64) -> Cell {
+    maybe((value >= 0.0).then_some(value), |it| {
+        let shown = if it > 0.0 && it < 10.0 { format!("{it:.1}") } else { grouped(it as i64) };
+        Cell::new(it, html! { (shown) "/s" })
+    })
+}
+
+/// A duration in milliseconds, also in JSON.
+pub(crate) fn duration(ms: impl Into<Option<i64>>) -> Cell {
+    number(ms, |ms| if (1..1_000).contains(&ms) { format!("{ms} ms") } else { span(ms) })
+}
+
+/// A time in Unix milliseconds, also in JSON.
+pub(crate) fn time(ms: impl Into<Option<i64>>) -> Cell {
+    maybe(ms.into().filter(|it| *it >= 0), |ms| {
+        Cell::new(ms, html! { time title={ (ms) " ms" } { (utc(ms)) } })
+    })
+}
+
+/// How full something is. JSON gets the percentage.
+pub(crate) fn fill(part: i64, whole: i64) -> Cell {
+    maybe((part >= 0 && whole > 0).then(|| (part as f64 * 100.0 / whole as f64) as i64), |it| {
+        let meter = html! { meter min="0" max="100" low="75" high="90" optimum="0" value=(it) {} };
+        Cell::new(it, html! { span.fill { (meter) (it) " %" } })
+    })
+}
+
+pub(crate) fn grouped(number: i64) -> String {
+    let digits = number.unsigned_abs().to_string();
+    let mut text = String::from(if number < 0 { "-" } else { "" });
+    for (nth, digit) in digits.chars().enumerate() {
+        if nth > 0 && (digits.len() - nth).is_multiple_of(3) {
+            text.push(',');
+        }
+        text.push(digit);
+    }
+    text
+}
+
+/// `2026-01-31 12:00:00 UTC`, or the number if it is no date.
+pub(crate) fn utc(ms: i64) -> String {
+    let Ok(at) = OffsetDateTime::from_unix_timestamp(ms / 1000) else { return ms.to_string() };
+    let (hour, minute, second) = at.to_hms();
+    let (year, month, day) = (at.year(), u8::from(at.month()), at.day());
+    format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC")
+}
+
+/// Parses a time as the commands do, or as [`utc`] writes it.
+pub(crate) fn parse_time(text: &str) -> anyhow::Result<i64> {
+    timestamp(text.trim().trim_end_matches(" UTC"))
+}
+
+/// Users' text for one line of a page: shortened, and without characters that reorder its neighbours.
+pub(crate) fn shown(text: &str) -> String {
+    match text.char_indices().nth(LETTERS_MAX) {
+        Some((end, _)) => printable(&text[..end]) + "…",
+        None => printable(text),
+    }
+}
+
+const LETTERS_MAX: usize = 600;
+const LISTED_MAX: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_stay_text_and_numbers_stay_exact() {
+        let html = group("<script>\u{202e}\"").html.into_string();
+        assert!(!html.contains("<script") && !html.contains('\u{202e}'), "{html}");
+        let large = count(9_007_199_254_740_993);
+        assert_eq!(large.json.to_string(), "9007199254740993");
+        assert_eq!(large.html.into_string(), "9,007,199,254,740,993");
+        assert_eq!((bytes(-1).json, utc(i64::MAX)), (Value::Null, i64::MAX.to_string()));
+    }
+}

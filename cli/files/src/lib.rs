@@ -1,0 +1,12 @@
+//! Reads the files of a partition without a broker, for `odradek log` and `kafka-dump-log`.
+//!
+//! [`segment`] reads batches and indexes, [`dump`] prints them, and [`verify`] checks them. Its loops
+//! run for each record, so it is apart from the commands, which are hardly optimized.
+
+pub mod dump;
+mod gaps;
+mod json;
+pub mod records;
+mod remote;
+pub mod segment;
+pub mod verify;

@@ -1,0 +1,108 @@
+//! The command line: the commands that need the broker, the simulator or a crate of their own, around
+//! those of the crate [`commands`].
+
+use std::path::PathBuf;
+
+use clap::{Args, Parser, Subcommand};
+use commands::args::{ConsoleArgs, DevArgs, ServeArgs};
+use tune::TuneArgs;
+
+/// One core, one executor: an event-streaming broker that speaks Kafka's protocol.
+#[derive(Debug, Parser)]
+#[command(
+    name = "odradek",
+    version = env!("ODRADEK_VERSION"),
+    max_term_width = 100,
+    arg_required_else_help = true,
+    after_help = scripts::HELP
+)]
+pub(crate) struct Cli {
+    #[command(subcommand)]
+    pub(crate) command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Run a broker.
+    Serve(ServeArgs),
+    /// Run a cluster in this terminal, and kill and restart its nodes to watch failovers.
+    Dev(DevArgs),
+    /// Serve the web console alone, for a cluster of Odradek or of Apache Kafka.
+    Console(ConsoleArgs),
+    #[command(flatten)]
+    Tool(commands::args::Command),
+    /// Print the reference of all metrics.
+    #[command(subcommand)]
+    Metrics(MetricsCommand),
+    /// Run brokers in a simulator, and check for violations of their guarantees.
+    Sim(SimArgs),
+    /// Benchmark Odradek or other brokers, and verify that they keep every acknowledged record.
+    #[command(subcommand)]
+    Perf(perf::Command),
+    /// Inspect and measure this machine, and print a configuration for it; further advice goes to
+    /// standard error.
+    Tune(TuneArgs),
+    /// Print a completion script for a shell.
+    Completions {
+        /// The shell to complete for.
+        shell: clap_complete::Shell,
+    },
+    /// Write a manual page for each command.
+    Manpages {
+        /// The directory for the pages; it is created if it is missing.
+        dir: PathBuf,
+    },
+}
+
+/// `odradek sim`.
+#[derive(Debug, Args)]
+pub(crate) struct SimArgs {
+    /// First seed.
+    #[arg(long, default_value_t = 1)]
+    pub(crate) seed: u64,
+    /// Number of consecutive seeds to run.
+    #[arg(long, default_value_t = 1)]
+    pub(crate) count: u64,
+    /// Number of brokers; a single broker gets different faults than a cluster.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=5))]
+    pub(crate) nodes: u16,
+    /// Number of dedicated controllers; 0 makes every broker a controller [default: 0, 1 or 3, by
+    /// seed].
+    #[arg(long, requires = "nodes", value_parser = clap::value_parser!(u16).range(..=5))]
+    pub(crate) controllers: Option<u16>,
+    /// Inject this cluster fault instead of those that the seeds choose; use its name from the
+    /// summary.
+    #[arg(long, requires = "nodes", value_name = "NAME", value_parser = fault)]
+    pub(crate) fault: Option<sim::Fault>,
+    /// Type of the groups whose members take part: consumer, share or streams.
+    #[arg(long, value_name = "TYPE", default_value = "consumer", value_parser = group_type)]
+    pub(crate) groups: sim::GroupType,
+    /// Use tiered storage, with a simulated bucket that has faults of its own.
+    #[arg(long)]
+    pub(crate) tiered: bool,
+    /// Number of completed requests in each run.
+    #[arg(long, default_value_t = 500)]
+    pub(crate) operations: u32,
+    /// Print every step; works only with a single seed.
+    #[arg(long, conflicts_with = "count")]
+    pub(crate) trace: bool,
+}
+
+fn group_type(name: &str) -> Result<sim::GroupType, String> {
+    let all = sim::GroupType::ALL;
+    let found = all.into_iter().find(|it| it.to_string() == name);
+    found.ok_or_else(|| format!("the types are: {}", all.map(|it| it.to_string()).join(", ")))
+}
+
+fn fault(name: &str) -> Result<sim::Fault, String> {
+    let all = sim::Fault::OF_CLUSTERS;
+    let found = all.into_iter().find(|fault| fault.to_string() == name);
+    found
+        .ok_or_else(|| format!("the faults are: {}", all.map(|fault| fault.to_string()).join(", ")))
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum MetricsCommand {
+    /// Print every metric with its type, labels and meaning.
+    Reference,
+}

@@ -1,6 +1,0 @@
-//! Share groups as queues: `reader` consumes as a member, with a `session` at each leader, and
-//! `inspect` lists and changes the unfinished records of a partition.
-
-pub(crate) mod inspect;
-pub(crate) mod reader;
-mod session;

@@ -1,0 +1,59 @@
+//! The web console without a broker: `odradek console`, and that of `odradek dev`.
+
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use client::interrupt::Interrupt;
+use commands::args::{ConsoleArgs, DevArgs};
+use config::{LogFormat, LogLevel};
+use console::{Alone, DEFAULT_ADDRESS, Listener, Settings};
+
+use crate::loggers::Levels;
+
+/// Runs `odradek console` until a signal ends it.
+pub(crate) fn run(args: &ConsoleArgs) -> Result<()> {
+    let _levels = Levels::start(LogFormat::Text, LogLevel::Info);
+    let listener = Listener::bind(&args.listen).with_context(|| {
+        format!("cannot listen on {}; choose another address with --listen", args.listen)
+    })?;
+    let alone = Alone {
+        access: args.access()?,
+        listen: &args.listen,
+        hosts: &args.host,
+        https: args.https.as_deref(),
+        allow_changes: args.allow_changes,
+        allow_insecure: args.allow_insecure,
+    };
+    let settings = Settings::alone(alone, listener.address)?;
+    let interrupt = Interrupt::watch();
+    println!("odradek console on {}", listener.serve(settings)?);
+    while interrupt.asked().is_none() {
+        thread::sleep(Duration::from_millis(200));
+    }
+    Ok(())
+}
+
+/// Runs `odradek dev` with its console.
+pub(crate) fn run_dev(args: &DevArgs) -> Result<()> {
+    let port = console_port(args.console.as_deref())?;
+    let serve = |servers| port.map(|port| port.serve(Settings::for_dev(servers))).transpose();
+    commands::dev::run(args, Box::new(serve))
+}
+
+/// Binds the console's port. Another one stands in for the default, if that is taken.
+fn console_port(address: Option<&str>) -> Result<Option<Listener>> {
+    let port = match address {
+        Some("") => return Ok(None),
+        Some(address) => Listener::bind(address).with_context(|| format!("--console {address}"))?,
+        None => Listener::bind(&DEFAULT_ADDRESS.to_string())
+            .map(Listener::unless_claimed)
+            .or_else(|_| Listener::bind("127.0.0.1:0"))?,
+    };
+    ensure!(
+        port.address.ip().is_loopback(),
+        "--console takes only a loopback address, because this console has no login and can change \
+         the cluster; for another address, run odradek console"
+    );
+    Ok(Some(port))
+}

@@ -1,0 +1,236 @@
+//! Derives broker settings and system advice from a description of the machine.
+
+mod cores;
+mod numa;
+
+use std::path::Path;
+
+use config::CoreMemory;
+
+use crate::args::TuneArgs;
+use crate::disk::{Disk, Drive};
+use crate::machine::Machine;
+use crate::plan::Plan;
+use crate::shell::quote;
+
+/// The recommended broker settings and changes to the system.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Advice {
+    pub(super) settings: Vec<Setting>,
+    pub(super) remedies: Vec<Remedy>,
+}
+
+/// A recommended configuration value in TOML syntax, with the reason for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Setting {
+    pub(super) key: &'static str,
+    pub(super) value: String,
+    pub(super) why: String,
+}
+
+/// A problem that only the machine's administrator can fix.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Remedy {
+    pub(super) finding: String,
+    /// The commands that fix it, to be run as root.
+    pub(super) commands: Vec<String>,
+}
+
+/// The latency of writing and syncing 4 KiB.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sync {
+    pub(super) p50_ns: u64,
+    pub(super) p99_ns: u64,
+}
+
+/// The advice that follows from a plan. `syncs` are the measurements, by data directory.
+pub(super) fn advise(plan: &Plan, args: &TuneArgs, syncs: &[(&Path, Sync)]) -> Advice {
+    let mut advice = Advice::default();
+    let machine = &plan.machine;
+    let dirs: Vec<String> = args.data.iter().map(|dir| dir.display().to_string()).collect();
+    advice.set("log.dirs", toml::Value::from(dirs).to_string(), "Where the data lies.");
+    advice.cores(plan, args);
+    advice.numa(plan, args);
+    advice.governor(machine);
+    advice.memory(plan, args.numa_node);
+    // With several directories, a finding has to name its own.
+    let prefix = |dir: &Path| match args.data.len() {
+        1 => String::new(),
+        _ => format!("{}: ", dir.display()),
+    };
+    for (dir, disk) in args.data.iter().zip(&machine.disks) {
+        advice.disk(&prefix(dir), disk);
+    }
+    advice.shared_drives(machine, args);
+    for (dir, sync) in syncs {
+        advice.sync(&prefix(dir), *sync);
+    }
+    advice.limits(machine);
+    advice
+}
+
+impl Advice {
+    fn set(&mut self, key: &'static str, value: impl Into<String>, why: impl Into<String>) {
+        self.settings.push(Setting { key, value: value.into(), why: why.into() });
+    }
+
+    fn remedy(&mut self, finding: impl Into<String>, commands: &[&str]) {
+        let commands = commands.iter().map(|&command| command.to_owned()).collect();
+        let remedy = Remedy { finding: finding.into(), commands };
+        // Directories on one drive lead to the same finding.
+        if !self.remedies.contains(&remedy) {
+            self.remedies.push(remedy);
+        }
+    }
+
+    /// Checks the frequency governor. A slow CPU clock hurts unpinned cores as much as pinned ones.
+    fn governor(&mut self, machine: &Machine) {
+        let mut governors = machine.cpus.values().filter_map(|cpu| cpu.governor.as_deref());
+        if let Some(governor) = governors.find(|governor| *governor != "performance") {
+            let finding = format!("the frequency governor is {governor}: cores wake up slowly");
+            self.remedy(finding, &["cpupower frequency-set --governor performance"]);
+        }
+    }
+
+    fn memory(&mut self, plan: &Plan, node: Option<usize>) {
+        let machine = &plan.machine;
+        // The brokers of all NUMA nodes together must not exceed what one broker would get.
+        let memory = node.map_or(machine.memory, |node| {
+            let share = machine.memory / machine.nodes().len().max(1) as u64;
+            machine.node_memory.get(&node).map_or(share, |&own| own.min(share))
+        });
+        let half = memory / 2 / MEMORY_STEP * MEMORY_STEP;
+        let default = CoreMemory::default_total(machine.memory, plan.layout.cores());
+        // The default does not know of the other brokers on this machine, and may be too much.
+        if half > default || node.is_some() {
+            let why = format!(
+                "Half of the {}memory, in place of the default of {} MiB. Files are read and \
+                 written around the page cache, so what is not given here serves no record.",
+                if node.is_some() { "NUMA node's " } else { "" },
+                default >> 20
+            );
+            self.set("cores.memory.bytes", half.max(CoreMemory::TOTAL_MIN).to_string(), why);
+        }
+    }
+
+    fn disk(&mut self, prefix: &str, disk: &Disk) {
+        if !DISK_FILE_SYSTEMS.contains(&disk.file_system.as_str()) {
+            let finding = format!(
+                "{prefix}the file system is {}, not one of {}: direct I/O may be slow or refused; mount a \
+                 disk for the data",
+                if disk.file_system.is_empty() { "unknown" } else { &disk.file_system },
+                DISK_FILE_SYSTEMS.join(", ")
+            );
+            self.remedy(finding, &["mkfs.xfs /dev/DISK && mount -o noatime /dev/DISK DIRECTORY"]);
+        }
+        for drive in &disk.drives {
+            self.drive(drive);
+        }
+    }
+
+    fn drive(&mut self, drive: &Drive) {
+        let device = &drive.name;
+        let queue = |file: &str| quote(&format!("/sys/block/{device}/queue/{file}"));
+        if drive.rotational {
+            let finding = format!(
+                "Linux takes {device} for a disk that rotates, where every acknowledgement waits for \
+                 the head: use an SSD; or, if it is one or a virtual disk, say so"
+            );
+            self.remedy(finding, &[&format!("echo 0 > {}", queue("rotational"))]);
+        } else if let Some(scheduler) = drive.scheduler.as_ref().filter(|name| *name != "none") {
+            let finding = format!("{device} has the scheduler {scheduler}, which only costs time");
+            self.remedy(finding, &[&format!("echo none > {}", queue("scheduler"))]);
+        }
+    }
+
+    fn shared_drives(&mut self, machine: &Machine, args: &TuneArgs) {
+        for (nth, (dir, disk)) in args.data.iter().zip(&machine.disks).enumerate() {
+            let shared =
+                args.data.iter().zip(&machine.disks[..nth]).find_map(|(other, earlier)| {
+                    Some((other, disk.drives.iter().find(|drive| earlier.drives.contains(drive))?))
+                });
+            if let Some((other, drive)) = shared {
+                let finding = format!(
+                    "{} and {} share the drive {}, so they compete for it and fail together: give \
+                     each directory a drive of its own",
+                    other.display(),
+                    dir.display(),
+                    drive.name
+                );
+                self.remedy(finding, &["lsblk --output NAME,SIZE,MOUNTPOINT"]);
+            }
+        }
+    }
+
+    fn sync(&mut self, prefix: &str, sync: Sync) {
+        if sync.p50_ns > SLOW_SYNC_NS {
+            let ms = |ns: u64| ns as f64 / 1e6;
+            let finding = format!(
+                "{prefix}a sync takes {:.1} ms (p99 {:.1} ms), and acks=all waits for one: use a disk with \
+                 power-loss protection; or, for topics that may lose their last moments with the \
+                 power, odradek.durability=write-cache",
+                ms(sync.p50_ns),
+                ms(sync.p99_ns)
+            );
+            self.remedy(
+                finding,
+                &["odradek config alter --topic TOPIC --set odradek.durability=write-cache"],
+            );
+        }
+    }
+
+    fn limits(&mut self, machine: &Machine) {
+        if let Some(files) = machine.open_files_max.filter(|&files| files < OPEN_FILES_WANTED) {
+            let finding = format!(
+                "{files} open files are allowed; each connection takes one, each partition in use another"
+            );
+            self.remedy(finding, &["systemctl edit odradek    # [Service] LimitNOFILE=1048576"]);
+        }
+        if let Some(bytes) = machine.locked_memory_max.filter(|&bytes| bytes < LOCKED_WANTED) {
+            let finding =
+                format!("{bytes} bytes of locked memory are allowed; io_uring needs more");
+            self.remedy(finding, &["systemctl edit odradek    # [Service] LimitMEMLOCK=infinity"]);
+        }
+        if machine.io_uring_disabled {
+            let finding = "the kernel was told to refuse io_uring to all, or to all but root; \
+                           without it a broker uses epoll, which takes more CPU time";
+            self.remedy(finding, &["sysctl -w kernel.io_uring_disabled=0"]);
+        }
+        if release(&machine.kernel).is_some_and(|release| release < KERNEL_MIN) {
+            let finding = format!(
+                "the kernel is {}; {}.{} is the oldest with which a broker uses io_uring",
+                machine.kernel, KERNEL_MIN.0, KERNEL_MIN.1
+            );
+            self.remedy(finding, &["apt-get full-upgrade && reboot    # on Debian and Ubuntu"]);
+        }
+    }
+
+    /// The settings as a configuration file.
+    pub(super) fn to_toml(&self) -> String {
+        let mut text = String::from(
+            "# Made by `odradek tune` for one machine; `odradek config reference` explains every key.\n",
+        );
+        for setting in &self.settings {
+            text += &format!("\n# {}\n{} = {}\n", setting.why, setting.key, setting.value);
+        }
+        text
+    }
+}
+
+/// Major and minor number of a kernel release.
+fn release(kernel: &str) -> Option<(u32, u32)> {
+    let mut parts = kernel.split(|c: char| !c.is_ascii_digit());
+    Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+}
+
+/// The step to which suggestions of `cores.memory.bytes` are rounded.
+const MEMORY_STEP: u64 = 64 << 20;
+/// The file systems whose direct I/O does not block.
+const DISK_FILE_SYSTEMS: [&str; 2] = ["xfs", "ext4"];
+/// A sync that takes longer is slow. Disks with a power-loss-protected cache need a tenth of this.
+const SLOW_SYNC_NS: u64 = 2_000_000;
+/// Enough for 10 000 connections and a few thousand partitions.
+const OPEN_FILES_WANTED: u64 = 65_536;
+/// Kernels before 5.12 count io_uring's memory against the locked memory limit.
+const LOCKED_WANTED: u64 = 512 << 10;
+const KERNEL_MIN: (u32, u32) = (5, 8);

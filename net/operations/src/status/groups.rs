@@ -1,0 +1,152 @@
+//! The groups that are furthest behind, from their coordinators' commits and the leaders' offsets.
+
+use std::cmp::Reverse;
+
+use cold::Sort as _;
+use wire::msg::describe_facts::{CommitFacts, GroupFacts, MemberFacts, POSITIONS_MAX, Position};
+
+use super::{Level, Problem};
+use crate::partition::TopicPartition;
+use crate::survey::{Ages, Survey};
+use crate::words::{quoted, some, span};
+
+/// How far a group is behind.
+#[derive(Debug, Clone)]
+pub(super) struct GroupLag {
+    pub(super) name: String,
+    pub(super) state: String,
+    pub(super) members: usize,
+    pub(super) records: i64,
+    /// Partitions whose leader gave no end offset, and which `records` leaves out.
+    pub(super) unknown: usize,
+    /// The age of the oldest unread record, among the partitions that are furthest behind.
+    pub(super) age_ms: Option<i64>,
+    /// `growing`, `shrinking` or `steady`.
+    pub(super) trend: Option<&'static str>,
+    /// The members that have stopped committing, or sending heartbeats.
+    pub(super) stalled: Vec<String>,
+}
+
+/// A group's commits with the leaders' side of them.
+struct Behind<'a> {
+    group: &'a GroupFacts,
+    /// The commits that lag, each with its lag and leader, the furthest behind first.
+    lagging: Vec<(i64, &'a CommitFacts, i32)>,
+    records: i64,
+    unknown: usize,
+    /// The records per second that its partitions get.
+    produced: f64,
+}
+
+fn behind(survey: &Survey) -> Vec<Behind<'_>> {
+    let groups = survey.nodes.values().flatten().flat_map(|facts| &facts.groups);
+    let mut all: Vec<_> = groups.map(|group| measure(survey, group)).collect();
+    all.cold_sort_by_key(|it| (Reverse(it.records), Reverse(it.unknown), &it.group.name));
+    all
+}
+
+fn measure<'a>(survey: &Survey, group: &'a GroupFacts) -> Behind<'a> {
+    let mut behind = Behind { group, lagging: Vec::new(), records: 0, unknown: 0, produced: 0.0 };
+    for commit in group.commits.iter().filter(|it| it.offset >= 0) {
+        let Some(partition) = survey.partition(&commit.topic, commit.partition) else { continue };
+        let led = survey.facts(partition.leader);
+        let led = led.and_then(|facts| facts.replica(&commit.topic, commit.partition));
+        let Some(led) = led.filter(|it| it.high_watermark >= 0) else {
+            behind.unknown += 1;
+            continue;
+        };
+        let backlog = survey.backlogs.get(&group.name).and_then(|backlogs| {
+            backlogs.get(&TopicPartition::new(&*commit.topic, commit.partition)).copied()
+        });
+        let lag = backlog.unwrap_or(led.high_watermark - commit.offset);
+        behind.produced += led.records_in_per_s;
+        if lag > 0 {
+            behind.records = behind.records.saturating_add(lag);
+            behind.lagging.push((lag, commit, partition.leader));
+        }
+    }
+    behind.lagging.cold_sort_by_key(|(lag, ..)| Reverse(*lag));
+    behind.lagging.truncate(PARTITIONS_TIMED);
+    behind
+}
+
+/// The offsets whose ages are needed, each with its leader's address: those of the groups that are shown,
+/// and of those whose members may have stopped committing.
+pub fn positions(survey: &Survey) -> Vec<(String, Position)> {
+    let is_timed = |(rank, it): &(usize, Behind<'_>)| {
+        *rank < SHOWN_MAX || it.group.members.iter().any(|it| it.commit_age_ms >= STALL_MS)
+    };
+    let timed = behind(survey).into_iter().enumerate().filter(is_timed);
+    let lagging = timed.flat_map(|(_, it)| it.lagging).take(POSITIONS_MAX);
+    let positions = lagging.filter_map(|(_, commit, leader)| {
+        let CommitFacts { topic, partition, offset, .. } = commit.clone();
+        Some((survey.address(leader)?, Position { topic, partition, offset }))
+    });
+    positions.collect()
+}
+
+/// All groups, the furthest behind first.
+pub(super) fn furthest_behind(survey: &Survey, ages: &Ages) -> Vec<GroupLag> {
+    let age = |it: &CommitFacts| ages.get(&(it.topic.clone(), it.partition, it.offset)).copied();
+    let lags = behind(survey).into_iter().map(|it| {
+        let oldest = |member: Option<i32>| {
+            let commits = it.lagging.iter().map(|(_, commit, _)| *commit);
+            commits.filter(|it| member.is_none_or(|own| own == it.member)).filter_map(age).max()
+        };
+        let stalled = (0..).zip(&it.group.members).filter_map(|(index, member)| {
+            let (what, ms) = stall(member, oldest(Some(index)))?;
+            Some(format!("{} at {} (last {what} {} ago)", member.client_id, member.host, span(ms)))
+        });
+        GroupLag {
+            name: it.group.name.clone(),
+            state: it.group.state.clone(),
+            members: it.group.members.len(),
+            records: it.records,
+            unknown: it.unknown,
+            age_ms: oldest(None),
+            trend: trend(it.produced, it.group.records_per_s),
+            stalled: stalled.collect(),
+        }
+    });
+    lags.collect()
+}
+
+/// What a member has stopped sending, `heartbeat` or `commit`, and for how many milliseconds.
+/// `oldest_ms` is the age of the oldest unread record in its partitions.
+pub fn stall(member: &MemberFacts, oldest_ms: Option<i64>) -> Option<(&'static str, i64)> {
+    // Some clients commit only after they have read something, so an old commit alone is normal.
+    let has_work = oldest_ms.is_some_and(|age| age >= STALL_MS);
+    match (member.heartbeat_age_ms, member.commit_age_ms) {
+        (ms @ SILENCE_MS.., _) => Some(("heartbeat", ms)),
+        (_, ms @ STALL_MS..) if has_work => Some(("commit", ms)),
+        _ => None,
+    }
+}
+
+/// Commits come in steps, so the two rates must differ by a fifth to count as different.
+pub fn trend(produced: f64, consumed: f64) -> Option<&'static str> {
+    match consumed {
+        ..0.0 => None,
+        _ if produced > consumed * 1.2 => Some("growing"),
+        _ if consumed > produced * 1.2 => Some("shrinking"),
+        _ => Some("steady"),
+    }
+}
+
+impl GroupLag {
+    pub(super) fn problem(&self) -> Option<Problem> {
+        let text = format!("members of group {} have stalled: {}", self.name, some(&self.stalled));
+        let name = quoted(&self.name);
+        let fix =
+            format!("restart those consumers; see odradek group describe --seconds -- {name}");
+        (!self.stalled.is_empty()).then(|| Level::Warning.problem("stalled-members", text, fix))
+    }
+}
+
+pub(super) const SHOWN_MAX: usize = 5;
+/// For how many partitions of a group the age is requested. Each costs the leader one read.
+pub const PARTITIONS_TIMED: usize = 16;
+/// Six of the default intervals between automatic commits.
+const STALL_MS: i64 = 30_000;
+/// Three of the default intervals between heartbeats.
+const SILENCE_MS: i64 = 15_000;

@@ -1,0 +1,147 @@
+//! Whether a cluster is well, and what the next failure would break.
+//!
+//! [`Status::of`] is a pure function of the nodes' facts. `nodes`, `partitions`, `groups`,
+//! `tier` and `warnings` each judge their part, and `screen` and `json` show the result.
+
+pub mod groups;
+pub mod json;
+pub mod nodes;
+pub mod partitions;
+pub mod screen;
+#[cfg(test)]
+mod tests;
+pub mod tier;
+mod warnings;
+
+use cold::Sort as _;
+
+use self::groups::GroupLag;
+use self::nodes::{Node, Quorum};
+use self::partitions::{Counts, Transfer};
+use crate::survey::{Ages, Survey};
+use crate::words::some;
+
+/// The judgement of a cluster.
+#[derive(Debug)]
+pub struct Status {
+    /// The worst first.
+    pub problems: Vec<Problem>,
+    pub nodes: Vec<Node>,
+    pub quorum: Quorum,
+    counts: Counts,
+    /// Whether the user may not describe some topics, which are then not judged.
+    has_hidden_topics: bool,
+    /// The largest first.
+    transfers: Vec<Transfer>,
+    /// The furthest behind first.
+    groups: Vec<GroupLag>,
+}
+
+/// What stopping a node would do.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Stop<'a> {
+    Safe,
+    DownAlready,
+    /// What would break.
+    Breaks(&'a [String]),
+}
+
+/// Something that an operator should know.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Problem {
+    level: Level,
+    /// A name for scripts, which stays when the text changes.
+    kind: &'static str,
+    text: String,
+    fix: String,
+}
+
+/// How bad a problem is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Level {
+    /// Clients get errors, or the metadata cannot change.
+    Failing,
+    /// Clients are served, but with less redundancy than the cluster can have.
+    AtRisk,
+    Warning,
+}
+
+impl Level {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Failing => "failing",
+            Self::AtRisk => "at risk",
+            Self::Warning => "warning",
+        }
+    }
+
+    fn problem(self, kind: &'static str, text: String, fix: impl Into<String>) -> Problem {
+        Problem { level: self, kind, text, fix: fix.into() }
+    }
+}
+
+impl Status {
+    /// Judges a survey that was made at `now_ms`.
+    pub fn of(survey: &Survey, ages: &Ages, now_ms: i64) -> Self {
+        let (nodes, quorum) = nodes::assess(survey);
+        let (counts, of_partitions) = partitions::assess(survey, &nodes);
+        let mut groups = groups::furthest_behind(survey, ages);
+        let mut problems = nodes::problems(survey, &nodes, &quorum);
+        problems.extend(of_partitions);
+        problems.extend(tier::problems(survey));
+        problems.extend(warnings::of(survey, &nodes, &counts, now_ms));
+        problems.extend(groups.iter().filter_map(GroupLag::problem));
+        groups.retain(|it| it.records > 0 || it.unknown > 0);
+        groups.truncate(groups::SHOWN_MAX);
+        problems.cold_sort_by_key(|problem| problem.level);
+        let transfers = partitions::transfers(survey);
+        let has_hidden_topics = survey.cluster.hidden_topics != 0;
+        Self { problems, nodes, quorum, counts, has_hidden_topics, transfers, groups }
+    }
+
+    fn worst(&self) -> Option<&Problem> {
+        self.problems.first().filter(|problem| problem.level != Level::Warning)
+    }
+
+    pub fn is_well(&self) -> bool {
+        self.worst().is_none()
+    }
+
+    /// The number of partitions.
+    pub fn partitions(&self) -> usize {
+        self.counts.all
+    }
+
+    /// Whether clients would be served as before without a node.
+    ///
+    /// # Errors
+    /// The cluster has no such node.
+    pub fn may_stop(&self, survey: &Survey, id: i32) -> Result<Stop<'_>, String> {
+        let Some(node) = self.nodes.iter().find(|it| it.id == id) else {
+            let known = some(self.nodes.iter().map(|it| it.id));
+            return Err(format!("there is no node {id}; the nodes are {known}"));
+        };
+        Ok(match &node.breaks[..] {
+            [] if node.has_ended(survey) => Stop::DownAlready,
+            [] => Stop::Safe,
+            reasons => Stop::Breaks(reasons),
+        })
+    }
+
+    /// `well`, `at risk` or `failing`.
+    fn verdict(&self) -> &'static str {
+        self.worst().map_or("well", |problem| problem.level.name())
+    }
+
+    /// The worst problem, or why there is none.
+    pub fn reason(&self) -> String {
+        match self.worst() {
+            Some(problem) => problem.text.clone(),
+            None if self.has_hidden_topics => {
+                "there is an active controller, but not all topics could be checked".into()
+            }
+            None if self.counts.all == 0 => "there is an active controller, and no topic".into(),
+            None => "every partition has a leader, and all its replicas are in sync".into(),
+        }
+    }
+}

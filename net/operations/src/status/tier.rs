@@ -1,0 +1,226 @@
+//! Tiered storage: how much is in the object store, what waits for its upload, and why.
+
+use std::collections::BTreeSet;
+
+use cold::Collect as _;
+use serde_json::{Value, json};
+use wire::msg::describe_facts::{ReplicaFacts, TierFacts, hold};
+
+use super::{Level, Problem};
+use crate::survey::{Facts, Survey};
+use crate::words::{count, size, some, span};
+
+/// Sums over tiered partitions, each as its leader reports it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Totals {
+    pub partitions: usize,
+    pub remote_segments: i64,
+    pub remote_bytes: i64,
+    pub waiting_segments: i64,
+    pub waiting_bytes: i64,
+    /// The longest wait.
+    pub waiting_ms: Option<i64>,
+}
+
+/// A replica of a tiered topic.
+#[derive(Clone, Copy)]
+pub struct Tiered<'a> {
+    pub node: &'a Facts,
+    pub replica: &'a ReplicaFacts,
+    pub tier: &'a TierFacts,
+}
+
+impl Totals {
+    /// `None` without a tiered partition.
+    pub fn of<'a>(led: impl IntoIterator<Item = Tiered<'a>>) -> Option<Self> {
+        let sums = led.into_iter().fold(Self::default(), |sum, Tiered { tier, .. }| Self {
+            partitions: sum.partitions + 1,
+            remote_segments: sum.remote_segments.saturating_add(tier.remote_segments),
+            remote_bytes: sum.remote_bytes.saturating_add(tier.remote_bytes),
+            waiting_segments: sum.waiting_segments.saturating_add(tier.waiting_segments),
+            waiting_bytes: sum.waiting_bytes.saturating_add(tier.waiting_bytes),
+            waiting_ms: sum.waiting_ms.max(Some(tier.waiting_ms).filter(|ms| *ms >= 0)),
+        });
+        (sums.partitions > 0).then_some(sums)
+    }
+
+    pub fn line(&self) -> String {
+        let (partitions, bytes) = (self.partitions, size(self.remote_bytes));
+        let segments = amount(self.remote_segments, "segment", "segments");
+        format!(
+            "Tiered partitions: {partitions}; {bytes} in {segments} uploaded; {}",
+            self.waiting()
+        )
+    }
+
+    pub fn json(&self) -> Value {
+        json!({
+            "partitions": self.partitions,
+            "remote_segments": self.remote_segments, "remote_bytes": self.remote_bytes,
+            "waiting_segments": self.waiting_segments, "waiting_bytes": self.waiting_bytes,
+            "waiting_seconds": self.waiting_ms.map(|ms| ms / 1000),
+        })
+    }
+
+    fn waiting(&self) -> String {
+        let Some(ms) = self.waiting_ms else { return "nothing waits for upload".to_owned() };
+        let segments = amount(self.waiting_segments, "segment", "segments");
+        let (bytes, age) = (size(self.waiting_bytes), span(ms));
+        format!("{bytes} in {segments} waiting for upload, for up to {age}")
+    }
+}
+
+impl Tiered<'_> {
+    fn name(&self) -> String {
+        let ReplicaFacts { topic, partition, .. } = self.replica;
+        format!("{topic}-{partition} on broker {}", self.node.node_id)
+    }
+}
+
+fn replicas(survey: &Survey) -> impl Iterator<Item = Tiered<'_>> {
+    survey.nodes.values().flatten().flat_map(|node| {
+        let replicas = node.replicas.iter();
+        replicas.filter_map(move |it| Some(Tiered { node, replica: it, tier: it.tier.as_ref()? }))
+    })
+}
+
+/// The replicas that lead according to the metadata, so that a former leader is not counted.
+pub fn led(survey: &Survey) -> impl Iterator<Item = Tiered<'_>> {
+    replicas(survey).filter(|Tiered { node, replica, .. }| {
+        let partition = survey.partition(&replica.topic, replica.partition);
+        partition.is_some_and(|it| it.leader == node.node_id)
+    })
+}
+
+/// What is wrong with a tiered replica, or else what holds its closed segments back.
+pub fn why_waiting(tier: &TierFacts) -> Option<&str> {
+    tier.problem.as_deref().or(match tier.hold {
+        hold::DELAY => Some("remote.copy.lag.ms or remote.copy.lag.bytes delays the upload"),
+        hold::UNSTABLE => Some("a transaction is open, or the followers lack the records"),
+        hold::CATALOG => Some("the leader has not read __remote_log_metadata to its end"),
+        _ => None,
+    })
+}
+
+pub(super) fn problems(survey: &Survey) -> Vec<Problem> {
+    let mut problems = Vec::from_iter(unreadable(survey));
+    problems.extend(failing_store(survey));
+    problems.extend(failing_replicas(survey));
+    problems.extend(failing_backup(survey));
+    problems.extend(different_stores(survey));
+    problems.extend(SLOW.iter().filter_map(|&(hold, fix)| slow_uploads(survey, hold, fix)));
+    problems
+}
+
+fn unreadable(survey: &Survey) -> Option<Problem> {
+    let all: Vec<_> = replicas(survey).filter(|it| it.tier.is_unreadable).collect();
+    let first = all.first()?;
+    let partitions: BTreeSet<_> =
+        all.iter().map(|it| (&it.replica.topic, it.replica.partition)).cold_collect();
+    let text = format!(
+        "remote records of {} cannot be read, such as {}: {}",
+        count(partitions.len(), "partition", "partitions"),
+        first.name(),
+        first.tier.problem.as_deref()?
+    );
+    let fix = if first.node.store.is_some() { REPLACE_OBJECTS } else { ADD_STORE };
+    Some(Level::Failing.problem("remote-unreadable", text, fix))
+}
+
+fn failing_store(survey: &Survey) -> Option<Problem> {
+    let nodes = survey.nodes.values().flatten();
+    let failing: Vec<_> = nodes.filter(|it| it.store_failure.is_some()).collect();
+    let first = failing.first()?;
+    let mut text = format!(
+        "{} {} cannot use {}: {}",
+        if failing.len() == 1 { "broker" } else { "brokers" },
+        some(failing.iter().map(|it| it.node_id)),
+        first.store.as_deref().unwrap_or("the object store"),
+        first.store_failure.as_deref()?
+    );
+    let affected = Totals::of(led(survey).filter(|it| it.node.store_failure.is_some()));
+    if let Some(totals) = affected.filter(|it| it.waiting_ms.is_some()) {
+        text += &format!("; {}", totals.waiting());
+    }
+    let is_needed = failing.iter().flat_map(|it| &it.replicas).any(|it| it.tier.is_some());
+    let fix = "repair the store, or correct the broker's settings for it and restart the broker. \
+               Until then segments stay on disk, and remote records cannot be read";
+    Some(if is_needed { Level::AtRisk } else { Level::Warning }.problem("store-failing", text, fix))
+}
+
+/// The failures that a failing store does not explain.
+fn failing_replicas(survey: &Survey) -> Option<Problem> {
+    let mut all = replicas(survey).filter(|Tiered { node, tier, .. }| {
+        tier.problem.is_some() && !tier.is_unreadable && node.store_failure.is_none()
+    });
+    let first = all.next()?;
+    let text = format!(
+        "tiered storage fails for {}, such as {}: {}",
+        count(all.count() + 1, "replica", "replicas"),
+        first.name(),
+        first.tier.problem.as_deref()?
+    );
+    let fix = match first.node.store {
+        Some(_) => "remove that cause, and the broker retries; odradek tier status shows all",
+        None => ADD_STORE,
+    };
+    Some(Level::AtRisk.problem("tier-failing", text, fix))
+}
+
+fn different_stores(survey: &Survey) -> Option<Problem> {
+    let brokers = survey.nodes.values().flatten().filter(|it| it.node.is_broker);
+    let mut stores = brokers.filter_map(|it| Some((it.node_id, it.store.as_ref()?)));
+    let (first, store) = stores.next()?;
+    let (other, its) = stores.find(|(_, it)| *it != store)?;
+    let text = format!("broker {first} uses {store}, but broker {other} uses {its}");
+    let fix = "unless both name the same objects, correct odradek.tier.url, restart that broker, and \
+               move what it has uploaded to the right place";
+    Some(Level::Warning.problem("stores-differ", text, fix))
+}
+
+/// Why the backup is not up to date, unless a failing store explains it.
+pub fn backup_failure(survey: &Survey) -> Option<String> {
+    let mut nodes = survey.nodes.values().flatten().filter(|it| it.store_failure.is_none());
+    let (id, why) = nodes.find_map(|it| Some((it.node_id, it.backup_failure.as_ref()?)))?;
+    Some(format!("broker {id} cannot bring the backup of the cluster's metadata up to date: {why}"))
+}
+
+fn failing_backup(survey: &Survey) -> Option<Problem> {
+    let fix = "remove that cause, and the broker retries. Until then a restore would give older \
+               topics, configs or group offsets";
+    Some(Level::Warning.problem("backup-failing", backup_failure(survey)?, fix))
+}
+
+fn slow_uploads(survey: &Survey, hold: i8, fix: &str) -> Option<Problem> {
+    let slow = || {
+        led(survey).filter(move |Tiered { node, tier, .. }| {
+            let has_failure = tier.problem.is_some() || node.store_failure.is_some();
+            tier.hold == hold && tier.waiting_ms >= SLOW_MS && !has_failure
+        })
+    };
+    let (totals, oldest) = (Totals::of(slow())?, slow().max_by_key(|it| it.tier.waiting_ms)?);
+    let why = why_waiting(oldest.tier).unwrap_or("the uploads do not keep up");
+    let text = format!("{}, such as {}: {why}", totals.waiting(), oldest.name());
+    Some(Level::Warning.problem("uploads-waiting", text, fix))
+}
+
+fn amount(number: i64, one: &str, many: &str) -> String {
+    count(usize::try_from(number).unwrap_or(0), one, many)
+}
+
+/// The reasons for a wait that no topic config causes, with their remedies.
+const SLOW: [(i8, &str); 3] = [
+    (
+        hold::NONE,
+        "raise remote.log.manager.copy.max.bytes.per.second or odradek.tier.memory.bytes, or \
+         check the link to the store",
+    ),
+    (hold::UNSTABLE, "odradek txn list shows the open transactions"),
+    (hold::CATALOG, "give __remote_log_metadata a leader, and the brokers permission to read it"),
+];
+/// A longer wait is reported. The alert `OdradekUploadsWaiting` has the same limit.
+const SLOW_MS: i64 = 15 * 60_000;
+const REPLACE_OBJECTS: &str =
+    "replace a damaged object, or put back the missing ones that odradek tier check lists";
+pub(super) const ADD_STORE: &str =
+    "set odradek.tier.url on that broker as on the others, and restart it";

@@ -1,0 +1,260 @@
+//! Problems beside nodes and partitions: disks, certificates, versions, settings, clocks and balance.
+
+use std::collections::BTreeMap;
+
+use wire::msg::describe_facts::{DirFacts, PartitionFacts, ReplicaFacts, section};
+
+use super::nodes::{Node, State, is_settling};
+use super::partitions::Counts;
+use super::{Level, Problem};
+use crate::survey::{Facts, Missing, Survey};
+use crate::words::{count, size, some, span};
+
+pub(super) fn of(survey: &Survey, nodes: &[Node], counts: &Counts, now_ms: i64) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for facts in survey.nodes.values().flatten() {
+        problems.extend(facts.dirs.iter().filter_map(|dir| disk(facts.node_id, dir, MOVE_DATA)));
+        problems.extend(
+            facts.metadata_dirs.iter().filter_map(|dir| disk(facts.node_id, dir, MAKE_ROOM)),
+        );
+        problems.extend(failed_replicas(survey, facts));
+        problems.extend(certificate(facts, now_ms));
+    }
+    problems.extend(versions(survey));
+    problems.extend(ignored_settings(survey));
+    problems.extend(clocks(survey));
+    problems.extend(gaps(survey, nodes));
+    let cordoned = survey.cluster.nodes.iter().filter(|it| it.is_cordoned);
+    problems.extend(cordoned.map(|it| cordon(survey, it.id)));
+    if counts.moving == 0 {
+        problems.extend(throttle(survey));
+        // Leaders and replicas are uneven for a good reason while something is down.
+        let ill = counts.offline + counts.under_min_isr + counts.under_replicated;
+        if ill == 0 && !is_settling(survey) {
+            problems.extend(imbalance(survey, nodes));
+        }
+    }
+    problems
+}
+
+fn cordon(survey: &Survey, id: i32) -> Problem {
+    let (text, fix) = match survey.partitions().any(|(_, it)| it.removing.contains(&id)) {
+        true => (
+            format!("broker {id} is cordoned, and its replicas are moving to other brokers"),
+            format!(
+                "wait; odradek move list shows the moves. To keep it: odradek node undrain {id}"
+            ),
+        ),
+        false => (
+            format!("broker {id} is cordoned, and gets no new replicas"),
+            format!("odradek node remove {id}, or odradek node undrain {id}"),
+        ),
+    };
+    Level::Warning.problem("cordoned", text, fix)
+}
+
+/// When the directory's volume is full, if its replicas keep growing as they have.
+pub fn ms_until_full(dir: &DirFacts) -> Option<i64> {
+    let is_growing = dir.growth_bytes_per_s > 0 && dir.free_bytes >= 0;
+    is_growing.then(|| (dir.free_bytes / dir.growth_bytes_per_s).saturating_mul(1000))
+}
+
+/// The percentage of the directory's volume that is not free.
+pub fn percent_used(dir: &DirFacts) -> Option<i64> {
+    let is_known = dir.total_bytes > 0 && dir.free_bytes >= 0;
+    is_known.then(|| 100 - (dir.free_bytes as f64 * 100.0 / dir.total_bytes as f64).ceil() as i64)
+}
+
+const MOVE_DATA: &str =
+    "odradek balance --execute, or odradek topic alter TOPIC --config retention.bytes=N";
+const MAKE_ROOM: &str = "enlarge the volume of metadata.log.dir, or remove other files from it";
+
+fn disk(node: i32, dir: &DirFacts, fix: &str) -> Option<Problem> {
+    let name = format!("log directory {} of node {node}", dir.path);
+    if let Some(error) = &dir.error {
+        let fix = format!("repair or replace the disk, and restart node {node}");
+        return Some(Level::AtRisk.problem(
+            "dir-offline",
+            format!("{name} is offline: {error}"),
+            fix,
+        ));
+    }
+    let used = percent_used(dir)?;
+    // Retention deletes whole segments, so a short measurement shows only growth.
+    let full_in = ms_until_full(dir).filter(|_| dir.growth_window_ms >= 10 * MINUTE);
+    let is_full = used >= 95 && dir.free_bytes < 1 << 30;
+    let level = match full_in {
+        _ if is_full => Level::AtRisk,
+        Some(..HOUR) => Level::AtRisk,
+        Some(..DAY) => Level::Warning,
+        _ if used >= 90 => Level::Warning,
+        _ => return None,
+    };
+    let when = match full_in {
+        _ if is_full && dir.free_bytes < 1 << 20 => ", so writes to it are rejected".to_owned(),
+        Some(ms) => format!(", and is full in {}", span(ms)),
+        None => String::new(),
+    };
+    let text = format!("{name} has {} free ({used}% used){when}", size(dir.free_bytes));
+    Some(level.problem("disk-filling", text, fix))
+}
+
+fn failed_replicas(survey: &Survey, facts: &Facts) -> Option<Problem> {
+    let dir = |index: i32| facts.dirs.get(usize::try_from(index).ok()?);
+    let failed = facts.replicas.iter().filter(|it| it.error.is_some());
+    let failed: Vec<_> =
+        failed.filter(|it| dir(it.dir).is_none_or(|it| it.error.is_none())).collect();
+    let first = failed.first()?;
+    let text = format!(
+        "{} on broker {} cannot serve, such as {}-{}: {}",
+        count(failed.len(), "replica", "replicas"),
+        facts.node_id,
+        first.topic,
+        first.partition,
+        first.error.as_deref()?
+    );
+    let is_offline = |it: &&ReplicaFacts| {
+        survey.partition(&it.topic, it.partition).is_some_and(|it| it.leader < 0)
+    };
+    let fix = match failed.iter().all(is_offline) {
+        _ if text.contains("Permission denied") => {
+            "give the log directory back to the node's user with chown -R, and restart the node"
+        }
+        _ if text.contains("No space left on device") => match text.contains("stopped serving") {
+            true => "free space on that disk, and restart the broker",
+            false => "free space on that disk, and the broker retries",
+        },
+        _ if text.contains("odradek.tier.url") => super::tier::ADD_STORE,
+        true => "a replica is copied again from its leader, so fix the offline partitions first",
+        false => "odradek scrub",
+    };
+    Some(Level::AtRisk.problem("replica-failed", text, fix))
+}
+
+fn certificate(facts: &Facts, now_ms: i64) -> Option<Problem> {
+    let first = facts.node.certificates.iter().min_by_key(|it| it.expires_ms)?;
+    let (level, when) = match first.expires_ms.saturating_sub(now_ms) {
+        left @ ..=0 => (Level::Failing, format!("expired {} ago", span(left.saturating_abs()))),
+        left if left < 30 * DAY => (Level::Warning, format!("expires in {}", span(left))),
+        _ => return None,
+    };
+    let text = format!("the certificate of node {} for {} {when}", facts.node_id, first.listener);
+    let fix = "replace its file, which the node reloads; see odradek secure node --help";
+    Some(level.problem("certificate", text, fix))
+}
+
+/// The version of a node that has responded.
+pub fn version(facts: &Facts) -> &str {
+    if facts.has(section::NODE) { &facts.node.version } else { "Kafka/older" }
+}
+
+fn versions(survey: &Survey) -> Option<Problem> {
+    let mut nodes: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    for facts in survey.nodes.values().flatten() {
+        nodes.entry(version(facts)).or_default().push(facts.node_id);
+    }
+    let each = nodes.iter().map(|(version, ids)| format!("{version} on {}", some(ids)));
+    let text = format!("the nodes run different versions: {}", each.collect::<Vec<_>>().join("; "));
+    let fix = "finish the upgrade, one node at a time after odradek node may-stop ID --wait";
+    (nodes.len() > 1).then(|| Level::Warning.problem("mixed-versions", text, fix))
+}
+
+fn ignored_settings(survey: &Survey) -> Vec<Problem> {
+    let mut nodes: BTreeMap<(&[String], &str), Vec<i32>> = BTreeMap::new();
+    for facts in survey.nodes.values().flatten() {
+        for ignored in &facts.node.ignored_settings {
+            nodes.entry((&ignored.keys, &ignored.reason)).or_default().push(facts.node_id);
+        }
+    }
+    let problems = nodes.into_iter().map(|((keys, reason), ids)| {
+        let (noun, verb) = if ids.len() == 1 { ("node", "ignores") } else { ("nodes", "ignore") };
+        let text = format!("{noun} {} {verb} {}: {reason}", some(ids), some(keys));
+        let fix = "remove the keys from the configuration; see odradek config describe --broker ID";
+        Level::Warning.problem("ignored-settings", text, fix)
+    });
+    problems.collect()
+}
+
+fn clocks(survey: &Survey) -> Option<Problem> {
+    let clocks = || survey.clocks_ahead_ms.iter();
+    let (fast, slow) = (clocks().max_by_key(|it| it.1)?, clocks().min_by_key(|it| it.1)?);
+    let ahead = fast.1.saturating_sub(*slow.1);
+    let text =
+        format!("the clock of node {} is {} ahead of node {}'s", fast.0, span(ahead), slow.0);
+    let fix = "on both machines: timedatectl set-ntp true";
+    (ahead >= 2000).then(|| Level::Warning.problem("clocks", text, fix))
+}
+
+/// What this status could not see.
+fn gaps(survey: &Survey, nodes: &[Node]) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for node in nodes.iter().filter(|it| it.state == State::Unseen) {
+        let is_broker = survey.registered(node.id).is_some_and(|it| it.is_broker);
+        if let (true, Some(Err(missing))) = (is_broker, survey.nodes.get(&node.id)) {
+            let fix = match missing {
+                Missing::OutOfReach => {
+                    "run this command where the brokers' addresses can be reached"
+                }
+                _ => "give --bootstrap-server and credentials for a listener that all brokers have",
+            };
+            problems.push(Level::Warning.problem(
+                "unseen",
+                format!("broker {} {missing}", node.id),
+                fix,
+            ));
+        }
+    }
+    if survey.cluster.hidden_topics != 0 {
+        let topics = usize::try_from(survey.cluster.hidden_topics)
+            .map_or("some topics may be".to_owned(), |it| count(it, "topic is", "topics are"));
+        let text = format!("{topics} not checked, because this user may not describe them");
+        let fix = match survey.facts(survey.source).is_some_and(|it| it.has(section::NODE)) {
+            true => "odradek acl allow USER describe 'topic:*'",
+            // Kafka's requests give `min.insync.replicas` only with this permission, which implies no other.
+            false => {
+                "allow the user DESCRIBE and DESCRIBE_CONFIGS on all topics: odradek acl --help"
+            }
+        };
+        problems.push(Level::Warning.problem("hidden-topics", text, fix));
+    }
+    let partial = survey.nodes.values().flatten().filter(|it| it.is_partial).map(|it| it.node_id);
+    let partial: Vec<_> = partial.chain(survey.is_partial.then_some(survey.source)).collect();
+    if !partial.is_empty() {
+        let text = format!("node {} left out facts that were late or too many", some(partial));
+        problems.push(Level::Warning.problem("partial", text, "odradek status --timeout 10000"));
+    }
+    problems
+}
+
+/// The lowest replication throttle that applies to some topic.
+pub fn lowest_throttle(survey: &Survey) -> Option<i64> {
+    let rates = survey.cluster.nodes.iter().map(|it| it.throttle).filter(|rate| *rate >= 0);
+    rates.min().filter(|_| survey.cluster.topics.iter().any(|it| it.is_throttled))
+}
+
+fn throttle(survey: &Survey) -> Option<Problem> {
+    let topics = survey.cluster.topics.iter().filter(|it| it.is_throttled).map(|it| &it.name);
+    let rate = size(lowest_throttle(survey)?);
+    let text = format!("nothing moves, but a throttle of {rate}/s is left on {}", some(topics));
+    Some(Level::Warning.problem("throttle-left-on", text, "odradek move cancel"))
+}
+
+fn imbalance(survey: &Survey, nodes: &[Node]) -> Option<Problem> {
+    let is_off = |has: usize, fair: usize| has.abs_diff(fair) > (fair / 5).max(2);
+    let sharing = || nodes.iter().filter(|it| it.fair_share.1 > 0);
+    let replicas = sharing().map(|it| (it.id, it.replicas, it.fair_share.1, "replicas"));
+    let leaders = sharing().map(|it| (it.id, it.leaders, it.fair_share.0, "leaders"));
+    let (id, has, fair, what) = replicas.chain(leaders).find(|it| is_off(it.1, it.2))?;
+    let text = format!("broker {id} has {has} {what}, and its fair share is {fair}");
+    let prefers = |it: &PartitionFacts| it.replicas.first() == Some(&id);
+    let preferred = survey.partitions().filter(|(_, it)| prefers(it)).count();
+    let fix = match what == "leaders" && !is_off(preferred, fair) {
+        true => "wait for the preferred leaders to return, or: odradek topic elect --all",
+        false => "odradek balance --execute",
+    };
+    Some(Level::Warning.problem("uneven", text, fix))
+}
+
+const MINUTE: i64 = 60_000;
+const HOUR: i64 = 60 * MINUTE;
+const DAY: i64 = 24 * HOUR;

@@ -1,0 +1,98 @@
+//! What becomes of the vote of a node that is removed.
+
+use wire::msg::describe_facts::QuorumMember;
+
+use crate::survey::{FRESH_MS, Missing, Survey};
+use crate::words::ids;
+
+/// The quorum after a voter has left it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Handover {
+    /// The observer that gets the vote.
+    pub successor: Option<i32>,
+    pub voters: usize,
+    /// How many more voters may fail.
+    pub may_fail: usize,
+}
+
+/// `None` if the node has no vote.
+///
+/// # Errors
+/// The quorum cannot do without it.
+pub fn plan(survey: &Survey, id: i32) -> Result<Option<Handover>, String> {
+    let quorum = &survey.quorum;
+    let Some(own) = quorum.voters.iter().find(|voter| voter.id == id) else { return Ok(None) };
+    if own.directory.is_zero() {
+        return Err(format!(
+            "node {id} is a voter of a static quorum, whose voters cannot change. First run: odradek \
+             feature upgrade kraft.version=1"
+        ));
+    }
+    let is_up = |it: &QuorumMember| {
+        let follows = it.id == quorum.leader || (0..FRESH_MS).contains(&it.silent_ms);
+        follows && !matches!(survey.nodes.get(&it.id), Some(Err(Missing::Down)))
+    };
+    let may_vote = |it: &&QuorumMember| {
+        let node = survey.registered(it.id);
+        node.is_some_and(|node| node.is_controller && !node.is_cordoned)
+            && quorum.voters.iter().all(|voter| voter.id != it.id)
+            && is_up(it)
+    };
+    // An even number survives no more failures than one voter less. It is also what a handover
+    // leaves if it ends after its first half.
+    let candidates = quorum.observers.iter().filter(may_vote).map(|it| it.id);
+    let successor = candidates.min().filter(|_| quorum.voters.len() % 2 == 1);
+    let others = quorum.voters.iter().filter(|voter| voter.id != id);
+    let down: Vec<_> = others.filter(|it| !is_up(it)).map(|it| it.id).collect();
+    let voters = quorum.voters.len() - usize::from(successor.is_none());
+    if voters == 0 {
+        return Err(format!(
+            "node {id} is the last voter, and no other controller is running to take its vote. Add a \
+             node first"
+        ));
+    }
+    let (up, needed) = (voters - down.len(), voters / 2 + 1);
+    if up < needed {
+        return Err(format!(
+            "without node {id}, only {up} of {voters} voters would be running, and {needed} are needed. \
+             First start or remove node {}",
+            ids(&down)
+        ));
+    }
+    Ok(Some(Handover { successor, voters, may_fail: up - needed }))
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::primitives::Uuid;
+
+    use super::*;
+    use crate::testing::{BROKER, survey};
+
+    #[test]
+    fn a_vote_goes_to_a_running_controller_if_that_keeps_the_voters_odd() {
+        let after = |voters: &[i32], observers: &[i32]| {
+            let found = plan(&survey(voters, observers), 1).expect("possible");
+            found.map(|it| (it.successor, it.voters, it.may_fail))
+        };
+        assert_eq!(after(&[1, 2, 3], &[BROKER, -4, 5]), Some((Some(5), 3, 1)));
+        assert_eq!(after(&[1, 2, -3], &[4]), Some((Some(4), 3, 0)));
+        assert_eq!(after(&[1, 2, 3], &[BROKER]), Some((None, 2, 0)));
+        assert_eq!(after(&[1, 2, 3, 4], &[5]), Some((None, 3, 1)));
+        assert_eq!(after(&[1], &[2]), Some((Some(2), 1, 0)));
+        assert_eq!(after(&[2], &[1]), None);
+    }
+
+    #[test]
+    fn a_vote_that_the_quorum_needs_stays() {
+        let why = |survey: &Survey| plan(survey, 1).expect_err("needed");
+        assert!(why(&survey(&[1], &[BROKER])).contains("the last voter"));
+        assert!(why(&survey(&[1, 2, -3], &[])).ends_with("First start or remove node 3"));
+        let mut just_killed = survey(&[1, 2, 3], &[]);
+        just_killed.nodes.insert(2, Err(Missing::Down));
+        assert!(why(&just_killed).contains("only 1 of 2 voters"));
+        let mut fixed = survey(&[1, 2, 3], &[4]);
+        fixed.quorum.voters[0].directory = Uuid::ZERO;
+        assert!(why(&fixed).ends_with("odradek feature upgrade kraft.version=1"));
+    }
+}
