@@ -2,7 +2,7 @@
 //! and puts the commit into the version.
 
 use std::env;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 include!("../engine/ring/link.rs");
@@ -15,21 +15,59 @@ fn main() {
     println!("cargo::rustc-env=ODRADEK_VERSION={}{suffix}", env!("CARGO_PKG_VERSION"));
 }
 
+/// The commit that was checked out when the code last changed, with `-dirty` if the code differed from it.
+///
+/// Each run of this script compiles the binary again. So it watches the code and not git's HEAD, and
+/// a commit alone builds nothing.
 fn git_commit() -> Option<String> {
     // An unpacked source archive may lie inside an unrelated repository.
     if !Path::new("../.git").exists() {
         return None;
     }
-    // A debug build keeps the commit that it first saw, so that a commit does not recompile it.
-    if env::var("PROFILE").is_ok_and(|profile| profile == "release") {
-        let branch = git(&["symbolic-ref", "-q", "HEAD"]);
-        for name in ["HEAD", "logs/HEAD", "reftable"].into_iter().chain(branch.as_deref()) {
-            // Cargo takes a missing file for a changed one.
-            let path = git(&["rev-parse", "--git-path", name]).filter(|it| Path::new(it).exists());
-            path.iter().for_each(|path| println!("cargo::rerun-if-changed={path}"));
+    let Some(commit) = git(&["rev-parse", "--short=8", "HEAD"]) else { return read_head() };
+    let files = git(&["ls-files"]).unwrap_or_default();
+    files.lines().filter(|path| is_code(path)).for_each(watch);
+    if is_for_packages() {
+        watch_head();
+    }
+    let changed = git(&["diff", "--name-only", "HEAD"]).unwrap_or_default();
+    Some(if changed.lines().any(is_code) { format!("{commit}-dirty") } else { commit })
+}
+
+/// Whether the binary is made of this file, whose path begins at the repository's root.
+fn is_code(path: &str) -> bool {
+    let parts = || path.split('/');
+    let is_for_tests = |part: &str| {
+        let name = part.trim_end_matches(".rs");
+        ["benches", "fixtures", "fuzz", "testing", "tests", "tidy"].contains(&name)
+    };
+    let is_built =
+        |part| ["src", "Cargo.toml", "Cargo.lock", "build.rs", "link.rs"].contains(&part);
+    parts().any(is_built) && !parts().any(is_for_tests) && !path.ends_with(".md")
+}
+
+/// Whether the profile is `dist`. Cargo calls it `release`, but names the output's folder after it.
+fn is_for_packages() -> bool {
+    let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
+    out.ancestors().nth(3).is_some_and(|profile| profile.ends_with("dist"))
+}
+
+/// A package names its very commit, even one that has changed only the manual.
+fn watch_head() {
+    let branch = git(&["symbolic-ref", "-q", "HEAD"]);
+    for name in ["HEAD", "logs/HEAD", "reftable"].into_iter().chain(branch.as_deref()) {
+        if let Some(path) = git(&["rev-parse", "--git-path", name]) {
+            watch(&path);
         }
     }
-    git(&["rev-parse", "--short=8", "HEAD"]).or_else(read_head)
+}
+
+fn watch(path: &str) {
+    let path = Path::new("..").join(path);
+    // Cargo takes a missing file for a changed one.
+    if path.exists() {
+        println!("cargo::rerun-if-changed={}", path.display());
+    }
 }
 
 /// For machines without git: cargo's own checkouts have a plain file for their branch.
@@ -40,9 +78,11 @@ fn read_head() -> Option<String> {
     commit.get(..8).map(str::to_owned)
 }
 
+/// The output of git, which runs at the repository's root.
 fn git(arguments: &[&str]) -> Option<String> {
-    let output = Command::new("git").args(arguments).output().ok()?;
-    first_line(&String::from_utf8(output.stdout).ok()?).filter(|_| output.status.success())
+    let output = Command::new("git").current_dir("..").args(arguments).output().ok()?;
+    let text = String::from_utf8(output.stdout).ok()?;
+    output.status.success().then(|| text.trim().to_owned())
 }
 
 fn first_line(text: &str) -> Option<String> {
