@@ -22,6 +22,7 @@ pub mod buf;
 mod cache;
 pub mod checksum;
 pub mod compress;
+pub mod dir_id;
 pub mod error;
 mod formats;
 pub mod ids;
@@ -33,6 +34,7 @@ pub mod rt;
 #[cfg(test)]
 mod testing;
 pub mod tier;
+pub mod volume;
 mod waiters;
 
 pub use log::cx;

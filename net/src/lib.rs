@@ -25,5 +25,4 @@ use net_broker::{broker, coordinator};
 use net_core::{calls, conn, core, error_codes, mesh, peer};
 use net_metadata::{boot_error, controller, dirs, quorum};
 use net_tier::tier;
-pub use node::{adopt, boot, limits, serve};
-pub use peer::measure::measure;
+pub use node::{adopt, boot, serve};

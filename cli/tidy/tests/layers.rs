@@ -21,6 +21,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("net/admin", &["config", "engine", "replication", "security"]),
     // The object store's client, behind `engine::rt::store`.
     ("net/store", &["config", "engine", "security"]),
+    // What the operator's commands decide, without I/O.
+    ("net/operations", &["config", "engine", "replication", "wire"]),
     ("net/logging", &[]),
     // The layers of a node. Each may also depend on those before it; see [`LAYERS`].
     ("net/core", BELOW_LAYERS),
@@ -37,16 +39,42 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "coordinator",
             "engine",
             "logging",
+            "operations",
             "replication",
             "security",
-            "wire",
             "store",
+            "wire",
         ],
     ),
     ("net/sim", &["config", "coordinator", "engine", "replication", "net", "wire"]),
+    // None of these knows the broker, so an edit there does not compile them again.
+    (
+        "cli/client",
+        &["config", "coordinator", "engine", "operations", "replication", "security", "wire"],
+    ),
+    (
+        "cli/console",
+        &["client", "config", "engine", "operations", "replication", "security", "wire"],
+    ),
+    ("cli/files", &["client", "engine", "wire"]),
+    (
+        "cli/commands",
+        &["client", "config", "engine", "files", "operations", "replication", "security", "wire"],
+    ),
+    (
+        "cli/scripts",
+        &["client", "commands", "config", "engine", "files", "replication", "security", "wire"],
+    ),
+    ("cli/tune", &["commands", "config", "perf"]),
     (
         "cli",
         &[
+            "client",
+            "commands",
+            "console",
+            "files",
+            "scripts",
+            "tune",
             "admin",
             "config",
             "coordinator",
@@ -79,7 +107,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("net", "net"),
 ];
 const BELOW_LAYERS: &[&str] =
-    &["admin", "config", "coordinator", "engine", "logging", "replication", "security", "wire"];
+    &["admin", "config", "coordinator", "engine", "logging", "operations", "replication", "security", "wire"];
 
 /// The workspace crate without dependencies of ours that every other one may use.
 const FOR_ALL: &str = "cold";
@@ -87,9 +115,21 @@ const FOR_ALL: &str = "cold";
 /// Restricted third-party crates, each with the folders whose manifest may depend on it.
 const HOMES: &[(&str, &[&str])] = &[
     ("glommio", &["engine", "engine/ring"]),
-    ("tokio", &["net", "net/admin", "net/store", "cli"]),
+    ("tokio", &["net", "net/admin", "net/store", "cli/console"]),
     ("object_store", &["net/store"]),
-    ("anyhow", &["cli", "perf"]),
+    (
+        "anyhow",
+        &[
+            "cli",
+            "cli/client",
+            "cli/commands",
+            "cli/console",
+            "cli/files",
+            "cli/scripts",
+            "cli/tune",
+            "perf",
+        ],
+    ),
     // The reference decoder allocates whatever size a message claims, so only tests may use it.
     ("kafka-protocol", &["net/wire"]),
     ("rdkafka", &["cli", "perf"]),
@@ -155,6 +195,13 @@ fn is_workspace_crate(name: &str) -> bool {
             | "sim"
             | "store"
             | "perf"
+            | "operations"
+            | "client"
+            | "commands"
+            | "console"
+            | "files"
+            | "scripts"
+            | "tune"
     ) || name.starts_with("odradek")
         || name.starts_with("net-")
 }

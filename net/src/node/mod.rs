@@ -3,7 +3,7 @@
 pub mod adopt;
 pub mod boot;
 pub(crate) mod dispatch;
-pub mod limits;
+mod limits;
 mod monitor;
 mod notify;
 mod placement;
@@ -11,7 +11,7 @@ mod principals;
 mod report;
 pub mod serve;
 mod side;
-pub mod volume;
+mod volume;
 
 /// Marks the calls that this crate serves; see [`Serve`](crate::core::Serve).
 enum NodeCalls {}

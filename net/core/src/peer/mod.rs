@@ -12,7 +12,6 @@ mod channel;
 mod connect;
 pub mod facts;
 mod login;
-pub mod measure;
 pub mod offsets;
 mod probe;
 mod state;
