@@ -7,17 +7,25 @@ use super::imports::imports;
 use super::source::Tree;
 
 /// The sources of the shell's crates. Their folders share one namespace.
-pub(super) const SHELL: &[&str] = &["net/src"];
+pub(super) const SHELL: &[&str] = &[
+    "net/core/src",
+    "net/metadata/src",
+    "net/broker/src",
+    "net/tier/src",
+    "net/api/src",
+    "net/cold_api/src",
+    "net/src",
+];
 /// The folders, and the files beside them, from the lowest to the highest, each with what it may import.
 const ALLOWED: &[(&str, &[&str])] = &[
-    ("loggers", &[]),
     ("boot_error", &[]),
     ("dirs", &["boot_error"]),
     ("mesh", &[]),
     ("calls", &[]),
-    ("core", &["loggers", "mesh", "calls"]),
+    ("core", &["mesh", "calls"]),
     ("error_codes", &["mesh", "calls", "core"]),
     ("conn", &["calls", "core"]),
+    ("testing", &["core", "conn"]),
     // Connections to other nodes. `peer` imports none of its users.
     ("peer", &["core", "conn"]),
     ("quorum", &["boot_error", "dirs", "calls", "core", "peer"]),
@@ -32,7 +40,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "api",
         &[
-            "loggers",
             "mesh",
             "calls",
             "core",
@@ -50,7 +57,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "node",
         &[
-            "loggers",
             "boot_error",
             "dirs",
             "mesh",

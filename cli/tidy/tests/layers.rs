@@ -106,8 +106,17 @@ const LAYERS: &[(&str, &str)] = &[
     ("net/cold_api", "net-cold-api"),
     ("net", "net"),
 ];
-const BELOW_LAYERS: &[&str] =
-    &["admin", "config", "coordinator", "engine", "logging", "operations", "replication", "security", "wire"];
+const BELOW_LAYERS: &[&str] = &[
+    "admin",
+    "config",
+    "coordinator",
+    "engine",
+    "logging",
+    "operations",
+    "replication",
+    "security",
+    "wire",
+];
 
 /// The workspace crate without dependencies of ours that every other one may use.
 const FOR_ALL: &str = "cold";

@@ -14,4 +14,4 @@ mod side;
 mod volume;
 
 /// Marks the calls that this crate serves; see [`Serve`](crate::core::Serve).
-enum NodeCalls {}
+pub(crate) enum NodeCalls {}

@@ -21,7 +21,7 @@ use wire::msg::update_features::{FeatureUpdateKey, UpdateFeaturesRequest, Update
 
 use super::groups::{find_coordinator, listed};
 use crate::testing::{Client, Whole};
-use logging::{self, Loggers, Severity};
+use logging::{Loggers, Severity};
 use net_cold_api::api::resources::{BROKER_LOGGER as LOGGER, CLIENT_METRICS, GROUP};
 
 const SET: i8 = 0;
@@ -134,7 +134,7 @@ fn levels_of_loggers_change() {
         let mut client = Client::connect(&rt, addr).await;
         let own = (LOGGER, "1");
         let all = describe(&mut client, LOGGER, "1").await.expect("this broker");
-        assert_eq!(all.len(), loggers::names().len());
+        assert_eq!(all.len(), logging::names().len());
         assert!(all.contains(&("root".to_owned(), "INFO".to_owned(), 6)));
 
         let debug = ("net.meta", SET, Some("DEBUG"));

@@ -46,11 +46,7 @@ pub(super) fn push<H: Host>(host: &Rc<H>, ticket: Ticket, request: H::Request) {
 
 /// Sends the waiting requests to core `to`. If that is this core, they go to `serve` instead: through the mesh,
 /// later requests would overtake them, because those are served in place.
-pub fn release<H: Host>(
-    host: &Rc<H>,
-    to: CoreId,
-    mut serve: impl FnMut(Ticket, H::Request),
-) {
+pub fn release<H: Host>(host: &Rc<H>, to: CoreId, mut serve: impl FnMut(Ticket, H::Request)) {
     let held = &host.mesh().held;
     held.released_to.set(Some(to));
     for (ticket, request) in held.requests.take() {

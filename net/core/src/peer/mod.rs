@@ -38,16 +38,16 @@ use crate::core::certificates::Outgoing;
 pub struct Peers {
     rt: Rt,
     options: ChannelOptions,
-    known: RefCell<BTreeMap<Endpoint, Pool>>,
+    pub known: RefCell<BTreeMap<Endpoint, Pool>>,
 }
 
 /// The connections to one other node, and its backoff.
 #[derive(Default)]
-struct Pool {
+pub struct Pool {
     /// Idle connections, each with the time of its last use; the most recent is last.
-    idle: Vec<(Rc<Channel>, Instant)>,
+    pub idle: Vec<(Rc<Channel>, Instant)>,
     /// Connections in use.
-    busy: usize,
+    pub busy: usize,
     /// After failures to connect: the end of the backoff, and its length.
     pause: Option<(Instant, Backoff)>,
 }
@@ -215,7 +215,7 @@ const RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// Bytes of buffers kept for reuse by later responses.
 const POOL_BYTES: usize = 1 << 20;
 /// Maximum number of connections to one node; further requests wait.
-const CONNECTIONS_MAX: usize = 16;
+pub const CONNECTIONS_MAX: usize = 16;
 /// How often a waiting request checks for a free connection.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a connection may stay idle. Brokers close theirs after ten minutes.

@@ -51,22 +51,22 @@ use self::proposal::Queue;
 pub use self::state::ControllerCore;
 use self::term::Terms;
 use crate::boot_error::BootError;
-use crate::calls::metadata::ProposeError;
+pub use crate::calls::metadata::ProposeError;
 use crate::core::deadlines::millis;
 use crate::quorum::{MetadataReplica, monotonic};
 
 /// The active controller.
 pub struct ActiveController {
     core: Rc<ControllerCore>,
-    replica: Rc<MetadataReplica>,
+    pub replica: Rc<MetadataReplica>,
     /// The quorum epoch in which this controller became active. It writes in no other epoch.
-    epoch: LeaderEpoch,
+    pub epoch: LeaderEpoch,
     /// The controller's state machine; `None` while it is unknown whether its last proposal is in the log, or
     /// after that proposal failed.
     state: RefCell<Option<Controller>>,
     queue: Queue,
     /// Held while records are decided and written.
-    writing: Mutex<()>,
+    pub writing: Mutex<()>,
     /// Brokers whose process may have exited.
     lost: Rc<FastFencing>,
     /// Until when no observer fills the place of a voter that an operator is replacing.
@@ -178,7 +178,7 @@ impl ActiveController {
     }
 
     /// Runs a decision on the controller's state; `None` while there is no state.
-    fn decide<T>(
+    pub fn decide<T>(
         &self,
         decide: impl FnOnce(&mut Controller, &mut Turn<'_>) -> Decision<T>,
     ) -> Option<Decision<T>> {

@@ -7,7 +7,7 @@
 //! directory of a node with a separate one has a [`MetadataPointer`].
 
 use config::Config;
-pub(crate) use config::dirs::{all_dirs, check_nesting, named_dir, separate_dir};
+pub use config::dirs::{all_dirs, check_nesting, named_dir, separate_dir};
 use engine::dir_id::MetadataPointer;
 use engine::error::DirError;
 use engine::rt::Rt;

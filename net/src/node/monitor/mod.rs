@@ -36,21 +36,23 @@ async fn within<T>(core: &Core, timeout: Duration, work: impl Future<Output = T>
 pub(super) fn certificates(config: &Config) -> Result<Option<Arc<dyn Certificate>>, BootError> {
     let Some(tls) = config.tls(ADMIN_LISTENER) else { return Ok(None) };
     let failed = |reason| BootError::Tls { listener: ADMIN_LISTENER.to_owned(), reason };
-    Ok(Some(Arc::new(Certificates::load(ADMIN_LISTENER, tls).map_err(failed)?)))
+    Ok(Some(Arc::new(AdminCertificate(Certificates::load(ADMIN_LISTENER, tls).map_err(failed)?))))
 }
 
-impl Certificate for Certificates {
+#[derive(Debug)]
+struct AdminCertificate(Certificates);
+
+impl Certificate for AdminCertificate {
     fn current(&self) -> Arc<ServerConfig> {
-        // This calls the inherent method of the same name, so it does not recurse. `refresh` does the same.
-        Self::current(self)
+        self.0.current()
     }
 
     fn expires(&self) -> Option<i64> {
-        self.expiry.until()
+        self.0.expiry.until()
     }
 
     fn refresh(&self, settings: &Tls) {
-        Self::refresh(self, settings);
+        self.0.refresh(settings);
     }
 
     fn refresh_interval(&self) -> Duration {

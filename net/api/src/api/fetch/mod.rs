@@ -28,7 +28,7 @@
 
 mod cores;
 mod owner;
-mod plan;
+pub mod plan;
 mod quorum;
 mod remote;
 mod response;

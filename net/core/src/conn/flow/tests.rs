@@ -17,7 +17,9 @@ use super::*;
 use crate::calls::connections::ConnectionSlot;
 use crate::calls::connections::{Identity, Principal};
 use crate::conn::budget::BudgetWait;
-use crate::conn::reply::Records;
+use crate::conn::read::Frame;
+use crate::conn::reply::{Records, RequestError};
+use crate::conn::watch::Kinds;
 use crate::testing::{BareCores, Client, frame, frame_bytes};
 
 type Job = Pin<Box<dyn Future<Output = Reply>>>;
