@@ -59,8 +59,12 @@ fn closing_imports(imports: &[Import<'_>]) -> Vec<Finding> {
 
 /// No import cycle of the shell has too many files.
 pub(super) fn files(tree: &Tree) -> Vec<Finding> {
+    SHELL.iter().flat_map(|root| files_of_crate(tree, root)).collect()
+}
+
+fn files_of_crate(tree: &Tree, root: &str) -> Vec<Finding> {
     let mut graph: Graph<Module> = Graph::new();
-    for Import { from, to, .. } in imports(tree, SHELL) {
+    for Import { from, to, .. } in imports(tree, &[root]) {
         graph.entry(from).or_default().insert(to);
     }
     let ways: BTreeMap<_, _> = graph.keys().map(|file| (file, ways_from(&graph, file))).collect();
@@ -78,7 +82,7 @@ pub(super) fn files(tree: &Tree) -> Vec<Finding> {
         circle.len(),
         circle.join(", ")
     );
-    vec![Finding { path: "net".to_owned(), line: 1, what }]
+    vec![Finding { path: root.to_owned(), line: 1, what }]
 }
 
 /// All that `start` leads to, each with a shortest way there, which includes both ends.
