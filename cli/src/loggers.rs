@@ -4,10 +4,10 @@
 //! otherwise from `log.level`. Levels that administrators set override them, and are lost on
 //! restart, as in Kafka.
 
-use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::{fmt, io};
 
+use cold::BTreeMap;
 use config::{LogFormat, LogLevel};
 use net::loggers::{self, Loggers, ROOT, Severity};
 use tracing_subscriber::EnvFilter;

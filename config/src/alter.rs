@@ -1,9 +1,7 @@
 //! IncrementalAlterConfigs as a pure function that computes the new overrides from the current ones
 //! and the operations.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 
 use crate::error::ConfigError;
 use crate::keys::{self, foreign};
@@ -83,7 +81,7 @@ pub fn apply(
             Op::Set => Some(operand()?.to_owned()),
             Op::Append => {
                 let mut parts = list(resource, current, alteration.key, "APPEND")?;
-                let mut known: BTreeSet<_> = parts.iter().cloned().cold_collect();
+                let mut known: BTreeSet<_> = parts.iter().cloned().collect();
                 for part in split(operand()?) {
                     if known.insert(part.clone()) {
                         parts.push(part);
@@ -93,7 +91,7 @@ pub fn apply(
             }
             Op::Subtract => {
                 let mut parts = list(resource, current, alteration.key, "SUBTRACT")?;
-                let gone: BTreeSet<_> = split(operand()?).cold_collect();
+                let gone: BTreeSet<_> = split(operand()?).collect();
                 parts.retain(|old| !gone.contains(old));
                 Some(parts.join(","))
             }

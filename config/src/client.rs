@@ -1,10 +1,9 @@
 //! The security settings in Kafka's client properties, used to connect to brokers.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
-use cold::Collect;
+use cold::BTreeMap;
 
 use crate::error::Origin;
 use crate::file::Entry;
@@ -61,14 +60,14 @@ pub struct ClientLogin {
 pub fn resolve(properties: &mut BTreeMap<String, String>) -> Result<(), String> {
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    resolve_with(properties, &variables.cold_collect())
+    resolve_with(properties, &variables.collect())
 }
 
 fn resolve_with(
     properties: &mut BTreeMap<String, String>,
     variables: &Variables,
 ) -> Result<(), String> {
-    let declared = properties.extract_if(.., |key, _| key.starts_with("config.providers"));
+    let declared = properties.extract(|key, _| key.starts_with("config.providers"));
     let declared: Vec<_> =
         declared.map(|(key, it)| Ok(Entry::new(key, it, Origin::Default))).collect();
     let providers = Providers::declared_in(&declared).map_err(|error| error.message)?;

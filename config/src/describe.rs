@@ -2,7 +2,8 @@
 //! synonyms.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+
+use cold::BTreeMap;
 
 use crate::group;
 use crate::keys::{self, foreign};

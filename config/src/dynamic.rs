@@ -93,7 +93,7 @@ const PER_BROKER: &[&str] = &[
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+    use cold::BTreeMap;
 
     use super::*;
     use crate::BrokerScope::{Broker, ClusterDefault};

@@ -11,10 +11,11 @@
 //! After a typo any word could be a password, so a [`Mistake`] holds a position and no text from
 //! the line.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::iter::Peekable;
 use std::str::Chars;
+
+use cold::BTreeMap;
 
 /// An error in a JAAS line or file. It is `Copy` and borrows nothing, so it cannot quote the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,9 +3,10 @@
 //! A listener uses the section `<listener>.KafkaServer`, or else `KafkaServer`. As in Kafka, a
 //! `sasl.jaas.config` for the listener and mechanism takes precedence over the file.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::{fmt, fs};
+
+use cold::BTreeMap;
 
 use crate::jaas::{self, LoginModule};
 use crate::providers::Variables;

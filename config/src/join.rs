@@ -1,7 +1,8 @@
 //! `--cluster` and `--join`: the controller listener that such a node opens by itself.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use cold::BTreeMap;
 
 use crate::error::{LoadError, Origin};
 use crate::keys::Settings;

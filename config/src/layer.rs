@@ -1,8 +1,9 @@
 //! The layers that config values come from. Each layer is kept, so that a value's source can be
 //! reported.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use cold::BTreeMap;
 
 use crate::error::Origin;
 use crate::keys;

@@ -1,6 +1,6 @@
 //! The values of the keys `listener.name.…`.
 
-use std::collections::BTreeMap;
+use cold::BTreeMap;
 
 use crate::client::{self, ClientLogin};
 use crate::error::{LoadError, Origin};

@@ -4,8 +4,6 @@
 use std::fmt;
 use std::path::Path;
 
-use cold::Collect;
-
 use crate::error::{LoadError, LoadErrors, Origin, Problem};
 use crate::keys::foreign::{self, Effect};
 use crate::layer::Static;
@@ -79,7 +77,7 @@ impl ConfigBuilder {
     /// for `node.id`. Variables that match no key are skipped.
     #[must_use]
     pub fn environment(mut self, variables: impl IntoIterator<Item = (String, String)>) -> Self {
-        self.start.variables = variables.into_iter().cold_collect();
+        self.start.variables = variables.into_iter().collect();
         let entries = environment::read(&mut self.start.variables, &mut self.start.notes);
         let advertised = entries.iter().flatten().rfind(|it| it.key == "advertised.listeners");
         let listeners = advertised

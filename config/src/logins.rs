@@ -7,7 +7,7 @@
 //! listener.name.<listener>.<mechanism>.KEY  →  listener.name.<listener>.KEY  →  KEY  →  default
 //! ```
 
-use std::collections::BTreeMap;
+use cold::BTreeMap;
 
 use crate::error::{LoadError, Origin};
 use crate::jaas::{self, Mistake};

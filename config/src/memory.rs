@@ -120,7 +120,7 @@ const MAP_MIN: u64 = 1 << 20;
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+    use cold::BTreeMap;
 
     use super::*;
     use crate::Source;

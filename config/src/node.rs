@@ -2,14 +2,12 @@
 
 mod start;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use cold::Collect;
-
+use cold::BTreeMap;
 use start::AtStart;
 pub(crate) use start::Start;
 
@@ -127,7 +125,7 @@ impl Config {
     /// A copy in which these keys have other defaults.
     pub(crate) fn with_defaults(&self, defaults: &[(&'static str, u64)]) -> Self {
         let value = |number: u64| Value::Int(i64::try_from(number).unwrap_or(i64::MAX));
-        let fitted = defaults.iter().map(|&(key, number)| (key, value(number))).cold_collect();
+        let fitted = defaults.iter().map(|&(key, number)| (key, value(number))).collect();
         let layers = Layers { fitted, ..self.inner.layers.clone() };
         let inner = Inner {
             settings: Settings::read(|key| layers.effective(key)),
@@ -358,7 +356,7 @@ impl Config {
         }
         let fixed = self.inner.start.notes.idle.iter().map(|(name, why)| (name, *why));
         let dynamic = self.inner.layers.inert.iter().map(|it| (&it.name, it.why));
-        for (name, why) in fixed.chain(dynamic).cold_collect::<BTreeMap<_, _>>() {
+        for (name, why) in fixed.chain(dynamic).collect::<BTreeMap<_, _>>() {
             reasons.entry(why).or_default().push(name);
         }
         reasons

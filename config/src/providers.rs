@@ -9,11 +9,10 @@
 //! References are resolved only in static settings. Otherwise a client that may alter configs could
 //! read the node's files.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, io};
 
-use cold::Collect;
+use cold::BTreeMap;
 
 use crate::error::LoadError;
 use crate::file::Entry;
@@ -103,7 +102,7 @@ impl Providers {
             };
             Ok((name.to_owned(), provider))
         });
-        Ok(Self(declared.collect::<Result<Vec<_>, _>>()?.into_iter().cold_collect()))
+        Ok(Self(declared.collect::<Result<Vec<_>, _>>()?.into_iter().collect()))
     }
 
     /// Replaces the references in `value`. A `${…}` that names no provider is kept, because it may

@@ -1,8 +1,6 @@
 //! Telemetry subscriptions (KIP-714): which clients push which metrics, and how often.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use regex::Regex;
 
 use crate::keys;
@@ -53,7 +51,7 @@ impl Subscription {
         Self {
             interval_ms: interval_ms.unwrap_or(INTERVAL_MS_DEFAULT),
             metrics: list("metrics"),
-            patterns: patterns.cold_collect(),
+            patterns: patterns.collect(),
         }
     }
 

@@ -2,7 +2,7 @@
 
 pub(crate) mod tier;
 
-use std::collections::BTreeMap;
+use cold::BTreeMap;
 
 use crate::error::ConfigError;
 use crate::keys::{self, TopicConfig};

@@ -4,12 +4,14 @@
 //! one entry and takes it out again when it is dropped, so a disconnect costs nothing later.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::num::NonZeroU64;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
+
+use cold::BTreeMap;
 
 /// Futures that each wait until a growing number passes their threshold. They are woken in
 /// threshold order.

@@ -1,13 +1,13 @@
 //! Test fixtures: nodes on simulated cores, and a client that sends raw requests.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use admin::Report;
+use cold::BTreeMap;
 use config::Config;
 use engine::ids::CoreId;
 use engine::rt::sim::{Crash, NodeId, SimOptions, World};

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use cold::Collect;
 use serde::{Deserialize, Serialize};
 
 use crate::batch::BatchView;
@@ -201,7 +200,7 @@ impl Checker {
 
     /// Counts the missing batches within the range seen, and counts unknown lanes as corrupted.
     fn count_gaps(&mut self, sent: &[(u32, u64)], failed: &HashSet<(u32, u64)>) {
-        let known: BTreeSet<u32> = sent.iter().map(|(lane, _)| *lane).cold_collect();
+        let known: BTreeSet<u32> = sent.iter().map(|(lane, _)| *lane).collect();
         for (&lane, check) in &self.lanes {
             if !known.contains(&lane) {
                 self.tally.corrupted += 1;

@@ -14,8 +14,7 @@
 
 pub mod hot;
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use cold::{BTreeMap, BTreeSet};
 use engine::ids::{CoreId, PartitionId, TopicId};
 use wire::primitives::Uuid;
 

@@ -3,8 +3,9 @@
 //! Once a feature level is finalized in the log, every node must support it. A node that does not
 //! must not serve: [`check`] names the feature.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use cold::BTreeMap;
 
 /// The level of `metadata.version`, which decides the records, fields and behaviours in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,9 +6,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
-
-use cold::Collect;
+use cold::BTreeSet;
 use config::Config;
 use engine::ids::BrokerId;
 
@@ -112,10 +110,9 @@ fn broker_events(delta: &Delta, before: &Image, after: &Image) -> Vec<String> {
     };
     let events: Vec<_> =
         delta.brokers_changed.iter().filter_map(|id| Some((event(*id)?, *id))).collect();
-    let kinds: BTreeSet<_> = events.iter().map(|(kind, _)| *kind).cold_collect();
+    let kinds: BTreeSet<_> = events.iter().map(|(kind, _)| *kind).collect();
     let phrase = |kind: (&str, &str)| {
-        let ids: BTreeSet<_> =
-            events.iter().filter(|it| it.0 == kind).map(|it| it.1).cold_collect();
+        let ids: BTreeSet<_> = events.iter().filter(|it| it.0 == kind).map(|it| it.1).collect();
         format!("{} {}", brokers(&ids), if ids.len() == 1 { kind.0 } else { kind.1 })
     };
     kinds.into_iter().map(phrase).collect()

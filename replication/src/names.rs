@@ -61,8 +61,9 @@ pub fn collision<'t>(name: &str, first_from: impl Fn(&str) -> Option<&'t str>) -
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
     use std::ops::Bound;
+
+    use cold::BTreeSet;
 
     use super::*;
 

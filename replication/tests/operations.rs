@@ -4,9 +4,9 @@
 //! equals the pending one; epochs and ids only increase; topics never shrink; every leader is alive
 //! and in the ISR; and a snapshot restores the image. The same sequence gives the same bytes.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cold::{BTreeMap, BTreeSet};
 use config::Config;
 use engine::batch::header::BatchView;
 use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, ProducerId, TopicId};

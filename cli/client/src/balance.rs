@@ -1,9 +1,7 @@
 //! Plans the moves that even out the brokers, and makes them.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
-use cold::Collect as _;
+use cold::BTreeMap;
 use engine::ids::BrokerId;
 use operations::plan::{Move, Target};
 use replication::balance::{self, Cluster as Model, Plan};
@@ -79,9 +77,9 @@ pub struct Held {
 /// What each broker holds now, and after the plan.
 pub fn held(model: &Model, plan: &Plan) -> BTreeMap<BrokerId, [Held; 2]> {
     let moves: BTreeMap<_, _> =
-        plan.moves.iter().map(|it| ((&it.topic, it.partition), it)).cold_collect();
+        plan.moves.iter().map(|it| ((&it.topic, it.partition), it)).collect();
     let mut all: BTreeMap<_, [Held; 2]> =
-        model.brokers.iter().map(|it| (it.id, Default::default())).cold_collect();
+        model.brokers.iter().map(|it| (it.id, Default::default())).collect();
     for partition in &model.partitions {
         let now = (&partition.replicas, partition.leader);
         let after =

@@ -1,9 +1,9 @@
 //! Decompresses the batches of a Fetch response and splits them into records.
 
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use anyhow::{Result, bail, ensure};
+use cold::BTreeSet;
 use engine::batch::header::TimestampType;
 use engine::batch::legacy::to_format_2;
 use engine::batch::{BatchView, Batches, Records};

@@ -1,11 +1,10 @@
 //! Cluster metadata, and a connection to each broker.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
-use cold::{Collect as _, Sort as _};
+use cold::{BTreeMap, BTreeSet, Sort as _};
 use wire::error_code::ErrorCode;
 use wire::list::List;
 use wire::msg::describe_topic_partitions::{
@@ -289,7 +288,7 @@ impl Cluster {
         let names: Vec<_> = names.into_iter().collect();
         let topics = self.metadata(Some(&names), false)?.into_iter();
         let there = topics.filter(|(code, _)| ErrorCode(*code).is_ok());
-        Ok(there.map(|(_, topic)| (topic.name.clone(), topic)).cold_collect())
+        Ok(there.map(|(_, topic)| (topic.name.clone(), topic)).collect())
     }
 
     /// Looks up one topic, whether or not its partitions have leaders.
@@ -333,7 +332,7 @@ impl Cluster {
         };
         let answer: MetadataResponse<'_> = self.bootstrap.call(&request)?;
         let brokers =
-            answer.brokers.iter().map(|b| (b.node_id, host_port(b.host, b.port))).cold_collect();
+            answer.brokers.iter().map(|b| (b.node_id, host_port(b.host, b.port))).collect();
         let mut topics: Vec<_> = answer
             .topics
             .iter()

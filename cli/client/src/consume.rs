@@ -1,12 +1,12 @@
 //! Reads records and writes them to standard output, until a limit is reached.
 
-use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
 use std::ops::ControlFlow;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
+use cold::BTreeMap;
 
 use crate::conn::is_broken;
 use crate::fetcher::{Fetcher, NoPosition, OutputGone};

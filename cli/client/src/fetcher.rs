@@ -2,13 +2,12 @@
 //!
 //! If a broker goes down, the fetcher retries, and continues each partition on its new leader.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
-use cold::Collect as _;
+use cold::{BTreeMap, BTreeSet};
 use engine::compress::Codecs;
 use wire::error_code::ErrorCode;
 use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
@@ -139,7 +138,7 @@ impl Fetcher {
         &mut self,
         partitions: impl IntoIterator<Item = &'a TopicPartition>,
     ) -> BTreeMap<TopicPartition, i64> {
-        partitions.into_iter().filter_map(|at| self.positions.remove_entry(at)).cold_collect()
+        partitions.into_iter().filter_map(|at| self.positions.remove_entry(at)).collect()
     }
 
     /// Fetches once from every leader and passes each record to `visit`, until it breaks. Waits up

@@ -1,9 +1,7 @@
 //! How far a group has come in each of its partitions.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
-use cold::Collect as _;
+use cold::BTreeMap;
 use wire::error_code::ErrorCode;
 
 use crate::groups::{Group, Groups, Kind};
@@ -42,7 +40,7 @@ pub fn progress(groups: &mut Groups, name: &str, group: &Group) -> Result<Vec<Pr
         members.extend(member.has.iter().map(|at| (at.clone(), index)));
     }
     let partitions = committed.keys().chain(members.keys());
-    let wanted: BTreeMap<_, _> = partitions.map(|at| (at.clone(), LATEST)).cold_collect();
+    let wanted: BTreeMap<_, _> = partitions.map(|at| (at.clone(), LATEST)).collect();
     let ends = look_up(groups.cluster(), &wanted)?.into_iter();
     let rows = ends.map(|(at, end)| Progress {
         committed: committed.get(&at).map(|it| (it.offset, it.leader_epoch)),

@@ -1,8 +1,7 @@
 //! Starts, lists and cancels reassignments and moves between log directories, and elects leaders.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
+use cold::BTreeMap;
 use operations::plan::Reassignment;
 use wire::error_code::ErrorCode;
 use wire::msg::alter_partition_reassignments::{

@@ -1,11 +1,10 @@
 //! Looks up the earliest offset, the latest offset or the offset for a timestamp, with one
 //! ListOffsets request per leader.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cold::Collect as _;
+use cold::{BTreeMap, BTreeSet};
 use wire::error_code::ErrorCode;
 use wire::msg::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
@@ -52,7 +51,7 @@ pub fn all_at<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
     timestamp: i64,
 ) -> Result<BTreeMap<TopicPartition, i64>> {
-    let wanted = partitions.into_iter().map(|at| (at.clone(), timestamp)).cold_collect();
+    let wanted = partitions.into_iter().map(|at| (at.clone(), timestamp)).collect();
     let looked = look_up(cluster, &wanted)?.into_iter();
     looked
         .map(|(at, found)| match found {
@@ -70,11 +69,11 @@ pub fn in_topic(
     timestamp: i64,
 ) -> Result<Looked> {
     let wanted = partitions.iter().map(|it| (TopicPartition::new(&*topic.name, *it), timestamp));
-    at_leaders(cluster, |_| Some(topic), &wanted.cold_collect::<BTreeMap<_, _>>())
+    at_leaders(cluster, |_| Some(topic), &wanted.collect::<BTreeMap<_, _>>())
 }
 
 fn look_up_once(cluster: &mut Cluster, wanted: &BTreeMap<TopicPartition, i64>) -> Result<Looked> {
-    let names: BTreeSet<&str> = wanted.keys().map(|at| &*at.topic).cold_collect();
+    let names: BTreeSet<&str> = wanted.keys().map(|at| &*at.topic).collect();
     let topics = cluster.topics_of(names)?;
     at_leaders(cluster, |name| topics.get(name), wanted)
 }

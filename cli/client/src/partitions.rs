@@ -1,6 +1,6 @@
 //! Topic partitions, and their grouping by topic for requests.
 
-use std::collections::BTreeMap;
+use cold::BTreeMap;
 
 pub use operations::partition::TopicPartition;
 

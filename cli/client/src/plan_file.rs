@@ -10,10 +10,10 @@
 //! columns and add others. Semicolons and tabs also separate fields. An ambiguous row is rejected
 //! with its line number, because a wrong reset loses the group's position.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
+use cold::BTreeMap;
 use csv::{ReaderBuilder, StringRecord, Trim};
 
 use crate::partitions::TopicPartition;

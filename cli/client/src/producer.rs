@@ -6,11 +6,11 @@
 //! After a retriable error, such as a broker restart, the batch is resent on a new connection until
 //! Kafka's default `delivery.timeout.ms` has passed.
 
-use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use cold::BTreeMap;
 use engine::batch::header::sequence_after;
 use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
 use engine::compress::{Codec, Codecs, Compression};

@@ -1,9 +1,7 @@
 //! Quotas of users, clients and addresses.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result};
-use cold::Collect as _;
+use cold::BTreeMap;
 use wire::msg::alter_client_quotas::{
     self, AlterClientQuotasRequest, AlterClientQuotasResponse, OpData,
 };
@@ -52,7 +50,7 @@ pub fn describe(cluster: &mut Cluster, parts: &[(&str, Who)]) -> Result<Vec<(Hol
         let parts = entry.entity.iter();
         let holder = parts.map(|it| (it.entity_type.to_owned(), it.entity_name.map(str::to_owned)));
         let limits = entry.values.iter().map(|limit| (limit.key.to_owned(), limit.value));
-        (holder.cold_collect(), limits.collect())
+        (holder.collect(), limits.collect())
     });
     Ok(entries.collect())
 }

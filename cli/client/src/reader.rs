@@ -1,11 +1,10 @@
 //! Consumes as a group member: reads the assigned partitions from their committed offsets.
 
-use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use cold::Collect as _;
+use cold::BTreeMap;
 use wire::error_code::ErrorCode;
 
 use crate::cluster::Cluster;
@@ -200,7 +199,7 @@ impl GroupReader {
                 Err(error) if code_of(&error) == ErrorCode::STALE_MEMBER_EPOCH => {}
                 found => {
                     let found = found?.into_iter();
-                    return Ok(found.map(|(at, committed)| (at, committed.offset)).cold_collect());
+                    return Ok(found.map(|(at, committed)| (at, committed.offset)).collect());
                 }
             }
         }

@@ -1,9 +1,7 @@
 //! Plans an offset reset with Kafka's strategies. Planning changes nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use anyhow::{Context, Result, bail};
-use cold::Collect as _;
+use cold::{BTreeMap, BTreeSet};
 
 use crate::cause::Cause;
 use crate::groups::{Committer, Groups};
@@ -87,7 +85,7 @@ pub fn plan(groups: &mut Groups, group: &str, scope: &Scope, target: &Target) ->
             at_once(offsets)
         }
         Target::Offset(offset) => {
-            within(groups, partitions.into_iter().map(|at| (at, *offset)).cold_collect())
+            within(groups, partitions.into_iter().map(|at| (at, *offset)).collect())
         }
         Target::ShiftBy(by) => {
             let now = groups.offsets(group)?;
@@ -135,7 +133,7 @@ fn topic_and_partitions(text: &str) -> Result<(&str, Option<Vec<i32>>)> {
 
 fn in_scope(groups: &mut Groups, group: &str, scope: &Scope) -> Result<BTreeSet<TopicPartition>> {
     match scope {
-        Scope::Committed => Ok(groups.offsets(group)?.into_keys().cold_collect()),
+        Scope::Committed => Ok(groups.offsets(group)?.into_keys().collect()),
         Scope::Topics(topics) => partitions_of(groups, topics),
     }
 }
@@ -162,7 +160,7 @@ fn within(groups: &mut Groups, wanted: Offsets) -> Result<Plan> {
 }
 
 fn at_time(groups: &mut Groups, partitions: &BTreeSet<TopicPartition>, ms: i64) -> Result<Plan> {
-    let wanted = partitions.iter().map(|at| (at.clone(), ms)).cold_collect();
+    let wanted = partitions.iter().map(|at| (at.clone(), ms)).collect();
     let found = look_up(groups.cluster(), &wanted)?;
     let ends = all_at(groups.cluster(), partitions, LATEST)?;
     let mut plan = Plan::default();

@@ -5,9 +5,8 @@
 //! same replica from it. But the text differs from an operator's or the controller's `7:2`, so APPEND
 //! and SUBTRACT never touch theirs, and a later command knows what a killed one has left.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use anyhow::Result;
+use cold::{BTreeMap, BTreeSet};
 use wire::error_code::ErrorCode;
 use wire::msg::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,

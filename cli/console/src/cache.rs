@@ -2,7 +2,6 @@
 //! rests in between.
 
 use std::any::{Any, TypeId};
-use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -10,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use client::times::now_ms;
+use cold::BTreeMap;
 use hyper::StatusCode;
 
 use crate::failure::{Failure, status_of, unavailable};

@@ -1,10 +1,9 @@
 //! The order in which a password is tried with the mechanisms. A broker does not reveal which of them a
 //! user has, and counts every wrong choice as a failed login.
 
-use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use cold::{Collect as _, Sort as _};
+use cold::{BTreeMap, Sort as _};
 use config::logins::MechanismKind;
 
 use crate::cache::lock;
@@ -19,7 +18,7 @@ impl Mechanisms {
     /// `plain_users` are those who are known to have a password for PLAIN.
     pub(crate) fn new(offered: &[MechanismKind], plain_users: &[String]) -> Self {
         let likely = plain_users.iter().map(|user| (user.clone(), MechanismKind::Plain));
-        Self { offered: offered.to_vec(), likely: Mutex::new(likely.cold_collect()) }
+        Self { offered: offered.to_vec(), likely: Mutex::new(likely.collect()) }
     }
 
     /// All that are offered, the likeliest first.

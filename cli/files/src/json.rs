@@ -3,12 +3,11 @@
 //!
 //! Each message's schema is available as data, so one function can print every record type.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use anyhow::{Context, Result, bail};
 use client::format::{base64, java_double};
-use cold::Sort as _;
+use cold::{BTreeMap, Sort as _};
 use wire::cursor::Cursor;
 use wire::schema::{At, Shape, Spec, StructShape};
 

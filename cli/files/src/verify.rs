@@ -1,12 +1,11 @@
 //! `odradek log verify`: checks every checksum, offset and index in partition directories.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use client::batches::open;
-use cold::Sort as _;
+use cold::{BTreeMap, Sort as _};
 use engine::batch::{BatchView, Records};
 use engine::compress::Codecs;
 

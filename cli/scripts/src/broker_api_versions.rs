@@ -1,6 +1,5 @@
 //! `kafka-broker-api-versions`, which is mostly used as a health check.
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -9,7 +8,7 @@ use anyhow::{Result, ensure};
 use clap::Parser;
 use client::cluster::{Cluster, host_port};
 use client::conn::{Access, Conn, refused};
-use cold::Collect as _;
+use cold::BTreeMap;
 use wire::api_key::ApiKey;
 use wire::msg::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
 use wire::msg::metadata::{MetadataRequest, MetadataResponse};
@@ -77,7 +76,7 @@ fn versions(address: &str, access: &Access) -> Result<Vec<ApiVersion>> {
 fn lines(versions: &[ApiVersion]) -> Vec<String> {
     let expected = ApiKey::ALL.iter().filter(|api| is_for_clients(**api));
     let mut all: BTreeMap<_, _> =
-        expected.map(|api| (api.key(), "UNSUPPORTED".to_owned())).cold_collect();
+        expected.map(|api| (api.key(), "UNSUPPORTED".to_owned())).collect();
     for &ApiVersion { api_key, min_version: min, max_version: max } in versions {
         let range = if min == max { min.to_string() } else { format!("{min} to {max}") };
         let usable = match ApiKey::from_key(api_key) {

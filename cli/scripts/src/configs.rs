@@ -1,6 +1,5 @@
 //! `kafka-configs`.
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -10,7 +9,7 @@ use client::cluster::Cluster;
 use client::configs::{self, Change, Entry, Resource, Source};
 use client::gaps::Gaps;
 use client::groups;
-use cold::Collect as _;
+use cold::BTreeSet;
 
 use crate::configs_change::{self, Changes};
 use crate::configs_users::{self, Parts};
@@ -292,7 +291,7 @@ fn groups(cluster: &mut Cluster) -> Result<BTreeSet<String>> {
     let set = configs::named(cluster, &[configs::GROUP])?.into_iter().map(|(_, name)| name);
     // Every broker has their configurations, so as in Kafka an offline coordinator is no error.
     let there = groups::list_known(cluster, &[], &[], &mut Gaps::default())?;
-    Ok(set.chain(there.into_iter().map(|it| it.group)).cold_collect())
+    Ok(set.chain(there.into_iter().map(|it| it.group)).collect())
 }
 
 /// A telemetry subscription exists as long as it has a configuration.

@@ -1,6 +1,5 @@
 //! `kafka-delete-records`.
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -8,6 +7,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use client::partitions::TopicPartition;
 use client::topics::delete_records;
+use cold::BTreeMap;
 use serde_json::Value;
 
 use crate::{Failed, Server, exception, parse, short};

@@ -1,6 +1,5 @@
 //! `kafka-get-offsets`.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -8,7 +7,7 @@ use clap::Parser;
 use client::offsets::look_up;
 use client::partitions::TopicPartition;
 use client::{names, times};
-use cold::Collect as _;
+use cold::{BTreeMap, BTreeSet};
 
 use crate::{Failed, Server, parse, short};
 
@@ -53,9 +52,9 @@ fn print(options: &Options) -> Result<(), Failed> {
     let topics = cluster.topics().map_err(short)?.into_iter();
     let topics = topics.filter(|topic| !(options.exclude_internal_topics && topic.internal));
     let partitions: BTreeSet<_> =
-        topics.flat_map(|topic| topic.every().collect::<Vec<_>>()).cold_collect();
+        topics.flat_map(|topic| topic.every().collect::<Vec<_>>()).collect();
     let chosen = partitions.into_iter().filter(|at| wanted.iter().any(|it| it.holds(at)));
-    let asked: BTreeMap<_, _> = chosen.map(|at| (at, time)).cold_collect();
+    let asked: BTreeMap<_, _> = chosen.map(|at| (at, time)).collect();
     if asked.is_empty() {
         return Err("Could not match any topic-partitions with the specified filters".into());
     }

@@ -1,6 +1,5 @@
 //! `kafka-log-dirs`.
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -8,7 +7,7 @@ use anyhow::Result;
 use clap::Parser;
 use client::cluster::Cluster;
 use client::conn::{Refusal, check};
-use cold::Collect as _;
+use cold::BTreeSet;
 use serde_json::{Value, json};
 use wire::error_code::ErrorCode;
 use wire::msg::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse};
@@ -41,7 +40,7 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
     let mut cluster = options.server.connect()?;
     let there = cluster.brokers().map_err(short)?;
     let wanted = brokers(&options.broker_list, &there)?;
-    let topics: BTreeSet<&str> = parts(&options.topic_list).cold_collect();
+    let topics: BTreeSet<&str> = parts(&options.topic_list).collect();
     println!("Querying brokers for log directories information");
     let (mut dirs, mut received, mut failure) = (Vec::new(), Vec::new(), None);
     for id in wanted {

@@ -2,11 +2,11 @@
 //! that it understands. The rest are rejected, except those that cannot affect the result, because
 //! people use one file for all of Kafka's scripts and for their own applications.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::str::FromStr;
 
 use client::conn::Access;
+use cold::BTreeMap;
 use config::secret::{self, redact};
 use security::client::Security;
 

@@ -1,13 +1,12 @@
 //! Reads what an import needs from a log directory besides the partitions: log start offsets,
 //! tiered topics and transaction state.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use anyhow::{Context, Result, anyhow};
 use client::batches::open;
-use cold::Sort as _;
+use cold::{BTreeMap, BTreeSet, Sort as _};
 use engine::batch::Records;
 use engine::compress::Codecs;
 use engine::ids::PartitionId;

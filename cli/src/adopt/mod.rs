@@ -5,12 +5,12 @@
 
 pub(crate) mod log_dir_state;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{fs, io};
 
 use anyhow::{Context, Result, anyhow, bail};
+use cold::{BTreeMap, BTreeSet};
 use commands::args::AdoptArgs;
 use commands::settings::{Settings, configure};
 use engine::log::journal;

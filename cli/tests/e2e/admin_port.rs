@@ -1,12 +1,12 @@
 //! Metrics and health over HTTP: the figures must match what happened, and HTTP clients must not
 //! harm Kafka clients.
 
-use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Stdio;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use config::client::{ClientSecurity, ClientTls};
 use config::tls::StoreAt;
 use rdkafka::consumer::{CommitMode, Consumer};

@@ -1,11 +1,11 @@
 //! Runs the commands of the manual's page on balancing, while a producer writes.
 
-use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use cold::BTreeSet;
 use rdkafka::consumer::Consumer;
 use rdkafka::{Message, Offset, TopicPartitionList};
 use serde_json::Value;

@@ -1,6 +1,6 @@
 //! Real clients push the metrics that `kafka-client-metrics` subscribes to, and `/metrics` has them.
 
-use std::collections::BTreeMap;
+use cold::BTreeMap;
 
 use crate::admin_port::scrape;
 use crate::support::broker::Broker;

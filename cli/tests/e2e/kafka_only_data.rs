@@ -1,7 +1,6 @@
 //! Data that only Apache Kafka writes, which must survive a round trip through Odradek: a tiered
 //! topic, segments in record formats 0 and 1, unfinished transactions, and a share group.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -9,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use cold::BTreeSet;
 use engine::batch::{BatchBuilder, BatchOptions, Batches, NewRecord, Records};
 use engine::compress::{Codec, Codecs, Compression};
 use rdkafka::ClientConfig;

@@ -6,9 +6,9 @@
 //! ODRADEK_KILL_ROUNDS=100 cargo test -p odradek --test e2e kill_nine -- --nocapture
 //! ```
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use cold::BTreeMap;
 use rdkafka::message::Message;
 use rdkafka::topic_partition_list::Offset;
 

@@ -1,6 +1,5 @@
 //! Runs the commands of `cli/manual/maintain.md` on five nodes under load, and shrinks them to two.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::process::Command;
 use std::sync::Arc;
@@ -8,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use cold::BTreeSet;
 use rdkafka::consumer::Consumer;
 use rdkafka::error::RDKafkaErrorCode::{AllBrokersDown, BrokerTransportFailure};
 use rdkafka::message::Message;

@@ -1,7 +1,6 @@
 //! Runs the command lines of README's Kafka walkthrough with Kafka's Java tools and with our
 //! replacements, and compares what the two print.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::symlink;
@@ -10,6 +9,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use cold::BTreeSet;
 use tempfile::TempDir;
 
 use crate::support::broker::{self, Broker, binary};

@@ -1,10 +1,10 @@
 //! Finds the physical network cards, with their queues and interrupts.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use cold::{BTreeMap, BTreeSet};
 
 use crate::interrupts::Interrupts;
 use crate::sysfs::{self, text};

@@ -1,10 +1,9 @@
 //! Finds the file system of a directory, and the physical drives below it.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use cold::{Collect as _, Sort as _};
+use cold::{BTreeSet, Sort as _};
 
 use crate::sysfs::{self, number, text};
 
@@ -54,8 +53,7 @@ impl Disk {
 
     /// The known NUMA nodes of the drives, in order.
     pub(super) fn nodes(&self) -> Vec<usize> {
-        let nodes: BTreeSet<usize> =
-            self.drives.iter().filter_map(|drive| drive.node).cold_collect();
+        let nodes: BTreeSet<usize> = self.drives.iter().filter_map(|drive| drive.node).collect();
         nodes.into_iter().collect()
     }
 }

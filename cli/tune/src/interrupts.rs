@@ -1,7 +1,8 @@
 //! Reads the device interrupts, which are the numbered ones in `/proc/interrupts`.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+
+use cold::{BTreeMap, BTreeSet};
 
 use crate::sysfs::{cpu_list, text};
 

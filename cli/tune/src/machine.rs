@@ -1,11 +1,10 @@
 //! Reads the machine's properties from `/proc` and `/sys`, under a root that tests can replace.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use cold::{Collect as _, Sort as _};
+use cold::{BTreeMap, BTreeSet, Sort as _};
 use config::{cpus, limits};
 
 use crate::cards::{self, Card};
@@ -65,14 +64,14 @@ impl Machine {
         let limits = read("proc/self/limits").unwrap_or_default();
         let interrupts = Interrupts::inspect(root);
         let usable = usable_cpus(root, &status).into_iter();
-        let cpus: BTreeMap<_, _> = usable.map(|cpu| (cpu, inspect_cpu(root, cpu))).cold_collect();
-        let nodes: BTreeSet<usize> = cpus.values().map(|cpu| cpu.node).cold_collect();
+        let cpus: BTreeMap<_, _> = usable.map(|cpu| (cpu, inspect_cpu(root, cpu))).collect();
+        let nodes: BTreeSet<usize> = cpus.values().map(|cpu| cpu.node).collect();
         let memory_of = |node| Some((node, node_memory(root, node)?));
         Ok(Self {
             cpus,
             cpu_quota: limits::cpu_quota(root),
             memory: limits::memory(root).map_or(0, |limit| limit.bytes),
-            node_memory: nodes.into_iter().filter_map(memory_of).cold_collect(),
+            node_memory: nodes.into_iter().filter_map(memory_of).collect(),
             host_name: read("proc/sys/kernel/hostname").unwrap_or_default(),
             kernel: read("proc/sys/kernel/osrelease").unwrap_or_default(),
             io_uring_disabled: number(&root.join("proc/sys/kernel/io_uring_disabled"))
@@ -88,7 +87,7 @@ impl Machine {
 
     /// The NUMA nodes that have usable CPUs, in order.
     pub(super) fn nodes(&self) -> Vec<usize> {
-        let nodes: BTreeSet<usize> = self.cpus.values().map(|cpu| cpu.node).cold_collect();
+        let nodes: BTreeSet<usize> = self.cpus.values().map(|cpu| cpu.node).collect();
         nodes.into_iter().collect()
     }
 
@@ -113,7 +112,7 @@ impl fmt::Display for Machine {
         }
         writeln!(f, "NUMA nodes   {}", cpus::list(&self.nodes()))?;
         let governors: BTreeSet<&str> =
-            self.cpus.values().filter_map(|cpu| cpu.governor.as_deref()).cold_collect();
+            self.cpus.values().filter_map(|cpu| cpu.governor.as_deref()).collect();
         if !governors.is_empty() {
             writeln!(f, "governor     {}", governors.into_iter().collect::<Vec<_>>().join(", "))?;
         }

@@ -1,9 +1,9 @@
 //! Works out which CPUs handle each queue of each network card: its interrupts, receive packet
 //! steering (RPS), receive flow steering (RFS) and transmit packet steering (XPS).
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use cold::{BTreeMap, BTreeSet};
 use config::cpus;
 
 use crate::cards::Card;

@@ -1,4 +1,4 @@
-use std::collections::BTreeSet;
+use cold::BTreeSet;
 
 use super::*;
 use crate::kind::Kind;

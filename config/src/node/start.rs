@@ -1,10 +1,9 @@
 //! Builds a node's configuration from its static settings, and checks consistency between keys.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cold::Collect;
+use cold::BTreeMap;
 
 use super::{Config, Inner};
 use crate::client::ClientLogin;
@@ -121,7 +120,7 @@ impl Config {
             controller_advertised: controllers_advertised,
             members,
             stores: stores.clone(),
-            limits: all.iter().map(limits).cold_collect(),
+            limits: all.iter().map(limits).collect(),
             token_secret: secret(&layers, "delegation.token.secret.key"),
             admin_token: secret(&layers, "odradek.admin.token"),
             log_dirs: settings.log_dirs.iter().map(PathBuf::from).collect(),

@@ -1,4 +1,4 @@
-use std::collections::BTreeMap;
+use cold::BTreeMap;
 
 use super::*;
 use crate::{Config, TopicConfig, validate_topic_change};

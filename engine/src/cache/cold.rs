@@ -8,9 +8,10 @@
 //! adapts: it is halved when unread windows are evicted, and grows by one window after many hits.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::rc::Rc;
+
+use cold::BTreeMap;
 
 use super::SegmentUid;
 use crate::buf::Chunk;

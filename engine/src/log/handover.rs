@@ -11,11 +11,10 @@
 //! old core's checkpoint keeps its entry until the new core has written one ([`LogDir::forget`]), because a
 //! start reads the checkpoints of all cores. Cached records stay behind.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cold::Collect;
+use cold::BTreeMap;
 use config::TopicConfig;
 
 use super::appender::AppenderSpec;
@@ -143,8 +142,7 @@ impl Log {
         let site = Site::new(cx, site);
         site.repairs.set(from.repairs);
         let segments = from.segments.into_iter().map(|segment| segment.take_over(&site));
-        let segments: BTreeMap<_, _> =
-            segments.map(|segment| (segment.base, segment)).cold_collect();
+        let segments: BTreeMap<_, _> = segments.map(|segment| (segment.base, segment)).collect();
         let active = Rc::clone(segments.values().next_back().expect("a log has a segment"));
         segments.range(..active.base).for_each(|(_, closed)| closed.unpin(cx));
         let is_long = file_end.allocated > active.size();

@@ -1,12 +1,13 @@
 //! Opening a log: which files exist, and which of them must be read before it can serve.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
+
+use cold::{BTreeMap, BTreeSet};
 
 use super::appender::{Appender, AppenderSpec};
 use super::checkpoint::Entry;

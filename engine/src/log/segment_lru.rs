@@ -4,8 +4,9 @@
 //! segments must not hold them all. Active and pinned segments are not in the list.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Weak;
+
+use cold::BTreeMap;
 
 use super::segment::Segment;
 

@@ -4,10 +4,10 @@
 //! hold on to the segments that they read, which may leave the log meanwhile.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::rc::Rc;
 
+use cold::BTreeMap;
 use smallvec::SmallVec;
 
 use super::repair::health::Hole;

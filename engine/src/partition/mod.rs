@@ -44,12 +44,11 @@ mod wait;
 mod tests;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cold::Sort;
+use cold::{BTreeMap, Sort};
 use config::{Durability, TopicConfig};
 use futures_util::future::LocalBoxFuture;
 

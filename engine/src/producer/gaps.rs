@@ -19,8 +19,9 @@
 //! A log cannot know which producers expired before it was opened, or which wrote to a deleted
 //! topic of the same name. So it treats every id allocated by then as possibly forgotten.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use cold::BTreeMap;
 
 use super::ProducerStates;
 use crate::batch::header::{BatchHeader, sequence_after};

@@ -29,8 +29,7 @@ mod tests;
 pub mod txn_index;
 mod txns;
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use smallvec::SmallVec;
 
 pub(crate) use entry::MARKS;

@@ -1,6 +1,6 @@
 //! The undecided transactions of a partition, which determine its last stable offset.
 
-use std::collections::BTreeMap;
+use cold::BTreeMap;
 
 use crate::ids::{Offset, ProducerId};
 

@@ -4,8 +4,9 @@
 //! the log no longer has. Lookups therefore take the log's `history`, which is its leader epochs
 //! with their first offsets, and its end offset.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
+use cold::BTreeSet;
 use smallvec::{SmallVec, smallvec};
 use wire::cursor::Cursor;
 use wire::primitives::Uuid;

@@ -1,8 +1,9 @@
 //! The partitions of a core that have work for tiered storage. They queue themselves, so nobody polls.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::future::poll_fn;
+
+use cold::BTreeSet;
 
 use super::catalog::Catalog;
 use crate::ids::{PartitionId, TopicId};

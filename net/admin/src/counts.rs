@@ -1,8 +1,8 @@
 //! What a node and its cores report about their health and metrics, as plain data.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cold::BTreeMap;
 use engine::ids::Offset;
 use engine::meter::Snapshot;
 use engine::rt::Space;

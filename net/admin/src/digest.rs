@@ -1,10 +1,9 @@
 //! Aggregates the counters of all cores into the metrics page.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::Duration;
 
-use cold::{Collect, Sort};
+use cold::{BTreeMap, BTreeSet, Sort};
 use engine::ids::TopicId;
 use engine::meter::{Metrics, Snapshot};
 
@@ -56,7 +55,7 @@ struct Shown(BTreeSet<TopicId>);
 impl Shown {
     /// Chooses the topics to show, from `topics` in order of name.
     fn choose(&mut self, topics: &[(&str, TopicId)], limit: usize) {
-        let there: BTreeSet<_> = topics.iter().map(|(_, id)| *id).cold_collect();
+        let there: BTreeSet<_> = topics.iter().map(|(_, id)| *id).collect();
         self.0.retain(|id| there.contains(id));
         for (_, id) in topics {
             if self.0.len() >= limit {
@@ -253,7 +252,7 @@ fn partitions<'a>(
     }
     metrics.unopened.set(counts.map(|counts| level(counts.unopened as u64)).sum());
     let failed = report.cores.iter().flatten().flat_map(|shot| shot.failed_dirs.iter());
-    let failed: BTreeSet<_> = failed.map(|(path, _)| path).cold_collect();
+    let failed: BTreeSet<_> = failed.map(|(path, _)| path).collect();
     metrics.log_dirs_offline.set(level(failed.len() as u64));
     metrics
 }

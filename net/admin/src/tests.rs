@@ -2,11 +2,11 @@
 
 mod scraped;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cold::BTreeSet;
 use engine::ids::BrokerId;
 use engine::meter::{Kind, Metrics, Snapshot};
 use replication::quorum::outage::Reach;

@@ -174,7 +174,7 @@ pub(crate) struct BareCores {
 
 #[cfg(test)]
 impl BareCores {
-    pub fn start(seed: u64, cores: usize) -> Self {
+    pub(crate) fn start(seed: u64, cores: usize) -> Self {
         use std::rc::Rc;
 
         let world = engine::rt::sim::World::new(seed, Default::default());
@@ -190,7 +190,7 @@ impl BareCores {
     }
 
     /// Runs a client for at most a minute of virtual time.
-    pub fn run<F: Future<Output = ()> + 'static>(&self, client: impl FnOnce(Rt) -> F) {
+    pub(crate) fn run<F: Future<Output = ()> + 'static>(&self, client: impl FnOnce(Rt) -> F) {
         let task = client(self.world.client_rt());
         let limit = std::time::Duration::from_secs(60);
         self.world.block_on(limit, task).expect("the client ends in time");

@@ -1,8 +1,6 @@
 //! The moves that a plan consists of.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use cold::Collect as _;
+use cold::{BTreeMap, BTreeSet};
 use engine::ids::BrokerId;
 use replication::balance;
 
@@ -93,7 +91,7 @@ pub fn pauses(moves: &[Move], min_isr: &dyn Fn(&str) -> usize) -> Vec<String> {
         Target::Replicas { from, .. } => it.bytes > 0 && from.len() < min_isr(&it.at.topic),
         Target::Directory { .. } => false,
     };
-    let topics: BTreeSet<_> = moves.iter().filter(pauses).map(|it| &it.at.topic).cold_collect();
+    let topics: BTreeSet<_> = moves.iter().filter(pauses).map(|it| &it.at.topic).collect();
     let warnings = topics.into_iter().map(|topic| {
         format!(
             "topic {topic} has fewer replicas than min.insync.replicas={}, so a partition \

@@ -1,8 +1,6 @@
 //! Whether a node can be removed, what that does, and the next step of its removal.
 
-use std::collections::BTreeMap;
-
-use cold::Collect as _;
+use cold::BTreeMap;
 use wire::msg::describe_facts::section;
 
 use crate::plan::{self, Move, Target};
@@ -131,7 +129,7 @@ fn lower_factors(planned: &[Move], min_isr: impl Fn(&str) -> usize) -> String {
         _ => None,
     });
     let mut text = String::new();
-    for (topic, left) in fewer.cold_collect::<BTreeMap<_, _>>() {
+    for (topic, left) in fewer.collect::<BTreeMap<_, _>>() {
         text += &format!(" The replication factor of {topic} falls to {left}.");
         if left > 1 && min_isr(topic) >= left {
             text += &format!(

@@ -1,9 +1,8 @@
 //! The facts of all nodes of a cluster, and which of them count.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use cold::{Collect as _, Sort as _};
+use cold::{BTreeMap, BTreeSet, Sort as _};
 pub use wire::msg::describe_facts::DescribeFactsResponse as Facts;
 use wire::msg::describe_facts::{
     ClusterFacts, PartitionFacts, QuorumFacts, RegisteredNode, TopicFacts, section,
@@ -138,7 +137,7 @@ impl Survey {
         let reported = self.nodes.iter().filter_map(|(id, facts)| {
             Some((*id, facts.as_ref().ok()?.node.default_min_isr)).filter(|it| it.1 > 0)
         });
-        let reported: BTreeMap<_, _> = reported.cold_collect();
+        let reported: BTreeMap<_, _> = reported.collect();
         let highest = reported.values().copied().max().unwrap_or(1);
         for topic in self.cluster.topics.iter_mut().filter(|it| it.has_default_min_isr) {
             let assumed = highest.max(topic.min_isr);
@@ -161,7 +160,7 @@ impl Survey {
 /// The nodes that have fetched from the quorum's leader in the last `ms` milliseconds, and the leader.
 pub fn heard_within(quorum: &QuorumFacts, ms: i64) -> BTreeSet<i32> {
     let members = quorum.voters.iter().chain(&quorum.observers);
-    members.filter(|it| (0..ms).contains(&it.silent_ms)).map(|it| it.id).cold_collect()
+    members.filter(|it| (0..ms).contains(&it.silent_ms)).map(|it| it.id).collect()
 }
 
 /// A node that follows the controller gets a response at least this often, in milliseconds.

@@ -1,10 +1,11 @@
 //! Runs many seeds in parallel on the machine's cores.
 
-use std::collections::BTreeMap;
 use std::panic::catch_unwind;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
+
+use cold::BTreeMap;
 
 use crate::faults::Fault;
 use crate::history::Violation;

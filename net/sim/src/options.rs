@@ -1,9 +1,9 @@
 //! The options and the result of a run.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use wire::plant::Plant;
 
 use crate::faults::Fault;

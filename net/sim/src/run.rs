@@ -6,12 +6,11 @@
 //! ```
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::Sort;
+use cold::{BTreeMap, Sort};
 use engine::ids::{BrokerId, CoreId};
 use engine::rt::Rt;
 use engine::rt::sim::{Crash, LinkOptions, NodeId, SimOptions, World};

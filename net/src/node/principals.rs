@@ -1,8 +1,7 @@
 //! Warns at startup about ACLs and `super.users` entries that cannot match the user or topic that
 //! they seem to name. Such a deny rule leaves access open, and nothing else would reveal it.
 
-use std::collections::BTreeSet;
-
+use cold::BTreeSet;
 use config::Config;
 use replication::image::{Acl, Image, matches_no_topic};
 use security::tls::{PrincipalRules, principal_mistake};

@@ -1,12 +1,12 @@
 //! Brokers that have lost records or cannot serve, in a cluster of one controller and three brokers.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use cold::BTreeMap;
 use config::Config;
 use engine::ids::{BrokerId, CoreId, PartitionId};
 use engine::rt::sim::{Crash, DiskOp, DiskOptions, NodeId, SimOptions, World};

@@ -1,8 +1,8 @@
 //! Tests of DescribeFacts on a node with several cores.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cold::BTreeSet;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 use wire::msg::api_versions::{ApiVersionsRequest, ApiVersionsResponse};

@@ -1,9 +1,9 @@
 //! Tests that partitions with more traffic are spread over the cores.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::CoreId;
 use replication::cores::CoreMap;
 use wire::error_code::ErrorCode;

@@ -1,10 +1,10 @@
 //! Tests of partitions that are missing or exist twice, and of how a shutdown handles them.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::{CoreId, PartitionId};
 use engine::rt::Rt;
 use engine::rt::sim::DiskOptions;

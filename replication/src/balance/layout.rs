@@ -1,8 +1,6 @@
 //! The replicas of each partition while a plan is made, and the rules for changing them.
 
-use std::collections::BTreeMap;
-
-use cold::Collect;
+use cold::BTreeMap;
 use engine::ids::BrokerId;
 use smallvec::SmallVec;
 
@@ -68,7 +66,7 @@ impl<'a> Layout<'a> {
             now: Vec::with_capacity(cluster.partitions.len()),
             reasons: vec![None; cluster.partitions.len()],
         };
-        let mut indices: BTreeMap<_, _> = layout.ids.iter().copied().zip(0..).cold_collect();
+        let mut indices: BTreeMap<_, _> = layout.ids.iter().copied().zip(0..).collect();
         for partition in &cluster.partitions {
             let mut replicas = SmallVec::new();
             for id in partition.target() {

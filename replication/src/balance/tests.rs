@@ -2,8 +2,7 @@
 
 mod properties;
 
-use std::collections::BTreeSet;
-
+use cold::BTreeSet;
 use engine::ids::PartitionId;
 
 use super::*;

@@ -1,8 +1,8 @@
 //! CreateAcls and DeleteAcls.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cold::BTreeSet;
 use wire::record::metadata::{
     AccessControlEntryRecord, MetadataRecord, RemoveAccessControlEntryRecord,
 };

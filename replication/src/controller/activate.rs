@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use cold::Collect;
 use config::TopicConfig;
 use engine::ids::{BrokerId, Offset};
 use wire::primitives::Uuid;
@@ -103,7 +102,7 @@ impl Controller {
                 .features
                 .iter()
                 .map(|(name, range)| (name.as_str().into(), *range))
-                .cold_collect(),
+                .collect(),
         };
         let record = register_controller(&node);
         self.decide(vec![record.into()], Ok(()))

@@ -3,10 +3,9 @@
 //! A node is recognised by its address. So a node that repeats its request gets the same id, from
 //! any later controller too, and an empty node at a dead node's address takes that node's place.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use config::listener::host_port;
 use engine::ids::BrokerId;
 
@@ -99,7 +98,7 @@ impl Controller {
         };
         let absent = members.filter(|id| !has_come(id) && !self.admissions.contains_key(id));
         // The highest ids stay, so no id is given twice.
-        absent.cold_collect::<BTreeSet<_>>().into_iter().rev().skip(ABSENT_MAX).collect()
+        absent.collect::<BTreeSet<_>>().into_iter().rev().skip(ABSENT_MAX).collect()
     }
 
     fn choose_id(
@@ -171,7 +170,7 @@ impl Controller {
 
 /// Every node id that the metadata or the quorum names.
 fn used_ids(image: &Image, replicas: &[BrokerId]) -> BTreeSet<BrokerId> {
-    let mut used: BTreeSet<BrokerId> = replicas.iter().copied().cold_collect();
+    let mut used: BTreeSet<BrokerId> = replicas.iter().copied().collect();
     used.extend(image.brokers().iter().map(|broker| broker.id));
     used.extend(image.controllers().iter().map(|controller| controller.id));
     used.extend(image.topics().partitions().flat_map(|(.., it)| it.replicas.iter().copied()));

@@ -1,8 +1,6 @@
 //! Registration of brokers.
 
-use std::collections::BTreeSet;
-
-use cold::Collect;
+use cold::BTreeSet;
 use engine::ids::BrokerId;
 use wire::primitives::Uuid;
 use wire::record::metadata::{
@@ -163,9 +161,7 @@ impl Controller {
         if request.directories.iter().any(|&id| directory::is_reserved(id)) {
             return refuse("Reserved directory ID in request");
         }
-        if request.directories.iter().cold_collect::<BTreeSet<_>>().len()
-            != request.directories.len()
-        {
+        if request.directories.iter().collect::<BTreeSet<_>>().len() != request.directories.len() {
             return refuse("Duplicate directory ID in request");
         }
         for broker in self.image.brokers().iter().filter(|broker| broker.id != request.id) {
@@ -210,8 +206,8 @@ impl Controller {
 
 /// Whether the request has exactly the log directories of the registered broker.
 fn has_directories_of(known: &Broker, request: &RegisterBroker) -> bool {
-    let asked: BTreeSet<_> = request.directories.iter().cold_collect();
-    !asked.is_empty() && asked == known.directories.iter().cold_collect()
+    let asked: BTreeSet<_> = request.directories.iter().collect();
+    !asked.is_empty() && asked == known.directories.iter().collect()
 }
 
 /// Rejects strings that are too long for a record. They cannot come over the wire, but can from

@@ -5,9 +5,7 @@
 //! difference as a PartitionChange record, if there is one. The steps are in Kafka's order, since
 //! each sees the result of those before it.
 
-use std::collections::BTreeSet;
-
-use cold::Collect;
+use cold::BTreeSet;
 use engine::ids::{BrokerId, PartitionId, TopicId};
 use wire::primitives::Uuid;
 use wire::record::metadata::PartitionChangeRecord;
@@ -208,8 +206,7 @@ impl<'a> Change<'a> {
             self.elr.clear();
             return;
         }
-        let candidates: BTreeSet<_> =
-            self.elr.iter().chain(&self.partition.isr).copied().cold_collect();
+        let candidates: BTreeSet<_> = self.elr.iter().chain(&self.partition.isr).copied().collect();
         let eligible = candidates
             .into_iter()
             .filter(|broker| self.replicas.contains(broker))
@@ -342,7 +339,7 @@ impl<'a> Change<'a> {
             .chain(self.unclean_shutdown)
             .filter(|id| is_outside(id) && self.replicas.contains(id))
             .filter(|_| !is_unclean && self.isr.len() < min_isr)
-            .cold_collect();
+            .collect();
         let known: Vec<_> = match leader.is_some() && crashed.is_empty() {
             true => Vec::new(),
             false => last_leader.into_iter().chain(crashed).collect(),

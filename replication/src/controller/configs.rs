@@ -1,8 +1,6 @@
 //! IncrementalAlterConfigs and AlterConfigs, of topics, brokers, groups and telemetry subscriptions.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use config::alter::{self, Alteration, Op};
 use config::{BrokerScope, ConfigError};
 use engine::ids::BrokerId;
@@ -205,7 +203,7 @@ impl Controller {
             }
             ConfigsChange::Replace(entries) => {
                 let set = entries.iter();
-                set.filter_map(|(key, value)| Some((key.clone(), value.clone()?))).cold_collect()
+                set.filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect()
             }
         };
         Ok((before, after))
@@ -268,7 +266,7 @@ pub fn check_keys(change: &ConfigsChange) -> Result<(), Refusal> {
             entries.iter().map(|(key, value)| (key.as_str(), value.is_none())).collect()
         }
     };
-    if entries.iter().map(|(key, _)| key).cold_collect::<BTreeSet<_>>().len() != entries.len() {
+    if entries.iter().map(|(key, _)| key).collect::<BTreeSet<_>>().len() != entries.len() {
         return invalid_request("Error due to duplicate config keys");
     }
     let nulls: Vec<&str> = entries.iter().filter(|(_, null)| *null).map(|(key, _)| *key).collect();
@@ -335,7 +333,7 @@ fn records(
 ) -> Vec<MetadataRecord> {
     let changed = |key: &String| before.get(key) != after.get(key) || again.contains(key.as_str());
     let keys: BTreeSet<&String> =
-        before.keys().chain(after.keys()).filter(|key| changed(key)).cold_collect();
+        before.keys().chain(after.keys()).filter(|key| changed(key)).collect();
     // If a client asks to delete a key that is not set, a record is written for that too.
     let absent =
         again.iter().filter(|key| !before.contains_key(**key) && !after.contains_key(**key));

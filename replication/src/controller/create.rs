@@ -1,8 +1,6 @@
 //! CreateTopics.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use config::TopicConfig;
 use engine::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use wire::record::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
@@ -177,7 +175,7 @@ impl Controller {
             ));
         }
         let set = sent.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
-        let map: ConfigMap = set.cold_collect();
+        let map: ConfigMap = set.collect();
         configs::check_lengths(&map)?;
         let checked = match internal {
             true => config::validate_internal_overrides(&map),

@@ -1,7 +1,6 @@
 //! CreatePartitions: adds partitions to existing topics.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use engine::ids::{BrokerId, PartitionId};
 use wire::record::metadata::MetadataRecord;
 

@@ -1,8 +1,6 @@
 //! AlterUserScramCredentials: sets and deletes SCRAM credentials (KIP-554).
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use wire::record::metadata::{
     MetadataRecord, RemoveUserScramCredentialRecord, UserScramCredentialRecord,
 };
@@ -35,7 +33,7 @@ impl AlterCredentials {
     /// The distinct users that the request names.
     #[must_use]
     pub fn users(&self) -> BTreeSet<String> {
-        self.0.iter().map(|change| change.user.clone()).cold_collect()
+        self.0.iter().map(|change| change.user.clone()).collect()
     }
 }
 

@@ -1,7 +1,6 @@
 //! DeleteTopics, by name or by id.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use cold::{BTreeMap, BTreeSet};
 use engine::ids::TopicId;
 use wire::record::metadata::{MetadataRecord, RemoveTopicRecord};
 

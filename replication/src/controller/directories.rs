@@ -1,8 +1,7 @@
 //! AssignReplicasToDirs: a broker reports the log directory of each replica, and which replicas
 //! cannot serve.
 
-use std::collections::BTreeSet;
-
+use cold::BTreeSet;
 use engine::ids::{BrokerId, PartitionId, TopicId};
 use wire::primitives::Uuid;
 

@@ -6,8 +6,7 @@
 //! partitions as there are unfenced brokers, the order is shuffled, so that topics with many partitions do
 //! not repeat the same replica sets.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use engine::ids::BrokerId;
 
 use super::Random;
@@ -186,7 +185,7 @@ impl Ring {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use cold::BTreeSet;
 
     use super::*;
 

@@ -1,9 +1,8 @@
 //! Preferred leaders return soon after they are back in sync.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cold::Collect;
+use cold::BTreeMap;
 use engine::ids::BrokerId;
 
 use super::change::Election;
@@ -59,7 +58,7 @@ impl Returns {
             });
             Some((key, wait))
         });
-        waits.cold_collect()
+        waits.collect()
     }
 }
 

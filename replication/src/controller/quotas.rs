@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use cold::Collect;
 use wire::record::metadata::{ClientQuotaRecord, EntityData, MetadataRecord};
 
 use super::{Controller, Decision, ErrorKind, Refusal, STRING_LEN_MAX};
@@ -49,7 +48,7 @@ impl Controller {
         let parts = change.entity.iter();
         let entity: QuotaEntity = parts
             .map(|(kind, name)| (kind.as_str().into(), name.as_deref().map(Into::into)))
-            .cold_collect();
+            .collect();
         let known = self.image.quotas().get(&entity);
         let news = change.limits.iter().filter(|(key, limit)| {
             known.and_then(|known| known.get(key.as_str())).copied() != *limit

@@ -4,9 +4,7 @@
 //! removed, and the adding and removing replicas are listed separately. It completes by itself once
 //! the ISR holds all adding replicas.
 
-use std::collections::BTreeSet;
-
-use cold::Collect;
+use cold::BTreeSet;
 use engine::ids::{BrokerId, PartitionId};
 
 use super::change::Election;
@@ -138,7 +136,7 @@ impl Controller {
             a.iter()
                 .copied()
                 .filter(|x| !b.contains(x))
-                .cold_collect::<BTreeSet<_>>()
+                .collect::<BTreeSet<_>>()
                 .into_iter()
                 .collect()
         };

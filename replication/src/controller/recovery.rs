@@ -10,9 +10,9 @@
 //! records. The candidates are in the metadata and brokers repeat their reports, so the next active
 //! controller can continue the recovery.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::Controller;

@@ -1,10 +1,9 @@
 //! Broker sessions, which track liveness. They are kept in memory only, and every new active
 //! controller starts them afresh.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cold::Collect;
+use cold::BTreeMap;
 use engine::ids::BrokerId;
 
 use crate::image::Brokers;
@@ -46,7 +45,7 @@ impl Sessions {
             is_doubted: !broker.fenced,
             reports_logs: None,
         };
-        Self { by_id: brokers.iter().map(|broker| (broker.id, session(broker))).cold_collect() }
+        Self { by_id: brokers.iter().map(|broker| (broker.id, session(broker))).collect() }
     }
 
     /// Notes a registration at `offset`. The session starts only with a heartbeat.

@@ -1,7 +1,6 @@
 //! UpdateFeatures: upgrades or downgrades feature levels, all in the request or none (KIP-584).
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use config::TopicConfig;
 use wire::record::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 

@@ -11,9 +11,8 @@
 //! - A partition that has moved stays for [`REST_ROUNDS`] rounds.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
-use cold::Sort;
+use cold::{BTreeMap, Sort};
 use engine::ids::CoreId;
 
 use super::{Move, PartitionKey, first_owner};

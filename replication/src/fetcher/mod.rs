@@ -18,9 +18,9 @@ mod session;
 mod tests;
 mod truncations;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::{LeaderEpoch, Offset};
 use engine::rt::Instant;
 

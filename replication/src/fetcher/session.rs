@@ -1,8 +1,7 @@
 //! The follower's side of a fetch session (KIP-227), without I/O: decides which partitions an
 //! incremental request must list.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use engine::ids::{LeaderEpoch, Offset};
 
 use crate::cores::PartitionKey;

@@ -4,10 +4,10 @@
 //! name as a prefixed pattern. One ACL that denies wins over all that allow. ACLs are indexed by
 //! resource and user, so their number does not affect the cost of a check.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use cold::BTreeMap;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 use wire::primitives::Uuid;
 

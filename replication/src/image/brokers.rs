@@ -1,8 +1,8 @@
 //! Registrations of brokers and controllers.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cold::BTreeMap;
 use engine::ids::BrokerId;
 use wire::primitives::Uuid;
 

@@ -1,8 +1,8 @@
 //! Dynamic configs of topics, brokers, groups and telemetry subscriptions.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cold::BTreeMap;
 use config::{Config, ConfigError, TopicConfig};
 use engine::ids::BrokerId;
 

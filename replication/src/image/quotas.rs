@@ -1,8 +1,8 @@
 //! Client quotas (KIP-546).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cold::BTreeMap;
 use rpds::RedBlackTreeMapSync;
 
 /// The entity that a quota applies to: its types (`user`, `client-id`, `ip`) in order, each with a

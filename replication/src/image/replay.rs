@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cold::{Collect, Sort};
+use cold::Sort;
 use engine::ids::{BrokerId, LeaderEpoch, PartitionId, ProducerId, TopicId};
 use rpds::RedBlackTreeMapSync;
 use wire::primitives::Uuid;
@@ -90,7 +90,7 @@ fn register_broker(image: &mut Image, record: &RegisterBrokerRecord) {
         epoch: record.broker_epoch,
         incarnation: record.incarnation_id,
         endpoints: record.end_points.iter().map(Endpoint::from).collect(),
-        features: record.features.iter().map(level_range).cold_collect(),
+        features: record.features.iter().map(level_range).collect(),
         rack: record.rack.as_deref().map(Into::into),
         fenced: record.fenced,
         in_controlled_shutdown: record.in_controlled_shutdown,
@@ -136,7 +136,7 @@ fn register_controller(image: &mut Image, record: &RegisterControllerRecord) {
         incarnation: record.incarnation_id,
         zk_migration_ready: record.zk_migration_ready,
         endpoints: record.end_points.iter().map(Endpoint::from).collect(),
-        features: record.features.iter().map(controller_level_range).cold_collect(),
+        features: record.features.iter().map(controller_level_range).collect(),
     };
     Arc::make_mut(&mut image.controllers).by_id.insert(id, Arc::new(node));
 }
@@ -291,7 +291,7 @@ fn set_quota(image: &mut Image, record: &ClientQuotaRecord) {
         (part.entity_type.as_str().into(), part.entity_name.as_deref().map(Into::into))
     });
     let limit = (!record.remove).then_some(record.value);
-    Arc::make_mut(&mut image.quotas).set(entity.cold_collect(), &record.key, limit);
+    Arc::make_mut(&mut image.quotas).set(entity.collect(), &record.key, limit);
 }
 
 fn add_acl(image: &mut Image, record: &AccessControlEntryRecord) {

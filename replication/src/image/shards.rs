@@ -4,9 +4,9 @@
 //! 256 shards, each a sorted map behind a pointer. A write copies one shard (about 40 entries with
 //! 10 000 keys), and [`Shards::diff`] skips every shard and every entry that both versions share.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cold::BTreeMap;
 use rpds::VectorSync;
 
 /// A key that selects one of the 256 shards. The choice must spread keys well and never change.

@@ -1,5 +1,4 @@
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use wire::primitives::Uuid;
 use wire::record::metadata::*;
 

@@ -30,9 +30,9 @@ pub mod outbox;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use engine::partition::{AckLimit, Offsets, Shortage};
 use wire::plant::Plant;

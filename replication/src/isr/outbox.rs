@@ -1,9 +1,9 @@
 //! Batches the ISR proposals of all partitions that this broker leads: one AlterPartition request
 //! at a time, with all waiting proposals.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::{PartitionId, TopicId};
 
 use super::Proposal;
@@ -46,7 +46,7 @@ impl Outbox {
         if !self.under_way.is_empty() {
             return Step::Wait;
         }
-        let due = self.waiting.extract_if(.., |_, waiting| waiting.not_before <= now);
+        let due = self.waiting.extract(|_, waiting| waiting.not_before <= now);
         self.under_way = due.map(|(_, proposal)| proposal.change).collect();
         if !self.under_way.is_empty() {
             return Step::Send(self.under_way.clone());

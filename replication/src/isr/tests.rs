@@ -1,8 +1,8 @@
 //! Tests of the ISR state machine on broker 1, which leads a partition with replicas 1, 2 and 3.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 
+use cold::BTreeMap;
 use engine::ids::Offset;
 use wire::primitives::Uuid;
 

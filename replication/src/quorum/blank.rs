@@ -14,9 +14,9 @@
 //! From `kraft.version` 1 on, an empty disk has a new directory id and so is not a voter at all. A
 //! damaged disk keeps its id.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cold::BTreeSet;
 use engine::ids::{BrokerId, Offset};
 
 use super::{Effect, Quorum, State};

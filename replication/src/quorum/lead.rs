@@ -1,9 +1,8 @@
 //! The leader state of the metadata quorum: the high watermark, check-quorum, and resignation.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cold::Sort;
+use cold::{BTreeMap, Sort};
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use wire::plant::Plant;
 use wire::record::control::{KRaftVersionRecord, LeaderChangeMessage, LeaderChangeVoter};

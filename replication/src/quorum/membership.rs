@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use cold::Collect;
 use engine::ids::{BrokerId, Offset};
 use wire::record::control::KRaftVersionRecord;
 
@@ -184,7 +183,7 @@ impl Quorum {
             let voter = told(id).filter(ready).ok_or(VoterRefusal::Silent(id))?;
             Ok((id, voter))
         });
-        Ok(VoterSet { voters: voters.collect::<Result<Vec<_>, _>>()?.into_iter().cold_collect() })
+        Ok(VoterSet { voters: voters.collect::<Result<Vec<_>, _>>()?.into_iter().collect() })
     }
 
     /// This node's entry for the voter set.

@@ -46,9 +46,9 @@ pub mod snapshot;
 mod vote;
 pub mod voters;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use wire::plant::Plant;
 use wire::primitives::Uuid;

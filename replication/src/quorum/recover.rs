@@ -1,9 +1,8 @@
 //! Recovers the quorum state from disk at a start.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cold::Collect;
+use cold::BTreeMap;
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use wire::primitives::Uuid;
 
@@ -208,7 +207,7 @@ fn static_voters(config: &QuorumConfig, ids: &[BrokerId]) -> VoterSet {
         let endpoints = if id == config.node { config.endpoints.clone() } else { Vec::new() };
         (id, Voter { directory: Uuid::ZERO, endpoints, kraft_version: OWN_KRAFT_VERSIONS })
     };
-    VoterSet { voters: ids.iter().map(voter).cold_collect() }
+    VoterSet { voters: ids.iter().map(voter).collect() }
 }
 
 fn check_lone_voter(config: &QuorumConfig, set: &VoterSet) -> Result<(), StartError> {

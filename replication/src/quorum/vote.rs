@@ -1,8 +1,8 @@
 //! Elections: standing as a candidate, and voting for others.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cold::BTreeSet;
 use engine::ids::{BrokerId, LeaderEpoch};
 
 use super::messages::{Answer, Fault, Request, Vote, VoteRequest};

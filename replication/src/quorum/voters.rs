@@ -1,9 +1,8 @@
 //! Voter sets, and their history in the log.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cold::Collect;
+use cold::BTreeMap;
 use engine::ids::{BrokerId, Offset};
 use wire::primitives::Uuid;
 use wire::record::control::{self, KRaftVersionFeature, VotersRecord};
@@ -158,7 +157,7 @@ pub(super) fn voter_set(record: &VotersRecord) -> VoterSet {
         let directory = voter.voter_directory_id;
         (BrokerId(voter.voter_id), Voter { directory, endpoints, kraft_version })
     };
-    VoterSet { voters: record.voters.iter().map(voter).cold_collect() }
+    VoterSet { voters: record.voters.iter().map(voter).collect() }
 }
 
 #[cfg(test)]

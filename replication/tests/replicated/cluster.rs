@@ -1,12 +1,12 @@
 //! A cluster of three brokers, with its clients, message delays and faults.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
 use engine::buf::Slice;
 use engine::compress::Codecs;

@@ -1,8 +1,7 @@
 //! What clients have seen, and the invariants on it. Every batch has one record, whose value is a
 //! unique number.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use engine::batch::{Batches, Records};
 use engine::ids::{BrokerId, Offset};
 

@@ -1,9 +1,7 @@
 //! Finds the moves under way, and cancels them.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result};
-use cold::Sort as _;
+use cold::{BTreeMap, Sort as _};
 use operations::plan::{Move, Target};
 use wire::error_code::ErrorCode;
 

@@ -3,12 +3,12 @@
 //! The moves are Kafka's reassignments, so those under way go on when the controller or this
 //! command ends, and a later run takes them over.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use cold::Collect as _;
+use cold::{BTreeMap, BTreeSet};
 use operations::plan::{Move, Target};
 use wire::error_code::ErrorCode;
 
@@ -161,7 +161,7 @@ impl<'a> Run<'a> {
         cluster: &mut Cluster,
         batch: Vec<&'a Move>,
     ) -> Result<Vec<&'a Move>> {
-        let names: BTreeSet<&str> = batch.iter().map(|it| &*it.at.topic).cold_collect();
+        let names: BTreeSet<&str> = batch.iter().map(|it| &*it.at.topic).collect();
         let topics = persist(cluster, |cluster| cluster.topics_of(names.iter().copied()))?;
         let (batch, outdated): (Vec<_>, Vec<_>) =
             batch.into_iter().partition(|it| recheck::is_placed_as_planned(it, &topics));
@@ -267,7 +267,7 @@ fn next_batch<'a>(
     started: &[&Move],
     view: &View,
 ) -> Vec<&'a Move> {
-    let mut busy: BTreeSet<TopicPartition> = started.iter().map(|it| it.at.clone()).cold_collect();
+    let mut busy: BTreeSet<TopicPartition> = started.iter().map(|it| it.at.clone()).collect();
     let mut copies: BTreeMap<i32, usize> = BTreeMap::new();
     for broker in started.iter().flat_map(|it| it.receivers()) {
         *copies.entry(broker).or_default() += 1;

@@ -3,12 +3,11 @@
 //! What was replaced is recorded in the broker's configuration, so that a later command can put it
 //! back. Brokers of Kafka and of earlier releases keep no record, so only this process knows theirs.
 
-use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cold::Collect as _;
+use cold::BTreeMap;
 use replication::controller::balancing::{Replaced, Setting};
 use wire::error_code::ErrorCode;
 
@@ -44,7 +43,7 @@ impl Own {
         let record = entries.iter().find(|it| it.name == Replaced::KEY && !it.sensitive);
         let record = record.map(|it| Replaced::parse(it.value.as_deref().unwrap_or_default()));
         let own = entries.into_iter().filter(|it| it.source.is_own(&resource));
-        Ok(Some(Self { values: own.map(|it| (it.name, it.value)).cold_collect(), record }))
+        Ok(Some(Self { values: own.map(|it| (it.name, it.value)).collect(), record }))
     }
 
     fn has(&self, key: &str, value: &str) -> bool {

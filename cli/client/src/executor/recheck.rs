@@ -1,8 +1,6 @@
 //! Checks the moves of a plan again before they start, because a plan may be hours old.
 
-use std::collections::BTreeMap;
-
-use cold::Collect as _;
+use cold::BTreeMap;
 use engine::ids::BrokerId;
 use operations::plan::{Move, Target, without};
 use replication::balance::{Cluster as Model, FILL_TO_PLACE, Partition};
@@ -22,7 +20,7 @@ pub(super) fn is_placed_as_planned(planned: &Move, topics: &BTreeMap<String, Top
 /// Removes the moves that the cluster's present state rules out, and returns them.
 pub(super) fn take_unsafe<'a>(moves: &mut Vec<&'a Move>, model: &Model) -> Vec<&'a Move> {
     let partitions: BTreeMap<_, _> =
-        model.partitions.iter().map(|it| ((&*it.topic, it.id.0), it)).cold_collect();
+        model.partitions.iter().map(|it| ((&*it.topic, it.id.0), it)).collect();
     let is_unsafe = |it: &mut &Move| {
         let found = partitions.get(&(&*it.at.topic, it.at.partition));
         found.is_some_and(|partition| !is_safe(it, partition, model))

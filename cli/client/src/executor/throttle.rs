@@ -1,11 +1,10 @@
 //! The throttle of one plan. It covers only the moves under way, because the traffic of a listed
 //! replica counts against the rate even while it is in sync.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cold::Collect as _;
+use cold::{BTreeMap, BTreeSet};
 use operations::plan::{Move, Target};
 
 use super::overrides::{Overrides, unless_down};
@@ -30,12 +29,12 @@ pub(super) struct Throttle {
 impl Throttle {
     /// Takes over what killed commands have left, unless the moves of another plan need it.
     pub(super) fn new(cluster: &mut Cluster, plan: &[Move], rate: Option<u64>) -> Result<Self> {
-        let planned: BTreeSet<_> = plan.iter().map(|it| &it.at).cold_collect();
+        let planned: BTreeSet<_> = plan.iter().map(|it| &it.at).collect();
         let (needed, idle) = by_need(cluster)?;
         let taken =
             needed.iter().filter(|it| it.partition().is_some_and(|at| planned.contains(&at)));
-        let sent = taken.chain(&idle).filter(|it| it.is_of_command()).cloned().cold_collect();
-        let found = needed.into_iter().chain(idle).cold_collect();
+        let sent = taken.chain(&idle).filter(|it| it.is_of_command()).cloned().collect();
+        let found = needed.into_iter().chain(idle).collect();
         let (listed, overrides, limited) = Default::default();
         Ok(Self { rate, began: Instant::now(), found, sent, listed, overrides, limited })
     }
@@ -120,7 +119,7 @@ pub(super) fn clear_idle_entries(cluster: &mut Cluster, topic: Option<&str>) -> 
 pub(super) fn clear_rates(cluster: &mut Cluster) -> Result<()> {
     let topics = cluster.topics()?;
     let replicas = topics.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.replicas);
-    for broker in replicas.copied().chain(cluster.brokers()?).cold_collect::<BTreeSet<i32>>() {
+    for broker in replicas.copied().chain(cluster.brokers()?).collect::<BTreeSet<i32>>() {
         if !Overrides::of(broker).restore(cluster, &RATES)? {
             let deletions = RATES.map(Change::Delete);
             let outcome = configs::alter(cluster, &Resource::Broker(broker), &deletions, false);

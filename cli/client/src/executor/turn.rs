@@ -1,11 +1,10 @@
 //! Lets one plan run at a time.
 
-use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use cold::Collect as _;
+use cold::BTreeSet;
 use operations::plan::Reassignment;
 
 use super::note;
@@ -51,7 +50,7 @@ fn others(
 ) -> Result<Vec<TopicPartition>> {
     let mut others = persist(cluster, moves::reassignments)?;
     others.retain(|at, it| !is_own(at, it));
-    let names: BTreeSet<&str> = others.keys().map(|at| &*at.topic).cold_collect();
+    let names: BTreeSet<&str> = others.keys().map(|at| &*at.topic).collect();
     let topics = persist(cluster, |cluster| cluster.topics_of(names.iter().copied()))?;
     let has_leader = |at: &TopicPartition| {
         let found = topics.get(&at.topic).and_then(|it| it.partition(at.partition));

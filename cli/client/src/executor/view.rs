@@ -1,10 +1,9 @@
 //! How far moves have come, and what holds them up.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::Result;
-use cold::Collect as _;
+use cold::{BTreeMap, BTreeSet};
 use operations::plan::{Move, Reassignment, Target, without};
 
 use crate::cluster::{Cluster, Partition, Topic};
@@ -39,11 +38,11 @@ pub enum State {
 impl View {
     pub fn of(cluster: &mut Cluster, moves: &[&Move]) -> Result<Self> {
         let ongoing = moves::reassignments(cluster)?;
-        let names: BTreeSet<&str> = moves.iter().map(|it| &*it.at.topic).cold_collect();
+        let names: BTreeSet<&str> = moves.iter().map(|it| &*it.at.topic).collect();
         let topics = cluster.topics_of(names)?;
         let partitions = topics.values().flat_map(|topic| &topic.partitions);
         let replicas = partitions.flat_map(|it| it.replicas.iter().copied());
-        let down = replicas.filter(|broker| !cluster.is_live(*broker)).cold_collect();
+        let down = replicas.filter(|broker| !cluster.is_live(*broker)).collect();
         let mut view = Self { ongoing, topics, down, stored: BTreeMap::new() };
         let mut copies: BTreeMap<i32, Vec<&TopicPartition>> = BTreeMap::new();
         for it in moves {

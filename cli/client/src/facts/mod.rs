@@ -9,13 +9,12 @@ pub mod moving;
 mod queues;
 
 use std::any::Any;
-use std::collections::BTreeMap;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use anyhow::{Result, anyhow};
-use cold::Collect as _;
+use cold::BTreeMap;
 use operations::survey::{Ages, FRESH_MS, Facts, Missing, Survey, heard_within};
 use wire::msg::describe_facts::{DescribeFactsRequest, POSITIONS_MAX, Position, section};
 
@@ -237,7 +236,7 @@ pub fn ages(access: &Access, wanted: Vec<(String, Position)>, limit: Duration) -
     let found = in_parallel(access, targets, until, ask);
     let found = found.flat_map(|(at, ages)| at.into_iter().zip(ages.unwrap_or_default()));
     let known = found.filter(|(_, age)| *age >= 0);
-    known.map(|(at, age)| ((at.topic, at.partition, at.offset), age)).cold_collect()
+    known.map(|(at, age)| ((at.topic, at.partition, at.offset), age)).collect()
 }
 
 /// Connects to each address and runs `ask`, all at once. Yields the outcomes as they arrive, until the

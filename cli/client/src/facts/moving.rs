@@ -1,9 +1,9 @@
 //! Finds the replicas that reassignments add and remove, for commands that describe topics.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use cold::BTreeMap;
 use wire::msg::describe_facts::{DescribeFactsRequest, section};
 use wire::msg::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,

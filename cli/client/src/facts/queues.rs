@@ -1,10 +1,10 @@
 //! The progress of share groups. Their coordinators must request it from other nodes, which DescribeFacts
 //! never does.
 
-use std::collections::BTreeMap;
 use std::time::Instant;
 
 use anyhow::Result;
+use cold::BTreeMap;
 use operations::survey::Survey;
 use wire::msg::describe_facts::CommitFacts;
 

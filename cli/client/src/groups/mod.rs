@@ -5,11 +5,10 @@ mod offsets;
 mod overview;
 mod share;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use cold::{Collect as _, Sort as _};
+use cold::{BTreeMap, BTreeSet, Sort as _};
 use wire::error_code::ErrorCode;
 use wire::msg::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use wire::msg::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -190,7 +189,7 @@ impl Groups {
             let known = starts.filter_map(|(at, start)| Some((at, start.offset?)));
             return Ok(known
                 .map(|(at, offset)| (at, Committed { offset, leader_epoch: -1 }))
-                .cold_collect());
+                .collect());
         }
         let found = self.ask(group, |conn, _| offsets::fetch(conn, group, None));
         found.with_context(|| format!("group {group}"))
@@ -218,7 +217,7 @@ impl Groups {
         }
         if self.share_groups.contains(group) {
             self.set_starts(group, wanted)?;
-            return Ok(wanted.keys().map(|at| (at.clone(), ErrorCode::NONE)).cold_collect());
+            return Ok(wanted.keys().map(|at| (at.clone(), ErrorCode::NONE)).collect());
         }
         self.ask(group, |conn, _| offsets::commit(conn, group, by, wanted))
     }

@@ -1,9 +1,7 @@
 //! Fetches, commits and deletes the offsets of a group.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
-use cold::Collect as _;
+use cold::BTreeMap;
 use wire::error_code::ErrorCode;
 use wire::msg::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -71,7 +69,7 @@ pub(super) fn fetch_many(
             match fetch(conn, group, None) {
                 Ok(found) => {
                     let found = found.into_iter().map(|(at, it)| (at, start(it.offset)));
-                    all.insert((*group).to_owned(), found.cold_collect());
+                    all.insert((*group).to_owned(), found.collect());
                 }
                 Err(error) if is_broken(&error) => return Err(error),
                 Err(_) => {}

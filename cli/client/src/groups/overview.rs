@@ -1,8 +1,7 @@
 //! All groups of one coordinator, with one request for many groups.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
+use cold::BTreeMap;
 use wire::msg::consumer_group_describe::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
 };

@@ -1,9 +1,7 @@
 //! The start offsets of a share group.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result};
-use cold::Collect as _;
+use cold::BTreeMap;
 use wire::msg::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
     AlterShareGroupOffsetsRequestTopic, AlterShareGroupOffsetsResponse,
@@ -75,7 +73,7 @@ pub(crate) fn starts_of(
         wanted.map(|group_id| DescribeShareGroupOffsetsRequestGroup { group_id, topics: None });
     let request = DescribeShareGroupOffsetsRequest { groups: wanted.collect() };
     let response: DescribeShareGroupOffsetsResponse<'_> = conn.call(&request)?;
-    let found: BTreeMap<_, _> = response.groups.iter().map(|it| (it.group_id, it)).cold_collect();
+    let found: BTreeMap<_, _> = response.groups.iter().map(|it| (it.group_id, it)).collect();
     Ok(groups.iter().map(|group| read(found.get(group.as_ref()).context(SILENCE)?)).collect())
 }
 

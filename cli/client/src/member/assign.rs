@@ -1,10 +1,9 @@
 //! Partition assignment by the leader of a classic group, with the two default strategies of
 //! Kafka's consumer. Neither is rack-aware.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use cold::{Collect as _, Sort as _};
+use cold::{BTreeMap, BTreeSet, Sort as _};
 use coordinator::group::{Assignor, MemberToAssign, Partitions};
 use wire::primitives::Uuid;
 
@@ -45,8 +44,8 @@ impl Strategy {
         let names: Vec<&String> = topics.keys().collect();
         let id = |at: usize| Uuid((at as u128).to_be_bytes());
         let ids: BTreeMap<&str, Uuid> =
-            names.iter().enumerate().map(|(at, name)| (name.as_str(), id(at))).cold_collect();
-        let counts = ids.iter().map(|(name, id)| (*id, topics[*name])).cold_collect();
+            names.iter().enumerate().map(|(at, name)| (name.as_str(), id(at))).collect();
+        let counts = ids.iter().map(|(name, id)| (*id, topics[*name])).collect();
         let (assignor, has) = match self {
             Self::Range => (Assignor::Range, vec![Partitions::new(); members.len()]),
             Self::CooperativeSticky => (Assignor::Uniform, owned(members, &ids)),
@@ -56,14 +55,14 @@ impl Strategy {
             MemberToAssign {
                 id: &member.id,
                 instance: member.instance.as_deref(),
-                topics: Rc::new(topics.filter_map(|name| ids.get(&**name).copied()).cold_collect()),
+                topics: Rc::new(topics.filter_map(|name| ids.get(&**name).copied()).collect()),
                 had: Some(has),
             }
         });
         let dealt = assignor.assign(&claims.collect::<Vec<_>>(), &counts);
-        let taken: BTreeSet<(Uuid, i32)> = has.iter().flat_map(every).cold_collect();
+        let taken: BTreeSet<(Uuid, i32)> = has.iter().flat_map(every).collect();
         let plan = members.iter().zip(&has).zip(&dealt).map(|((member, has), dealt)| {
-            let has: BTreeSet<_> = every(has).cold_collect();
+            let has: BTreeSet<_> = every(has).collect();
             let free = every(dealt).filter(|at| has.contains(at) || !taken.contains(at));
             let named = free.map(|(topic, partition)| {
                 let at = u128::from_be_bytes(topic.0) as usize;
@@ -71,7 +70,7 @@ impl Strategy {
             });
             (member.id.clone(), named.collect())
         });
-        plan.cold_collect()
+        plan.collect()
     }
 }
 

@@ -4,11 +4,10 @@
 //! `cooperative-sticky`, it keeps reading and revokes only those that it was not assigned again.
 //! Kafka's consumers do the same.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use cold::Collect as _;
+use cold::{BTreeMap, BTreeSet};
 use wire::error_code::ErrorCode;
 use wire::msg::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use wire::msg::join_group::{JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse};
@@ -175,11 +174,11 @@ impl Member<'_> {
     /// Computes the assignment of all members, as the group leader.
     fn assign(&mut self, members: &[Candidate]) -> Result<BTreeMap<String, Vec<TopicPartition>>> {
         let names = members.iter().flat_map(|member| &member.subscription.topics);
-        let names: BTreeSet<&str> = names.map(String::as_str).cold_collect();
+        let names: BTreeSet<&str> = names.map(String::as_str).collect();
         let topics = self.groups.cluster().topics_of(names)?;
-        self.leads = Some(topics.values().flat_map(Topic::every).cold_collect());
+        self.leads = Some(topics.values().flat_map(Topic::every).collect());
         let count = |topic: Topic| (topic.name, topic.partitions.len() as i32);
-        Ok(self.strategy.assign(members, &topics.into_values().map(count).cold_collect()))
+        Ok(self.strategy.assign(members, &topics.into_values().map(count).collect()))
     }
 
     /// Sends SyncGroup, with the whole plan if this member leads, and returns its own assignment.
@@ -268,10 +267,10 @@ impl Member<'_> {
     /// Whether the leader must reassign because topics were created, deleted or expanded.
     fn partitions_changed(&mut self) -> Result<bool> {
         let Some(then) = self.leads.clone() else { return Ok(false) };
-        let mut names: BTreeSet<String> = then.into_iter().map(|at| at.topic).cold_collect();
+        let mut names: BTreeSet<String> = then.into_iter().map(|at| at.topic).collect();
         names.extend(self.topics()?);
         let topics = self.groups.cluster().topics_of(names.iter().map(String::as_str))?;
-        let now: BTreeSet<_> = topics.values().flat_map(Topic::every).cold_collect();
+        let now: BTreeSet<_> = topics.values().flat_map(Topic::every).collect();
         Ok(self.leads.as_ref() != Some(&now))
     }
 

@@ -1,11 +1,10 @@
 //! A member of a group of the consumer protocol (KIP-848): the broker assigns the partitions, and
 //! repeated heartbeats carry all state.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use cold::Collect as _;
+use cold::{BTreeMap, BTreeSet};
 use wire::error_code::ErrorCode;
 use wire::msg::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
@@ -115,7 +114,7 @@ impl Member<'_> {
         if !self.gives_up.is_empty() {
             return Ok(());
         }
-        let gone: BTreeSet<_> = self.has.difference(target).cloned().cold_collect();
+        let gone: BTreeSet<_> = self.has.difference(target).cloned().collect();
         if !gone.is_empty() {
             self.gives_up.clone_from(&gone);
             return self.line.tell(Event::Revoke(gone.into_iter().collect()));
@@ -189,13 +188,13 @@ impl Member<'_> {
     fn named(&mut self, target: &[(Uuid, Vec<i32>)]) -> Result<BTreeSet<TopicPartition>> {
         if target.iter().any(|(id, _)| !self.ids.contains_key(id)) {
             let topics = self.groups.cluster().topics()?.into_iter();
-            self.ids = topics.map(|topic| (topic.id, topic.name)).cold_collect();
+            self.ids = topics.map(|topic| (topic.id, topic.name)).collect();
         }
         let known = target.iter().filter_map(|(id, partitions)| {
             let name = self.ids.get(id)?;
             Some(partitions.iter().map(move |&id| TopicPartition::new(&**name, id)))
         });
-        Ok(known.flatten().cold_collect())
+        Ok(known.flatten().collect())
     }
 
     /// Leaves the group. A static member leaves only temporarily and may come back.

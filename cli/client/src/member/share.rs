@@ -1,10 +1,9 @@
 //! A member of a share group (KIP-932). Nothing is revoked: a new assignment replaces the old one.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use cold::Collect as _;
+use cold::BTreeMap;
 use wire::error_code::ErrorCode;
 use wire::msg::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use wire::primitives::Uuid;
@@ -72,10 +71,7 @@ fn heartbeat(groups: &mut Groups, request: &ShareGroupHeartbeatRequest<'_>) -> R
         let what = format!("share group {}", request.group_id);
         check_with(response.error_code, response.error_message, &what)?;
         let assignment = response.assignment.map(|it| {
-            it.topic_partitions
-                .iter()
-                .map(|it| (it.topic_id, it.partitions.to_vec()))
-                .cold_collect()
+            it.topic_partitions.iter().map(|it| (it.topic_id, it.partitions.to_vec())).collect()
         });
         let interval = Duration::from_millis(response.heartbeat_interval_ms.max(100) as u64);
         Ok(Response { epoch: response.member_epoch, interval, assignment })

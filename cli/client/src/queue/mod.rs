@@ -3,10 +3,10 @@
 pub mod read;
 pub mod replay;
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use anyhow::{Context, Result, bail, ensure};
+use cold::BTreeMap;
 use wire::msg::share_inspect::{action, state};
 
 use crate::cluster::Cluster;

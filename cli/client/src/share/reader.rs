@@ -3,13 +3,12 @@
 //! A record is acknowledged only after [`ShareReader::confirm`], so one that could not be printed is
 //! delivered again. The reader fetches from one leader at a time, in turn.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use cold::Collect as _;
+use cold::{BTreeMap, BTreeSet};
 use wire::error_code::ErrorCode;
 
 use super::session::{Plan, Session};
@@ -89,7 +88,7 @@ impl ShareReader {
         if let Some(Event::Assigned(all)) =
             self.member.next_event(Duration::from_millis(wait.into()))?
         {
-            let assigned = all.into_iter().map(|at| at.partition).cold_collect();
+            let assigned = all.into_iter().map(|at| at.partition).collect();
             self.is_stale |= self.assigned != assigned;
             self.assigned = assigned;
             self.joined.get_or_insert_with(Instant::now);

@@ -1,10 +1,10 @@
 //! A share session with one leader, for partitions of one topic.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::ops::ControlFlow;
 
 use anyhow::Result;
+use cold::{BTreeMap, BTreeSet};
 use engine::compress::Codecs;
 use wire::error_code::ErrorCode;
 use wire::msg::share_acknowledge::{

@@ -1,14 +1,12 @@
 //! `odradek acl …`: lists, adds and removes ACLs with a short syntax.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Result, bail};
 use client::acl_words::{
     ALLOW, CLUSTER, DENY, GROUP, LITERAL, PREFIXED, TOPIC, TRANSACTIONAL_ID, in_words, mistake,
 };
 use client::acls::{self, Acl};
 use client::principal;
-use cold::Collect as _;
+use cold::BTreeSet;
 
 use super::table;
 use crate::args::{AclAction, AclCommand, Rule};
@@ -29,7 +27,7 @@ pub(crate) fn run(command: AclCommand) -> Result<()> {
             }
             let rows = acls.iter().map(|acl| in_words(acl).to_vec());
             table::print(&["USER", "IS", "TO", "WHAT", "FROM"], rows.collect());
-            for mistake in acls.iter().filter_map(mistake).cold_collect::<BTreeSet<_>>() {
+            for mistake in acls.iter().filter_map(mistake).collect::<BTreeSet<_>>() {
                 eprintln!("odradek: warning: {mistake}");
             }
         }

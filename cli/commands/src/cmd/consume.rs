@@ -1,6 +1,5 @@
 //! `odradek consume`: prints the records of a topic.
 
-use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use client::offsets::{EARLIEST, LATEST, all_at};
 use client::partitions::TopicPartition;
 use client::reader::{GroupReader, ReadOptions};
 use client::share::reader::{ShareOptions, ShareReader};
-use cold::Collect as _;
+use cold::BTreeMap;
 
 use crate::args::ConsumeArgs;
 
@@ -113,9 +112,7 @@ fn seek(args: &ConsumeArgs, fetcher: &mut Fetcher) -> Result<BTreeMap<TopicParti
     let mut at = |time| all_at(fetcher.cluster(), &partitions, time);
     let ends = at(LATEST)?;
     let mut starts = match (args.offset, args.timestamp) {
-        (Some(offset), _) if offset >= 0 => {
-            ends.keys().map(|it| (it.clone(), offset)).cold_collect()
-        }
+        (Some(offset), _) if offset >= 0 => ends.keys().map(|it| (it.clone(), offset)).collect(),
         (Some(back), _) => {
             let mut starts = at(EARLIEST)?;
             starts.iter_mut().for_each(|(it, first)| *first = (ends[it] + back).max(*first));

@@ -1,14 +1,12 @@
 //! `odradek topic elect`.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result, bail, ensure};
 use client::cluster::{Cluster, Partition};
 use client::executor::note;
 use client::moves::{self, Rejected};
 use client::offsets;
 use client::partitions::TopicPartition;
-use cold::Collect as _;
+use cold::BTreeMap;
 use operations::plan::without;
 use operations::words::ids;
 use wire::error_code::ErrorCode;
@@ -97,7 +95,7 @@ fn warning(at: &TopicPartition, partition: &Partition) -> String {
 
 fn report(cluster: &mut Cluster, all: &[TopicPartition], rejected: &Rejected, unclean: bool) {
     let elected = all.iter().filter(|at| unclean && !rejected.contains_key(at));
-    let wanted: BTreeMap<_, _> = elected.map(|at| (at.clone(), offsets::LATEST)).cold_collect();
+    let wanted: BTreeMap<_, _> = elected.map(|at| (at.clone(), offsets::LATEST)).collect();
     // The offsets only add to the report, so a failure to get them is no failure of the election.
     let ends = (!wanted.is_empty()).then(|| offsets::look_up(cluster, &wanted).ok()).flatten();
     for at in all {

@@ -1,12 +1,10 @@
 //! `odradek move …`: lists and cancels the moves under way.
 
-use std::collections::BTreeSet;
-
 use anyhow::Result;
 use client::cluster::Cluster;
 use client::executor::{State, View, cancel, cancel_chosen, check_responded, say};
 use client::throttles::{self, Entry};
-use cold::Collect as _;
+use cold::BTreeSet;
 use operations::plan::{Target, size};
 use operations::words::ids;
 
@@ -27,9 +25,9 @@ fn list(cluster: &mut Cluster) -> Result<()> {
     let (found, silent) = cancel::under_way(cluster)?;
     let view = View::of(cluster, &found.iter().collect::<Vec<_>>())?;
     let entries = throttles::entries(cluster)?;
-    let listed: BTreeSet<_> = entries.iter().filter_map(Entry::partition).cold_collect();
+    let listed: BTreeSet<_> = entries.iter().filter_map(Entry::partition).collect();
     let wildcards = entries.iter().filter(|it| it.partition().is_none());
-    let wildcards: BTreeSet<_> = wildcards.map(|it| &it.topic).cold_collect();
+    let wildcards: BTreeSet<_> = wildcards.map(|it| &it.topic).collect();
     let rows = found.iter().filter_map(|it| {
         let State::Copying { bytes, obstacle } = view.state(it) else { return None };
         let is_throttled = listed.contains(&it.at) || wildcards.contains(&it.at.topic);

@@ -3,7 +3,6 @@
 //! Only the values of keys that are known to be public are shown, whatever a node sends. Every line
 //! is then checked once more for the names of secret keys, and for credentials in URLs.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
@@ -15,7 +14,7 @@ use client::facts;
 use client::gaps::Gaps;
 use client::observer::Observer;
 use client::times::now_ms;
-use cold::Collect as _;
+use cold::BTreeMap;
 use config::secret::{self, HIDDEN};
 use operations::status::screen;
 use operations::survey::{Facts, Survey};
@@ -134,7 +133,7 @@ fn settings(
         Ok(lines)
     };
     let found = facts::in_parallel(&observer.access, targets.collect(), until, ask);
-    found.map(|((id, _), lines)| (id, lines)).cold_collect()
+    found.map(|((id, _), lines)| (id, lines)).collect()
 }
 
 fn features(conn: &mut Conn) -> Result<Vec<String>> {

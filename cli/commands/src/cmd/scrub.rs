@@ -1,13 +1,13 @@
 //! `odradek scrub`: makes every replica check its files, waits for the repairs, and shows the
 //! remaining damage.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use client::cluster::{Cluster, Topic};
 use client::conn::check;
+use cold::BTreeMap;
 use wire::error_code::ErrorCode;
 use wire::msg::alter_replica_log_dirs::{
     AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
@@ -46,7 +46,7 @@ pub(crate) fn run(args: &ScrubArgs) -> Result<()> {
     let mut cluster = args.bootstrap.connect()?;
     let topics = topics(&mut cluster, args.topic.as_deref(), args.partition)?;
     let (mut brokers, up) = (replicas(&topics), cluster.brokers()?);
-    let down = brokers.extract_if(.., |id, _| !up.contains(id));
+    let down = brokers.extract(|id, _| !up.contains(id));
     let left_out = down.map(|(id, _)| format!("broker {id}: it is down")).collect();
     let leaderless = topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter().filter(|it| it.leader < 0);

@@ -1,7 +1,6 @@
 //! Who is connected, and which transactions are open.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::Result;
@@ -9,7 +8,7 @@ use client::cluster::Cluster;
 use client::gaps::Gaps;
 use client::times::now_ms;
 use client::transactions::{self, Transaction};
-use cold::Sort as _;
+use cold::{BTreeMap, BTreeSet, Sort as _};
 use maud::html;
 use operations::survey::Facts;
 use operations::words::some;

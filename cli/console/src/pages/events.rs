@@ -1,10 +1,9 @@
 //! The timeline, merged from what each node has seen.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::Result;
-use cold::{Collect as _, Sort as _};
+use cold::{BTreeMap, BTreeSet, Sort as _};
 use maud::html;
 use wire::msg::describe_facts::{DescribeFactsRequest, EventFacts, Sample, section};
 
@@ -74,7 +73,7 @@ fn merge(events: &mut Vec<(i32, EventFacts)>) {
     let subject = |it: &EventFacts| Some((it.kind.clone(), it.topic.clone()?));
     let by_users = events.iter().filter(|(_, it)| it.metadata_offset < 0);
     let by_users: BTreeSet<_> =
-        by_users.filter_map(|(_, it)| Some((subject(it)?, it.time_ms))).cold_collect();
+        by_users.filter_map(|(_, it)| Some((subject(it)?, it.time_ms))).collect();
     events.retain(|(_, it)| {
         let Some(subject) = subject(it).filter(|_| it.metadata_offset >= 0) else { return true };
         let [from, to] =
@@ -93,8 +92,7 @@ pub(super) fn list(request: &Request<'_>) -> Result<Response> {
             && topic.is_none_or(|topic| event.topic.as_deref() == Some(topic))
             && group.is_none_or(|group| event.group.as_deref() == Some(group))
     };
-    let kinds =
-        past.events.iter().map(|(_, it)| &*it.kind).chain(kind).cold_collect::<BTreeSet<_>>();
+    let kinds = past.events.iter().map(|(_, it)| &*it.kind).chain(kind).collect::<BTreeSet<_>>();
     let kinds = [("", "all")].into_iter().chain(kinds.into_iter().map(|it| (it, it)));
     let form = Form::new(request, "Show").choice("kind", "Kind", kinds);
     let form = form.text("topic", "Topic").text("group", "Group");

@@ -1,8 +1,7 @@
 //! The first page: the status with its verdict, the last hour, and the latest events.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
+use cold::BTreeMap;
 use maud::{Markup, html};
 use operations::status::json;
 use operations::status::nodes::live_isr;

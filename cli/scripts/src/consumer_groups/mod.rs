@@ -3,7 +3,6 @@
 mod describe;
 mod reset;
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -16,7 +15,7 @@ use client::groups::{Groups, Listed, list_known};
 use client::names;
 use client::partitions::TopicPartition;
 use client::reset::partitions_of;
-use cold::Collect as _;
+use cold::BTreeSet;
 use wire::error_code::ErrorCode;
 
 use self::describe::View;
@@ -235,7 +234,7 @@ fn describe_all(groups: &mut Groups, options: &Options) -> Result<()> {
     let names = match options.all_groups {
         true => {
             let listed = list_known(groups.cluster(), &[], &[], &mut gaps)?;
-            listed.into_iter().map(|it| it.group).cold_collect()
+            listed.into_iter().map(|it| it.group).collect()
         }
         false => names_of(groups, options)?,
     };
@@ -252,9 +251,9 @@ fn describe_all(groups: &mut Groups, options: &Options) -> Result<()> {
 /// The named groups, or all groups with `--all-groups`.
 fn names_of(groups: &mut Groups, options: &Options) -> Result<BTreeSet<String>> {
     if options.all_groups {
-        return Ok(groups.list(&[], &[])?.into_iter().map(|it| it.group).cold_collect());
+        return Ok(groups.list(&[], &[])?.into_iter().map(|it| it.group).collect());
     }
-    Ok(options.group.iter().cloned().cold_collect())
+    Ok(options.group.iter().cloned().collect())
 }
 
 fn delete(groups: &mut Groups, options: &Options) -> Result<()> {

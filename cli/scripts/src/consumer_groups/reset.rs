@@ -1,7 +1,5 @@
 //! `kafka-consumer-groups --reset-offsets`.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use client::conn::{code_of, refusal};
@@ -10,6 +8,7 @@ use client::reset::{
     NoCommittedOffset, Note, Offsets, Plan, Scope, Target, commit, is_inactive, plan,
 };
 use client::{plan_file, times};
+use cold::BTreeMap;
 use commands::args::ResetTo;
 use wire::error_code::ErrorCode;
 

@@ -1,13 +1,13 @@
 //! `kafka-storage format`: writes the files that Kafka 4.3 writes. All checks come first, and
 //! `meta.properties` last, so a directory counts as formatted only when it is complete.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
+use cold::BTreeSet;
 use config::Config;
 use engine::dir_id::MetadataPointer;
 use engine::ids::{BrokerId, Offset};

@@ -1,9 +1,9 @@
 //! `kafka-storage info`.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use cold::BTreeSet;
 use engine::log::dir::MetaProperties;
 
 use super::read_meta;

@@ -7,7 +7,6 @@ mod info;
 mod scram;
 mod voters;
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -17,7 +16,7 @@ use base64::Engine as _;
 use base64::alphabet::Alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use clap::Parser;
-use cold::Collect as _;
+use cold::BTreeSet;
 use commands::settings::{Settings, configure};
 use config::Config;
 use engine::log::dir::MetaProperties;
@@ -79,7 +78,7 @@ fn load(file: &Path) -> Result<Config, Failed> {
 
 /// The node's directories, sorted as Kafka lists them.
 fn directories(config: &Config) -> BTreeSet<PathBuf> {
-    config::dirs::all_dirs(config).into_iter().cold_collect()
+    config::dirs::all_dirs(config).into_iter().collect()
 }
 
 /// A directory's `meta.properties`; `None` if it is not formatted.

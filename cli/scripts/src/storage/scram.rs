@@ -1,10 +1,9 @@
 //! `--add-scram`: the first users of a new cluster. Errors quote nothing of the argument, because
 //! any part of it may belong to a password.
 
-use std::collections::BTreeMap;
-
 use base64::alphabet::STANDARD;
 use client::users::{ITERATIONS, MECHANISMS};
+use cold::BTreeMap;
 use security::client::random_text;
 use security::scram::Credential;
 use wire::record::metadata::UserScramCredentialRecord;

@@ -1,11 +1,12 @@
 //! Records the metrics of real failures, and has `promtool` check which of the shipped alerts they fire.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
+
+use cold::{BTreeMap, BTreeSet};
 
 use super::LIMIT;
 use crate::support::needs::Need;

@@ -1,9 +1,9 @@
 //! Transactions whose partitions, offsets and coordinators are on several brokers, of which one is killed.
 
-use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
+use cold::BTreeSet;
 use rdkafka::consumer::Consumer;
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};

@@ -1,9 +1,10 @@
 //! What an application has sent, read and been told, and the checks and figures that follow from it.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
+
+use cold::BTreeMap;
 
 /// Record number N goes to partition N modulo the number of partitions.
 #[derive(Default)]

@@ -1,6 +1,6 @@
 //! Kafka's tools that describe the cluster itself.
 
-use std::collections::BTreeSet;
+use cold::BTreeSet;
 
 use super::Programs;
 use crate::kill_brokers::long_rounds;

@@ -1,7 +1,6 @@
 //! Kafka's verifiable producer and consumer: a group consumes each record once while members join,
 //! leave, are killed and pause. Also Kafka's consumer performance tool.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -9,6 +8,7 @@ use std::process::{Child, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use serde_json::Value;
 
 use super::Programs;

@@ -1,9 +1,9 @@
 //! Finds duplicates in the nodes' files, and keeps those files when the test fails.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, thread};
 
+use cold::BTreeMap;
 use engine::batch::header::sequence_after;
 use engine::batch::{BatchBuilder, BatchOptions, Batches, NewRecord, Records};
 use engine::compress::Codecs;

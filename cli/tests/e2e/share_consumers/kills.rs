@@ -7,10 +7,10 @@
 //! ODRADEK_KILL_ROUNDS=30 cargo test -p odradek --test e2e share_consumers::kills -- --nocapture
 //! ```
 
-use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
+use cold::BTreeSet;
 use rdkafka::message::{Message as _, OwnedMessage};
 use rdkafka::topic_partition_list::Offset;
 

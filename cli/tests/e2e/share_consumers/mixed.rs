@@ -1,10 +1,10 @@
 //! The kills of `kills`, in a cluster in which one of three brokers is Apache Kafka. Each kind of broker leads
 //! partitions, coordinates groups, stores share partitions and receives dead letters, for both kinds.
 
-use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
+use cold::BTreeSet;
 use rdkafka::admin::{NewTopic, TopicReplication};
 use rdkafka::consumer::Consumer as _;
 

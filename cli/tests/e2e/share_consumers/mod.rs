@@ -14,12 +14,12 @@ mod mixed;
 mod programs;
 mod roles;
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use tempfile::TempDir;
 
 use crate::kill_brokers::long_rounds;

@@ -1,8 +1,9 @@
 //! Snapshots of a directory's contents, for byte-for-byte comparison.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
+
+use cold::BTreeMap;
 
 /// Relative path of every file and folder below, with its bytes; folders have none.
 pub(crate) fn contents(root: &Path) -> BTreeMap<String, Option<Vec<u8>>> {

@@ -1,11 +1,11 @@
 //! What an operator sees of tiered storage while the store works, fails, and has lost an object.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use rdkafka::Offset;
 use serde_json::Value;
 

@@ -35,10 +35,10 @@ mod subscription;
 mod tests;
 mod txn;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::{BTreeMap, BTreeSet};
 use wire::plant::Plant;
 
 pub use self::activity::MemberActivity;

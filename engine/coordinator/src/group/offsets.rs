@@ -6,9 +6,9 @@
 //!
 //! A transactional offset stays pending, beside the committed one, until its transaction ends.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use cold::BTreeMap;
 use wire::error::EncodeError;
 use wire::primitives::Uuid;
 use wire::record::group::{OffsetCommitKey, OffsetCommitValue};

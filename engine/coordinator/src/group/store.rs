@@ -3,10 +3,11 @@
 //! Records are generated from the state: a change marks the keys that it changed, and the call ends
 //! by appending the records of all marked keys. If the append fails, the keys are marked again.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeSet;
 use wire::record::group::GroupRecord;
 
 use super::migration::WRITE_AGAIN_AFTER;

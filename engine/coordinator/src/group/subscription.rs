@@ -5,8 +5,7 @@
 //! the owned partitions, from 2 their generation, from 3 the rack. An assignment is: version (i16),
 //! partitions by topic, user data (bytes). Newer versions only add fields at the end.
 
-use std::collections::BTreeSet;
-
+use cold::BTreeSet;
 use wire::cursor::Cursor;
 
 /// The protocol type of groups whose member metadata are subscriptions.

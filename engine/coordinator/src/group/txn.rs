@@ -4,9 +4,9 @@
 //! keeps them pending until the transaction marker, which it appends itself. So the marker follows
 //! all of them, in memory as in the log.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use cold::{BTreeMap, BTreeSet};
 use wire::record::group::{GroupRecord, OffsetCommitKey, OffsetCommitValue};
 
 use super::offsets::Change;

@@ -3,9 +3,10 @@
 //! Locks belong to a member id, so they survive a new session. They end with the session that has used them
 //! last: the late end of an old connection must not release what the new one holds.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+
+use cold::BTreeMap;
 
 /// Stands for a member in its locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

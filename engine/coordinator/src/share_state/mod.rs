@@ -21,10 +21,10 @@ mod state;
 mod tests;
 mod types;
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use wire::primitives::Uuid;
 use wire::record::share_state::{ShareStateChange, ShareStateRecord};
 

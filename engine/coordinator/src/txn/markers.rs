@@ -14,9 +14,11 @@
 //! **Bounded**: at most [`REQUESTS_MAX`] requests per broker are in flight, each with at most
 //! [`PARTITIONS_MAX`] partitions. The queues hold only markers of transactions that are ending.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
+
+use cold::BTreeMap;
 
 use super::metadata::{Metadata, TxnState};
 use super::waiting::Waiting;

@@ -3,9 +3,9 @@
 //! The functions here compute the next state from the current one. It takes effect when its record
 //! is durable.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use cold::BTreeSet;
 use wire::record::transaction::{TransactionLogValue, TransactionPartitions, TransactionRecord};
 
 use super::{Now, Partitions, Producer, Protocol};

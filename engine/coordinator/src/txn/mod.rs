@@ -47,11 +47,11 @@ mod partitions;
 mod tests;
 mod waiting;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::{BTreeMap, BTreeSet};
 use wire::plant::Plant;
 
 pub use self::add::AddPartitions;

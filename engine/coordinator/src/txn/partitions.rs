@@ -1,7 +1,8 @@
 //! Sets of partitions, by topic.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+
+use cold::{BTreeMap, BTreeSet};
 
 /// Partitions of a transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

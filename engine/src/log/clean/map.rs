@@ -116,7 +116,7 @@ const SLOTS_MIN: usize = 16;
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+    use cold::BTreeMap;
 
     use super::*;
     use crate::rt::sim;

@@ -5,10 +5,10 @@
 //! calls [`LogDir::keep_new`] once for all.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use cold::BTreeSet;
 use futures_util::future::LocalBoxFuture;
 
 use super::LogDir;

@@ -1,8 +1,9 @@
 //! Files in a log directory's root that Kafka reads, too.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+
+use cold::BTreeMap;
 
 use super::super::text;
 use crate::error::DirError;

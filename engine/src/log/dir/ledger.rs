@@ -1,9 +1,9 @@
 //! The logs that a core has open in a directory, and the core's checkpoint of them.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 
+use cold::{BTreeMap, BTreeSet};
 use futures_util::future::LocalBoxFuture;
 use wire::primitives::Uuid;
 

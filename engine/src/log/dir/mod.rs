@@ -19,14 +19,15 @@ mod reserve;
 mod strays;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use cold::{BTreeMap, BTreeSet};
+
 pub(crate) use closed::Leaving;
-use cold::{Collect, Sort};
+use cold::Sort;
 use futures_util::future::LocalBoxFuture;
 pub use kafka::{CleanShutdown, OffsetFile, TopicPartition};
 pub use meta::MetaProperties;
@@ -440,7 +441,7 @@ impl DirContents {
         Box::pin(async move {
             let column = |get: fn(&CheckpointOffsets) -> Option<i64>| {
                 let known = positions.iter().filter_map(|(log, at)| Some((log.clone(), get(at)?)));
-                known.cold_collect::<BTreeMap<_, _>>()
+                known.collect::<BTreeMap<_, _>>()
             };
             let files = [
                 (OffsetFile::RecoveryPoint, column(|at| Some(at.recovery_point))),

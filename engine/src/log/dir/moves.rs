@@ -1,10 +1,10 @@
 //! Startup and cleanup work for partitions that move between log directories.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
+use cold::{BTreeMap, BTreeSet};
 use futures_util::future::LocalBoxFuture;
 use wire::primitives::Uuid;
 

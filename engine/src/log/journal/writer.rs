@@ -3,9 +3,10 @@
 //! A journal has one [`Writer`]. It moves to whichever core has something to write, and stays there until no
 //! write is in flight and no entry waits.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
+use cold::{BTreeMap, BTreeSet};
 use smallvec::SmallVec;
 
 use super::format::{FRAME_HEAD_BYTES, FramePosition, HEAD_BYTES};

@@ -1,8 +1,9 @@
 //! Finds empty segments whose base offset lies inside the segment before them.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
+
+use cold::BTreeMap;
 
 use super::Recovery;
 use crate::error::{LogError, OpenError};

@@ -18,10 +18,10 @@ mod misplaced;
 mod rescan;
 mod start;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use cold::BTreeMap;
 use wire::plant::Plant;
 
 use super::epochs::EpochCache;

@@ -1,10 +1,10 @@
 //! Reads the segments at the end of a log, truncates what follows their last valid batch, and syncs
 //! the rest.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 
+use cold::BTreeMap;
 use wire::plant::Plant;
 
 use super::{Leftover, Recovery, Start};

@@ -1,7 +1,8 @@
 //! Chooses where recovery starts to read: after a checkpoint entry, or else at a producer snapshot.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
+
+use cold::BTreeMap;
 
 use super::{EPOCHS_FILE, Recovery, Start, adopt_indexes, snapshots_at_most};
 use crate::cache::WINDOW;

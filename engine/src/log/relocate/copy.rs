@@ -3,12 +3,11 @@
 //! As in compaction, files end in `.cleaned` until their segment is complete and closed, so both
 //! Odradek and Kafka remove an unfinished copy's files at startup.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
-use cold::Collect;
+use cold::BTreeMap;
 
 use super::super::FileKind;
 use super::super::clean::sink::Sink;
@@ -49,7 +48,7 @@ impl<'a> Copies<'a> {
         let cut = log.truncations.get() != self.truncations;
         self.truncations = log.truncations.get();
         let there: BTreeMap<i64, SegmentUid> =
-            log.segments.all().iter().map(|segment| (segment.base, segment.uid)).cold_collect();
+            log.segments.all().iter().map(|segment| (segment.base, segment.uid)).collect();
         let is_there = |base: i64, uid| !cut && there.get(&base) == Some(&uid);
         let open = self.open.take();
         let rt = &log.site.cx.rt;
@@ -197,7 +196,7 @@ impl<'a> Copies<'a> {
         let fresh = sink.finish_open().await?;
         self.put(log, &original, &fresh).await?;
         let mut segments: BTreeMap<_, _> =
-            self.done.iter().map(|(base, (_, fresh))| (*base, Rc::clone(fresh))).cold_collect();
+            self.done.iter().map(|(base, (_, fresh))| (*base, Rc::clone(fresh))).collect();
         segments.insert(fresh.base, Rc::clone(&fresh));
         let there = log.segments.all();
         let same = there

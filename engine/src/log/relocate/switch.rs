@@ -1,11 +1,11 @@
 //! The last steps of moving a log to another log directory, during which appends are blocked.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use wire::primitives::Uuid;
 
 use super::super::appender::AppenderSpec;

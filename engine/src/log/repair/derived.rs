@@ -1,6 +1,6 @@
 //! Checks the files that are derived from a segment's records against those records. They have no checksums.
 
-use std::collections::BTreeMap;
+use cold::BTreeMap;
 
 use super::super::scan::Found;
 use super::super::segment::Indexes;

@@ -7,11 +7,10 @@
 //! ```
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::rc::Rc;
 
-use cold::Collect;
+use cold::BTreeSet;
 
 use super::super::Log;
 use super::super::segment::Segment;
@@ -36,9 +35,7 @@ impl Marks {
     pub(in crate::log) fn decode(file: Option<&[u8]>) -> Self {
         let text = String::from_utf8_lossy(file.unwrap_or_default());
         Self {
-            segments: RefCell::new(
-                text.lines().filter_map(|line| line.parse().ok()).cold_collect(),
-            ),
+            segments: RefCell::new(text.lines().filter_map(|line| line.parse().ok()).collect()),
             must_refetch: Cell::new(text.lines().any(|line| line == REFETCH)),
             saved: RefCell::new(file.map(<[u8]>::to_vec)),
         }

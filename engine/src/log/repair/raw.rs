@@ -1,9 +1,11 @@
 //! Reads a segment file that may be damaged. What the disk cannot read, or the file lacks, reads as zeros.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
+
+use cold::BTreeSet;
 
 use super::super::segment::Segment;
 use super::super::{FileKind, Throttle};

@@ -3,9 +3,10 @@
 //! A crash tears only what was not synced, and a torn write leaves zeros from a batch's start to the end of a
 //! sector. Recovery truncates there. Other faults are damage, and the log keeps the batches after them.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
+
+use cold::BTreeMap;
 
 use super::super::epochs::EpochCache;
 use super::super::segment::Segment;

@@ -5,8 +5,6 @@
 
 use std::rc::Rc;
 
-use cold::Collect;
-
 use super::super::relearn::{load_snapshot, replay};
 use super::super::segment::Segment;
 use super::super::truncate::remove_if_there;
@@ -176,6 +174,6 @@ fn agrees(replayed: &ProducerStates, stored: &ProducerStates) -> bool {
     let facts = |it: ActiveProducer| {
         (it.producer_id, it.producer_epoch, it.last_sequence, it.current_txn_first)
     };
-    let stored: std::collections::BTreeSet<_> = stored.active().map(facts).cold_collect();
+    let stored: cold::BTreeSet<_> = stored.active().map(facts).collect();
     replayed.active().all(|producer| stored.contains(&facts(producer)))
 }

@@ -9,10 +9,10 @@
 //! - producers can continue their sequences.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use config::{CleanupPolicy, TopicConfig};
 
 use super::kit::*;

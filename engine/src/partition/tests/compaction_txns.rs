@@ -7,9 +7,9 @@
 //! - in the end no aborted record is left, and no marker without an earlier batch, except a
 //!   producer's last.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use cold::{BTreeMap, BTreeSet};
 use config::{CleanupPolicy, TopicConfig};
 
 use super::kit::*;

@@ -1,7 +1,6 @@
 //! The catalog, against a model of Kafka's `RemoteLogMetadataCache`.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use proptest::prelude::*;
 use wire::primitives::Uuid;
 

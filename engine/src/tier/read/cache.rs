@@ -1,10 +1,11 @@
 //! The cached layouts and ranges of one core, and when they are evicted.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use wire::primitives::Uuid;
 
 use super::arrival::Promise;

@@ -1,8 +1,8 @@
 //! Recognises sequential readers by their offsets, since a fetch does not say who continues what.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use smallvec::SmallVec;
 use wire::primitives::Uuid;
 

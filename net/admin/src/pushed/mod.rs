@@ -8,10 +8,10 @@ mod otlp;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::meter::Metrics;
 use engine::rt::Instant;
 

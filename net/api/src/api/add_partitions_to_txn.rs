@@ -4,10 +4,9 @@
 //! partition leaders send it. Runs on the core that owns the transactional id's partition of
 //! `__transaction_state`.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use cold::Collect;
+use cold::BTreeMap;
 use coordinator::txn::{AddPartitions, Partitions, Producer};
 use engine::ids::PartitionId;
 use replication::controller::names;
@@ -29,7 +28,7 @@ use crate::error_codes::Coded;
 
 type Topics<'a> = List<'a, AddPartitionsToTxnTopic<'a>>;
 
-pub async fn handle(cx: &Cx, request: AddPartitionsToTxnRequest<'_>) -> Reply {
+pub(crate) async fn handle(cx: &Cx, request: AddPartitionsToTxnRequest<'_>) -> Reply {
     if cx.version >= BROKERS {
         return handle_brokers(cx, request).await;
     }
@@ -173,7 +172,7 @@ impl Serve<ApiCore> for AddToTxn {
                     .iter()
                     .map(|(topic, partition)| (&**topic, partition))
                     .zip(outcomes)
-                    .cold_collect();
+                    .collect();
                 return Ok(named().map(|it| outcomes[&it].map_err(|error| error.code())).collect());
             }
             // Reject partitions that are not in this core's metadata image yet. Otherwise, when the

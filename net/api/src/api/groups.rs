@@ -1,7 +1,6 @@
 //! Helpers shared by the group APIs.
 
-use std::collections::BTreeSet;
-
+use cold::BTreeSet;
 use coordinator::group::Answer;
 use engine::ids::CoreId;
 use replication::features::GROUP_VERSION;

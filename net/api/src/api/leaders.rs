@@ -7,7 +7,7 @@ use replication::image::{Broker, Endpoint, Image, Partition};
 use super::Cx;
 
 /// Collects the leaders that one response names.
-pub struct Leaders<'a> {
+pub(crate) struct Leaders<'a> {
     image: &'a Image,
     /// The listener that the client connected to.
     listener: &'a str,
@@ -18,7 +18,7 @@ pub struct Leaders<'a> {
 }
 
 impl<'a> Leaders<'a> {
-    pub fn new(image: &'a Image, cx: &'a Cx) -> Self {
+    pub(crate) fn new(image: &'a Image, cx: &'a Cx) -> Self {
         let node = &cx.core.node;
         let doubted = node.has_expired_session().then_some(node.id);
         Self { image, listener: &cx.listener().name, named: Vec::new(), doubted }
@@ -26,7 +26,7 @@ impl<'a> Leaders<'a> {
 
     /// Returns the partition's leader id (−1 for none) and leader epoch, and remembers the leader
     /// for `endpoints`.
-    pub fn name(&mut self, partition: &Partition) -> (i32, i32) {
+    pub(crate) fn name(&mut self, partition: &Partition) -> (i32, i32) {
         // Do not name this broker: franz-go follows hints without refreshing its metadata, and
         // would come straight back.
         if self.doubted.is_some() && partition.leader == self.doubted {
@@ -41,7 +41,7 @@ impl<'a> Leaders<'a> {
     }
 
     /// The leaders named so far, each with its endpoint on the client's listener.
-    pub fn endpoints(&self) -> impl Iterator<Item = (&'a Broker, &'a Endpoint)> {
+    pub(crate) fn endpoints(&self) -> impl Iterator<Item = (&'a Broker, &'a Endpoint)> {
         self.named.iter().filter_map(|id| {
             let broker = self.image.brokers().get(*id)?;
             let endpoint = broker.endpoints.iter().find(|known| *known.name == *self.listener)?;

@@ -2,11 +2,10 @@
 //!
 //! Runs on the owner cores: one call per core. Only a search by time may wait for the object store.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::join_all;
+use cold::{BTreeSet, join_all};
 use engine::ids::LeaderEpoch;
 use engine::partition::{FoundOffset, Leadership, OffsetQuery, ReadBound};
 use wire::error_code::ErrorCode;
@@ -27,7 +26,7 @@ use crate::core::Serve;
 use crate::core::deadlines::millis;
 use crate::error_codes::Coded;
 
-pub async fn handle(cx: &Cx, request: ListOffsetsRequest<'_>) -> Reply {
+pub(crate) async fn handle(cx: &Cx, request: ListOffsetsRequest<'_>) -> Reply {
     let up_to = match (request.replica_id, request.isolation_level) {
         (-1, 1) => ReadBound::LastStable,
         (-1, _) => ReadBound::HighWatermark,

@@ -3,9 +3,9 @@
 //! A missing topic is created if the client and `auto.create.topics.enable` allow it. The response
 //! then includes it, because the handler waits until every core knows the topic.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use cold::{BTreeMap, BTreeSet};
 use engine::ids::{BrokerId, TopicId};
 use replication::controller::create::{CreateTopics, NewTopic};
 use replication::controller::{ErrorKind, names};

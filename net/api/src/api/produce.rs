@@ -62,7 +62,7 @@ impl Slot<'_> {
     }
 }
 
-pub async fn handle(cx: &Cx, frame: Frame) -> Reply {
+pub(crate) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let request: ProduceRequest<'_> = match cx.decode(&frame).await {
         Ok(request) => request,
         Err(rejection) => return Reply::Close(rejection),

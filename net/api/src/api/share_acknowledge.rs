@@ -15,7 +15,7 @@ use crate::calls::Failure;
 use crate::calls::share_partitions::ShareLimits;
 use crate::conn::reply::Reply;
 
-pub async fn handle(cx: &Cx, request: ShareAcknowledgeRequest<'_>) -> Reply {
+pub(crate) async fn handle(cx: &Cx, request: ShareAcknowledgeRequest<'_>) -> Reply {
     match acknowledge(cx, &request).await {
         Ok((plan, lock_timeout_ms)) => respond(cx, &plan, lock_timeout_ms),
         Err(failure) => cx.reply(&ShareAcknowledgeResponse {

@@ -12,10 +12,10 @@
 mod poll;
 mod response;
 
-use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
+use cold::BTreeSet;
 use coordinator::share_partition::AcquireLimits;
 use futures_util::future::select;
 use replication::cores::PartitionKey;
@@ -40,7 +40,7 @@ struct Fetch {
     closes: bool,
 }
 
-pub async fn handle(cx: &Cx, frame: Frame) -> Reply {
+pub(crate) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let (prepared, max_wait) = match cx.decode::<ShareFetchRequest<'_>>(&frame).await {
         Ok(request) => (prepare(cx, &request), max_wait(&request)),
         Err(error) => return Reply::Close(error),

@@ -1,9 +1,9 @@
 //! The partitions of a ShareFetch or ShareAcknowledge request: what to do in each, and with what result.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cold::BTreeMap;
 use coordinator::share_partition::{AcknowledgeError, Acknowledgement, AcquireLimits};
 use engine::ids::{CoreId, PartitionId, TopicId};
 use replication::cores::PartitionKey;
@@ -48,7 +48,7 @@ pub fn key_of(topic: Uuid, partition: i32) -> PartitionKey {
 
 impl Plan {
     /// Adds a partition that the request names, with its acknowledgement batches.
-    pub fn name<'a>(
+    pub(crate) fn name<'a>(
         &mut self,
         key: PartitionKey,
         mut batches: impl Iterator<Item = (i64, i64, &'a [u8])>,
@@ -73,14 +73,14 @@ impl Plan {
     }
 
     /// Makes `step` follow the acknowledgements in these partitions.
-    pub fn then(&mut self, keys: impl IntoIterator<Item = PartitionKey>, step: &ShareStep) {
+    pub(crate) fn then(&mut self, keys: impl IntoIterator<Item = PartitionKey>, step: &ShareStep) {
         for key in keys {
             self.slots.entry(key).or_default().step = step.clone();
         }
     }
 
     /// Releases the member's locks, also in the partitions that the session has forgotten.
-    pub fn close(&mut self, session: &ShareSession) {
+    pub(crate) fn close(&mut self, session: &ShareSession) {
         let keys = session.partitions.union(&session.forgotten).copied();
         self.then(keys, &ShareStep::Release(Vec::new()));
     }
@@ -109,7 +109,7 @@ impl Plan {
 
     /// Sends one call to each owner core, or only to `only`. The limits are divided among the cores, and
     /// the partition with the index `turn` is served first.
-    pub async fn send(
+    pub(crate) async fn send(
         &mut self,
         cx: &Cx,
         member: &Arc<ShareMember>,
@@ -152,7 +152,7 @@ impl Slot {
     }
 
     /// The current leader and its epoch, if an error says that the leader has changed; else −1 for both.
-    pub fn leader(
+    pub(crate) fn leader(
         &self,
         key: PartitionKey,
         image: &Image,

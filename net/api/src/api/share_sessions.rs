@@ -3,10 +3,10 @@
 //! A session lives in its connection, because its locks end with that connection. A client that continues it
 //! on another one gets SHARE_SESSION_NOT_FOUND, and opens a new one.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use cold::BTreeSet;
 use coordinator::share_partition::Acquired;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
@@ -39,7 +39,7 @@ pub(super) fn identify<'a>(
 }
 
 /// Opens a session. If the connection has one for the member, its partitions count as forgotten.
-pub fn open(cx: &Cx, (group, id): (&str, &str)) -> Result<ShareSession, Failure> {
+pub(crate) fn open(cx: &Cx, (group, id): (&str, &str)) -> Result<ShareSession, Failure> {
     let session = cx.core.rt.now().as_nanos();
     let member = Arc::new(ShareMember { group: group.into(), id: id.into(), session });
     if let Some(old) = take(cx, (group, id), |_| Ok(()))? {
@@ -65,7 +65,7 @@ pub fn open(cx: &Cx, (group, id): (&str, &str)) -> Result<ShareSession, Failure>
 }
 
 /// Takes a session out of its connection for a request with this epoch. [`put_back`] returns it.
-pub fn resume(cx: &Cx, who: (&str, &str), epoch: i32) -> Result<ShareSession, Failure> {
+pub(crate) fn resume(cx: &Cx, who: (&str, &str), epoch: i32) -> Result<ShareSession, Failure> {
     let check = |session: &ShareSession| {
         if epoch == session.epoch || epoch == CLOSES {
             return Ok(());

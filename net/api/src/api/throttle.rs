@@ -26,7 +26,7 @@ pub(crate) struct Meter {
 }
 
 impl Meter {
-    pub fn new(cx: &Cx, frame: &Frame) -> Self {
+    pub(crate) fn new(cx: &Cx, frame: &Frame) -> Self {
         let limits = (!cx.is_exempt()).then(|| cx.limits());
         let limit = |quota| limits.as_ref()?.of(quota);
         if let (ApiKey::Produce, Some(limit)) = (cx.row.key, limit(Quota::Produce)) {
@@ -42,7 +42,7 @@ impl Meter {
 
     /// Called before each poll of the request's handler.
     #[inline]
-    pub fn enter(&self) {
+    pub(crate) fn enter(&self) {
         let core = &self.cx.core;
         core.quotas
             .turn
@@ -51,7 +51,7 @@ impl Meter {
 
     /// Called after each poll of the request's handler.
     #[inline]
-    pub fn leave(&mut self, is_done: bool) {
+    pub(crate) fn leave(&mut self, is_done: bool) {
         let core = &self.cx.core;
         if is_done && core.quotas.turn.get().told.is_none() {
             // Throttle the client even if no response reports the throttle time.

@@ -1,9 +1,9 @@
 //! A core's background tasks: connection timeouts, retention and compaction.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use cold::{BTreeMap, BTreeSet};
 use engine::error::LogError;
 use engine::log::{Cleaned, Cleaner, CleanerLimits, DirtyLog};
 use engine::partition::Partition;

@@ -6,9 +6,9 @@
 //! writes for a second.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::BrokerId;
 use engine::rt::Instant;
 use replication::image::{Broker, Image};

@@ -27,7 +27,7 @@ use crate::core::partitions::{Owned, Reopen};
 
 /// Probes the directories of failed logs, if a log has failed since the last call. `seen` is the
 /// number of failed logs at that call.
-pub async fn check(core: &Rc<BrokerCore>, seen: &mut u64) {
+pub(crate) async fn check(core: &Rc<BrokerCore>, seen: &mut u64) {
     let failed = core.engine.metrics.logs_failed.get();
     if failed == *seen {
         return;

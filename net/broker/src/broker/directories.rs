@@ -8,11 +8,10 @@
 //! The queue holds partitions, not requests: each request is built from the newest metadata. So the queue
 //! has one entry for each replica at most, and a request that arrives late is corrected like any other change.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::Collect;
+use cold::BTreeMap;
 use engine::ids::BrokerId;
 use replication::controller::directories::AssignDirectories;
 use replication::cores::PartitionKey;
@@ -140,8 +139,7 @@ impl Serve<BrokerCore> for ReportImpaired {
             let Some(broker) = core.broker.get() else { return };
             let assignments = &broker.assignments;
             let mut known = assignments.impaired.borrow_mut();
-            let mut before: BTreeMap<_, _> =
-                known.extract_if(.., |_, (of, _)| *of == from).cold_collect();
+            let mut before: BTreeMap<_, _> = known.extract(|_, (of, _)| *of == from).collect();
             for (key, impairment) in impaired {
                 known.insert(key, (from, impairment));
                 if before.remove(&key) != Some((from, impairment)) {

@@ -1,9 +1,8 @@
 //! Describes a change of the metadata as a few events, however many partitions it affects.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use engine::ids::BrokerId;
 use replication::image::{
     Broker, ConfigChange, ConfigMap, Delta, Image, Partition, PartitionChange, ResourceKind, Topic,
@@ -195,7 +194,7 @@ fn configs(before: &Image, after: &Image, changes: &[ConfigChange], events: &mut
     for ConfigChange { resource, old, new } in shown {
         let (old, new) = (old.as_deref().unwrap_or(&none), new.as_deref().unwrap_or(&none));
         let keys = old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key));
-        let keys = listed(&keys.cold_collect::<BTreeSet<_>>());
+        let keys = listed(&keys.collect::<BTreeSet<_>>());
         events.push(Event::of_settings(resource, |of| format!("settings of {of} changed: {keys}")));
     }
 }
@@ -214,9 +213,9 @@ fn security(before: &Image, after: &Image, delta: &Delta, events: &mut Vec<Event
     }
     let (old, new) = (before.scram(), after.scram());
     let set = new.iter().filter(|(mechanism, user, it)| old.get(*mechanism, user) != Some(*it));
-    let set: BTreeSet<_> = set.map(|(_, user, _)| user).cold_collect();
+    let set: BTreeSet<_> = set.map(|(_, user, _)| user).collect();
     let deleted = old.iter().filter(|(mechanism, user, _)| new.get(*mechanism, user).is_none());
-    let deleted: BTreeSet<_> = deleted.map(|(_, user, _)| user).cold_collect();
+    let deleted: BTreeSet<_> = deleted.map(|(_, user, _)| user).collect();
     for (what, users) in [("set", set), ("deleted", deleted)] {
         if !users.is_empty() {
             add(format!("SCRAM credentials were {what} for {}", listed(&users)));

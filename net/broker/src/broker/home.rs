@@ -11,11 +11,11 @@
 
 mod pairing;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use cold::{BTreeMap, BTreeSet};
 use engine::ids::{BrokerId, CoreId, PartitionId};
 use engine::log::dir::DirContents;
 use engine::rt::Rt;
@@ -59,7 +59,7 @@ pub(crate) struct Settled {
 
 impl Homes {
     /// Loads the map of owner cores, and lists the partitions in each log directory.
-    pub async fn load(rt: &Rt, broker: BrokerId, cores: usize, dirs: &Dirs) -> Self {
+    pub(crate) async fn load(rt: &Rt, broker: BrokerId, cores: usize, dirs: &Dirs) -> Self {
         let cores = u16::try_from(cores).expect("cores are numbered by a u16");
         let file = dirs.metadata_dir().path.join(FILE);
         let mut map = match rt.read_file(&file, FILE_MAX).await {
@@ -116,7 +116,7 @@ impl Homes {
     }
 
     /// Places every partition that `delta` adds to this node, and releases those that it removes.
-    pub fn settle(&mut self, delta: &Delta) -> Settled {
+    pub(crate) fn settle(&mut self, delta: &Delta) -> Settled {
         for topic in &delta.topics_deleted {
             for (partition, _) in topic.partitions() {
                 self.free(PartitionKey { topic: topic.id, partition });
@@ -167,13 +167,13 @@ impl Homes {
 
     /// The partitions on disk that are not yet matched to the metadata, for the topic names that `of`
     /// accepts: `(index in log.dirs, topic, partition)`.
-    pub fn found(&self, of: impl Fn(&str) -> bool) -> Vec<(usize, String, i32)> {
+    pub(crate) fn found(&self, of: impl Fn(&str) -> bool) -> Vec<(usize, String, i32)> {
         let found = self.found.iter().filter(|((topic, _), _)| of(topic));
         found.map(|((topic, partition), dir)| (*dir, topic.clone(), *partition)).collect()
     }
 
     /// Records that a partition has moved to `dir`, and returns that directory's id.
-    pub fn moved(&mut self, key: PartitionKey, dir: usize) -> Option<Uuid> {
+    pub(crate) fn moved(&mut self, key: PartitionKey, dir: usize) -> Option<Uuid> {
         let before = self.settled.get_mut(&key)?;
         if let Holder::Dir(before) = std::mem::replace(before, Holder::Dir(dir)) {
             self.dirs[before].1 -= 1;
@@ -191,7 +191,7 @@ impl Homes {
     }
 
     /// Marks a directory as failed, so that it gets no new partitions.
-    pub fn fail(&mut self, dir: usize) {
+    pub(crate) fn fail(&mut self, dir: usize) {
         self.failed.insert(dir);
     }
 
@@ -201,7 +201,7 @@ impl Homes {
     }
 
     /// The ids of the cordoned directories.
-    pub fn cordoned(&self) -> Vec<Uuid> {
+    pub(crate) fn cordoned(&self) -> Vec<Uuid> {
         self.cordoned.iter().map(|dir| self.dirs[*dir].0).collect()
     }
 
@@ -225,7 +225,7 @@ impl Homes {
 
     /// Drops the state of partitions that were deleted while this node was down, and returns the partition
     /// directories that belong to no topic: `(index in log.dirs, topic, partition)`.
-    pub fn forget(&mut self) -> Vec<(usize, String, i32)> {
+    pub(crate) fn forget(&mut self) -> Vec<(usize, String, i32)> {
         self.is_starting = false;
         let settled = &self.settled;
         self.map.retain(|key| settled.contains_key(&key));
@@ -250,7 +250,7 @@ impl Homes {
     }
 
     /// The id of the directory that holds a partition, if it is here and has one.
-    pub fn directory_id(&self, key: PartitionKey) -> Option<Uuid> {
+    pub(crate) fn directory_id(&self, key: PartitionKey) -> Option<Uuid> {
         let Holder::Dir(dir) = self.settled.get(&key)? else { return None };
         Some(self.dirs[*dir].0).filter(|id| !directory::is_reserved(*id))
     }
@@ -261,7 +261,7 @@ impl Homes {
 
     /// Chooses a new directory for a partition whose directory is gone and whose records another
     /// broker has.
-    pub fn replace(&mut self, key: PartitionKey) -> Option<usize> {
+    pub(crate) fn replace(&mut self, key: PartitionKey) -> Option<usize> {
         let dir = Some(self.choose(key)).filter(|_| self.failed.is_empty())?;
         self.moved(key, dir).map(|_| dir)
     }

@@ -1,12 +1,11 @@
 //! Assesses at startup whether each log is complete, and builds the reports from which the
 //! controller elects the most complete replica (`replication::controller::recovery`).
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::join_all;
+use cold::{BTreeMap, join_all};
 use engine::ids::{BrokerId, CoreId};
 use engine::partition::Partition;
 use futures_util::future::{Either, select};

@@ -3,10 +3,9 @@
 //! New partitions go to cores with less load, and a start evens out the loads that it finds in the map of
 //! partitions to cores. While the node serves, only [hot partitions move](super::core_moves).
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use cold::join_all;
+use cold::{BTreeMap, join_all};
 use engine::rt::Instant;
 use replication::cores::PartitionKey;
 
@@ -31,7 +30,7 @@ impl Serve<BrokerCore> for MeasureLoads {
 
 /// The loads measured so far, on core 0.
 #[derive(Default)]
-pub struct Meter {
+pub(crate) struct Meter {
     since: Instant,
     partitions: BTreeMap<PartitionKey, Reading>,
 }
@@ -48,12 +47,12 @@ struct Reading {
 
 impl Meter {
     /// Measures from now on.
-    pub fn new(core: &Core) -> Self {
+    pub(crate) fn new(core: &Core) -> Self {
         Self { since: core.rt.now(), ..Self::default() }
     }
 
     /// Measures each partition's load since the last call. Returns the average loads that have changed.
-    pub async fn read(&mut self, core: &Rc<BrokerCore>) -> Vec<(PartitionKey, u64)> {
+    pub(crate) async fn read(&mut self, core: &Rc<BrokerCore>) -> Vec<(PartitionKey, u64)> {
         let calls = core.mesh.cores().map(|id| core.call(id, MeasureLoads));
         // A core that does not respond has stopped.
         let used = join_all(calls).await.into_iter().flatten().flatten();
@@ -73,7 +72,7 @@ impl Meter {
     }
 
     /// The partitions that had any load between the last two readings, with that load.
-    pub fn last(&self) -> impl Iterator<Item = (PartitionKey, u64)> {
+    pub(crate) fn last(&self) -> impl Iterator<Item = (PartitionKey, u64)> {
         self.partitions.iter().map(|(key, it)| (*key, it.last)).filter(|(_, load)| *load > 0)
     }
 }

@@ -7,11 +7,10 @@
 //! have the image, partitions that were deleted or reassigned away are removed
 //! ([`DeletePartitions`]).
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cold::join_all;
+use cold::{BTreeMap, join_all};
 use config::tier::METADATA_TOPIC;
 use config::{Durability, TopicConfig};
 use engine::error::{LogError, OpenError};

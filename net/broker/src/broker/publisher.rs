@@ -5,13 +5,12 @@
 //! removed from disk after that and before the next step, so a new topic of the same name finds no
 //! old directories. Leader changes do not wait for the disk: see [`Pending`].
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cold::join_all;
+use cold::{BTreeMap, join_all};
 use config::Config;
 use futures_util::future::{Either, select};
 use replication::cores::PartitionKey;

@@ -2,9 +2,9 @@
 //! one entry per replica.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use cold::{BTreeMap, BTreeSet};
 use engine::ids::CoreId;
 use replication::cores::PartitionKey;
 use replication::image;

@@ -1,12 +1,12 @@
 //! The broker's state on one core: everything about its replicas other than their logs.
 
 use std::cell::{OnceCell, RefCell};
-use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use admin::families::ReplicationMetrics;
+use cold::BTreeMap;
 use engine::partition::Partition;
 use engine::rt::Instant;
 use futures_util::lock::Mutex;

@@ -5,11 +5,10 @@
 //! looks like Kafka's; only its ApiVersions response differs.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::join_all;
+use cold::{BTreeMap, join_all};
 use engine::ids::BrokerId;
 use replication::features::{SERVES_ALL_GROUPS, SHARE_VERSION, STREAMS_VERSION};
 use replication::image::{Broker, Image};

@@ -1,11 +1,11 @@
 //! Connects the group coordinator to its host: loading, offset expiry, resolving regular
 //! expressions, and the state of share partitions.
 
-use std::collections::BTreeSet;
 use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use cold::BTreeSet;
 use coordinator::group::{Ask, ChangeShareState, Pattern, Rebalance, Resolve, Shard, StateChange};
 use coordinator::host::Now;
 use futures_util::future::{Either, select};

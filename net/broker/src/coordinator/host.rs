@@ -2,10 +2,11 @@
 //! requests that wait for a response.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use cold::BTreeMap;
 use coordinator::group;
 use coordinator::host::{Append, AppendId, Coordinator, Effect, Now, Ticket};
 use engine::compress::Compression;

@@ -2,9 +2,9 @@
 //! leads.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use cold::BTreeMap;
 use engine::partition::Partition;
 
 use super::host::{Host, Hosted};

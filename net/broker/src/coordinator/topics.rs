@@ -1,10 +1,9 @@
 //! The metadata as groups see it: the existing topics, and configurations of single groups.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cold::Sort;
+use cold::{BTreeMap, Sort};
 use config::{Config, GroupConfig, ShareGroupConfig, StreamsGroupConfig};
 use coordinator::group::streams::StreamsSettings;
 use coordinator::group::{GroupTimings, ShareSettings, TopicSource};

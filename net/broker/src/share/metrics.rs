@@ -2,12 +2,12 @@
 //! report, because a share partition without consumers is not loaded.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use admin::counts::ShareGroupKey;
 use admin::families::ShareGroupMetrics;
+use cold::BTreeMap;
 use engine::ids::{CoreId, TopicId};
 use engine::meter::{Metrics, Snapshot};
 

@@ -1,10 +1,10 @@
 //! The part of ShareFetch and ShareAcknowledge that runs on an owner core.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use coordinator::share_partition::{
     AcknowledgeError, AcknowledgeType, Acknowledgement, Acquired, Holder, Settings,
 };

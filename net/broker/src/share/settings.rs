@@ -1,8 +1,8 @@
 //! A share group's configuration, as its share partitions need it.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use config::ShareGroupConfig;
 use coordinator::share_partition::Settings;
 use engine::partition::ReadBound;

@@ -1,12 +1,12 @@
 //! The share partitions of one core.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use admin::families::ShareMetrics;
+use cold::BTreeMap;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
 

@@ -9,11 +9,11 @@
 //! partition that is closed first repeats such a write, and only then makes way for the next one.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use coordinator::share_partition::{Acknowledgement, Changes, SharePartition};
 use coordinator::share_state::{TopicPartition, Write};
 use engine::partition::{OffsetQuery, ReadBound};

@@ -1,8 +1,6 @@
 //! AlterConfigs (33), v0–2: replaces all configs of the named resources. The controller decides.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use config::alter::Op;
 use config::tls::ADMIN_LISTENER;
 use replication::controller::configs::{self, AlterConfigs, AlterResource, ConfigsChange};
@@ -98,7 +96,7 @@ async fn alter_here(cx: &Cx, resources: Vec<AlterResource>, validate_only: bool)
         .iter()
         .filter(|_| !validate_only)
         .map(|it| (it.resource.clone(), super::audit::settings(cx, &it.resource, &it.change)))
-        .cold_collect();
+        .collect();
     match cx.change(AlterConfigs { resources: allowed, validate_only }).await {
         Ok(outcomes) => altered.extend(outcomes.into_iter().map(|outcome| {
             let failure = outcome.result.err().map(Failure::from);
@@ -127,7 +125,7 @@ async fn check_stores(cx: &Cx, requested: &AlterResource) -> Result<(), Failure>
         }
     };
     let listeners: BTreeSet<_> =
-        named.iter().filter_map(|(key, _)| config::listener_of_store(key)).cold_collect();
+        named.iter().filter_map(|(key, _)| config::listener_of_store(key)).collect();
     if listeners.is_empty() {
         return Ok(());
     }

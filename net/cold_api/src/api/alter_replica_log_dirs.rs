@@ -8,9 +8,9 @@
 //! UNKNOWN_TOPIC_OR_PARTITION. As in Kafka, both are placed in the named directory if they arrive
 //! later. A cordoned directory gets INVALID_REPLICA_ASSIGNMENT, unless the partition is in it.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
+use cold::BTreeMap;
 use engine::ids::{CoreId, PartitionId};
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;

@@ -3,10 +3,9 @@
 //!
 //! Runs on the cores that own the groups' partitions of `__consumer_offsets`: one call per core.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use cold::join_all;
+use cold::{BTreeSet, join_all};
 use coordinator::group::Answer;
 use wire::error_code::ErrorCode;
 use wire::msg::delete_groups::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};

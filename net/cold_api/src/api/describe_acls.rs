@@ -1,7 +1,6 @@
 //! DescribeAcls (29), v1–3: access control entries that a filter matches, by resource.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use replication::controller::acls::AclFilter;
 use replication::image::Acl;
 use wire::msg::describe_acls::{

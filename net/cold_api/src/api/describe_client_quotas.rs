@@ -1,7 +1,6 @@
 //! DescribeClientQuotas (48), v0–1: the quotas that are set for users, client ids and addresses.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use replication::image::QuotaEntity;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_client_quotas::{

@@ -4,9 +4,7 @@
 //! A broker describes itself and, under the empty name, the cluster-wide defaults. A group or
 //! subscription need not exist to be described.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use config::{Described, Source};
 use replication::controller::names;
 use replication::image::{ConfigResource, Image, ResourceKind};
@@ -131,7 +129,7 @@ fn configs<'a, C: FromIterator<DescribeConfigsResourceResult<'a>>>(
     request: &DescribeConfigsRequest<'_>,
 ) -> C {
     let keys: BTreeSet<&str> =
-        requested.configuration_keys.iter().flat_map(|keys| keys.iter()).cold_collect();
+        requested.configuration_keys.iter().flat_map(|keys| keys.iter()).collect();
     let wanted = |name: &str| keys.is_empty() || keys.contains(name);
     match found {
         Found::Keys(all) => {

@@ -2,12 +2,11 @@
 //!
 //! Each core reports the replicas that it owns. As in Kafka, the metadata log is not listed.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cold::{Sort, join_all};
+use cold::{BTreeMap, BTreeSet, Sort, join_all};
 use engine::ids::PartitionId;
 use engine::log::dir::LogDir;
 use replication::cores::PartitionKey;

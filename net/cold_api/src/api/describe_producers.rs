@@ -1,9 +1,9 @@
 //! DescribeProducers (61), v0: the producer state of partitions. Runs on the owner cores: one call
 //! per core.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use cold::BTreeSet;
 use engine::partition::ActiveProducer;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;

@@ -5,10 +5,9 @@
 
 mod ends;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use cold::{Collect, join_all};
+use cold::{BTreeMap, BTreeSet, join_all};
 use coordinator::share_state::{Stored, TopicPartition};
 use engine::ids::{PartitionId, TopicId};
 use futures_util::{StreamExt, stream};
@@ -60,7 +59,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeShareGroupOffsetsRequest<'_
         Ok(()) => {
             let distinct = groups::distinct(names.iter().copied());
             let lists = groups::ask(cx, &distinct, ListSharePartitions).await;
-            let lists: BTreeMap<_, _> = distinct.into_iter().zip(lists).cold_collect();
+            let lists: BTreeMap<_, _> = distinct.into_iter().zip(lists).collect();
             let wanted = requested.iter().map(|group| match &lists[group.group_id] {
                 Ok(list) => Ok(topics(cx, &image, group, list)),
                 Err(code) => Err(Failure::bare(*code)),
@@ -76,8 +75,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeShareGroupOffsetsRequest<'_
         .map(|(name, topics)| read_states(cx, &image, name, topics.as_deref().unwrap_or_default()));
     let states: Vec<States> = stream::iter(reads).buffered(GROUPS_AT_ONCE).collect().await;
     let started = states.iter().flatten().filter(|(_, state)| state.as_ref().is_ok_and(has_lag));
-    let started: BTreeSet<_> =
-        started.map(|(at, _)| *at).filter(|_| cx.version >= 1).cold_collect();
+    let started: BTreeSet<_> = started.map(|(at, _)| *at).filter(|_| cx.version >= 1).collect();
     let ends = ends::high_watermarks(cx, &image, started).await;
     let groups = names.iter().zip(&wanted).zip(&states).map(|((group_id, topics), states)| {
         let described = topics.iter().flatten().map(|topic| ResponseTopic {
@@ -135,7 +133,7 @@ async fn read_states(cx: &Cx, image: &Image, group: &str, topics: &[Topic<'_>]) 
     let exists = |at: &TopicPartition| {
         image.topics().partition(TopicId(at.topic), PartitionId(at.partition)).is_some()
     };
-    let known: BTreeSet<_> = all.filter(exists).cold_collect();
+    let known: BTreeSet<_> = all.filter(exists).collect();
     let parts = known.iter().copied().collect();
     known
         .into_iter()

@@ -4,9 +4,7 @@
 //! partitions as the client requests and `max.request.partition.size.limit` allows. The response's
 //! cursor points to the start of the next page.
 
-use std::collections::BTreeSet;
-
-use cold::Collect;
+use cold::BTreeSet;
 use engine::ids::PartitionId;
 use replication::controller::names;
 use replication::image::{Image, Partition};
@@ -25,7 +23,7 @@ use crate::conn::reply::Reply;
 pub(super) async fn handle(cx: &Cx, request: DescribeTopicPartitionsRequest<'_>) -> Reply {
     let image = cx.image();
     let from = request.cursor.as_ref().map_or("", |cursor| cursor.topic_name);
-    let named: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name).cold_collect();
+    let named: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name).collect();
     if let Some(cursor) = &request.cursor
         && (cursor.partition_index < 0 || !(named.is_empty() || named.contains(from)))
     {

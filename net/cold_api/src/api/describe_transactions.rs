@@ -1,9 +1,9 @@
 //! DescribeTransactions (65), v0: the latest transaction of each transactional id. Runs on the
 //! cores that own the ids' partitions of `__transaction_state`: one call per core.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use cold::BTreeMap;
 use coordinator::txn::TxnError;
 use wire::error_code::ErrorCode;
 use wire::list::List;

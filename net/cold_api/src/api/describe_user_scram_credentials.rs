@@ -1,8 +1,7 @@
 //! DescribeUserScramCredentials (50), v0: the SCRAM mechanisms that users have credentials for.
 //! Keys are never returned.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_user_scram_credentials::{
     CredentialInfo, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,

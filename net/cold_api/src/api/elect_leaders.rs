@@ -1,8 +1,7 @@
 //! ElectLeaders (43), v0–2: elects leaders for the named partitions, or for all. The controller
 //! decides.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use engine::ids::PartitionId;
 use replication::controller::elect::ElectionKind;
 use wire::error_code::ErrorCode;

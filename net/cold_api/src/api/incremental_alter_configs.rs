@@ -1,8 +1,7 @@
 //! IncrementalAlterConfigs (44), v0–1: changes individual configs (KIP-339), which the controller
 //! decides, and the levels of this broker's loggers (KIP-412).
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use replication::controller::configs::{AlterResource, ConfigsChange};
 use replication::image::ConfigResource;
 use wire::error_code::ErrorCode;

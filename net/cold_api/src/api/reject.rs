@@ -3,9 +3,7 @@
 //!
 //! This covers every API that needs more than a per-resource permission, or that controllers serve.
 
-use std::collections::BTreeSet;
-
-use cold::Collect;
+use cold::BTreeSet;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 use wire::msg;
@@ -351,7 +349,7 @@ impl Rejection<'_> {
         let Self { cx, error_code, error_message, throttle_time_ms } = self;
         let deleted = request.deletions.iter().map(|deletion| deletion.name);
         let users: BTreeSet<_> =
-            deleted.chain(request.upsertions.iter().map(|it| it.name)).cold_collect();
+            deleted.chain(request.upsertions.iter().map(|it| it.name)).collect();
         let result = |user| AlterUserScramCredentialsResult { user, error_code, error_message };
         let results = users.into_iter().map(result).collect();
         cx.reply(&AlterUserScramCredentialsResponse { throttle_time_ms, results })

@@ -6,10 +6,9 @@
 mod create;
 mod read;
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use cold::Collect;
+use cold::BTreeSet;
 use coordinator::group::Answer;
 use coordinator::group::streams::{
     EndpointPartitions, StatusCode, StreamsOutcome, StreamsTopology, summary, topics_of,
@@ -95,7 +94,7 @@ async fn beat(cx: &Cx, request: &StreamsGroupHeartbeatRequest<'_>) -> StreamsGro
 
 /// Checks the names of a topology's topics, and that the client may describe them.
 fn check_topics(cx: &Cx, topology: &StreamsTopology) -> Result<(), Failure> {
-    let topics: BTreeSet<_> = topics_of(topology).cold_collect();
+    let topics: BTreeSet<_> = topics_of(topology).collect();
     let named = |is_bad: fn(&str) -> bool| {
         let bad: Vec<_> = topics.iter().copied().filter(|topic| is_bad(topic)).collect();
         (!bad.is_empty()).then(|| summary(bad.into_iter()))

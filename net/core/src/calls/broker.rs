@@ -1,9 +1,9 @@
 //! Calls between core 0 and the other cores for the broker role: opening, changing and deleting
 //! partitions, and managing their log directories.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cold::BTreeMap;
 use config::Config;
 use engine::ids::{CoreId, PartitionId};
 use engine::log::dir::{CheckpointOffsets, TopicPartition};

@@ -1,8 +1,8 @@
 //! The calls that collect a node's facts from its cores.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cold::BTreeSet;
 use engine::ids::Offset;
 use engine::rt::Instant;
 use replication::cores::PartitionKey;

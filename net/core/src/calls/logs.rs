@@ -1,10 +1,10 @@
 //! Calls that query the logs of one core, or delete records from them.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cold::BTreeSet;
 use engine::ids::{LeaderEpoch, Offset};
 use engine::partition::{ActiveProducer, EpochEnd, FoundOffset, OffsetQuery, ReadBound};
 use replication::cores::PartitionKey;

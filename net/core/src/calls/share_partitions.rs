@@ -1,9 +1,9 @@
 //! The calls to the cores that own share partitions, and the share sessions that connections keep.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use cold::BTreeSet;
 use coordinator::share_partition::{
     Acknowledgement, AcquireLimits, Acquired, Intervention, Members, OpenRange, SharePartition,
 };

@@ -2,12 +2,12 @@
 //! requests. `api::fetch::watch` explains the protocol.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 
+use cold::BTreeMap;
 use engine::ids::{BrokerId, CoreId};
 use engine::partition::{Offsets, ReadBound};
 use engine::rt::Instant;

@@ -32,7 +32,7 @@ pub enum BadPrefix {
 
 impl Prefix {
     /// Reads the prefix at the head of `bytes`; `max` is `socket.request.max.bytes`.
-    pub fn read(bytes: &[u8], max: usize) -> Result<Self, BadPrefix> {
+    pub(crate) fn read(bytes: &[u8], max: usize) -> Result<Self, BadPrefix> {
         let Some(prefix) = bytes.first_chunk::<4>() else {
             return Ok(Self::Incomplete);
         };

@@ -54,22 +54,22 @@ enum Slot<F> {
 
 impl<F: Future<Output = Reply>> Lane<F> {
     /// A lane for at most `limit` requests at a time.
-    pub fn new(limit: usize) -> Self {
+    pub(crate) fn new(limit: usize) -> Self {
         Self { slots: VecDeque::new(), barrier: false, unpolled: 0, spare: Vec::new(), limit }
     }
 
     /// Nothing is being served and nothing waits to be sent.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
 
     /// The number of in-flight requests.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.slots.len()
     }
 
     /// Whether a request of this order may start now.
-    pub fn admits(&self, order: Order) -> bool {
+    pub(crate) fn admits(&self, order: Order) -> bool {
         match order {
             Order::Pipelined => !self.barrier && self.slots.len() < self.limit,
             Order::Serial => {
@@ -83,7 +83,7 @@ impl<F: Future<Output = Reply>> Lane<F> {
     /// Adds a request; it starts with the next [`Lane::poll`]. Its future has some kilobytes, so it is made
     /// only once its memory is there.
     #[inline]
-    pub fn push(&mut self, order: Order, request: impl FnOnce() -> F) {
+    pub(crate) fn push(&mut self, order: Order, request: impl FnOnce() -> F) {
         assert!(self.admits(order), "the caller checked that the lane admits it");
         self.barrier = order == Order::Ordered;
         let mut future = self.spare.pop().unwrap_or_else(|| Box::pin(None));
@@ -93,7 +93,7 @@ impl<F: Future<Output = Reply>> Lane<F> {
     }
 
     /// Polls every request, in order. Ready when the response to the oldest request can be sent.
-    pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.unpolled = self.slots.len();
         self.poll_again(cx)
     }
@@ -118,7 +118,7 @@ impl<F: Future<Output = Reply>> Lane<F> {
     }
 
     /// The response to the oldest request, if it is ready, without removing it.
-    pub fn head(&self) -> Option<&Reply> {
+    pub(crate) fn head(&self) -> Option<&Reply> {
         match self.slots.front() {
             Some((_, Slot::Done(reply))) => Some(reply),
             _ => None,
@@ -126,7 +126,7 @@ impl<F: Future<Output = Reply>> Lane<F> {
     }
 
     /// Removes and returns the response to the oldest request, if it is ready.
-    pub fn pop(&mut self) -> Option<Reply> {
+    pub(crate) fn pop(&mut self) -> Option<Reply> {
         self.head()?;
         let Some((_, Slot::Done(reply))) = self.slots.pop_front() else {
             unreachable!("checked just above")
@@ -138,13 +138,13 @@ impl<F: Future<Output = Reply>> Lane<F> {
     }
 
     /// Frees the spare allocations of an idle connection.
-    pub fn rest(&mut self) {
+    pub(crate) fn rest(&mut self) {
         self.spare.truncate(SPARE_AT_REST);
         self.spare.shrink_to_fit();
     }
 
     /// Runs the remaining requests to completion and discards their responses.
-    pub async fn drain(mut self) {
+    pub(crate) async fn drain(mut self) {
         while !self.is_empty() {
             poll_fn(|cx| self.poll(cx)).await;
             while self.pop().is_some() {}

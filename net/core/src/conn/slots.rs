@@ -2,10 +2,10 @@
 //! creation rate.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::CoreId;
 use engine::rt::Instant;
 

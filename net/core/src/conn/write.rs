@@ -10,7 +10,7 @@ use super::watch::{Kinds, Watch};
 
 /// Sends the responses in order. `parked` is the memory that later requests hold meanwhile. The connection is
 /// closed if the peer does not read each [`PIECE_BYTES`] within the response progress timeout.
-pub async fn send(
+pub(crate) async fn send(
     stream: &Socket,
     responses: &[Response],
     watch: &Watch,

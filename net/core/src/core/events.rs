@@ -4,10 +4,10 @@
 //! failover. All cores share one lock, which is on no path of records: only changes of metadata, rebalances
 //! and DescribeFacts take it, and none of them waits or does I/O while it holds it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use cold::Sort;
+use cold::{BTreeMap, Sort};
 use replication::image::{ConfigResource, ResourceKind};
 use wire::msg::describe_facts::EventFacts;
 

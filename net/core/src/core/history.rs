@@ -3,10 +3,10 @@
 //!
 //! The lock is on no path of records: only a sample, every 15 seconds, and DescribeFacts take it.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use wire::msg::describe_facts::{LagSample, Sample};
 
 use super::events::NAME_BYTES_MAX;
@@ -36,7 +36,7 @@ impl Lags {
 
     fn add_topics(&mut self, new: &[&str]) {
         let Some(known) = &self.topics else { return };
-        let all: BTreeSet<_> = known.split_whitespace().chain(new.iter().copied()).cold_collect();
+        let all: BTreeSet<_> = known.split_whitespace().chain(new.iter().copied()).collect();
         let all = Vec::from_iter(all).join(" ");
         self.topics = (all.len() <= TOPICS_BYTES_MAX).then_some(all);
     }

@@ -1,10 +1,10 @@
 //! The request metrics of one core.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use admin::families::{AnswerMetrics, ApiMetrics};
+use cold::BTreeMap;
 use engine::meter::{Metrics, Snapshot};
 use wire::api_key::ApiKey;
 

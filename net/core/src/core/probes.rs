@@ -4,10 +4,10 @@
 //! grow with the number of Metadata requests. In a burst of requests, each waits for the next probe
 //! rather than skipping it, because a broker's death is what causes such a burst.
 
-use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::BrokerId;
 use engine::rt::Instant;
 

@@ -9,13 +9,13 @@
 //! caches its own ([`Limits`]) until the quotas or its client id change.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::rt::Instant;
 use replication::image::{Image, QuotaEntity, Quotas as Set};
 

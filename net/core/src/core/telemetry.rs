@@ -4,11 +4,11 @@
 //! The state is node-wide, because a client's next request may arrive on any core. A client sends
 //! one request in each interval, by default five minutes, so the locks are not contended.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use admin::pushed::Store;
+use cold::{BTreeMap, BTreeSet};
 use config::subscription::{Requested, Subscription};
 use engine::checksum::{crc32c, crc32c_append};
 use engine::ids::Offset;

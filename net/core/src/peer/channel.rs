@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use engine::buf::{FrameBuf, FramePool, Slice};
 use engine::rt::Rt;
+use futures_util::future::LocalBoxFuture;
 use futures_util::future::{Either, select};
 use futures_util::lock::Mutex;
 use wire::client::{Client, ClientError, Sent, Versions, response_length};
@@ -138,42 +139,45 @@ impl Channel {
     ///
     /// # Errors
     /// If that fails or times out.
-    pub async fn open(
-        rt: &Rt,
-        endpoint: &Endpoint,
-        options: &ChannelOptions,
+    pub fn open<'a>(
+        rt: &'a Rt,
+        endpoint: &'a Endpoint,
+        options: &'a ChannelOptions,
         timeout: Duration,
-    ) -> Result<Self, PeerError> {
-        let deadline = rt.now() + timeout;
-        let silent = || PeerError::Silent { endpoint: endpoint.clone() };
-        let tls = options.way.current().tls;
-        let connected = within(rt, timeout, connect(rt, endpoint, tls)).await;
-        let stream = connected.ok_or_else(silent)??;
-        let channel = Self {
-            rt: rt.clone(),
-            endpoint: endpoint.clone(),
-            options: options.clone(),
-            stream,
-            client: RefCell::new(Client::new(&*options.client_id)),
-            in_flight: RefCell::default(),
-            sending: Mutex::default(),
-            inbound: Mutex::default(),
-            early: RefCell::default(),
-            login: Cell::new(Login::Unlimited),
-            broken: Cell::new(false),
-        };
-        let greeting = channel.client.borrow_mut().greet(SOFTWARE, env!("CARGO_PKG_VERSION"));
-        let (bytes, sent) = greeting.map_err(|error| channel.failed(error))?;
-        let greet = async {
-            channel.send_bytes(&bytes, sent).await?;
-            channel.receive().await
-        };
-        let response = within(rt, super::until(rt, deadline), greet).await.ok_or_else(silent)??;
-        let versions = response.read::<ApiVersionsResponse<'_>>()?;
-        let learnt = channel.client.borrow_mut().learn(&versions);
-        learnt.map_err(|error| channel.failed(error))?;
-        within(rt, super::until(rt, deadline), channel.log_in()).await.ok_or_else(silent)??;
-        Ok(channel)
+    ) -> LocalBoxFuture<'a, Result<Self, PeerError>> {
+        Box::pin(async move {
+            let deadline = rt.now() + timeout;
+            let silent = || PeerError::Silent { endpoint: endpoint.clone() };
+            let tls = options.way.current().tls;
+            let connected = within(rt, timeout, connect(rt, endpoint, tls)).await;
+            let stream = connected.ok_or_else(silent)??;
+            let channel = Self {
+                rt: rt.clone(),
+                endpoint: endpoint.clone(),
+                options: options.clone(),
+                stream,
+                client: RefCell::new(Client::new(&*options.client_id)),
+                in_flight: RefCell::default(),
+                sending: Mutex::default(),
+                inbound: Mutex::default(),
+                early: RefCell::default(),
+                login: Cell::new(Login::Unlimited),
+                broken: Cell::new(false),
+            };
+            let greeting = channel.client.borrow_mut().greet(SOFTWARE, env!("CARGO_PKG_VERSION"));
+            let (bytes, sent) = greeting.map_err(|error| channel.failed(error))?;
+            let greet = async {
+                channel.send_bytes(&bytes, sent).await?;
+                channel.receive().await
+            };
+            let response =
+                within(rt, super::until(rt, deadline), greet).await.ok_or_else(silent)??;
+            let versions = response.read::<ApiVersionsResponse<'_>>()?;
+            let learnt = channel.client.borrow_mut().learn(&versions);
+            learnt.map_err(|error| channel.failed(error))?;
+            within(rt, super::until(rt, deadline), channel.log_in()).await.ok_or_else(silent)??;
+            Ok(channel)
+        })
     }
 
     /// The other node's address.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use engine::rt::Instant;
+use futures_util::future::LocalBoxFuture;
 use security::client::Exchange;
 use wire::error_code::ErrorCode;
 use wire::msg::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
@@ -37,37 +38,45 @@ impl Channel {
     }
 
     /// Logs in with the present credentials, if the listener needs any.
-    pub(super) async fn log_in(&self) -> Result<(), PeerError> {
-        let Some(login) = self.options.way.current().login else { return Ok(()) };
-        let rejected = |reason| PeerError::Stranger { endpoint: self.endpoint().clone(), reason };
-        self.login.set(Login::Unfinished);
-        let mechanism = login.mechanism.name();
-        let response = self.exchange(&SaslHandshakeRequest { mechanism }, LOGIN_STEP).await?;
-        if response.read::<SaslHandshakeResponse<'_>>()?.error_code != ErrorCode::NONE.0 {
-            return Err(rejected(format!("it does not offer {mechanism}")));
-        }
-        // The broker starts the session after this moment, so the expiry computed from it is never too late.
-        let began = self.rt.now();
-        let (mut exchange, message) = Exchange::begin(&login);
-        let (mut next, mut lifetime_ms) = (Some(message), 0);
-        while let Some(message) = next {
-            let request = SaslAuthenticateRequest { auth_bytes: &message };
-            let response = self.exchange(&request, LOGIN_STEP).await?;
-            let step = response.read::<SaslAuthenticateResponse<'_>>()?;
-            if step.error_code != ErrorCode::NONE.0 {
-                return Err(rejected(step.error_message.unwrap_or("no reason given").to_owned()));
+    pub(super) fn log_in(&self) -> LocalBoxFuture<'_, Result<(), PeerError>> {
+        Box::pin(async move {
+            let Some(login) = self.options.way.current().login else { return Ok(()) };
+            let rejected =
+                |reason| PeerError::Stranger { endpoint: self.endpoint().clone(), reason };
+            self.login.set(Login::Unfinished);
+            let mechanism = login.mechanism.name();
+            let response = self.exchange(&SaslHandshakeRequest { mechanism }, LOGIN_STEP).await?;
+            if response.read::<SaslHandshakeResponse<'_>>()?.error_code != ErrorCode::NONE.0 {
+                return Err(rejected(format!("it does not offer {mechanism}")));
             }
-            lifetime_ms = step.session_lifetime_ms;
-            next = exchange.answer(step.auth_bytes).map_err(|error| rejected(error.to_string()))?;
-        }
-        self.login.set(match u64::try_from(lifetime_ms) {
-            Ok(ms @ 1..) => Login::Limited {
-                due: began + Duration::from_millis(ms).min(LIFETIME_MAX) * RENEWAL_PERCENT / 100,
-                earliest: self.rt.now() + BETWEEN_LOGINS,
-            },
-            _ => Login::Unlimited,
-        });
-        Ok(())
+            // The broker starts the session after this moment, so the expiry computed from it is never too late.
+            let began = self.rt.now();
+            let (mut exchange, message) = Exchange::begin(&login);
+            let (mut next, mut lifetime_ms) = (Some(message), 0);
+            while let Some(message) = next {
+                let request = SaslAuthenticateRequest { auth_bytes: &message };
+                let response = self.exchange(&request, LOGIN_STEP).await?;
+                let step = response.read::<SaslAuthenticateResponse<'_>>()?;
+                if step.error_code != ErrorCode::NONE.0 {
+                    return Err(rejected(
+                        step.error_message.unwrap_or("no reason given").to_owned(),
+                    ));
+                }
+                lifetime_ms = step.session_lifetime_ms;
+                next = exchange
+                    .answer(step.auth_bytes)
+                    .map_err(|error| rejected(error.to_string()))?;
+            }
+            self.login.set(match u64::try_from(lifetime_ms) {
+                Ok(ms @ 1..) => Login::Limited {
+                    due: began
+                        + Duration::from_millis(ms).min(LIFETIME_MAX) * RENEWAL_PERCENT / 100,
+                    earliest: self.rt.now() + BETWEEN_LOGINS,
+                },
+                _ => Login::Unlimited,
+            });
+            Ok(())
+        })
     }
 }
 

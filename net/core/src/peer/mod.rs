@@ -17,10 +17,11 @@ mod probe;
 mod state;
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+
+use cold::BTreeMap;
 
 pub use config::listener::HostPort as Endpoint;
 use engine::buf::FramePool;

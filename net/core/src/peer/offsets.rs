@@ -1,11 +1,10 @@
 //! The offsets of partitions that other brokers lead. Only ListOffsets is sent, so a leader may be
 //! Apache Kafka.
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
-use cold::join_all;
+use cold::{BTreeMap, join_all};
 use engine::ids::{BrokerId, PartitionId};
 use futures_util::future::{Either, select};
 use replication::cores::PartitionKey;

@@ -5,11 +5,10 @@
 //! only after a second or two. So the leaders are probed, and if one is dead the response waits for
 //! the metadata with the new leader.
 
-use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
-use cold::join_all;
+use cold::{BTreeSet, join_all};
 use engine::ids::BrokerId;
 use futures_util::future::{Either, select};
 use wire::msg::api_versions::ApiVersionsRequest;

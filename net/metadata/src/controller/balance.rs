@@ -1,11 +1,10 @@
 //! Runs the [`Driver`] of the controller's own moves: gathers facts for it, and proposes its steps.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::Collect;
+use cold::BTreeSet;
 use futures_util::{StreamExt, stream};
 use operations::model::measure;
 use replication::balance::Cluster;
@@ -54,7 +53,7 @@ async fn sizes(
     replicas: Vec<NewReplica>,
 ) -> Option<Vec<(NewReplica, i64)>> {
     let mut sizes = Vec::new();
-    for broker in replicas.iter().map(|it| it.broker).cold_collect::<BTreeSet<_>>() {
+    for broker in replicas.iter().map(|it| it.broker).collect::<BTreeSet<_>>() {
         let facts = active.core.peers.broker_facts(broker, FACTS_TIMEOUT).await;
         let facts = facts.ok().filter(|it| !it.is_partial)?;
         for it in replicas.iter().filter(|it| it.broker == broker) {

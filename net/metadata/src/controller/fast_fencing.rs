@@ -11,13 +11,13 @@
 //! side, so the session timeout decides.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::BrokerId;
 use engine::rt::Rt;
 use futures_util::future::{Either, select};

@@ -14,7 +14,7 @@ use crate::quorum::{Finish, Proposal};
 type Decide = Box<dyn FnOnce(&mut Controller, &mut Turn<'_>) -> Decision<()>>;
 
 /// A change to decide, and the callback that responds to its caller.
-pub struct Job {
+pub(crate) struct Job {
     decide: Decide,
     finish: Finish,
     answer: RespondWhen,
@@ -32,7 +32,7 @@ pub(crate) struct Queue(RefCell<Option<flume::Sender<Job>>>);
 
 impl Queue {
     /// The queue, and the proposer's end of it.
-    pub fn new() -> (Self, flume::Receiver<Job>) {
+    pub(crate) fn new() -> (Self, flume::Receiver<Job>) {
         let (sender, receiver) = flume::bounded(QUEUE_CAPACITY);
         (Self(RefCell::new(Some(sender))), receiver)
     }
@@ -204,7 +204,7 @@ impl ActiveController {
 }
 
 /// The proposer task: takes queued requests and commits them in rounds, forever.
-pub async fn run(active: Rc<ActiveController>, jobs: flume::Receiver<Job>) {
+pub(crate) async fn run(active: Rc<ActiveController>, jobs: flume::Receiver<Job>) {
     let ending = Ending { active: Rc::clone(&active), jobs };
     while let Ok(first) = ending.jobs.recv_async().await {
         let mut jobs = vec![first];

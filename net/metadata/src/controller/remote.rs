@@ -4,10 +4,10 @@
 //! A request is retried until its timeout while no controller is known, it does not respond, or it
 //! is no longer active. Clients' requests are [forwarded](Forward) unchanged.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::{BrokerId, LeaderEpoch, PartitionId, ProducerId, TopicId};
 use replication::controller::Refusal;
 use replication::controller::acls::{CreateAcls, DeleteAcls};

@@ -64,7 +64,7 @@ async fn elect_every(
 }
 
 /// Fences brokers whose session has expired, while the controller is active.
-pub async fn watch(active: Rc<ActiveController>) {
+pub(crate) async fn watch(active: Rc<ActiveController>) {
     loop {
         // `None` while there is no controller or no session to watch.
         let deadline = active.read(Controller::next_session_deadline).ok().flatten();

@@ -5,8 +5,7 @@
 //! address in a request or response takes precedence. That holds only for its epoch: a controller
 //! must restart to change its address, and never leads in the same epoch again.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use engine::ids::BrokerId;
 use replication::controller::notes::Note;
 use replication::quorum::{Known, VoterEndpoint};

@@ -1,11 +1,11 @@
 //! The quorum's timers.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use futures_util::future::select;
 use replication::quorum::{Event, Timer};
 

@@ -33,7 +33,7 @@ pub(crate) enum BlankMark {
 
 impl MetaFiles {
     /// The metadata files under the log directory `root`.
-    pub fn below(rt: &Rt, root: &Path) -> Self {
+    pub(crate) fn below(rt: &Rt, root: &Path) -> Self {
         Self { rt: rt.clone(), dir: root.join(format!("{METADATA_TOPIC}-0")) }
     }
 
@@ -42,7 +42,7 @@ impl MetaFiles {
     /// # Errors
     /// Also if the log and snapshots are gone but `quorum-state` exists, which is never the first
     /// file written.
-    pub async fn is_new(&self) -> Result<bool, BootError> {
+    pub(crate) async fn is_new(&self) -> Result<bool, BootError> {
         let names = self.names().await?;
         let held = |name: &String| name.ends_with(".checkpoint") || name.ends_with(".log");
         if names.iter().any(held) {
@@ -97,7 +97,7 @@ impl MetaFiles {
     }
 
     /// The segments' first offsets, in order.
-    pub async fn segments(&self) -> Result<Vec<(i64, PathBuf)>, BootError> {
+    pub(crate) async fn segments(&self) -> Result<Vec<(i64, PathBuf)>, BootError> {
         let base = |name: &String| name.strip_suffix(".log")?.parse().ok();
         let names = self.names().await?;
         let found = names.iter().filter_map(|name| Some((base(name)?, self.dir.join(name))));
@@ -107,7 +107,7 @@ impl MetaFiles {
     }
 
     /// The snapshots that exist, oldest first.
-    pub async fn snapshots(&self) -> Result<Vec<SnapshotId>, BootError> {
+    pub(crate) async fn snapshots(&self) -> Result<Vec<SnapshotId>, BootError> {
         let names = self.names().await?;
         let mut ids: Vec<_> = names.iter().filter_map(|name| SnapshotId::parse(name)).collect();
         ids.sort_unstable();
@@ -127,7 +127,7 @@ impl MetaFiles {
     }
 
     /// Reads a snapshot, and returns it with its file size.
-    pub async fn snapshot(&self, id: SnapshotId) -> Result<(Snapshot, u64), BootError> {
+    pub(crate) async fn snapshot(&self, id: SnapshotId) -> Result<(Snapshot, u64), BootError> {
         let path = self.dir.join(id.to_string());
         let bytes = self.rt.read_file(&path, SNAPSHOT_MAX).await;
         let bytes = bytes.map_err(|error| failed(&path, &error))?;
@@ -172,7 +172,7 @@ impl MetaFiles {
     }
 
     /// Reads `quorum-state`, if it exists.
-    pub async fn election(&self) -> Result<Option<ElectionState>, BootError> {
+    pub(crate) async fn election(&self) -> Result<Option<ElectionState>, BootError> {
         let path = self.dir.join(QUORUM_STATE);
         let Some(bytes) = read_if_there(&self.rt, &path, SMALL_FILE_MAX).await? else {
             return Ok(None);
@@ -190,7 +190,11 @@ impl MetaFiles {
 
     /// Makes the election state durable. No message that depends on it may be sent before this
     /// returns.
-    pub async fn persist(&self, state: &ElectionState, version: DataVersion) -> io::Result<()> {
+    pub(crate) async fn persist(
+        &self,
+        state: &ElectionState,
+        version: DataVersion,
+    ) -> io::Result<()> {
         let text = with_checksum(&state.encode(version));
         self.rt.replace_file(&self.dir.join(QUORUM_STATE), text.as_bytes()).await
     }
@@ -234,7 +238,7 @@ pub(crate) async fn read_if_there(
     }
 }
 
-pub fn failed(path: &Path, error: &io::Error) -> BootError {
+pub(crate) fn failed(path: &Path, error: &io::Error) -> BootError {
     BootError::Metadata(format!("{}: {error}", path.display()))
 }
 

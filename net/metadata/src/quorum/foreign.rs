@@ -2,9 +2,9 @@
 //! nodes are down, or without `--join`.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cold::{BTreeMap, BTreeSet};
 use engine::ids::BrokerId;
 
 use super::{MetadataReplica, monotonic};

@@ -14,7 +14,11 @@ use crate::boot_error::BootError;
 use crate::dirs::Dirs;
 
 /// Writes the initial files of a new cluster.
-pub async fn write(files: &MetaFiles, dirs: &Dirs, quorum: &QuorumConfig) -> Result<(), BootError> {
+pub(crate) async fn write(
+    files: &MetaFiles,
+    dirs: &Dirs,
+    quorum: &QuorumConfig,
+) -> Result<(), BootError> {
     let (rt, root) = (&files.rt, &dirs.metadata_dir().path);
     let now_ms = rt.wall_ms();
     let encoded = |error: wire::error::EncodeError| BootError::Metadata(error.to_string());

@@ -1,8 +1,8 @@
 //! The leader's address, as reported in requests and responses.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 
+use cold::BTreeMap;
 use engine::ids::{BrokerId, LeaderEpoch};
 
 use crate::peer::Endpoint;

@@ -4,12 +4,11 @@
 //! already holds it. Kafka's other files lie beside its segments: see [`MetaFiles`].
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::Collect;
+use cold::BTreeMap;
 use config::{Config, TopicConfig};
 use engine::buf::Slice;
 use engine::error::{AppendError, FollowError};
@@ -99,7 +98,7 @@ impl MetaLog {
     }
 
     /// Follows the leader of `epoch` from now on.
-    pub async fn follow(&self, epoch: LeaderEpoch) {
+    pub(crate) async fn follow(&self, epoch: LeaderEpoch) {
         self.partition.become_follower(FollowerSpec { epoch });
         self.partition.settled().await;
     }
@@ -134,7 +133,7 @@ impl MetaLog {
     }
 
     /// Becomes the leader in `epoch`, which later appends carry.
-    pub fn lead(&self, epoch: LeaderEpoch) {
+    pub(crate) fn lead(&self, epoch: LeaderEpoch) {
         if let Err(error) = self.partition.become_leader(LeaderSpec::alone(epoch)) {
             logging::error!(
                 "failed to become the leader of the metadata log, so it accepts no records: {error}"
@@ -143,7 +142,7 @@ impl MetaLog {
     }
 
     /// Appends a batch whose offsets and epoch are set. In memory only: see [`MetaLog::durable`].
-    pub async fn append(&self, batch: Vec<u8>) -> Result<Appended, String> {
+    pub(crate) async fn append(&self, batch: Vec<u8>) -> Result<Appended, String> {
         let options = AppendOptions {
             acks: Acks::All,
             origin: Origin::Controller,
@@ -214,7 +213,7 @@ impl MetaLog {
 
     /// Waits until the whole log is synced, and returns its end offset; `None` if the log has
     /// failed.
-    pub async fn on_disk(&self) -> Option<Offset> {
+    pub(crate) async fn on_disk(&self) -> Option<Offset> {
         loop {
             if self.has_failed() {
                 return None;
@@ -228,17 +227,17 @@ impl MetaLog {
     }
 
     /// The epoch of the last record, or of the snapshot after which the log starts.
-    pub fn last_epoch(&self) -> LeaderEpoch {
+    pub(crate) fn last_epoch(&self) -> LeaderEpoch {
         self.partition.last_epoch().unwrap_or_else(|| self.base_epoch())
     }
 
     /// The log end offset.
-    pub fn end(&self) -> Offset {
+    pub(crate) fn end(&self) -> Offset {
         self.partition.offsets().log_end
     }
 
     /// The partition, for reads.
-    pub fn partition(&self) -> &Rc<Partition> {
+    pub(crate) fn partition(&self) -> &Rc<Partition> {
         &self.partition
     }
 
@@ -305,8 +304,7 @@ pub(super) fn topic_config(config: &Config) -> TopicConfig {
         ("compression.type", "producer".to_owned()),
         ("odradek.durability", "sync".to_owned()),
     ];
-    let set: BTreeMap<_, _> =
-        set.into_iter().map(|(key, value)| (key.to_owned(), value)).cold_collect();
+    let set: BTreeMap<_, _> = set.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
     TopicConfig::effective(&Config::default(), &set)
 }
 

@@ -14,18 +14,18 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// The number of changes so far.
-    pub fn turn(&self) -> u64 {
+    pub(crate) fn turn(&self) -> u64 {
         self.turn.get()
     }
 
     /// Counts a change, and wakes the waiting tasks.
-    pub fn note(&self) {
+    pub(crate) fn note(&self) {
         self.turn.set(self.turn.get() + 1);
         self.waiting.take().into_iter().for_each(Waker::wake);
     }
 
     /// Resolves once the counter differs from the given value.
-    pub async fn since(&self, turn: u64) {
+    pub(crate) async fn since(&self, turn: u64) {
         poll_fn(|cx| {
             if self.turn.get() != turn {
                 return Poll::Ready(());

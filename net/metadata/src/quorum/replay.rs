@@ -3,12 +3,12 @@
 //! The first replay reads the files before anything is changed, so that an unusable log is rejected
 //! early. If recovery then ends the log at another offset, the open log is replayed again.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
+use cold::{BTreeMap, BTreeSet};
 use engine::batch::header::{BatchError, BatchView, Batches, HEADER_BYTES, is_zero_header};
 use engine::error::{LogError, ReadError};
 use engine::ids::{LeaderEpoch, Offset, TopicId};

@@ -1,9 +1,8 @@
 //! Writes a metadata snapshot when the log after the newest one has grown or aged enough.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cold::Collect;
+use cold::BTreeSet;
 use config::Settings;
 use engine::ids::Offset;
 use replication::quorum::retention::{self, RetentionPolicy};
@@ -21,7 +20,7 @@ pub(crate) struct Snapshots {
 
 impl Snapshots {
     /// The newest snapshot ends at `newest`; `bytes` of log follow it.
-    pub fn new(settings: &Settings, now: Duration, newest: Offset, bytes: u64) -> Self {
+    pub(crate) fn new(settings: &Settings, now: Duration, newest: Offset, bytes: u64) -> Self {
         let interval = u64::try_from(settings.metadata_log_max_snapshot_interval_ms).unwrap_or(0);
         let policy = SnapshotPolicy {
             bytes_max: settings.metadata_log_max_record_bytes_between_snapshots,
@@ -100,7 +99,7 @@ impl MetadataReplica {
             self.quorum.borrow_mut().trim(oldest.end);
         }
         let left = retention::orphans(&stored, log.offsets().log_start);
-        let gone: BTreeSet<_> = plan.delete.into_iter().chain(left).cold_collect();
+        let gone: BTreeSet<_> = plan.delete.into_iter().chain(left).collect();
         for id in gone {
             self.log.files.remove_snapshot(id).await.map_err(|error| format!("{id}: {error}"))?;
         }

@@ -84,7 +84,7 @@ impl SyncedEnd {
 
 impl SyncedEndFile {
     /// Reads the file, and changes nothing.
-    pub async fn read(files: &MetaFiles) -> Result<Self, BootError> {
+    pub(crate) async fn read(files: &MetaFiles) -> Result<Self, BootError> {
         let (rt, path) = (files.rt.clone(), files.root().join(NAME));
         let bytes = read_if_there(&rt, &path, FILE_BYTES_MAX).await?;
         let found = bytes.as_deref().and_then(newest_in);
@@ -105,13 +105,13 @@ impl SyncedEndFile {
     }
 
     /// Whether the file is damaged, so that its newest record may be lost.
-    pub fn is_damaged(&self) -> bool {
+    pub(crate) fn is_damaged(&self) -> bool {
         self.is_damaged
     }
 
     /// Records that the log is synced up to here. If that fails, the file has an older value that
     /// is still true, so the node continues.
-    pub async fn advance(&mut self, synced: SyncedEnd) {
+    pub(crate) async fn advance(&mut self, synced: SyncedEnd) {
         if self.newest == Some(synced) && !self.is_damaged {
             return;
         }
@@ -139,7 +139,7 @@ impl SyncedEndFile {
     }
 
     /// Replaces the record, durably.
-    pub async fn write(&mut self, synced: SyncedEnd) -> io::Result<()> {
+    pub(crate) async fn write(&mut self, synced: SyncedEnd) -> io::Result<()> {
         self.sequence += 1;
         // A write that reports an error may still have reached the disk.
         self.newest = Some(synced);
@@ -162,7 +162,7 @@ impl SyncedEndFile {
         Ok(())
     }
 
-    pub async fn close(&mut self) {
+    pub(crate) async fn close(&mut self) {
         if let Some(file) = self.open.take() {
             // Ignore an error from closing: every write was already durable when it returned.
             drop(file.close().await);

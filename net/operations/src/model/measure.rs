@@ -1,7 +1,6 @@
 //! Fills the balancer's model with the brokers' facts, for the controller and for commands alike.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use engine::ids::BrokerId;
 use replication::balance::{Cluster, Directory, Partition};
 use wire::msg::describe_facts::{DescribeFactsResponse, DirFacts};

@@ -4,7 +4,6 @@ mod measure;
 
 use std::sync::Arc;
 
-use cold::Collect as _;
 use engine::ids::{BrokerId, PartitionId};
 use replication::balance::{Broker, Cluster as Model, Partition};
 use wire::msg::describe_facts::ClusterFacts;
@@ -35,7 +34,7 @@ pub fn of_survey(survey: &Survey) -> Result<Model, Unknown> {
     }
     let mut model = of_facts(&survey.cluster);
     let found = survey.nodes.iter().filter_map(|(id, it)| Some((BrokerId(*id), it.as_ref().ok()?)));
-    measure(&mut model, &found.cold_collect()).map_err(|silent| {
+    measure(&mut model, &found.collect()).map_err(|silent| {
         let missing = survey.nodes.get(&silent.0).and_then(|it| it.as_ref().err());
         let why = missing.map_or("has not reported them all".to_owned(), ToString::to_string);
         Unknown::Sizes(format!(

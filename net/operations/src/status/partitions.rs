@@ -1,8 +1,6 @@
 //! Counts the partitions that are not well, groups them by cause, and lists what is being copied.
 
-use std::collections::BTreeMap;
-
-use cold::Sort as _;
+use cold::{BTreeMap, Sort as _};
 use engine::rt::Space;
 use wire::msg::describe_facts::{FollowerFacts, PartitionFacts, TopicFacts, cause};
 

@@ -1,8 +1,6 @@
 //! Tiered storage: how much is in the object store, what waits for its upload, and why.
 
-use std::collections::BTreeSet;
-
-use cold::Collect as _;
+use cold::BTreeSet;
 use serde_json::{Value, json};
 use wire::msg::describe_facts::{ReplicaFacts, TierFacts, hold};
 
@@ -116,7 +114,7 @@ fn unreadable(survey: &Survey) -> Option<Problem> {
     let all: Vec<_> = replicas(survey).filter(|it| it.tier.is_unreadable).collect();
     let first = all.first()?;
     let partitions: BTreeSet<_> =
-        all.iter().map(|it| (&it.replica.topic, it.replica.partition)).cold_collect();
+        all.iter().map(|it| (&it.replica.topic, it.replica.partition)).collect();
     let text = format!(
         "remote records of {} cannot be read, such as {}: {}",
         count(partitions.len(), "partition", "partitions"),

@@ -1,7 +1,6 @@
 //! Problems beside nodes and partitions: disks, certificates, versions, settings, clocks and balance.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use wire::msg::describe_facts::{DirFacts, PartitionFacts, ReplicaFacts, section};
 
 use super::nodes::{Node, State, is_settling};

@@ -17,11 +17,10 @@ mod tiered;
 mod voters;
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::Sort;
+use cold::{BTreeMap, BTreeSet, Sort};
 use engine::ids::BrokerId;
 use engine::rt::sim::{Crash, NodeId, SimOptions, World};
 use replication::fact::Fact;

@@ -1,9 +1,9 @@
 //! The part of the history that concerns the share group: each delivery of a record, and what became
 //! of it.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::{BrokerId, PartitionId, TopicId};
 use replication::fact::Fact;
 use replication::image::Image;

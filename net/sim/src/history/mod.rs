@@ -4,11 +4,10 @@
 pub(crate) mod deliveries;
 pub(crate) mod tier;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use engine::ids::{BrokerId, TopicId};
 use replication::fact::Fact;
 use replication::image::Image;
@@ -412,7 +411,7 @@ impl History {
 
     /// The last audit of each partition.
     pub(crate) fn last_audits(&self) -> BTreeMap<Place, &Audit> {
-        self.audits.iter().map(|audit| (audit.place, audit)).cold_collect()
+        self.audits.iter().map(|audit| (audit.place, audit)).collect()
     }
 }
 

@@ -1,10 +1,10 @@
 //! What the nodes and the bucket showed of tiered storage, and the state that follows from it.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::TopicId;
 use engine::tier::catalog::Catalog;
 use engine::tier::fact::{Occasion, ReplicaState};

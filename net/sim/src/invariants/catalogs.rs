@@ -1,8 +1,7 @@
 //! Tiered storage: a replica's catalog is that of the whole metadata topic, whether it continues a saved file
 //! or a trimmed topic. Kafka's lookup finds every remote offset too.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use engine::tier::catalog::Catalog;
 use engine::tier::record::{RemoteSegment, SegmentState};
 use wire::primitives::Uuid;

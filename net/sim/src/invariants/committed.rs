@@ -6,8 +6,9 @@
 //! connection that the client abandoned long ago. As with Apache Kafka, nothing in such a request
 //! shows that it is old, unless another member owns the partition by then.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+use cold::{BTreeMap, BTreeSet};
 
 use super::Report;
 use crate::history::{Event, History, Place};

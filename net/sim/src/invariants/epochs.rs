@@ -3,10 +3,9 @@
 //! not know for a while that it was replaced. What it appends then is never read, unless it is
 //! elected again before another leader has written, and so keeps its log.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cold::Collect;
+use cold::BTreeMap;
 use engine::ids::{BrokerId, PartitionId, TopicId};
 use replication::fact::Fact;
 
@@ -62,7 +61,7 @@ fn leads_again(history: &History, place: Place, stale: i32, floor: i32) -> bool 
     let reads = history.reads.iter().filter(|read| read.place == place);
     let written = reads.flat_map(|read| &read.batches).map(|batch| batch.epoch);
     let next_written = written.filter(|epoch| *epoch > stale).min();
-    history.several && keeps_records(&leads.cold_collect(), stale, floor, next_written)
+    history.several && keeps_records(&leads.collect(), stale, floor, next_written)
 }
 
 /// Whether a replaced leader may have kept the records that it appended late. It must lead again no later

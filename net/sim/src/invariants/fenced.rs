@@ -1,8 +1,9 @@
 //! No member commits for another member's partition: once a partition is assigned to a member,
 //! commits of its previous owner are rejected.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use cold::BTreeMap;
 
 use super::Report;
 use crate::history::{Event, History, Place, Told};

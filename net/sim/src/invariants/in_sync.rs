@@ -2,8 +2,7 @@
 //! `acks=all`, since any of them may become the next leader. This is checked at each
 //! acknowledgement and at each metadata change.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use engine::ids::{BrokerId, Offset, PartitionId, TopicId};
 use replication::cores::PartitionKey;
 use replication::fact::Fact;

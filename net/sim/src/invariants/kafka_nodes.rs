@@ -7,8 +7,7 @@
 //! - is a success from a node that does not name itself as the leader;
 //! - names a snapshot that is not ahead of its log.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use engine::ids::{BrokerId, Offset};
 use replication::fact::{Fact, MetadataFetch};
 

@@ -1,8 +1,9 @@
 //! Records are deleted only on request: the log start offset never exceeds the highest offset that
 //! DeleteRecords named. Only some tiered topics have a retention that deletes more, or are switched off.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use cold::BTreeMap;
 
 use super::Report;
 use crate::history::tier::Expiry;

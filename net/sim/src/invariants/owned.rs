@@ -6,8 +6,9 @@
 //! violation only if the coordinator still accepted the first as a member after it assigned the
 //! partition to the second.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use cold::BTreeMap;
 
 use super::Report;
 use crate::history::{Event, History, Place, Told};

@@ -1,8 +1,7 @@
 //! A broker deletes a replica, or sets it aside, only after committed metadata has removed that
 //! replica from the broker.
 
-use std::collections::BTreeSet;
-
+use cold::BTreeSet;
 use engine::ids::{BrokerId, PartitionId};
 use replication::fact::Fact;
 use replication::image::{self, Image};

@@ -1,8 +1,9 @@
 //! Deleted topics stay deleted, and created topics keep their ids. Only operations that completed
 //! before the Metadata request was sent count; the outcome of the others is unknown.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use cold::BTreeMap;
 
 use super::Report;
 use crate::history::{Event, History};

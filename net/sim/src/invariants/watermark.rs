@@ -4,8 +4,9 @@
 //! lag at first, and the old one may not know that it was replaced, so only reads with the same
 //! leader epoch are compared there.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use cold::BTreeMap;
 
 use super::Report;
 use crate::history::{History, Place};

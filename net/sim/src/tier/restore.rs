@@ -2,12 +2,11 @@
 //! world of its own restores that copy.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::Collect;
+use cold::BTreeMap;
 use engine::rt::sim::{Bucket, BucketCopy, SimOptions, World};
 use wire::plant::Plant;
 
@@ -48,7 +47,7 @@ pub(super) async fn await_loss(
         (is_kept && !offsets.is_empty()).then_some((*place, offsets))
     });
     let (objects, wall_ms) = (bucket.copy(), scene.rt.wall_ms());
-    loss.replace(Some(Loss { objects, wall_ms, uploaded: uploaded.cold_collect() }));
+    loss.replace(Some(Loss { objects, wall_ms, uploaded: uploaded.collect() }));
 }
 
 impl Loss {

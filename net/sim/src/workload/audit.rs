@@ -1,8 +1,8 @@
 //! The audit after the faults are over: the node must serve, and everything that it holds is read.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use wire::error_code::ErrorCode;
 
 use super::Client;

@@ -1,9 +1,7 @@
 //! A standalone consumer that commits and fetches offsets under its own group id, without joining
 //! the group.
 
-use std::collections::BTreeSet;
-
-use cold::Collect;
+use cold::BTreeSet;
 use wire::error_code::ErrorCode;
 use wire::msg::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use wire::msg::offset_commit::{
@@ -78,7 +76,7 @@ impl Client {
                 Event::Committed { group, place, .. } => Some((group.clone(), *place)),
                 _ => None,
             });
-            committed.cold_collect()
+            committed.collect()
         };
         let deadline = self.scene.now() + super::audit::PATIENCE;
         for (group, place) in committed {

@@ -1,10 +1,9 @@
 //! Checks, while no other client is active, that all nodes have the same metadata and all replicas
 //! the same records.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cold::Sort;
+use cold::{BTreeMap, Sort};
 use engine::ids::BrokerId;
 use replication::image::Image;
 use wire::error_code::ErrorCode;

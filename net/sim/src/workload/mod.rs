@@ -24,12 +24,11 @@ pub(crate) mod tiered;
 pub(crate) mod transactions;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use engine::rt::Rt;
 use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
@@ -288,7 +287,7 @@ impl Client {
             let offers = new.ask(3, &hello, |cur, version| {
                 let response = ApiVersionsResponse::decode(cur, version)?;
                 let keys = response.api_keys.iter().filter_map(|row| ApiKey::from_key(row.api_key));
-                Ok(keys.cold_collect::<BTreeSet<_>>())
+                Ok(keys.collect::<BTreeSet<_>>())
             });
             *self.scene.offers.borrow_mut() = offers.await?;
             self.scene.count();

@@ -4,8 +4,7 @@
 //!
 //! With a single node, all requests go to that node without a lookup.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use engine::ids::BrokerId;
 use wire::primitives::Uuid;
 

@@ -4,9 +4,7 @@
 //! record closely enough, and nothing is read. For any other the record's timestamp is read, once for each
 //! offset. While it is not, the age is interpolated between the known points.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use replication::cores::PartitionKey;
 
 /// The known times of each partition that a group lags in.
@@ -131,7 +129,7 @@ impl Timeline {
     }
 
     fn trim(&mut self, committed: &BTreeSet<i64>) {
-        let mut needed: BTreeSet<_> = self.0.keys().next_back().copied().into_iter().cold_collect();
+        let mut needed: BTreeSet<_> = self.0.keys().next_back().copied().into_iter().collect();
         for &offset in committed {
             needed.extend((offset..self.next_record(offset)).take(MARKERS_MAX));
             if let Some((_, before, (after, _))) = self.around(offset) {

@@ -1,7 +1,6 @@
 //! Collects metrics on the cores: each core copies its counters, and core 0 combines them.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use admin::counts::{CoreReport, Counts, Disk, Lag, PartitionCounts, ShareCounts, TierCounts};
@@ -10,7 +9,7 @@ use admin::families::{
     TransactionMetrics,
 };
 use admin::{NodeRequest, Phase, RESPONSE_TIMEOUT, Report, SURVEY_TIMEOUT};
-use cold::join_all;
+use cold::{BTreeMap, join_all};
 use coordinator::txn::TxnState;
 use engine::meter::{Metrics, Snapshot};
 use engine::partition::{Partition, TierStatus, UploadHold};

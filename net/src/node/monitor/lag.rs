@@ -5,13 +5,12 @@
 //! coordinators, which have them whether or not a consumer is connected.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
 use admin::SURVEY_TIMEOUT;
 use admin::counts::{CommittedCounts, Lag};
-use cold::join_all;
+use cold::{BTreeMap, BTreeSet, join_all};
 use coordinator::share_state::TopicPartition;
 use engine::batch::BatchHeader;
 use engine::ids::{Offset, PartitionId};

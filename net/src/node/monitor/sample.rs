@@ -3,13 +3,12 @@
 //! The side thread requests each one, so the cores have no timer for it. Nothing here is shared with the
 //! scrapes of the admin port.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use admin::RESPONSE_TIMEOUT;
 use admin::counts::CommittedCounts;
-use cold::{Collect, join_all};
+use cold::{BTreeMap, join_all};
 use engine::rt::Instant;
 use replication::cores::PartitionKey;
 use wire::api_key::ApiKey;
@@ -143,7 +142,7 @@ impl Sampler {
         let lags = lag::measure(core, &core.image(), pairs, led, &self.kept).await;
         // A group whose topics are all gone gets a point too, or it would always count as new.
         let mut groups: BTreeMap<&str, GroupLag<'_>> =
-            pairs.iter().map(|it| (&*it.group, GroupLag::default())).cold_collect();
+            pairs.iter().map(|it| (&*it.group, GroupLag::default())).collect();
         let (mut records, mut age_ms) = (0_i64, 0_i64);
         for lag in &lags {
             let group = groups.entry(&lag.group).or_default();

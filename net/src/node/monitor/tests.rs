@@ -3,9 +3,8 @@
 #[path = "../../../admin/src/tests/scraped.rs"]
 mod scraped;
 
-use std::collections::BTreeMap;
-
 use admin::{Form, Limits, Phase, Renderer, Report, families, health};
+use cold::BTreeMap;
 use wire::api_key::ApiKey;
 use wire::msg::metadata::{MetadataRequest, MetadataRequestTopic};
 

@@ -1,10 +1,10 @@
 //! Sends every version of every API to both kinds of listener and in an Envelope, and compares the
 //! permissions required with Kafka's.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::rt::Rt;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;

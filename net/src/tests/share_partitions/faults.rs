@@ -1,8 +1,8 @@
 //! Share partitions through crashes, moves, new leaders, deleted topics and a stalled coordinator.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 
+use cold::BTreeSet;
 use coordinator::share_partition::{Intervention, OpenState};
 use engine::ids::PartitionId;
 use engine::rt::sim::Crash;

@@ -7,9 +7,9 @@
 //! A record is committed before its objects are written or deleted. So in this order, work that is under way
 //! never shows as a fault.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::{PartitionId, TopicId};
 use engine::rt::store::StoreErrorKind;
 use engine::tier::catalog::Catalog;

@@ -9,8 +9,7 @@
 //! | `confirmed` | the same, once that is final |
 //! | `clock` | nothing; a restore writes it for a moment, to learn the store's time |
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use engine::buf::Slice;
 use engine::rt::store::{Object, StoreError, StoreErrorKind};
 use engine::tier::Tier;

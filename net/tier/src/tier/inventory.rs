@@ -1,7 +1,6 @@
 //! The segments that a listing of the store shows.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use engine::ids::TopicId;
 use engine::rt::store::Object;
 use engine::tier::names::{ObjectKind, ParsedName};

@@ -1,10 +1,10 @@
 //! Does the work that partitions have queued themselves for. A partition has one job at a time.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::CoreId;
 use engine::partition::{NextUpload, Partition, ReadBound};
 use engine::rt::store::StoreErrorKind;

@@ -1,10 +1,11 @@
 //! All that one partition of the metadata topic says, and what the sweeper concludes from it. No I/O but
 //! for [`Ledger::read`].
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::Rc;
 
+use cold::BTreeMap;
 use engine::ids::{BrokerId, PartitionId, TopicId};
 use engine::tier::catalog::Catalog;
 use engine::tier::record::{MetadataRecord, RemoteSegment, SegmentId, SegmentState};

@@ -71,7 +71,7 @@ pub(super) fn leader_of(core: &TierCore, key: PartitionKey) -> Result<BrokerId, 
 
 /// Commits records of one partition, in one attempt. Returns the offset after them. After an error they may
 /// still be committed.
-pub async fn append(core: &Rc<TierCore>, records: &[MetadataRecord]) -> Result<i64, String> {
+pub(crate) async fn append(core: &Rc<TierCore>, records: &[MetadataRecord]) -> Result<i64, String> {
     let Some(id) = records.first().map(MetadataRecord::id) else { return Ok(0) };
     let of = PartitionKey { topic: id.topic_id, partition: PartitionId(id.partition) };
     let key = partition_for(core, of).await?;

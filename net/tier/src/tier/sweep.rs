@@ -3,11 +3,11 @@
 //! It runs on core 0 of the leader of each partition of that topic, so it also sees segments whose replicas
 //! are gone. The [`Ledger`] decides. An object that no record names is never deleted.
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::buf::Slice;
 use engine::ids::{LeaderEpoch, Offset};
 use engine::tier::Tier;

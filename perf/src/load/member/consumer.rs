@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use cold::Collect;
 use wire::error_code::ErrorCode;
 use wire::msg::consumer_group_heartbeat::{ConsumerGroupHeartbeatRequest, TopicPartitions};
 
@@ -60,7 +59,7 @@ impl Member {
         self.epoch = answer.member_epoch;
         let Some(assignment) = answer.assignment else { return Ok(Next::AsBefore) };
         let topics = assignment.topic_partitions.iter();
-        let now: BTreeSet<i32> = topics.flat_map(|topic| topic.partitions.to_vec()).cold_collect();
+        let now: BTreeSet<i32> = topics.flat_map(|topic| topic.partitions.to_vec()).collect();
         if now == self.partitions {
             return Ok(if now.is_empty() { Next::AsBefore } else { Next::Settled });
         }

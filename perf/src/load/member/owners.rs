@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use cold::Collect;
-
 /// The partition owners of one group, shared by all threads.
 #[derive(Debug)]
 pub(crate) struct Owners {
@@ -52,7 +50,7 @@ impl Owners {
 
     /// The number of members that own at least one partition.
     pub(super) fn members(&self) -> usize {
-        self.by_partition().filter(|owner| *owner != 0).cold_collect::<BTreeSet<_>>().len()
+        self.by_partition().filter(|owner| *owner != 0).collect::<BTreeSet<_>>().len()
     }
 
     fn places<'a>(

@@ -1,9 +1,9 @@
 //! What the controller moves replicas for, and the plan for it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::fmt;
 
-use cold::Collect;
+use cold::BTreeMap;
 use config::tier::METADATA_TOPIC;
 use engine::ids::BrokerId;
 
@@ -115,8 +115,7 @@ impl Goal {
                 && plan.skipped * 10 <= cluster.partitions.len();
         let notable =
             cluster.partitions.iter().filter(|it| it.bytes_in > 0 || it.pauses_for_copy());
-        let notable: BTreeMap<_, _> =
-            notable.map(|it| ((it.topic.clone(), it.id), it)).cold_collect();
+        let notable: BTreeMap<_, _> = notable.map(|it| ((it.topic.clone(), it.id), it)).collect();
         // Kafka's keys decide when preferred leaders return.
         let moves = plan.moves.into_iter().filter(|it| it.reason != Reason::PreferredLeader);
         let moves = moves.map(|planned| {

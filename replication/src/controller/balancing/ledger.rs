@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cold::Collect;
 use engine::ids::{BrokerId, PartitionId};
 use serde::{Deserialize, Serialize};
 use wire::record::metadata::{ConfigRecord, MetadataRecord};
@@ -85,11 +84,11 @@ impl Ledger {
             (controller.image(), controller.config().odradek_balance_bytes_per_second);
         let mut next = Self { moves, rates: BTreeMap::new() };
         let topics: BTreeSet<_> =
-            self.moves.iter().chain(&next.moves).map(|it| &*it.topic).cold_collect();
+            self.moves.iter().chain(&next.moves).map(|it| &*it.topic).collect();
         let lists = topics.into_iter().filter_map(|topic| self.list(image, &next, topic));
         let mut records: Vec<_> = lists.collect();
         let wanted = next.wanted_rates(rate);
-        for &broker in self.rates.keys().chain(wanted.keys()).cold_collect::<BTreeSet<_>>() {
+        for &broker in self.rates.keys().chain(wanted.keys()).collect::<BTreeSet<_>>() {
             let resource = ConfigResource::broker(BrokerId(broker));
             let is_ours = match image.configs().value(&resource, RATE) {
                 Some(set) => self.rates.get(&broker).is_some_and(|it| it.to_string() == set),
@@ -135,10 +134,7 @@ impl Ledger {
             }
         }
         // Rounded, so that the brokers' configuration does not change with every move.
-        written
-            .into_iter()
-            .map(|(id, sum)| (id, rate.max((2 * sum).next_power_of_two())))
-            .cold_collect()
+        written.into_iter().map(|(id, sum)| (id, rate.max((2 * sum).next_power_of_two()))).collect()
     }
 }
 
@@ -153,7 +149,7 @@ pub(super) fn rate_of(image: &Image, broker: BrokerId) -> Option<u64> {
 /// clear it then.
 fn release(controller: &Controller, broker: &ConfigResource, rate: u64) -> Option<MetadataRecord> {
     let own = controller.image().configs().get(broker)?;
-    let (config, _) = controller.config().with_dynamic(&BTreeMap::new(), own);
+    let (config, _) = controller.config().with_dynamic(&cold::BTreeMap::new(), own);
     let mut replaced = Replaced::parse(&config.odradek_moves_replaced);
     replaced.0.get_mut(RATE)?.before.take_if(|before| *before == rate.to_string())?;
     set(controller.image(), broker, Replaced::KEY, replaced.text())

@@ -15,10 +15,9 @@ mod ledger;
 mod replaced;
 mod watch;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use engine::ids::{BrokerId, PartitionId};
 
 pub use self::goal::{Goal, Planned};
@@ -139,7 +138,7 @@ impl Driver {
             tracing::warn!("the controller cannot fully {goal}{retry}: {obstacle}");
         }
         let pausing = planned.moves.iter().filter(|it| it.pauses).map(|it| &*it.planned.topic);
-        for topic in pausing.cold_collect::<BTreeSet<_>>() {
+        for topic in pausing.collect::<BTreeSet<_>>() {
             tracing::warn!(
                 topic,
                 "an internal topic has fewer replicas than min.insync.replicas, so its partitions \

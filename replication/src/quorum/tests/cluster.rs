@@ -1,8 +1,9 @@
 //! A simulated quorum of several nodes in memory: messages are delayed, lost or blocked, nodes
 //! crash and restart, and voters are added and removed. Each seed gives one history.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use cold::BTreeMap;
 
 use super::*;
 

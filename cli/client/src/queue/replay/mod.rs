@@ -7,12 +7,11 @@
 
 pub mod letter;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use cold::Collect as _;
+use cold::{BTreeMap, BTreeSet};
 use engine::batch::NewRecord;
 use operations::words::printable;
 use wire::error_code::ErrorCode;
@@ -100,7 +99,7 @@ impl Job<'_> {
             is_stopped: false,
             chunk: CHUNK,
             progress: progress_group(self.group),
-            sources: groups.starts(self.group)?.into_keys().cold_collect(),
+            sources: groups.starts(self.group)?.into_keys().collect(),
             groups,
             fetcher: Fetcher::new((self.connect)()?, Reset::Earliest),
             producers: BTreeMap::new(),
@@ -227,7 +226,7 @@ impl Replay<'_> {
         // A topic that the user may not describe looks like one that the group does not read. Its letters
         // must not be skipped for that.
         let others = wanted.keys().filter(|at| !self.sources.contains(at));
-        let others: BTreeSet<_> = others.map(|at| at.topic.as_str()).cold_collect();
+        let others: BTreeSet<_> = others.map(|at| at.topic.as_str()).collect();
         for topic in others.into_iter().filter(|_| self.args.to.is_none() || self.args.skip_missing)
         {
             if let Err(error) = self.groups.cluster().find(topic)

@@ -1,6 +1,5 @@
 //! The lag of groups, in records and in seconds.
 
-use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use client::gaps::Gaps;
 use client::groups::{self, Group, Groups};
 use client::lag::{Progress, progress};
 use client::partitions::in_short;
+use cold::BTreeMap;
 use operations::words::printable;
 use wire::msg::describe_facts::Position;
 

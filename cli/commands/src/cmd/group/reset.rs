@@ -1,6 +1,5 @@
 //! `odradek group reset`: plans new offsets, and applies them only with `--execute`.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
@@ -8,7 +7,7 @@ use client::conn::code_of;
 use client::groups::Groups;
 use client::plan_file;
 use client::reset::{Note, Offsets, Plan, Scope, Target, commit, is_inactive, plan};
-use cold::Collect as _;
+use cold::BTreeMap;
 use operations::words::count;
 use wire::error_code::ErrorCode;
 
@@ -58,7 +57,7 @@ fn targets(args: &ResetArgs, names: &[String]) -> Result<BTreeMap<String, Target
     let one =
         args.to_timestamp.map(Target::Time).map_or_else(|| args.to.target(), |it| Ok(Some(it)));
     let one = one?.context("no target was given; use for example --to-earliest; see --help")?;
-    Ok(names.iter().map(|name| (name.clone(), one.clone())).cold_collect())
+    Ok(names.iter().map(|name| (name.clone(), one.clone())).collect())
 }
 
 /// The targets that a plan file gives. It must have rows for every named group. It may also have
@@ -78,7 +77,7 @@ fn planned(path: &Path, all_groups: bool, names: &[String]) -> Result<BTreeMap<S
         None => eprintln!("odradek: {path} also has rows for {others}, which are not used"),
     }
     let of = |name: &String| Some((name.clone(), Target::These(plans.of(name)?.clone())));
-    Ok(names.iter().filter_map(of).cold_collect())
+    Ok(names.iter().filter_map(of).collect())
 }
 
 /// Rejects a group with members, because they would not continue from the new offsets.

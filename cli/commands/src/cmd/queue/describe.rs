@@ -7,7 +7,6 @@ use client::offsets::{LATEST, look_up};
 use client::partitions::TopicPartition;
 use client::queue::{share_group, state_name};
 use client::share::inspect;
-use cold::Collect as _;
 use operations::words::{count, printable};
 use serde_json::{Value, json};
 use wire::msg::share_inspect::{UnfinishedRange, state};
@@ -19,8 +18,7 @@ pub(super) fn run(queue: &Queue, as_json: bool) -> Result<()> {
     let (mut groups, mut gaps) = (Groups::of(queue.bootstrap.connect_briefly()?), Gaps::default());
     let group = share_group(&mut groups, &queue.group)?;
     let starts = selected(&mut groups, queue)?;
-    let ends =
-        look_up(groups.cluster(), &starts.keys().map(|at| (at.clone(), LATEST)).cold_collect())?;
+    let ends = look_up(groups.cluster(), &starts.keys().map(|at| (at.clone(), LATEST)).collect())?;
     let (mut partitions, mut records) = (Vec::new(), Vec::new());
     for (at, start) in &starts {
         let listed = gaps.keep(inspect::list(groups.cluster(), &queue.group, at));

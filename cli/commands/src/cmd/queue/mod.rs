@@ -4,13 +4,12 @@ mod describe;
 mod peek;
 mod replay;
 
-use std::collections::BTreeMap;
-
 use anyhow::{Result, bail};
 use client::gaps::Gaps;
 use client::groups::{self, Groups, Start};
 use client::partitions::{TopicPartition, by_topic};
 use client::queue::{Release, select, share_group};
+use cold::BTreeMap;
 use operations::words::{count, printable};
 use serde_json::json;
 

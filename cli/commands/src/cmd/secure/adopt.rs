@@ -7,7 +7,6 @@
 //! | 2 | old and new | the new | may do everything |
 //! | 3 | new | the new | are locked out |
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::time::Duration;
 
@@ -16,6 +15,7 @@ use client::cluster::Cluster;
 use client::configs::{self, Resource};
 use client::conn::Access;
 use client::facts;
+use cold::{BTreeMap, BTreeSet};
 use config::listener::{host_port, is_loopback, parse_server};
 
 use super::settings::{self, Files};

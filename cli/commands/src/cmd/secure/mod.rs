@@ -3,7 +3,6 @@
 mod adopt;
 mod settings;
 
-use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
@@ -11,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
-use cold::Collect as _;
+use cold::BTreeSet;
 use config::listener::host_port;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -68,7 +67,7 @@ fn found(dir: &Path) -> Result<(PathBuf, String)> {
 fn adopt(dir: &Path, server: &str, port: u16) -> Result<()> {
     let nodes = adopt::inspect(server, port)?;
     let first = nodes.first().context("the cluster has no broker")?;
-    let hosts: BTreeSet<&str> = nodes.iter().map(|node| &*node.host).cold_collect();
+    let hosts: BTreeSet<&str> = nodes.iter().map(|node| &*node.host).collect();
     hosts.iter().try_for_each(|host| check(host))?;
     let (dir, password) = found(dir)?;
     hosts.iter().try_for_each(|host| certify(&dir, host))?;

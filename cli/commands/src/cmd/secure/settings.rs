@@ -1,13 +1,12 @@
 //! The settings that `odradek secure` writes: for a broker, for the nodes of a cluster, and for the admin.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use cold::Collect as _;
+use cold::BTreeMap;
 use config::listener::{host_port, parse_server};
 use security::client::random_bytes;
 
@@ -125,7 +124,7 @@ fn read_all(dir: &Path) -> Result<Vec<Values>> {
         let text = config::text::decode_or_latin1(&bytes);
         let pairs = text.lines().filter_map(|line| line.split_once('='));
         let pairs = pairs.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()));
-        files.insert(path, pairs.cold_collect());
+        files.insert(path, pairs.collect());
     }
     Ok(files.into_values().collect())
 }

@@ -1,11 +1,9 @@
 //! `odradek tier status`: the tiered topics as their leaders report them, and the store as one broker sees it.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use client::facts;
 use client::times::now_ms;
-use cold::Collect as _;
+use cold::BTreeMap;
 use operations::status::tier::{Tiered, Totals, backup_failure, led, why_waiting};
 use operations::survey::Survey;
 use operations::words::{printable, size, span};
@@ -73,7 +71,7 @@ fn topics(survey: &Survey) -> Topics<'_> {
             led.iter().map(|it| it.replica.size_bytes.max(0)).fold(0, i64::saturating_add);
         (name, (Totals::of(led).unwrap_or_default(), local_bytes))
     });
-    sums.cold_collect()
+    sums.collect()
 }
 
 fn finding(kind: &str, is_problem: bool, message: String) -> TierFinding {

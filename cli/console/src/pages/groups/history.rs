@@ -1,8 +1,9 @@
 //! The lag that this user's pages have seen, for clusters that report no history of their own.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Mutex;
 
+use cold::BTreeMap;
 use wire::msg::describe_facts::LagSample;
 
 use super::lags::Lag;

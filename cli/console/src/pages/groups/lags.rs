@@ -2,7 +2,6 @@
 //! own requests elsewhere.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,7 +14,7 @@ use client::groups::{Overview, Start, coordinated};
 use client::offsets::{LATEST, look_up};
 use client::partitions::TopicPartition;
 use client::times::now_ms;
-use cold::{Collect as _, Sort as _};
+use cold::{BTreeMap, BTreeSet, Sort as _};
 use operations::status::groups::{PARTITIONS_TIMED, trend};
 use operations::survey::Survey;
 use operations::words::count;
@@ -174,7 +173,7 @@ fn list<'a>(snapshot: &'a Snapshot, access: &Access, gaps: &mut Gaps) -> Vec<Fou
     let survey = &snapshot.survey;
     let brokers = survey.cluster.nodes.iter().filter(|it| it.is_broker && !it.is_fenced);
     let mut missing: BTreeMap<_, _> =
-        brokers.map(|it| (it.id, "it does not respond".to_owned())).cold_collect();
+        brokers.map(|it| (it.id, "it does not respond".to_owned())).collect();
     let targets = missing.keys().filter(|id| !snapshot.is_silent(**id)).filter_map(|&id| {
         let has_facts = survey.facts(id).is_some_and(|it| it.has(section::GROUPS));
         Some(((id, !has_facts), survey.address(id)?))
@@ -261,8 +260,8 @@ fn add_ends(snapshot: &Snapshot, access: &Access, groups: &mut [GroupLag]) -> Re
         partition.is_some_and(|it| it.leader >= 0 && !snapshot.is_silent(it.leader))
     };
     let open = groups.iter().flat_map(|it| &it.partitions).filter(|it| it.end.is_none());
-    let open: BTreeSet<_> = open.map(|it| &it.at).filter(|at| is_led(at)).cold_collect();
-    let wanted: BTreeMap<_, _> = open.into_iter().map(|at| (at.clone(), LATEST)).cold_collect();
+    let open: BTreeSet<_> = open.map(|it| &it.at).filter(|at| is_led(at)).collect();
+    let wanted: BTreeMap<_, _> = open.into_iter().map(|at| (at.clone(), LATEST)).collect();
     if wanted.is_empty() {
         return Ok(());
     }

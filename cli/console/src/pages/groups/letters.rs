@@ -1,7 +1,6 @@
 //! The dead letters of a share group, and their replay.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::sync::{Mutex, TryLockError};
 use std::time::{Duration, Instant};
@@ -17,7 +16,7 @@ use client::partitions::TopicPartition;
 use client::queue::replay::letter::{Letter, header};
 use client::queue::replay::{Job, Report, TOPIC_KEY, progress_group, topic_of};
 use client::queue::{read, share_group};
-use cold::{Collect as _, Sort as _};
+use cold::{BTreeMap, Sort as _};
 use hyper::StatusCode;
 use maud::html;
 use operations::words::{count, some};
@@ -125,12 +124,12 @@ fn extents(groups: &mut Groups, topic: &str) -> Result<Extents> {
         let start = starts.get(&at).copied().unwrap_or(end);
         (at, start..end)
     };
-    Ok(ends.into_iter().map(extent).cold_collect())
+    Ok(ends.into_iter().map(extent).collect())
 }
 
 fn replayed(groups: &mut Groups, name: &str) -> Result<Replayed> {
     let starts = groups.starts(&progress_group(name))?.into_iter();
-    Ok(starts.filter_map(|(at, start)| Some((at, start.offset?))).cold_collect())
+    Ok(starts.filter_map(|(at, start)| Some((at, start.offset?))).collect())
 }
 
 /// The records after those that were replayed. They include the letters of other groups.

@@ -1,11 +1,10 @@
 //! The members of a group, and which of them holds it back.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use client::groups::{Group, Kind, Member};
 use client::partitions::{TopicPartition, by_topic};
-use cold::{Collect as _, Sort as _};
+use cold::{BTreeMap, Sort as _};
 use maud::html;
 use operations::status::groups::stall;
 use operations::words::{some, span};
@@ -29,7 +28,7 @@ pub(super) fn judge<'a>(
     partitions: &[PartitionLag],
 ) -> Vec<Row<'a>> {
     let facts = facts.into_iter().flat_map(|it| &it.members);
-    let facts: BTreeMap<_, _> = facts.map(|it| (it.id.as_str(), it)).cold_collect();
+    let facts: BTreeMap<_, _> = facts.map(|it| (it.id.as_str(), it)).collect();
     let find =
         |at: &TopicPartition| partitions.get(partitions.binary_search_by(|it| it.at.cmp(at)).ok()?);
     let rows = group.members.iter().map(|member| {

@@ -10,12 +10,11 @@ pub(crate) mod reset;
 pub(crate) mod show;
 pub(crate) mod stuck;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
 use client::groups::Groups;
-use cold::Sort as _;
+use cold::{BTreeMap, Sort as _};
 use maud::html;
 use wire::msg::describe_facts::LagSample;
 

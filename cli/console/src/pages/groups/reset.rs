@@ -1,13 +1,11 @@
 //! Resets the offsets of a group. The confirmation carries the offsets of the preview, so that exactly
 //! those are committed, even if the end of a partition has moved since.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result, bail, ensure};
 use client::groups::{Group, Groups, Kind};
 use client::partitions::TopicPartition;
 use client::reset::{self as planner, Note, Offsets, Scope, Target, commit, is_inactive};
-use cold::Collect as _;
+use cold::BTreeMap;
 use hyper::StatusCode;
 use maud::html;
 use operations::words::{count, some};
@@ -63,7 +61,7 @@ fn plan<'a>(request: &Request<'_>, name: &'a str) -> Result<Plan<'a>> {
     ensure!(!offsets.is_empty(), "group {name} has no offsets; name a topic to give it some");
     let with_old =
         |(at, new): (&TopicPartition, &i64)| (at.clone(), (old.get(at).map(|it| it.offset), *new));
-    let changes: Changes = offsets.iter().map(with_old).cold_collect();
+    let changes: Changes = offsets.iter().map(with_old).collect();
     if previewed.is_some_and(|previewed| previewed != changes) {
         let text = "the group's offsets have changed since the preview, or records were deleted; \
                     nothing was reset, so preview it again";
@@ -158,7 +156,7 @@ fn is_of_topic(changes: &Changes, topic: &str) -> bool {
 }
 
 fn new_offsets(changes: &Changes) -> Offsets {
-    changes.iter().map(|(at, (_, new))| (at.clone(), *new)).cold_collect()
+    changes.iter().map(|(at, (_, new))| (at.clone(), *new)).collect()
 }
 
 /// `TOPIC:PARTITION:OLD:NEW,…`. A topic's name has neither separator.

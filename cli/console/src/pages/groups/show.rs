@@ -1,6 +1,5 @@
 //! One group: its lag and where that is heading, its members and its partitions.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -10,7 +9,7 @@ use client::groups::{Group, Groups, Kind, Member};
 use client::lag::progress;
 use client::partitions::TopicPartition;
 use client::times::now_ms;
-use cold::Collect as _;
+use cold::BTreeMap;
 use hyper::StatusCode;
 use maud::html;
 use operations::survey::Survey;
@@ -175,7 +174,7 @@ fn partition_table<'a>(
 ) -> Table<'a, (&'a PartitionLag, Option<&'a Member>)> {
     let members = group.filter(|it| it.kind != Kind::Share).into_iter().flat_map(|it| &it.members);
     let owners: BTreeMap<&TopicPartition, &Member> =
-        members.flat_map(|member| member.has.iter().map(move |at| (at, member))).cold_collect();
+        members.flat_map(|member| member.has.iter().map(move |at| (at, member))).collect();
     let rows = partitions.iter().map(|it| (it, owners.get(&it.at).copied()));
     let (start, lag, owner) = match is_queue {
         true => ("Start offset", "Backlog", ""),

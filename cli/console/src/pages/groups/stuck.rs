@@ -1,7 +1,6 @@
 //! The records that a share group has delivered and not finished, and their release.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
@@ -11,7 +10,7 @@ use client::groups::{Groups, Member};
 use client::partitions::TopicPartition;
 use client::queue::{Release, select, share_group, state_name};
 use client::share::inspect;
-use cold::{Collect as _, Sort as _};
+use cold::{BTreeMap, Sort as _};
 use hyper::StatusCode;
 use maud::html;
 use operations::words::{count, some};
@@ -48,8 +47,7 @@ pub(crate) fn stuck(request: &Request<'_>, name: &str) -> Result<Response> {
         }
         found => found?,
     };
-    let members: BTreeMap<_, _> =
-        group.members.iter().map(|it| (it.id.as_str(), it)).cold_collect();
+    let members: BTreeMap<_, _> = group.members.iter().map(|it| (it.id.as_str(), it)).collect();
     let rows =
         inspect_all(request, &mut groups, name, &partitions).into_iter().map(|(at, range)| {
             let member = range.member_id.as_deref().and_then(|id| members.get(id).copied());

@@ -1,8 +1,6 @@
 //! Which core has which replicas, and how busy they keep it.
 
-use std::collections::BTreeMap;
-
-use cold::Collect as _;
+use cold::BTreeMap;
 use operations::survey::Facts;
 use wire::msg::describe_facts::{ReplicaFacts, section};
 
@@ -53,7 +51,7 @@ pub(super) fn cores<'a>(
         let has_cores = fits && is_known && count > 0;
         // An idle core is part of the picture.
         let mut by_core: BTreeMap<Option<i32>, Vec<Replica<'a>>> = match has_cores {
-            true => (0..count).map(|core| (Some(core), Vec::new())).cold_collect(),
+            true => (0..count).map(|core| (Some(core), Vec::new())).collect(),
             false => [(None, Vec::new())].into(),
         };
         for own in facts.replicas.iter().filter(|it| topic.is_none_or(|name| name == it.topic)) {

@@ -3,12 +3,13 @@
 //! A Fetch only reads forwards. To go backwards, a lane fetches from some offsets below its position,
 //! and uses the response only if it reaches the position. The distance adapts to the records' size.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 
 use anyhow::{Result, ensure};
 use client::batches::{Aborted, open_within};
 use client::fetcher::BRIEF_OPENED_BYTES_MAX;
+use cold::BTreeMap;
 use engine::batch::control::EndTxnMarker;
 use engine::batch::legacy::to_format_2;
 use engine::batch::{BatchView, Batches, Record, Records};

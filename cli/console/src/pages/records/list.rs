@@ -1,9 +1,8 @@
 //! The list of a topic's records.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use client::producer::partition_of_key;
+use cold::BTreeMap;
 use maud::{Markup, html};
 use operations::words::{size, some};
 use serde_json::{Value, json};

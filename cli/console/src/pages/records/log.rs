@@ -1,6 +1,5 @@
 //! The requests that read a topic. None of them creates it, or commits an offset.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use anyhow::{Result, bail};
@@ -9,6 +8,7 @@ use client::cluster::{Cluster, Topic};
 use client::conn::{Conn, check, code_of, is_broken};
 use client::fetcher::UNREADABLE;
 use client::offsets::{self, EARLIEST, LATEST};
+use cold::BTreeMap;
 use wire::error_code::ErrorCode;
 use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use wire::primitives::{Records, Uuid};

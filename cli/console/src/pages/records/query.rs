@@ -1,9 +1,8 @@
 //! The parameters that select records.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
+use cold::BTreeMap;
 
 use super::filter::Filter;
 use super::lane::Lane;

@@ -1,11 +1,10 @@
 //! The producers that the leaders of a topic's partitions know.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use anyhow::Result;
 use client::conn::{Conn, check_with, code_of};
-use cold::Sort as _;
+use cold::{BTreeMap, Sort as _};
 use maud::html;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_producers::{

@@ -10,9 +10,9 @@ mod range;
 mod tests;
 mod uniform;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use cold::{BTreeMap, BTreeSet};
 use wire::primitives::Uuid;
 
 /// Partitions by topic. No topic has an empty set.

@@ -3,9 +3,8 @@
 //! numbers of each topic, so that co-partitioned topics are read together.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
 
-use cold::{Collect, Sort};
+use cold::{BTreeMap, Sort};
 use wire::primitives::Uuid;
 
 use super::{MemberToAssign, Partitions};
@@ -33,7 +32,7 @@ pub(super) fn assign(
             over -= more;
             let until = next + each + more;
             if until > next {
-                dealt[at].insert(topic, (next..until).cold_collect());
+                dealt[at].insert(topic, (next..until).collect());
             }
             next = until;
         }

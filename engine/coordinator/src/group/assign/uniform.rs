@@ -2,10 +2,9 @@
 //! and keeps its previous partitions where possible. If subscriptions differ, the load is balanced
 //! as far as they allow.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use cold::Sort;
+use cold::{BTreeMap, BTreeSet, Sort};
 use wire::primitives::Uuid;
 
 use super::{MemberToAssign, Partitions};

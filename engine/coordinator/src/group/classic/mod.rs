@@ -23,9 +23,10 @@ mod store;
 mod sync;
 mod vote;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
+
+use cold::{BTreeMap, BTreeSet};
 
 pub(super) use self::join::timeouts;
 pub use self::join::{JoinRequest, Joined, JoinedMember};

@@ -1,10 +1,10 @@
 //! Writes a classic group's metadata record, restores the group from it, and acts on completed
 //! writes.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use wire::record::group::{GroupMetadataKey, GroupMetadataValue, GroupRecord, MemberMetadata};
 
 use super::join::Joined;

@@ -1,9 +1,8 @@
 //! SyncGroup: the leader sends the assignments, and each member receives its own.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use cold::Collect;
+use cold::BTreeMap;
 
 use super::{AfterStore, Caller, Classic, State};
 use crate::group::cause::RebalanceCause;
@@ -123,7 +122,7 @@ impl Classic {
     /// Stores the leader's assignments. They take effect once the record is committed.
     fn assign(&mut self, cx: &mut GroupCx<'_>, sent: Vec<(String, Vec<u8>)>) {
         let mut assignments: BTreeMap<Rc<str>, Vec<u8>> =
-            self.members.keys().map(|id| (Rc::clone(id), Vec::new())).cold_collect();
+            self.members.keys().map(|id| (Rc::clone(id), Vec::new())).collect();
         for (id, assignment) in sent {
             if let Some(place) = assignments.get_mut(&*id) {
                 *place = assignment;

@@ -1,7 +1,8 @@
 //! Selects the protocol of a generation by the members' votes.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
+
+use cold::BTreeMap;
 
 use super::{Classic, Protocols};
 

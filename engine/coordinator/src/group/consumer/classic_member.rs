@@ -8,7 +8,7 @@
 
 use std::rc::Rc;
 
-use cold::{Collect, Sort};
+use cold::Sort;
 
 use super::heartbeat::MemberIdentity;
 use super::member::{ClassicMember, Phase, Profile};
@@ -125,7 +125,7 @@ impl Consumer {
             return Err(GroupError::Rebalancing);
         }
         let assigned = current.assigned.iter();
-        let assigned = assigned.map(|(id, ids)| (*id, ids.keys().copied().cold_collect()));
+        let assigned = assigned.map(|(id, ids)| (*id, ids.keys().copied().collect()));
         let assignment = write_assignment(metadata, &by_name(cx.topics, assigned));
         let (protocol_type, protocol) = (CONSUMER.to_owned(), name.to_owned());
         self.members.get_mut(&id).expect("it was checked").sync_by = None;

@@ -1,9 +1,9 @@
 //! A member of a consumer group.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use wire::primitives::Uuid;
 
 use crate::group::Memory;

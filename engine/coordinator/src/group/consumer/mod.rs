@@ -24,10 +24,10 @@ mod subscription;
 mod target;
 mod topics;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::{BTreeMap, BTreeSet};
 use wire::primitives::Uuid;
 
 use self::heartbeat::MemberUpdate;

@@ -1,9 +1,8 @@
 //! Writes a consumer group's records, and restores the group from them.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use cold::{Collect, Sort};
+use cold::{BTreeMap, BTreeSet, Sort};
 use wire::primitives::Uuid;
 use wire::record::group::{
     AssignedPartitions, ClassicMemberMetadata, ClassicProtocol, ConsumerGroupKey,
@@ -363,7 +362,7 @@ fn assigned((topic_id, partitions): (&Uuid, &BTreeSet<i32>)) -> AssignedPartitio
 
 fn target(value: TargetAssignmentMemberValue) -> Partitions {
     let topics = value.topic_partitions.into_iter();
-    topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().cold_collect())).cold_collect()
+    topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().collect())).collect()
 }
 
 fn current_value(current: &CurrentAssignment) -> CurrentMemberAssignmentValue {
@@ -391,9 +390,9 @@ fn current_assignment(value: CurrentMemberAssignmentValue) -> CurrentAssignment 
         let topics = all.into_iter().map(|topic| {
             let since = topic.assignment_epochs.unwrap_or_default();
             let since = since.into_iter().chain(std::iter::repeat(unknown));
-            (topic.topic_id, topic.partitions.into_iter().zip(since).cold_collect())
+            (topic.topic_id, topic.partitions.into_iter().zip(since).collect())
         });
-        topics.cold_collect()
+        topics.collect()
     };
     CurrentAssignment {
         epoch: value.member_epoch,

@@ -1,8 +1,8 @@
 //! The topics that members subscribe to, by name and by regular expression.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use cold::BTreeSet;
 use wire::primitives::Uuid;
 
 use super::member::{NAME_BYTES, Profile};

@@ -1,8 +1,8 @@
 //! Computes the target assignment of a consumer group.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use cold::{BTreeMap, BTreeSet};
 use wire::primitives::Uuid;
 
 use super::member::Profile;

@@ -1,10 +1,9 @@
 //! The topic metadata that groups use, and the hash that detects changes to it.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use cold::Collect;
+use cold::BTreeMap;
 use twox_hash::XxHash3_64;
 use wire::primitives::Uuid;
 
@@ -43,7 +42,7 @@ pub(in crate::group) fn metadata_hash<'a>(
     names: impl Iterator<Item = &'a str>,
 ) -> i64 {
     let found = names.filter_map(|name| Some((name, topics.find(name)?)));
-    let by_name: BTreeMap<&str, (Uuid, i32)> = found.cold_collect();
+    let by_name: BTreeMap<&str, (Uuid, i32)> = found.collect();
     if by_name.is_empty() {
         return 0;
     }

@@ -1,10 +1,9 @@
 //! AlterShareGroupOffsets, DeleteShareGroupOffsets and DeleteGroups. All need an empty group, and
 //! no member can join until they are through.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use wire::primitives::Uuid;
 
 use super::partitions::NewPartitions;
@@ -59,7 +58,7 @@ impl Shard {
     pub(in crate::group) fn delete_share_group(&mut self, now: Now, ticket: Ticket, group: &str) {
         let has_state = self.with_share(now, group, |share, cx| {
             share.check_idle()?;
-            let topics: BTreeSet<_> = share.partitions.ids().cold_collect();
+            let topics: BTreeSet<_> = share.partitions.ids().collect();
             let has_state = !topics.is_empty();
             if has_state {
                 share.delete_state(cx, Purpose::DeleteGroup(ticket), topics);
@@ -182,7 +181,7 @@ impl Share {
             Some(_) => Err(GroupError::NoShareState),
         };
         let parts: Parts<Uuid> = names.iter().map(part).collect();
-        let topics: BTreeSet<_> = parts.iter().flatten().copied().cold_collect();
+        let topics: BTreeSet<_> = parts.iter().flatten().copied().collect();
         match topics.is_empty() {
             true => self.offsets_deleted(cx, ticket, parts, &Failures::new()),
             false => self.delete_state(cx, Purpose::DeleteOffsets(ticket, parts), topics),
@@ -202,11 +201,10 @@ impl Share {
         parts: Parts<Uuid>,
         failures: &Failures,
     ) {
-        let failed: BTreeMap<_, _> =
-            failures.iter().map(|(at, code)| (at.topic, *code)).cold_collect();
+        let failed: BTreeMap<_, _> = failures.iter().map(|(at, code)| (at.topic, *code)).collect();
         let check = |id| failed.get(&id).map_or(Ok(id), |code| Err(GroupError::ShareState(*code)));
         let parts: Parts<Uuid> = parts.into_iter().map(|part| part.and_then(check)).collect();
-        let gone: BTreeSet<_> = parts.iter().flatten().cold_collect();
+        let gone: BTreeSet<_> = parts.iter().flatten().collect();
         if self.partitions.remove(|id| gone.contains(&id)) {
             self.store.touch(Key::Partitions);
         }

@@ -4,10 +4,9 @@
 //! most, and within these rules members keep what they had. If subscriptions differ, that holds for
 //! each topic on its own.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use cold::{Collect, Sort};
+use cold::{BTreeMap, BTreeSet, Sort};
 use wire::primitives::Uuid;
 
 use crate::group::assign::{MemberToAssign, Partitions};
@@ -27,8 +26,7 @@ pub(super) fn assign(
     };
     let mut pools: Vec<(Vec<Uuid>, Vec<usize>)> = Vec::new();
     if members.iter().all(is_alike) {
-        pools
-            .push((first.topics.iter().copied().cold_collect(), (0..members.len()).cold_collect()));
+        pools.push((first.topics.iter().copied().collect(), (0..members.len()).collect()));
     } else {
         let mut readers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
         for (at, member) in members.iter().enumerate() {
@@ -72,8 +70,7 @@ fn deal(partitions: Vec<Place>, had: &[Vec<Place>]) -> Vec<Vec<Place>> {
     let sharers = had.len().div_ceil(partitions.len());
     let seats = sharers * partitions.len();
     let (quota, mut spare) = (seats / had.len(), seats % had.len());
-    let mut free: BTreeMap<Place, usize> =
-        partitions.into_iter().map(|it| (it, sharers)).cold_collect();
+    let mut free: BTreeMap<Place, usize> = partitions.into_iter().map(|it| (it, sharers)).collect();
     let mut take =
         |place: &Place| free.get_mut(place).filter(|left| **left > 0).map(|left| *left -= 1);
     // Members keep what they had: first up to the quota, and then one more while seats are spare.

@@ -1,10 +1,9 @@
 //! ShareGroupHeartbeat: a member joins, reports its subscription, and receives its assignment.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use wire::primitives::Uuid;
 
 use super::{Key, Profile, Share, ShareSettings, assign, records};
@@ -209,7 +208,7 @@ impl Share {
         let assignable = self.partitions.initialized().filter_map(|(id, name, partitions)| {
             cx.topics.name(id).map(|_| (name, (id, partitions)))
         });
-        let assignable: BTreeMap<&str, _> = assignable.cold_collect();
+        let assignable: BTreeMap<&str, _> = assignable.collect();
         // Members with equal subscriptions share one set of topic ids.
         let mut known: BTreeMap<&[Rc<str>], Rc<BTreeSet<Uuid>>> = BTreeMap::new();
         let members = self.members.iter().map(|(id, member)| {
@@ -259,7 +258,7 @@ impl Share {
     pub(super) fn has_unassigned_partitions(&self) -> bool {
         let targets = self.members.values().flat_map(|member| member.target.iter().flatten());
         let assigned: BTreeSet<_> =
-            targets.flat_map(|(topic, ids)| ids.iter().map(|id| (*topic, *id))).cold_collect();
+            targets.flat_map(|(topic, ids)| ids.iter().map(|id| (*topic, *id))).collect();
         let mut read =
             self.partitions.initialized().filter(|(_, name, _)| self.readers.contains_key(*name));
         read.any(|(topic, _, ids)| ids.iter().any(|id| !assigned.contains(&(topic, *id))))
@@ -288,7 +287,7 @@ fn changed_profile(heartbeat: &ShareHeartbeat, former: Option<&Profile>) -> Opti
 
 /// The names, sorted and without duplicates.
 pub(super) fn subscription(names: &[String]) -> Vec<Rc<str>> {
-    let names: BTreeSet<&str> = names.iter().map(String::as_str).cold_collect();
+    let names: BTreeSet<&str> = names.iter().map(String::as_str).collect();
     names.into_iter().map(Rc::from).collect()
 }
 

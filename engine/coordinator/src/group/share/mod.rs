@@ -13,10 +13,10 @@ mod partitions;
 mod records;
 mod state;
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use wire::record::group::GroupRecord;
 
 pub use self::describe::{ShareDescription, ShareMemberDescription};

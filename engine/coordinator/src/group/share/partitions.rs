@@ -3,9 +3,9 @@
 //! A partition is added before its state is created, and removed only after its state is deleted. So
 //! even after a crash, deleting the group finds all of its state.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use cold::{BTreeMap, BTreeSet};
 use wire::primitives::Uuid;
 use wire::record::group::{ShareStatePartitionsValue, ShareTopic, ShareTopicPartitions};
 

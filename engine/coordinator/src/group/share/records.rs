@@ -2,7 +2,6 @@
 
 use std::rc::Rc;
 
-use cold::Collect;
 use wire::record::group::{
     AssignedPartitions, ConsumerGroupKey, ConsumerMemberKey, GroupRecord,
     ShareCurrentAssignmentValue, ShareGroupMetadataValue, ShareMemberMetadataValue, ShareRecord,
@@ -181,8 +180,5 @@ fn listed(partitions: &Partitions) -> Vec<AssignedPartitions> {
 }
 
 fn partitions(listed: Vec<AssignedPartitions>) -> Partitions {
-    listed
-        .into_iter()
-        .map(|it| (it.topic_id, it.partitions.into_iter().cold_collect()))
-        .cold_collect()
+    listed.into_iter().map(|it| (it.topic_id, it.partitions.into_iter().collect())).collect()
 }

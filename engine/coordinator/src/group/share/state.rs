@@ -4,11 +4,10 @@
 //! list the partitions ──durable──▶ ChangeShareState ──share_state_changed──▶ update the list
 //! ```
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::Collect;
+use cold::BTreeMap;
 use wire::primitives::Uuid;
 
 use super::admin::Parts;
@@ -78,8 +77,7 @@ impl Shard {
             let Task { purpose, partitions, .. } = share.task.take()?;
             assert_eq!(partitions.len(), results.len(), "one result for each partition");
             let results = partitions.iter().zip(results);
-            let failures =
-                results.filter_map(|(at, result)| Some((*at, result.err()?))).cold_collect();
+            let failures = results.filter_map(|(at, result)| Some((*at, result.err()?))).collect();
             share.end_task(cx, purpose, &partitions, &failures)
         });
         if let Some(ticket) = to_delete.flatten() {

@@ -6,10 +6,9 @@
 //! task already. Those for which no process is left are not assigned.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use cold::{Collect, Sort};
+use cold::{BTreeMap, BTreeSet, Sort};
 
 use super::layout::SubtopologyTasks;
 use super::tasks::{OffsetSums, Role, Task, Tasks};
@@ -150,7 +149,7 @@ impl Deal {
             processes[process].members.insert((0, at));
             process_of.push(process);
         }
-        let by_load = (0..processes.len()).map(|process| (0, process)).cold_collect();
+        let by_load = (0..processes.len()).map(|process| (0, process)).collect();
         Self { dealt: vec![Tasks::new(); members.len()], process_of, processes, by_load }
     }
 
@@ -204,7 +203,7 @@ impl Deal {
                 self.by_load.remove(&least);
             }
         }
-        self.by_load = self.processes.iter().map(Process::load).zip(0..).cold_collect();
+        self.by_load = self.processes.iter().map(Process::load).zip(0..).collect();
     }
 
     /// Gives each stateful task `count` standbys. There must be more processes than that.

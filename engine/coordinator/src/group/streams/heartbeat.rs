@@ -3,7 +3,6 @@
 
 use std::rc::Rc;
 
-use cold::Collect;
 use wire::plant::Plant;
 
 use super::member::{CurrentAssignment, Held, HeldTasks, MEMBER_BYTES, Member, Phase};
@@ -99,7 +98,7 @@ impl Streams {
             return Ok(StreamsOutcome::left(&heartbeat));
         }
         let settings = cx.topics.streams_settings(cx.name);
-        let owned: Option<Owned> = heartbeat.owned.as_ref().map(|it| unlisted(it).cold_collect());
+        let owned: Option<Owned> = heartbeat.owned.as_ref().map(|it| unlisted(it).collect());
         if !heartbeat.joins() {
             self.check_epoch(&id, heartbeat.epoch, owned.as_ref())?;
             self.check_tasks(cx, &id, owned.as_ref())?;
@@ -169,7 +168,7 @@ impl Streams {
             roles(&member.current.assigned).map(|(task, role)| (task.clone(), Held::new(role, 0)));
         let current = CurrentAssignment {
             epoch: LEFT_FOR_A_WHILE,
-            assigned: kept.cold_collect(),
+            assigned: kept.collect(),
             revoking: HeldTasks::new(),
             ..member.current
         };

@@ -1,10 +1,9 @@
 //! Derives the number of tasks, and the partition counts of the internal topics, from a topology
 //! and the source topics.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use wire::record::group::streams::{CopartitionGroup, Subtopology, TopicInfo};
 
 use super::status::{Status, StatusCode, summary};
@@ -57,7 +56,7 @@ impl Layout {
     ) -> Result<Self, Status> {
         let all = &topology.subtopologies;
         let sources = all.iter().flat_map(|it| &it.source_topics).map(String::as_str);
-        let absent: BTreeSet<_> = sources.filter(|topic| existing(topic).is_none()).cold_collect();
+        let absent: BTreeSet<_> = sources.filter(|topic| existing(topic).is_none()).collect();
         if !absent.is_empty() {
             let detail = format!("Source topics {} are missing.", summary(absent.into_iter()));
             return Err(Status { code: StatusCode::MissingSourceTopics, detail });
@@ -118,7 +117,7 @@ pub(super) fn repartition_counts(
     let all = &topology.subtopologies;
     let read = || all.iter().flat_map(|it| &it.repartition_source_topics);
     let fixed = read().filter(|topic| topic.partitions > 0);
-    let mut counts: Counts<'_> = fixed.map(|it| (it.name.as_str(), it.partitions)).cold_collect();
+    let mut counts: Counts<'_> = fixed.map(|it| (it.name.as_str(), it.partitions)).collect();
     let mut readers: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     // The subtopologies to visit: the round of Kafka's loop that would reach each, and its index.
     let mut queue = BTreeSet::new();
@@ -165,12 +164,10 @@ fn copartition<'a>(
 ) -> Result<(), Status> {
     let counted = |topic: &'a str| (topic, count_of(topic, existing, counts));
     let sources = picked(&subtopology.source_topics, &group.source_topics);
-    let sources: Counts<'_> = sources.map(|topic| counted(topic)).cold_collect();
+    let sources: Counts<'_> = sources.map(|topic| counted(topic)).collect();
     let own = || picked(&subtopology.repartition_source_topics, &group.repartition_source_topics);
-    let fixed: Counts<'_> = own()
-        .filter(|topic| topic.partitions > 0)
-        .map(|it| (&*it.name, it.partitions))
-        .cold_collect();
+    let fixed: Counts<'_> =
+        own().filter(|topic| topic.partitions > 0).map(|it| (&*it.name, it.partitions)).collect();
     let deciding = if sources.is_empty() { &fixed } else { &sources };
     let largest = || own().map(|topic| counted(&topic.name).1).max();
     let Some(count) = deciding.values().copied().next().or_else(largest) else { return Ok(()) };

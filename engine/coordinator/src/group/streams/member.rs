@@ -1,9 +1,9 @@
 //! A member of a streams group.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use wire::record::group::streams::StreamsGroupMemberMetadataValue;
 
 use super::tasks::{OffsetSums, Role, Task, Tasks};

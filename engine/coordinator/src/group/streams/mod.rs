@@ -24,10 +24,10 @@ mod target;
 mod tasks;
 mod topology;
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use wire::record::group::GroupRecord;
 use wire::record::group::streams::StreamsGroupMetadataValue;
 

@@ -1,9 +1,8 @@
 //! Writes a streams group's records, and restores the group from them.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use cold::{Collect, Sort};
+use cold::{BTreeSet, Sort};
 use wire::record::group::streams::{
     HeldTasks as StoredTasks, StreamsGroupCurrentMemberAssignmentValue, StreamsRecord, TaskIds,
 };
@@ -96,7 +95,7 @@ impl Streams {
 
     /// The tombstones of the empty group, and of former members whose own are not durable yet.
     pub(super) fn all_tombstones(&self, group: &str) -> Vec<GroupRecord> {
-        let mut keys: BTreeSet<_> = self.store.unwritten().cloned().cold_collect();
+        let mut keys: BTreeSet<_> = self.store.unwritten().cloned().collect();
         keys.retain(|key| !matches!(key, Key::Topology | Key::Group | Key::Target));
         let members = keys.iter().rev().map(|key| self.record(group, key));
         let own = [
@@ -135,7 +134,7 @@ impl Streams {
             StreamsRecord::TargetOf(key, value) => {
                 if let Some(id) = self.loaded_member(&key, value.is_some(), memory) {
                     let member = self.member_mut(&id);
-                    member.target = value.map(|lists| unlisted(&lists).cold_collect());
+                    member.target = value.map(|lists| unlisted(&lists).collect());
                     member.weigh(&id);
                 }
             }
@@ -169,8 +168,7 @@ impl Streams {
             let is_replaced = instance.is_some_and(|it| self.instances.get(it) != Some(id));
             !member.has_profile || self.topology.is_none() || is_replaced
         };
-        let mut gone: BTreeSet<_> =
-            self.members.iter().filter(is_broken).map(|it| it.0).cold_collect();
+        let mut gone: BTreeSet<_> = self.members.iter().filter(is_broken).map(|it| it.0).collect();
         for (task, holders) in &self.holders {
             let active = holders.iter().filter(|(_, role)| *role == Role::Active).map(|it| &it.0);
             let newest =

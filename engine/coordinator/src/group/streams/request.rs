@@ -1,6 +1,6 @@
 //! A StreamsGroupHeartbeat request, and the checks that need no group.
 
-use cold::{Collect, Sort};
+use cold::Sort;
 use wire::record::group::streams::{Endpoint, KeyValue};
 
 use super::member::StreamsProfile;
@@ -137,5 +137,5 @@ pub(super) fn offset_sums(offsets: Vec<TaskOffset>) -> OffsetSums {
     let sum = |it: TaskOffset| {
         (Task { subtopology: it.subtopology.into(), partition: it.partition }, it.offset)
     };
-    offsets.into_iter().map(sum).cold_collect()
+    offsets.into_iter().map(sum).collect()
 }

@@ -1,8 +1,8 @@
 //! Tasks, and the roles in which members hold them.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use cold::{BTreeMap, BTreeSet};
 use wire::record::group::streams::{StreamsGroupTargetAssignmentMemberValue, TaskIds};
 
 /// Active, standby and warm-up tasks, as requests, responses and records list them.

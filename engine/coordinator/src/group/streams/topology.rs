@@ -1,9 +1,8 @@
 //! A group's topology: validation, and lookups by subtopology and topic.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use cold::Sort;
+use cold::{BTreeMap, BTreeSet, Sort};
 use wire::record::group::streams::{StreamsGroupTopologyValue, Subtopology, TopicInfo};
 
 use super::layout;

@@ -8,7 +8,7 @@
 //!
 //! A failure prints the seed that reproduces it.
 
-use std::collections::BTreeSet;
+use cold::BTreeSet;
 
 use super::consumers::{first, next};
 use super::*;

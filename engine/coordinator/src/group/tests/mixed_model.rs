@@ -10,7 +10,7 @@
 //!
 //! A failure prints the seed that reproduces it.
 
-use std::collections::BTreeSet;
+use cold::BTreeSet;
 
 use super::commits::{Commits, FLEETING};
 use super::consumers::{first, next};

@@ -14,11 +14,12 @@ mod shares;
 mod streams;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use wire::primitives::Uuid;
 use wire::record::group::GroupRecord;
 

@@ -8,8 +8,6 @@
 //!
 //! A failure prints the seed that reproduces it.
 
-use std::collections::btree_map::Entry as MapEntry;
-
 use super::commits::Commits;
 use super::*;
 use crate::testing::{Choices, for_seeds};
@@ -205,15 +203,15 @@ impl Run {
                 let owner =
                     self.clients[which].instance.clone().unwrap_or_else(|| joined.member.clone());
                 for partition in synced.assignment {
-                    match self.owners.entry((joined.generation, partition)) {
-                        MapEntry::Vacant(free) => drop(free.insert(owner.clone())),
-                        MapEntry::Occupied(taken) => assert_eq!(
-                            *taken.get(),
-                            owner,
-                            "generation {} partition {partition}",
-                            joined.generation
-                        ),
-                    }
+                    let first = self
+                        .owners
+                        .entry((joined.generation, partition))
+                        .or_insert_with(|| owner.clone());
+                    assert_eq!(
+                        *first, owner,
+                        "generation {} partition {partition}",
+                        joined.generation
+                    );
                 }
                 self.clients[which].phase = Phase::Member(joined);
             }

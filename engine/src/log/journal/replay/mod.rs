@@ -11,11 +11,11 @@
 mod read;
 mod segments;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use cold::BTreeMap;
 use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use wire::primitives::Uuid;

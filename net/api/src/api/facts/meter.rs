@@ -4,10 +4,11 @@
 //! request is enough, and the paths of Produce and Fetch do no extra work.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use coordinator::group::Shard;
 use engine::ids::BrokerId;
 use engine::partition::Partition;

@@ -1,10 +1,10 @@
 //! The long poll of a share fetch.
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::CoreId;
 use engine::rt::Instant;
 use futures_util::future::{Either, select};

@@ -1,9 +1,9 @@
 //! The health of one core's replicas, as `broker::availability` keeps it.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cold::{BTreeMap, BTreeSet};
 use engine::rt::Instant;
 use replication::backoff::Backoff;
 use replication::controller::recovery::Integrity;

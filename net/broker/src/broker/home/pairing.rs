@@ -38,7 +38,7 @@ const LEAD_MAX: usize = 2;
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use cold::BTreeSet;
 
     use super::*;
 

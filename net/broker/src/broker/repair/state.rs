@@ -1,11 +1,11 @@
 //! The state of one core's scrubs and repairs. `broker::repair` carries them out.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use cold::{BTreeMap, BTreeSet};
 use engine::ids::Offset;
 use engine::log::dir::LogDir;
 use engine::partition::Partition;
@@ -113,7 +113,7 @@ impl Repairs {
 }
 
 impl Unfinished {
-    pub fn new(now: Instant) -> Self {
+    pub(crate) fn new(now: Instant) -> Self {
         let (logged, error) = (Vec::new(), None);
         Self {
             began: now,

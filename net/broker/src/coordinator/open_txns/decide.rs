@@ -9,8 +9,7 @@
 //! | anything else, or nothing | aborted in its own epoch, as `kafka-transactions --abort` does |
 //! | Ongoing, in two phases (KIP-939) | it stays open: an external transaction manager decides |
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use engine::ids::{ProducerEpoch, ProducerId};
 use replication::cores::PartitionKey;
 

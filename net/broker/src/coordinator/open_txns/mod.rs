@@ -6,10 +6,9 @@
 
 mod decide;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use cold::join_all;
+use cold::{BTreeMap, BTreeSet, join_all};
 use engine::batch::control::EndTxnMarker;
 use engine::batch::records::Records;
 use engine::batch::{BatchOptions, BatchView};

@@ -1,12 +1,13 @@
 //! Requests 83 to 87 to a share coordinator on another broker, which may be Kafka.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use coordinator::share_state::{
     DeliveryState, Operation, StateRange, Stored, TopicPartition, normalized,
 };
 use engine::ids::BrokerId;
+use futures_util::future::LocalBoxFuture;
 use wire::error_code::ErrorCode;
 use wire::list::List;
 use wire::msg::{
@@ -46,25 +47,27 @@ macro_rules! found {
 }
 
 /// Sends operations, which are all of one kind, in one request.
-pub(super) async fn send(
+pub(super) fn send(
     core: &CoordinatorCore,
     broker: BrokerId,
     call: ShareStateCall,
-) -> StateOutcomes {
-    let request = Request { core, broker, call: &call };
-    let found = match call.parts.first() {
-        None => return Vec::new(),
-        Some((_, _, Operation::Initialize(_))) => request.initialize().await,
-        Some((_, _, Operation::Read { .. })) => request.read().await,
-        Some((_, _, Operation::Write(_))) => request.write().await,
-        Some((_, _, Operation::Delete)) => request.delete().await,
-        Some((_, _, Operation::Summary)) => request.summary().await,
-    };
-    let outcome = |(_, of, _): &(i32, TopicPartition, Operation)| {
-        let found = found.as_ref().map_err(Failure::clone)?.get(of).cloned();
-        found.unwrap_or_else(|| Err(unavailable("its response leaves the partition out")))
-    };
-    call.parts.iter().map(outcome).collect()
+) -> LocalBoxFuture<'_, StateOutcomes> {
+    Box::pin(async move {
+        let request = Request { core, broker, call: &call };
+        let found = match call.parts.first() {
+            None => return Vec::new(),
+            Some((_, _, Operation::Initialize(_))) => request.initialize().await,
+            Some((_, _, Operation::Read { .. })) => request.read().await,
+            Some((_, _, Operation::Write(_))) => request.write().await,
+            Some((_, _, Operation::Delete)) => request.delete().await,
+            Some((_, _, Operation::Summary)) => request.summary().await,
+        };
+        let outcome = |(_, of, _): &(i32, TopicPartition, Operation)| {
+            let found = found.as_ref().map_err(Failure::clone)?.get(of).cloned();
+            found.unwrap_or_else(|| Err(unavailable("its response leaves the partition out")))
+        };
+        call.parts.iter().map(outcome).collect()
+    })
 }
 
 struct Request<'a> {

@@ -5,13 +5,13 @@
 
 mod append;
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use cold::join_all;
+use cold::{BTreeMap, join_all};
 use coordinator::host::TxnEnd;
 use coordinator::txn::{Marker, MarkerOutcome, WriteMarkers};
 use engine::ids::{CoreId, PartitionId};
+use futures_util::future::LocalBoxFuture;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
 use wire::plant::Plant;
@@ -26,42 +26,45 @@ type Slot = (usize, usize);
 
 /// Writes the markers, and returns the outcome of each in each partition. `None` if the broker does
 /// not respond.
-pub(super) async fn send(
+pub(super) fn send(
     core: &Rc<CoordinatorCore>,
     request: WriteMarkers,
-) -> Option<Vec<Vec<MarkerOutcome>>> {
-    if request.broker != core.node.id.0 {
-        return remote::write_markers(core, &request).await;
-    }
-    let image = core.image();
-    let mut by_core = BTreeMap::<CoreId, (Vec<Slot>, Vec<MarkerPart>)>::new();
-    let later = |marker: &Marker| vec![MarkerOutcome::Later; marker.partitions.len()];
-    let mut outcomes: Vec<_> = request.markers.iter().map(later).collect();
-    for (at, marker) in request.markers.iter().enumerate() {
-        for (nth, (topic, partition)) in marker.partitions.iter().enumerate() {
-            let topic = image.topics().named(topic).map(|topic| topic.id);
-            let key = topic.map(|topic| PartitionKey { topic, partition: PartitionId(*partition) });
-            let home = key.and_then(|key| Some((key, core.partitions.home(key)?)));
-            let Some((key, home)) = home else { continue };
-            let (slots, parts) = by_core.entry(home.core).or_default();
-            if nth == 1 && core.rt.planted(Plant::LostMarkers) {
-                outcomes[at][nth] = MarkerOutcome::Written;
-                continue;
+) -> LocalBoxFuture<'_, Option<Vec<Vec<MarkerOutcome>>>> {
+    Box::pin(async move {
+        if request.broker != core.node.id.0 {
+            return remote::write_markers(core, &request).await;
+        }
+        let image = core.image();
+        let mut by_core = BTreeMap::<CoreId, (Vec<Slot>, Vec<MarkerPart>)>::new();
+        let later = |marker: &Marker| vec![MarkerOutcome::Later; marker.partitions.len()];
+        let mut outcomes: Vec<_> = request.markers.iter().map(later).collect();
+        for (at, marker) in request.markers.iter().enumerate() {
+            for (nth, (topic, partition)) in marker.partitions.iter().enumerate() {
+                let topic = image.topics().named(topic).map(|topic| topic.id);
+                let key =
+                    topic.map(|topic| PartitionKey { topic, partition: PartitionId(*partition) });
+                let home = key.and_then(|key| Some((key, core.partitions.home(key)?)));
+                let Some((key, home)) = home else { continue };
+                let (slots, parts) = by_core.entry(home.core).or_default();
+                if nth == 1 && core.rt.planted(Plant::LostMarkers) {
+                    outcomes[at][nth] = MarkerOutcome::Written;
+                    continue;
+                }
+                slots.push((at, nth));
+                parts.push(MarkerPart { key, end: end_of(marker) });
             }
-            slots.push((at, nth));
-            parts.push(MarkerPart { key, end: end_of(marker) });
         }
-    }
-    let calls = by_core.into_iter().map(|(id, (slots, parts))| {
-        let call = core.call(id, MarkPartitions(parts));
-        async move { (slots, call.await) }
-    });
-    for (slots, response) in join_all(calls).await {
-        for ((at, nth), result) in slots.into_iter().zip(response.into_iter().flatten()) {
-            outcomes[at][nth] = outcome(result);
+        let calls = by_core.into_iter().map(|(id, (slots, parts))| {
+            let call = core.call(id, MarkPartitions(parts));
+            async move { (slots, call.await) }
+        });
+        for (slots, response) in join_all(calls).await {
+            for ((at, nth), result) in slots.into_iter().zip(response.into_iter().flatten()) {
+                outcomes[at][nth] = outcome(result);
+            }
         }
-    }
-    Some(outcomes)
+        Some(outcomes)
+    })
 }
 
 fn end_of(marker: &Marker) -> TxnEnd {

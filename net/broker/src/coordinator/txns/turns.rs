@@ -4,9 +4,9 @@
 //! later batches must wait too, or their sequence numbers would be out of order.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use cold::BTreeMap;
 use futures_channel::oneshot;
 
 /// For each producer id, the last position in its queue, and a signal for when that append is done.

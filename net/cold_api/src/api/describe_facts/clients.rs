@@ -1,8 +1,6 @@
 //! The section `clients`: the open connections, grouped by client.
 
-use std::collections::BTreeMap;
-
-use cold::Sort;
+use cold::{BTreeMap, Sort};
 use wire::msg::describe_facts::ClientFacts;
 
 use super::{Room, number, shortened};

@@ -1,8 +1,6 @@
 //! The section `cluster`: this node's copy of the metadata, which a controller's listener serves too.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use cold::Sort;
+use cold::{BTreeMap, BTreeSet, Sort};
 use engine::ids::{BrokerId, PartitionId};
 use replication::controller::leave::is_gone;
 use replication::controller::notes::Note;

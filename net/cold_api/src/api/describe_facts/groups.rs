@@ -1,7 +1,6 @@
 //! The section `groups`: the commits and members of the groups that one core coordinates.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use coordinator::group::Shard;
 use coordinator::host::Now;
 use wire::msg::describe_facts::{CommitFacts, GroupFacts, MemberFacts};

@@ -11,13 +11,12 @@ mod groups;
 mod past;
 mod replicas;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cold::{Collect, Sort, join_all};
+use cold::{BTreeMap, BTreeSet, Sort, join_all};
 use engine::ids::BrokerId;
 use engine::rt::Instant;
 use futures_util::future::{Either, join, join3, select};
@@ -48,7 +47,7 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
     let may_alter = cx.may(Operation::Alter, ResourceKind::Cluster, CLUSTER);
     let sections = request.sections & section::ALL & !if may_alter { 0 } else { section::CLIENTS };
     let wants = |section: i32| sections & section != 0;
-    let topics: Arc<BTreeSet<String>> = Arc::new(request.topics.into_iter().cold_collect());
+    let topics: Arc<BTreeSet<String>> = Arc::new(request.topics.into_iter().collect());
     let listed = listed_elements(&cx.image(), cx.core.node.id, sections, &topics);
     let elements = listed + topics.len() + request.positions.len();
     let expected = if wants(section::GROUPS) { GROUP_ELEMENTS } else { 0 };

@@ -1,9 +1,8 @@
 //! What one core knows of its replicas: the sections `dirs` and `replicas`, and the ages of records.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use cold::{Collect, join_all};
+use cold::{BTreeMap, BTreeSet, join_all};
 use engine::ids::{BrokerId, CoreId, Offset, PartitionId};
 use engine::log::dir::LogDir;
 use engine::partition::{Partition, TierStatus, UploadHold};
@@ -60,7 +59,7 @@ pub(super) async fn describe(
         let name = &*image.topics().get(of_topic[0].0.topic)?.name;
         (wanted.is_empty() || wanted.contains(name)).then_some((name, of_topic))
     });
-    let named: BTreeMap<_, _> = named.cold_collect();
+    let named: BTreeMap<_, _> = named.collect();
     let in_order = named.into_iter().flat_map(|(name, all)| all.iter().map(move |it| (name, it)));
     for (at, (topic, (key, owned))) in in_order.enumerate() {
         if at % PARTITIONS_A_TURN == PARTITIONS_A_TURN - 1 {

@@ -1,9 +1,8 @@
 //! The high watermarks of partitions, from their leaders on this and on other brokers.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use coordinator::share_state::TopicPartition;
 use engine::ids::LeaderEpoch;
 use engine::partition::{OffsetQuery, ReadBound};
@@ -31,7 +30,7 @@ pub(super) async fn high_watermarks(
     let (own, others) = join(local(cx, &own), leaders.high_watermarks(keys)).await;
     let ends = own.into_iter().chain(others);
     ends.map(|(key, end)| (TopicPartition { topic: key.topic.0, partition: key.partition.0 }, end))
-        .cold_collect()
+        .collect()
 }
 
 async fn local(cx: &Cx, keys: &[PartitionKey]) -> Vec<(PartitionKey, i64)> {

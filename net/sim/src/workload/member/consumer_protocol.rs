@@ -1,7 +1,6 @@
 //! Encodes the subscriptions and assignments of a classic group in the format of Kafka's consumers.
 
-use std::collections::BTreeSet;
-
+use cold::BTreeSet;
 use wire::cursor::Cursor;
 use wire::error::DecodeError;
 

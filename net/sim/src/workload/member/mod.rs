@@ -20,11 +20,10 @@ mod offsets;
 mod settle;
 mod streams;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 
@@ -225,7 +224,7 @@ impl Member {
     }
 
     fn give_up_all(&mut self) {
-        let all = self.has.keys().copied().cold_collect();
+        let all = self.has.keys().copied().collect();
         self.give_up(&all);
     }
 

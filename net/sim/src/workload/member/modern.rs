@@ -1,10 +1,9 @@
 //! A member that uses the KIP-848 protocol: the broker assigns, and a member must confirm that it
 //! revoked a partition before another member gets it.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cold::Collect;
+use cold::BTreeSet;
 use wire::error_code::ErrorCode;
 use wire::msg::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
@@ -142,8 +141,8 @@ impl Member {
             self.commit_some(topic).await;
         }
         // If the commit got the member fenced, it has no partitions left.
-        let all: BTreeSet<i32> = self.has.keys().copied().cold_collect();
-        self.give_up(&all.difference(&self.modern.target).copied().cold_collect());
+        let all: BTreeSet<i32> = self.has.keys().copied().collect();
+        self.give_up(&all.difference(&self.modern.target).copied().collect());
         self.modern.gives_up_at = None;
         self.modern.tells_owned = true;
     }

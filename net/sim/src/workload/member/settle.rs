@@ -2,11 +2,10 @@
 //! all partitions.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::Sort;
+use cold::{BTreeMap, Sort};
 use futures_util::future::join_all;
 
 use super::{Member, Protocol};

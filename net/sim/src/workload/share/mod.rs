@@ -6,10 +6,10 @@ mod membership;
 mod requests;
 mod session;
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use wire::primitives::Uuid;
 
 use self::membership::Membership;

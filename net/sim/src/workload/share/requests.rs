@@ -1,7 +1,6 @@
 //! Encodes ShareFetch and ShareAcknowledge, and decodes their responses to one form.
 
-use std::collections::BTreeMap;
-
+use cold::BTreeMap;
 use engine::batch::Scratch;
 use wire::error_code::ErrorCode;
 use wire::msg::share_acknowledge::{

@@ -1,9 +1,8 @@
 //! A share consumer's session on one broker: it fetches and acknowledges, and notes both in the history.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use engine::ids::BrokerId;
 use wire::error_code::ErrorCode;
 
@@ -43,9 +42,8 @@ impl Consumer {
             return self.client.lost(why).await;
         }
         let assigned = self.membership.assigned.iter().copied();
-        let wanted: BTreeSet<i32> = assigned
-            .filter(|it| self.client.have_one_leader(first, self.place(*it)))
-            .cold_collect();
+        let wanted: BTreeSet<i32> =
+            assigned.filter(|it| self.client.have_one_leader(first, self.place(*it))).collect();
         let node = self.client.routes.to;
         let mut session = self.sessions.remove(&node).unwrap_or_else(|| Session {
             number: self.client.scene.number(),
@@ -56,7 +54,7 @@ impl Consumer {
         let added = wanted.difference(&session.partitions);
         let mut request = Request {
             epoch: session.epoch,
-            partitions: added.map(|partition| (*partition, Vec::new())).cold_collect(),
+            partitions: added.map(|partition| (*partition, Vec::new())).collect(),
             forgotten: session.partitions.difference(&wanted).copied().collect(),
         };
         session.partitions = wanted;
@@ -117,7 +115,7 @@ impl Consumer {
         let partitions = session.partitions.iter().chain(request.partitions.keys());
         let place = |partition| Place { topic: self.topic, partition };
         let epochs = partitions.map(|it| (*it, deliveries.epoch_min(broker_of(node), place(*it))));
-        Pending { node, sent, epochs: epochs.cold_collect(), finished }
+        Pending { node, sent, epochs: epochs.collect(), finished }
     }
 
     /// Notes the outcome of a request, and keeps the session if it continues.
@@ -201,7 +199,7 @@ impl Consumer {
             }
         }
         let records = batches.as_ref()?.iter().flat_map(|it| (it.base..).zip(&it.records));
-        let records: BTreeMap<_, _> = records.cold_collect();
+        let records: BTreeMap<_, _> = records.collect();
         for range in acquired {
             for offset in range.first_offset..=range.last_offset {
                 let missing = || format!("offset {offset} is acquired, but not in the response");

@@ -1,8 +1,8 @@
 //! A record of what each transaction wrote, and of its outcome.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 
+use cold::BTreeMap;
 use wire::primitives::Uuid;
 
 /// All transactions of a run. Each record's value is the number of its transaction.

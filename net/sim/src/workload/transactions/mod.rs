@@ -11,10 +11,10 @@
 mod ledger;
 mod read;
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
 use engine::compress::Codecs;
 use engine::ids::{ProducerEpoch, ProducerId};

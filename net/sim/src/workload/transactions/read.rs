@@ -1,9 +1,8 @@
 //! Reads committed records as Kafka's consumers do: the client filters out aborted transactions.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cold::Collect;
+use cold::{BTreeMap, BTreeSet};
 use engine::batch::{Batches, Records as RecordsOf};
 use wire::cursor::Cursor;
 use wire::error::DecodeError;
@@ -132,7 +131,7 @@ fn committed(part: &PartitionData<'_>, from: i64) -> Result<Part, String> {
     };
     let aborted = part.aborted_transactions.iter().flat_map(|all| all.iter());
     let mut to_come: BTreeSet<(i64, i64)> =
-        aborted.map(|txn| (txn.first_offset, txn.producer_id)).cold_collect();
+        aborted.map(|txn| (txn.first_offset, txn.producer_id)).collect();
     let aborted = to_come.clone();
     let (mut open, mut seen, mut next) = (BTreeSet::new(), Vec::new(), from);
     for batch in &mut Batches::new(bytes) {

@@ -1,8 +1,8 @@
 //! Tests of directories on which a node must not start: it gives the reason, and changes nothing.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use cold::BTreeMap;
 use engine::batch::header::Batches;
 use engine::ids::BrokerId;
 use engine::rt::{FileLock, Rt};

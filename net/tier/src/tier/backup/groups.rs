@@ -1,8 +1,6 @@
 //! Reads the offsets of all groups, as a client would: their coordinators may be Apache Kafka's.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use cold::{Collect, Sort};
+use cold::{BTreeMap, BTreeSet, Sort};
 use engine::ids::{BrokerId, LeaderEpoch};
 use replication::image::Image;
 use wire::error_code::ErrorCode;
@@ -35,7 +33,7 @@ pub(super) async fn gather(
     let (mut groups, mut failure) = (BTreeMap::new(), None);
     let partitions =
         image.topics().named(CONSUMER_OFFSETS).into_iter().flat_map(|it| it.partitions());
-    for leader in partitions.map(|(_, it)| it.leader).cold_collect::<BTreeSet<_>>() {
+    for leader in partitions.map(|(_, it)| it.leader).collect::<BTreeSet<_>>() {
         let Some(broker) = leader else {
             failure = Some(format!("a partition of {CONSUMER_OFFSETS} has no leader"));
             continue;

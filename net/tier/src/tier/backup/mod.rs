@@ -3,11 +3,11 @@
 
 mod groups;
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use config::{Config, TopicConfig};
 use engine::ids::{BrokerId, PartitionId, TopicId};
 use engine::rt::Instant;

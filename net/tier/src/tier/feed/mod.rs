@@ -4,11 +4,11 @@
 mod subscribers;
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::partition::CatalogUpdate;
 use futures_util::StreamExt;
 use futures_util::future::{Either, select};

@@ -1,9 +1,9 @@
 //! The replicas that want the records of one partition of the metadata topic, and how far each has got.
 //! A state machine without I/O.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
+use cold::BTreeMap;
 use engine::ids::{PartitionId, TopicId};
 use engine::partition::{CatalogUpdate, Subscription};
 use engine::tier::catalog::Position;

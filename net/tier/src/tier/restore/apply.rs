@@ -1,8 +1,8 @@
 //! Carries out a [`Plan`].
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::{BrokerId, PartitionId, TopicId};
 use engine::tier::record::{MetadataRecord, RemoteSegment, SegmentId, SegmentState};
 use futures_util::{StreamExt, TryStreamExt, stream};

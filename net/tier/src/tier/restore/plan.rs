@@ -1,8 +1,6 @@
 //! Decides what a restore creates. It changes nothing, and reports what will be missing.
 
-use std::collections::BTreeMap;
-
-use cold::Collect;
+use cold::BTreeMap;
 use config::{Config, TopicConfig};
 use engine::ids::TopicId;
 use engine::tier::record::SegmentId;
@@ -82,7 +80,7 @@ pub(super) fn choose_topics(
     with_unlisted: bool,
     report: &Report,
 ) -> Vec<BackupTopic> {
-    let mut stored: BTreeMap<_, _> = inventory.topics.iter().cold_collect();
+    let mut stored: BTreeMap<_, _> = inventory.topics.iter().collect();
     // By name, each with the latest time at which it existed. Only manifests count for that, because the
     // other writes of an interrupted upload may land after the topic is deleted.
     let mut chosen = BTreeMap::new();
@@ -324,7 +322,7 @@ pub(super) fn cut_offsets(
     topics: &[Topic],
     report: &Report,
 ) -> Vec<BackupGroup> {
-    let topics: BTreeMap<_, _> = topics.iter().map(|it| (it.new.topic_id, it)).cold_collect();
+    let topics: BTreeMap<_, _> = topics.iter().map(|it| (it.new.topic_id, it)).collect();
     for group in &mut groups {
         let (mut cut, mut example) = (0, None);
         group.offsets.retain_mut(|it| {

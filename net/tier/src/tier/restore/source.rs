@@ -1,9 +1,9 @@
 //! The cluster that is restored: which one it is, whether it has stopped, and how it hands its objects over.
 //! The [fence](crate::tier::fence) is the other side of that.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::TopicId;
 use replication::controller::restore::Restore;
 use wire::record::backup::phase;

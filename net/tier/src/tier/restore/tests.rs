@@ -1,8 +1,8 @@
 //! The decisions of a restore.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
+use cold::BTreeMap;
 use config::Config;
 use engine::ids::TopicId;
 use engine::log::RemoteStart;

@@ -1,6 +1,6 @@
 //! The assignor `sticky`, as members see it.
 
-use std::collections::BTreeSet;
+use cold::BTreeSet;
 
 use super::*;
 use crate::group::streams::TaskOffset;

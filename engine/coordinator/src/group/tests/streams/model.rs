@@ -1,8 +1,7 @@
 //! Random histories of a streams group: members come and go, responses are lost, appends fail, and
 //! the coordinator crashes.
 
-use std::collections::BTreeSet;
-
+use cold::BTreeSet;
 use wire::plant::Plant;
 
 use super::*;

@@ -1,7 +1,6 @@
 //! The records of streams groups: their order, and what a load makes of them.
 
-use std::collections::BTreeSet;
-
+use cold::BTreeSet;
 use wire::record::group::streams::StreamsRecord;
 
 use super::*;

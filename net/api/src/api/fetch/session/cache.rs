@@ -6,9 +6,9 @@
 //! The total number of partitions in a core's sessions is limited as well. A client without a
 //! session lists every partition in each request.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cold::{BTreeMap, BTreeSet};
 use engine::ids::CoreId;
 use engine::rt::Instant;
 

@@ -19,10 +19,10 @@
 
 pub mod owner;
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use cold::BTreeMap;
 use engine::ids::CoreId;
 use futures_util::future::join_all;
 

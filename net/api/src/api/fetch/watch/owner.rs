@@ -4,12 +4,12 @@
 //! sends the notices of all watches.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Wake, Waker};
 
+use cold::BTreeMap;
 use engine::ids::LeaderEpoch;
 use engine::partition::{Partition, ReadBound, ReadableFuture};
 use futures_util::FutureExt;

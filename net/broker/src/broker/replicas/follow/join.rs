@@ -4,10 +4,10 @@
 //! moved to tiered storage. The join runs in a task of its own, so the store never delays a fetcher.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::log::RemoteStart;
 use engine::partition::Partition;

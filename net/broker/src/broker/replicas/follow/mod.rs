@@ -25,9 +25,9 @@ mod logs;
 mod request;
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use cold::BTreeMap;
 use engine::ids::BrokerId;
 use engine::partition::{FollowerSpec, Partition};
 use engine::rt::Instant;
@@ -78,7 +78,7 @@ struct FetcherTask {
 
 impl Followed {
     /// Starts fetching a partition from its leader in the metadata (`registered`), if it has one.
-    pub fn follow(
+    pub(crate) fn follow(
         &self,
         core: &Rc<BrokerCore>,
         key: PartitionKey,
@@ -113,7 +113,7 @@ impl Followed {
     }
 
     /// Stops fetching a partition.
-    pub fn forget(&self, core: &Core, key: PartitionKey) {
+    pub(crate) fn forget(&self, core: &Core, key: PartitionKey) {
         for fetcher in self.fetchers.borrow().values() {
             fetcher.handle(core.rt.now(), Event::Unfollow(key));
         }
