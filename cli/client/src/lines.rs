@@ -148,11 +148,13 @@ fn push(producer: &mut Producer, pace: Pace<'_>, line: Line<'_>) -> Result<()> {
     producer.push(pace.partition, &record)
 }
 
+type PushLine<'a> = dyn FnMut(&mut Producer, u64, &[u8]) -> Result<()> + 'a;
+
 fn push_lines(
     input: Box<dyn BufRead + Send>,
     producer: &mut Producer,
     pace: Pace<'_>,
-    push_line: &mut dyn FnMut(&mut Producer, u64, &[u8]) -> Result<()>,
+    push_line: &mut PushLine<'_>,
 ) -> Result<()> {
     let lines = lines(input);
     let mut shown = Instant::now();

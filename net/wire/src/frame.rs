@@ -69,9 +69,10 @@ mod tests {
         let received = b"\0\0\0\x02hi\0\0\0\x05hel";
         let (mut at, mut frames) = (0, Vec::new());
         let needed = loop {
-            match next(&received[at..], 1024).unwrap() {
+            let rest = received.get(at..).unwrap();
+            match next(rest, 1024).unwrap() {
                 Frame::Whole { body, total } => {
-                    frames.push(&received[at..][body]);
+                    frames.push(rest.get(body).unwrap());
                     at += total;
                 }
                 Frame::Partial { missing } => break missing,

@@ -23,6 +23,12 @@ struct PerCore<P> {
     parts: Parts<P>,
 }
 
+impl<P> Default for Scatter<P> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl<P> Scatter<P> {
     pub fn new() -> Self {
         Self { cores: Parts::new() }

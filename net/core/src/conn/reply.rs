@@ -128,6 +128,10 @@ impl Response {
         self.encoded.len()
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
     /// The response's bytes in order, without copying any. Each call counts the long slices as sent
     /// once more, which decides when they switch to zero-copy sends (`Slice::lend`).
     pub fn pieces(&self) -> impl Iterator<Item = Outgoing<'_>> {
@@ -168,6 +172,10 @@ impl Records {
     /// Bytes of all slices.
     pub fn len(&self) -> usize {
         self.slices.iter().map(|slice| slice.len()).sum()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
     }
 
     /// Bytes of cache that the slices keep in memory.

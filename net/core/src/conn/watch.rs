@@ -157,7 +157,7 @@ struct Sending {
 }
 
 impl Watch {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             activity: Cell::new(Activity::Paused),
             quiet_ticks: Cell::new(0),

@@ -77,6 +77,10 @@ impl Sessions {
         self.by_id.len()
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
     /// Opens a session for a full fetch that has been served. Returns its id, or `None` if there is
     /// no room.
     pub fn open(
