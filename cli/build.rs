@@ -52,7 +52,7 @@ fn is_for_packages() -> bool {
     out.ancestors().nth(3).is_some_and(|profile| profile.ends_with("dist"))
 }
 
-/// A package names its very commit, even one that has changed only the manual.
+/// A package's version names the exact commit, so a commit that changes only the manual must renew it too.
 fn watch_head() {
     let branch = git(&["symbolic-ref", "-q", "HEAD"]);
     for name in ["HEAD", "logs/HEAD", "reftable"].into_iter().chain(branch.as_deref()) {

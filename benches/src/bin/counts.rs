@@ -84,7 +84,7 @@ fn check() -> Result<bool, Failure> {
     if any(Verdict::Better) {
         println!("{BETTER}");
     }
-    // What has no tolerance does not depend on the tools.
+    // A count with a limit of 0 %, such as that of the dependencies, is the same with every compiler and CPU.
     Ok(!comparisons.iter().any(|it| it.verdict().fails(same_tools || it.limit_percent == 0)))
 }
 

@@ -19,8 +19,9 @@
 //!    charge and the hostile-input tests. Broker listeners serve the API, unless `on(Controllers)`
 //!    or `on(Both)` says otherwise; `forwarded(ByDispatcher)` makes brokers forward it. The
 //!    dispatcher checks a permission on the cluster before the handler runs, and builds the error
-//!    response in `reject.rs`: add a line there. `net/src/tests/permissions/kafka.rs` lists the
-//!    permissions that Kafka demands, and a test compares every row with it.
+//!    response in `net/cold_api/src/api/reject.rs`: add a line there.
+//!    `net/src/tests/permissions/kafka.rs` lists the permissions that Kafka demands, and a test
+//!    compares every row with it.
 //! 4. Errors of the engine and the controller are mapped to Kafka's codes in
 //!    [`crate::error_codes`], and only there.
 //!
@@ -30,7 +31,8 @@
 //!
 //! **Where it runs.** A handler runs on the connection's core. Work on a partition's owner core is
 //! a call: plain data in [`crate::calls`], with a row in its table, which the handler's file serves
-//! with `impl Serve for Xxx`. Group all partitions of one core into one call. Metadata changes go
+//! with `impl Serve for Xxx`, or in `net/cold_api` with `impl Serve<ApiCore, ColdApis> for Xxx`.
+//! Group all partitions of one core into one call. Metadata changes go
 //! to core 0 with [`Cx::change`], one call per controller operation ([`crate::calls::metadata`]);
 //! see `create_topics`. [`Cx::topic_id`], [`Cx::home`] and [`Scatter`](scatter::Scatter) group
 //! partitions by owner core; see `produce` and `list_offsets`.
