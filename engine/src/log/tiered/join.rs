@@ -1,6 +1,6 @@
 //! Replaces a log by an empty one that continues the segments in the object store.
 //!
-//! The new log needs several files, and the old ones must go. So the [note](super::note) gets all that the
+//! The new log needs several files, and the old ones must go. So the [note] gets all that the
 //! new log begins with, in one atomic step. After a crash, the next start finishes the rest from it.
 
 use std::path::Path;

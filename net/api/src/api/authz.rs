@@ -1,6 +1,6 @@
 //! Authorization of requests: all calls to the authorizer are here.
 //!
-//! The dispatcher checks permissions on the cluster ([`gate`](super::gate)). Those on topics, groups and
+//! The dispatcher checks permissions on the cluster (`gate` in `net/cold_api`). Those on topics, groups and
 //! transactional ids are checked for each resource: a denied one gets its own error code, and the rest of
 //! the request is served.
 

@@ -99,7 +99,7 @@ pub struct Row {
     /// The permission that a principal needs.
     permission: Permission,
     /// Whether the dispatcher may have to forward or reject the request on a broker listener
-    /// ([`gate`]). Precomputed, because every Produce and Fetch checks it.
+    /// (`gate` in `net/cold_api`). Precomputed, because every Produce and Fetch checks it.
     is_gated: bool,
     /// Memory that the handler may use besides the request's buffer. It is reserved while the handler runs.
     pub(crate) budget_bytes: usize,

@@ -1,7 +1,7 @@
 //! Whether this cluster may change the store. Of a cluster and its restored copy, at most one may.
 //!
 //! The copy waits until the operator confirms it. The original learns of the copy by a marker in its
-//! [folder](super::folder), for which it needs no conditional write:
+//! [folder], for which it needs no conditional write:
 //!
 //! ```text
 //! a broker:    writes `alive` ─ finds no `restored` ─ may upload and delete for two periods

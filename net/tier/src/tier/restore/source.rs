@@ -1,5 +1,5 @@
 //! The cluster that is restored: which one it is, whether it has stopped, and how it hands its objects over.
-//! The [fence](crate::tier::fence) is the other side of that.
+//! The [fence] is the other side of that.
 
 use std::time::Duration;
 
