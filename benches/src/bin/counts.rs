@@ -84,7 +84,7 @@ fn check() -> Result<bool, Failure> {
     if any(Verdict::Better) {
         println!("{BETTER}");
     }
-    // A count with a limit of 0 %, such as that of the dependencies, is the same with every compiler and CPU.
+    // The number of dependencies (limit 0 %) does not vary with the compiler or CPU, so a rise always fails.
     Ok(!comparisons.iter().any(|it| it.verdict().fails(same_tools || it.limit_percent == 0)))
 }
 
