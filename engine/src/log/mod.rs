@@ -21,6 +21,7 @@
 //! | it moves to another core | `handover` |
 //! | its directory | `dir`, `relocate`, `names`, `site`, `text` (formats of small files) |
 //! | what all logs of one core share | `cx`, `segment_lru`, `open_files` |
+//! | a bug is noticed | `invariants` |
 //! | damage is found and repaired | `scrub`, `repair` |
 //!
 //! There are four locks, taken in this order: `rewrite_lock` while compaction or a repair rewrites
@@ -42,6 +43,7 @@ mod epochs;
 mod flush;
 pub(crate) mod handover;
 mod idle;
+mod invariants;
 pub mod journal;
 mod names;
 mod open;

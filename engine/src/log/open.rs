@@ -168,6 +168,7 @@ impl Log {
         cx.metrics.set_aside_bytes.add(report.cut_bytes);
         let reread = found.reread.clone();
         let log = assemble(site, spec, found, marks).await?;
+        log.check_segments("recovery")?;
         log.renew_note(noted_local_start).await;
         if named_start > Some(log.log_start()) {
             log.lower_start_file(log.log_start()).await?;

@@ -82,6 +82,7 @@ impl Log {
             // In the same step, so that no checkpoint records `offset` as the log start offset.
             self.continue_from(history);
         }
+        self.check_segments("a restart at another offset")?;
         for segment in &old {
             self.site.cx.cold.forget(segment.uid);
             self.forget_oldest(segment);

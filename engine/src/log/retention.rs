@@ -123,6 +123,7 @@ impl Log {
         // Open the file now, so that readers can still use it after the rename.
         segment.pin(&self.site.cx);
         segment.file(&self.site.cx).await?;
+        self.check_removable(segment)?;
         self.segments.remove(segment);
         self.forget_oldest(segment);
         Ok(())

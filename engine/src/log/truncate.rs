@@ -198,6 +198,7 @@ impl Log {
             self.save_indexes(segment).await;
             let appender = self.make_appender(segment, end).await?;
             self.switch_to(segment, appender, end);
+            self.check_segments("a truncation")?;
             self.rebuild_producers(end).await?;
             self.note_change();
             self.save_epochs().await;

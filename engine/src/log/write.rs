@@ -99,24 +99,34 @@ impl Log {
             Tail::None | Tail::Zeros | Tail::Aside => {}
         }
         self.site.cx.metrics.set_aside_bytes.add(report.cut_bytes);
-        self.appender().was_cut();
+        self.appender().was_cut(end)?;
         *self.leftover.borrow_mut() = None;
         Ok(())
     }
 
     /// Appends one batch, for which [`Log::prepare`] made room. `trail` has the payload's CRC
     /// values, if they are known.
+    ///
+    /// # Errors
+    /// If the batch does not continue the log, or no room was made. Either fails the log.
     pub(crate) fn append(
         &self,
         head: &[u8; HEADER_BYTES],
         payload: &[u8],
         trail: Option<&CrcTrail>,
-    ) {
+    ) -> Result<(), LogError> {
         let header = BatchHeader::decode(head).expect("whoever appends built it");
-        let (segment, appender) = (self.active(), self.appender());
-        let position = appender.end();
-        appender.append(head);
-        appender.append(payload);
+        let (segment, appender, log_end) = {
+            let state = self.state.borrow();
+            (Rc::clone(&state.active), Rc::clone(&state.appender), state.log_end)
+        };
+        let base = header.base_offset.0;
+        if base < log_end {
+            return Err(self.violated(&format_args!(
+                "a batch at offset {base} would be appended below the log end offset {log_end}"
+            )));
+        }
+        let position = appender.append(head, payload)?;
         segment.note_bytes(position, head);
         match (position + head.len() as u64, trail) {
             (position, Some(trail)) => segment.note_summed(position, payload, trail),
@@ -125,7 +135,8 @@ impl Log {
         segment.note_batch(&header, position, self.config().index_interval_bytes);
         let mut state = self.state.borrow_mut();
         state.log_end = header.next_offset().0;
-        state.epochs.assign(header.leader_epoch.0, header.base_offset.0);
+        state.epochs.assign(header.leader_epoch.0, base);
+        Ok(())
     }
 
     /// Allows the appends since the last commit to be written to the device.
@@ -186,7 +197,11 @@ impl Log {
                 return Err(self.fail(&format!("cannot trim a segment: {error}")));
             }
             let base = self.log_end();
-            assert!(base > old.base || old.size() == 0, "a segment is begun behind the one before");
+            if base <= old.base && old.size() > 0 {
+                let old = old.base;
+                let what = format!("a segment at offset {base} would follow the one at {old}");
+                return Err(self.violated(&what));
+            }
             // Wait until the previous roll's indexes and snapshot are written, so that at most one segment has
             // unsaved ones.
             let files = self.side_files_lock.lock_owned().await;
@@ -220,7 +235,7 @@ impl Log {
             if self.is_tiered() {
                 self.site.cx.tier_due.push(self.site.topic_id, PartitionId(self.site.partition));
             }
-            Ok(())
+            self.check_segments("a roll")
         })
     }
 

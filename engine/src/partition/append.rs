@@ -19,7 +19,7 @@ use crate::batch::validate::{
 };
 use crate::buf::Slice;
 use crate::compress::{Codec, Compression};
-use crate::error::AppendError;
+use crate::error::{AppendError, LogError};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::Load;
 use crate::producer::{AppendPlan, AppendedBatch, PlanRules, ProducerError, Step};
@@ -163,7 +163,7 @@ impl Partition {
                 if !self.log.prepare_now(admitted.load()) {
                     return None;
                 }
-                Ok(self.put(records, admitted, options.origin))
+                self.put(records, admitted, options.origin)
             }
         };
         Some(self.end_append(appends, appended))
@@ -186,7 +186,7 @@ impl Partition {
         if self.leader()?.epoch != admitted.epoch {
             return Err(AppendError::NotLeader);
         }
-        Ok(self.put(records, *admitted, options.origin))
+        self.put(records, *admitted, options.origin)
     }
 
     fn end_append(
@@ -222,9 +222,14 @@ impl Partition {
     }
 
     /// Appends admitted batches to a log that is prepared for them.
-    fn put(&self, records: &Slice, admitted: Admitted, origin: Origin) -> Appended {
+    fn put(
+        &self,
+        records: &Slice,
+        admitted: Admitted,
+        origin: Origin,
+    ) -> Result<Appended, AppendError> {
         let Admitted { epoch, validated, placed, plan } = admitted;
-        self.write(records, &validated, &placed, origin, plan);
+        self.write(records, &validated, &placed, origin, plan)?;
         if placed[0].attributes.is_control() && placed[0].has_producer() {
             self.txn_checks.end(&placed[0]);
         }
@@ -234,14 +239,14 @@ impl Partition {
         }
         let last = placed.last().expect("validation passes at least one batch");
         let append_time = last.attributes.timestamp_type() == TimestampType::LogAppendTime;
-        Appended {
+        Ok(Appended {
             first: placed[0].base_offset,
             last: last.last_offset(),
             log_append_time_ms: if append_time { last.max_timestamp } else { -1 },
             log_start: Offset(self.log.log_start()),
             duplicate: false,
             epoch,
-        }
+        })
     }
 
     fn leader_for(&self, options: &AppendOptions) -> Result<Leadership, AppendError> {
@@ -367,7 +372,7 @@ impl Partition {
         placed: &[BatchHeader],
         origin: Origin,
         plan: AppendPlan,
-    ) {
+    ) -> Result<(), LogError> {
         let unfinished = Unfinished::begin(&self.log, "an append");
         let as_is = matches!(origin, Origin::Controller | Origin::Replica);
         let mut count = 0;
@@ -377,12 +382,13 @@ impl Partition {
                 false => Placement::At(header.base_offset, header.leader_epoch),
             };
             let (head, payload) = batch.pieces(records, placement);
-            self.log.append(&head, payload, batch.trail());
+            self.log.append(&head, payload, batch.trail())?;
             count += u64::try_from(header.records_count).unwrap_or(0);
         }
         self.log.commit(count);
         self.log.producers_applied(plan);
         unfinished.done();
+        Ok(())
     }
 
     fn duplicate_result(&self, known: &AppendedBatch, epoch: LeaderEpoch) -> Appended {

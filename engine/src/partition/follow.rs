@@ -141,7 +141,7 @@ impl Partition {
             self.log.prepare(self.check_continues(together)?).await?;
             // The role may have changed while we waited.
             self.check_following(epoch)?;
-            gapped_end = self.write_replicated(records, together).or(gapped_end);
+            gapped_end = self.write_replicated(records, together)?.or(gapped_end);
             rest = behind;
         }
         Ok(gapped_end)
@@ -172,13 +172,17 @@ impl Partition {
     }
 
     /// Appends batches for which the log is prepared, as one append. Returns as `append_replicated`.
-    fn write_replicated(&self, records: &Slice, batches: &[AppendBatch]) -> Option<Offset> {
+    fn write_replicated(
+        &self,
+        records: &Slice,
+        batches: &[AppendBatch],
+    ) -> Result<Option<Offset>, LogError> {
         let unfinished = Unfinished::begin(&self.log, "an append");
         let (mut count, mut gapped_end) = (0, None);
         for batch in batches {
             let (head, payload) = batch.pieces(records, Placement::AsIs);
             let expected = Offset(self.log.log_end());
-            self.log.append(&head, payload, batch.trail());
+            self.log.append(&head, payload, batch.trail())?;
             let range = batch.source_range().expect("a replica's batches are stored as they came");
             let view = BatchView::decode(&records[range]).expect("validated");
             self.log.replayed(&view);
@@ -189,7 +193,7 @@ impl Partition {
         }
         self.log.commit(count);
         unfinished.done();
-        gapped_end
+        Ok(gapped_end)
     }
 
     /// Adopts the high watermark and log start offset of a leader whose log matches this one.

@@ -151,9 +151,7 @@ impl Partition {
              {high_watermark}, durable {durable}, synced {}, log end {}",
             offsets.last_stable, offsets.synced, offsets.log_end
         );
-        if cfg!(debug_assertions) {
-            panic!("{}: {reason}", self.name());
-        }
-        self.fail(&reason);
+        self.log.violated(&reason);
+        self.end_role();
     }
 }

@@ -209,6 +209,14 @@ impl Rt {
         }
     }
 
+    /// Tells the simulator that an invariant of the engine is violated. A node survives that, so a run would
+    /// not fail otherwise.
+    pub(crate) fn report_violation(&self, message: &str) {
+        if let RtForm::Sim(core) = &self.0 {
+            core.witness()(&TaskPanicked { name: sim::INVARIANT, message: message.to_owned() });
+        }
+    }
+
     /// Yields if this core has not polled its sockets and disks for more than 500 µs, and otherwise
     /// returns immediately. Every loop that can stay ready calls it per request or per 64 KiB of
     /// work. In the simulator every call is a scheduling point.

@@ -4,8 +4,10 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::positions::Disorder;
 use super::{
-    Appender, Growth, NO_GROWTH_AHEAD, PARTIAL_WHILE_BUSY, State, WRITES_MAX, WriteInFlight,
+    Appender, Growing, Growth, NO_GROWTH_AHEAD, PARTIAL_WHILE_BUSY, State, WRITES_MAX,
+    WriteInFlight,
 };
 use crate::buf::BLOCK;
 use crate::error::{LogError, is_out_of_files};
@@ -30,7 +32,8 @@ impl Appender {
     /// `O_DSYNC` write worthwhile.
     pub(in crate::log) fn is_awaited(&self) -> bool {
         let state = self.state.borrow();
-        let bytes = state.committed().saturating_sub(state.journaling.max(state.submitted));
+        let at = &state.positions;
+        let bytes = at.committed().saturating_sub(at.journaling().max(at.submitted()));
         self.policy.get().sync_at_once && bytes >= THROUGH_MIN
     }
 
@@ -45,15 +48,21 @@ impl Appender {
             Some(first) => (Rc::clone(first), true),
             None => (Rc::clone(state.open.as_ref()?), false),
         };
-        let (end, new_bytes) = (chunk.end(), chunk.end().saturating_sub(state.submitted));
-        let from = chunk.start().max(state.submitted - state.submitted % BLOCK as u64);
+        let (submitted, committed) = (state.positions.submitted(), state.positions.committed());
+        let (end, new_bytes) = (chunk.end(), chunk.end().saturating_sub(submitted));
+        let from = chunk.start().max(submitted - submitted % BLOCK as u64);
         let flying_end = state.in_flight.last().filter(|f| !f.done).map_or(0, |f| f.padded_end);
         let busy = state.in_flight.iter().any(|flight| !flight.done);
         if from < flying_end
-            || end > state.committed()
+            || end > committed
             || new_bytes == 0
             || (!is_full && busy && new_bytes < PARTIAL_WHILE_BUSY)
         {
+            return None;
+        }
+        if let Err(disorder) = state.positions.note_submitted(end) {
+            drop(state);
+            self.violated(&disorder);
             return None;
         }
         if is_full {
@@ -69,21 +78,20 @@ impl Appender {
             false => self.cx.rt.copied(chunk.bytes_from(from)),
         };
         // Only large writes use `O_DSYNC`; small ones share a later sync.
-        if state.committed() - state.submitted >= THROUGH_MIN {
-            state.through_wanted = state.committed();
+        if committed - submitted >= THROUGH_MIN {
+            state.through.wanted = committed;
         }
         // `O_DSYNC` does not cover earlier writes, so use it only if none of them still needs a
         // sync.
         let through = may_go_through
-            && state.submitted < state.through_wanted
+            && submitted < state.through.wanted
             && self.policy.get().sync_at_once
-            && end > state.journaling
-            && state.submitted <= state.synced.max(state.through);
+            && end > state.positions.journaling()
+            && submitted <= state.positions.synced().max(state.through.submitted);
         if through {
-            state.through = end;
+            state.through.submitted = end;
         }
         state.stride = (state.stride * 3 + new_bytes) / 4;
-        state.submitted = end;
         state.in_flight.push(WriteInFlight {
             start: from,
             end,
@@ -101,57 +109,66 @@ impl Appender {
             self.fail_io("write failed", &error);
             return;
         }
-        {
-            let mut state = self.state.borrow_mut();
-            if state.failed.is_some() {
-                return;
-            }
-            let state = &mut *state;
-            if let Some(flight) = state.in_flight.iter_mut().find(|f| f.start == start && !f.done) {
-                flight.done = true;
-            }
-            let before = state.written;
-            let landed = state.in_flight.iter().take_while(|flight| flight.done).count();
-            let mut durable = state.synced;
-            for flight in state.in_flight.drain(..landed) {
-                state.written = state.written.max(flight.end);
-                self.tail.mark_written(&flight.chunk, flight.end);
-                if flight.through {
-                    durable = flight.end;
-                }
-            }
-            if durable > state.synced {
-                state.note_synced_alone(durable);
-            }
-            let written = state.offset_at(state.written, state.progress.written);
-            state.progress.written = written.max(state.progress.synced);
-            self.cx.dirty.remove(state.written - before);
+        if self.state.borrow().failed.is_none() {
+            self.advanced(self.complete_write(start));
         }
-        self.moved.wake_all();
-        (self.on_progress)();
+    }
+
+    /// Marks a write as done, and moves the positions past the writes that are done in a row.
+    fn complete_write(&self, start: u64) -> Result<(), Disorder> {
+        let state = &mut *self.state.borrow_mut();
+        if let Some(flight) = state.in_flight.iter_mut().find(|f| f.start == start && !f.done) {
+            flight.done = true;
+        }
+        let landed = state.in_flight.iter().take_while(|flight| flight.done).count();
+        let mut durable = state.positions.synced();
+        for flight in state.in_flight.drain(..landed) {
+            let before = state.positions.written();
+            state.positions.note_written(flight.end)?;
+            self.cx.dirty.remove(flight.end - before);
+            self.tail.mark_written(&flight.chunk, flight.end);
+            if flight.through {
+                durable = flight.end;
+            }
+        }
+        match durable > state.positions.synced() {
+            true => state.note_synced_alone(durable),
+            false => Ok(()),
+        }
+    }
+
+    /// Notifies the waiters after a step of the positions, or fails the log if the step was out of order.
+    pub(super) fn advanced(&self, step: Result<(), Disorder>) {
+        match step {
+            Ok(()) => {
+                self.moved.wake_all();
+                (self.on_progress)();
+            }
+            Err(disorder) => drop(self.violated(&disorder)),
+        }
     }
 
     /// The position that a sync would cover, if one should start now. Writes in flight are covered
     /// by a later sync.
     pub(in crate::log) fn next_sync(&self) -> Option<u64> {
         let mut state = self.state.borrow_mut();
-        let unsynced = state.written - state.synced;
+        let unsynced = state.positions.written() - state.positions.synced();
         if state.failed.is_some() || unsynced == 0 {
             return None;
         }
         let policy = self.policy.get();
-        let due = state.sync_to > state.synced
+        let due = state.sync_to > state.positions.synced()
             || (state.needs_sync()
                 && (policy.sync_at_once
                     || unsynced >= policy.unsynced_bytes
-                    || state.unsynced_records >= policy.unsynced_records
+                    || state.unsynced.records >= policy.unsynced_records
                     || self.sync_deadline(&state).is_some_and(|at| at <= self.cx.rt.now())));
         if !due {
             return None;
         }
-        state.sync_began = Some(self.cx.rt.now());
-        state.unsynced_records = 0;
-        Some(state.written)
+        state.unsynced.sync_began = Some(self.cx.rt.now());
+        state.unsynced.records = 0;
+        Some(state.positions.written())
     }
 
     /// The time at which the flush policy requires a sync, if there is unsynced data.
@@ -164,7 +181,7 @@ impl Appender {
     }
 
     fn sync_deadline(&self, state: &State) -> Option<Instant> {
-        state.unsynced_since.map(|since| since + self.policy.get().unsynced_for)
+        state.unsynced.since.map(|since| since + self.policy.get().unsynced_for)
     }
 
     /// Handles the completion of a sync that covered everything below `covered`.
@@ -173,19 +190,18 @@ impl Appender {
             self.fail_io("sync failed", &error);
             return;
         }
-        {
+        let step = {
             let mut state = self.state.borrow_mut();
-            let began = state.sync_began.take();
-            if state.failed.is_some() || covered <= state.synced {
+            let began = state.unsynced.sync_began.take();
+            if state.failed.is_some() || covered <= state.positions.synced() {
                 return;
             }
-            state.note_synced(covered);
             // The bytes that this sync does not cover are hardly older than the sync itself, so measure their
             // age from its start.
-            state.unsynced_since = began.filter(|_| state.end > covered);
-        }
-        self.moved.wake_all();
-        (self.on_progress)();
+            state.unsynced.since = began.filter(|_| state.positions.end() > covered);
+            state.positions.note_synced(covered)
+        };
+        self.advanced(step);
     }
 
     /// Handles the completion of a sync shared by many logs, which covered this log below
@@ -195,12 +211,16 @@ impl Appender {
             self.fail_io("sync failed", error);
             return;
         }
-        {
+        let step = {
             let mut state = self.state.borrow_mut();
-            if state.failed.is_some() || covered <= state.synced {
+            if state.failed.is_some() || covered <= state.positions.synced() {
                 return;
             }
-            state.note_synced_alone(covered);
+            state.note_synced_alone(covered)
+        };
+        if let Err(disorder) = step {
+            self.violated(&disorder);
+            return;
         }
         self.moved.wake_all();
         self.work.raise();
@@ -210,15 +230,15 @@ impl Appender {
     /// How far to grow the file, if an append waits for space or soon will.
     pub(in crate::log) fn next_growth(&self) -> Option<Growth> {
         let mut state = self.state.borrow_mut();
-        if state.failed.is_some() || state.grow_error.is_some() {
+        if state.failed.is_some() || state.space.growing.has_failed() {
             return None;
         }
         // Grow even while the log is closing, because the close may wait for an append that waits
         // for space.
         let now = self.cx.rt.now();
-        let ahead = state.no_growth_ahead_until.is_none_or(|until| until <= now);
+        let ahead = state.space.no_growth_ahead_until.is_none_or(|until| until <= now);
         let growth = state.wanted_growth().filter(|growth| growth.need > 0 || ahead)?;
-        state.growing = true;
+        state.space.growing = Growing::InFlight;
         Some(growth)
     }
 
@@ -226,28 +246,29 @@ impl Appender {
     pub(in crate::log) fn grew(&self, growth: Growth, result: io::Result<u64>) {
         {
             let mut state = self.state.borrow_mut();
-            state.growing = false;
+            state.space.growing = Growing::Idle;
             match result {
                 Ok(length) => {
-                    state.allocated = state.allocated.max(length);
+                    state.positions.note_grown(length);
                     // A later append may need more space than this growth provided.
-                    if state.grow_to <= state.allocated {
-                        state.grow_to = 0;
+                    if state.space.grow_to <= state.positions.allocated() {
+                        state.space.grow_to = 0;
                     }
                 }
                 Err(error) if crate::error::is_full(&error) => {
                     if growth.need > 0 {
                         let log = Arc::clone(&self.log);
                         self.cx.metrics.disk_full.inc();
-                        state.grow_error = Some(Box::new(LogError::DiskFull { log }));
+                        state.space.growing = Growing::Failed(Box::new(LogError::DiskFull { log }));
                     }
-                    state.no_growth_ahead_until = Some(self.cx.rt.now() + NO_GROWTH_AHEAD);
+                    state.space.no_growth_ahead_until = Some(self.cx.rt.now() + NO_GROWTH_AHEAD);
                 }
                 // Treat running out of file descriptors like a full disk: no data has been accepted
                 // that could be lost.
                 Err(error) if is_out_of_files(&error) => {
                     let path = self.segment.path(FileKind::Log);
-                    state.grow_error = Some(Box::new(LogError::io("open", &path, &error)));
+                    state.space.growing =
+                        Growing::Failed(Box::new(LogError::io("open", &path, &error)));
                 }
                 Err(error) => {
                     drop(state);

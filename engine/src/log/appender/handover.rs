@@ -17,22 +17,27 @@ impl Appender {
     /// The end of the file, or `None` unless everything is synced and no write or growth is pending.
     pub(in crate::log) fn file_end(&self) -> Option<FileEnd> {
         let state = self.state.borrow();
-        if !state.is_quiet() || state.growing || state.continues {
+        if !state.is_quiet() || state.space.growing.is_in_flight() || state.space.continues {
             return None;
         }
-        let inside = usize::try_from(state.end % BLOCK as u64).expect("less than a block");
+        let inside =
+            usize::try_from(state.positions.end() % BLOCK as u64).expect("less than a block");
         let last_block = match inside {
             0 => Vec::new(),
             _ => {
                 let chunk = state.open.as_ref().or(state.last.as_ref())?;
-                chunk.bytes_from(state.end - inside as u64)[..inside].to_vec()
+                chunk.bytes_from(state.positions.end() - inside as u64)[..inside].to_vec()
             }
         };
-        Some(FileEnd { allocated: state.allocated, last_block, cut_unsynced: state.cut_unsynced })
+        Some(FileEnd {
+            allocated: state.positions.allocated(),
+            last_block,
+            cut_unsynced: state.space.cut_unsynced,
+        })
     }
 
     /// Continues with [`FileEnd::cut_unsynced`] of another core's appender.
     pub(in crate::log) fn set_cut_unsynced(&self, cut_unsynced: bool) {
-        self.state.borrow_mut().cut_unsynced = cut_unsynced;
+        self.state.borrow_mut().space.cut_unsynced = cut_unsynced;
     }
 }

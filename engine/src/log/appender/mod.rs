@@ -1,12 +1,8 @@
 //! Turns appends to one segment file into device writes and syncs.
 //!
 //! Appends copy their bytes into the open chunk. A separate task ([`super::flush`]) writes chunks
-//! to the device, at most [`WRITES_MAX`] at a time, and syncs them. Three positions only ever
-//! increase:
-//!
-//! ```text
-//!   synced ≤ written ≤ end          bytes; written and synced are prefixes of completed writes
-//! ```
+//! to the device, at most [`WRITES_MAX`] at a time, and syncs them. [`positions`] tracks how far the
+//! bytes have come.
 //!
 //! - A full chunk is written whole. A partly filled chunk is written when the device is idle, from
 //!   a copy padded with zeros to whole blocks. Its incomplete last block is written again with the
@@ -28,11 +24,13 @@
 
 mod device;
 pub(super) mod handover;
+mod positions;
 mod state;
 mod tee;
 mod write_cache;
 
 use std::cell::{Cell, RefCell};
+use std::fmt::Display;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -42,7 +40,7 @@ use wire::plant::Plant;
 
 pub(super) use self::device::Write;
 pub(super) use self::state::Growth;
-use self::state::{Mark, State, WriteInFlight};
+use self::state::{Growing, State, WriteInFlight};
 pub(super) use self::write_cache::CommitTimes;
 use super::journal::JournalSlot;
 use super::segment::Segment;
@@ -156,16 +154,16 @@ impl Appender {
 
     /// The position after the last appended byte.
     pub(crate) fn end(&self) -> u64 {
-        self.state.borrow().end
+        self.state.borrow().positions.end()
     }
 
     /// Bytes that are in the file, whether synced or not.
     pub(crate) fn written_end(&self) -> u64 {
-        self.state.borrow().written
+        self.state.borrow().positions.written()
     }
 
     pub(crate) fn progress(&self) -> Progress {
-        self.state.borrow().progress
+        self.state.borrow().positions.progress()
     }
 
     pub(crate) fn failure(&self) -> Option<LogError> {
@@ -206,7 +204,7 @@ impl Appender {
     pub(crate) fn reserve_now(&self, bytes: u64) -> bool {
         let has_room = {
             let state = self.state.borrow();
-            state.failed.is_none() && state.grow_error.is_none() && state.has_room(bytes)
+            state.failed.is_none() && !state.space.growing.has_failed() && state.has_room(bytes)
         };
         if has_room && self.cx.dirty.has_room() {
             self.choose_journal_or_file(bytes);
@@ -220,55 +218,52 @@ impl Appender {
         if let Some(error) = &state.failed {
             return Err(LogError::clone(error));
         }
-        if let Some(error) = state.grow_error.take() {
-            state.grow_to = 0;
+        if let Some(error) = state.space.growing.take_error() {
+            state.space.grow_to = 0;
             return Err(*error);
         }
         let need = state.need(bytes);
-        if need > state.allocated {
-            state.grow_to = state.grow_to.max(need);
+        if need > state.positions.allocated() {
+            state.space.grow_to = state.space.grow_to.max(need);
         }
         Ok(state.has_room(bytes))
     }
 
-    /// Appends `bytes` bytes, for which [`Appender::reserve`] made room. `fill` is called with each
-    /// piece of buffer in turn and must fill it completely.
-    pub(crate) fn append_with(self: &Rc<Self>, bytes: usize, mut fill: impl FnMut(&mut [u8])) {
-        assert!(
-            (self.state.borrow().end + bytes as u64) <= self.state.borrow().allocated,
-            "room is reserved before bytes are appended"
-        );
+    /// Appends a batch, for which [`Appender::reserve`] made room. Returns its position in the file.
+    ///
+    /// # Errors
+    /// If no room was reserved, which fails the appender.
+    pub(crate) fn append(&self, head: &[u8], payload: &[u8]) -> Result<u64, LogError> {
+        let bytes = (head.len() + payload.len()) as u64;
+        let appended = self.state.borrow_mut().positions.append(bytes);
+        let position = appended.map_err(|disorder| self.violated(&disorder))?;
+        self.cx.dirty.add(bytes);
+        self.copy_in(position, head);
+        self.copy_in(position + head.len() as u64, payload);
+        Ok(position)
+    }
+
+    /// Copies `bytes`, which belong at `position`, into chunks and into the open journal entry.
+    fn copy_in(&self, mut position: u64, mut bytes: &[u8]) {
         let slot = self.slot.as_ref().filter(|_| self.state.borrow().tees);
-        let mut left = bytes;
-        while left > 0 {
-            let chunk = self.chunk_for(left);
+        while !bytes.is_empty() {
+            let chunk = self.chunk_for(position, bytes.len());
             let count = chunk.extend_with(|room| {
-                let count = room.len().min(left);
-                fill(&mut room[..count]);
+                let count = room.len().min(bytes.len());
+                room[..count].copy_from_slice(&bytes[..count]);
                 if let Some(slot) = slot {
                     slot.extend(&room[..count]);
                 }
                 count
             });
-            left -= count;
-            let mut state = self.state.borrow_mut();
-            state.end += count as u64;
+            (position, bytes) = (position + count as u64, &bytes[count..]);
             if chunk.room() == 0 {
                 chunk.seal();
+                let mut state = self.state.borrow_mut();
                 state.open = None;
                 state.ready.push_back(chunk);
             }
         }
-        self.cx.dirty.add(bytes as u64);
-    }
-
-    /// Appends `bytes` unchanged.
-    pub(crate) fn append(self: &Rc<Self>, bytes: &[u8]) {
-        let mut at = 0;
-        self.append_with(bytes.len(), |room| {
-            room.copy_from_slice(&bytes[at..at + room.len()]);
-            at += room.len();
-        });
     }
 
     /// Marks the bytes appended so far as one complete append, whose records end at `end_offset`. Bytes are
@@ -276,22 +271,21 @@ impl Appender {
     pub(crate) fn commit(self: &Rc<Self>, end_offset: i64, records: u64) {
         let has_work = {
             let mut state = self.state.borrow_mut();
-            let position = state.end;
-            state.mark(Mark { position, offset: end_offset });
+            state.positions.commit(end_offset);
             if std::mem::take(&mut state.tees)
                 && let Some(slot) = &self.slot
             {
-                state.journaling = position;
-                slot.finish(self, position);
+                state.positions.note_journaling();
+                slot.finish(self, state.positions.end());
                 if self.cx.dirty.is_half_full() {
                     slot.journal.clean_soon();
                 }
             }
-            state.unsynced_records += records;
+            state.unsynced.records += records;
             let now = self.cx.rt.coarse_now();
             state.last_append = Some(now);
-            state.continues = true;
-            state.unsynced_since.get_or_insert(now);
+            state.space.continues = true;
+            state.unsynced.since.get_or_insert(now);
             state.has_work()
         };
         // Most small appends give the flush task nothing to do, so do not spawn or wake it for
@@ -305,7 +299,7 @@ impl Appender {
     /// The size of the append in progress: the bytes added since the last call of `commit`.
     pub(crate) fn uncommitted(&self) -> u64 {
         let state = self.state.borrow();
-        state.end - state.committed()
+        state.positions.end() - state.positions.committed()
     }
 
     /// Waits until everything appended so far is synced.
@@ -317,7 +311,7 @@ impl Appender {
     pub(super) async fn write_through(self: &Rc<Self>, target: u64) {
         {
             let mut state = self.state.borrow_mut();
-            if state.written >= target {
+            if state.positions.written() >= target {
                 return;
             }
             state.write_to = state.write_to.max(target);
@@ -327,7 +321,7 @@ impl Appender {
         self.moved
             .until(0, || {
                 let state = self.state.borrow();
-                (state.written >= target || state.failed.is_some()).then_some(())
+                (state.positions.written() >= target || state.failed.is_some()).then_some(())
             })
             .await;
     }
@@ -336,7 +330,7 @@ impl Appender {
     pub(crate) async fn sync_through(self: &Rc<Self>, target: u64) -> Result<(), LogError> {
         {
             let mut state = self.state.borrow_mut();
-            if state.synced >= target && state.failed.is_none() {
+            if state.positions.synced() >= target && state.failed.is_none() {
                 return Ok(());
             }
             state.sync_to = state.sync_to.max(target);
@@ -348,7 +342,7 @@ impl Appender {
                 let state = self.state.borrow();
                 match &state.failed {
                     Some(error) => Some(Err(LogError::clone(error))),
-                    None => (state.synced >= target).then_some(Ok(())),
+                    None => (state.positions.synced() >= target).then_some(Ok(())),
                 }
             })
             .await
@@ -363,14 +357,14 @@ impl Appender {
     /// Whether everything is in the file, synced or not.
     pub(crate) fn is_written(&self) -> bool {
         let state = self.state.borrow();
-        state.written == state.end && state.in_flight.is_empty()
+        state.positions.written() == state.positions.end() && state.in_flight.is_empty()
     }
 
     /// Lets the flush task exit once it has no more work. The next append starts a new task.
     pub(crate) fn rest(&self) {
         {
             let mut state = self.state.borrow_mut();
-            (state.closing, state.continues) = (true, false);
+            (state.closing, state.space.continues) = (true, false);
         }
         self.work.raise();
     }
@@ -381,13 +375,13 @@ impl Appender {
         {
             let mut state = self.state.borrow_mut();
             // Drop the growth request of a cancelled append.
-            state.grow_to = 0;
-            state.grow_error = None;
+            state.space.grow_to = 0;
+            state.space.growing.take_error();
         }
         self.rest();
         let still = || {
             let state = self.state.borrow();
-            (!state.growing || state.failed.is_some()).then_some(())
+            (!state.space.growing.is_in_flight() || state.failed.is_some()).then_some(())
         };
         self.moved.until(0, still).await;
     }
@@ -397,7 +391,7 @@ impl Appender {
     pub(crate) async fn trim(&self) -> io::Result<()> {
         if self.cut().await? {
             self.file().await?.sync().await?;
-            self.state.borrow_mut().cut_unsynced = false;
+            self.state.borrow_mut().space.cut_unsynced = false;
         }
         Ok(())
     }
@@ -412,14 +406,14 @@ impl Appender {
             if let Some(error) = &state.failed {
                 return Err(io::Error::other(error.to_string()));
             }
-            (state.end, state.allocated)
+            (state.positions.end(), state.positions.allocated())
         };
         if end < allocated {
             self.file().await?.truncate(end).await?;
-            let mut state = self.state.borrow_mut();
-            (state.allocated, state.cut_unsynced) = (end, true);
+            self.was_cut(end).map_err(io::Error::other)?;
+            self.state.borrow_mut().space.cut_unsynced = true;
         }
-        Ok(self.state.borrow().cut_unsynced)
+        Ok(self.state.borrow().space.cut_unsynced)
     }
 
     /// The error to reject appends with, if an append found no disk space a moment ago.
@@ -440,10 +434,25 @@ impl Appender {
         self.state.borrow_mut().rejection = None;
     }
 
-    /// Records that the file was truncated to the end of its data.
-    pub(crate) fn was_cut(&self) {
-        let mut state = self.state.borrow_mut();
-        state.allocated = state.end;
+    /// Records that the file was truncated to `length`.
+    ///
+    /// # Errors
+    /// If that is not the end of its data, which fails the appender.
+    pub(crate) fn was_cut(&self, length: u64) -> Result<(), LogError> {
+        let noted = self.state.borrow_mut().positions.note_truncated(length);
+        noted.map_err(|disorder| self.violated(&disorder))
+    }
+
+    /// Fails the appender because an invariant of its log does not hold. Returns its first failure.
+    #[cold]
+    pub(crate) fn violated(&self, what: &dyn Display) -> LogError {
+        let reason = format!(
+            "{what}. This is a bug in Odradek, please report it. A restart recovers the partition from its files"
+        );
+        self.cx.rt.report_violation(&format!("{}: {reason}", self.log));
+        let error = LogError::Failed { log: Arc::clone(&self.log), reason: reason.into() };
+        self.fail(error.clone());
+        self.failure().unwrap_or(error)
     }
 
     /// Marks the appender as permanently failed.
@@ -455,22 +464,22 @@ impl Appender {
             }
             tracing::error!(log = &*self.log, %error, "log failed and no longer serves reads or writes");
             self.cx.metrics.logs_failed.inc();
-            if let Some(slot) = self.slot.as_ref().filter(|_| state.journaled > state.synced) {
+            let is_only_journaled = state.positions.journaled() > state.positions.synced();
+            if let Some(slot) = self.slot.as_ref().filter(|_| is_only_journaled) {
                 slot.journal.stop_appends(&error);
             }
             state.failed = Some(Box::new(error));
-            self.cx.dirty.remove(state.end - state.written);
+            self.cx.dirty.remove(state.positions.end() - state.positions.written());
         }
         self.moved.wake_all();
         self.work.raise();
         (self.on_progress)();
     }
 
-    /// The memory buffer (chunk) to copy the next appended bytes into. A new chunk is sized for `need` bytes
-    /// and for the recent write rate.
-    fn chunk_for(&self, need: usize) -> Rc<Chunk> {
+    /// The memory buffer (chunk) for the bytes after `end`. A new chunk is sized for `need` bytes and for the
+    /// recent write rate.
+    fn chunk_for(&self, end: u64, need: usize) -> Rc<Chunk> {
         let mut state = self.state.borrow_mut();
-        let end = state.end;
         let before = match state.open.take() {
             // If a large append would start in a small, nearly empty chunk, move to a chunk of the
             // right size.
@@ -491,7 +500,7 @@ impl Appender {
         let head = usize::try_from(end - start).expect("at most one block");
         // Journaled bytes are written to the segment file late and together, so size the chunk for that
         // backlog.
-        let backlog = if state.is_held_back() { end - state.submitted } else { 0 };
+        let backlog = if state.is_held_back() { end - state.positions.submitted() } else { 0 };
         let stride = state.stride.max(backlog);
         let want = usize::try_from(stride).unwrap_or(CHUNK_MAX).max(head + need);
         let size = want.min(CHUNK_MAX).next_power_of_two().max(BLOCK);

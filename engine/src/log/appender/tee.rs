@@ -13,11 +13,11 @@ impl Appender {
     pub(super) fn choose_journal_or_file(&self, bytes: u64) {
         let Some(slot) = &self.slot else { return };
         let mut state = self.state.borrow_mut();
-        let from = state.journaling.max(state.synced);
+        let from = state.positions.journaling().max(state.positions.synced());
         let tee = |logs_min| {
-            state.committed() == state.end
-                && slot.begin(self, from, state.end - from, bytes, logs_min)
-                && self.catch_up(slot, from, state.end)
+            state.positions.committed() == state.positions.end()
+                && slot.begin(self, from, state.positions.end() - from, bytes, logs_min)
+                && self.catch_up(slot, from, state.positions.end())
         };
         if self.policy.get().sync_at_once {
             state.tees = tee(1);
@@ -45,21 +45,19 @@ impl Appender {
 
     /// Records that everything below `end` is durable in the journal.
     pub(in crate::log) fn journaled(&self, end: u64) {
-        {
+        let step = {
             let mut state = self.state.borrow_mut();
-            if state.failed.is_some() || end <= state.journaled {
+            if state.failed.is_some() || end <= state.positions.journaled() {
                 return;
             }
-            state.journaled = end;
-            state.note_durable();
             if let Some(began) = state.waits_for_journal_since.take()
                 && let Some(slot) = &self.slot
             {
                 slot.journal.commit_times.note(began, self.cx.rt.now());
             }
-        }
-        self.moved.wake_all();
-        (self.on_progress)();
+            state.positions.note_journaled(end)
+        };
+        self.advanced(step);
     }
 
     /// Falls back to syncing the segment file, for all appended bytes, because the journal accepts
@@ -67,8 +65,8 @@ impl Appender {
     pub(in crate::log) fn without_journal(self: &Rc<Self>) {
         {
             let mut state = self.state.borrow_mut();
-            state.journaling = state.journaled;
-            state.sync_to = state.end;
+            state.positions.cancel_journaling();
+            state.sync_to = state.positions.end();
         }
         self.go_on();
         self.work.raise();

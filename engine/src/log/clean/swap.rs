@@ -58,6 +58,7 @@ impl Log {
             Err(error) => return Err(self.fail(&format!("cannot swap segments: {error}"))),
         }
         self.segments.replace(old, fresh);
+        self.check_segments("a swap of segments")?;
         for segment in old {
             self.forget_oldest(segment);
             self.site.cx.cold.forget_ready(segment.uid);

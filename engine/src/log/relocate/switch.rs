@@ -61,6 +61,7 @@ impl Log {
         if committed.is_ok() {
             let (dir, place) = self.go_on(to, &fresh, segments, spec);
             std::mem::forget(committing);
+            self.check_segments("a move to another log directory")?;
             self.retire(&dir, &place).await;
         } else {
             std::mem::forget(committing);

@@ -192,7 +192,7 @@ fn half_an_append_is_not_committed_with_the_next() {
         let load = Load { bytes: bytes.len() as u64, max_timestamp_ms: 1, last_offset: 10 };
         partition.log.prepare(load).await.expect("room");
         let (head, payload) = bytes.split_first_chunk().expect("a header");
-        partition.log.append(head, payload, None);
+        partition.log.append(head, payload, None).expect("appended");
         // The append is left uncommitted, as if a panic had been caught here.
         let rejected = partition.append_as_leader(batch(11, 1, 10), AppendOptions::default());
         let rejected = rejected.await.expect_err("the log's end is not known");

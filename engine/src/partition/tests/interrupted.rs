@@ -30,7 +30,7 @@ fn a_panic_half_way_through_an_append_stops_the_partition() {
         let panicked = catch_unwind(AssertUnwindSafe(|| {
             // Writing panics, because the second batch is missing from the source bytes.
             let plan = AppendPlan::new(PlanRules::trusting(origin));
-            partition.write(&first, &validated, &placed, origin, plan);
+            partition.write(&first, &validated, &placed, origin, plan)
         }));
         assert!(panicked.is_err());
         let rejected = partition.append_as_leader(batch(4, 1, 1), AppendOptions::default()).await;

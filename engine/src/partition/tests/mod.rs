@@ -14,6 +14,7 @@ mod damaged_times;
 mod files;
 mod followers;
 mod interrupted;
+mod invariants;
 mod journal;
 mod journal_replay;
 mod kafka_logs;

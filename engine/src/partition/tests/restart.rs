@@ -26,6 +26,7 @@ pub(super) fn on<T: 'static, Fut: Future<Output = T> + 'static>(
     let sink = Rc::clone(&result);
     rt.spawn("result", async move { *sink.borrow_mut() = Some(task.await) }).detach();
     let done = world.run_until(Duration::from_secs(100_000), || result.borrow().is_some());
+    assert_eq!(world.violations(), [""; 0]);
     assert!(done, "stands still");
     let result = result.borrow_mut().take();
     result.expect("just seen").expect("no panic")

@@ -84,6 +84,9 @@ pub(super) struct Shared {
     options: SimOptions,
 }
 
+/// The task name under which a violated invariant is listed among the panics.
+pub(super) const INVARIANT: &str = "invariant";
+
 type Observer = Box<dyn Fn(NodeId, Box<dyn Any>)>;
 
 /// A copy of all disks of a node; see [`World::back_up`].
@@ -274,6 +277,13 @@ impl World {
     #[must_use]
     pub fn panics(&self) -> Vec<(NodeId, TaskPanicked)> {
         self.shared.panics.borrow().clone()
+    }
+
+    /// The invariants of the engine that were violated so far. [`World::panics`] lists them too.
+    #[must_use]
+    pub fn violations(&self) -> Vec<String> {
+        let panics = self.panics().into_iter().map(|(_, panic)| panic);
+        panics.filter(|panic| panic.name == INVARIANT).map(|panic| panic.message).collect()
     }
 
     /// A number from the world's seed, for drivers that make random choices.
@@ -572,7 +582,7 @@ impl fmt::Debug for World {
 /// Runs one future on a one-core node with default options until it ends: for unit tests.
 ///
 /// # Panics
-/// When the future panics, or waits for something that can't happen any more.
+/// When the future panics, violates an invariant, or waits for something that can't happen any more.
 pub fn run<T, F, Fut>(seed: u64, f: F) -> T
 where
     T: 'static,
@@ -592,6 +602,7 @@ where
         got = result.take();
         got.is_some()
     });
+    assert!(world.violations().is_empty(), "seed {seed}: {:?}", world.violations());
     match got {
         Some(Ok(value)) => value,
         Some(Err(panicked)) => panic!("seed {seed}: {panicked}"),
