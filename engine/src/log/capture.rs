@@ -1,5 +1,6 @@
 //! Captures a log's state for a checkpoint, and verifies that state at the next start.
 
+use std::cell::Cell;
 use std::io;
 use std::rc::Rc;
 
@@ -17,15 +18,48 @@ use crate::formats::index::{OffsetIndex, TimeIndex};
 use crate::rt::OpenMode;
 use crate::waiters::FifoGuard;
 
+/// Counts the changes of a log that a checkpoint would record.
+pub(super) struct Changes {
+    count: Cell<u64>,
+    /// The count at the last capture.
+    captured: Cell<u64>,
+}
+
+impl Default for Changes {
+    /// A log that was just opened counts as changed.
+    fn default() -> Self {
+        Self { count: Cell::new(1), captured: Cell::new(0) }
+    }
+}
+
+impl Changes {
+    pub(super) fn count(&self) -> u64 {
+        self.count.get()
+    }
+
+    pub(super) fn note(&self) {
+        self.count.set(self.count.get() + 1);
+    }
+
+    pub(super) fn any_uncaptured(&self) -> bool {
+        self.count.get() != self.captured.get()
+    }
+
+    /// The state for another core, whose checkpoint has yet to capture the log.
+    pub(super) fn hand_over(&self) -> Self {
+        Self { count: self.count.clone(), captured: Cell::new(0) }
+    }
+}
+
 impl Log {
     /// Captures the log's current state and waits until it is synced. Returns `None` if nothing
     /// changed since the last capture, or if the log fails meanwhile.
     pub(crate) async fn capture(self: &Rc<Self>) -> Option<Entry> {
         let (appends, files) = self.lock_appends_and_side_files().await;
-        if self.check_open().is_err() || !self.changed_since_capture() {
+        if self.check_open().is_err() || !self.changes.any_uncaptured() {
             return None;
         }
-        let captured = self.captured_changes();
+        let captured = self.changes.count();
         let entry = self.entry_now();
         let (segment, appender) = (self.active(), self.appender());
         let tails = segment.index_tails();
@@ -50,7 +84,7 @@ impl Log {
             self.save_blocks(&segment, pages).await;
         }
         drop(files);
-        self.set_captured(captured);
+        self.changes.captured.set(captured);
         Some(entry)
     }
 
@@ -80,7 +114,7 @@ impl Log {
         Entry {
             topic_id: self.site.topic_id.0.0,
             partition: self.site.partition,
-            log_start: state.log_start.max(self.intended_start.get()),
+            log_start: state.log_start.max(state.intended_start),
             high_watermark: self.high_watermark.get(),
             segment: segment.base,
             position: segment.size(),
@@ -127,7 +161,7 @@ impl Log {
             recovery_point: self.recovery_point(&state),
             high_watermark: self.high_watermark.get(),
             log_start: state.log_start,
-            cleaned_through: self.cleaned_through.get(),
+            cleaned_through: self.compaction.cleaned_through(),
         }
     }
 
@@ -142,7 +176,7 @@ impl Log {
         let before = self.segments.before(&state.active);
         let unsaved = before.filter(|segment| segment.is_unsaved()).map(|segment| segment.base);
         let in_file = state.appender.progress().in_file;
-        let unsaved = unsaved.into_iter().chain(self.retry_side_files_from.get());
+        let unsaved = unsaved.into_iter().chain(self.side_files.retry_from());
         unsaved.fold(in_file, i64::min)
     }
 

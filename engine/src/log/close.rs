@@ -3,6 +3,7 @@
 //! All side files can be rebuilt from the records, so a failure here never stops a log; it only
 //! makes the next start slower. No side file is trusted without a check.
 
+use std::cell::Cell;
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -15,6 +16,37 @@ use super::segment::Segment;
 use super::truncate::remove_if_there;
 use super::{FileKind, Log, text};
 use crate::error::LogError;
+
+/// Which of a log's side files are up to date.
+#[derive(Default)]
+pub(super) struct SideFiles {
+    /// The extent at which the active segment's side files were last complete.
+    saved: Cell<Option<Extent>>,
+    /// The first closed segment whose aborted transactions could not be saved, or whose partial indexes could
+    /// not be removed. Until a retry succeeds, recovery must read from that segment.
+    retry_from: Cell<Option<i64>>,
+}
+
+impl SideFiles {
+    /// Records at which extent the active segment's side files are complete, if at any.
+    pub(super) fn set_saved(&self, extent: Option<Extent>) {
+        self.saved.set(extent);
+    }
+
+    /// The base offset of the first closed segment whose side files must be written again.
+    pub(super) fn retry_from(&self) -> Option<i64> {
+        self.retry_from.get()
+    }
+
+    fn retry_later(&self, segment: &Segment) {
+        self.retry_from.update(|first| Some(first.map_or(segment.base, |it| it.min(segment.base))));
+    }
+
+    /// The state for another core. That core counts truncations anew, so no extent carries over.
+    pub(super) fn hand_over(&self) -> Self {
+        Self { saved: Cell::new(None), retry_from: self.retry_from.clone() }
+    }
+}
 
 /// A log's end and the number of times it was truncated. If both are unchanged, so is the log's content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +75,7 @@ impl Log {
         // this log at any time, and startup does not reread the records that a checkpoint covers.
         let failed = |error| LogError::io("save the indexes of", &self.site.path(), &error);
         self.retry_side_files().await.map_err(failed)?;
-        if self.saved.get() != Some(self.extent()) {
+        if self.side_files.saved.get() != Some(self.extent()) {
             if let Some(txns) = active.txns_to_save() {
                 self.save_txns(&active, &txns).await.map_err(failed)?;
             }
@@ -177,14 +209,8 @@ impl Log {
         };
         removed.await.inspect_err(|error| {
             tracing::warn!(log = &*self.site.name, %error, "failed to remove a segment's partial indexes, will retry");
-            self.retry_side_files_of(segment);
+            self.side_files.retry_later(segment);
         })
-    }
-
-    fn retry_side_files_of(&self, segment: &Segment) {
-        let first =
-            self.retry_side_files_from.get().map_or(segment.base, |it| it.min(segment.base));
-        self.retry_side_files_from.set(Some(first));
     }
 
     /// Writes the aborted transactions.
@@ -194,7 +220,7 @@ impl Log {
         let saved = self.save(segment, FileKind::TxnIndex, txns).await;
         if saved.is_err() {
             segment.set_txns_changed();
-            self.retry_side_files_of(segment);
+            self.side_files.retry_later(segment);
         }
         saved
     }
@@ -203,7 +229,7 @@ impl Log {
     /// indexes. No checkpoint or producer snapshot may be written before this succeeds: startup would not rescan
     /// these segments, and consumers would get aborted records. The caller holds `side_files_lock`.
     pub(super) async fn retry_side_files(&self) -> io::Result<()> {
-        let Some(from) = self.retry_side_files_from.take() else { return Ok(()) };
+        let Some(from) = self.side_files.retry_from.take() else { return Ok(()) };
         let active = self.active();
         for segment in self.segments.starting_at(from) {
             if Rc::ptr_eq(&segment, &active) {

@@ -23,10 +23,9 @@ use super::checkpoint::Entry;
 use super::dir::LogDir;
 use super::epochs::EpochCache;
 use super::recovery::{Recovered, Report};
-use super::repair::marks::Marks;
 use super::segment::handover::SegmentHandover;
 use super::site::{Site, SiteSpec};
-use super::{Log, flush_policy, open};
+use super::{Log, Parts, flush_policy, open};
 use crate::cx::EngineCx;
 use crate::error::LogError;
 use crate::ids::TopicId;
@@ -55,11 +54,7 @@ pub(crate) struct LogHandover {
     epochs: EpochCache,
     epochs_file: Option<u32>,
     producers: ProducerStates,
-    cleaned_through: Option<i64>,
-    uncleanable: bool,
-    retry_side_files_from: Option<i64>,
-    changes: u64,
-    repairs: u32,
+    parts: Parts,
     /// The log's entry in the old core's checkpoint.
     entry: Option<Entry>,
 }
@@ -68,16 +63,16 @@ impl Log {
     /// Whether long work keeps the log on this core: a compaction, truncation, deletion of segments, repair,
     /// or a move to another log directory.
     pub(crate) fn is_occupied(&self) -> bool {
-        self.rewrite_lock.try_lock().is_none()
+        self.segments.rewrite_lock.try_lock().is_none()
             || self.segments.lock.try_lock().is_none()
-            || self.moving.get()
+            || self.moving.is_running()
             || self.needs_repair()
             || self.leftover.borrow().is_some()
     }
 
     /// The number of appends and other changes so far.
     pub(crate) fn change_count(&self) -> u64 {
-        self.changes.get()
+        self.changes.count()
     }
 
     /// Syncs the log, and cancels its journal entries.
@@ -88,12 +83,12 @@ impl Log {
         appender.drain().await?;
         appender.leave_journal().await?;
         appender.stop_and_await_growth().await;
-        Ok(Flushed { changes: self.changes.get() })
+        Ok(Flushed { changes: self.changes.count() })
     }
 
     /// Whether the log is unchanged since this flush.
     pub(crate) fn is_flushed(&self, flushed: Flushed) -> bool {
-        flushed.changes == self.changes.get()
+        flushed.changes == self.changes.count()
     }
 
     /// Closes the log on this core, and returns its state. Returns `None`, and changes nothing, if the log has
@@ -119,19 +114,25 @@ impl Log {
             segments: segments.iter().map(|segment| segment.hand_over(&site.cx)).collect(),
             file_end,
             log_start: state.log_start,
-            intended_start: self.intended_start.get(),
+            intended_start: state.intended_start,
             log_end: state.log_end,
             high_watermark: self.high_watermark.get(),
             epochs: state.epochs.clone(),
             epochs_file: state.epochs_file,
             producers: std::mem::replace(&mut state.producers, no_producers),
-            cleaned_through: self.cleaned_through.get(),
-            uncleanable: self.uncleanable.get(),
-            retry_side_files_from: self.retry_side_files_from.get(),
-            changes: self.changes.get(),
-            repairs: site.repairs.get(),
+            parts: self.hand_over_parts(),
             entry,
         })
+    }
+
+    fn hand_over_parts(&self) -> Parts {
+        Parts {
+            changes: self.changes.hand_over(),
+            side_files: self.side_files.hand_over(),
+            repair: self.repair.clone(),
+            compaction: self.compaction.clone(),
+            tiering: self.tiering.clone(),
+        }
     }
 
     /// Continues a log on the core of `cx`. `dir` is this core's handle of the log's directory.
@@ -140,7 +141,6 @@ impl Log {
         let (path, config) = (dir.partition_path(&topic, partition), Rc::new(from.config));
         let site = SiteSpec { name, dir: Rc::clone(dir), topic, topic_id, partition, path };
         let site = Site::new(cx, site);
-        site.repairs.set(from.repairs);
         let segments = from.segments.into_iter().map(|segment| segment.take_over(&site));
         let segments: BTreeMap<_, _> = segments.map(|segment| (segment.base, segment)).collect();
         let active = Rc::clone(segments.values().next_back().expect("a log has a segment"));
@@ -169,13 +169,9 @@ impl Log {
             report: Report::default(),
             leftover: None,
         };
-        let log = open::build(site, &config, found, appender, Marks::default());
+        let log = open::build(site, &config, found, appender, from.parts);
         log.appender().set_cut_unsynced(file_end.cut_unsynced);
-        log.intended_start.set(from.intended_start);
-        log.cleaned_through.set(from.cleaned_through);
-        log.uncleanable.set(from.uncleanable);
-        log.retry_side_files_from.set(from.retry_side_files_from);
-        log.changes.set(from.changes);
+        log.state.borrow_mut().intended_start = from.intended_start;
         dir.take_over(&log, from.entry);
         if is_long {
             log.note_long_file();

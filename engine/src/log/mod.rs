@@ -24,7 +24,7 @@
 //! | a bug is noticed | `invariants` |
 //! | damage is found and repaired | `scrub`, `repair` |
 //!
-//! There are four locks, taken in this order: `rewrite_lock` while compaction or a repair rewrites
+//! There are four locks, taken in this order: `segments.rewrite_lock` while compaction or a repair rewrites
 //! segments, `segments.lock` while closed segments are removed or replaced, `append_lock` while the
 //! log's end changes, and `side_files_lock` while side files (indexes, checksums, snapshots) are
 //! written.
@@ -72,8 +72,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 pub(crate) use appender::FlushPolicy;
+use capture::Changes;
+use clean::Compaction;
 pub use clean::{Cleaned, Cleaner, CleanerLimits, DirtyLog, Throttle};
-use close::Extent;
+use close::SideFiles;
 pub use drive::{Drive, Work};
 use epochs::EpochCache;
 pub use epochs::EpochEnd;
@@ -83,18 +85,19 @@ pub(crate) use open::LogSpec;
 pub(crate) use reader::Bytes;
 use recovery::Leftover;
 pub use recovery::Report as RecoveryReport;
+use relocate::CurrentMove;
 pub(crate) use repair::Alarm;
-use repair::marks::Marks;
+use repair::Repair;
 pub use repair::{Fetched, OtherReplicas};
 pub(crate) use segment::Segment;
 pub use segment_lru::ShelfLimits;
 use segments::Segments;
-pub(crate) use tiered::Uploaded;
+use tiered::Tiering;
 pub use tiered::{ClosedSegment, RemoteStart, SegmentFiles};
+pub(crate) use tiered::{TieredRetention, Uploaded};
 pub(crate) use write::Load;
 
 use crate::batch::header::BatchView;
-use crate::cache::SegmentUid;
 use crate::error::LogError;
 use crate::ids::Offset;
 use crate::producer::{AppendPlan, ProducerStates};
@@ -116,9 +119,7 @@ pub(crate) struct Log {
     /// Held by appends, rolls, truncations, trims and the close.
     pub(crate) append_lock: FifoLock,
     config: RefCell<Rc<TopicConfig>>,
-    /// A counter of changes that a checkpoint would record, and its value at the last checkpoint.
-    changes: Cell<u64>,
-    captured: Cell<u64>,
+    changes: Changes,
     state: RefCell<State>,
     pub(crate) site: Site,
     /// Invalid bytes after the log end that could not be set aside yet. They block appends.
@@ -129,39 +130,29 @@ pub(crate) struct Log {
     /// Held while side files (indexes, checksums, snapshots) are written, which continues after a roll has
     /// released `append_lock`. Taken after `append_lock`.
     side_files_lock: Rc<FifoLock>,
-    /// A new log start offset that takes effect once a checkpoint has recorded it. It exceeds the high
-    /// watermark only while the log is about to be emptied and restarted at that offset.
-    intended_start: Cell<i64>,
-    /// Cached file positions of offsets at which recent reads ended: the high watermark and the
-    /// last stable offset.
-    ends: Cell<[Option<KnownEnd>; 2]>,
-    /// Records below this offset were compacted. It is saved periodically for the next start.
-    cleaned_through: Cell<Option<i64>>,
-    /// The log end and truncation count at which the active segment's side files were last complete.
-    saved: Cell<Option<Extent>>,
-    /// The first closed segment whose aborted transactions could not be saved, or whose partial indexes could
-    /// not be removed. Until a retry succeeds, recovery must read from that segment.
-    retry_side_files_from: Cell<Option<i64>>,
-    /// The size of the producer snapshot for which local retention last found no room, or 0.
-    unsaved_snapshot_bytes: Cell<u64>,
+    side_files: SideFiles,
     /// The number of truncations. After one, compaction must not rely on what it read before.
     truncations: Cell<u64>,
-    /// Held by compaction and by repairs, which write their segments under the same names.
-    rewrite_lock: FifoLock,
-    marks: Marks,
-    /// Whether compaction found damage. The log is then skipped until a repair or the next start.
-    uncleanable: Cell<bool>,
-    /// Whether the log is being copied to another directory, which compaction would only delay.
-    pub(crate) moving: Cell<bool>,
     /// Whether the active segment's file may be longer than its records. It is truncated when the
     /// log becomes idle.
     is_long: Cell<bool>,
     /// The disk error of the last rejected append, kept until the broker has handled it.
     pub(crate) append_error: Cell<Option<Box<LogError>>>,
-    /// The offset in `local-start.odradek`, if it is known.
-    noted_local_start: Cell<Option<i64>>,
-    /// The offset of `log-start-<offset>.odradek`, if it is known to be durable.
-    start_file: Cell<Option<i64>>,
+    pub(crate) repair: Repair,
+    pub(crate) compaction: Compaction,
+    tiering: Tiering,
+    pub(crate) moving: CurrentMove,
+}
+
+/// The parts of a [`Log`] that keep their own state. Only the module of a part can see its fields, and each
+/// moves to another core as a whole.
+#[derive(Default)]
+struct Parts {
+    changes: Changes,
+    side_files: SideFiles,
+    repair: Repair,
+    compaction: Compaction,
+    tiering: Tiering,
 }
 
 /// Fields are ordered by use for cache locality, as in [`Log`].
@@ -176,13 +167,9 @@ struct State {
     active: Rc<Segment>,
     producers: ProducerStates,
     epochs: EpochCache,
-}
-
-#[derive(Clone, Copy)]
-struct KnownEnd {
-    segment: SegmentUid,
-    offset: i64,
-    position: u64,
+    /// A new log start offset that takes effect once a checkpoint has recorded it. It exceeds the high
+    /// watermark only while the log is about to be emptied and restarted at that offset.
+    intended_start: i64,
 }
 
 impl Log {
@@ -237,21 +224,9 @@ impl Log {
         (self.site.topic_id.0, self.site.partition)
     }
 
-    fn changed_since_capture(&self) -> bool {
-        self.changes.get() != self.captured.get()
-    }
-
-    fn captured_changes(&self) -> u64 {
-        self.changes.get()
-    }
-
-    fn set_captured(&self, changes: u64) {
-        self.captured.set(changes);
-    }
-
     /// Marks the log as changed since the last checkpoint.
     fn note_change(&self) {
-        self.changes.set(self.changes.get() + 1);
+        self.changes.note();
     }
 
     /// Stops the log for good, because the state of the disk is unknown.
@@ -326,18 +301,20 @@ impl Log {
     /// changes.
     pub(crate) fn intend_log_start(&self, to: i64) {
         self.note_change();
-        self.intended_start.set(to.max(self.intended_start.get()));
+        let mut state = self.state.borrow_mut();
+        state.intended_start = to.max(state.intended_start);
     }
 
     /// Undoes [`Log::intend_log_start`] when the change did not happen.
     pub(crate) fn withdraw_log_start(&self) {
         self.note_change();
-        self.intended_start.set(self.log_start());
+        let mut state = self.state.borrow_mut();
+        state.intended_start = state.log_start;
     }
 
     /// The log start offset that a checkpoint would record.
     pub(crate) fn noted_log_start(&self) -> i64 {
-        self.log_start().max(self.intended_start.get())
+        self.log_start().max(self.state.borrow().intended_start)
     }
 
     /// Raises the log start offset.
@@ -357,16 +334,6 @@ impl Log {
 
     pub(crate) fn appender(&self) -> Rc<Appender> {
         Rc::clone(&self.state.borrow().appender)
-    }
-
-    fn remembered_end(&self, segment: &Segment, offset: i64) -> Option<u64> {
-        let known = self.ends.get().into_iter().flatten();
-        known.filter(|e| e.segment == segment.uid && e.offset == offset).map(|e| e.position).next()
-    }
-
-    fn remember_end(&self, segment: &Segment, offset: i64, position: u64) {
-        let [last, _] = self.ends.get();
-        self.ends.set([Some(KnownEnd { segment: segment.uid, offset, position }), last]);
     }
 
     /// Handles the appender's progress or failure.

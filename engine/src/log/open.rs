@@ -11,19 +11,21 @@ use cold::{BTreeMap, BTreeSet};
 
 use super::appender::{Appender, AppenderSpec};
 use super::checkpoint::Entry;
+use super::clean::Compaction;
 use super::clean::swap::finish_swaps;
 use super::dir::LogDir;
 use super::names::Stage;
 use super::recovery::{EPOCHS_FILE, Recovered, Recovery, Report, adopt_indexes};
+use super::relocate::CurrentMove;
 use super::repair::lost::create_lost_segments;
-use super::repair::marks::{self, Marks};
+use super::repair::{Repair, marks};
 use super::segment::{Indexes, Segment, read_index_file};
 use super::segments::Segments;
 use super::site::{INDEXES, Site, SiteSpec};
 use super::tiered::join::STAGED;
 use super::tiered::note::{self, Note};
 use super::tiered::start_file;
-use super::{FileKind, Log, State, names};
+use super::{FileKind, Log, Parts, State, names};
 use crate::batch::legacy::stored_header;
 use crate::buf::BLOCK;
 use crate::cx::EngineCx;
@@ -144,17 +146,17 @@ impl Log {
         let site = Site::new(cx, site);
         let (mut files, fresh) = list_or_create(cx, spec).await?;
         let noted_local_start = read_local_start(cx, spec, &mut files).await?;
-        let marks = Marks::decode(files.file(marks::FILE));
+        let repair = Repair::resumed(files.file(marks::FILE));
         let named_start = start_file::offset_in(&files.entries);
         // A clean shutdown has saved the offset, and Apache Kafka may have lowered it before its own.
         let start_floor = named_start.filter(|_| !spec.had_clean_shutdown);
         let files_start = noted_local_start.map(|noted| noted.max(start_floor.unwrap_or(0)));
-        create_lost_segments(&site, spec, &mut files, &marks, files_start).await?;
+        create_lost_segments(&site, spec, &mut files, &repair, files_start).await?;
         let listing = Listing::of(files);
         if listing.segments.is_empty() {
             fail_if_checkpointed(spec)?;
         }
-        let mut recovery = Recovery::new(&site, spec);
+        let mut recovery = Recovery::new(&site, spec, &repair);
         // An interrupted creation leaves an empty log, so checkpointed offsets may be an older log's.
         let untouched = listing.segments.iter().all(|(&base, &bytes)| base == 0 && bytes == 0);
         if fresh || untouched {
@@ -167,11 +169,11 @@ impl Log {
         cx.metrics.recovered_bytes.add(report.rescanned_bytes);
         cx.metrics.set_aside_bytes.add(report.cut_bytes);
         let reread = found.reread.clone();
-        let log = assemble(site, spec, found, marks).await?;
+        let log = assemble(site, spec, found, repair).await?;
         log.check_segments("recovery")?;
-        log.renew_note(noted_local_start).await;
+        log.tiering.renew_note(&log.site, noted_local_start, log.segments.first_base()).await;
         if named_start > Some(log.log_start()) {
-            log.lower_start_file(log.log_start()).await?;
+            log.tiering.lower_start_file(&log.site, log.log_start()).await?;
         }
         if stray {
             // A snapshot beyond the log end would be wrongly trusted once the log has grown.
@@ -190,7 +192,7 @@ impl Log {
         closed.pop();
         closed.iter().for_each(|segment| segment.unpin(cx));
         if is_saved {
-            log.saved.set(Some(log.extent()));
+            log.side_files.set_saved(Some(log.extent()));
         }
         log.active().close_file_unless_pinned();
         spec.dir.register(&log);
@@ -248,7 +250,7 @@ async fn assemble(
     site: Site,
     spec: &LogSpec,
     mut found: Recovered,
-    marks: Marks,
+    repair: Repair,
 ) -> Result<Rc<Log>, OpenError> {
     let end = found.end;
     let last = found.segments.last_key_value().map(|(_, segment)| Rc::clone(segment));
@@ -263,9 +265,9 @@ async fn assemble(
     active.with_indexes_mut(|_| ());
     learn_start(&site, &active).await?;
     let appender_spec = site.appender_spec(&active, end, &spec.config).await?;
-    let log = build(site, &spec.config, found, appender_spec, marks);
-    log.cleaned_through.set(spec.cleaned_through);
-    Ok(log)
+    let compaction = Compaction::resumed(spec.cleaned_through);
+    let parts = Parts { repair, compaction, ..Parts::default() };
+    Ok(build(site, &spec.config, found, appender_spec, parts))
 }
 
 /// Puts a log together from its parts, without any I/O.
@@ -274,9 +276,10 @@ pub(super) fn build(
     config: &Rc<TopicConfig>,
     found: Recovered,
     appender_spec: AppenderSpec,
-    marks: Marks,
+    parts: Parts,
 ) -> Rc<Log> {
     let (cx, active, end) = (Rc::clone(&site.cx), Rc::clone(&appender_spec.segment), found.end);
+    let Parts { changes, side_files, repair, compaction, tiering } = parts;
     Rc::new_cyclic(|me: &Weak<Log>| {
         let me = me.clone();
         let on_progress = move || {
@@ -290,14 +293,12 @@ pub(super) fn build(
             append_lock: FifoLock::default(),
             side_files_lock: Rc::default(),
             high_watermark: Cell::new(found.high_watermark),
-            intended_start: Cell::new(found.log_start),
-            changes: Cell::new(1),
-            captured: Cell::new(0),
             leftover: RefCell::new(found.leftover),
             state: RefCell::new(State {
                 active,
                 appender: Appender::new(&cx, appender_spec, on_progress),
                 log_start: found.log_start,
+                intended_start: found.log_start,
                 log_end: end,
                 epochs: found.epochs,
                 epochs_file: found.epochs_file,
@@ -306,20 +307,15 @@ pub(super) fn build(
             }),
             config: RefCell::new(Rc::clone(config)),
             listener: RefCell::new(None),
-            ends: Cell::new([None; 2]),
-            cleaned_through: Cell::new(None),
-            saved: Cell::new(None),
-            retry_side_files_from: Cell::new(None),
-            unsaved_snapshot_bytes: Cell::new(0),
             truncations: Cell::new(0),
-            rewrite_lock: FifoLock::default(),
-            marks,
-            uncleanable: Cell::new(false),
-            moving: Cell::new(false),
             is_long: Cell::new(false),
             append_error: Cell::new(None),
-            noted_local_start: Cell::new(None),
-            start_file: Cell::new(None),
+            moving: CurrentMove::default(),
+            changes,
+            side_files,
+            repair,
+            compaction,
+            tiering,
         }
     })
 }

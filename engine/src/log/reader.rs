@@ -204,12 +204,12 @@ impl Log {
     }
 
     fn position_near(&self, segment: &Rc<Segment>, offset: i64) -> u64 {
-        if let Some(position) = self.remembered_end(segment, offset) {
+        if let Some(position) = self.segments.remembered_end(segment, offset) {
             return position;
         }
         match self.look_up(offset, &Windows::new()) {
             Ok(Some(place)) if Rc::ptr_eq(&place.segment, segment) => {
-                self.remember_end(segment, offset, place.position);
+                self.segments.remember_end(segment, offset, place.position);
                 place.position
             }
             Ok(_) => segment.size(),
@@ -294,14 +294,14 @@ impl Log {
         {
             return Ok(segment.size());
         }
-        if let Some(position) = self.remembered_end(segment, offset) {
+        if let Some(position) = self.segments.remembered_end(segment, offset) {
             return Ok(position);
         }
         let end = match self.look_up(offset, windows)? {
             Some(place) if Rc::ptr_eq(&place.segment, segment) => place.position,
             _ => segment.size(),
         };
-        self.remember_end(segment, offset, end);
+        self.segments.remember_end(segment, offset, end);
         Ok(end)
     }
 

@@ -13,7 +13,7 @@ use super::{FileKind, Log};
 use crate::batch::control::EndTxnMarker;
 use crate::batch::header::BatchView;
 use crate::batch::validate::Origin;
-use crate::error::{LogError, is_full};
+use crate::error::LogError;
 use crate::ids::Offset;
 use crate::producer::txn_index::AbortedTxn;
 use crate::producer::{AppendPlan, PlanRules, ProducerLimits, ProducerStates};
@@ -195,7 +195,7 @@ impl Log {
         Ok(Some(found).filter(|it| it.end().0 == end))
     }
 
-    fn replay_producers_until(
+    pub(super) fn replay_producers_until(
         &self,
         end: i64,
     ) -> LocalBoxFuture<'_, Result<ProducerStates, LogError>> {
@@ -215,42 +215,6 @@ impl Log {
             }
             Ok(producers)
         })
-    }
-
-    /// Makes sure of a producer snapshot at `end`, before the segments are dropped from which it could be
-    /// rebuilt. Returns false if the replay finds damage, or if there are producers and the snapshot cannot be
-    /// written. A restart and all later uploads would forget them: retried batches would be written twice, and
-    /// consumers could get aborted records.
-    pub(super) async fn keep_producers_at(&self, end: i64) -> Result<bool, LogError> {
-        if self.snapshot_at(end).await?.is_some() {
-            return Ok(true);
-        }
-        // A replay reads whole segments, so skip it until the disk has room for the snapshot.
-        let (dir, unsaved) = (self.site.dir(), self.unsaved_snapshot_bytes.get());
-        let reserve = dir.tier_reserve();
-        if unsaved > 0 && !reserve.has_room_for_file(unsaved).await {
-            return Ok(false);
-        }
-        self.unsaved_snapshot_bytes.set(0);
-        let producers = self.replay_producers_until(end).await?;
-        if self.marked_before(end).is_some() {
-            return Ok(false);
-        }
-        let _files = self.side_files_lock.lock().await;
-        let snapshot = producers.snapshot();
-        let save = async || {
-            self.retry_side_files().await?;
-            self.save_snapshot(end, &snapshot).await
-        };
-        let Err(error) = save().await else { return Ok(true) };
-        if producers.is_empty() || !is_full(&error) {
-            return Ok(producers.is_empty());
-        }
-        // Dropping the segments frees more than this takes.
-        let bytes = snapshot.len() as u64;
-        let is_saved = reserve.release_for_file(bytes).await && save().await.is_ok();
-        self.unsaved_snapshot_bytes.set(if is_saved { 0 } else { bytes });
-        Ok(is_saved)
     }
 }
 

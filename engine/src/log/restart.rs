@@ -17,7 +17,7 @@ impl Log {
     /// After `DiskFull` the log continues with its records below `offset`. Any other error fails
     /// the log, because its content is then unknown.
     pub(crate) async fn restart_at(self: &Rc<Self>, offset: i64) -> Result<(), LogError> {
-        self.lower_start_file(offset).await?;
+        self.tiering.lower_start_file(&self.site, offset).await?;
         self.stop_appends_at(offset).await?;
         match self.begin_anew(offset, None).await {
             Ok(()) => Ok(()),
@@ -105,14 +105,13 @@ impl Log {
         self.segments.replace_all([(offset, Rc::clone(&segment))].into());
         let mut state = self.state.borrow_mut();
         (state.active, state.appender) = (segment, appender);
-        (state.log_start, state.log_end) = (offset, offset);
+        (state.log_start, state.intended_start, state.log_end) = (offset, offset, offset);
         state.producers = ProducerStates::new(limits, Offset(offset));
         state.epochs = EpochCache::default();
         drop(state);
         self.high_watermark.set(offset);
-        self.intended_start.set(offset);
-        self.cleaned_through.set(None);
-        self.ends.set([None; 2]);
+        self.compaction.start_over();
+        self.segments.forget_ends();
         self.truncations.set(self.truncations.get() + 1);
         self.note_change();
     }

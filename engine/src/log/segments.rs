@@ -12,6 +12,7 @@ use smallvec::SmallVec;
 
 use super::repair::health::Hole;
 use super::segment::Segment;
+use crate::cache::SegmentUid;
 use crate::waiters::FifoLock;
 
 /// The segments of one log. There is always at least one.
@@ -21,12 +22,29 @@ pub(crate) struct Segments {
     first_base: Cell<i64>,
     /// Held while closed segments are removed or replaced; taken before `append_lock`.
     pub(crate) lock: FifoLock,
+    /// Held by compaction and by repairs, which write their segments under the same names; taken before `lock`.
+    pub(super) rewrite_lock: FifoLock,
+    /// Cached file positions of offsets at which recent reads ended: the high watermark and the
+    /// last stable offset.
+    ends: Cell<[Option<KnownEnd>; 2]>,
+}
+
+#[derive(Clone, Copy)]
+struct KnownEnd {
+    segment: SegmentUid,
+    offset: i64,
+    position: u64,
 }
 
 impl Segments {
     pub(super) fn new(by_base: BTreeMap<i64, Rc<Segment>>) -> Self {
-        let (first_base, lock) = (Cell::new(0), FifoLock::default());
-        let segments = Self { by_base: RefCell::default(), first_base, lock };
+        let segments = Self {
+            by_base: RefCell::default(),
+            first_base: Cell::new(0),
+            lock: FifoLock::default(),
+            rewrite_lock: FifoLock::default(),
+            ends: Cell::new([None; 2]),
+        };
         segments.replace_all(by_base);
         segments
     }
@@ -91,6 +109,22 @@ impl Segments {
     /// The sum of the segments' sizes.
     pub(super) fn size_bytes(&self) -> u64 {
         self.by_base.borrow().values().map(|segment| segment.size()).sum()
+    }
+
+    /// The position of `offset` in `segment`, if a recent read ended there.
+    pub(super) fn remembered_end(&self, segment: &Segment, offset: i64) -> Option<u64> {
+        let known = self.ends.get().into_iter().flatten();
+        known.filter(|e| e.segment == segment.uid && e.offset == offset).map(|e| e.position).next()
+    }
+
+    pub(super) fn remember_end(&self, segment: &Segment, offset: i64, position: u64) {
+        let [last, _] = self.ends.get();
+        self.ends.set([Some(KnownEnd { segment: segment.uid, offset, position }), last]);
+    }
+
+    /// Drops the remembered positions, because offsets may have moved within their segments.
+    pub(super) fn forget_ends(&self) {
+        self.ends.set([None; 2]);
     }
 
     /// Adds the new active segment of a roll. The caller holds the append lock.

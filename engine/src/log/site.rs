@@ -1,7 +1,7 @@
 //! A log's location and shared resources: everything needed to create its files before the `Log`
 //! exists.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -39,8 +39,6 @@ pub(crate) struct Site {
     pub(crate) partition: i32,
     place: RefCell<Rc<CurrentPath>>,
     pub(crate) tail: Rc<Tail>,
-    /// Segments and files that were repaired since the log was opened.
-    pub(crate) repairs: Cell<u32>,
 }
 
 /// Identifies a log within a log directory.
@@ -59,20 +57,8 @@ impl Site {
         let SiteSpec { name, dir, topic, topic_id, partition, path } = spec;
         let (dir, place) = (RefCell::new(dir), RefCell::new(CurrentPath::new(path)));
         let tail = Tail::new(&cx.tails);
-        let repairs = Cell::new(0);
         let has_clients = topic != config::tier::METADATA_TOPIC;
-        Self {
-            cx: Rc::clone(cx),
-            has_clients,
-            name,
-            dir,
-            topic,
-            topic_id,
-            partition,
-            place,
-            tail,
-            repairs,
-        }
+        Self { cx: Rc::clone(cx), has_clients, name, dir, topic, topic_id, partition, place, tail }
     }
 
     /// The log directory.

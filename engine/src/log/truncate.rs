@@ -225,10 +225,9 @@ impl Log {
         // Lower the high watermark in the same step, so that truncated records are never read or
         // acknowledged.
         self.high_watermark.set(self.high_watermark.get().min(end));
-        self.ends.set([None; 2]);
+        self.segments.forget_ends();
         self.truncations.set(self.truncations.get() + 1);
-        // Records appended from here on have not been compacted.
-        self.cleaned_through.set(self.cleaned_through.get().map(|through| through.min(end)));
+        self.compaction.note_truncation(end);
     }
 
     /// Drops all cached data of a segment whose bytes are changed or removed.

@@ -142,7 +142,7 @@ impl Log {
     /// Allows the appends since the last commit to be written to the device.
     pub(crate) fn commit(&self, records: u64) {
         let (appender, log_end) = (self.appender(), self.log_end());
-        let was_captured = !self.changed_since_capture();
+        let was_captured = !self.changes.any_uncaptured();
         self.note_change();
         let bytes = appender.uncommitted();
         self.site.cx.metrics.appended_bytes.add(bytes);

@@ -64,7 +64,7 @@ impl Partition {
     /// Whether compaction has stopped for this log, because a pass found damage.
     #[must_use]
     pub fn is_uncleanable(&self) -> bool {
-        self.log.is_uncleanable()
+        self.log.compaction.is_uncleanable()
     }
 
     /// Compacts the log while appends and reads continue. Only one call may run at a time.
@@ -185,7 +185,7 @@ impl Partition {
             let mut unique = [0; 16];
             self.cx.rt.fill_random(&mut unique);
             let name = deleted_dir_name(&self.spec.topic, self.spec.partition.0, Uuid(unique));
-            let copy = self.cancel_move();
+            let copy = self.log.moving.cancel();
             self.end_role();
             let deleted = self.log.delete(&name).await;
             if let Some(to) = copy {

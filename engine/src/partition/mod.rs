@@ -74,7 +74,7 @@ use crate::error::{LogError, OpenError};
 use crate::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use crate::log::checkpoint::Entry;
 use crate::log::dir::{LogDir, TopicPartition};
-use crate::log::relocate::{Note, Relocation};
+use crate::log::relocate::Note;
 use crate::log::{Log, LogSpec};
 use crate::rt::Rt;
 use crate::waiters::Waiters;
@@ -114,8 +114,6 @@ pub struct Partition {
     changes: Cell<u64>,
     spec: PartitionSpec,
     recovery: RecoveryReport,
-    /// The move to another log directory, if one is in progress.
-    moving: RefCell<Option<Rc<Relocation>>>,
     /// The log start offset that has been persisted, and so survives a crash.
     noted_start: Cell<i64>,
     /// Counts the failed attempts to raise the log start offset. Each resets the offset that checkpoints
@@ -270,7 +268,6 @@ impl Partition {
             recovery,
             role: RefCell::new(Role::None),
             txn_checks: TxnChecks::default(),
-            moving: RefCell::default(),
             noted_start: Cell::new(log.log_start()),
             start_withdrawals: Cell::new(0),
             owes_checkpoint: Cell::new(false),

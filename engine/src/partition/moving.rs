@@ -48,8 +48,7 @@ impl Partition {
     /// The future replica, if a move is in progress.
     #[must_use]
     pub fn future(&self) -> Option<FutureReplica> {
-        let moving = self.moving.borrow();
-        let to = moving.as_ref()?;
+        let to = self.log.moving.get()?;
         let (log_dir, log_end) = (to.target(), Offset(to.end()));
         Some(FutureReplica { log_dir, size_bytes: to.size_bytes(), log_end })
     }
@@ -66,7 +65,7 @@ impl Partition {
     ) -> LocalBoxFuture<'a, Result<Option<Move>, LogError>> {
         Box::pin(async move {
             self.check_open()?;
-            if self.moving.borrow().as_ref().is_some_and(|to| Rc::ptr_eq(&to.target(), target)) {
+            if self.log.moving.get().is_some_and(|to| Rc::ptr_eq(&to.target(), target)) {
                 return Ok(None);
             }
             self.call_off_move().await;
@@ -81,8 +80,7 @@ impl Partition {
             }
             // Another move may have been requested meanwhile: the last request wins.
             self.call_off_move().await;
-            *self.moving.borrow_mut() = Some(Rc::clone(&to));
-            self.log.moving.set(true);
+            self.log.moving.begin(&to);
             Ok(Some(Move { partition: Rc::clone(self), to }))
         })
     }
@@ -91,7 +89,7 @@ impl Partition {
     /// its last step finishes first.
     pub fn call_off_move(&self) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
-            let Some(to) = self.cancel_move() else { return };
+            let Some(to) = self.log.moving.cancel() else { return };
             drop(self.log.append_lock.lock().await);
             discard(&to).await;
         })
@@ -100,14 +98,7 @@ impl Partition {
     /// Stops the current move, if there is one, without waiting. The copy is deleted if possible;
     /// otherwise the next start finds it.
     pub fn interrupt_move(&self) {
-        drop(self.cancel_move());
-    }
-
-    pub(super) fn cancel_move(&self) -> Option<Rc<Relocation>> {
-        let to = self.moving.take()?;
-        to.cancel();
-        self.log.moving.set(false);
-        Some(to)
+        drop(self.log.moving.cancel());
     }
 }
 
@@ -127,14 +118,8 @@ impl Move {
         Box::pin(async move {
             let Self { partition, to } = self;
             let from = partition.log_dir();
-            let ended = partition.log.relocate(&to, throttle).await;
-            // Another move may have been begun.
-            let is_mine =
-                partition.moving.borrow().as_ref().is_some_and(|mine| Rc::ptr_eq(mine, &to));
-            if is_mine {
-                partition.moving.take();
-                partition.log.moving.set(false);
-            }
+            let ended = to.run(&partition.log, throttle).await;
+            partition.log.moving.end(&to);
             match ended {
                 Ok(Ended::Moved) => {
                     keep(&partition).await;

@@ -34,7 +34,7 @@ impl Partition {
     /// How many segments and files were repaired since the partition was opened.
     #[must_use]
     pub fn repairs(&self) -> u32 {
-        self.log.site.repairs.get()
+        self.log.repair.finished()
     }
 
     /// Sets the last batch aside if its leader epoch is damaged, that is, higher than the partition's

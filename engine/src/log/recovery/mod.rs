@@ -26,6 +26,7 @@ use wire::plant::Plant;
 
 use super::epochs::EpochCache;
 use super::open::{Listing, LogSpec};
+use super::repair::Repair;
 use super::repair::recover::relearn_epochs;
 use super::segment::{Indexes, Segment, TimestampOffset};
 use super::site::Site;
@@ -82,6 +83,7 @@ pub(super) struct Recovered {
 pub(super) struct Recovery<'a> {
     site: &'a Site,
     spec: &'a LogSpec,
+    repair: &'a Repair,
     epochs: EpochCache,
     producers: ProducerStates,
     /// Batches below this offset are already applied to `producers`.
@@ -115,10 +117,11 @@ struct Start {
 }
 
 impl<'a> Recovery<'a> {
-    pub(super) fn new(site: &'a Site, spec: &'a LogSpec) -> Self {
+    pub(super) fn new(site: &'a Site, spec: &'a LogSpec, repair: &'a Repair) -> Self {
         Self {
             site,
             spec,
+            repair,
             epochs: EpochCache::default(),
             producers: ProducerStates::new(site.cx.producer_limits(), Offset::ZERO),
             producers_from: 0,
@@ -175,7 +178,7 @@ impl<'a> Recovery<'a> {
             }
         }
         if self.bad_epochs.is_some() {
-            self.site.report_file(&self.spec.path.join(EPOCHS_FILE));
+            self.repair.report_file(self.site, &self.spec.path.join(EPOCHS_FILE));
         }
         // Never reuse offsets below the log start offset, even if records were lost.
         self.next = self.next.max(log_start);

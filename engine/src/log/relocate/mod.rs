@@ -23,7 +23,7 @@ mod copy;
 mod note;
 mod switch;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -34,6 +34,7 @@ use wire::primitives::Uuid;
 
 use self::copy::Copies;
 pub(crate) use self::note::Note;
+use self::switch::Switch;
 use super::dir::LogDir;
 use super::names;
 use super::open::METADATA_FILE;
@@ -53,6 +54,35 @@ pub(crate) struct Relocation {
     /// Everything below this offset is in the copy.
     end: Cell<i64>,
     bytes: Cell<u64>,
+}
+
+/// A log's move to another log directory, while there is one. Such a log stays on its core, and is not
+/// compacted, which would only delay the move.
+#[derive(Default)]
+pub(crate) struct CurrentMove(RefCell<Option<Rc<Relocation>>>);
+
+impl CurrentMove {
+    pub(crate) fn get(&self) -> Option<Rc<Relocation>> {
+        self.0.borrow().clone()
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.0.borrow().is_some()
+    }
+
+    pub(crate) fn begin(&self, to: &Rc<Relocation>) {
+        self.0.replace(Some(Rc::clone(to)));
+    }
+
+    /// Cancels the move and returns it. The task that runs it stops and discards the copy.
+    pub(crate) fn cancel(&self) -> Option<Rc<Relocation>> {
+        self.0.take().inspect(|to| to.cancelled.set(true))
+    }
+
+    /// Notes that the move `to` has ended. Another may have begun meanwhile.
+    pub(crate) fn end(&self, to: &Rc<Relocation>) {
+        self.0.borrow_mut().take_if(|current| Rc::ptr_eq(current, to));
+    }
 }
 
 /// The outcome of a move that did not fail.
@@ -121,12 +151,7 @@ impl Relocation {
         self.bytes.get()
     }
 
-    /// Cancels the move. The task that runs it stops and discards the copy.
-    pub(crate) fn cancel(&self) {
-        self.cancelled.set(true);
-    }
-
-    pub(crate) fn is_cancelled(&self) -> bool {
+    fn is_cancelled(&self) -> bool {
         self.cancelled.get()
     }
 
@@ -152,25 +177,19 @@ impl Relocation {
             None => Ok(()),
         }
     }
-}
 
-impl Log {
-    /// Runs a move to completion. Appends wait only during the final switch, for a few syncs and
+    /// Runs the move of `log` to completion. Appends wait only during the final switch, for a few syncs and
     /// the copying of [`SWITCH_BYTES`].
     ///
     /// # Errors
     /// The log stays in its old directory, and keeps serving unless the error is `Failed`. The copy
     /// may be discarded, except after `Closed`, when the next start resumes the move.
-    pub(crate) async fn relocate(
-        self: &Rc<Self>,
-        to: &Relocation,
-        throttle: &Throttle,
-    ) -> Result<Ended, LogError> {
-        let mut copies = Copies::new(self, to);
+    pub(crate) async fn run(&self, log: &Rc<Log>, throttle: &Throttle) -> Result<Ended, LogError> {
+        let mut copies = Copies::new(log, self);
         let mut retries = 0;
         loop {
-            let step = self.relocate_step(to, &mut copies, throttle).await;
-            if to.is_cancelled() && !matches!(step, Ok(true)) {
+            let step = self.step(log, &mut copies, throttle).await;
+            if self.is_cancelled() && !matches!(step, Ok(true)) {
                 return Ok(Ended::Cancelled);
             }
             match step {
@@ -184,32 +203,32 @@ impl Log {
                 }
                 Err(error @ LogError::Corrupt { .. }) => {
                     // A truncation in progress can look like damage, so wait for it and check.
-                    drop(self.append_lock.lock().await);
-                    if !copies.are_of_cut_log(self) {
+                    drop(log.append_lock.lock().await);
+                    if !copies.are_of_cut_log(log) {
                         return Err(error);
                     }
                 }
                 Err(error) => return Err(error),
             }
-            self.site.cx.rt.sleep(BREAK).await;
+            log.site.cx.rt.sleep(BREAK).await;
         }
     }
 
     /// Runs one copy pass. Returns true once the log has moved.
-    async fn relocate_step<'a>(
-        self: &Rc<Self>,
-        to: &'a Relocation,
+    async fn step<'a>(
+        &'a self,
+        log: &Rc<Log>,
         copies: &mut Copies<'a>,
         throttle: &Throttle,
     ) -> Result<bool, LogError> {
-        self.check_open()?;
-        to.check()?;
-        copies.reconcile(self).await?;
-        copies.advance(self, Some(throttle)).await?;
-        if to.is_cancelled() || copies.behind(self) > SWITCH_BYTES {
+        log.check_open()?;
+        self.check()?;
+        copies.reconcile(log).await?;
+        copies.advance(log, Some(throttle)).await?;
+        if self.is_cancelled() || copies.behind(log) > SWITCH_BYTES {
             return Ok(false);
         }
-        self.switch_to_copy(to, copies).await
+        Switch { log, to: self }.run(copies).await
     }
 }
 

@@ -21,47 +21,50 @@ use crate::buf::BLOCK;
 use crate::error::LogError;
 use crate::rt::{OpenMode, Rt};
 
-impl Log {
+/// The switch of a log to its copy.
+pub(super) struct Switch<'a> {
+    pub(super) log: &'a Rc<Log>,
+    pub(super) to: &'a Relocation,
+}
+
+impl Switch<'_> {
     /// Copies the remainder and switches the log to the copy. Returns false if too much was
     /// appended to do that now.
     ///
     /// # Errors
     /// The log stays in its old directory. After `Failed`, it is unknown which directory has the
     /// log.
-    pub(super) async fn switch_to_copy<'a>(
-        self: &Rc<Self>,
-        to: &'a Relocation,
-        copies: &mut Copies<'a>,
-    ) -> Result<bool, LogError> {
-        let _segments = self.segments.lock.lock().await;
-        let _appends = self.append_lock.lock().await;
-        self.check_open()?;
-        copies.reconcile(self).await?;
-        if copies.behind(self) > 2 * SWITCH_BYTES {
+    pub(super) async fn run(&self, copies: &mut Copies<'_>) -> Result<bool, LogError> {
+        let _segments = self.log.segments.lock.lock().await;
+        let _appends = self.log.append_lock.lock().await;
+        self.log.check_open()?;
+        copies.reconcile(self.log).await?;
+        if copies.behind(self.log) > 2 * SWITCH_BYTES {
             return Ok(false);
         }
-        self.clear_leftover().await?;
-        self.appender().drain().await?;
-        copies.advance(self, None).await?;
+        self.log.clear_leftover().await?;
+        self.log.appender().drain().await?;
+        copies.advance(self.log, None).await?;
         // Wait for tasks that are writing side files.
-        let _files = self.side_files_lock.lock().await;
-        let (fresh, segments) = copies.close_active(self).await?;
-        self.copy_beside(to).await?;
-        self.appender().leave_journal().await?;
-        self.leave_note(to, &fresh).await?;
-        let mut spec = to.site.appender_spec(&fresh, self.log_end(), &self.config()).await?;
-        spec.tail = Rc::clone(&self.site.tail);
-        self.check_open()?;
-        to.check()?;
-        if to.is_cancelled() {
+        let _files = self.log.side_files_lock.lock().await;
+        let (fresh, segments) = copies.close_active(self.log).await?;
+        self.copy_beside().await?;
+        self.log.appender().leave_journal().await?;
+        self.leave_note(&fresh).await?;
+        let mut spec =
+            self.to.site.appender_spec(&fresh, self.log.log_end(), &self.log.config()).await?;
+        spec.tail = Rc::clone(&self.log.site.tail);
+        self.log.check_open()?;
+        self.to.check()?;
+        if self.to.is_cancelled() {
             return Ok(false);
         }
-        let committing = Committing(self);
-        let committed = self.commit_move(to).await;
+        let committing = Committing(self.log);
+        let committed = self.commit_move().await;
         if committed.is_ok() {
-            let (dir, place) = self.go_on(to, &fresh, segments, spec);
+            let (dir, place) = self.go_on(&fresh, segments, spec);
             std::mem::forget(committing);
-            self.check_segments("a move to another log directory")?;
+            self.log.check_segments("a move to another log directory")?;
             self.retire(&dir, &place).await;
         } else {
             std::mem::forget(committing);
@@ -70,8 +73,8 @@ impl Log {
     }
 
     /// Copies the files in the log's directory that belong to no segment.
-    async fn copy_beside(&self, to: &Relocation) -> Result<(), LogError> {
-        let (rt, from, place) = (&self.site.cx.rt, self.site.path(), to.site.path());
+    async fn copy_beside(&self) -> Result<(), LogError> {
+        let (rt, from, place) = (&self.log.site.cx.rt, self.log.site.path(), self.to.site.path());
         let listed = rt.list_dir(&from).await;
         for entry in listed.map_err(|error| LogError::io("list", &from, &error))? {
             let name = entry.name.to_string_lossy();
@@ -86,7 +89,7 @@ impl Log {
             let copied = copy_file(rt, &path, &place.join(&entry.name)).await;
             copied.map_err(|error| LogError::io("copy", &path, &error))?;
         }
-        let lines = self.epochs(|epochs| {
+        let lines = self.log.epochs(|epochs| {
             let lines = epochs.entries().iter().map(|(epoch, start)| format!("{epoch} {start}"));
             lines.collect::<Vec<_>>()
         });
@@ -96,30 +99,30 @@ impl Log {
     }
 
     /// Durably writes `moved.odradek` with the log's state. This also syncs the copy's directory.
-    async fn leave_note(&self, to: &Relocation, fresh: &Segment) -> Result<(), LogError> {
-        let mut entry = self.entry_now();
+    async fn leave_note(&self, fresh: &Segment) -> Result<(), LogError> {
+        let mut entry = self.log.entry_now();
         let (offsets, times) =
             fresh.with_indexes(|i| (i.offsets.len(), i.times.len())).unwrap_or_default();
         entry.index_entries = u32::try_from(offsets).unwrap_or(0);
         entry.time_index_entries = u32::try_from(times).unwrap_or(0);
         entry.txn_entries = u32::try_from(fresh.txn_count()).unwrap_or(0);
-        let from = self.site.dir().contents().meta.directory_id.unwrap_or(Uuid::ZERO).0;
-        let note = Note { from, id: to.id.0, entry };
-        let path = to.site.path().join(Note::FILE);
-        let written = self.site.cx.rt.replace_file(&path, &note.encode()).await;
+        let from = self.log.site.dir().contents().meta.directory_id.unwrap_or(Uuid::ZERO).0;
+        let note = Note { from, id: self.to.id.0, entry };
+        let path = self.to.site.path().join(Note::FILE);
+        let written = self.log.site.cx.rt.replace_file(&path, &note.encode()).await;
         written.map_err(|error| LogError::io("write", &path, &error))
     }
 
     /// Renames the copy to the partition's directory name, which makes it the log.
-    async fn commit_move(&self, to: &Relocation) -> Result<(), LogError> {
-        let (rt, from, target) = (&self.site.cx.rt, to.site.path(), to.target());
-        let path = target.partition_path(&self.site.topic, self.site.partition);
+    async fn commit_move(&self) -> Result<(), LogError> {
+        let (rt, from, target) = (&self.log.site.cx.rt, self.to.site.path(), self.to.target());
+        let path = target.partition_path(&self.log.site.topic, self.log.site.partition);
         let renamed = rt.rename(&from, &path).await;
         let is_renamed = renamed.is_ok();
         let error = match renamed {
             Ok(()) => match rt.sync_dir(target.path()).await {
                 Ok(()) => {
-                    to.site.place().moved_to(path);
+                    self.to.site.place().moved_to(path);
                     return Ok(());
                 }
                 Err(error) => LogError::io("sync", target.path(), &error),
@@ -128,9 +131,9 @@ impl Log {
         };
         // The rename may or may not be durable. This marker makes the next start discard the copy;
         // without it, records appended from now on could be lost.
-        let stayed = self.site.path().join(Note::stayed(to.id));
+        let stayed = self.log.site.path().join(Note::stayed(self.to.id));
         if let Err(second) = rt.replace_file(&stayed, b"").await {
-            return Err(self.fail(&format!("failed both to complete and to undo the move to another log directory: {error}; {second}")));
+            return Err(self.log.fail(&format!("failed both to complete and to undo the move to another log directory: {error}; {second}")));
         }
         if is_renamed {
             // Rename the copy back so that it is discarded. If that fails too, the next start
@@ -142,52 +145,51 @@ impl Log {
 
     /// Switches the in-memory log to the copy. Returns the old log directory and path.
     fn go_on(
-        self: &Rc<Self>,
-        to: &Relocation,
+        &self,
         fresh: &Rc<Segment>,
         segments: BTreeMap<i64, Rc<Segment>>,
         spec: AppenderSpec,
     ) -> (Rc<LogDir>, Rc<CurrentPath>) {
-        let (old, appender) = (self.segments.all(), self.appender());
+        let (old, appender) = (self.log.segments.all(), self.log.appender());
         for segment in old.iter().rev() {
-            self.forget(segment);
+            self.log.forget(segment);
         }
-        let next = self.appender_of(spec);
+        let next = self.log.appender_of(spec);
         if let Some(error) = appender.failure() {
             next.fail(error);
         }
         appender.rest();
-        let dir = self.site.dir();
-        let place = self.site.move_to(&to.site);
-        dir.leave(self);
-        self.segments.replace_all(segments);
+        let dir = self.log.site.dir();
+        let place = self.log.site.move_to(&self.to.site);
+        dir.leave(self.log);
+        self.log.segments.replace_all(segments);
         let closed = {
-            let mut state = self.state.borrow_mut();
+            let mut state = self.log.state.borrow_mut();
             state.active = Rc::clone(fresh);
             state.appender = next;
             state.epochs_file = None;
             state.closed
         };
         if !closed {
-            self.site.dir().register(self);
+            self.log.site.dir().register(self.log);
         }
-        self.ends.set([None; 2]);
+        self.log.segments.forget_ends();
         // Count this as a truncation, so that compaction drops what it read from the old segments.
-        self.truncations.set(self.truncations.get() + 1);
-        self.note_change();
+        self.log.truncations.set(self.log.truncations.get() + 1);
+        self.log.note_change();
         for segment in &old {
-            segment.unpin(&self.site.cx);
+            segment.unpin(&self.log.site.cx);
         }
-        self.progressed();
+        self.log.progressed();
         (dir, place)
     }
 
     /// Renames the log's old directory for deletion. If that fails, the next start recognizes it as outdated
     /// from `moved.odradek`.
     async fn retire(&self, dir: &Rc<LogDir>, place: &CurrentPath) {
-        let rt = &self.site.cx.rt;
+        let rt = &self.log.site.cx.rt;
         let from = place.get();
-        let to = dir.deleted_path(&self.site.topic, self.site.partition);
+        let to = dir.deleted_path(&self.log.site.topic, self.log.site.partition);
         let retired: io::Result<()> = async {
             place.set_moving(true);
             let renamed = rt.rename(&from, &to).await;
@@ -201,7 +203,7 @@ impl Log {
         .await;
         match retired {
             Ok(()) => {
-                let delay = u64::try_from(self.config().file_delete_delay_ms).unwrap_or(0);
+                let delay = u64::try_from(self.log.config().file_delete_delay_ms).unwrap_or(0);
                 dir.delete_later(vec![to], Duration::from_millis(delay));
             }
             Err(error) => tracing::error!(

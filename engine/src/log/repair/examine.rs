@@ -1,7 +1,6 @@
 //! Reads one whole segment, records its holes, and rebuilds side files that are wrong.
 
 use std::io;
-use std::path::Path;
 use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
@@ -88,7 +87,7 @@ impl Log {
             self.report(segment, &findings.holes);
             if !findings.holes.is_empty() || segment.health.has_holes() {
                 self.site.cx.cold.forget(segment.uid);
-                self.marks.insert(segment.base);
+                self.repair.marks.insert(segment.base);
             }
             segment.health.set_examined(std::mem::take(&mut findings.holes));
             if segment.is_pinned() {
@@ -120,7 +119,7 @@ impl Log {
             rt.sync_dir(&self.site.path()).await
         };
         restored.await.map_err(|error| LogError::io("restore", &path, &error))?;
-        self.site.report_file(&path);
+        self.repair.report_file(&self.site, &path);
         segment.close_file_unless_pinned();
         Ok(())
     }
@@ -261,7 +260,7 @@ impl Log {
         let was_unsaved = segment.has_unsaved_indexes();
         let indexes = indexes.filter(|_| is_index_right);
         adopt_indexes(segment, indexes.or(rebuilt.with_indexes(Clone::clone)).unwrap_or_default());
-        self.ends.set([None; 2]);
+        self.segments.forget_ends();
         if !is_index_right {
             self.save_indexes(segment).await;
         }
@@ -270,11 +269,11 @@ impl Log {
             return Ok(());
         }
         if !is_index_right && was_covered && !was_unsaved {
-            self.site.report_file(&segment.path(FileKind::Index));
+            self.repair.report_file(&self.site, &segment.path(FileKind::Index));
         }
         if !are_txns_right {
-            self.site.report_file(&segment.path(FileKind::TxnIndex));
-            self.marks.insert(segment.base);
+            self.repair.report_file(&self.site, &segment.path(FileKind::TxnIndex));
+            self.repair.marks.insert(segment.base);
             self.site.cx.alarm.raise();
         }
         if let Some(checksums) = checksums {
@@ -299,9 +298,9 @@ impl Log {
         }
         let loaded = load_snapshot(&cx.rt, &dir, [end].into_iter(), cx.producer_limits(), -1).await;
         if !loaded.is_ok_and(|producers| producers.end().0 == end) {
-            self.site.report_file(&path);
+            self.repair.report_file(&self.site, &path);
             remove_if_there(&cx.rt, &path).await?;
-            self.marks.insert(segment.base);
+            self.repair.marks.insert(segment.base);
             cx.alarm.raise();
         }
         Ok(())
@@ -320,14 +319,5 @@ impl Site {
             "found damaged records, which this replica does not serve: {}",
             hole.why
         );
-    }
-
-    /// Reports a damaged file that can be rebuilt from the records.
-    pub(in crate::log) fn report_file(&self, path: &Path) {
-        self.cx.metrics.damage_found.inc();
-        self.cx.metrics.files_rebuilt.inc();
-        self.repairs.update(|count| count.saturating_add(1));
-        let (partition, file) = (&*self.name, path.display());
-        tracing::warn!(partition, %file, "rebuilding a damaged or missing file from the records");
     }
 }

@@ -10,20 +10,20 @@ use super::super::open::LogSpec;
 use super::super::segment::read_index_file;
 use super::super::site::Site;
 use super::super::{FileKind, names};
-use super::marks::Marks;
+use super::Repair;
 use crate::batch::legacy::stored_header;
 use crate::buf::BLOCK;
 use crate::error::LogError;
 use crate::formats::index::OffsetIndex;
 use crate::rt::{DirEntry, DirFiles, OpenMode};
 
-/// Creates an empty file for each lost segment, and adds those and the emptied segments to `marks`.
+/// Creates an empty file for each lost segment, and adds those and the emptied segments to the marks of `repair`.
 /// `local_start` is where a tiered log has noted that its segments begin.
 pub(in crate::log) async fn create_lost_segments(
     site: &Site,
     spec: &LogSpec,
     files: &mut DirFiles,
-    marks: &Marks,
+    repair: &Repair,
     local_start: Option<i64>,
 ) -> Result<(), LogError> {
     if site.is_metadata() {
@@ -60,10 +60,10 @@ pub(in crate::log) async fn create_lost_segments(
     let emptied = found
         .empty_closed()
         .filter(|base| may_be_unsynced || is_ours && found.sidecars.contains(base));
-    lost.iter().copied().chain(emptied).for_each(|base| marks.insert(base));
+    lost.iter().copied().chain(emptied).for_each(|base| repair.marks.insert(base));
     // Save the marks first: without one, the next start would take an empty file for a segment that
     // Kafka's compaction has emptied.
-    let saved = marks.save(&site.cx.rt, &spec.path).await;
+    let saved = repair.marks.save(&site.cx.rt, &spec.path).await;
     if !lost.is_empty() {
         saved?;
     }

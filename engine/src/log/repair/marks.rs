@@ -22,8 +22,8 @@ use crate::rt::Rt;
 pub(in crate::log) const FILE: &str = "damaged.odradek";
 
 /// A log's unfinished repairs.
-#[derive(Default)]
-pub(in crate::log) struct Marks {
+#[derive(Clone, Default)]
+pub(super) struct Marks {
     segments: RefCell<BTreeSet<i64>>,
     must_refetch: Cell<bool>,
     /// The file's current content, or `None` if there is no file.
@@ -32,7 +32,7 @@ pub(in crate::log) struct Marks {
 
 impl Marks {
     /// Parses the file. Unknown lines are skipped, because a scrub finds the damage again.
-    pub(in crate::log) fn decode(file: Option<&[u8]>) -> Self {
+    pub(super) fn decode(file: Option<&[u8]>) -> Self {
         let text = String::from_utf8_lossy(file.unwrap_or_default());
         Self {
             segments: RefCell::new(text.lines().filter_map(|line| line.parse().ok()).collect()),
@@ -65,7 +65,7 @@ impl Marks {
         Ok(())
     }
 
-    pub(in crate::log) fn insert(&self, base: i64) {
+    pub(super) fn insert(&self, base: i64) {
         self.segments.borrow_mut().insert(base);
     }
 
@@ -81,7 +81,7 @@ impl Marks {
         self.must_refetch.get()
     }
 
-    pub(in crate::log) fn contains(&self, base: i64) -> bool {
+    pub(super) fn contains(&self, base: i64) -> bool {
         self.segments.borrow().contains(&base)
     }
 
@@ -98,11 +98,11 @@ impl Log {
     /// Saves the mark of a damaged segment. Its indexes may be incomplete, and only the mark tells that to
     /// the next start. The caller holds `side_files_lock`, or is opening the log.
     pub(in crate::log) async fn mark_if_damaged(&self, segment: &Segment) -> Result<(), LogError> {
-        let is_damaged = segment.health.has_holes() || self.marks.contains(segment.base);
+        let is_damaged = segment.health.has_holes() || self.repair.marks.contains(segment.base);
         if !is_damaged || self.site.is_metadata() {
             return Ok(());
         }
-        self.marks.insert(segment.base);
+        self.repair.marks.insert(segment.base);
         self.save_new_marks().await
     }
 
@@ -112,7 +112,7 @@ impl Log {
         if self.site.is_metadata() {
             return Ok(());
         }
-        self.marks.save(&self.site.cx.rt, &self.site.path()).await.inspect_err(|error| {
+        self.repair.marks.save(&self.site.cx.rt, &self.site.path()).await.inspect_err(|error| {
             tracing::warn!(log = &*self.site.name, %error, "failed to save the list of damaged segments, will retry");
         })
     }
@@ -120,7 +120,7 @@ impl Log {
     /// The first marked segment that has records between the log start offset and `end`. The producer state at
     /// `end` may be wrong until that segment is repaired.
     pub(in crate::log) fn marked_before(&self, end: i64) -> Option<Rc<Segment>> {
-        let bases = self.marks.segments().into_iter().filter(|base| *base < end);
+        let bases = self.repair.marks.segments().into_iter().filter(|base| *base < end);
         let mut segments = bases.filter_map(|base| self.segments.get(base));
         segments.find(|segment| self.end_of(segment) > self.log_start())
     }
@@ -130,8 +130,8 @@ impl Log {
         let _files = self.side_files_lock.lock().await;
         self.check_open()?;
         let is_there = |base: &i64| self.segments.get(*base).is_some();
-        self.marks.segments.borrow_mut().retain(is_there);
-        self.marks.save(&self.site.cx.rt, &self.site.path()).await
+        self.repair.marks.segments.borrow_mut().retain(is_there);
+        self.repair.marks.save(&self.site.cx.rt, &self.site.path()).await
     }
 }
 

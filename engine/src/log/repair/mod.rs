@@ -38,20 +38,62 @@ mod resumed;
 mod rewrite;
 mod walk;
 
+use std::cell::Cell;
 use std::ops::Range;
+use std::path::Path;
 use std::rc::Rc;
 
 pub use fetch::{Fetched, OtherReplicas};
 pub(crate) use health::Alarm;
 
-use super::{Log, Throttle};
+use marks::Marks;
+
+use super::site::Site;
+use super::{Log, Segment, Throttle};
 use crate::error::LogError;
 use crate::ids::Offset;
+
+/// A log's repairs: those that have not finished, and the number of those that have.
+#[derive(Clone, Default)]
+pub(crate) struct Repair {
+    marks: Marks,
+    finished: Cell<u32>,
+}
+
+impl Repair {
+    /// The state of a log whose directory has this [`marks::FILE`], if any.
+    pub(super) fn resumed(file: Option<&[u8]>) -> Self {
+        Self { marks: Marks::decode(file), ..Self::default() }
+    }
+
+    /// How many segments and files were repaired since the log was opened.
+    pub(crate) fn finished(&self) -> u32 {
+        self.finished.get()
+    }
+
+    /// Whether `segment` may be damaged, or its producer state and transaction index wrong until a replay.
+    pub(super) fn is_pending(&self, segment: &Segment) -> bool {
+        segment.health.needs_repair() || self.marks.contains(segment.base)
+    }
+
+    /// Reports a damaged file that can be rebuilt from the records.
+    pub(super) fn report_file(&self, site: &Site, path: &Path) {
+        site.cx.metrics.damage_found.inc();
+        site.cx.metrics.files_rebuilt.inc();
+        self.count_repair();
+        let (partition, file) = (&*site.name, path.display());
+        tracing::warn!(partition, %file, "rebuilding a damaged or missing file from the records");
+    }
+
+    fn count_repair(&self) {
+        self.finished.update(|count| count.saturating_add(1));
+    }
+}
 
 impl Log {
     /// Whether [`Log::repair`] has anything to do.
     pub(crate) fn needs_repair(&self) -> bool {
-        self.marks.any() || self.segments.any(|segment| segment.health.needs_repair())
+        self.repair.marks.any() || self.segments.any(|segment| segment.health.needs_repair())
     }
 
     /// Whether a segment waits for its examination.
@@ -61,9 +103,9 @@ impl Log {
 
     /// Schedules the repairs that the last process did not finish.
     pub(super) fn continue_repairs(&self) {
-        if self.marks.any() {
+        if self.repair.marks.any() {
             let segments = self.segments.all();
-            let marked = segments.iter().filter(|segment| self.marks.contains(segment.base));
+            let marked = segments.iter().filter(|segment| self.repair.marks.contains(segment.base));
             marked.for_each(|segment| segment.health.suspect());
         }
         if self.needs_repair() {
@@ -101,7 +143,7 @@ impl Log {
         self: &Rc<Self>,
         throttle: &Throttle,
     ) -> Result<(), LogError> {
-        let _rewrite = self.rewrite_lock.lock().await;
+        let _rewrite = self.segments.rewrite_lock.lock().await;
         for segment in self.segments.all() {
             if !segment.health.take_suspicion() {
                 continue;
@@ -124,13 +166,13 @@ impl Log {
         replicas: &dyn OtherReplicas,
         throttle: &Throttle,
     ) -> Result<(), LogError> {
-        let _rewrite = self.rewrite_lock.lock().await;
+        let _rewrite = self.segments.rewrite_lock.lock().await;
         self.check_open()?;
         self.retry_unreadable().await;
         if self.config().cleanup_policy.compact && replicas.count() > 0 {
             self.refetch_whole(replicas, throttle).await?;
         } else {
-            self.marks.set_must_refetch(false);
+            self.repair.marks.set_must_refetch(false);
             for segment in self.segments_with_holes() {
                 self.patch(&segment, replicas, throttle).await?;
             }
@@ -177,30 +219,30 @@ impl Log {
         replicas: &dyn OtherReplicas,
         throttle: &Throttle,
     ) -> Result<Vec<Range<Offset>>, LogError> {
-        let _rewrite = self.rewrite_lock.lock().await;
+        let _rewrite = self.segments.rewrite_lock.lock().await;
         // Patch even a compacted log: a deleted key that reappears is better than a lost one.
         for segment in self.segments_with_holes() {
             self.patch(&segment, replicas, throttle).await?;
         }
         self.check_store_searched(replicas)?;
-        self.marks.set_must_refetch(false);
+        self.repair.marks.set_must_refetch(false);
         let ranges = self.damaged_ranges();
         for segment in self.segments_with_holes() {
             self.discard_holes(&segment, throttle).await?;
             // A replay without the records would open transactions whose markers were among them.
-            self.marks.remove(segment.base);
+            self.repair.marks.remove(segment.base);
         }
         self.save_marks().await?;
         Ok(ranges)
     }
 
-    fn segments_with_holes(&self) -> Vec<Rc<super::Segment>> {
+    fn segments_with_holes(&self) -> Vec<Rc<Segment>> {
         let segments = self.segments.all().into_iter();
         segments.filter(|segment| segment.health.has_holes()).collect()
     }
 
     /// Rolls the log if `segment` is the active one: only closed segments can be replaced.
-    async fn close_segment(self: &Rc<Self>, segment: &Rc<super::Segment>) -> Result<(), LogError> {
+    async fn close_segment(self: &Rc<Self>, segment: &Rc<Segment>) -> Result<(), LogError> {
         let _appends = self.append_lock.lock().await;
         self.check_open()?;
         if Rc::ptr_eq(segment, &self.active()) && self.log_end() > segment.base {
@@ -211,8 +253,12 @@ impl Log {
 
     /// Whether a gap at `offset` indicates damage. An empty segment counts only if it was marked
     /// when the log was opened, because Kafka's compaction also leaves empty segments.
-    fn should_hold(&self, segment: &super::Segment, offset: i64) -> bool {
-        if segment.size() == 0 { self.marks.contains(segment.base) } else { !self.may_lack(offset) }
+    fn should_hold(&self, segment: &Segment, offset: i64) -> bool {
+        if segment.size() == 0 {
+            self.repair.marks.contains(segment.base)
+        } else {
+            !self.may_lack(offset)
+        }
     }
 
     /// Whether recovery would set a last batch at `base` aside, if it expected offset `next`.
@@ -222,7 +268,6 @@ impl Log {
 
     /// Whether compaction may have removed the records at `offset`.
     fn may_lack(&self, offset: i64) -> bool {
-        self.config().cleanup_policy.compact
-            || self.cleaned_through.get().is_some_and(|through| offset < through)
+        self.config().cleanup_policy.compact || self.compaction.has_cleaned(offset)
     }
 }

@@ -137,7 +137,7 @@ impl Log {
     pub(super) fn note_new_damage(&self, segment: &Segment) {
         // No repair task would examine or unmark a segment of the metadata log.
         if !self.site.is_metadata() {
-            self.marks.insert(segment.base);
+            self.repair.marks.insert(segment.base);
             segment.health.examine_again();
         }
     }
@@ -154,7 +154,7 @@ impl Log {
         if let Some(hole) = health.find_hole(|hole| overlaps(&hole.offsets)) {
             return Err(segment.in_hole(&hole));
         }
-        if self.marks.contains(segment.base)
+        if self.repair.marks.contains(segment.base)
             && !health.is_examined()
             && overlaps(&(segment.base..self.end_of(segment)))
         {

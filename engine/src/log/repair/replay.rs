@@ -22,13 +22,13 @@ impl Log {
         self: &Rc<Self>,
         throttle: &Throttle,
     ) -> Result<(), LogError> {
-        if self.marks.must_refetch() {
+        if self.repair.marks.must_refetch() {
             return Ok(());
         }
-        for base in self.marks.segments() {
+        for base in self.repair.marks.segments() {
             let segment = self.segments.get(base);
             if segment.is_some_and(|segment| !segment.health.needs_repair())
-                && self.marks.contains(base)
+                && self.repair.marks.contains(base)
             {
                 self.replay_from(base, throttle).await?;
             }
@@ -67,15 +67,15 @@ impl Log {
                 // A missing snapshot is rebuilt when it is needed, but a wrong one would be uploaded.
                 self.remove_snapshots(&[end]).await?;
             }
-            self.marks.remove(segment.base);
+            self.repair.marks.remove(segment.base);
             // Also replay a small active segment: a snapshot has only each producer's last batch,
             // and the hole may have hidden one that is retried.
             let active = self.active();
             let is_recent = active.base == end && active.size() <= RECENT_BYTES;
-            if agrees && segment.base >= base && !self.marks.contains(end) && !is_recent {
+            if agrees && segment.base >= base && !self.repair.marks.contains(end) && !is_recent {
                 return Ok(());
             }
-            self.marks.insert(end);
+            self.repair.marks.insert(end);
             segment = Rc::clone(&self.segments.starting_at(end)[0]);
         }
     }
@@ -98,8 +98,8 @@ impl Log {
         producers.keep_batches_of(&state.producers);
         state.producers = producers;
         drop(state);
-        self.marks.remove(segment.base);
-        self.saved.set(None);
+        self.repair.marks.remove(segment.base);
+        self.side_files.set_saved(None);
         self.note_change();
         Ok(())
     }

@@ -163,13 +163,13 @@ impl Log {
         throttle: &Throttle,
     ) -> Result<(), LogError> {
         let damaged = self.segments_with_holes().pop();
-        if damaged.is_none() && !self.marks.must_refetch() {
+        if damaged.is_none() && !self.repair.marks.must_refetch() {
             return Ok(());
         }
         // A follower's active segment may hold records that its leader had already compacted.
-        if !self.marks.must_refetch() || self.active().health.has_holes() {
+        if !self.repair.marks.must_refetch() || self.active().health.has_holes() {
             self.close_segment(&self.active()).await?;
-            self.marks.set_must_refetch(true);
+            self.repair.marks.set_must_refetch(true);
         }
         let through = damaged.map_or(i64::MIN, |it| it.base).max(self.high_watermark.get() - 1);
         let mut old = self.segments.starting_at(self.log_start());
@@ -179,7 +179,7 @@ impl Log {
             let swapped = self.refetch_from(&old, (replicas, replica), throttle).await;
             self.clean_up(&old, &swapped).await;
             if swapped? {
-                self.marks.set_must_refetch(false);
+                self.repair.marks.set_must_refetch(false);
                 break;
             }
         }
@@ -231,10 +231,10 @@ impl Log {
             let rest = rewrite.next..offsets.end;
             self.push_empty(&mut rewrite, rest).await?;
             staged.push(rewrite.finish().await?);
-            self.marks.insert(segment.base);
+            self.repair.marks.insert(segment.base);
         }
         self.save_marks().await?;
-        self.cleaned_through.set(None);
+        self.compaction.start_over();
         for staged in staged {
             self.swap_in(staged, truncations).await?;
         }
@@ -310,11 +310,11 @@ impl Log {
         state.epochs.truncate_start(log_start);
         drop(state);
         self.note_change();
-        self.uncleanable.set(false);
+        self.compaction.note_repair();
         cx.metrics.repaired_bytes.add(fetched_bytes);
         if !holes.is_empty() && !fresh.health.has_holes() && !has_lost {
             cx.metrics.segments_repaired.inc();
-            self.site.repairs.update(|count| count.saturating_add(1));
+            self.repair.count_repair();
         }
         Ok(())
     }

@@ -120,7 +120,7 @@ impl Log {
     async fn replace_by(self: &Rc<Self>, start: &RemoteStart) -> Result<(), LogError> {
         let (rt, dir) = (&self.site.cx.rt, self.site.path());
         start.stage_files(rt, &dir).await?;
-        self.lower_start_file(start.log_start).await?;
+        self.tiering.lower_start_file(&self.site, start.log_start).await?;
         self.stop_appends_at(start.end).await?;
         let failed =
             |error| self.fail(&format!("cannot restart the log at offset {}: {error}", start.end));
@@ -141,7 +141,7 @@ impl Log {
         begun.map_err(failed)?;
         let _files = self.side_files_lock.lock().await;
         start.install_files(rt, &dir).await.map_err(failed)?;
-        self.noted_local_start.set(Some(start.end));
+        self.tiering.noted_local_start.set(Some(start.end));
         Ok(())
     }
 
@@ -149,9 +149,9 @@ impl Log {
     async fn cancel_join(&self) -> Result<(), LogError> {
         let (rt, dir) = (&self.site.cx.rt, self.site.path());
         if Note::read(rt, &dir).await?.is_some_and(|note| note.is_joining()) {
-            self.noted_local_start.set(None);
+            self.tiering.noted_local_start.set(None);
             Note::remove(rt, &dir).await?;
-            self.note_local_start(self.segments.first_base()).await?;
+            self.tiering.note_local_start(&self.site, self.segments.first_base()).await?;
         }
         Ok(())
     }
@@ -166,7 +166,7 @@ impl Log {
         }
         state.epochs = EpochCache::from_entries(start.epochs.iter().copied());
         state.log_start = start.log_start;
-        self.intended_start.set(start.log_start);
+        state.intended_start = start.log_start;
     }
 }
 

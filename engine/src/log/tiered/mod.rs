@@ -15,14 +15,27 @@ mod retention;
 pub(super) mod start_file;
 mod upload;
 
+use std::cell::Cell;
+
 pub use join::RemoteStart;
-pub(crate) use retention::Uploaded;
+pub(crate) use retention::{TieredRetention, Uploaded};
 pub use upload::{ClosedSegment, SegmentFiles};
 
 use super::Log;
 use super::epochs::EpochCache;
 use super::segment::Segment;
 use crate::error::LogError;
+
+/// What a tiered log knows of its own small files, so that it need not write them again.
+#[derive(Clone, Default)]
+pub(super) struct Tiering {
+    /// The offset in `local-start.odradek`, if it is known.
+    noted_local_start: Cell<Option<i64>>,
+    /// The offset of `log-start-<offset>.odradek`, if it is known to be durable.
+    start_file: Cell<Option<i64>>,
+    /// The size of the producer snapshot for which local retention last found no room, or 0.
+    unsaved_snapshot_bytes: Cell<u64>,
+}
 
 impl Log {
     /// The first offset that may be read from this disk.

@@ -8,11 +8,11 @@ use std::path::Path;
 
 use rkyv::{Archive, Deserialize, Serialize, rancor};
 
-use super::RemoteStart;
+use super::{RemoteStart, Tiering};
 use crate::error::{LogError, OpenError};
 use crate::formats::own::{self, Kind, OwnFileError};
-use crate::log::Log;
 use crate::log::open::SMALL_FILE_MAX;
+use crate::log::site::Site;
 use crate::log::truncate::remove_if_there;
 use crate::rt::{DirFiles, Rt};
 
@@ -69,23 +69,32 @@ impl Note {
     }
 }
 
-impl Log {
-    /// Takes over the note that was found when the log was opened.
-    pub(in crate::log) async fn renew_note(&self, noted: Option<i64>) {
+impl Tiering {
+    /// Takes over the note that was found when the log was opened. Its segments now begin at `local_start`.
+    pub(in crate::log) async fn renew_note(
+        &self,
+        site: &Site,
+        noted: Option<i64>,
+        local_start: i64,
+    ) {
         self.noted_local_start.set(noted);
         if noted.is_some() {
             // Apache Kafka may have dropped more segments since.
-            drop(self.note_local_start(self.segments.first_base()).await);
+            drop(self.note_local_start(site, local_start).await);
         }
     }
 
     /// Records that the segments begin at `local_start`, if there is room: dropping segments must not
     /// need any. The caller holds the segments lock, or is opening the log.
-    pub(in crate::log) async fn note_local_start(&self, local_start: i64) -> Result<(), LogError> {
+    pub(super) async fn note_local_start(
+        &self,
+        site: &Site,
+        local_start: i64,
+    ) -> Result<(), LogError> {
         if self.noted_local_start.get() == Some(local_start) {
             return Ok(());
         }
-        match (Note { local_start, join: None }).write(&self.site.cx.rt, &self.site.path()).await {
+        match (Note { local_start, join: None }).write(&site.cx.rt, &site.path()).await {
             Ok(()) => self.noted_local_start.set(Some(local_start)),
             Err(error) if error.lacks_room() => {}
             Err(error) => return Err(error),

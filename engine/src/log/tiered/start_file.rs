@@ -10,8 +10,10 @@ use std::path::Path;
 
 use futures_util::future::LocalBoxFuture;
 
+use super::Tiering;
 use crate::error::LogError;
 use crate::log::Log;
+use crate::log::site::Site;
 use crate::rt::{DirEntry, OpenMode, Rt};
 
 /// The offset of the file among the `entries` of a log's directory.
@@ -33,6 +35,12 @@ pub(in crate::log) async fn remove(rt: &Rt, dir: &Path) -> io::Result<()> {
     rt.sync_dir(dir).await
 }
 
+async fn find(site: &Site) -> Result<Option<i64>, LogError> {
+    let dir = site.path();
+    let listed = site.cx.rt.list_dir(&dir).await;
+    Ok(offset_in(&listed.map_err(|error| LogError::io("list", &dir, &error))?))
+}
+
 fn name(offset: i64) -> String {
     format!("{PREFIX}{offset}{SUFFIX}")
 }
@@ -42,18 +50,24 @@ impl Log {
     pub(crate) async fn keep_log_start(&self) -> Result<(), LogError> {
         let _segments = self.segments.lock.lock().await;
         self.check_open()?;
-        self.raise_start_file(self.log_start()).await
+        self.tiering.raise_start_file(&self.site, self.log_start()).await
     }
+}
 
+impl Tiering {
     /// Gives the file this `offset`, and creates it if there is room. The caller holds the segments lock.
-    pub(super) fn raise_start_file(&self, offset: i64) -> LocalBoxFuture<'_, Result<(), LogError>> {
+    pub(super) fn raise_start_file<'a>(
+        &'a self,
+        site: &'a Site,
+        offset: i64,
+    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
         Box::pin(async move {
             if self.start_file.get() == Some(offset) {
                 return Ok(());
             }
-            match self.name_start_file(self.find_start_file().await?, offset).await {
+            match self.name_start_file(site, find(site).await?, offset).await {
                 Err(error) if error.lacks_room() => {
-                    tracing::debug!(log = &*self.site.name, %error, "the log start offset is not durable yet");
+                    tracing::debug!(log = &*site.name, %error, "the log start offset is not durable yet");
                     Ok(())
                 }
                 named => named,
@@ -63,21 +77,24 @@ impl Log {
 
     /// Lowers the file's offset before the log starts earlier, or a crash would hide the records in between.
     /// The caller holds the segments lock, or is opening the log.
-    pub(in crate::log) async fn lower_start_file(&self, offset: i64) -> Result<(), LogError> {
-        match self.find_start_file().await? {
-            Some(old) if old > offset => self.name_start_file(Some(old), offset).await,
+    pub(in crate::log) async fn lower_start_file(
+        &self,
+        site: &Site,
+        offset: i64,
+    ) -> Result<(), LogError> {
+        match find(site).await? {
+            Some(old) if old > offset => self.name_start_file(site, Some(old), offset).await,
             _ => Ok(()),
         }
     }
 
-    async fn find_start_file(&self) -> Result<Option<i64>, LogError> {
-        let dir = self.site.path();
-        let listed = self.site.cx.rt.list_dir(&dir).await;
-        Ok(offset_in(&listed.map_err(|error| LogError::io("list", &dir, &error))?))
-    }
-
-    async fn name_start_file(&self, old: Option<i64>, offset: i64) -> Result<(), LogError> {
-        let (rt, dir) = (&self.site.cx.rt, self.site.path());
+    async fn name_start_file(
+        &self,
+        site: &Site,
+        old: Option<i64>,
+        offset: i64,
+    ) -> Result<(), LogError> {
+        let (rt, dir) = (&site.cx.rt, site.path());
         let path = dir.join(name(offset));
         self.start_file.set(None);
         let named = match old {

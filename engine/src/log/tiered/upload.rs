@@ -99,8 +99,7 @@ impl ClosedSegment {
         if is_gone || log.truncations.get() != self.truncations {
             return Err(LogError::Retry);
         }
-        // A marked segment may have a wrong transaction index until its replay.
-        match segment.health.needs_repair() || log.marks.contains(segment.base) {
+        match log.repair.is_pending(segment) {
             true => Err(segment.corrupt(0, "it waits for a repair from another replica")),
             false => Ok(()),
         }

@@ -10,7 +10,7 @@ use wire::plant::Plant;
 
 use crate::error::LogError;
 use crate::ids::Offset;
-use crate::log::Uploaded;
+use crate::log::{TieredRetention, Uploaded};
 use crate::partition::Partition;
 use crate::tier::fact::Occasion;
 use crate::tier::record::{RemoteSegment, SegmentState};
@@ -34,7 +34,7 @@ impl Partition {
                 self.move_log_start(to).await?;
             }
         }
-        self.log.roll_if_due(now_ms).await?;
+        TieredRetention { log: &self.log, now_ms }.roll_if_due().await?;
         self.apply_local_retention(now_ms).await?;
         self.save_catalog().await;
         Ok(())
@@ -67,7 +67,7 @@ impl Partition {
                 let is_early = self.cx.rt.planted(Plant::EarlyLocalRetention);
                 Uploaded { until: if is_early { i64::MAX } else { until }, lacks_room }
             };
-            let dropped = self.log.drop_uploaded(uploaded, now_ms).await;
+            let dropped = TieredRetention { log: &self.log, now_ms }.drop_uploaded(uploaded).await;
             self.report_replica(|| Occasion::Retention);
             dropped
         })
@@ -132,7 +132,7 @@ impl Partition {
         }
         // Offsets that the catalog lacks go only together with newer records.
         let first_file = self.log.local_start();
-        let local = self.log.expired_until(now_ms).await?;
+        let local = TieredRetention { log: &self.log, now_ms }.expired_until().await?;
         Ok(if local > first_file { local } else { until })
     }
 
