@@ -141,7 +141,7 @@ impl Log {
         let (path, config) = (dir.partition_path(&topic, partition), Rc::new(from.config));
         let site = SiteSpec { name, dir: Rc::clone(dir), topic, topic_id, partition, path };
         let site = Site::new(cx, site);
-        let segments = from.segments.into_iter().map(|segment| segment.take_over(&site));
+        let segments = from.segments.into_iter().map(|segment| site.known_segment(segment));
         let segments: BTreeMap<_, _> = segments.map(|segment| (segment.base, segment)).collect();
         let active = Rc::clone(segments.values().next_back().expect("a log has a segment"));
         segments.range(..active.base).for_each(|(_, closed)| closed.unpin(cx));

@@ -9,6 +9,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::handover::SegmentHandover;
 use super::checkpoint::LastBatch;
 use super::names::FileKind;
 use super::repair::health::Health;
@@ -56,16 +57,9 @@ impl CurrentPath {
 #[repr(C)]
 pub(crate) struct Segment {
     pub(crate) base: i64,
-    /// The total size of the complete batches in the segment.
-    size: Cell<u64>,
+    summary: Summary,
     /// Bytes of the segment that have been written to the device.
     on_disk: Cell<u64>,
-    bytes_since_index: Cell<u64>,
-    newest: Cell<TimestampOffset>,
-    /// The timestamp of the first batch, from which `segment.ms` is measured.
-    first_timestamp_ms: Cell<Option<i64>>,
-    last_batch: Cell<Option<LastBatch>>,
-    created_ms: Cell<i64>,
     /// A random value that spreads out the rolls of segments that were created together.
     jitter: u64,
     /// The block checksums, or `None` until their file has been read.
@@ -85,16 +79,34 @@ pub(crate) struct Segment {
     pub(super) generation: u64,
     /// Where recent reads of older data ended, used to detect sequential readers.
     read_ends: Cell<[u64; READERS]>,
-    /// When the segment's file, indexes or checksums were last used.
+    residence: Residence,
+    /// The segment's key in the core's LRU list of closed segments ([`Shelf`](super::segment_lru::Shelf)).
+    pub(super) shelved: Cell<u64>,
+    me: Weak<Self>,
+}
+
+/// What the batches of a segment add up to.
+#[derive(Clone)]
+struct Summary {
+    /// The total size of the complete batches in the segment.
+    size: Cell<u64>,
+    bytes_since_index: Cell<u64>,
+    newest: Cell<TimestampOffset>,
+    /// The timestamp of the first batch, from which `segment.ms` is measured.
+    first_timestamp_ms: Cell<Option<i64>>,
+    last_batch: Cell<Option<LastBatch>>,
+    created_ms: Cell<i64>,
+}
+
+/// What decides whether a segment's open file, indexes and checksums stay in memory.
+struct Residence {
+    /// When they were last used.
     used: Cell<Instant>,
-    /// Which state must stay in memory regardless of memory limits.
+    /// Which of them must stay regardless of memory limits.
     hold: Cell<Hold>,
     /// Whether the segment is closed but its indexes and checksums are still being written. They must stay in
     /// memory until then.
     unsaved: Cell<bool>,
-    /// The segment's key in the core's LRU list of closed segments ([`Shelf`](super::segment_lru::Shelf)).
-    pub(super) shelved: Cell<u64>,
-    me: Weak<Self>,
 }
 
 /// Which state a segment must keep in memory.
@@ -128,40 +140,46 @@ impl TimestampOffset {
 }
 
 impl Segment {
-    /// A segment from a directory listing, of which only the size is known.
-    pub(crate) fn listed(
+    /// A segment on the core of `cx`, in the directory `place`.
+    pub(super) fn new(
         cx: &EngineCx,
         log: &Arc<str>,
         place: &Rc<CurrentPath>,
-        base: i64,
-        size: u64,
         generation: u64,
+        known: SegmentHandover,
     ) -> Rc<Self> {
+        let SegmentHandover {
+            base,
+            summary,
+            sidecar,
+            indexes,
+            saved,
+            txns,
+            txns_changed,
+            verified,
+        } = known;
         Rc::new_cyclic(|me| Self {
             base,
             uid: cx.segment_uid(),
-            health: Health::new(&cx.alarm),
+            health: Health::new(&cx.alarm, verified),
             log: Arc::clone(log),
             place: Rc::clone(place),
             file: RefCell::new(None),
-            size: Cell::new(size),
-            on_disk: Cell::new(size),
-            newest: Cell::new(TimestampOffset::NONE),
-            first_timestamp_ms: Cell::new(None),
-            created_ms: Cell::new(cx.rt.wall_ms()),
+            on_disk: summary.size.clone(),
+            summary,
             jitter: cx.rt.random_u64(),
-            indexes: RefCell::new(None),
-            bytes_since_index: Cell::new(0),
-            last_batch: Cell::new(None),
-            saved: Cell::new((0, 0)),
-            txns: RefCell::new(None),
-            txns_changed: Cell::new(false),
+            indexes: RefCell::new(indexes),
+            saved: Cell::new(saved),
+            txns: RefCell::new(txns.map(|txns| Rc::new(RefCell::new(txns)))),
+            txns_changed: Cell::new(txns_changed),
             generation,
-            sidecar: RefCell::new(None),
+            sidecar: RefCell::new(sidecar),
             read_ends: Cell::new([u64::MAX; READERS]),
-            used: Cell::new(cx.rt.now()),
-            hold: Cell::new(Hold::All),
-            unsaved: Cell::new(false),
+            residence: Residence {
+                used: Cell::new(cx.rt.now()),
+                hold: Cell::new(Hold::All),
+                unsaved: Cell::new(false),
+            },
             shelved: Cell::new(0),
             me: Weak::clone(me),
         })
@@ -172,11 +190,11 @@ impl Segment {
     }
 
     pub(crate) fn size(&self) -> u64 {
-        self.size.get()
+        self.summary.size.get()
     }
 
     pub(crate) fn set_size(&self, bytes: u64) {
-        self.size.set(bytes);
+        self.summary.size.set(bytes);
         self.on_disk.set(self.on_disk.get().min(bytes));
     }
 
@@ -186,28 +204,28 @@ impl Segment {
     }
 
     pub(crate) fn newest(&self) -> TimestampOffset {
-        self.newest.get()
+        self.summary.newest.get()
     }
 
     pub(crate) fn set_newest(&self, newest: TimestampOffset) {
-        self.newest.set(newest);
+        self.summary.newest.set(newest);
     }
 
     pub(crate) fn first_timestamp_ms(&self) -> Option<i64> {
-        self.first_timestamp_ms.get()
+        self.summary.first_timestamp_ms.get()
     }
 
     pub(crate) fn set_first_timestamp_ms(&self, at: Option<i64>) {
-        self.first_timestamp_ms.set(at);
+        self.summary.first_timestamp_ms.set(at);
     }
 
     /// The batch that ends at the segment's end, if known.
     pub(crate) fn last_batch(&self) -> Option<LastBatch> {
-        self.last_batch.get()
+        self.summary.last_batch.get()
     }
 
     pub(crate) fn set_last_batch(&self, last: Option<LastBatch>) {
-        self.last_batch.set(last);
+        self.summary.last_batch.set(last);
     }
 
     /// How many entries of the offset index and of the time index are saved in their files.
@@ -220,11 +238,11 @@ impl Segment {
     }
 
     pub(crate) fn created_ms(&self) -> i64 {
-        self.created_ms.get()
+        self.summary.created_ms.get()
     }
 
     pub(crate) fn set_created_ms(&self, at: i64) {
-        self.created_ms.set(at);
+        self.summary.created_ms.set(at);
     }
 
     /// The jitter for this segment's roll: a fixed random fraction of `segment.jitter.ms`.
@@ -278,7 +296,7 @@ impl Segment {
     }
 
     fn note_open(&self, cx: &EngineCx) {
-        match self.hold.get() {
+        match self.residence.hold.get() {
             Hold::Knowledge => cx.open_files.note(self),
             Hold::Nothing | Hold::All => cx.shelf.touch(self),
         }
@@ -286,7 +304,7 @@ impl Segment {
 
     /// Marks the segment as active, which keeps its indexes and checksums in memory.
     pub(super) fn begin_appends(&self, cx: &EngineCx) {
-        self.hold.set(Hold::Knowledge);
+        self.residence.hold.set(Hold::Knowledge);
         cx.shelf.remove(self);
         if self.file.borrow().is_some() {
             self.note_open(cx);
@@ -295,7 +313,7 @@ impl Segment {
 
     /// Closes the file, unless it must stay open because it may be renamed. The next use reopens it.
     pub(super) fn close_file_unless_pinned(&self) {
-        if self.hold.get() != Hold::All {
+        if self.residence.hold.get() != Hold::All {
             self.close_file();
         }
     }
@@ -312,32 +330,32 @@ impl Segment {
     /// Keeps the open file, indexes and checksums in memory from now on, because the segment's files are
     /// about to be rewritten, renamed or removed.
     pub(crate) fn pin(&self, cx: &EngineCx) {
-        self.hold.set(Hold::All);
+        self.residence.hold.set(Hold::All);
         cx.shelf.remove(self);
     }
 
     /// Marks the segment as closed, so that its memory can be released when it is unused.
     pub(crate) fn unpin(&self, cx: &EngineCx) {
-        self.hold.set(Hold::Nothing);
+        self.residence.hold.set(Hold::Nothing);
         if self.file.borrow().is_some() || self.memory_bytes() > 0 {
             cx.shelf.touch(self);
         }
     }
 
     pub(super) fn is_pinned(&self) -> bool {
-        self.hold.get() != Hold::Nothing || self.unsaved.get()
+        self.residence.hold.get() != Hold::Nothing || self.residence.unsaved.get()
     }
 
     /// Records whether this closed segment's indexes and checksums still have to be written.
     pub(super) fn set_unsaved(&self, cx: &EngineCx, unsaved: bool) {
-        self.unsaved.set(unsaved);
+        self.residence.unsaved.set(unsaved);
         if !self.is_pinned() {
             self.unpin(cx);
         }
     }
 
     pub(crate) fn is_unsaved(&self) -> bool {
-        self.unsaved.get()
+        self.residence.unsaved.get()
     }
 
     pub(super) fn weak(&self) -> Weak<Self> {
@@ -368,27 +386,29 @@ impl Segment {
     /// during recovery.
     pub(crate) fn note_batch(&self, header: &BatchHeader, position: u64, interval: u64) {
         let last = header.last_offset().0;
-        if header.max_timestamp > self.newest.get().timestamp_ms {
-            self.newest.set(TimestampOffset { timestamp_ms: header.max_timestamp, offset: last });
+        if header.max_timestamp > self.summary.newest.get().timestamp_ms {
+            self.summary
+                .newest
+                .set(TimestampOffset { timestamp_ms: header.max_timestamp, offset: last });
         }
-        if self.first_timestamp_ms.get().is_none() {
-            self.first_timestamp_ms.set(Some(header.max_timestamp));
+        if self.summary.first_timestamp_ms.get().is_none() {
+            self.summary.first_timestamp_ms.set(Some(header.max_timestamp));
         }
-        if self.bytes_since_index.get() > interval {
+        if self.summary.bytes_since_index.get() > interval {
             self.add_index_entry(last, position);
-            self.bytes_since_index.set(0);
+            self.summary.bytes_since_index.set(0);
         }
-        self.last_batch.set(Some(LastBatch::of(header, position)));
+        self.summary.last_batch.set(Some(LastBatch::of(header, position)));
         let size = header.size() as u64;
-        self.bytes_since_index.set(self.bytes_since_index.get() + size);
-        self.size.set(position + size);
+        self.summary.bytes_since_index.set(self.summary.bytes_since_index.get() + size);
+        self.summary.size.set(position + size);
     }
 
     fn add_index_entry(&self, last: i64, position: u64) {
         let (Some(relative), Ok(at)) = (self.relative(last), u32::try_from(position)) else {
             return;
         };
-        let newest = self.newest.get();
+        let newest = self.summary.newest.get();
         let newest_relative = self.relative(newest.offset).unwrap_or(relative);
         let mut indexes = self.indexes.borrow_mut();
         let indexes = indexes.get_or_insert_default();
@@ -398,7 +418,7 @@ impl Segment {
 
     /// Adds the final time index entry when the segment is closed.
     pub(crate) fn finish_time_index(&self) {
-        let newest = self.newest.get();
+        let newest = self.summary.newest.get();
         if let Some(relative) = self.relative(newest.offset).filter(|_| newest.timestamp_ms >= 0) {
             let mut indexes = self.indexes.borrow_mut();
             indexes.get_or_insert_default().times.push(newest.timestamp_ms, relative);
@@ -524,7 +544,7 @@ impl Segment {
 
     /// Releases a closed segment's open file, indexes and checksums if it has been unused for `time`.
     pub(crate) fn rest_unless_used(&self, cx: &EngineCx, time: Duration) {
-        if !self.is_pinned() && cx.rt.now() - self.used.get() >= time {
+        if !self.is_pinned() && cx.rt.now() - self.residence.used.get() >= time {
             cx.shelf.remove(self);
             self.rest();
         }
@@ -568,7 +588,7 @@ impl Segment {
         cx: Rc<EngineCx>,
         start: u64,
     ) -> Result<Rc<Chunk>, LogError> {
-        self.used.set(cx.rt.now());
+        self.residence.used.set(cx.rt.now());
         cx.metrics.cold_reads.inc();
         let valid = self.on_disk.get().min(start + WINDOW);
         if valid <= start {

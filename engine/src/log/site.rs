@@ -13,6 +13,7 @@ use super::dir::LogDir;
 use super::flush_policy;
 use super::journal::JournalSlot;
 use super::names::FileKind;
+use super::segment::handover::SegmentHandover;
 use super::segment::{CurrentPath, Segment};
 use super::truncate::remove_if_there;
 use crate::buf::BLOCK;
@@ -92,9 +93,13 @@ impl Site {
     }
 
     pub(crate) fn segment(&self, base: i64, bytes: u64) -> Rc<Segment> {
+        self.known_segment(SegmentHandover::listed(base, bytes, self.cx.rt.wall_ms()))
+    }
+
+    pub(super) fn known_segment(&self, known: SegmentHandover) -> Rc<Segment> {
         let generation = self.dir.borrow().generation();
         let place = self.place.borrow();
-        Segment::listed(&self.cx, &self.name, &place, base, bytes, generation)
+        Segment::new(&self.cx, &self.name, &place, generation, known)
     }
 
     /// Creates an empty segment file, and makes its directory entry durable.

@@ -171,7 +171,7 @@ impl Log {
     pub(super) async fn confirm_newest(self: &Rc<Self>, segment: &Rc<Segment>) -> bool {
         let newest = segment.newest();
         let is_complete = || self.check_timestamps(segment, 0..i64::MAX).is_ok();
-        if newest.timestamp_ms < 0 || segment.health.confirmed_ms.get() == newest.timestamp_ms {
+        if newest.timestamp_ms < 0 || segment.health.is_newest_confirmed(newest.timestamp_ms) {
             return is_complete();
         }
         let newer = self.retry_lookup(|log, windows| {
@@ -182,11 +182,11 @@ impl Log {
             log.find_newer(segment, from, after_ms, 0..i64::MAX, windows)
         });
         match newer.await {
-            Ok(None) => segment.health.confirmed_ms.set(newest.timestamp_ms),
+            Ok(None) => segment.health.confirm_newest(newest.timestamp_ms),
             Ok(Some(_)) => segment.health.suspect(),
             Err(_) => {}
         }
-        segment.health.confirmed_ms.get() == newest.timestamp_ms && is_complete()
+        segment.health.is_newest_confirmed(newest.timestamp_ms) && is_complete()
     }
 
     /// The largest timestamp below offset `below`, from the index and the few batches after its

@@ -29,40 +29,87 @@ pub(crate) struct Alarm {
 
 /// The health of one segment.
 pub(crate) struct Health {
-    /// Whether there are holes or unchecked bytes. A read of an intact segment checks only this
-    /// flag.
+    verified: Verified,
+    holes: RefCell<Vec<Hole>>,
+    /// The position of the first block that the disk could not read in the last examination.
+    pub(super) unreadable: Cell<Option<u64>>,
+    alarm: Rc<Alarm>,
+}
+
+/// What has been verified of a segment: the part of [`Health`] that moves with it to another core. A segment
+/// with holes does not move.
+#[derive(Clone)]
+pub(crate) struct Verified {
+    /// Whether there are or were holes or unchecked bytes. A read of an intact segment checks only this.
     needs_care: Cell<bool>,
-    is_suspect: Cell<bool>,
-    /// Whether this process has read the whole segment.
-    is_examined: Cell<bool>,
-    /// Whether the segment was examined after a read had met an offset gap or an unexpected leader epoch, or
-    /// had holes. Reads then accept those. No other examination sets this, because a bit may flip later.
-    is_explained: Cell<bool>,
-    /// Whether a read has met an offset gap or an unexpected leader epoch.
-    is_irregular: Cell<bool>,
+    examination: Cell<Examination>,
+    irregularities: Cell<Irregularities>,
     /// A range that covers all bytes that were read from disk without a block checksum to verify
     /// them.
     unchecked: Cell<(u64, u64)>,
     /// Unverified bytes from which block checksums were recomputed.
     resumed: Cell<Option<(u64, u64)>>,
-    holes: RefCell<Vec<Hole>>,
-    /// The position of the first block that the disk could not read in the last examination.
-    pub(super) unreadable: Cell<Option<u64>>,
     /// The largest timestamp, once the batches have confirmed it.
-    pub(crate) confirmed_ms: Cell<i64>,
-    alarm: Rc<Alarm>,
+    confirmed_ms: Cell<i64>,
 }
 
-/// Which bytes of a segment without holes have been verified: the fields of [`Health`] that move with it to
-/// another core.
-#[derive(Clone, Copy)]
-pub(crate) struct Verified {
-    needs_care: bool,
-    is_examined: bool,
-    is_explained: bool,
-    unchecked: (u64, u64),
-    resumed: Option<(u64, u64)>,
-    confirmed_ms: i64,
+/// Whether this process has read the whole segment, and whether the repair task should.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Examination {
+    /// It was not read, and nothing points to damage.
+    NotDone,
+    /// It is suspect, and no earlier examination counts.
+    Due,
+    Done,
+    /// It is suspect, but the result of the last examination holds until the next.
+    DueAgain,
+}
+
+/// What reads make of offset gaps and unexpected leader epochs, which may or may not be damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Irregularities {
+    /// No read has met one. An examination does not change that, because a bit may flip later.
+    NoneMet,
+    /// A read has met one. Such reads fail until the segment is examined.
+    Unexplained,
+    /// The segment was examined after that, or had holes. Reads accept them.
+    Explained,
+}
+
+impl Examination {
+    fn suspected(self) -> Self {
+        if self.is_done() { Self::DueAgain } else { Self::Due }
+    }
+
+    /// The repair task takes the suspicion before it reads, so that a new one during the read is not lost.
+    fn begun(self) -> Self {
+        if self.is_done() { Self::Done } else { Self::NotDone }
+    }
+
+    fn completed(self) -> Self {
+        if self.is_due() { Self::DueAgain } else { Self::Done }
+    }
+
+    fn is_due(self) -> bool {
+        matches!(self, Self::Due | Self::DueAgain)
+    }
+
+    fn is_done(self) -> bool {
+        matches!(self, Self::Done | Self::DueAgain)
+    }
+}
+
+impl Default for Verified {
+    fn default() -> Self {
+        Self {
+            needs_care: Cell::new(false),
+            examination: Cell::new(Examination::NotDone),
+            irregularities: Cell::new(Irregularities::NoneMet),
+            unchecked: Cell::new((u64::MAX, 0)),
+            resumed: Cell::new(None),
+            confirmed_ms: Cell::new(-1),
+        }
+    }
 }
 
 impl Alarm {
@@ -78,74 +125,53 @@ impl Alarm {
 }
 
 impl Health {
-    pub(crate) fn new(alarm: &Rc<Alarm>) -> Self {
-        Self {
-            needs_care: Cell::new(false),
-            is_suspect: Cell::new(false),
-            is_examined: Cell::new(false),
-            is_explained: Cell::new(false),
-            is_irregular: Cell::new(false),
-            unchecked: Cell::new((u64::MAX, 0)),
-            resumed: Cell::new(None),
-            holes: RefCell::default(),
-            unreadable: Cell::new(None),
-            confirmed_ms: Cell::new(-1),
-            alarm: Rc::clone(alarm),
-        }
+    pub(crate) fn new(alarm: &Rc<Alarm>, verified: Verified) -> Self {
+        let (holes, unreadable) = Default::default();
+        Self { verified, holes, unreadable, alarm: Rc::clone(alarm) }
     }
 
     pub(crate) fn verified(&self) -> Verified {
-        Verified {
-            needs_care: self.needs_care.get(),
-            is_examined: self.is_examined.get(),
-            is_explained: self.is_explained.get(),
-            unchecked: self.unchecked.get(),
-            resumed: self.resumed.get(),
-            confirmed_ms: self.confirmed_ms.get(),
-        }
-    }
-
-    pub(crate) fn set_verified(&self, verified: Verified) {
-        self.needs_care.set(verified.needs_care);
-        self.is_examined.set(verified.is_examined);
-        self.is_explained.set(verified.is_explained);
-        self.unchecked.set(verified.unchecked);
-        self.resumed.set(verified.resumed);
-        self.confirmed_ms.set(verified.confirmed_ms);
+        self.verified.clone()
     }
 
     /// Schedules the segment for examination by the repair task.
     pub(crate) fn suspect(&self) {
-        if !self.is_suspect.replace(true) {
+        if !self.is_suspect() {
+            self.keep_suspicion();
             self.alarm.raise();
         }
     }
 
     /// Like [`Health::suspect`], for damage that an earlier examination has not seen.
     pub(super) fn examine_again(&self) {
-        self.is_examined.set(false);
         self.suspect();
+        self.verified.examination.set(Examination::Due);
     }
 
     pub(super) fn is_suspect(&self) -> bool {
-        self.is_suspect.get()
+        self.verified.examination.get().is_due()
     }
 
     pub(super) fn take_suspicion(&self) -> bool {
-        self.is_suspect.take()
+        let was_suspect = self.is_suspect();
+        self.verified.examination.update(Examination::begun);
+        was_suspect
     }
 
     /// The examination failed, and is repeated after the repair task's backoff.
     pub(super) fn keep_suspicion(&self) {
-        self.is_suspect.set(true);
+        self.verified.examination.update(Examination::suspected);
     }
 
     /// Records the holes that an examination found.
     pub(super) fn set_examined(&self, holes: Vec<Hole>) {
-        self.is_examined.set(true);
-        self.is_explained.update(|it| it || self.is_irregular.get() || !holes.is_empty());
+        let Verified { examination, irregularities, .. } = &self.verified;
+        examination.update(Examination::completed);
+        if irregularities.get() == Irregularities::Unexplained || !holes.is_empty() {
+            irregularities.set(Irregularities::Explained);
+        }
         if !holes.is_empty() && holes != *self.holes.borrow() {
-            self.needs_care.set(true);
+            self.verified.needs_care.set(true);
             self.alarm.raise();
         }
         *self.holes.borrow_mut() = holes;
@@ -153,7 +179,7 @@ impl Health {
 
     /// Adds a hole after all others.
     pub(crate) fn push_hole(&self, hole: Hole) {
-        self.needs_care.set(true);
+        self.verified.needs_care.set(true);
         self.holes.borrow_mut().push(hole);
         self.suspect();
     }
@@ -161,25 +187,26 @@ impl Health {
     /// Makes readers check each batch in `bytes`.
     pub(crate) fn note_unchecked(&self, bytes: Range<u64>) {
         if !bytes.is_empty() {
-            let (from, to) = self.unchecked.get();
-            self.unchecked.set((from.min(bytes.start), to.max(bytes.end)));
-            self.needs_care.set(true);
+            let (from, to) = self.verified.unchecked.get();
+            self.verified.unchecked.set((from.min(bytes.start), to.max(bytes.end)));
+            self.verified.needs_care.set(true);
         }
     }
 
     /// Notes that a block checksum was recomputed from `bytes`, at whose end the segment continues.
     pub(crate) fn note_resumed(&self, bytes: Range<u64>) {
-        let start = self.resumed.get().map_or(bytes.start, |(start, _)| start.min(bytes.start));
-        self.resumed.set((start < bytes.end).then_some((start, bytes.end)));
+        let start =
+            self.verified.resumed.get().map_or(bytes.start, |(start, _)| start.min(bytes.start));
+        self.verified.resumed.set((start < bytes.end).then_some((start, bytes.end)));
         self.note_unchecked(bytes);
     }
 
     pub(super) fn resumed(&self) -> Option<Range<u64>> {
-        self.resumed.get().map(|(start, end)| start..end)
+        self.verified.resumed.get().map(|(start, end)| start..end)
     }
 
     pub(super) fn forget_resumed(&self) {
-        self.resumed.set(None);
+        self.verified.resumed.set(None);
     }
 
     /// The position at which to truncate the log to offset `end`, if that offset lies in a hole.
@@ -199,11 +226,11 @@ impl Health {
     }
 
     pub(crate) fn needs_care(&self) -> bool {
-        self.needs_care.get()
+        self.verified.needs_care.get()
     }
 
     pub(crate) fn needs_repair(&self) -> bool {
-        self.is_suspect.get() || self.has_holes()
+        self.is_suspect() || self.has_holes()
     }
 
     pub(crate) fn has_holes(&self) -> bool {
@@ -211,23 +238,35 @@ impl Health {
     }
 
     pub(crate) fn is_examined(&self) -> bool {
-        self.is_examined.get()
+        self.verified.examination.get().is_done()
     }
 
     /// Notes that a read has met an offset gap or an unexpected leader epoch. Returns whether an examination
     /// must first tell if that is damage.
     pub(super) fn note_irregular(&self) -> bool {
-        self.is_irregular.set(true);
-        !self.is_explained.get()
+        let is_new = self.verified.irregularities.get() != Irregularities::Explained;
+        if is_new {
+            self.verified.irregularities.set(Irregularities::Unexplained);
+        }
+        is_new
+    }
+
+    /// Whether the batches have confirmed `timestamp_ms` as the segment's largest.
+    pub(crate) fn is_newest_confirmed(&self, timestamp_ms: i64) -> bool {
+        self.verified.confirmed_ms.get() == timestamp_ms
+    }
+
+    pub(crate) fn confirm_newest(&self, timestamp_ms: i64) {
+        self.verified.confirmed_ms.set(timestamp_ms);
     }
 
     pub(super) fn unchecked(&self) -> Range<u64> {
-        let (from, to) = self.unchecked.get();
+        let (from, to) = self.verified.unchecked.get();
         from..to
     }
 
     pub(super) fn is_unchecked(&self, bytes: &Range<u64>) -> bool {
-        let (from, to) = self.unchecked.get();
+        let (from, to) = self.verified.unchecked.get();
         bytes.start < to && from < bytes.end
     }
 

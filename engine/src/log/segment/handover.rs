@@ -1,31 +1,23 @@
 //! A segment's in-memory state as plain data, for a log that [moves to another core](crate::log::handover).
 
-use std::cell::RefCell;
-use std::rc::Rc;
+use std::cell::Cell;
 
-use super::{Indexes, Segment, TimestampOffset};
+use super::{Indexes, Segment, Summary, TimestampOffset};
 use crate::cx::EngineCx;
 use crate::formats::sidecar::Sidecar;
-use crate::log::checkpoint::LastBatch;
 use crate::log::repair::health::Verified;
-use crate::log::site::Site;
 use crate::producer::txn_index::TxnIndex;
 
-/// Everything that a core knows of a segment, including what is not saved in its side files yet.
+/// Everything that is known of a segment, including what is not saved in its side files yet.
 pub(in crate::log) struct SegmentHandover {
-    base: i64,
-    size: u64,
-    bytes_since_index: u64,
-    newest: TimestampOffset,
-    first_timestamp_ms: Option<i64>,
-    last_batch: Option<LastBatch>,
-    created_ms: i64,
-    sidecar: Option<Sidecar>,
-    indexes: Option<Indexes>,
-    saved: (usize, usize),
-    txns: Option<TxnIndex>,
-    txns_changed: bool,
-    verified: Verified,
+    pub(super) base: i64,
+    pub(super) summary: Summary,
+    pub(super) sidecar: Option<Sidecar>,
+    pub(super) indexes: Option<Indexes>,
+    pub(super) saved: (usize, usize),
+    pub(super) txns: Option<TxnIndex>,
+    pub(super) txns_changed: bool,
+    pub(super) verified: Verified,
 }
 
 impl Segment {
@@ -35,12 +27,7 @@ impl Segment {
         self.close_file();
         SegmentHandover {
             base: self.base,
-            size: self.size.get(),
-            bytes_since_index: self.bytes_since_index.get(),
-            newest: self.newest.get(),
-            first_timestamp_ms: self.first_timestamp_ms.get(),
-            last_batch: self.last_batch.get(),
-            created_ms: self.created_ms.get(),
+            summary: self.summary.clone(),
             sidecar: self.sidecar.take(),
             indexes: self.indexes.take(),
             saved: self.saved.get(),
@@ -52,20 +39,24 @@ impl Segment {
 }
 
 impl SegmentHandover {
-    /// Rebuilds the segment on the core of `site`.
-    pub(in crate::log) fn take_over(self, site: &Site) -> Rc<Segment> {
-        let segment = site.segment(self.base, self.size);
-        segment.bytes_since_index.set(self.bytes_since_index);
-        segment.newest.set(self.newest);
-        segment.first_timestamp_ms.set(self.first_timestamp_ms);
-        segment.last_batch.set(self.last_batch);
-        segment.created_ms.set(self.created_ms);
-        segment.sidecar.replace(self.sidecar);
-        segment.indexes.replace(self.indexes);
-        segment.saved.set(self.saved);
-        segment.txns.replace(self.txns.map(|txns| Rc::new(RefCell::new(txns))));
-        segment.txns_changed.set(self.txns_changed);
-        segment.health.set_verified(self.verified);
-        segment
+    /// A segment from a directory listing, of which only the size is known.
+    pub(in crate::log) fn listed(base: i64, size: u64, now_ms: i64) -> Self {
+        Self {
+            base,
+            summary: Summary {
+                size: Cell::new(size),
+                bytes_since_index: Cell::new(0),
+                newest: Cell::new(TimestampOffset::NONE),
+                first_timestamp_ms: Cell::new(None),
+                last_batch: Cell::new(None),
+                created_ms: Cell::new(now_ms),
+            },
+            sidecar: None,
+            indexes: None,
+            saved: (0, 0),
+            txns: None,
+            txns_changed: false,
+            verified: Verified::default(),
+        }
     }
 }
