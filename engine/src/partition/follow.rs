@@ -211,7 +211,7 @@ impl Partition {
     /// Raises the log start offset to the leader's, in a background task. The new offset is
     /// persisted first, or a restart after a crash would show deleted records.
     pub(super) fn follow_log_start(self: &Rc<Self>) {
-        if self.wanted_log_start().is_none() || self.moves_start.replace(true) {
+        if self.wanted_log_start().is_none() || !self.start.begin_following() {
             return;
         }
         let me = Rc::clone(self);
@@ -224,7 +224,7 @@ impl Partition {
                     break;
                 }
             }
-            me.moves_start.set(false);
+            me.start.end_following();
         };
         self.cx.rt.spawn("log start of a follower", moving).detach();
     }
@@ -490,11 +490,10 @@ impl Partition {
             Ok(()) => self.restart_locked(epoch, offset, restart).await,
             Err(error) => Err(error.into()),
         };
-        if restarted.is_err() {
-            self.log.withdraw_log_start();
-            self.start_withdrawals.set(self.start_withdrawals.get() + 1);
+        match restarted {
+            Ok(()) => self.start.reset(&self.log),
+            Err(_) => self.start.withdraw(&self.log),
         }
-        self.noted_start.set(self.log.log_start());
         if self.log.log_start() >= old_start {
             self.log_dir().checkpoint_soon();
         } else if self.log_dir().checkpoint().await.is_err() {

@@ -1,11 +1,13 @@
 //! Moves a partition to another core with its role, offsets and producers. [`crate::log`]'s `handover` has
 //! the steps.
 
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
 
-use super::remote::RemoteState;
+use super::log_start::LogStart;
+use super::remote::{Remote, RemoteState};
 use super::role::Role;
 use super::{Partition, PartitionSpec, RecoveryReport};
 use crate::cx::EngineCx;
@@ -21,7 +23,7 @@ use crate::log::handover::LogHandover;
 pub struct PartitionHandover {
     log: LogHandover,
     role: Role,
-    noted_start: i64,
+    start: LogStart,
     owes_checkpoint: bool,
     acked_unsynced: i64,
     /// The counters of [`Traffic`](super::Traffic), which must not go back.
@@ -34,7 +36,7 @@ impl Partition {
     /// repair, upload, or a move to another log directory.
     #[must_use]
     pub fn is_occupied(&self) -> bool {
-        self.log.is_occupied() || self.remote.occupants.get() > 0
+        self.log.is_occupied() || self.remote.is_occupied()
     }
 
     /// Whether no append is in progress or waits for its acknowledgement.
@@ -86,11 +88,11 @@ impl Partition {
         Some(PartitionHandover {
             log,
             role,
-            noted_start: self.noted_start.get(),
+            start: self.start.hand_over(),
             owes_checkpoint: self.owes_checkpoint.get(),
             acked_unsynced: self.acked_unsynced.get(),
             traffic: self.traffic.totals(),
-            remote: Box::new(self.remote.state.take()),
+            remote: Box::new(self.remote.hand_over()),
         })
     }
 
@@ -106,15 +108,15 @@ impl Partition {
             log_dir: Rc::clone(dir),
             config: log.config(),
         };
-        let partition = Rc::new(Self::without_role(cx, &log, RecoveryReport::default(), spec));
-        partition.role.replace(from.role);
-        partition.noted_start.set(from.noted_start);
-        partition.owes_checkpoint.set(from.owes_checkpoint);
-        partition.acked_unsynced.set(from.acked_unsynced);
+        let partition = Rc::new(Self {
+            role: RefCell::new(from.role),
+            start: from.start,
+            owes_checkpoint: Cell::new(from.owes_checkpoint),
+            acked_unsynced: Cell::new(from.acked_unsynced),
+            remote: Remote::take_over(*from.remote),
+            ..Self::without_role(cx, &log, RecoveryReport::default(), spec)
+        });
         partition.traffic.inherit(from.traffic);
-        // An update of the catalog may have missed the partition on its way.
-        partition.remote.state.replace(*from.remote);
-        partition.remote.state.borrow_mut().subscription = None;
         partition.wake_tier();
         partition.listen();
         partition

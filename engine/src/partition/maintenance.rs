@@ -6,6 +6,7 @@ use std::rc::Rc;
 use futures_util::future::LocalBoxFuture;
 use wire::primitives::Uuid;
 
+use super::remote::Retention;
 use super::{Partition, moving};
 use crate::error::{AppendError, LogError, ReadError};
 use crate::ids::{LeaderEpoch, Offset};
@@ -33,7 +34,7 @@ impl Partition {
             let high_watermark = self.log.high_watermark.get();
             let start = self.log.log_start();
             let applied = match self.is_tiered() {
-                true => self.housekeep_tiered(now_ms).await,
+                true => Retention { partition: self, now_ms }.apply().await,
                 false => self.log.apply_retention(high_watermark, now_ms).await.map(drop),
             };
             self.wake_tier();
@@ -123,17 +124,7 @@ impl Partition {
     /// offset that a crash could undo.
     pub(super) async fn note_log_start(&self, to: i64) -> Result<(), LogError> {
         self.report_raised_start(to);
-        if to > self.noted_start.get() {
-            self.log.intend_log_start(to);
-            let withdrawals = self.start_withdrawals.get();
-            self.log_dir().checkpoint().await?;
-            // A concurrent DeleteRecords that was abandoned may have undone the new log start offset during
-            // the write.
-            if self.start_withdrawals.get() == withdrawals {
-                self.noted_start.set(to.max(self.noted_start.get()));
-            }
-        }
-        Ok(())
+        self.start.persist(&self.log, to).await
     }
 
     /// Like `note_log_start`, but succeeds without persisting on a full disk: deleting frees space,
@@ -159,11 +150,7 @@ impl Partition {
         let _appends = self.log.append_lock.lock().await;
         let same = self.is_settled() && self.leader_epoch() == epoch && self.check_open().is_ok();
         if !same || to > self.log.high_watermark.get() {
-            self.log.withdraw_log_start();
-            self.start_withdrawals.set(self.start_withdrawals.get() + 1);
-            // The next checkpoint will record the old log start offset, so the next request must persist the
-            // new one again.
-            self.noted_start.set(self.log.log_start());
+            self.start.withdraw(&self.log);
             return false;
         }
         if to > self.log.log_start() {

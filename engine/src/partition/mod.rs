@@ -25,11 +25,11 @@ mod append;
 mod follow;
 mod handover;
 mod health;
+mod log_start;
 mod maintenance;
 mod moving;
 mod query;
 mod read;
-mod read_remote;
 mod remote;
 mod repair;
 mod role;
@@ -61,8 +61,7 @@ pub use handover::{Flushed, PartitionHandover};
 pub use moving::{FutureReplica, Move, MoveOutcome};
 pub use query::{FoundOffset, OffsetQuery};
 pub use read::{AbortedTxn, ReadBound, ReadResult, ReadSpec};
-pub use read_remote::Readiness;
-pub use remote::{CatalogUpdate, NextUpload, Subscription, TierStatus, UploadHold};
+pub use remote::{CatalogUpdate, NextUpload, Readiness, Subscription, TierStatus, UploadHold};
 pub use role::{AckLimit, FollowerSpec, LeaderSpec, Shortage};
 pub use state::{Leadership, Offsets};
 pub use traffic::Traffic;
@@ -78,6 +77,7 @@ use crate::log::relocate::Note;
 use crate::log::{Log, LogSpec};
 use crate::rt::Rt;
 use crate::waiters::Waiters;
+use log_start::LogStart;
 use remote::Remote;
 use role::Role;
 use txn_check::TxnChecks;
@@ -114,18 +114,12 @@ pub struct Partition {
     changes: Cell<u64>,
     spec: PartitionSpec,
     recovery: RecoveryReport,
-    /// The log start offset that has been persisted, and so survives a crash.
-    noted_start: Cell<i64>,
-    /// Counts the failed attempts to raise the log start offset. Each resets the offset that checkpoints
-    /// record, so a concurrent DeleteRecords cannot rely on the checkpoint that it has just waited for.
-    start_withdrawals: Cell<u64>,
+    start: LogStart,
     /// A follower has copied a gap in the offsets or lowered its log start offset, and has failed to write a
     /// checkpoint after it.
     owes_checkpoint: Cell<bool>,
     /// The high watermark reached under `odradek.durability=write-cache`. Records below it may not be synced.
     acked_unsynced: Cell<i64>,
-    /// Whether a task is raising the log start offset to the leader's.
-    moves_start: Cell<bool>,
     remote: Remote,
 }
 
@@ -268,12 +262,10 @@ impl Partition {
             recovery,
             role: RefCell::new(Role::None),
             txn_checks: TxnChecks::default(),
-            noted_start: Cell::new(log.log_start()),
-            start_withdrawals: Cell::new(0),
+            start: LogStart::persisted_at(log.log_start()),
             owes_checkpoint: Cell::new(false),
             durable: Waiters::default(),
             acked_unsynced: Cell::new(0),
-            moves_start: Cell::new(false),
             remote: Remote::default(),
             traffic: Traffic::default(),
             changes: Cell::new(0),
@@ -347,7 +339,7 @@ impl Partition {
             self.acked_unsynced.set(self.log.high_watermark.get());
         }
         if config.remote_storage_enable && !self.is_tiered() {
-            self.begin_tiering();
+            self.remote.note_switched_on(self.cx.rt.now());
         }
         self.log.set_config(config);
         self.wake_tier();

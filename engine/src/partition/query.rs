@@ -7,6 +7,7 @@ use futures_util::future::LocalBoxFuture;
 
 use super::Partition;
 use super::read::ReadBound;
+use super::remote::Searched;
 use crate::batch::BatchHeader;
 use crate::batch::search::Dated;
 use crate::error::ReadError;
@@ -115,7 +116,7 @@ impl Partition {
         match self.uploaded_end().filter(|_| self.is_tiered()) {
             // A new replica that took this for "no upload" would copy the whole log.
             None if self.is_tiered() && self.local_start().0 > self.log.log_start() => {
-                Err(self.hole(self.local_start().0 - 1))
+                Err(self.remote_read().hole(self.local_start().0 - 1))
             }
             end => Ok(end.map(|end| end.0)),
         }
@@ -131,11 +132,11 @@ impl Partition {
         let (mut searched, deadline) = (self.log.log_start(), self.cx.rt.now() + timeout);
         loop {
             if searched < self.local_start().0 {
-                match Box::pin(self.remote_record_at(at_ms, searched, deadline)).await? {
-                    Ok(dated) => {
+                match Box::pin(self.remote_read().record_at(at_ms, searched, deadline)).await? {
+                    Searched::Found(dated) => {
                         return Ok(Some(dated).filter(|it| it.offset.0 < self.visible(up_to)));
                     }
-                    Err(end) => searched = end,
+                    Searched::Until(end) => searched = end,
                 }
             }
             let found = self.log.record_at_time(at_ms, self.visible(up_to)).await;
@@ -160,7 +161,8 @@ impl Partition {
             self.check_open()?;
             let from = offset.0.max(self.log.log_start());
             if from < self.local_start().0 {
-                let search = self.remote_header_from(from, self.cx.rt.now() + timeout);
+                let remote = self.remote_read();
+                let search = remote.header_from(from, self.cx.rt.now() + timeout);
                 if let Some(header) = Box::pin(search).await? {
                     return Ok(Some(header));
                 }

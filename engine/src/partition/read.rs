@@ -7,7 +7,7 @@ use futures_util::future::LocalBoxFuture;
 use smallvec::SmallVec;
 
 use super::Partition;
-use super::read_remote::Step;
+use super::remote::Step;
 use super::state::Offsets;
 use crate::batch::ReadRange;
 use crate::buf::Slice;
@@ -97,7 +97,7 @@ impl Partition {
             Ok((offsets, Some(range))) => (offsets, range),
             Ok((offsets, None)) => return Some(Ok(ReadResult::empty(offsets))),
             Err(ReadError::Remote(_)) => {
-                return self.read_remote_now(spec).map(Step::done).transpose();
+                return self.remote_read().read_now(spec).map(Step::done).transpose();
             }
             Err(error) => return Some(Err(error)),
         };
@@ -127,11 +127,11 @@ impl Partition {
                     Err(ReadError::Remote(_)) => {}
                     read => return read,
                 }
-                match (self.read_remote_now(spec)?, deadline) {
+                match (self.remote_read().read_now(spec)?, deadline) {
                     (Step::Done(read), _) => return Ok(read),
                     (Step::Download(_), None) => return Ok(ReadResult::empty(self.offsets())),
                     (Step::Download(arrival), Some(deadline)) => {
-                        self.await_download(arrival, deadline).await?;
+                        self.remote_read().await_download(arrival, deadline).await?;
                     }
                     (Step::Local(from), _) => spec.from = from,
                     (Step::LocalTxns(mut read, batches, local), _) => {
@@ -139,7 +139,7 @@ impl Partition {
                         // Otherwise a local segment was dropped meanwhile, with its part of the list.
                         if self.local_start().0 <= local {
                             read.aborted.extend(aborted?);
-                            self.deliver(&batches);
+                            self.remote_read().deliver(&batches);
                             return Ok(read);
                         }
                     }

@@ -199,7 +199,7 @@ impl OtherReplicas for WithStore<'_> {
             } else if self.has_timed_out.get() {
                 return Fetched::Unavailable;
             }
-            match self.partition.uploaded_batches(from.0).await {
+            match self.partition.remote_read().uploaded_batches(from.0).await {
                 Ok(None) => fetched,
                 Ok(Some(batches)) => {
                     self.has_supplied.set(true);

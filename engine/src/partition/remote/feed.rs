@@ -9,9 +9,10 @@ use futures_util::future::LocalBoxFuture;
 use wire::plant::Plant;
 use wire::primitives::Uuid;
 
-use super::RemoteState;
+use super::{RemoteState, Stage};
 use crate::ids::TopicId;
 use crate::partition::Partition;
+use crate::rt::Rt;
 use crate::tier::catalog::{Catalog, Position};
 use crate::tier::record::{MetadataRecord, SegmentState};
 
@@ -45,27 +46,11 @@ impl Partition {
         metadata_topic: Option<TopicId>,
     ) -> LocalBoxFuture<'_, Option<Subscription>> {
         Box::pin(async move {
-            if !self.remote.state.borrow().is_loaded {
+            if !self.remote.is_loaded() {
                 let saved = self.read_catalog().await;
-                let mut state = self.remote.state.borrow_mut();
-                if let Some((catalog, position)) = saved {
-                    (state.catalog, state.position, state.saved) =
-                        (catalog, Some(position), Some(position));
-                }
-                state.is_loaded = true;
+                self.remote.state.borrow_mut().load(saved);
             }
-            let mut state = self.remote.state.borrow_mut();
-            let is_outdated = match state.is_current {
-                true => state.position.map(|it| it.topic) != metadata_topic,
-                false => state.subscribed_to.is_some() && state.subscribed_to != metadata_topic,
-            };
-            if state.subscription.is_some() && !is_outdated {
-                return None;
-            }
-            state.is_current &= !is_outdated;
-            let id = self.cx.rt.random_u64();
-            (state.subscription, state.subscribed_to) = (Some(id), metadata_topic);
-            Some(Subscription { id, from: state.position })
+            self.remote.state.borrow_mut().subscribe(&self.cx.rt, metadata_topic)
         })
     }
 
@@ -92,22 +77,9 @@ impl Partition {
 
     /// Applies an update. Returns false if it is for another subscription, which should then end.
     pub fn update_catalog(&self, update: &CatalogUpdate) -> bool {
-        let mut state = self.remote.state.borrow_mut();
-        if state.subscription != Some(update.subscription) {
+        if !self.remote.state.borrow_mut().apply(update) {
             return false;
         }
-        if update.is_from_start {
-            (state.catalog, state.is_current) = (Catalog::default(), false);
-        }
-        for record in &update.records {
-            if let MetadataRecord::Update { id, state: SegmentState::DeleteStarted, .. } = record {
-                state.note_deletion(id.id);
-            }
-            state.catalog.apply(record);
-        }
-        state.position = Some(update.until);
-        state.is_current |= update.is_at_end;
-        drop(state);
         // At once, or a reader would find a hole in a catalog that is current.
         self.relearn_remote_epochs();
         self.remote.changed.wake_all();
@@ -119,7 +91,7 @@ impl Partition {
     pub async fn catalog_reaches(&self, offset: i64) {
         let has_reached = || {
             let state = self.remote.state.borrow();
-            (state.is_current && state.position.is_some_and(|it| it.next >= offset)).then_some(())
+            (state.is_current() && state.position.is_some_and(|it| it.next >= offset)).then_some(())
         };
         self.remote.changed.until(0, has_reached).await;
     }
@@ -149,6 +121,52 @@ impl Partition {
 }
 
 impl RemoteState {
+    /// Continues from the catalog's file, if there is one.
+    fn load(&mut self, saved: Option<(Catalog, Position)>) {
+        if let Some((catalog, position)) = saved {
+            (self.catalog, self.position, self.saved) = (catalog, Some(position), Some(position));
+        }
+        if self.stage == Stage::Unloaded {
+            self.stage = Stage::Behind;
+        }
+    }
+
+    fn subscribe(&mut self, rt: &Rt, metadata_topic: Option<TopicId>) -> Option<Subscription> {
+        let is_outdated = match self.is_current() {
+            true => self.position.map(|it| it.topic) != metadata_topic,
+            false => self.subscribed_to.is_some() && self.subscribed_to != metadata_topic,
+        };
+        if is_outdated {
+            self.stage = Stage::Behind;
+        } else if self.subscription.is_some() {
+            return None;
+        }
+        let id = rt.random_u64();
+        (self.subscription, self.subscribed_to) = (Some(id), metadata_topic);
+        Some(Subscription { id, from: self.position })
+    }
+
+    /// Returns false, and changes nothing, if `update` is for another subscription.
+    fn apply(&mut self, update: &CatalogUpdate) -> bool {
+        if self.subscription != Some(update.subscription) {
+            return false;
+        }
+        if update.is_from_start {
+            (self.catalog, self.stage) = (Catalog::default(), Stage::Behind);
+        }
+        for record in &update.records {
+            if let MetadataRecord::Update { id, state: SegmentState::DeleteStarted, .. } = record {
+                self.note_deletion(id.id);
+            }
+            self.catalog.apply(record);
+        }
+        self.position = Some(update.until);
+        if update.is_at_end {
+            self.stage = Stage::Current;
+        }
+        true
+    }
+
     fn note_deletion(&mut self, id: Uuid) {
         self.has_no_deletions = false;
         if let Some(segment) = self.catalog.get(id)

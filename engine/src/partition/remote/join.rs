@@ -54,7 +54,7 @@ impl Partition {
             let _segments = self.log.segments.lock.lock().await;
             let _appends = self.log.append_lock.lock().await;
             self.log.start_from(start).await?;
-            self.noted_start.set(self.log.log_start());
+            self.start.reset(&self.log);
             self.log_dir().checkpoint_soon();
             self.changed();
             Ok(())

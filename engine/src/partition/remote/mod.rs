@@ -4,14 +4,19 @@
 mod epochs;
 mod feed;
 mod join;
+mod read;
 mod report;
 mod retention;
 mod status;
 mod upload;
 
 use std::cell::{Cell, RefCell};
+use std::time::Duration;
 
 pub use self::feed::{CatalogUpdate, Subscription};
+pub use self::read::Readiness;
+pub(super) use self::read::{Searched, Step};
+pub(super) use self::retention::Retention;
 pub use self::status::{TierStatus, UploadHold};
 pub use self::upload::NextUpload;
 use super::Partition;
@@ -26,13 +31,13 @@ use crate::waiters::Waiters;
 /// A partition's state of tiered storage.
 #[derive(Default)]
 pub(super) struct Remote {
-    pub(super) state: RefCell<RemoteState>,
+    state: RefCell<RemoteState>,
     /// Tasks that wait for the catalog to change.
     changed: Waiters,
     /// The last fault that was found in the remote data, and when.
     alarm: RefCell<Option<(String, Instant)>>,
     /// How many uploads, deletions and joins keep the partition on this core.
-    pub(super) occupants: Cell<u32>,
+    occupants: Cell<u32>,
 }
 
 /// The part of [`Remote`] that follows the partition to another core.
@@ -43,13 +48,11 @@ pub(super) struct RemoteState {
     position: Option<Position>,
     /// The position in the catalog's file.
     saved: Option<Position>,
-    is_loaded: bool,
-    /// Whether the catalog has reached the end of the metadata topic since the partition was opened.
-    is_current: bool,
+    stage: Stage,
     /// Whether the leader epochs were compared with the catalog.
     has_checked_epochs: bool,
     /// The only subscription whose updates are accepted.
-    pub(super) subscription: Option<u64>,
+    subscription: Option<u64>,
     /// The metadata topic that existed when that subscription began.
     subscribed_to: Option<TopicId>,
     /// The highest end of a finished segment whose deletion has begun. A leader had raised the log start
@@ -63,6 +66,52 @@ pub(super) struct RemoteState {
     failure: Option<String>,
     /// Why the last join failed, and in which epoch.
     join_failure: Option<(LeaderEpoch, String)>,
+}
+
+/// How complete a catalog is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Stage {
+    /// Its file has not been read, because the partition has not been tiered since it was opened.
+    #[default]
+    Unloaded,
+    /// It has not reached the end of the metadata topic, so a segment that it lacks may exist.
+    Behind,
+    /// It has reached that end once.
+    Current,
+}
+
+impl RemoteState {
+    fn is_current(&self) -> bool {
+        self.stage == Stage::Current
+    }
+}
+
+impl Remote {
+    /// Whether an upload, deletion or join keeps the partition on this core.
+    pub(super) fn is_occupied(&self) -> bool {
+        self.occupants.get() > 0
+    }
+
+    /// Takes the state for another core. Its subscription ends, because an update may miss it on its way.
+    pub(super) fn hand_over(&self) -> RemoteState {
+        RemoteState { subscription: None, ..self.state.take() }
+    }
+
+    pub(super) fn take_over(state: RemoteState) -> Self {
+        Self { state: RefCell::new(state), ..Self::default() }
+    }
+
+    /// Notes that tiering was switched on.
+    pub(super) fn note_switched_on(&self, now: Instant) {
+        if self.is_loaded() {
+            // It was on before, and the deletion of those segments may be on its way to the catalog.
+            self.state.borrow_mut().keeps_files_until = now + DELETION_DELAY_MAX;
+        }
+    }
+
+    fn is_loaded(&self) -> bool {
+        self.state.borrow().stage != Stage::Unloaded
+    }
 }
 
 impl Partition {
@@ -88,7 +137,7 @@ impl Partition {
     /// then, a segment that it lacks may exist.
     #[must_use]
     pub fn catalog_is_current(&self) -> bool {
-        self.remote.state.borrow().is_current
+        self.remote.state.borrow().is_current()
     }
 
     /// The names of a segment's objects; `None` if this node has no store.
@@ -113,9 +162,8 @@ impl Partition {
 
     /// Queues the partition for the core's tiered storage task, if it is tiered or has been.
     pub(super) fn wake_tier(&self) {
-        let has_remote_part = || {
-            self.remote.state.borrow().is_loaded || self.log.local_start() > self.log.log_start()
-        };
+        let has_remote_part =
+            || self.remote.is_loaded() || self.log.local_start() > self.log.log_start();
         if self.is_tiered() || has_remote_part() {
             self.cx.tier_due.push(self.spec.topic_id, self.spec.partition);
         }
@@ -148,3 +196,6 @@ impl Partition {
         Busy(&self.remote.occupants)
     }
 }
+
+/// The longest time from a decision to delete a segment until the catalog shows it.
+const DELETION_DELAY_MAX: Duration = Duration::from_secs(60);

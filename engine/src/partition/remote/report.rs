@@ -12,7 +12,7 @@ impl Partition {
     pub(super) fn report_replica(&self, occasion: impl FnOnce() -> Occasion) {
         self.cx.rt.report(|| {
             let (state, offsets) = (self.remote.state.borrow(), self.offsets());
-            let position = state.position.filter(|_| state.is_current);
+            let position = state.position.filter(|_| state.is_current());
             let replica = ReplicaState {
                 topic: self.spec.topic.clone(),
                 topic_id: self.spec.topic_id,

@@ -7,8 +7,6 @@ use futures_util::future::{Either, select};
 use smallvec::SmallVec;
 use wire::plant::Plant;
 
-use super::Partition;
-use super::read::{AbortedTxn, ReadBound, ReadResult, ReadSpec};
 use crate::batch::ReadRange;
 use crate::batch::header::{BatchHeader, BatchView};
 use crate::batch::legacy::to_format_2;
@@ -17,6 +15,8 @@ use crate::buf::Slice;
 use crate::compress::DecompressError;
 use crate::error::{ReadError, RemoteError};
 use crate::ids::Offset;
+use crate::partition::Partition;
+use crate::partition::read::{AbortedTxn, ReadBound, ReadResult, ReadSpec};
 use crate::rt::Instant;
 use crate::rt::store::StoreErrorKind;
 use crate::tier::names::ObjectNames;
@@ -34,7 +34,7 @@ pub enum Readiness {
 
 /// How far a read has come without waiting.
 #[expect(clippy::large_enum_variant, reason = "the usual result should need no allocation")]
-pub(super) enum Step {
+pub(in crate::partition) enum Step {
     Done(ReadResult),
     Download(Arrival),
     /// The next records are on the local disk, from this offset on.
@@ -44,13 +44,35 @@ pub(super) enum Step {
 }
 
 impl Step {
-    pub(super) fn done(self) -> Option<ReadResult> {
+    pub(in crate::partition) fn done(self) -> Option<ReadResult> {
         if let Self::Done(read) = self { Some(read) } else { None }
     }
 }
 
-/// Batches, their aborted transactions, and the offset from which local segments may list more of those.
-type Found = (RemoteBatches, Vec<AbortedTxn>, Option<i64>);
+/// Where the next records of a read are.
+#[expect(clippy::large_enum_variant, reason = "the usual result should need no allocation")]
+enum Found {
+    Remote {
+        batches: RemoteBatches,
+        aborted: Vec<AbortedTxn>,
+        /// The offset from which local segments may list more aborted transactions.
+        local_txns_from: Option<i64>,
+    },
+    /// On the local disk, from this offset on.
+    Local(Offset),
+}
+
+/// The result of a search by time in the remote segments.
+pub(in crate::partition) enum Searched {
+    Found(Dated),
+    /// They have no such record below this offset.
+    Until(i64),
+}
+
+/// Reads the remote part of a partition.
+pub(in crate::partition) struct RemoteRead<'a> {
+    partition: &'a Partition,
+}
 
 impl RemoteLog for Partition {
     fn key(&self) -> LogKey {
@@ -84,14 +106,14 @@ impl Partition {
         if spec.from.0 >= self.visible(spec.up_to) {
             return Ok(Readiness::Ready(0));
         }
-        let tier = self.tier_to_read()?;
+        let tier = self.remote_read().tier_to_read()?;
         let first = ReadSpec { max_bytes: 0, at_least_one: true, ..spec };
-        let found = self.find_remote(&mut Lookup::new(&tier, self), first, spec.max_bytes);
+        let found = self.remote_read().find(&mut Lookup::new(&tier, self), first, spec.max_bytes);
         match found {
-            Ok(Ok((batches, ..))) if batches.bytes == 0 => Ok(Readiness::Ready(0)),
-            Ok(Ok((batches, ..))) => Ok(Readiness::Ready(batches.cached_bytes)),
-            Ok(Err(local)) => self.available(local, spec.up_to).map(Readiness::Ready),
-            Err(lack) => self.explain(lack).map(Readiness::Downloading),
+            Ok(Found::Remote { batches, .. }) if batches.bytes == 0 => Ok(Readiness::Ready(0)),
+            Ok(Found::Remote { batches, .. }) => Ok(Readiness::Ready(batches.cached_bytes)),
+            Ok(Found::Local(local)) => self.available(local, spec.up_to).map(Readiness::Ready),
+            Err(lack) => self.remote_read().explain(lack).map(Readiness::Downloading),
         }
     }
 
@@ -106,36 +128,45 @@ impl Partition {
         }
     }
 
+    pub(in crate::partition) fn remote_read(&self) -> RemoteRead<'_> {
+        RemoteRead { partition: self }
+    }
+}
+
+impl RemoteRead<'_> {
     /// Reads below the local start from the cache, and starts the downloads that are missing.
     #[cold]
-    pub(super) fn read_remote_now(&self, spec: ReadSpec) -> Result<Step, ReadError> {
-        let offsets = self.offsets();
-        if spec.from.0 >= self.visible(spec.up_to) {
+    pub(in crate::partition) fn read_now(&self, spec: ReadSpec) -> Result<Step, ReadError> {
+        let offsets = self.partition.offsets();
+        if spec.from.0 >= self.partition.visible(spec.up_to) {
             return Ok(Step::Done(ReadResult::empty(offsets)));
         }
         let tier = self.tier_to_read()?;
         let found = {
-            let mut lookup = Lookup::new(&tier, self);
+            let mut lookup = Lookup::new(&tier, self.partition);
             // The first batch may need fewer indexes of later segments than the whole read.
-            self.find_remote(&mut lookup, spec, spec.max_bytes).or_else(|lack| {
+            self.find(&mut lookup, spec, spec.max_bytes).or_else(|lack| {
                 let first = ReadSpec { max_bytes: 0, at_least_one: true, ..spec };
-                match self.find_remote(&mut lookup, first, spec.max_bytes) {
-                    Ok(Ok(found)) if spec.at_least_one || found.0.bytes <= spec.max_bytes => {
-                        Ok(Ok(found))
+                let fits = |found: &Found| match found {
+                    Found::Remote { batches, .. } => {
+                        spec.at_least_one || batches.bytes <= spec.max_bytes
                     }
-                    _ => Err(lack),
-                }
+                    Found::Local(_) => false,
+                };
+                self.find(&mut lookup, first, spec.max_bytes).ok().filter(fits).ok_or(lack)
             })
         };
         let (mut batches, aborted, local) = match found {
-            Ok(Ok(found)) => found,
-            Ok(Err(local)) => return Ok(Step::Local(local)),
+            Ok(Found::Remote { batches, aborted, local_txns_from }) => {
+                (batches, aborted, local_txns_from)
+            }
+            Ok(Found::Local(local)) => return Ok(Step::Local(local)),
             Err(lack) => return self.explain(lack).map(Step::Download),
         };
         let slices = std::mem::take(&mut batches.slices);
         let mut read = ReadResult { slices, bytes: batches.bytes, offsets, aborted };
         if let Some(local) = local {
-            match self.log.aborted_now(local, batches.until) {
+            match self.partition.log.aborted_now(local, batches.until) {
                 Some(aborted) => read.aborted.extend(aborted),
                 None => return Ok(Step::LocalTxns(read, batches, local)),
             }
@@ -144,24 +175,24 @@ impl Partition {
         Ok(Step::Done(read))
     }
 
-    pub(super) fn deliver(&self, batches: &RemoteBatches) {
-        self.traffic.bytes_out.add(batches.bytes as u64);
-        if let Some(tier) = self.cx.tier() {
-            Lookup::new(&tier, self).deliver(batches);
+    pub(in crate::partition) fn deliver(&self, batches: &RemoteBatches) {
+        self.partition.traffic.bytes_out.add(batches.bytes as u64);
+        if let Some(tier) = self.partition.cx.tier() {
+            Lookup::new(&tier, self.partition).deliver(batches);
         }
     }
 
-    /// The batches of `spec`, or the local offset from which to read instead.
-    fn find_remote(
+    /// The batches of `spec`, as far as the cache has them.
+    fn find(
         &self,
         lookup: &mut Lookup<'_>,
         spec: ReadSpec,
         fetch_bytes: usize,
-    ) -> Result<Result<Found, Offset>, Lack> {
-        let local_start = self.local_start();
+    ) -> Result<Found, Lack> {
+        let local_start = self.partition.local_start();
         let mut range = ReadRange {
             from: spec.from.0,
-            below: self.visible(spec.up_to).min(local_start.0),
+            below: self.partition.visible(spec.up_to).min(local_start.0),
             max_bytes: spec.max_bytes as u64,
             at_least_one: spec.at_least_one,
         };
@@ -170,56 +201,57 @@ impl Partition {
                 Outcome::Gap(next) => range.from = next,
                 Outcome::Batches(batches) => {
                     let mut aborted = Vec::new();
-                    let local = match spec.up_to == ReadBound::LastStable && batches.bytes > 0 {
-                        true => lookup.aborted(range.from, batches.until, &mut aborted)?,
-                        false => None,
-                    };
-                    if self.cx.rt.planted(Plant::ForgottenRemoteAborts) {
+                    let local_txns_from =
+                        match spec.up_to == ReadBound::LastStable && batches.bytes > 0 {
+                            true => lookup.aborted(range.from, batches.until, &mut aborted)?,
+                            false => None,
+                        };
+                    if self.partition.cx.rt.planted(Plant::ForgottenRemoteAborts) {
                         aborted.clear();
                     }
-                    return Ok(Ok((batches, aborted, local)));
+                    return Ok(Found::Remote { batches, aborted, local_txns_from });
                 }
             }
         }
-        Ok(Err(local_start))
+        Ok(Found::Local(local_start))
     }
 
-    /// The first record at or after `at_ms` and offset `from` that remote segments have, or else
-    /// the offset up to which they were searched.
-    pub(super) async fn remote_record_at(
+    /// The first record at or after `at_ms` and offset `from` that remote segments have.
+    pub(in crate::partition) async fn record_at(
         &self,
         at_ms: i64,
         mut from: i64,
         deadline: Instant,
-    ) -> Result<Result<Dated, i64>, ReadError> {
+    ) -> Result<Searched, ReadError> {
         let mut visited = 0_usize;
-        while let Some(segment) = self.next_remote(&mut from)? {
+        while let Some(segment) = self.next_segment(&mut from)? {
             let next = segment.end + 1;
-            if segment.max_timestamp_ms >= at_ms && !self.cx.rt.planted(Plant::SkippedRemoteSearch)
+            if segment.max_timestamp_ms >= at_ms
+                && !self.partition.cx.rt.planted(Plant::SkippedRemoteSearch)
             {
                 let mut search = Search::new(segment, from, at_ms);
                 while let Some((header, slices)) = self.search(&mut search, deadline).await? {
-                    let from = Offset(from.max(self.log.log_start()));
+                    let from = Offset(from.max(self.partition.log.log_start()));
                     if let Some(dated) = self.first_at(&header, &slices, at_ms, from)? {
-                        return Ok(Ok(dated));
+                        return Ok(Searched::Found(dated));
                     }
                 }
             }
             (from, visited) = (next, visited + 1);
             if visited.is_multiple_of(SEGMENTS_A_TURN) {
-                self.cx.rt.yield_now().await;
+                self.partition.cx.rt.yield_now().await;
             }
         }
-        Ok(Err(from))
+        Ok(Searched::Until(from))
     }
 
     /// The header of the first remote batch that reaches `from`.
-    pub(super) async fn remote_header_from(
+    pub(in crate::partition) async fn header_from(
         &self,
         mut from: i64,
         deadline: Instant,
     ) -> Result<Option<BatchHeader>, ReadError> {
-        while let Some(segment) = self.next_remote(&mut from)? {
+        while let Some(segment) = self.next_segment(&mut from)? {
             let mut search = Search::new(segment, from, i64::MIN);
             if let Some((header, _)) = self.search(&mut search, deadline).await? {
                 return Ok(Some(header));
@@ -231,16 +263,19 @@ impl Partition {
 
     /// Downloads batches for a repair, beginning with the batch that contains offset `from`. Returns `None`
     /// if no remote segment has that offset.
-    pub(super) async fn uploaded_batches(&self, from: i64) -> Result<Option<Vec<u8>>, ReadError> {
-        let Some(segment) = self.segment_at(from) else {
-            return if self.catalog_is_current() {
+    pub(in crate::partition) async fn uploaded_batches(
+        &self,
+        from: i64,
+    ) -> Result<Option<Vec<u8>>, ReadError> {
+        let Some(segment) = self.partition.segment_at(from) else {
+            return if self.partition.catalog_is_current() {
                 Ok(None)
             } else {
                 Err(RemoteError::CatalogLoading.into())
             };
         };
         let (mut search, mut bytes) = (Search::new(segment, from, i64::MIN), Vec::new());
-        let deadline = self.cx.rt.now() + REPAIR_TIMEOUT;
+        let deadline = self.partition.cx.rt.now() + REPAIR_TIMEOUT;
         while bytes.len() < REPAIR_BYTES {
             match self.search(&mut search, deadline).await {
                 Ok(Some((_, slices))) => slices.iter().for_each(|it| bytes.extend_from_slice(it)),
@@ -252,13 +287,13 @@ impl Partition {
     }
 
     /// Raises `from` to the log start, and returns its segment if it is not local.
-    fn next_remote(&self, from: &mut i64) -> Result<Option<RemoteSegment>, ReadError> {
-        *from = self.log.log_start().max(*from);
-        if *from >= self.local_start().0 {
+    fn next_segment(&self, from: &mut i64) -> Result<Option<RemoteSegment>, ReadError> {
+        *from = self.partition.log.log_start().max(*from);
+        if *from >= self.partition.local_start().0 {
             return Ok(None);
         }
         self.tier_to_read()?;
-        self.segment_at(*from).map(Some).ok_or_else(|| self.hole(*from))
+        self.partition.segment_at(*from).map(Some).ok_or_else(|| self.hole(*from))
     }
 
     async fn search(
@@ -268,12 +303,12 @@ impl Partition {
     ) -> Result<Option<(BatchHeader, SmallVec<[Slice; 4]>)>, ReadError> {
         let tier = self.tier_to_read()?;
         loop {
-            self.check_open()?;
+            self.partition.check_open()?;
             // Retention has deleted the segment during the search.
-            if search.segment.end < self.log.log_start() {
+            if search.segment.end < self.partition.log.log_start() {
                 return Ok(None);
             }
-            let found = Lookup::new(&tier, self).search(search);
+            let found = Lookup::new(&tier, self.partition).search(search);
             match found {
                 Ok(found) => return Ok(found),
                 Err(lack) => self.await_download(self.explain(lack)?, deadline).await?,
@@ -282,12 +317,12 @@ impl Partition {
     }
 
     /// Waits for `arrival`, but not longer than a reader may stay silent without losing its download.
-    pub(super) async fn await_download(
+    pub(in crate::partition) async fn await_download(
         &self,
         arrival: Arrival,
         deadline: Instant,
     ) -> Result<(), ReadError> {
-        let rt = &self.cx.rt;
+        let rt = &self.partition.cx.rt;
         if rt.now() >= deadline {
             return Err(RemoteError::Timeout.into());
         }
@@ -307,7 +342,8 @@ impl Partition {
             self.alarm(format!("the remote batch at offset {offset} cannot be read: {error}"))
         };
         let batch: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).collect();
-        let (mut scratch, limit) = (self.cx.scratch.borrow_mut(), self.log.opened_bytes_max());
+        let (mut scratch, limit) =
+            (self.partition.cx.scratch.borrow_mut(), self.partition.log.opened_bytes_max());
         let batch = to_format_2(&batch, scratch.codecs(), limit).map_err(|error| bad(&error))?;
         let view = BatchView::decode(&batch).map_err(|error| bad(&error))?;
         match search::first_at(&view, at_ms, from, &mut scratch, limit) {
@@ -321,11 +357,11 @@ impl Partition {
     }
 
     fn tier_to_read(&self) -> Result<Rc<Tier>, ReadError> {
-        self.cx.tier().ok_or_else(|| {
+        self.partition.cx.tier().ok_or_else(|| {
             self.alarm(format!(
                 "the records below offset {} are only in the object store, but this node has \
                  none; set odradek.tier.url as on the node that uploaded them",
-                self.local_start()
+                self.partition.local_start()
             ))
         })
     }
@@ -335,13 +371,18 @@ impl Partition {
         Err(match lack {
             Lack::Download(arrival) => return Ok(arrival),
             Lack::Segment(offset) => self.hole(offset),
-            Lack::Failed(_) if self.cx.rt.planted(Plant::RemoteOutOfRange) => {
-                let (log_start, log_end) = (self.local_start(), self.offsets().log_end);
-                ReadError::OutOfRange { requested: self.offsets().log_start, log_start, log_end }
+            Lack::Failed(_) if self.partition.cx.rt.planted(Plant::RemoteOutOfRange) => {
+                let (log_start, log_end) =
+                    (self.partition.local_start(), self.partition.offsets().log_end);
+                ReadError::OutOfRange {
+                    requested: self.partition.offsets().log_start,
+                    log_start,
+                    log_end,
+                }
             }
             Lack::Failed(error) => match error.kind {
                 // The saved catalog may name a segment that has been deleted since.
-                StoreErrorKind::NotFound if !self.catalog_is_current() => {
+                StoreErrorKind::NotFound if !self.partition.catalog_is_current() => {
                     RemoteError::CatalogLoading.into()
                 }
                 StoreErrorKind::NotFound | StoreErrorKind::Damaged => {
@@ -353,8 +394,8 @@ impl Partition {
         })
     }
 
-    pub(super) fn hole(&self, offset: i64) -> ReadError {
-        match self.catalog_is_current() {
+    pub(in crate::partition) fn hole(&self, offset: i64) -> ReadError {
+        match self.partition.catalog_is_current() {
             true => self.alarm(format!(
                 "offset {offset} is neither on this disk nor in a remote segment; {REMEDY}"
             )),
@@ -363,12 +404,12 @@ impl Partition {
     }
 
     fn alarm(&self, reason: String) -> ReadError {
-        self.note_tier_problem(&reason);
+        self.partition.note_tier_problem(&reason);
         self.unreadable(&reason)
     }
 
     fn unreadable(&self, reason: &str) -> ReadError {
-        RemoteError::Unreadable { log: self.name(), reason: reason.into() }.into()
+        RemoteError::Unreadable { log: self.partition.name(), reason: reason.into() }.into()
     }
 }
 
