@@ -19,6 +19,16 @@ use crate::calls::share_partitions::{ShareLimits, ShareWait};
 use crate::conn::budget::{PRESSED_BYTES, Ticket};
 use crate::mesh::held::HELD;
 
+/// Why a wait for records has ended.
+enum Woken {
+    /// This core may have some.
+    ByCore(CoreId),
+    /// A partition is moving or had an error, so all cores are called again.
+    ToRetry,
+    /// The long poll is over.
+    AtEnd,
+}
+
 impl Fetch {
     /// Applies the acknowledgements, and acquires records as soon as there are some. Returns the reservation
     /// for the cache memory that they pin.
@@ -50,7 +60,11 @@ impl Fetch {
                 // Calls to this core need not yield, and aborted records can take many.
                 cx.core.rt.yield_now().await;
             }
-            only = self.wait(cx, deadline).await?;
+            only = match self.wait(cx, deadline).await {
+                Woken::ByCore(core) => Some(core),
+                Woken::ToRetry => None,
+                Woken::AtEnd => return None,
+            };
         }
     }
 
@@ -103,15 +117,14 @@ impl Fetch {
         self.slots().any(is_urgent) || !self.slots().any(Slot::fetches)
     }
 
-    /// Waits for records. Returns `None` at the end of the long poll, and otherwise the core to call, if
-    /// it is known.
-    async fn wait(&self, cx: &Cx, deadline: Instant) -> Option<Option<CoreId>> {
+    /// Waits for records.
+    async fn wait(&self, cx: &Cx, deadline: Instant) -> Woken {
         let mut by_core: BTreeMap<CoreId, Vec<_>> = BTreeMap::new();
         let mut until = deadline;
         for (key, slot) in self.plan.slots.iter().filter(|(_, slot)| slot.fetches()) {
             match cx.core.partitions.home(*key).filter(|_| slot.outcome.fetch_error.is_none()) {
                 // The call waits for the move.
-                Some(home) if home.core == HELD => return Some(None),
+                Some(home) if home.core == HELD => return Woken::ToRetry,
                 Some(home) => by_core.entry(home.core).or_default().push(*key),
                 None => until = deadline.min(cx.core.rt.now() + ERROR_INTERVAL),
             }
@@ -130,9 +143,9 @@ impl Fetch {
         let (hurried, woken) = (pin!(cx.hurried()), pin!(woken));
         let over = select(hurried, cx.core.rt.sleep_until(until));
         match select(over, woken).await {
-            Either::Left((Either::Right(_), _)) if until < deadline => Some(None),
-            Either::Left(_) => None,
-            Either::Right((core, _)) => Some(Some(core)),
+            Either::Left((Either::Right(_), _)) if until < deadline => Woken::ToRetry,
+            Either::Left(_) => Woken::AtEnd,
+            Either::Right((core, _)) => Woken::ByCore(core),
         }
     }
 }
