@@ -31,7 +31,7 @@ impl LogDir {
         Box::pin(async move {
             let (mut damaged, mut is_complete) = (0, true);
             for log in self.open_logs() {
-                match log.scrub(throttle).await {
+                match log.repairer(throttle).scrub().await {
                     Ok(()) => {}
                     // The node may be shutting down: then the next start scrubs again.
                     Err(LogError::Closed) => is_complete = false,

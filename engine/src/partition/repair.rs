@@ -97,7 +97,7 @@ impl Partition {
         self: &'a Rc<Self>,
         throttle: &'a Throttle,
     ) -> LocalBoxFuture<'a, Result<(), LogError>> {
-        Box::pin(async move { self.log.scrub(throttle).await })
+        Box::pin(async move { self.log.repairer(throttle).scrub().await })
     }
 
     /// Finds the damaged ranges in the segments that a read or recovery has marked as suspect.
@@ -108,7 +108,7 @@ impl Partition {
         self: &'a Rc<Self>,
         throttle: &'a Throttle,
     ) -> LocalBoxFuture<'a, Result<(), LogError>> {
-        Box::pin(async move { self.log.examine_suspects(throttle).await })
+        Box::pin(async move { self.log.repairer(throttle).examine_suspects().await })
     }
 
     /// Replaces damaged ranges with data from other replicas or remote segments. Appends and reads continue meanwhile,
@@ -124,7 +124,7 @@ impl Partition {
         Box::pin(async move {
             let damaged = self.damaged_ranges();
             let sources = WithStore::new(self, replicas);
-            let repaired = self.log.repair(&sources, throttle).await;
+            let repaired = self.log.repairer(throttle).repair(&sources).await;
             if sources.has_supplied.get() && self.damaged_ranges() != damaged {
                 tracing::warn!(
                     partition = &*self.name(),
@@ -149,7 +149,7 @@ impl Partition {
     ) -> LocalBoxFuture<'a, Result<Vec<Range<Offset>>, LogError>> {
         Box::pin(async move {
             let sources = WithStore::new(self, replicas);
-            self.log.discard_damaged(&sources, throttle).await
+            self.log.repairer(throttle).discard_damaged(&sources).await
         })
     }
 }

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
 
+use super::super::FileKind;
 use super::super::aside;
 use super::super::open::indexes_from_files;
 use super::super::recovery::adopt_indexes;
@@ -12,7 +13,7 @@ use super::super::relearn::load_snapshot;
 use super::super::segment::{Indexes, Segment, read_index_file};
 use super::super::site::Site;
 use super::super::truncate::remove_if_there;
-use super::super::{FileKind, Log, Throttle};
+use super::Repairer;
 use super::derived::{IndexCheck, TxnCheck};
 use super::health::Hole;
 use super::raw::RawReader;
@@ -47,27 +48,26 @@ struct Findings {
     was_covered: bool,
 }
 
-impl Log {
+impl Repairer<'_> {
     /// Examines a segment. Returns false if it is the active segment and has a fault, in which case
     /// it must be closed first.
     pub(in crate::log) fn examine<'a>(
-        self: &'a Rc<Self>,
+        &'a self,
         segment: &'a Rc<Segment>,
-        throttle: &'a Throttle,
     ) -> LocalBoxFuture<'a, Result<bool, LogError>> {
         Box::pin(async move {
-            let truncations = self.truncations.get();
-            let subject = match Rc::ptr_eq(segment, &self.active()) {
+            let truncations = self.log.truncations.get();
+            let subject = match Rc::ptr_eq(segment, &self.log.active()) {
                 true if segment.size() == 0 && !segment.health.has_holes() => return Ok(true),
                 true if self.is_unlinked(segment).await => return Ok(false),
                 true => self.active_subject(segment).await?,
                 false => self.closed_subject(segment).await?,
             };
             let is_closed = subject.is_closed;
-            let mut findings = self.survey(segment, subject, throttle).await?;
-            let _files = self.side_files_lock.lock().await;
-            self.check_open()?;
-            if !self.segments.contains(segment) || truncations != self.truncations.get() {
+            let mut findings = self.survey(segment, subject).await?;
+            let _files = self.log.side_files_lock.lock().await;
+            self.log.check_open()?;
+            if !self.log.segments.contains(segment) || truncations != self.log.truncations.get() {
                 return Err(LogError::Retry);
             }
             if !is_closed {
@@ -76,7 +76,7 @@ impl Log {
                     && findings.are_txns_right;
                 if is_sound {
                     segment.health.set_examined(Vec::new());
-                } else if self.site.is_metadata() {
+                } else if self.log.site.is_metadata() {
                     // Report the metadata log's damage now, because no repair task will close and
                     // re-examine its segments. Once the holes are known, the records around them can be read.
                     self.report(segment, &findings.holes);
@@ -86,8 +86,8 @@ impl Log {
             }
             self.report(segment, &findings.holes);
             if !findings.holes.is_empty() || segment.health.has_holes() {
-                self.site.cx.cold.forget(segment.uid);
-                self.repair.marks.insert(segment.base);
+                self.log.site.cx.cold.forget(segment.uid);
+                self.log.repair.marks.insert(segment.base);
             }
             segment.health.set_examined(std::mem::take(&mut findings.holes));
             if segment.is_pinned() {
@@ -103,23 +103,23 @@ impl Log {
     /// Whether the segment's file is gone, although appends to its open descriptor still succeed.
     async fn is_unlinked(&self, segment: &Segment) -> bool {
         let path = segment.path(FileKind::Log);
-        !self.site.is_metadata()
-            && self.site.cx.rt.exists(&path).await.is_ok_and(|exists| !exists)
-            && !segment.has_moved(&self.site.cx, FileKind::Log, &path).await
+        !self.log.site.is_metadata()
+            && self.log.site.cx.rt.exists(&path).await.is_ok_and(|exists| !exists)
+            && !segment.has_moved(&self.log.site.cx, FileKind::Log, &path).await
     }
 
     /// Writes a deleted segment file again from its open descriptor, which may be the only copy of
     /// the records.
     async fn restore_unlinked(&self, segment: &Segment, file: &File) -> Result<(), LogError> {
-        let (rt, path) = (&self.site.cx.rt, segment.path(FileKind::Log));
+        let (rt, path) = (&self.log.site.cx.rt, segment.path(FileKind::Log));
         let restored = async {
             let name = FileKind::Log.name(segment.base);
-            let copy = aside::copy(&self.site, file, 0, segment.size(), &name).await?;
+            let copy = aside::copy(&self.log.site, file, 0, segment.size(), &name).await?;
             rt.rename(&copy, &path).await?;
-            rt.sync_dir(&self.site.path()).await
+            rt.sync_dir(&self.log.site.path()).await
         };
         restored.await.map_err(|error| LogError::io("restore", &path, &error))?;
-        self.repair.report_file(&self.site, &path);
+        self.log.repair.report_file(&self.log.site, &path);
         segment.close_file_unless_pinned();
         Ok(())
     }
@@ -127,33 +127,34 @@ impl Log {
     /// A snapshot of the active segment, which is synced up to that point. Appends continue
     /// meanwhile.
     async fn active_subject(&self, segment: &Rc<Segment>) -> Result<Subject, LogError> {
-        let cx = &self.site.cx;
+        let cx = &self.log.site.cx;
         segment.load_sidecar(cx).await?;
         let txns = segment.txns(cx).await.ok();
-        let appends = self.append_lock.lock().await;
-        if !Rc::ptr_eq(segment, &self.active()) {
+        let appends = self.log.append_lock.lock().await;
+        if !Rc::ptr_eq(segment, &self.log.active()) {
             return Err(LogError::Retry);
         }
         let subject = Subject {
             is_closed: false,
             size: segment.size(),
-            end: self.log_end(),
+            end: self.log.log_end(),
             checksums: segment.checksums(),
             indexes: segment.with_indexes(Clone::clone),
             txns: txns.map(|txns| txns.borrow().entries().to_vec()),
         };
-        let appender = self.appender();
+        let appender = self.log.appender();
         drop(appends);
         appender.sync_through(subject.size).await?;
         Ok(subject)
     }
 
     async fn closed_subject(&self, segment: &Rc<Segment>) -> Result<Subject, LogError> {
-        let cx = &self.site.cx;
+        let cx = &self.log.site.cx;
         // After a roll, wait until the segment's side files are written.
-        let _files = self.side_files_lock.lock().await;
-        self.check_open()?;
-        let end = self.segments.next_base(segment).filter(|_| self.segments.contains(segment));
+        let _files = self.log.side_files_lock.lock().await;
+        self.log.check_open()?;
+        let end =
+            self.log.segments.next_base(segment).filter(|_| self.log.segments.contains(segment));
         let end = end.ok_or(LogError::Retry)?;
         if let Some(file) = segment.open_file().filter(|_| !segment.is_pinned())
             && self.is_unlinked(segment).await
@@ -184,32 +185,28 @@ impl Log {
     /// changed.
     async fn create_lost_file(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
         let Some(_segments) =
-            self.segments.lock.try_lock().filter(|_| self.segments.contains(segment))
+            self.log.segments.lock.try_lock().filter(|_| self.log.segments.contains(segment))
         else {
             return Err(LogError::Retry);
         };
         let path = segment.path(FileKind::Log);
-        let created = self.site.cx.rt.open(&path, OpenMode::Create).await;
+        let created = self.log.site.cx.rt.open(&path, OpenMode::Create).await;
         created.map(drop).map_err(|error| LogError::io("create", &path, &error))
     }
 
-    async fn survey(
-        &self,
-        segment: &Segment,
-        subject: Subject,
-        throttle: &Throttle,
-    ) -> Result<Findings, LogError> {
+    async fn survey(&self, segment: &Segment, subject: Subject) -> Result<Findings, LogError> {
         let Subject { is_closed, size, end, checksums, indexes, txns } = subject;
-        let (cx, base, covered) = (&self.site.cx, segment.base, checksums.covered());
-        let reader = RawReader::open(cx, segment, size, checksums, Some(throttle)).await?;
-        let mut walk = Walk::new(reader, self.epochs(Clone::clone), 0, base..end);
+        let (cx, base, covered) = (&self.log.site.cx, segment.base, checksums.covered());
+        let reader = RawReader::open(cx, segment, size, checksums, Some(self.throttle)).await?;
+        let mut walk = Walk::new(reader, self.log.epochs(Clone::clone), 0, base..end);
         let mut indexes = indexes.map(|stored| IndexCheck::new(stored, base));
-        let complete_from = if self.may_lack(base) { end } else { base };
-        let mut txns = txns.map(|stored| TxnCheck::new(stored, complete_from, self.local_start()));
-        let (rebuilt, mut holes) = (self.site.segment(base, 0), Vec::new());
-        let interval = self.config().index_interval_bytes;
+        let complete_from = if self.log.may_lack(base) { end } else { base };
+        let mut txns =
+            txns.map(|stored| TxnCheck::new(stored, complete_from, self.log.local_start()));
+        let (rebuilt, mut holes) = (self.log.site.segment(base, 0), Vec::new());
+        let interval = self.log.config().index_interval_bytes;
         loop {
-            self.check_open()?;
+            self.log.check_open()?;
             match walk.next().await? {
                 Step::Batch(found) => {
                     rebuilt.note_batch(&found.header, found.position, interval);
@@ -224,8 +221,8 @@ impl Log {
         rebuilt.finish_time_index();
         segment.health.unreadable.set(walk.reader.unreadable);
         let (next, is_cut) = (walk.next_offset(), covered > size);
-        let is_expected = self.should_hold(segment, next);
-        if next < end && end > self.log_start() && (is_cut || is_closed && is_expected) {
+        let is_expected = self.log.should_hold(segment, next);
+        if next < end && end > self.log.log_start() && (is_cut || is_closed && is_expected) {
             let why = if is_cut { "the file is cut short" } else { "the records are missing" };
             let (bytes, offsets) = (size..size, next..end);
             holes.push(Hole { bytes, offsets, is_certain: is_cut, why: why.into() });
@@ -244,7 +241,7 @@ impl Log {
     fn report(&self, segment: &Segment, holes: &[Hole]) {
         let known = segment.health.holes();
         let is_new = |hole: &&Hole| known.iter().all(|known| known.offsets != hole.offsets);
-        holes.iter().filter(is_new).for_each(|hole| self.site.report_hole(segment, hole));
+        holes.iter().filter(is_new).for_each(|hole| self.log.site.report_hole(segment, hole));
     }
 
     /// Rewrites the side files that the examination found wrong. The caller holds
@@ -260,28 +257,28 @@ impl Log {
         let was_unsaved = segment.has_unsaved_indexes();
         let indexes = indexes.filter(|_| is_index_right);
         adopt_indexes(segment, indexes.or(rebuilt.with_indexes(Clone::clone)).unwrap_or_default());
-        self.segments.forget_ends();
+        self.log.segments.forget_ends();
         if !is_index_right {
-            self.save_indexes(segment).await;
+            self.log.save_indexes(segment).await;
         }
-        self.site.cx.shelf.touch(segment);
+        self.log.site.cx.shelf.touch(segment);
         if has_holes {
             return Ok(());
         }
         if !is_index_right && was_covered && !was_unsaved {
-            self.repair.report_file(&self.site, &segment.path(FileKind::Index));
+            self.log.repair.report_file(&self.log.site, &segment.path(FileKind::Index));
         }
         if !are_txns_right {
-            self.repair.report_file(&self.site, &segment.path(FileKind::TxnIndex));
-            self.repair.marks.insert(segment.base);
-            self.site.cx.alarm.raise();
+            self.log.repair.report_file(&self.log.site, &segment.path(FileKind::TxnIndex));
+            self.log.repair.marks.insert(segment.base);
+            self.log.site.cx.alarm.raise();
         }
         if let Some(checksums) = checksums {
-            remove_if_there(&self.site.cx.rt, &segment.path(FileKind::Sidecar)).await?;
+            remove_if_there(&self.log.site.cx.rt, &segment.path(FileKind::Sidecar)).await?;
             segment.set_sidecar(checksums);
             segment.health.forget_resumed();
             if let Some(pages) = segment.pages_to_save() {
-                self.save_blocks(segment, pages).await;
+                self.log.save_blocks(segment, pages).await;
             }
         }
         Ok(())
@@ -290,17 +287,17 @@ impl Log {
     /// Schedules a rewrite of the producer snapshot at the end of a closed segment, if it is
     /// damaged.
     async fn check_snapshot(&self, segment: &Segment) -> Result<(), LogError> {
-        let Some(end) = self.segments.next_base(segment) else { return Ok(()) };
-        let (cx, dir) = (&self.site.cx, self.site.path());
+        let Some(end) = self.log.segments.next_base(segment) else { return Ok(()) };
+        let (cx, dir) = (&self.log.site.cx, self.log.site.path());
         let path = FileKind::Snapshot.path(&dir, end);
         if !cx.rt.exists(&path).await.map_err(|error| LogError::io("inspect", &path, &error))? {
             return Ok(());
         }
         let loaded = load_snapshot(&cx.rt, &dir, [end].into_iter(), cx.producer_limits(), -1).await;
         if !loaded.is_ok_and(|producers| producers.end().0 == end) {
-            self.repair.report_file(&self.site, &path);
+            self.log.repair.report_file(&self.log.site, &path);
             remove_if_there(&cx.rt, &path).await?;
-            self.repair.marks.insert(segment.base);
+            self.log.repair.marks.insert(segment.base);
             cx.alarm.raise();
         }
         Ok(())

@@ -5,7 +5,7 @@ use std::ops::{Range, RangeInclusive};
 
 use futures_util::future::LocalBoxFuture;
 
-use super::super::Log;
+use super::Repairer;
 use crate::batch::header::BatchHeader;
 use crate::batch::legacy::{stored_checksum_holds, stored_header};
 use crate::ids::Offset;
@@ -62,10 +62,10 @@ pub(super) struct Piece {
     next: i64,
 }
 
-impl Log {
+impl Repairer<'_> {
     pub(super) fn wanted(&self, offsets: Range<i64>) -> Wanted {
-        let start = offsets.start.max(self.local_start());
-        let epochs = self.epochs(|epochs| {
+        let start = offsets.start.max(self.log.local_start());
+        let epochs = self.log.epochs(|epochs| {
             epochs.at(start).unwrap_or(-1)..=epochs.at(offsets.end).unwrap_or(i32::MAX)
         });
         Wanted { offsets: start..offsets.end, floor: offsets.start, epochs }

@@ -15,6 +15,7 @@ use cold::BTreeSet;
 use super::super::Log;
 use super::super::segment::Segment;
 use super::super::truncate::remove_if_there;
+use super::Repairer;
 use crate::error::LogError;
 use crate::rt::Rt;
 
@@ -124,14 +125,16 @@ impl Log {
         let mut segments = bases.filter_map(|base| self.segments.get(base));
         segments.find(|segment| self.end_of(segment) > self.log_start())
     }
+}
 
+impl Repairer<'_> {
     /// Saves the marks of the segments that still exist. The caller holds the rewrite lock.
     pub(super) async fn save_marks(&self) -> Result<(), LogError> {
-        let _files = self.side_files_lock.lock().await;
-        self.check_open()?;
-        let is_there = |base: &i64| self.segments.get(*base).is_some();
-        self.repair.marks.segments.borrow_mut().retain(is_there);
-        self.repair.marks.save(&self.site.cx.rt, &self.site.path()).await
+        let _files = self.log.side_files_lock.lock().await;
+        self.log.check_open()?;
+        let is_there = |base: &i64| self.log.segments.get(*base).is_some();
+        self.log.repair.marks.segments.borrow_mut().retain(is_there);
+        self.log.repair.marks.save(&self.log.site.cx.rt, &self.log.site.path()).await
     }
 }
 

@@ -60,6 +60,12 @@ pub(crate) struct Repair {
     finished: Cell<u32>,
 }
 
+/// Examines and repairs one log, at the rate of a throttle.
+pub(crate) struct Repairer<'a> {
+    log: &'a Rc<Log>,
+    throttle: &'a Throttle,
+}
+
 impl Repair {
     /// The state of a log whose directory has this [`marks::FILE`], if any.
     pub(super) fn resumed(file: Option<&[u8]>) -> Self {
@@ -91,7 +97,11 @@ impl Repair {
 }
 
 impl Log {
-    /// Whether [`Log::repair`] has anything to do.
+    pub(crate) fn repairer<'a>(self: &'a Rc<Self>, throttle: &'a Throttle) -> Repairer<'a> {
+        Repairer { log: self, throttle }
+    }
+
+    /// Whether [`Repairer::repair`] has anything to do.
     pub(crate) fn needs_repair(&self) -> bool {
         self.repair.marks.any() || self.segments.any(|segment| segment.health.needs_repair())
     }
@@ -124,133 +134,6 @@ impl Log {
             .collect()
     }
 
-    /// Examines every segment, newest first, because a crash most likely damaged those.
-    pub(crate) async fn scrub(self: &Rc<Self>, throttle: &Throttle) -> Result<(), LogError> {
-        let mut result = Ok(());
-        for segment in self.segments.starting_at(self.log_start()).iter().rev() {
-            match self.examine(segment, throttle).await {
-                Ok(true) | Err(LogError::Retry) => {}
-                Ok(false) => segment.health.suspect(),
-                Err(error @ (LogError::Closed | LogError::Failed { .. })) => return Err(error),
-                Err(error) => result = Err(error),
-            }
-        }
-        result
-    }
-
-    /// Examines the suspect segments. Afterwards [`Log::damaged_ranges`] is exact.
-    pub(crate) async fn examine_suspects(
-        self: &Rc<Self>,
-        throttle: &Throttle,
-    ) -> Result<(), LogError> {
-        let _rewrite = self.segments.rewrite_lock.lock().await;
-        for segment in self.segments.all() {
-            if !segment.health.take_suspicion() {
-                continue;
-            }
-            let examined = async {
-                if !self.examine(&segment, throttle).await? {
-                    self.close_segment(&segment).await?;
-                    self.examine(&segment, throttle).await?;
-                }
-                Ok(())
-            };
-            examined.await.inspect_err(|_: &LogError| segment.health.keep_suspicion())?;
-        }
-        self.save_marks().await
-    }
-
-    /// Fills the holes whose records `replicas` can supply. Other holes remain.
-    pub(crate) async fn repair(
-        self: &Rc<Self>,
-        replicas: &dyn OtherReplicas,
-        throttle: &Throttle,
-    ) -> Result<(), LogError> {
-        let _rewrite = self.segments.rewrite_lock.lock().await;
-        self.check_open()?;
-        self.retry_unreadable().await;
-        if self.config().cleanup_policy.compact && replicas.count() > 0 {
-            self.refetch_whole(replicas, throttle).await?;
-        } else {
-            self.repair.marks.set_must_refetch(false);
-            for segment in self.segments_with_holes() {
-                self.patch(&segment, replicas, throttle).await?;
-            }
-        }
-        self.replay_marked(throttle).await?;
-        self.save_marks().await?;
-        self.check_store_searched(replicas)
-    }
-
-    /// Fails if the object store may have records that are still missing.
-    fn check_store_searched(&self, replicas: &dyn OtherReplicas) -> Result<(), LogError> {
-        match replicas.store_failure().filter(|_| !self.segments_with_holes().is_empty()) {
-            None => Ok(()),
-            Some(why) => Err(LogError::Io {
-                action: "repair",
-                path: self.site.path(),
-                kind: std::io::ErrorKind::Other,
-                message: format!(
-                    "the object store may have the damaged records, so none are discarded: {why}. Make the \
-                     store readable, or if its copy is lost, set odradek.tier.store.check=false"
-                )
-                .into(),
-            }),
-        }
-    }
-
-    /// Schedules a segment for re-examination if a previously unreadable block can now be read. I/O
-    /// errors may be transient, and no other replica may have the records.
-    async fn retry_unreadable(&self) {
-        for segment in self.segments_with_holes() {
-            if let Some(position) = segment.health.unreadable.get()
-                && let Ok(file) = segment.file(&self.site.cx).await
-                && let Ok(Some(_)) = raw::read_block(&file, position).await
-            {
-                segment.health.suspect();
-            }
-        }
-    }
-
-    /// Discards the damaged records that `replicas` cannot supply, so that readers skip them.
-    /// Returns their offsets.
-    pub(crate) async fn discard_damaged(
-        self: &Rc<Self>,
-        replicas: &dyn OtherReplicas,
-        throttle: &Throttle,
-    ) -> Result<Vec<Range<Offset>>, LogError> {
-        let _rewrite = self.segments.rewrite_lock.lock().await;
-        // Patch even a compacted log: a deleted key that reappears is better than a lost one.
-        for segment in self.segments_with_holes() {
-            self.patch(&segment, replicas, throttle).await?;
-        }
-        self.check_store_searched(replicas)?;
-        self.repair.marks.set_must_refetch(false);
-        let ranges = self.damaged_ranges();
-        for segment in self.segments_with_holes() {
-            self.discard_holes(&segment, throttle).await?;
-            // A replay without the records would open transactions whose markers were among them.
-            self.repair.marks.remove(segment.base);
-        }
-        self.save_marks().await?;
-        Ok(ranges)
-    }
-
-    fn segments_with_holes(&self) -> Vec<Rc<Segment>> {
-        let segments = self.segments.all().into_iter();
-        segments.filter(|segment| segment.health.has_holes()).collect()
-    }
-
-    /// Rolls the log if `segment` is the active one: only closed segments can be replaced.
-    async fn close_segment(self: &Rc<Self>, segment: &Rc<Segment>) -> Result<(), LogError> {
-        let _appends = self.append_lock.lock().await;
-        self.check_open()?;
-        if Rc::ptr_eq(segment, &self.active()) && self.log_end() > segment.base {
-            self.roll().await?;
-        }
-        Ok(())
-    }
-
     /// Whether a gap at `offset` indicates damage. An empty segment counts only if it was marked
     /// when the log was opened, because Kafka's compaction also leaves empty segments.
     fn should_hold(&self, segment: &Segment, offset: i64) -> bool {
@@ -269,5 +152,126 @@ impl Log {
     /// Whether compaction may have removed the records at `offset`.
     fn may_lack(&self, offset: i64) -> bool {
         self.config().cleanup_policy.compact || self.compaction.has_cleaned(offset)
+    }
+}
+
+impl Repairer<'_> {
+    /// Examines every segment, newest first, because a crash most likely damaged those.
+    pub(crate) async fn scrub(&self) -> Result<(), LogError> {
+        let mut result = Ok(());
+        for segment in self.log.segments.starting_at(self.log.log_start()).iter().rev() {
+            match self.examine(segment).await {
+                Ok(true) | Err(LogError::Retry) => {}
+                Ok(false) => segment.health.suspect(),
+                Err(error @ (LogError::Closed | LogError::Failed { .. })) => return Err(error),
+                Err(error) => result = Err(error),
+            }
+        }
+        result
+    }
+
+    /// Examines the suspect segments. Afterwards [`Log::damaged_ranges`] is exact.
+    pub(crate) async fn examine_suspects(&self) -> Result<(), LogError> {
+        let _rewrite = self.log.segments.rewrite_lock.lock().await;
+        for segment in self.log.segments.all() {
+            if !segment.health.take_suspicion() {
+                continue;
+            }
+            let examined = async {
+                if !self.examine(&segment).await? {
+                    self.close_segment(&segment).await?;
+                    self.examine(&segment).await?;
+                }
+                Ok(())
+            };
+            examined.await.inspect_err(|_: &LogError| segment.health.keep_suspicion())?;
+        }
+        self.save_marks().await
+    }
+
+    /// Fills the holes whose records `replicas` can supply. Other holes remain.
+    pub(crate) async fn repair(&self, replicas: &dyn OtherReplicas) -> Result<(), LogError> {
+        let _rewrite = self.log.segments.rewrite_lock.lock().await;
+        self.log.check_open()?;
+        self.retry_unreadable().await;
+        if self.log.config().cleanup_policy.compact && replicas.count() > 0 {
+            self.refetch_whole(replicas).await?;
+        } else {
+            self.log.repair.marks.set_must_refetch(false);
+            for segment in self.segments_with_holes() {
+                self.patch(&segment, replicas).await?;
+            }
+        }
+        self.replay_marked().await?;
+        self.save_marks().await?;
+        self.check_store_searched(replicas)
+    }
+
+    /// Fails if the object store may have records that are still missing.
+    fn check_store_searched(&self, replicas: &dyn OtherReplicas) -> Result<(), LogError> {
+        match replicas.store_failure().filter(|_| !self.segments_with_holes().is_empty()) {
+            None => Ok(()),
+            Some(why) => Err(LogError::Io {
+                action: "repair",
+                path: self.log.site.path(),
+                kind: std::io::ErrorKind::Other,
+                message: format!(
+                    "the object store may have the damaged records, so none are discarded: {why}. Make the \
+                     store readable, or if its copy is lost, set odradek.tier.store.check=false"
+                )
+                .into(),
+            }),
+        }
+    }
+
+    /// Schedules a segment for re-examination if a previously unreadable block can now be read. I/O
+    /// errors may be transient, and no other replica may have the records.
+    async fn retry_unreadable(&self) {
+        for segment in self.segments_with_holes() {
+            if let Some(position) = segment.health.unreadable.get()
+                && let Ok(file) = segment.file(&self.log.site.cx).await
+                && let Ok(Some(_)) = raw::read_block(&file, position).await
+            {
+                segment.health.suspect();
+            }
+        }
+    }
+
+    /// Discards the damaged records that `replicas` cannot supply, so that readers skip them.
+    /// Returns their offsets.
+    pub(crate) async fn discard_damaged(
+        &self,
+        replicas: &dyn OtherReplicas,
+    ) -> Result<Vec<Range<Offset>>, LogError> {
+        let _rewrite = self.log.segments.rewrite_lock.lock().await;
+        // Patch even a compacted log: a deleted key that reappears is better than a lost one.
+        for segment in self.segments_with_holes() {
+            self.patch(&segment, replicas).await?;
+        }
+        self.check_store_searched(replicas)?;
+        self.log.repair.marks.set_must_refetch(false);
+        let ranges = self.log.damaged_ranges();
+        for segment in self.segments_with_holes() {
+            self.discard_holes(&segment).await?;
+            // A replay without the records would open transactions whose markers were among them.
+            self.log.repair.marks.remove(segment.base);
+        }
+        self.save_marks().await?;
+        Ok(ranges)
+    }
+
+    fn segments_with_holes(&self) -> Vec<Rc<Segment>> {
+        let segments = self.log.segments.all().into_iter();
+        segments.filter(|segment| segment.health.has_holes()).collect()
+    }
+
+    /// Rolls the log if `segment` is the active one: only closed segments can be replaced.
+    async fn close_segment(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
+        let _appends = self.log.append_lock.lock().await;
+        self.log.check_open()?;
+        if Rc::ptr_eq(segment, &self.log.active()) && self.log.log_end() > segment.base {
+            self.log.roll().await?;
+        }
+        Ok(())
     }
 }

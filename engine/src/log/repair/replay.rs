@@ -8,7 +8,8 @@ use std::rc::Rc;
 use super::super::relearn::{load_snapshot, replay};
 use super::super::segment::Segment;
 use super::super::truncate::remove_if_there;
-use super::super::{FileKind, Log, Throttle};
+use super::super::{FileKind, Throttle};
+use super::Repairer;
 use super::raw::RawReader;
 use super::walk::{Step, Walk};
 use crate::error::LogError;
@@ -16,91 +17,90 @@ use crate::ids::Offset;
 use crate::producer::txn_index::AbortedTxn;
 use crate::producer::{ActiveProducer, ProducerStates};
 
-impl Log {
+impl Repairer<'_> {
     /// Replays from each marked segment that has no holes any more, and unmarks it.
-    pub(super) async fn replay_marked(
-        self: &Rc<Self>,
-        throttle: &Throttle,
-    ) -> Result<(), LogError> {
-        if self.repair.marks.must_refetch() {
+    pub(super) async fn replay_marked(&self) -> Result<(), LogError> {
+        if self.log.repair.marks.must_refetch() {
             return Ok(());
         }
-        for base in self.repair.marks.segments() {
-            let segment = self.segments.get(base);
+        for base in self.log.repair.marks.segments() {
+            let segment = self.log.segments.get(base);
             if segment.is_some_and(|segment| !segment.health.needs_repair())
-                && self.repair.marks.contains(base)
+                && self.log.repair.marks.contains(base)
             {
-                self.replay_from(base, throttle).await?;
+                self.replay_from(base).await?;
             }
         }
         Ok(())
     }
 
-    async fn replay_from(self: &Rc<Self>, base: i64, throttle: &Throttle) -> Result<(), LogError> {
-        let truncations = self.truncations.get();
-        let segments = self.segments.all();
+    async fn replay_from(&self, base: i64) -> Result<(), LogError> {
+        let truncations = self.log.truncations.get();
+        let segments = self.log.segments.all();
         let earlier = segments.iter().map(|segment| segment.base).filter(|it| *it <= base);
         let mut producers = self.stored_producers(earlier, segments[0].base).await?;
-        let mut segment = Rc::clone(&self.segments.starting_at(producers.end().0)[0]);
+        let mut segment = Rc::clone(&self.log.segments.starting_at(producers.end().0)[0]);
         loop {
-            let appends = self.append_lock.lock().await;
-            self.check_open()?;
-            let Some(end) = self.segments.next_base(&segment) else {
-                if truncations != self.truncations.get() {
+            let appends = self.log.append_lock.lock().await;
+            self.log.check_open()?;
+            let Some(end) = self.log.segments.next_base(&segment) else {
+                if truncations != self.log.truncations.get() {
                     return Err(LogError::Retry);
                 }
                 return self.replay_active(&segment, producers).await;
             };
             drop(appends);
-            let replayed = self.replay_segment(&segment, end, &mut producers, Some(throttle));
+            let replayed = self.replay_segment(&segment, end, &mut producers, Some(self.throttle));
             // The segment has another hole. The replay resumes once that is filled.
             let Some(aborted) = replayed.await? else { return Ok(()) };
-            let _files = self.side_files_lock.lock().await;
-            self.check_open()?;
-            if truncations != self.truncations.get() || !self.segments.contains(&segment) {
+            let _files = self.log.side_files_lock.lock().await;
+            self.log.check_open()?;
+            if truncations != self.log.truncations.get() || !self.log.segments.contains(&segment) {
                 return Err(LogError::Retry);
             }
             self.set_aborted(&segment, &aborted).await?;
             let stored = self.stored_producers([end].into_iter(), -1).await?;
             let agrees = stored.end().0 == end && agrees(&producers, &stored);
-            if !agrees && self.save_snapshot(end, &producers.snapshot()).await.is_err() {
+            if !agrees && self.log.save_snapshot(end, &producers.snapshot()).await.is_err() {
                 // A missing snapshot is rebuilt when it is needed, but a wrong one would be uploaded.
-                self.remove_snapshots(&[end]).await?;
+                self.log.remove_snapshots(&[end]).await?;
             }
-            self.repair.marks.remove(segment.base);
+            self.log.repair.marks.remove(segment.base);
             // Also replay a small active segment: a snapshot has only each producer's last batch,
             // and the hole may have hidden one that is retried.
-            let active = self.active();
+            let active = self.log.active();
             let is_recent = active.base == end && active.size() <= RECENT_BYTES;
-            if agrees && segment.base >= base && !self.repair.marks.contains(end) && !is_recent {
+            if agrees && segment.base >= base && !self.log.repair.marks.contains(end) && !is_recent
+            {
                 return Ok(());
             }
-            self.repair.marks.insert(end);
-            segment = Rc::clone(&self.segments.starting_at(end)[0]);
+            self.log.repair.marks.insert(end);
+            segment = Rc::clone(&self.log.segments.starting_at(end)[0]);
         }
     }
 
     /// Replays the active segment and installs the resulting producer state. The caller holds the
     /// append lock.
     async fn replay_active(
-        self: &Rc<Self>,
+        &self,
         segment: &Rc<Segment>,
         mut producers: ProducerStates,
     ) -> Result<(), LogError> {
-        self.appender().drain().await?;
-        let replayed = self.replay_segment(segment, self.log_end(), &mut producers, None).await?;
+        self.log.appender().drain().await?;
+        let replayed =
+            self.replay_segment(segment, self.log.log_end(), &mut producers, None).await?;
         let Some(aborted) = replayed else { return Ok(()) };
-        let _files = self.side_files_lock.lock().await;
+        let _files = self.log.side_files_lock.lock().await;
         self.set_aborted(segment, &aborted).await?;
-        let mut state = self.state.borrow_mut();
+        let mut state = self.log.state.borrow_mut();
         producers.on_log_start(Offset(state.log_start));
-        producers.on_high_watermark(Offset(self.high_watermark.get()));
+        producers.on_high_watermark(Offset(self.log.high_watermark.get()));
         producers.keep_batches_of(&state.producers);
         state.producers = producers;
         drop(state);
-        self.repair.marks.remove(segment.base);
-        self.side_files.set_saved(None);
-        self.note_change();
+        self.log.repair.marks.remove(segment.base);
+        self.log.side_files.set_saved(None);
+        self.log.note_change();
         Ok(())
     }
 
@@ -115,14 +115,14 @@ impl Log {
         if segment.health.has_holes() {
             return Ok(None);
         }
-        let cx = &self.site.cx;
+        let cx = &self.log.site.cx;
         segment.load_sidecar(cx).await?;
         let checksums = segment.checksums();
         let reader = RawReader::open(cx, segment, segment.size(), checksums, throttle).await?;
-        let mut walk = Walk::new(reader, self.epochs(Clone::clone), 0, segment.base..end);
+        let mut walk = Walk::new(reader, self.log.epochs(Clone::clone), 0, segment.base..end);
         let mut aborted = Vec::new();
         loop {
-            self.check_open()?;
+            self.log.check_open()?;
             match walk.next().await? {
                 Step::Batch(found) => aborted.extend(replay(producers, &found, cx.rt.wall_ms())),
                 Step::Hole(_) => {
@@ -131,7 +131,8 @@ impl Log {
                 }
                 Step::End => break,
             }
-            producers.on_high_watermark(Offset(walk.next_offset().min(self.high_watermark.get())));
+            producers
+                .on_high_watermark(Offset(walk.next_offset().min(self.log.high_watermark.get())));
         }
         Ok(Some(aborted))
     }
@@ -143,8 +144,8 @@ impl Log {
         offsets: impl DoubleEndedIterator<Item = i64>,
         start: i64,
     ) -> Result<ProducerStates, LogError> {
-        let cx = &self.site.cx;
-        load_snapshot(&cx.rt, &self.site.path(), offsets, cx.producer_limits(), start).await
+        let cx = &self.log.site.cx;
+        load_snapshot(&cx.rt, &self.log.site.path(), offsets, cx.producer_limits(), start).await
     }
 
     /// Replaces a segment's transaction index. The caller holds `side_files_lock`.
@@ -158,10 +159,10 @@ impl Log {
         let path = segment.path(FileKind::TxnIndex);
         match segment.txns_to_save().filter(|bytes| !bytes.is_empty()) {
             Some(bytes) => {
-                let saved = self.save_txns(segment, &bytes).await;
+                let saved = self.log.save_txns(segment, &bytes).await;
                 saved.map_err(|error| LogError::io("write", &path, &error))
             }
-            None => remove_if_there(&self.site.cx.rt, &path).await,
+            None => remove_if_there(&self.log.site.cx.rt, &path).await,
         }
     }
 }

@@ -9,7 +9,8 @@ use cold::Sort;
 use super::super::clean::sink::Sink;
 use super::super::epochs::EpochCache;
 use super::super::segment::Segment;
-use super::super::{FileKind, Log, Throttle, aside};
+use super::super::{FileKind, aside};
+use super::Repairer;
 use super::fetch::{OtherReplicas, Piece, Wanted};
 use super::health::Hole;
 use super::raw::RawReader;
@@ -42,13 +43,12 @@ struct Staged {
     has_lost: bool,
 }
 
-impl Log {
+impl Repairer<'_> {
     /// Fills the holes of one segment from any replicas that have their records.
     pub(super) async fn patch(
-        self: &Rc<Self>,
+        &self,
         segment: &Rc<Segment>,
         replicas: &dyn OtherReplicas,
-        throttle: &Throttle,
     ) -> Result<(), LogError> {
         // Rewrite the segment only if at least one hole can be filled.
         for hole in segment.health.holes() {
@@ -56,31 +56,26 @@ impl Log {
             if wanted.offsets.is_empty()
                 || wanted.fetch_from_any(replicas, !hole.is_certain).await.is_some()
             {
-                return self.rewrite(segment, Some(replicas), throttle).await;
+                return self.rewrite(segment, Some(replicas)).await;
             }
         }
         Ok(())
     }
 
     /// Replaces the holes of one segment with empty batches.
-    pub(super) async fn discard_holes(
-        self: &Rc<Self>,
-        segment: &Rc<Segment>,
-        throttle: &Throttle,
-    ) -> Result<(), LogError> {
-        self.rewrite(segment, None, throttle).await
+    pub(super) async fn discard_holes(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
+        self.rewrite(segment, None).await
     }
 
     async fn rewrite(
-        self: &Rc<Self>,
+        &self,
         segment: &Rc<Segment>,
         replicas: Option<&dyn OtherReplicas>,
-        throttle: &Throttle,
     ) -> Result<(), LogError> {
         self.close_segment(segment).await?;
-        let truncations = self.truncations.get();
+        let truncations = self.log.truncations.get();
         let swapped = async {
-            let staged = self.stage_patched(segment, replicas, throttle).await?;
+            let staged = self.stage_patched(segment, replicas).await?;
             self.swap_in(staged, truncations).await
         };
         let swapped = swapped.await;
@@ -89,19 +84,19 @@ impl Log {
     }
 
     async fn stage_patched(
-        self: &Rc<Self>,
+        &self,
         old: &Rc<Segment>,
         replicas: Option<&dyn OtherReplicas>,
-        throttle: &Throttle,
     ) -> Result<Staged, LogError> {
-        let (cx, holes) = (&self.site.cx, old.health.holes());
-        let end = self.segments.next_base(old).ok_or(LogError::Retry)?;
+        let (cx, holes) = (&self.log.site.cx, old.health.holes());
+        let end = self.log.segments.next_base(old).ok_or(LogError::Retry)?;
         let mut rewrite = self.begin_rewrite(old).await?;
         old.load_sidecar(cx).await?;
-        let reader = RawReader::open(cx, old, old.size(), old.checksums(), Some(throttle)).await?;
-        let mut walk = Walk::new(reader, self.epochs(Clone::clone), 0, old.base..end);
+        let reader =
+            RawReader::open(cx, old, old.size(), old.checksums(), Some(self.throttle)).await?;
+        let mut walk = Walk::new(reader, self.log.epochs(Clone::clone), 0, old.base..end);
         loop {
-            self.check_open()?;
+            self.log.check_open()?;
             let (hole, is_last) = match walk.next().await? {
                 Step::Batch(found) => {
                     let bytes = found.position..found.position + found.header.size() as u64;
@@ -135,7 +130,7 @@ impl Log {
     ) -> Result<(), LogError> {
         let mut wanted = self.wanted(hole.offsets.start.max(rewrite.next)..hole.offsets.end);
         while let Some(replicas) = replicas.filter(|_| !wanted.offsets.is_empty()) {
-            self.check_open()?;
+            self.log.check_open()?;
             let Some(piece) = wanted.fetch_from_any(replicas, !hole.is_certain).await else {
                 rewrite.keep_hole(hole);
                 return Ok(());
@@ -143,10 +138,10 @@ impl Log {
             rewrite.push_piece(&mut wanted, &piece, |_| ()).await?;
         }
         let rest = rewrite.next.max(hole.offsets.start)..hole.offsets.end;
-        if rest.end > rest.start.max(self.log_start()) {
+        if rest.end > rest.start.max(self.log.log_start()) {
             rewrite.has_lost = true;
             tracing::warn!(
-                partition = &*self.site.name,
+                partition = &*self.log.site.name,
                 first_offset = rest.start,
                 last_offset = rest.end - 1,
                 "no replica has records at these offsets; consumers skip them from now on"
@@ -157,29 +152,25 @@ impl Log {
 
     /// Replaces all closed segments of a compacted log with those of one replica. Replicas compact at different
     /// times, so a mixture could keep a record whose tombstone the other replica has removed.
-    pub(super) async fn refetch_whole(
-        self: &Rc<Self>,
-        replicas: &dyn OtherReplicas,
-        throttle: &Throttle,
-    ) -> Result<(), LogError> {
+    pub(super) async fn refetch_whole(&self, replicas: &dyn OtherReplicas) -> Result<(), LogError> {
         let damaged = self.segments_with_holes().pop();
-        if damaged.is_none() && !self.repair.marks.must_refetch() {
+        if damaged.is_none() && !self.log.repair.marks.must_refetch() {
             return Ok(());
         }
         // A follower's active segment may hold records that its leader had already compacted.
-        if !self.repair.marks.must_refetch() || self.active().health.has_holes() {
-            self.close_segment(&self.active()).await?;
-            self.repair.marks.set_must_refetch(true);
+        if !self.log.repair.marks.must_refetch() || self.log.active().health.has_holes() {
+            self.close_segment(&self.log.active()).await?;
+            self.log.repair.marks.set_must_refetch(true);
         }
-        let through = damaged.map_or(i64::MIN, |it| it.base).max(self.high_watermark.get() - 1);
-        let mut old = self.segments.starting_at(self.log_start());
+        let through = damaged.map_or(i64::MIN, |it| it.base).max(self.log.high_watermark.get() - 1);
+        let mut old = self.log.segments.starting_at(self.log.log_start());
         old.pop();
         old.retain(|segment| segment.base <= through);
         for replica in 0..replicas.count() {
-            let swapped = self.refetch_from(&old, (replicas, replica), throttle).await;
+            let swapped = self.refetch_from(&old, (replicas, replica)).await;
             self.clean_up(&old, &swapped).await;
             if swapped? {
-                self.repair.marks.set_must_refetch(false);
+                self.log.repair.marks.set_must_refetch(false);
                 break;
             }
         }
@@ -189,12 +180,11 @@ impl Log {
     /// Refetches the `old` segments from one replica. Returns false if it cannot supply all of
     /// them.
     async fn refetch_from(
-        self: &Rc<Self>,
+        &self,
         old: &[Rc<Segment>],
         (replicas, replica): (&dyn OtherReplicas, usize),
-        throttle: &Throttle,
     ) -> Result<bool, LogError> {
-        let (cx, truncations) = (&self.site.cx, self.truncations.get());
+        let (cx, truncations) = (&self.log.site.cx, self.log.truncations.get());
         let Some(first) = old.first() else { return Ok(true) };
         // Try the holes first: the replica is most likely damaged at the same offsets, and finding
         // that out must not cost a full download.
@@ -207,11 +197,12 @@ impl Log {
         let mut producers = ProducerStates::new(cx.producer_limits(), Offset(first.base));
         let mut staged = Vec::new();
         for segment in old {
-            let offsets = segment.base..self.segments.next_base(segment).ok_or(LogError::Retry)?;
+            let offsets =
+                segment.base..self.log.segments.next_base(segment).ok_or(LogError::Retry)?;
             let mut rewrite = self.begin_rewrite(segment).await?;
             let (mut wanted, mut aborted) = (self.wanted(offsets.clone()), Vec::new());
             while !wanted.offsets.is_empty() {
-                self.check_open()?;
+                self.log.check_open()?;
                 let Some(piece) = wanted.fetch_from(replicas, replica).await else {
                     return Ok(false);
                 };
@@ -225,16 +216,16 @@ impl Log {
                     return Ok(false);
                 }
                 let bytes = usize::try_from(rewrite.fetched_bytes - before).unwrap_or(usize::MAX);
-                throttle.pause(bytes, began).await;
+                self.throttle.pause(bytes, began).await;
             }
             aborted.into_iter().for_each(|txn| rewrite.sink.note_aborted(txn));
             let rest = rewrite.next..offsets.end;
             self.push_empty(&mut rewrite, rest).await?;
             staged.push(rewrite.finish().await?);
-            self.repair.marks.insert(segment.base);
+            self.log.repair.marks.insert(segment.base);
         }
         self.save_marks().await?;
-        self.compaction.start_over();
+        self.log.compaction.start_over();
         for staged in staged {
             self.swap_in(staged, truncations).await?;
         }
@@ -242,7 +233,8 @@ impl Log {
     }
 
     async fn begin_rewrite(&self, old: &Rc<Segment>) -> Result<Rewrite<'_>, LogError> {
-        let sink = Sink::begin(&self.site, old.base, self.config().index_interval_bytes).await?;
+        let sink =
+            Sink::begin(&self.log.site, old.base, self.log.config().index_interval_bytes).await?;
         let (old, next) = (Rc::clone(old), old.base);
         Ok(Rewrite { old, sink, next, epochs: Vec::new(), fetched_bytes: 0, has_lost: false })
     }
@@ -256,7 +248,7 @@ impl Log {
         // Cover only the last offset, because a follower whose log ends inside a batch could not
         // append it.
         let first = offsets.end - 1;
-        let epoch = self.epochs(|epochs| epochs.at(first));
+        let epoch = self.log.epochs(|epochs| epochs.at(first));
         let header = BatchHeader {
             base_offset: Offset(first),
             length: EMPTY_LENGTH,
@@ -277,44 +269,45 @@ impl Log {
         to.push(&header, &batch).await
     }
 
-    async fn swap_in(self: &Rc<Self>, staged: Staged, truncations: u64) -> Result<(), LogError> {
+    async fn swap_in(&self, staged: Staged, truncations: u64) -> Result<(), LogError> {
         let Staged { old, fresh, mut epochs, fetched_bytes, has_lost } = staged;
-        let cx = &self.site.cx;
+        let cx = &self.log.site.cx;
         // Readers finish on the open file after its name belongs to the new segment.
         old.pin(cx);
         let file = old.file(cx).await?;
         old.load_sidecar(cx).await?;
         if old.with_indexes(|_| ()).is_none() {
-            self.load_indexes(&old).await?;
+            self.log.load_indexes(&old).await?;
         }
         drop(old.txns(cx).await);
         let holes = old.health.holes();
         for hole in holes.iter().filter(|hole| !hole.bytes.is_empty()) {
             let name = FileKind::Log.name(old.base);
-            match aside::copy(&self.site, &file, hole.bytes.start, hole.bytes.end, &name).await {
+            match aside::copy(&self.log.site, &file, hole.bytes.start, hole.bytes.end, &name).await
+            {
                 Ok(_) => cx.metrics.set_aside_bytes.add(hole.bytes.end - hole.bytes.start),
                 Err(error) => {
-                    let partition = &*self.site.name;
+                    let partition = &*self.log.site.name;
                     tracing::warn!(partition, %error, "failed to set the damaged bytes aside, the repair continues without a copy");
                 }
             }
         }
-        self.leave_journal().await?;
-        self.swap(&fresh, std::slice::from_ref(&old), truncations).await?;
+        self.log.leave_journal().await?;
+        self.log.swap(&fresh, std::slice::from_ref(&old), truncations).await?;
         // Recovery could not see the epochs that began inside of a hole.
-        let mut state = self.state.borrow_mut();
+        let mut state = self.log.state.borrow_mut();
         epochs.extend_from_slice(state.epochs.entries());
         epochs.cold_sort();
         let log_start = state.log_start;
         state.epochs = EpochCache::from_entries(epochs);
         state.epochs.truncate_start(log_start);
         drop(state);
-        self.note_change();
-        self.compaction.note_repair();
+        self.log.note_change();
+        self.log.compaction.note_repair();
         cx.metrics.repaired_bytes.add(fetched_bytes);
         if !holes.is_empty() && !fresh.health.has_holes() && !has_lost {
             cx.metrics.segments_repaired.inc();
-            self.repair.count_repair();
+            self.log.repair.count_repair();
         }
         Ok(())
     }
@@ -326,9 +319,10 @@ impl Log {
             return;
         }
         for segment in old.iter().rev() {
-            self.discard_cleaned(segment.base).await;
-            if self.segments.contains(segment) && self.segments.next_base(segment).is_some() {
-                segment.unpin(&self.site.cx);
+            self.log.discard_cleaned(segment.base).await;
+            if self.log.segments.contains(segment) && self.log.segments.next_base(segment).is_some()
+            {
+                segment.unpin(&self.log.site.cx);
             }
         }
     }

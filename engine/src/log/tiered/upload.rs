@@ -120,7 +120,7 @@ impl ClosedSegment {
             let is_from_files = segment.txns_now().is_none() && !segment.health.is_examined();
             if is_from_files || segment.checksums().covered() < segment.size() {
                 // This also gives checksums to a segment that Apache Kafka wrote.
-                log.examine(segment, &self.throttle).await?;
+                log.repairer(&self.throttle).examine(segment).await?;
                 segment.load_sidecar(cx).await?;
             }
             let mut checksums = segment.checksums();
