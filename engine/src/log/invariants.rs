@@ -17,7 +17,7 @@ impl Log {
     }
 
     /// Checks that the segments, the appender and the offsets agree after `step`.
-    pub(super) fn check_segments(&self, step: &str) -> Result<(), LogError> {
+    pub(crate) fn check_segments(&self, step: &str) -> Result<(), LogError> {
         let (active, appender) = (self.active(), self.appender());
         let (start, end, base, size) =
             (self.log_start(), self.log_end(), active.base, active.size());

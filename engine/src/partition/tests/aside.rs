@@ -188,7 +188,8 @@ fn half_an_append_is_not_committed_with_the_next() {
     let (world, node) = world(25);
     on(&world, node, async |rt| {
         let (_kit, partition) = fill(&rt, TopicConfig::default()).await;
-        let bytes = batch(10, 1, 100);
+        let mut bytes = batch(10, 1, 100).to_vec();
+        bytes[..8].copy_from_slice(&10_i64.to_be_bytes());
         let load = Load { bytes: bytes.len() as u64, max_timestamp_ms: 1, last_offset: 10 };
         partition.log.prepare(load).await.expect("room");
         let (head, payload) = bytes.split_first_chunk().expect("a header");

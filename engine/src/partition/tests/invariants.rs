@@ -85,9 +85,19 @@ fn a_high_watermark_beyond_the_log_end_stops_only_its_partition() {
 }
 
 #[test]
-fn a_log_that_starts_after_its_end_stops_only_its_partition() {
-    assert_contained("after a roll, the log starts at offset 3", async |partition| {
-        partition.log.raise_log_start(3);
+fn a_segment_that_disagrees_with_its_appender_stops_only_its_partition() {
+    assert_contained("but the log ends at byte 1 of segment 0", async |partition| {
+        assert!(partition.log.check_segments("a step").is_ok());
+        partition.log.segments.starting_at(0)[0].set_size(1);
+        assert!(partition.log.check_segments("a step").is_err());
+    });
+}
+
+#[test]
+fn a_roll_that_would_replace_records_stops_only_its_partition() {
+    assert_contained("a segment at offset 2 would follow the one at 2", async |partition| {
+        partition.log.roll().await.expect("rolls");
+        partition.log.segments.starting_at(2)[0].set_size(1);
         assert!(partition.log.roll().await.is_err());
     });
 }
