@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result};
-use clap::Parser;
+use clap::{Args, Parser};
 use client::cluster::Cluster;
 use client::configs::{self, Change, Entry, Resource, Source};
 use client::gaps::Gaps;
@@ -61,6 +61,16 @@ struct Options {
     /// A client metrics subscription.
     #[arg(long)]
     client_metrics: Option<String>,
+    #[command(flatten)]
+    quota_entities: QuotaEntities,
+    #[arg(long, hide = true)]
+    force: bool,
+}
+
+/// The short forms for clients, users and IP addresses. [`configs_users::parts`] reads them from the arguments.
+#[derive(Debug, Args)]
+#[group(skip)]
+struct QuotaEntities {
     #[arg(long, hide = true)]
     client: Option<String>,
     #[arg(long, hide = true)]
@@ -73,8 +83,6 @@ struct Options {
     ip: Option<String>,
     #[arg(long, hide = true)]
     ip_defaults: bool,
-    #[arg(long, hide = true)]
-    force: bool,
 }
 
 /// The entity type, and one entity or all of them.

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use anyhow::{Result, anyhow, bail};
-use clap::Parser;
+use clap::{Args, Parser};
 use client::cluster::{Cluster, Partition, Topic};
 use client::configs::{self, Entry, Resource, Source, key_values};
 use client::conn::code_of;
@@ -70,6 +70,17 @@ struct Options {
     /// Only topics with configuration overrides.
     #[arg(long)]
     topics_with_overrides: bool,
+    #[command(flatten)]
+    filters: PartitionFilters,
+    /// Maximum number of partitions in one DescribeTopicPartitions response.
+    #[arg(long)]
+    partition_size_limit_per_response: Option<i32>,
+}
+
+/// The options that select which partitions are described.
+#[derive(Debug, Args)]
+#[group(skip)]
+struct PartitionFilters {
     /// Only partitions without a leader.
     #[arg(long)]
     unavailable_partitions: bool,
@@ -82,9 +93,15 @@ struct Options {
     /// Only partitions with exactly min.insync.replicas in-sync replicas.
     #[arg(long)]
     at_min_isr_partitions: bool,
-    /// Maximum number of partitions in one DescribeTopicPartitions response.
-    #[arg(long)]
-    partition_size_limit_per_response: Option<i32>,
+}
+
+impl PartitionFilters {
+    fn any(&self) -> bool {
+        self.unavailable_partitions
+            || self.under_replicated_partitions
+            || self.under_min_isr_partitions
+            || self.at_min_isr_partitions
+    }
 }
 
 pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
@@ -132,11 +149,7 @@ fn check(options: &Options) -> Result<(), Failed> {
         return Err("Missing required argument \"[partitions]\"".into());
     }
     let (create, alter, describe) = (options.create, options.alter, options.describe);
-    let filters = options.topics_with_overrides
-        || options.unavailable_partitions
-        || options.under_replicated_partitions
-        || options.under_min_isr_partitions
-        || options.at_min_isr_partitions;
+    let filters = options.topics_with_overrides || options.filters.any();
     let wrong = [
         ("config", !options.config.is_empty() && !create),
         ("replication-factor", options.replication_factor.is_some() && !create),
@@ -234,23 +247,20 @@ fn describe(cluster: &mut Cluster, options: &Options) -> Result<()> {
 fn describe_one(topic: &Topic, entries: &[Entry], moving: &Moving, options: &Options) {
     let value = |name: &str| entries.iter().find(|it| it.name == name)?.value.as_deref();
     let min_isr = value("min.insync.replicas").and_then(|it| it.parse().ok()).unwrap_or(1);
+    let filters = &options.filters;
     let chosen = |it: &&Partition| {
         let isr = it.isr.len();
-        (!options.unavailable_partitions || it.leader < 0)
-            && (!options.under_replicated_partitions || isr < moving.replication_factor(topic, it))
-            && (!options.under_min_isr_partitions || isr < min_isr)
-            && (!options.at_min_isr_partitions || isr == min_isr)
+        (!filters.unavailable_partitions || it.leader < 0)
+            && (!filters.under_replicated_partitions || isr < moving.replication_factor(topic, it))
+            && (!filters.under_min_isr_partitions || isr < min_isr)
+            && (!filters.at_min_isr_partitions || isr == min_isr)
     };
-    let only_some = options.unavailable_partitions
-        || options.under_replicated_partitions
-        || options.under_min_isr_partitions
-        || options.at_min_isr_partitions;
     let overrides = entries.iter().filter(|it| it.source != Source::DEFAULT);
     let overrides = overrides
         .map(|it| format!("{}={}", it.name, it.value.as_deref().unwrap_or("null")))
         .collect::<Vec<_>>();
     let left_out = options.topics_with_overrides && overrides.is_empty();
-    if !(only_some || left_out) {
+    if !(filters.any() || left_out) {
         let replicas =
             topic.partitions.first().map_or(0, |it| moving.replication_factor(topic, it));
         println!(
