@@ -116,7 +116,7 @@ impl Log {
         if config.min_compaction_lag_ms > 0 {
             let safe_from = now_ms.saturating_sub(config.min_compaction_lag_ms);
             for segment in dirty() {
-                if self.newest_of(segment).await? > safe_from {
+                if self.age_from(segment).await? > safe_from {
                     limit = limit.min(segment.base);
                     break;
                 }

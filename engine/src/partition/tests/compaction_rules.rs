@@ -106,6 +106,19 @@ fn young_records_are_not_compacted() {
 }
 
 #[test]
+fn the_compaction_lag_of_records_without_a_time_counts_from_their_files_last_change() {
+    sim::run(2, async |rt| {
+        let config = TopicConfig { min_compaction_lag_ms: HOUR, ..policy(true, false) };
+        let partition = Kit::start(&rt).await.lead(config, 0).await;
+        put(&partition, "aab", -1).await;
+        put(&partition, "d", -1).await;
+        assert!(!compact(&rt, &partition, rt.wall_ms()).await);
+        assert!(compact(&rt, &partition, rt.wall_ms() + HOUR).await);
+        assert_eq!(keys(&partition).await, "abd");
+    });
+}
+
+#[test]
 fn old_records_are_compacted_however_clean_the_log_is() {
     sim::run(3, async |rt| {
         let config = TopicConfig {
