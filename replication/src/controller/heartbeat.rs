@@ -157,6 +157,13 @@ impl Controller {
         }
     }
 
+    /// The brokers that are possibly dead, such as those that have sent this controller no heartbeat yet.
+    #[must_use]
+    pub fn doubted_brokers(&self) -> Vec<BrokerId> {
+        let ids = self.image.brokers().iter().map(|broker| broker.id);
+        ids.filter(|id| self.sessions.is_doubted(*id)).collect()
+    }
+
     /// Fences the broker with the oldest heartbeat, if its session has expired. Call it at
     /// [`Controller::next_session_deadline`], repeatedly until it fences no broker.
     pub fn fence_stale_broker(&mut self, now: Duration) -> Decision<Option<BrokerId>> {

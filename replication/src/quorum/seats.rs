@@ -22,9 +22,17 @@ pub struct Seating {
 }
 
 /// The next changes of the voter set. `now_ms` is the time at which the quorum was described.
+/// `doubted` are the brokers that are unfenced but possibly dead.
 #[must_use]
-pub fn plan(quorum: &QuorumDescription, image: &Image, now_ms: i64) -> Seating {
-    let is_ready = |it: &&ReplicaDescription| is_ready(it, quorum, image, now_ms);
+pub fn plan(
+    quorum: &QuorumDescription,
+    image: &Image,
+    doubted: &[BrokerId],
+    now_ms: i64,
+) -> Seating {
+    // The observer with the id of a silent broker may be another process.
+    let is_ready =
+        |it: &&ReplicaDescription| !doubted.contains(&it.id) && is_ready(it, quorum, image, now_ms);
     let mut replaced = lost_votes(quorum, now_ms).filter(|(_, new)| is_ready(new));
     if let Some((old, new)) = replaced.next() {
         return Seating { remove: Some(key(old)), add: vec![key(new)] };
@@ -125,8 +133,14 @@ fn is_process_of(
 ) -> bool {
     let all = quorum.voters.iter().chain(&quorum.observers);
     let mut rivals = all.filter(|it| it.id == observer.id && it.directory != observer.directory);
-    broker.has_online(observer.directory)
-        || !rivals.any(|it| broker.has_online(it.directory) || is_recent(it.last_fetch_ms, now_ms))
+    // A broker fetches its own registration before it serves, so a silent replica is ruled out only if its
+    // log ends before that record.
+    let may_be_the_brokers = |it: &ReplicaDescription| {
+        broker.has_online(it.directory)
+            || is_recent(it.last_fetch_ms, now_ms)
+            || it.log_end.is_some_and(|end| end.0 > broker.epoch)
+    };
+    broker.has_online(observer.directory) || !rivals.any(may_be_the_brokers)
 }
 
 fn is_recent(at_ms: Option<i64>, now_ms: i64) -> bool {

@@ -50,8 +50,9 @@ impl ActiveController {
         let now_ms = rt.wall_ms();
         let Ok(quorum) = replica.describe() else { return };
         // The pending image, so that a removal that is under way counts.
-        let Ok(image) = self.read(|controller| controller.image().clone()) else { return };
-        let seating = seats::plan(&quorum, &image, now_ms);
+        let read = self.read(|it| (it.image().clone(), it.doubted_brokers()));
+        let Ok((image, doubted)) = read else { return };
+        let seating = seats::plan(&quorum, &image, &doubted, now_ms);
         if replica.kraft_version() < 1 {
             if warnings.static_voters.is_due(rt.now(), !seating.add.is_empty()) {
                 logging::warn!(

@@ -44,7 +44,8 @@ impl World {
 
     /// The voter changes for these voters and observers.
     fn seating(&self, voters: &[ReplicaDescription], observers: &[ReplicaDescription]) -> Seating {
-        seats::plan(&quorum(voters, observers), self.controller.image(), NOW_MS)
+        let doubted = self.controller.doubted_brokers();
+        seats::plan(&quorum(voters, observers), self.controller.image(), &doubted, NOW_MS)
     }
 
     fn added(&self, voters: &[i32], observers: &[i32]) -> Vec<i32> {
@@ -159,6 +160,28 @@ fn a_separate_metadata_directory_votes_unless_another_replica_may_be_the_brokers
     assert_eq!(added(&[on(8, 0), on(9, 5000)]), 1);
     assert_eq!(added(&[on(8, 0), on(9, 0)]), 0);
     assert_eq!(added(&[on(8, 0), replica(3, 5000)]), 0);
+}
+
+#[test]
+fn a_second_process_gets_no_vote_while_the_registered_one_is_silent() {
+    let mut world = World::of_members(3, &[]);
+    let epoch = world.beat(3).epoch;
+    let second = || ReplicaDescription { directory: Uuid([8; 16]), ..replica(3, 0) };
+    let silent = |end| ReplicaDescription {
+        directory: Uuid([9; 16]),
+        log_end: Some(Offset(end)),
+        ..replica(3, 5000)
+    };
+    let voters = [replica(1, 0), replica(2, 0)];
+    // The silent replica has the broker's registration, or else it belongs to an earlier process.
+    for (end, added) in [(epoch + 1, 0), (epoch, 1)] {
+        assert_eq!(world.seating(&voters, &[second(), silent(end)]).add.len(), added);
+        let voters = [replica(1, 0), replica(2, 0), silent(end)];
+        assert_eq!(world.seating(&voters, &[second()]).add.len(), added);
+    }
+    // A new leader has never seen the silent process, and has had no heartbeat from it.
+    world.controller.doubt_broker(BrokerId(3), epoch);
+    assert_eq!(world.seating(&voters, &[second()]), Seating::default());
 }
 
 #[test]
