@@ -265,11 +265,13 @@ impl<'a> Change<'a> {
         }
         // Wait for an ELR member that may be dead: it will soon heartbeat or be fenced.
         let is_awaited = self.elr.iter().any(|broker| is_eligible(broker) && acceptable(broker));
-        // A sole replica leads with whatever it has: there is no other log to compare it with.
+        // A sole replica leads with whatever it has: there is no other log to compare it with. Another
+        // controller may have cleared its entry in `LastKnownElr`.
+        let known = &self.partition.last_known_elr;
         let is_only = self.setting.elr_enabled
             && self.isr.is_empty()
             && self.replicas.len() == 1
-            && self.partition.last_known_elr == self.replicas;
+            && (*known == self.replicas || known.is_empty());
         let will_report = |broker: &BrokerId| {
             let session = self.setting.sessions.get(*broker);
             acceptable(broker) && session.is_some_and(|it| it.reports_logs == Some(true))

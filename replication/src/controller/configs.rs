@@ -4,9 +4,8 @@ use cold::{BTreeMap, BTreeSet};
 use config::alter::{self, Alteration, Op};
 use config::{BrokerScope, ConfigError};
 use engine::ids::BrokerId;
-use wire::record::metadata::{ClearElrRecord, ConfigRecord, MetadataRecord};
+use wire::record::metadata::{ConfigRecord, MetadataRecord};
 
-use super::activate::MIN_ISR;
 use super::{Controller, Decision, ErrorKind, Refusal, STRING_LEN_MAX, names};
 use crate::image::{ConfigMap, ConfigResource, ResourceKind};
 
@@ -64,10 +63,8 @@ impl Controller {
         if request.validate_only {
             return Decision::unchanged(outcomes);
         }
-        let mut cleared = if self.elr_enabled() { cleared_elr(&records) } else { Vec::new() };
-        records.append(&mut cleared);
         records.extend(self.note_of_min_isr(&records));
-        self.decide(records, outcomes)
+        self.decide_configs(records, outcomes)
     }
 
     fn alter(&self, asked: &AlterResource) -> Result<Vec<MetadataRecord>, Refusal> {
@@ -354,20 +351,6 @@ fn named(change: &ConfigsChange) -> BTreeSet<&str> {
         }
         ConfigsChange::Replace(entries) => entries.iter().map(|(key, _)| key.as_str()).collect(),
     }
-}
-
-/// Clears the ELR where `min.insync.replicas` changes: replicas that were eligible under the old
-/// value may no longer be.
-fn cleared_elr(records: &[MetadataRecord]) -> Vec<MetadataRecord> {
-    let cleared = records.iter().filter_map(|record| match record {
-        MetadataRecord::Config(config) if config.name == MIN_ISR => {
-            let topic = ResourceKind::from_code(config.resource_type) == ResourceKind::Topic;
-            let topic_name = if topic { config.resource_name.clone() } else { String::new() };
-            Some(ClearElrRecord { topic_name }.into())
-        }
-        _ => None,
-    });
-    cleared.collect()
 }
 
 fn invalid_request<T>(text: impl Into<String>) -> Result<T, Refusal> {

@@ -33,6 +33,7 @@ mod defaults;
 pub mod delete;
 pub mod directories;
 pub mod elect;
+mod elr;
 pub mod heartbeat;
 pub mod isr;
 pub mod leave;

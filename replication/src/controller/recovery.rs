@@ -76,6 +76,13 @@ struct Reported {
     is_wait_logged: bool,
 }
 
+#[cfg(test)]
+impl Reports {
+    pub(super) fn logged_waits(&self) -> usize {
+        self.0.values().filter(|reported| reported.is_wait_logged).count()
+    }
+}
+
 type Log = (BrokerId, LogEnd);
 
 enum Verdict {
@@ -127,6 +134,7 @@ impl Controller {
         keys: &[PartitionKey],
     ) -> Vec<MetadataRecord> {
         let (mut complete, mut uncompared, mut waiting) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut stranded, mut absent) = (Vec::new(), Vec::new());
         let (mut records, mut unclean) = (Vec::new(), Vec::new());
         for &key in keys {
             let Some(partition) = self.image.topics().partition(key.topic, key.partition) else {
@@ -145,11 +153,17 @@ impl Controller {
                     continue;
                 }
                 Verdict::Wait => {
-                    let has_report = !self.candidate_logs(key, partition).is_empty();
-                    if let Some(reported) = self.reports.0.get_mut(&key).filter(|_| has_report)
+                    let waits = if candidates(partition).is_empty() {
+                        &mut stranded
+                    } else if self.candidate_logs(key, partition).is_empty() {
+                        &mut absent
+                    } else {
+                        &mut waiting
+                    };
+                    if let Some(reported) = self.reports.0.get_mut(&key)
                         && !std::mem::replace(&mut reported.is_wait_logged, true)
                     {
-                        waiting.push(key);
+                        waits.push(key);
                     }
                     continue;
                 }
@@ -162,6 +176,7 @@ impl Controller {
             );
         }
         self.log_outcomes(&complete, &uncompared, &waiting);
+        self.log_lack_of_candidates(&stranded, &absent);
         self.warn_of_unclean(&unclean);
         records.append(&mut unclean);
         records
@@ -276,6 +291,31 @@ impl Controller {
             (Some(filled), Some(empty)) if empty.1.end > filled.1.end => Some(*empty),
             (filled, empty) => filled.or(empty).copied(),
         }
+    }
+
+    /// Logs the partitions that have no candidate at all, and those whose candidates have not reported.
+    fn log_lack_of_candidates(&self, stranded: &[PartitionKey], absent: &[PartitionKey]) {
+        if let Some(key) = stranded.first() {
+            let topic = &self.topic(key.topic).name;
+            tracing::warn!(
+                partitions = stranded.len(),
+                "no leader can be elected for {topic}-{}, because the metadata does not show which \
+                 replicas were last in sync. Start the brokers of all its replicas, and run \
+                 `odradek topic elect {topic} --unclean`. That elects the most complete one, and \
+                 may lose acknowledged records",
+                key.partition
+            );
+        }
+        let Some(key) = absent.first() else { return };
+        let topic = self.topic(key.topic);
+        let awaited = topic.partition(key.partition).map(|it| candidates(it)).unwrap_or_default();
+        tracing::info!(
+            partitions = absent.len(),
+            "the election for {}-{} waits for the brokers that were last in sync: {}",
+            topic.name,
+            key.partition,
+            awaited.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+        );
     }
 
     fn log_outcomes(

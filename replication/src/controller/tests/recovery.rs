@@ -53,6 +53,17 @@ impl World {
         self.report(id, log, integrity)
     }
 
+    fn set_min_isr(&mut self, resource: ConfigResource, value: &str) {
+        let request = alter(resource, &[("min.insync.replicas", 0, Some(value))]);
+        assert_eq!(self.controller.alter_configs(&request).outcome[0].result, Ok(()));
+    }
+
+    /// Clears the lists of all partitions, as Apache Kafka's controller does.
+    fn clear_elr(&mut self) {
+        let record = wire::record::metadata::ClearElrRecord { topic_name: String::new() };
+        drop(self.controller.decide(vec![record.into()], ()));
+    }
+
     fn leader(&self) -> Option<i32> {
         self.partition("t", 0).leader.map(|id| id.0)
     }
@@ -198,7 +209,7 @@ fn allowing_unclean_elections_ends_a_wait_at_the_next_heartbeat() {
     let mut world = with_stale_replicas("false");
     assert_eq!(world.report(2, (0, 10), Cut), None);
     assert_eq!(world.report(3, (0, 20), Cut), None);
-    let resource = crate::image::ConfigResource::topic("t");
+    let resource = ConfigResource::topic("t");
     let change = ConfigsChange::Replace(vec![(UNCLEAN.to_owned(), Some("true".to_owned()))]);
     let request =
         AlterConfigs { resources: vec![AlterResource { resource, change }], validate_only: false };
@@ -239,4 +250,63 @@ fn a_replica_in_the_lost_directory_stays_out_until_it_is_assigned_back() {
     assert_eq!(world.leader(), None);
     world.assign(2, World::directory(2));
     assert_eq!(world.leader(), Some(2));
+}
+
+#[test]
+fn a_partition_without_a_leader_keeps_its_candidates_when_the_minimum_changes() {
+    for resource in [ConfigResource::topic("t"), ConfigResource::cluster_default()] {
+        for value in ["1", "3"] {
+            let mut world = World::replicated("2");
+            [3, 2, 1].into_iter().for_each(|id| world.shut_down(id));
+            let before = world.partition("t", 0);
+            world.set_min_isr(resource.clone(), value);
+            assert_eq!(world.partition("t", 0), before);
+            assert_eq!(world.report(3, (0, 5), Whole), None, "it was not in sync");
+            assert_eq!(world.report(2, (0, 10), Whole), Some(2));
+            assert_eq!(world.partition("t", 0).recovery, LeaderRecovery::Recovered);
+        }
+    }
+}
+
+#[test]
+fn lowering_the_minimum_ends_the_wait_for_a_second_crashed_replica() {
+    let mut world = after_blackout("2");
+    assert_eq!(world.restart(1, (0, 10), Crashed), None);
+    world.set_min_isr(ConfigResource::topic("t"), "1");
+    assert_eq!(world.report(1, (0, 10), Crashed), Some(1));
+}
+
+#[test]
+fn a_new_minimum_clears_the_elr_only_where_the_leader_can_now_commit() {
+    let mut world = World::new(3);
+    world.set_min_isr(ConfigResource::cluster_default(), "3");
+    world.create(vec![assigned("t", &[(0, &[1, 2, 3])]), assigned("u", &[(0, &[1, 3])])]);
+    world.shut_down(3);
+    let elrs = |world: &World| ["t", "u"].map(|topic| world.partition(topic, 0).elr);
+    assert_eq!(elrs(&world), [ids(&[3]), ids(&[3])]);
+    world.set_min_isr(ConfigResource::cluster_default(), "2");
+    assert_eq!(elrs(&world), [vec![], ids(&[3])]);
+    world.set_min_isr(ConfigResource::cluster_default(), "1");
+    assert_eq!(elrs(&world), [vec![], vec![]]);
+}
+
+#[test]
+fn a_wait_is_logged_even_if_no_candidate_has_reported_or_none_is_known() {
+    for is_cleared in [false, true] {
+        let mut world = with_stale_replicas("false");
+        if is_cleared {
+            world.clear_elr();
+        }
+        assert_eq!(world.report(2, (0, 10), Whole), None);
+        assert_eq!(world.controller.reports.logged_waits(), 1);
+    }
+}
+
+#[test]
+fn a_sole_replica_leads_again_after_another_controller_has_cleared_its_elr() {
+    let mut world = World::new(1);
+    world.create(vec![assigned("t", &[(0, &[1])])]);
+    world.shut_down(1);
+    world.clear_elr();
+    assert_eq!(world.report(1, (0, 10), Whole), Some(1));
 }
