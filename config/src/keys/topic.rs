@@ -111,8 +111,8 @@ keys! {
             one_of(BatchValidation::NAMES), from(&[Synonym::same("odradek.batch.validation")]),
             "Whether a compressed batch is decompressed to validate every record (`records`, as \
              Kafka does), or only its header and checksum are validated (`header`). With \
-             `header`, the broker trusts the timestamps in the batch header, and a batch that \
-             cannot be decompressed causes an error for consumers instead of for its producer.";
+             `header`, the broker trusts a recent timestamp in the batch header, and such a batch \
+             that cannot be decompressed causes an error for consumers instead of for its producer.";
     }
 
     "Durability" {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::Log;
 use super::segment::Segment;
 use super::{FileKind, names};
+use crate::batch::validate::is_past_retention;
 use crate::error::LogError;
 
 impl Log {
@@ -76,7 +77,7 @@ impl Log {
             let surplus_here = surplus > 0 && surplus >= segment.size();
             let old = match config.retention_ms.filter(|_| config.cleanup_policy.delete) {
                 Some(keep_ms) if !passed && !surplus_here => {
-                    let is_old = |since_ms: i64| now_ms.saturating_sub(since_ms) > keep_ms;
+                    let is_old = |since_ms| is_past_retention(since_ms, keep_ms, now_ms);
                     is_old(self.age_from(segment).await?)
                         && (next.is_none()
                             || self.confirm_newest(segment).await

@@ -285,6 +285,7 @@ impl Partition {
             },
             timestamp_before_max_ms: config.message_timestamp_before_max_ms,
             timestamp_after_max_ms: config.message_timestamp_after_max_ms,
+            retention_ms: config.retention_ms.unwrap_or(i64::MAX),
             compression: compression(&config),
             compacted: config.cleanup_policy.compact,
             open_compressed: config.odradek_batch_validation == config::BatchValidation::Records,

@@ -4,7 +4,7 @@ use super::append::AppendBatch;
 use super::error::{
     InvalidBatch, RECORD_ERRORS_MAX, RecordErrors, RejectedRecord, RejectionReason, ValidateError,
 };
-use super::{Origin, ValidateOptions};
+use super::{Origin, ValidateOptions, header_slack_ms};
 use crate::batch::builder::{BatchBuilder, BatchOptions, NewRecord};
 use crate::batch::header::{
     ATTRIBUTES, Attributes, BatchHeader, BatchView, HEADER_BYTES, LENGTH_PREFIX_BYTES,
@@ -38,17 +38,22 @@ pub(super) fn admit(
         check_shape(batch)?;
     }
     let codec = known?;
-    let (payload, codecs) = if open {
-        let limit = options.opened_bytes_max;
-        scratch.decompress(codec, batch.payload(), limit).map_err(unopened)?
+    let (payload, codecs) = if open || codec != Codec::None && is_backdated(batch, options) {
+        match scratch.decompress(codec, batch.payload(), options.opened_bytes_max) {
+            Ok((payload, codecs)) => (Some(payload), codecs),
+            Err(DecompressError::TooLarge { .. }) if !open => {
+                return dated_at_arrival(batch, start, trail, options);
+            }
+            Err(error) => return Err(unopened(error)),
+        }
     } else {
-        (batch.payload(), scratch.codecs())
+        ((codec == Codec::None).then(|| batch.payload()), scratch.codecs())
     };
-    let seen = if open || codec == Codec::None {
-        walk(batch, payload, options)?
-    } else {
-        glance(batch, options)?
+    let seen = match payload {
+        Some(payload) => walk(batch, payload, options)?,
+        None => glance(batch, options)?,
     };
+    let payload = payload.unwrap_or_default();
     let (time_type, max_timestamp) = match options.timestamp_type {
         TimestampType::LogAppendTime => (TimestampType::LogAppendTime, options.now),
         TimestampType::CreateTime => (TimestampType::CreateTime, seen.max_timestamp),
@@ -136,8 +141,27 @@ fn recompression(
 /// unset in compressed batches and rely on the broker to compute it. The time index needs the true
 /// value, so such a batch is decompressed.
 fn max_timestamp_is_invalid(batch: &BatchView<'_>) -> bool {
-    batch.attributes.timestamp_type() == TimestampType::CreateTime
-        && batch.max_timestamp < batch.base_timestamp
+    batch.max_timestamp < batch.base_timestamp
+}
+
+/// Whether the header's maximum timestamp is not recent. Some clients put the last record's time there, so
+/// retention could delete a newer record inside.
+fn is_backdated(batch: &BatchView<'_>, options: &ValidateOptions) -> bool {
+    options.timestamp_type == TimestampType::CreateTime
+        && options.now.saturating_sub(batch.max_timestamp) > header_slack_ms(options.retention_ms)
+}
+
+/// Accepts a backdated batch that is too large to decompress, as Kafka does. Its newest record is unknown, so
+/// it is retained and searched as if that were from now.
+#[cold]
+fn dated_at_arrival(
+    batch: &BatchView<'_>,
+    start: usize,
+    trail: CrcTrail,
+    options: &ValidateOptions,
+) -> Result<AppendBatch, ValidateError> {
+    glance(batch, options)?;
+    Ok(AppendBatch::as_is(batch, start, trail).dated(TimestampType::CreateTime, options.now))
 }
 
 /// Whether a compressed batch claims more records than its bytes can decompress to. Offsets are
@@ -175,6 +199,12 @@ struct Seen {
     misplaced: bool,
 }
 
+/// The timestamp that the producer gave a record. A header's claim of LogAppendTime does not count: it is
+/// cleared or rejected.
+fn create_time(batch: &BatchHeader, timestamp_delta: i64) -> i64 {
+    batch.base_timestamp.wrapping_add(timestamp_delta)
+}
+
 /// Validates every record.
 fn walk(
     batch: &BatchView<'_>,
@@ -186,7 +216,7 @@ fn walk(
     let mut rejections = Rejections::default();
     for (index, record) in (0..).zip(records) {
         let record = record.map_err(InvalidBatch::from)?;
-        let timestamp = record.timestamp(batch);
+        let timestamp = create_time(batch, record.timestamp_delta);
         if options.compacted && record.key.is_none() {
             rejections.add(index, RejectionReason::NoKey);
         } else if let Some(reason) = misdated(batch, timestamp, options) {
@@ -204,7 +234,7 @@ fn walk(
 fn glance(batch: &BatchView<'_>, options: &ValidateOptions) -> Result<Seen, ValidateError> {
     let max_timestamp = batch.max_timestamp;
     let mut rejections = Rejections::default();
-    let first = batch.timestamp_of(0);
+    let first = create_time(batch, 0);
     let latest =
         misdated(batch, first, options).or_else(|| misdated(batch, max_timestamp, options));
     if let Some(reason) = latest {
@@ -310,7 +340,7 @@ fn renumber(
         headers.clear();
         headers.extend(record.headers.map(|header| (header.key, header.value)));
         builder.push(&NewRecord {
-            timestamp: record.timestamp(batch),
+            timestamp: create_time(batch, record.timestamp_delta),
             key: record.key,
             value: record.value,
             headers: &headers,

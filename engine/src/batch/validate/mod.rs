@@ -8,9 +8,10 @@
 //!
 //! Records are stored as the producer sent them. Uncompressed records are checked one by one. A
 //! compressed batch is decompressed only for a compacted topic (every record needs a key), for
-//! recompression, if [`ValidateOptions::open_compressed`] is set, or if its header is impossible
-//! (maximum timestamp below the first, more records than the bytes can hold). Otherwise only the
-//! header's timestamps are checked. Kafka decompresses every batch: a documented difference.
+//! recompression, if [`ValidateOptions::open_compressed`] is set, if its header is impossible
+//! (maximum timestamp below the first, more records than the bytes can hold), or if its maximum
+//! timestamp is not recent (`header_slack_ms`). Otherwise only the header's timestamps are checked.
+//! Kafka decompresses every batch: a documented difference.
 //!
 //! A batch that is stored unchanged causes no allocation. A batch that is decompressed uses the
 //! core's [`Scratch`], whose size [`ValidateOptions::opened_bytes_max`] bounds.
@@ -68,6 +69,8 @@ pub struct ValidateOptions {
     pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`.
     pub timestamp_after_max_ms: i64,
+    /// `retention.ms`, which decides how recent a compressed batch's header must be to be trusted.
+    pub retention_ms: i64,
     /// `compression.type` with its level; `None` stands for `producer`.
     pub compression: Option<Compression>,
     /// Whether `cleanup.policy` holds `compact`: every record needs a key.
@@ -93,6 +96,7 @@ impl Default for ValidateOptions {
             timestamp_type: TimestampType::CreateTime,
             timestamp_before_max_ms: i64::MAX,
             timestamp_after_max_ms: 3_600_000,
+            retention_ms: 604_800_000,
             compression: None,
             compacted: false,
             open_compressed: false,
@@ -253,6 +257,19 @@ pub fn opened_bytes_max(message_bytes_max: usize) -> usize {
     opened.clamp(OPENED_BYTES_MAX, i32::MAX as usize)
 }
 
+/// How far the maximum timestamp in a compressed batch's header may lie in the past for the batch to be stored
+/// without decompressing it. A record inside may be newer by this much, so retention waits this much longer.
+fn header_slack_ms(retention_ms: i64) -> i64 {
+    (retention_ms / 100).min(HEADER_SLACK_MS_MAX)
+}
+
+/// Whether all records of batches whose headers have at most `newest_ms` are older than `retention_ms`.
+pub(crate) fn is_past_retention(newest_ms: i64, retention_ms: i64, now_ms: i64) -> bool {
+    now_ms.saturating_sub(newest_ms) > retention_ms.saturating_add(header_slack_ms(retention_ms))
+}
+
+/// Longer than a busy producer holds a batch back.
+const HEADER_SLACK_MS_MAX: i64 = 60_000;
 /// The lowest limit for a batch's decompressed size: 32 times the default `max.message.bytes`,
 /// which covers text that compresses very well.
 pub const OPENED_BYTES_MAX: usize = 32 << 20;

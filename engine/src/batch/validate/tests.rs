@@ -227,6 +227,50 @@ fn the_stored_maximum_is_the_true_one() {
 }
 
 #[test]
+fn a_header_that_is_not_recent_is_checked_against_the_records() {
+    for codec in Codec::ALL {
+        let compression = Compression::new(codec);
+        let stored_maximum = |claimed: i64, retention_ms| {
+            let options = BatchOptions { compression, ..BatchOptions::default() };
+            let bytes = batch_of(options, &[claimed, NOW, claimed]);
+            let bytes = forged(bytes, 35, &claimed.to_be_bytes());
+            let stored = stored(&bytes, &ValidateOptions { retention_ms, ..rules() });
+            BatchView::decode(&stored).expect("a batch").max_timestamp
+        };
+        for (retention_ms, slack_ms) in [(i64::MAX, 60_000), (604_800_000, 60_000), (1_000, 10)] {
+            for claimed in [-5, NO_TIMESTAMP, 0, NOW - 864_000_000, NOW - slack_ms - 1] {
+                assert_eq!(stored_maximum(claimed, retention_ms), NOW, "{codec} {claimed}");
+            }
+            // A recent header is trusted, and retention allows for that.
+            let trusted = stored_maximum(NOW - slack_ms, retention_ms);
+            assert_eq!(trusted, if codec == Codec::None { NOW } else { NOW - slack_ms });
+            assert!(!is_past_retention(trusted, retention_ms, NOW.saturating_add(retention_ms)));
+        }
+    }
+    assert!(is_past_retention(NOW, 1_000, NOW + 1_011));
+}
+
+#[test]
+fn a_claim_of_append_time_hides_no_record() {
+    for codec in Codec::ALL {
+        let claimed = forged(batch(codec), 22, &[0x08 | codec.id()]);
+        for maximum in [0, NOW - 1] {
+            let stored = stored(&forged(claimed.clone(), 35, &i64::to_be_bytes(maximum)), &rules());
+            assert_eq!(stored[16..], batch(codec)[16..], "{codec} {maximum}");
+        }
+    }
+}
+
+#[test]
+fn an_old_batch_that_is_too_large_to_decompress_is_dated_at_its_arrival() {
+    let compression = Compression::new(Codec::Lz4);
+    let bytes = batch_of(BatchOptions { compression, ..BatchOptions::default() }, &[5, 7]);
+    let stored = stored(&bytes, &ValidateOptions { opened_bytes_max: 16, ..rules() });
+    assert_eq!(BatchView::decode(&stored).expect("a batch").max_timestamp, NOW);
+    assert_eq!(times(&stored), [5, 7]);
+}
+
+#[test]
 fn append_time_replaces_the_producers() {
     let options = ValidateOptions { timestamp_type: TimestampType::LogAppendTime, ..rules() };
     for codec in Codec::ALL {

@@ -144,16 +144,17 @@ fn a_batch_that_is_too_large_to_be_opened_is_found_by_its_time() {
         let compression = Compression::new(Codec::Zstd);
         let mut builder = BatchBuilder::new(BatchOptions { compression, ..Default::default() });
         let value = vec![0; 12 << 20];
-        for timestamp in [10, 11, 12] {
+        let now = rt.wall_ms();
+        for timestamp in [now + 10, now + 11, now + 12] {
             let value = Some(&value[..]);
             builder.push(&NewRecord { timestamp, value, ..NewRecord::default() });
         }
         produce(&partition, Slice::from_vec(builder.build(&mut Codecs::default()))).await;
-        for query in [OffsetQuery::AtTime(11), OffsetQuery::MaxTimestamp] {
+        for query in [OffsetQuery::AtTime(now + 11), OffsetQuery::MaxTimestamp] {
             let found = partition.list_offset(query, ReadBound::HighWatermark).await;
             let found = found.expect("answered").expect("there");
             assert!((1..=3).contains(&found.offset.0), "{found:?}");
-            assert_eq!(found.timestamp_ms, 12);
+            assert_eq!(found.timestamp_ms, now + 12);
         }
     });
 }

@@ -6,8 +6,45 @@ use config::TopicConfig;
 
 use super::kit::*;
 use super::restart::{on, world};
+use crate::batch::header::{BatchHeader, HEADER_BYTES, seal};
+use crate::batch::{BatchBuilder, BatchOptions, NewRecord};
+use crate::buf::Slice;
+use crate::compress::{Codec, Codecs, Compression};
 use crate::cx::EngineLimits;
 use crate::log::ShelfLimits;
+
+/// A compressed batch whose header has the time of its last record instead of the newest one's.
+fn dated_by_last(times: [i64; 3]) -> Slice {
+    let compression = Compression::new(Codec::Gzip);
+    let mut builder = BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() });
+    for timestamp in times {
+        builder.push(&NewRecord { timestamp, value: Some(b"v"), ..NewRecord::default() });
+    }
+    let mut bytes = builder.build(&mut Codecs::default());
+    let header = BatchHeader::decode(&bytes).expect("a header");
+    bytes[..HEADER_BYTES]
+        .copy_from_slice(&BatchHeader { max_timestamp: times[2], ..header }.encode());
+    seal(&mut bytes);
+    Slice::from_vec(bytes)
+}
+
+#[test]
+fn a_record_that_is_newer_than_its_header_is_kept_for_its_whole_retention() {
+    for age_ms in [864_000_000, 59_000] {
+        let (world, node) = world(33);
+        on(&world, node, async move |rt| {
+            let config = TopicConfig::default();
+            let keep_ms = config.retention_ms.expect("seven days");
+            let partition = Kit::start(&rt).await.lead(config, 0).await;
+            let now = rt.wall_ms();
+            produce(&partition, dated_by_last([now - age_ms, now, now - age_ms])).await;
+            for (at, log_start) in [(now, 0), (now + keep_ms, 0), (now + keep_ms + 600_000, 3)] {
+                partition.housekeep(at).await.expect("works");
+                assert_eq!(partition.offsets().log_start.0, log_start, "{age_ms} {}", at - now);
+            }
+        });
+    }
+}
 
 #[test]
 fn records_without_a_time_age_from_their_files_last_change() {
