@@ -170,13 +170,19 @@ impl Log {
         let _segments = self.segments.lock.lock().await;
         let _appends = self.append_lock.lock().await;
         let _files = self.side_files_lock.lock().await;
-        let (cx, rt, active) = (&self.site.cx, &self.site.cx.rt, self.active());
-        // Keep the file open, so that pending writes still reach it after the rename.
-        active.pin(cx);
-        if self.appender().progress().written < self.log_end() {
-            active.file(cx).await?;
+        let appender = self.appender();
+        appender.discard();
+        let renamed = self.rename_deleted(deleted_name).await;
+        // A reassignment may bring the partition back, and a start must not replay old bytes into the new log.
+        if let Err(error) = appender.leave_journal().await {
+            tracing::warn!(log = &*self.site.name, %error, "failed to cancel the commit journal's entries for a deleted partition");
         }
-        // Read the path only now: the log may have moved while we waited for the locks.
+        renamed
+    }
+
+    async fn rename_deleted(&self, deleted_name: &str) -> Result<(), LogError> {
+        let rt = &self.site.cx.rt;
+        // Read the path only now: the log may have moved while the caller waited for the locks.
         let (from, dir) = (self.site.path(), self.site.dir());
         let to: PathBuf = dir.path().join(deleted_name);
         rt.rename(&from, &to).await.map_err(|e| LogError::io("rename", &from, &e))?;
@@ -184,16 +190,10 @@ impl Log {
         rt.sync_dir(dir.path()).await.map_err(|e| LogError::io("sync", dir.path(), &e))?;
         for segment in self.segments.all() {
             self.forget(&segment);
-            if !Rc::ptr_eq(&segment, &active) {
-                segment.close_file();
-            }
+            segment.close_file();
         }
         let delay = u64::try_from(self.config().file_delete_delay_ms).unwrap_or(0);
         dir.delete_later(vec![to], Duration::from_millis(delay));
-        // A reassignment may bring the partition back, and a start must not replay old bytes into the new log.
-        if let Err(error) = self.appender().leave_journal().await {
-            tracing::warn!(path = %from.display(), %error, "failed to cancel the commit journal's entries for a deleted partition");
-        }
         Ok(())
     }
 }

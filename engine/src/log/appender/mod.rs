@@ -476,6 +476,18 @@ impl Appender {
         (self.on_progress)();
     }
 
+    /// Ends all writes and syncs without an error, because the log is deleted and its file may vanish.
+    pub(crate) fn discard(&self) {
+        {
+            let mut state = self.state.borrow_mut();
+            if state.failed.replace(Box::new(LogError::Closed)).is_none() {
+                self.cx.dirty.remove(state.positions.end() - state.positions.written());
+            }
+        }
+        self.moved.wake_all();
+        self.work.raise();
+    }
+
     /// The memory buffer (chunk) for the bytes after `end`. A new chunk is sized for `need` bytes and for the
     /// recent write rate.
     fn chunk_for(&self, end: u64, need: usize) -> Rc<Chunk> {

@@ -72,6 +72,13 @@ impl Appender {
         self.work.raise();
     }
 
+    /// Whether the journal must keep this segment's bytes below `end`: they are not synced in the file, and
+    /// the log is not [deleted](Appender::discard).
+    pub(in crate::log) fn needs_journal(&self, end: u64) -> bool {
+        let state = self.state.borrow();
+        state.positions.synced() < end && state.failed.as_deref() != Some(&LogError::Closed)
+    }
+
     /// Cancels this log's journal entries, so that they are not replayed after a crash. The caller must have
     /// synced all appended data.
     pub(crate) async fn leave_journal(&self) -> Result<(), LogError> {

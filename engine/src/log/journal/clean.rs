@@ -4,8 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use futures_util::stream;
+use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::flush::FailOnPanic;
 use super::shared::Request;
@@ -80,12 +79,7 @@ impl Journal {
                 self.sync_together(part).await;
             }
         }
-        let syncs = owners.iter().map(|(owner, end)| owner.sync_through(*end));
-        let mut syncs = stream::iter(syncs).buffer_unordered(SYNCS_MAX);
-        while let Some(synced) = syncs.next().await {
-            synced?;
-        }
-        Ok(())
+        sync_each(&owners).await
     }
 
     /// Has the appends of all cores bypass the journal, because a failed log has records only here. The sooner,
@@ -141,8 +135,12 @@ impl Journal {
 
     /// Syncs many logs at once.
     async fn sync_together(&self, owners: &[(Rc<Appender>, u64)]) {
+        let owners: Vec<_> = owners.iter().filter(|(it, end)| it.needs_journal(*end)).collect();
+        if owners.is_empty() {
+            return;
+        }
         let mut files: Vec<File> = Vec::with_capacity(owners.len());
-        for (owner, _) in owners {
+        for (owner, _) in &owners {
             match owner.file().await {
                 Ok(file) => files.push(file),
                 // Fall back to one sync per log, which also reports the error.
@@ -196,6 +194,15 @@ async fn write_out(journal: Rc<Journal>, owners: Vec<(Rc<Appender>, u64)>) {
     journal.state.borrow_mut().is_writing_out = false;
     journal.state.borrow_mut().check_memory();
     journal.work.raise();
+}
+
+/// Syncs each log up to its position. A log that is deleted meanwhile, or fails afterwards, is no error.
+async fn sync_each(owners: &[(Rc<Appender>, u64)]) -> Result<(), LogError> {
+    let syncs = owners.iter().map(async |(owner, end)| match owner.sync_through(*end).await {
+        Err(error) if owner.needs_journal(*end) => Err(error),
+        _ => Ok(()),
+    });
+    stream::iter(syncs).buffer_unordered(SYNCS_MAX).try_collect().await
 }
 
 async fn write_through(owners: &[(Rc<Appender>, u64)]) {
