@@ -19,11 +19,15 @@
 //! the half. Each frame records how many frames before it were still in flight when it was sealed.
 //! All earlier ones were durable, so if one of those is invalid now, the cause is damage and not a
 //! crash.
+//!
+//! After the last frame come the payloads of stale or torn frames, in which a producer can place any bytes. Those
+//! never pass for a frame, because each run begins with a random generation that no client learns.
 
 use crc32fast::Hasher;
 use wire::primitives::Uuid;
 
 use crate::buf::BLOCK;
+use crate::rt::Rt;
 
 /// Size of the header at the start of each half of the journal file.
 pub(super) const HEAD_BYTES: usize = BLOCK;
@@ -40,8 +44,8 @@ pub(super) struct Head {
     /// Whether every block of the file has been written at least once. Earlier releases do not set
     /// this.
     pub(super) is_filled: bool,
-    /// A counter that increases whenever either half of the journal is reused. It distinguishes current
-    /// frames from stale ones.
+    /// A counter that increases by one whenever either half of the journal is reused. It distinguishes
+    /// current frames from stale ones, and from a record's value.
     pub(super) generation: u64,
     /// The log directory that the journal belongs to.
     pub(super) directory: Uuid,
@@ -202,6 +206,39 @@ pub(super) fn open(bytes: &[u8], generation: u64, number: u64) -> Option<(Vec<En
     (entries.len() == u32_at(head, 28) as usize).then_some((entries, whole))
 }
 
+/// Like [`open`], for a frame of any number.
+pub(super) fn open_any(bytes: &[u8], generation: u64) -> Option<(Vec<Entry<'_>>, usize)> {
+    open(bytes, generation, u64_at(bytes.get(..FRAME_HEAD_BYTES)?, 16))
+}
+
+/// Whether `bytes` begin with what is left of frame `number` of this generation, or of a later frame. One
+/// field of its header may be damaged.
+pub(super) fn is_begun(bytes: &[u8], generation: u64, number: u64) -> bool {
+    let Some(head) = bytes.get(..FRAME_HEAD_BYTES) else { return false };
+    let (has_magic, has_number) = (&head[..4] == FRAME_MAGIC, u64_at(head, 16) == number);
+    if u64_at(head, 8) == generation {
+        return has_magic || has_number;
+    }
+    // Only the checksum tells a damaged generation from that of a stale frame.
+    let mut named = [0; 32];
+    named.copy_from_slice(&head[..32]);
+    named[8..16].copy_from_slice(&generation.to_le_bytes());
+    let payload = bytes[FRAME_HEAD_BYTES..].get(..u32_at(head, 24) as usize);
+    has_magic && has_number && payload.is_some_and(|it| checksum(&named, it) == u32_at(head, 32))
+}
+
+/// Whether the first frame of a half is from its next use after the head of `generation`. A head is durable
+/// before its frames are written, so a write of that head was lost.
+pub(super) fn is_newer(first_frame: &[u8], generation: u64) -> bool {
+    let Some(head) = first_frame.get(..FRAME_HEAD_BYTES) else { return false };
+    &head[..4] == FRAME_MAGIC && matches!(u64_at(head, 8).wrapping_sub(generation), 1 | 2)
+}
+
+/// The generation with which a run begins. It leaves room to count up.
+pub(super) fn new_generation(rt: &Rt) -> u64 {
+    rt.random_u64() >> 1
+}
+
 /// Whether `bytes` begin with a valid later frame of this generation which proves that frame `number` had
 /// been durable.
 pub(super) fn follows(bytes: &[u8], generation: u64, number: u64) -> bool {
@@ -321,6 +358,18 @@ mod tests {
         assert!(follows(&frame, 9, 3), "frame 3 was durable when frame 5 was sealed");
         assert!(!follows(&frame, 9, 4), "frame 4 was under way");
         assert!(!follows(&frame, 8, 3), "another generation");
+    }
+
+    #[test]
+    fn a_damaged_frame_differs_from_a_stale_one() {
+        let frame = frame();
+        for at in 0..FRAME_HEAD_BYTES + 10 {
+            let mut bad = frame.clone();
+            bad[at] ^= 1;
+            assert!(is_begun(&bad, 9, 5), "byte {at}");
+        }
+        assert!(!is_begun(&frame, 11, 5), "the half's last use had a frame of that number here");
+        assert!(!is_begun(&[0; BLOCK], 9, 0));
     }
 
     #[test]

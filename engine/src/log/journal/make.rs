@@ -8,7 +8,7 @@
 use std::io;
 use std::rc::Rc;
 
-use super::format::{HEAD_BYTES, Head};
+use super::format::{self, HEAD_BYTES, Head};
 use super::writer::Writer;
 use super::{BYTES_PER_UNUSED, FRAME_BYTES, Journal, Member, Stage};
 use crate::cx::LogMetrics;
@@ -116,20 +116,19 @@ impl Journal {
     async fn create_file(&self) -> io::Result<Made> {
         let half = self.half_bytes();
         let file = self.rt.open(&self.path, OpenMode::Create).await?;
-        let (mut generation, mut is_filled) = (0, false);
+        let (generation, mut is_filled) = (format::new_generation(&self.rt), false);
         if file.len().await? == 2 * half {
             for at in [0, half] {
                 let block = file.read_at(at, HEAD_BYTES).await?;
-                let Ok(head) = Head::decode(&block) else { continue };
-                generation = generation.max(head.generation);
-                is_filled |= head.is_filled;
+                is_filled |= Head::decode(&block).is_ok_and(|head| head.is_filled);
             }
         } else {
             self.allocate(&file, 2 * half).await?;
         }
         // The process that created the file may have been killed before the file's length and directory entry
-        // were durable.
+        // were durable. The length goes first: a head in a shorter file means that the file was cut.
         file.truncate(2 * half).await?;
+        file.sync().await?;
         for start in [0, half] {
             let head = self.head(generation, false, is_filled);
             file.write_at(Rc::new(head), HEAD_BYTES, start).await?;
