@@ -160,6 +160,22 @@ pub enum OpenError {
 }
 
 impl OpenError {
+    /// The error of a step that a start also takes for a whole log directory.
+    pub(crate) fn of_dir(error: DirError) -> Self {
+        match error {
+            DirError::Unreadable { path, reason } => Self::Unreadable { path, reason },
+            DirError::Io { action, path, message } => {
+                let (kind, message) = (io::ErrorKind::Other, message.into());
+                LogError::Io { action, path, kind, message }.into()
+            }
+            DirError::Locked { ref path }
+            | DirError::Foreign { ref path, .. }
+            | DirError::StrangeDirectory { ref path, .. } => {
+                Self::DirOffline { path: path.clone(), reason: error.to_string().into() }
+            }
+        }
+    }
+
     /// Whether the only cause was a full disk, so that a later open may succeed.
     #[must_use]
     pub fn lacks_room(&self) -> bool {

@@ -14,6 +14,7 @@ use super::checkpoint::Entry;
 use super::clean::Compaction;
 use super::clean::swap::finish_swaps;
 use super::dir::LogDir;
+use super::journal::replay_before_open;
 use super::names::Stage;
 use super::recovery::{EPOCHS_FILE, Recovered, Recovery, Report, adopt_indexes};
 use super::relocate::CurrentMove;
@@ -336,6 +337,7 @@ async fn learn_start(site: &Site, active: &Rc<Segment>) -> Result<(), OpenError>
 
 /// Lists the log's directory, creating it if it is missing. Also returns whether it was created.
 async fn list_or_create(cx: &EngineCx, spec: &LogSpec) -> Result<(DirFiles, bool), OpenError> {
+    replay_before_open(&cx.rt, spec).await?;
     let Some(mut found) = list_files(&cx.rt, &spec.path).await? else {
         fail_if_checkpointed(spec)?;
         return Ok((make(cx, spec).await?, true));

@@ -67,11 +67,16 @@ impl Partition {
         })
     }
 
-    /// Whether bytes were removed from the log's end when it was opened.
+    /// Whether bytes were removed from the log's end when it was opened, or may have been lost with a part of
+    /// the journal.
     #[must_use]
     pub fn was_cut(&self) -> bool {
         let is_gone = |(_, offset): (i32, i64)| offset >= self.log.log_end();
-        self.recovery.cut_bytes > 0 || self.recovery.unconfirmed_epoch.is_some_and(is_gone)
+        let (dir, spec) = (self.log_dir(), &self.spec);
+        let was_there = dir.contents().holds(&spec.topic, spec.partition.0);
+        self.recovery.cut_bytes > 0
+            || (was_there && dir.contents().journal.replayed.is_cut())
+            || self.recovery.unconfirmed_epoch.is_some_and(is_gone)
     }
 
     /// Verifies the records above the high watermark that recovery did not read, because they may exist on no

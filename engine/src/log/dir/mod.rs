@@ -107,7 +107,7 @@ pub struct DirContents {
     /// Logs that have moved to another broker since startup, and so may come back empty. All cores
     /// share this rarely used set.
     gone: Mutex<BTreeSet<(Uuid, i32)>>,
-    journal: Arc<journal::Shared>,
+    pub(crate) journal: Arc<journal::Shared>,
 }
 
 /// Offsets of one log, for the files that Kafka reads.
@@ -488,6 +488,16 @@ impl DirContents {
         self.entries_of(topic_id, partition).next().is_some()
     }
 
+    /// The topic ids and partitions of the logs that an earlier run had in this directory.
+    pub(super) fn known_logs(&self) -> BTreeSet<(Uuid, i32)> {
+        self.checkpoints.values().flatten().map(Entry::key).collect()
+    }
+
+    /// Whether no other program has used the directory since our last run.
+    pub(super) fn is_ours(&self) -> bool {
+        self.own.is_some()
+    }
+
     /// Disregards a log's checkpoint entries, because the partition has moved to another broker.
     pub fn forget(&self, topic_id: TopicId, partition: PartitionId) {
         let mut gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
@@ -622,7 +632,7 @@ impl LogDir {
     /// Whether no other program has used the directory since our last run. This says nothing about a log that
     /// we have never opened, which is one without checkpoint entries.
     pub(crate) fn is_ours(&self) -> bool {
-        self.contents.own.is_some()
+        self.contents.is_ours()
     }
 
     /// The path of the log directory.

@@ -52,6 +52,7 @@ use std::time::Duration;
 use wire::primitives::Uuid;
 
 use self::format::{FRAME_HEAD_BYTES, FrameSum, HEAD_BYTES, Head, Target};
+pub(super) use self::replay::replay_before_open;
 pub use self::replay::{Leftover, OnDamage, Replayed};
 use self::shared::Mailbox;
 pub(crate) use self::shared::Shared;
@@ -84,20 +85,24 @@ impl JournalLimits {
 #[must_use]
 pub fn is_journal(name: &str) -> bool {
     let core = name.strip_prefix("odradek-core-").and_then(|rest| rest.strip_suffix(".journal"));
-    core.is_some_and(|core| core.parse::<u16>().is_ok())
+    core.is_some_and(|core| core.parse::<u16>().is_ok()) || replay::is_unreplayed(name)
 }
 
-/// Whether a journal may hold records that their logs do not have, as after a crash.
+/// Whether a journal may hold records that their logs do not have, as after a crash or damage.
 ///
 /// # Errors
 /// Fails if the file cannot be read.
 pub fn may_hold_records(mut file: impl Read + Seek) -> io::Result<bool> {
     let half = file.seek(SeekFrom::End(0))? / 2;
     for start in [0, half] {
-        let mut block = Vec::with_capacity(HEAD_BYTES);
+        let mut blocks = Vec::new();
         file.seek(SeekFrom::Start(start))?;
-        file.by_ref().take(HEAD_BYTES as u64).read_to_end(&mut block)?;
-        if Head::decode(&block).is_ok_and(|head| head.in_use) {
+        file.by_ref().take((HEAD_BYTES + BLOCK) as u64).read_to_end(&mut blocks)?;
+        let is_empty = match Head::decode(&blocks) {
+            Ok(head) => !head.in_use && head.half_bytes == half,
+            Err(_) => blocks.iter().all(|byte| *byte == 0),
+        };
+        if !is_empty {
             return Ok(true);
         }
     }

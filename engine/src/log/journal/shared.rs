@@ -13,6 +13,7 @@ use std::task::Context;
 use crossbeam_queue::{ArrayQueue, SegQueue};
 use futures_util::task::AtomicWaker;
 
+use super::replay::Outcome;
 use super::writer::Writer;
 use super::{FULL_BYTES, Stage};
 
@@ -41,6 +42,8 @@ pub(crate) struct Shared {
     /// The bytes in use in each half, and which half is active. They only pace and report.
     used: [AtomicU64; 2],
     active: AtomicUsize,
+    /// What the start's replay has left to the logs.
+    pub(crate) replayed: Outcome,
 }
 
 /// A core's queue of events from the writer.
@@ -113,6 +116,7 @@ impl Default for Shared {
             cores: AtomicUsize::new(0),
             used: Default::default(),
             active: AtomicUsize::new(0),
+            replayed: Outcome::default(),
         }
     }
 }

@@ -8,6 +8,7 @@ use config::TopicConfig;
 use wire::primitives::Uuid;
 
 use super::journal::{FILE, crash, journaled, lead_journaled};
+use super::journal_faults::unreplayed;
 use super::kit::*;
 use super::restart::{on, world};
 use crate::error::DirError;
@@ -133,7 +134,7 @@ fn replay_after_a_failed_sync(seed: u64, number: i32) {
 }
 
 /// The journal has the last nine batches, which the log has not synced.
-fn lose_power_after_ten_batches() -> (World, NodeId) {
+pub(super) fn lose_power_after_ten_batches() -> (World, NodeId) {
     let (world, node) = world(5);
     on(&world, node, async |rt| {
         let (_kit, partition) = lead_journaled(&rt, 0).await;
@@ -146,26 +147,26 @@ fn lose_power_after_ten_batches() -> (World, NodeId) {
 }
 
 #[test]
-fn a_failed_read_of_the_topic_id_keeps_the_journal() {
+fn a_failed_read_of_the_topic_id_keeps_the_records() {
     let (world, node) = lose_power_after_ten_batches();
     world.fail_next(node, &partition_dir().join("partition.metadata"), DiskOp::Read, libc::EIO);
     on(&world, node, async |rt| {
         let contents = DirContents::read(&rt, Path::new(ROOT)).await.expect("readable");
-        let error = contents.replay_journals(&rt, true).await.expect_err("the read fails");
-        assert!(error.to_string().contains("partition.metadata"), "{error}");
+        contents.replay_journals(&rt, true).await.expect("only one log is affected");
+        assert_eq!(unreplayed(&rt).await, 1);
         let partition = journaled(&rt).await.lead(TopicConfig::default(), 1).await;
         assert_eq!(read_all(&partition, 0).await.len(), 10);
     });
 }
 
 #[test]
-fn a_damaged_topic_id_keeps_the_journal() {
+fn a_damaged_topic_id_keeps_the_records() {
     let (world, node) = lose_power_after_ten_batches();
     let flip = || world.flip_bit(node, &partition_dir().join("partition.metadata"), 0, 1);
     flip().expect("the file exists");
     on(&world, node, async |rt| {
-        let contents = DirContents::read(&rt, Path::new(ROOT)).await.expect("readable");
-        let error = contents.replay_journals(&rt, true).await.expect_err("the file is damaged");
+        let opened = journaled(&rt).await.open(TopicConfig::default()).await;
+        let error = opened.err().expect("the file is damaged");
         assert!(error.to_string().contains("restore the file"), "{error}");
     });
     flip().expect("the file exists");

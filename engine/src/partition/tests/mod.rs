@@ -16,6 +16,8 @@ mod followers;
 mod interrupted;
 mod invariants;
 mod journal;
+mod journal_damage;
+mod journal_faults;
 mod journal_replay;
 mod kafka_logs;
 mod killed;

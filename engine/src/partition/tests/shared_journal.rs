@@ -476,16 +476,17 @@ fn a_full_journal_is_read_once() {
     let contents =
         on(&node.world, node.id, async |rt| DirContents::read(&rt, Path::new(ROOT)).await);
     let before = node.world.disk_read_bytes(node.id);
-    let journal_bytes = on(&node.world, node.id, async move |rt| {
+    let (journal_bytes, compared) = on(&node.world, node.id, async move |rt| {
         let listed = crate::log::journal::Leftover::list(&rt, &contents.expect("readable")).await;
         let mut journal = listed.expect("listed").pop().expect("a journal");
         journal.check(&rt).await.expect("intact");
-        let bytes = journal.file_bytes();
-        assert!(journal.kept_bytes() > bytes / 3, "{} of {bytes}", journal.kept_bytes());
+        let (bytes, kept) = (journal.file_bytes(), journal.kept_bytes());
+        assert!(kept > bytes / 3, "{kept} of {bytes}");
         journal.replay(&rt, true).await.expect("replayed");
-        bytes
+        (bytes, kept)
     });
-    let read = node.world.disk_read_bytes(node.id) - before;
+    // The segments are read once too, where the journal has bytes for them.
+    let read = node.world.disk_read_bytes(node.id) - before - compared;
     assert!(read * 10 <= journal_bytes * 11, "{read} bytes for a journal of {journal_bytes}");
     node.crash_and_check(Crash::PowerLoss);
 }

@@ -1,30 +1,42 @@
 //! Replays the journals into the segment files after a crash, before any log is opened.
 //!
 //! Every byte in a journal was acknowledged, or was about to be, and its position in a file is
-//! known. Rewriting bytes that are already in the file is harmless. If the file has a different
-//! complete batch at that position, another program wrote it. Startup then fails, because either
-//! version may be the right one.
+//! known. Rewriting bytes that are already in the file is harmless. An intact batch that differs is never
+//! overwritten: another program wrote it, or the entry that cancels ours is lost.
+//!
+//! | problem | result |
+//! |---|---|
+//! | the journal is damaged, or a log has other batches | see [`OnDamage`] |
+//! | one log cannot be identified, read or written | its records are kept until it is opened ([`unreplayed`]) |
 //!
 //! All journals are checked before any is replayed. The check keeps what it has read, so a journal is read
-//! once. No log has entries in two journals, so they can be replayed in any order, on any core.
+//! once. No log has different entries in two journals, so they can be replayed in any order, on any core.
 
+mod compare;
+mod file;
 mod read;
-mod segments;
+mod unreplayed;
+mod write;
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 
-use cold::BTreeMap;
+use cold::{BTreeMap, BTreeSet};
 use futures_util::future::LocalBoxFuture;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use wire::primitives::Uuid;
 
+use self::compare::{Fit, Trust};
 use self::read::Found;
-use self::segments::Patch;
-use super::FRAME_BYTES;
+pub(crate) use self::unreplayed::Outcome;
+pub(super) use self::unreplayed::is_unreplayed;
+pub(in crate::log) use self::unreplayed::replay_before_open;
+use self::write::Room;
 use super::format::{HEAD_BYTES, Head};
-use crate::error::DirError;
+use super::{FILE, FRAME_BYTES, Shared};
+use crate::error::{DirError, OpenError};
 use crate::log::dir::DirContents;
 use crate::log::names;
 use crate::rt::{OpenMode, Rt};
@@ -35,9 +47,11 @@ pub struct Leftover {
     name: String,
     file_bytes: u64,
     directory: Option<Uuid>,
-    /// Whether the last program to use the directory shut down cleanly.
-    had_clean_shutdown: bool,
+    last_run: LastRun,
     on_damage: OnDamage,
+    /// The logs that a checkpoint lists. Their directories may come back, if they are missing.
+    known: Arc<BTreeSet<(Uuid, i32)>>,
+    shared: Arc<Shared>,
     /// What the check found, unless it has not run or its result was released.
     checked: Option<Checked>,
 }
@@ -53,7 +67,7 @@ pub struct Replayed {
     pub(crate) bytes: u64,
 }
 
-/// What a replay does about damage in a journal, or in a log that the journal has bytes for.
+/// What a replay does about damage in a journal, or about a log that has other batches than the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnDamage {
     /// The start fails: the journal may hold the only copy of acknowledged records.
@@ -62,19 +76,56 @@ pub enum OnDamage {
     Salvage,
 }
 
-/// The byte ranges to replay into one log, by segment base offset, in journal order.
-type Stretches = BTreeMap<i64, Vec<(u64, Vec<u8>)>>;
+/// How the last use of the directory ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LastRun {
+    Crashed,
+    /// Odradek shut down cleanly, which empties its journal.
+    Ours,
+    /// Another program shut down cleanly.
+    Foreign,
+}
+
+/// Consecutive bytes of one segment.
+struct Stretch {
+    position: u64,
+    bytes: Vec<u8>,
+    /// How many of the first bytes the file has already.
+    present: usize,
+}
+
+/// The bytes of one log, by segment base offset, in journal order.
+type Stretches = BTreeMap<i64, Vec<Stretch>>;
 /// The bytes to replay, by partition directory, topic id and partition.
 type Wanted = BTreeMap<(String, Uuid, i32), Stretches>;
+
+/// The bytes to write to one log.
+struct Patch {
+    /// The name of the partition's directory.
+    name: String,
+    topic: Uuid,
+    partition: i32,
+    stretches: Stretches,
+    /// The base offset of the log's last segment, which alone may grow. `None` until the comparison has passed.
+    last: Option<i64>,
+    /// Why the bytes cannot be written now.
+    obstacle: Option<OpenError>,
+}
 
 /// What remains to be done for a journal that may be replayed.
 #[derive(Default)]
 struct Checked {
-    /// The halves that are in use, with their positions, oldest first.
+    /// The heads to mark as empty, with their positions, oldest first.
     heads: Vec<(u64, Head)>,
     patches: Vec<Patch>,
     /// The first damage that was tolerated.
     damage: Option<String>,
+    /// Whether the journal itself is damaged, so that lost entries may have cancelled the others.
+    is_doubtful: bool,
+    /// Whether the last frame is invalid, as after a crash during its write.
+    is_torn: bool,
+    /// Whether the file is not as a clean shutdown left it. It holds nothing that the logs need.
+    is_outdated: bool,
     totals: Replayed,
 }
 
@@ -85,19 +136,13 @@ struct Damage {
 }
 
 impl Damage {
-    /// Ignores an error about damaged bytes, if the policy allows it.
-    fn tolerate<T: Default>(
-        &mut self,
-        result: Result<T, DirError>,
-        what: &str,
-    ) -> Result<T, DirError> {
-        match result {
-            Err(DirError::Unreadable { .. }) if self.policy == OnDamage::Salvage => {
-                self.first.get_or_insert_with(|| what.to_owned());
-                Ok(T::default())
-            }
-            other => other,
+    /// Notes damage, or returns its `error` if the policy tolerates none.
+    fn tolerate(&mut self, error: DirError, what: &str) -> Result<(), DirError> {
+        if self.policy == OnDamage::Fail {
+            return Err(error);
         }
+        self.first.get_or_insert_with(|| what.to_owned());
+        Ok(())
     }
 }
 
@@ -109,16 +154,36 @@ impl Leftover {
     pub async fn list(rt: &Rt, dir: &DirContents) -> Result<Vec<Self>, DirError> {
         let root = &dir.path;
         let listed = rt.list_dir(root).await.map_err(|error| DirError::io("list", root, &error))?;
-        let all = listed.iter().map(|entry| Self {
-            root: root.clone(),
-            name: entry.name.to_string_lossy().into_owned(),
-            file_bytes: entry.len,
+        let (known, mut all) = (Arc::new(dir.known_logs()), Vec::new());
+        for entry in listed {
+            let name = entry.name.to_string_lossy();
+            if is_unreplayed(&name) {
+                dir.journal.replayed.note_unreplayed(&name);
+            }
+            if super::is_journal(&name) {
+                let known = Arc::clone(&known);
+                all.push(Self { file_bytes: entry.len, known, ..Self::of(dir, &name) });
+            }
+        }
+        Ok(all)
+    }
+
+    fn of(dir: &DirContents, name: &str) -> Self {
+        Self {
+            root: dir.path.clone(),
+            name: name.to_owned(),
+            file_bytes: 0,
             directory: dir.meta.directory_id,
-            had_clean_shutdown: dir.clean.is_some(),
+            last_run: match (dir.clean.is_some(), dir.is_ours()) {
+                (false, _) => LastRun::Crashed,
+                (true, true) => LastRun::Ours,
+                (true, false) => LastRun::Foreign,
+            },
             on_damage: dir.on_journal_damage,
+            known: Arc::default(),
+            shared: Arc::clone(&dir.journal),
             checked: None,
-        });
-        Ok(all.filter(|it| super::is_journal(&it.name)).collect())
+        }
     }
 
     /// The size of the file, which is about the most that its check holds in memory.
@@ -142,10 +207,10 @@ impl Leftover {
     ///
     /// # Errors
     /// Fails if the journal is damaged, is from a newer release or another directory, if another program
-    /// has used the directory since, or if a file cannot be read.
+    /// has used the directory since, or if the journal cannot be read.
     pub fn check<'a>(&'a mut self, rt: &'a Rt) -> LocalBoxFuture<'a, Result<(), DirError>> {
         Box::pin(async move {
-            self.checked = Some(self.read(rt).await?);
+            self.checked = Some(self.read(rt, false).await?);
             Ok(())
         })
     }
@@ -154,54 +219,161 @@ impl Leftover {
     /// `is_enabled`.
     ///
     /// # Errors
-    /// Those of [`Leftover::check`], or a file cannot be written. The next attempt repeats the whole replay.
+    /// Those of [`Leftover::check`], or the log directory cannot be written. The next attempt repeats the
+    /// whole replay.
     pub fn replay(
         mut self,
         rt: &Rt,
         is_enabled: bool,
     ) -> LocalBoxFuture<'_, Result<Replayed, DirError>> {
         Box::pin(async move {
-            let path = self.root.join(&self.name);
-            let checked = match self.checked.take() {
+            let mut checked = match self.checked.take() {
                 Some(checked) => checked,
-                None => self.read(rt).await?,
+                None => self.read(rt, false).await?,
             };
-            let writes = checked.patches.into_iter().map(|patch| patch.write(rt));
-            stream::iter(writes).buffer_unordered(LOGS_MAX).try_collect::<()>().await?;
-            if let Some(damage) = &checked.damage {
-                set_aside(rt, &self.root, &path, damage).await?;
-                return Ok(checked.totals);
+            let room = Room::of(rt, &self.root);
+            let failed = room.write_all(std::mem::take(&mut checked.patches)).await;
+            if is_unreplayed(&self.name) && !failed.is_empty() {
+                return Ok(Replayed::default());
             }
-            let emptied = empty(rt, &path, &checked.heads).await;
-            emptied.map_err(|error| DirError::io("empty", &path, &error))?;
-            if !is_enabled || self.name != super::FILE {
-                let removed = rt.remove_file(&path).await;
-                removed.map_err(|error| DirError::io("remove", &path, &error))?;
+            for patch in failed.iter().filter(|_| !checked.is_doubtful) {
+                self.keep(&room, patch).await?;
             }
+            self.finish(rt, &checked, is_enabled).await?;
+            room.leave_for_start().await;
             Ok(checked.totals)
         })
     }
 
-    /// Reads the journal, and compares it with its logs.
-    async fn read(&self, rt: &Rt) -> Result<Checked, DirError> {
-        let found = Found::read(rt, self.root.join(&self.name), self.on_damage).await?;
-        let Some(found) = found else { return Ok(Checked::default()) };
-        found.check(self.directory, self.had_clean_shutdown)?;
-        let Found { path, heads, wanted, mut damage } = found;
-        let (mut patches, mut totals) = (Vec::new(), Replayed { journals: 1, logs: 0, bytes: 0 });
-        let logs = wanted.into_iter().map(async |((name, topic, _), stretches)| {
-            let (place, mut patch) = (self.root.join(&name), Patch::default());
-            let compared = patch.compare(rt, &place, topic, stretches, &path).await;
-            (name, patch, compared)
-        });
-        let mut logs = stream::iter(logs).buffered(LOGS_MAX);
-        while let Some((name, patch, compared)) = logs.next().await {
-            let bytes = damage.tolerate(compared, &format!("the files of {name} do not fit it"))?;
-            totals.logs += usize::from(bytes > 0);
-            totals.bytes += bytes;
-            patches.extend((patch.bytes() > 0).then_some(patch));
+    /// Reads the journal, and compares it with its logs. If the log `is_opening`, its directory counts as its
+    /// own even without a topic id.
+    fn read<'a>(
+        &'a self,
+        rt: &'a Rt,
+        is_opening: bool,
+    ) -> LocalBoxFuture<'a, Result<Checked, DirError>> {
+        Box::pin(async move {
+            let was_emptied = self.last_run == LastRun::Ours && self.name == FILE;
+            let policy = if was_emptied { OnDamage::Salvage } else { self.on_damage };
+            let found = Found::read(rt, self.root.join(&self.name), policy).await?;
+            found.check_owner(self.directory)?;
+            let is_empty = found.is_empty();
+            if was_emptied {
+                return Ok(Checked { is_outdated: !is_empty, ..Checked::default() });
+            }
+            // A clean shutdown of ours leaves the records of a log that it never opened.
+            let is_expected = self.last_run == LastRun::Ours && is_unreplayed(&self.name);
+            if self.last_run != LastRun::Crashed && !is_expected {
+                found.reject_records()?;
+            }
+            let Found { path, heads, wanted, mut damage, is_torn } = found;
+            let totals = Replayed { journals: usize::from(!is_empty), ..Replayed::default() };
+            let is_doubtful = damage.first.is_some();
+            let mut checked = Checked { heads, is_doubtful, is_torn, totals, ..Checked::default() };
+            let logs = wanted.into_iter().map(async |((name, topic, partition), stretches)| {
+                let is_known = self.known.contains(&(topic, partition));
+                let mut patch =
+                    Patch { name, topic, partition, stretches, last: None, obstacle: None };
+                let trust = Trust { is_known, is_opening, is_doubtful };
+                (patch.bytes(), patch.compare(rt, &self.root, trust).await, patch)
+            });
+            let mut logs = stream::iter(logs).buffered(LOGS_MAX);
+            while let Some((bytes, fit, patch)) = logs.next().await {
+                checked.add(patch, bytes, fit, &path, &mut damage)?;
+            }
+            Ok(Checked { damage: damage.first, ..checked })
+        })
+    }
+
+    /// Ensures that the journal is never replayed again, and reports what it may have lost.
+    async fn finish(&self, rt: &Rt, checked: &Checked, is_enabled: bool) -> Result<(), DirError> {
+        let path = self.root.join(&self.name);
+        if let Some(damage) = &checked.damage {
+            self.shared.replayed.note_cut();
+            // Report first, so that a crash cannot leave the loss unreported.
+            let kept = self.aside(rt);
+            tracing::error!(
+                kept = %kept.display(),
+                "the commit journal was replayed only in part: {damage}. Partitions will fetch missing \
+                 records from their other replicas; a partition without other replicas may have lost the \
+                 records of its last seconds"
+            );
+            return self.set_aside(rt, &kept).await;
         }
-        Ok(Checked { heads, patches, damage: damage.first, totals })
+        if checked.is_outdated {
+            let kept = self.aside(rt);
+            tracing::warn!(kept = %kept.display(), "the commit journal has changed since the clean shutdown that emptied it, and is set aside; no record is lost");
+            return self.set_aside(rt, &kept).await;
+        }
+        if checked.is_torn {
+            self.shared.replayed.note_cut();
+            tracing::warn!(path = %path.display(), "the last write to the commit journal is incomplete or damaged, and is not replayed. If a crash interrupted it, its records were never acknowledged");
+        }
+        // Removing the file needs no space, and no sector of its own.
+        let is_emptied = empty(rt, &path, &checked.heads).await.is_ok();
+        if !(is_emptied && is_enabled && self.name == FILE) {
+            rt.remove_file(&path).await.map_err(|error| DirError::io("remove", &path, &error))?;
+            self.sync_root(rt).await?;
+        }
+        Ok(())
+    }
+
+    fn aside(&self, rt: &Rt) -> PathBuf {
+        self.root.join(names::aside(&self.name, &format!("damaged-{}", rt.wall_ms())))
+    }
+
+    /// Renames the journal to `kept`. A new one is created when it is needed.
+    async fn set_aside(&self, rt: &Rt, kept: &Path) -> Result<(), DirError> {
+        let path = self.root.join(&self.name);
+        rt.rename(&path, kept).await.map_err(|error| DirError::io("rename", &path, &error))?;
+        self.sync_root(rt).await
+    }
+
+    async fn sync_root(&self, rt: &Rt) -> Result<(), DirError> {
+        rt.sync_dir(&self.root).await.map_err(|error| DirError::io("sync", &self.root, &error))
+    }
+}
+
+impl Checked {
+    /// Applies the result of the comparison of a log, for which the `journal` has `bytes`.
+    fn add(
+        &mut self,
+        mut patch: Patch,
+        bytes: u64,
+        fit: Result<Fit, OpenError>,
+        journal: &Path,
+        damage: &mut Damage,
+    ) -> Result<(), DirError> {
+        match fit {
+            Ok(Fit::Deleted) => return Ok(()),
+            Ok(Fit::Conflict { segment, position }) => {
+                let what = format!("{} has other records", patch.name);
+                return damage.tolerate(conflict(journal, &segment, position), &what);
+            }
+            // The journal is not at fault, and the log's recovery handles a lost segment.
+            Ok(Fit::Short) => {
+                let what = format!("a segment of {} is missing or cut short", patch.name);
+                damage.first.get_or_insert(what);
+            }
+            Ok(Fit::Whole) => {}
+            Err(error) => patch.obstacle = Some(error),
+        }
+        self.totals.logs += 1;
+        self.totals.bytes += bytes;
+        self.patches.push(patch);
+        Ok(())
+    }
+}
+
+impl Patch {
+    fn bytes(&self) -> u64 {
+        self.stretches.values().flatten().map(|stretch| stretch.bytes.len() as u64).sum()
+    }
+}
+
+impl Stretch {
+    fn end(&self) -> u64 {
+        self.position + self.bytes.len() as u64
     }
 }
 
@@ -214,7 +386,8 @@ impl Replayed {
     }
 }
 
-/// Marks the journal as empty.
+/// Marks the journal as empty. A head that already says so is written too: a killed process may not have
+/// synced it.
 async fn empty(rt: &Rt, path: &Path, heads: &[(u64, Head)]) -> io::Result<()> {
     if heads.is_empty() {
         return Ok(());
@@ -231,19 +404,16 @@ async fn empty(rt: &Rt, path: &Path, heads: &[(u64, Head)]) -> io::Result<()> {
     file.close().await
 }
 
-/// Sets aside a journal that was only partly replayed. A new one is created when it is needed.
-async fn set_aside(rt: &Rt, root: &Path, path: &Path, damage: &str) -> Result<(), DirError> {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let kept = root.join(names::aside(&name, &format!("damaged-{}", rt.wall_ms())));
-    rt.rename(path, &kept).await.map_err(|error| DirError::io("rename", path, &error))?;
-    rt.sync_dir(root).await.map_err(|error| DirError::io("sync", root, &error))?;
-    tracing::error!(
-        kept = %kept.display(),
-        "the commit journal was replayed only in part: {damage}. Partitions will fetch missing \
-         records from their other replicas; a partition without other replicas may have lost the \
-         records of its last seconds"
-    );
-    Ok(())
+fn conflict(journal: &Path, segment: &Path, position: u64) -> DirError {
+    DirError::unreadable(
+        journal,
+        format!(
+            "holds records that were acknowledged before a crash, but {} has others in their \
+             place at position {position}: another program wrote there, or the journal is damaged or \
+             an older copy; move the journal away to continue with the records that the log has",
+            segment.display()
+        ),
+    )
 }
 
 /// Bytes of one read or write; several frames.

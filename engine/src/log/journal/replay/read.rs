@@ -1,7 +1,7 @@
 //! Reads a journal file in one pass, and sorts its entries by log.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::pin::pin;
 
 use cold::Sort;
@@ -10,162 +10,206 @@ use wire::primitives::Uuid;
 
 use super::super::FRAME_BYTES;
 use super::super::format::{self, BadHead, Entry, HEAD_BYTES, Head, Target};
-use super::{Damage, OnDamage, STEP_BYTES, Wanted};
+use super::{Damage, OnDamage, STEP_BYTES, Stretch, Wanted};
 use crate::buf::BLOCK;
 use crate::error::DirError;
 use crate::rt::{File, OpenMode, Rt};
 
-/// A journal that has something to replay.
+/// The contents of a journal.
 pub(super) struct Found {
     pub(super) path: PathBuf,
-    /// The halves that are in use, with their positions, oldest first.
+    /// The intact heads, with their positions, oldest first.
     pub(super) heads: Vec<(u64, Head)>,
     pub(super) wanted: Wanted,
     pub(super) damage: Damage,
+    /// Whether an invalid frame ends the newer half, which a crash explains as well as damage.
+    pub(super) is_torn: bool,
 }
 
 impl Found {
-    pub(super) async fn read(
-        rt: &Rt,
-        path: PathBuf,
-        policy: OnDamage,
-    ) -> Result<Option<Self>, DirError> {
-        let failed = |error: io::Error| DirError::io("read", &path, &error);
-        let file = rt.open(&path, OpenMode::Read).await.map_err(failed)?;
-        let len = file.len().await.map_err(failed)?;
-        let half = len / 2;
-        if half < HEAD_BYTES as u64 || !half.is_multiple_of(BLOCK as u64) {
-            // The file's creation never completed, so it holds no records.
-            return Ok(None);
-        }
-        let (mut heads, mut damage) = (Vec::new(), Damage { policy, first: None });
-        for start in [0, half] {
-            let block = file.read_at(start, HEAD_BYTES).await.map_err(failed)?;
-            match Head::decode(&block) {
-                Ok(head) if head.half_bytes == half => heads.push((start, head)),
-                Ok(_) => {
-                    let error =
-                        DirError::unreadable(&path, "of a different size than its header records");
-                    damage.tolerate::<()>(Err(error), "it is cut short")?;
-                }
-                Err(BadHead::Damaged) if block.iter().all(|byte| *byte == 0) => {}
-                Err(newer @ BadHead::Newer(_)) => {
-                    return Err(DirError::unreadable(&path, newer.to_string()));
-                }
-                Err(BadHead::Damaged) => {
-                    damage.tolerate(Err(damaged(&path)), "a head is damaged")?
-                }
+    pub(super) async fn read(rt: &Rt, path: PathBuf, policy: OnDamage) -> Result<Self, DirError> {
+        let damage = Damage { policy, first: None };
+        let mut found =
+            Self { path, heads: Vec::new(), wanted: Wanted::new(), damage, is_torn: false };
+        let file = rt.open(&found.path, OpenMode::Read).await.map_err(|e| found.failed(&e))?;
+        found.read_heads(&file).await?;
+        // Without both heads it is unknown which entries are the newest.
+        if found.damage.first.is_none() {
+            let used: Vec<_> = found.heads.iter().copied().filter(|it| it.1.in_use).collect();
+            for (index, (start, head)) in used.iter().enumerate() {
+                found.read_half(&file, *start, head, index + 1 < used.len()).await?;
             }
         }
-        heads.retain(|(_, head)| head.in_use);
-        if heads.is_empty() && damage.first.is_none() {
-            return Ok(None);
-        }
-        heads.cold_sort_by_key(|(_, head)| head.generation);
-        let mut wanted = Wanted::new();
-        for (start, head) in &heads {
-            // Stop at the first damage: later entries could leave a gap in a log, and the lost entries may
-            // have cancelled others.
-            if damage.first.is_none() {
-                let read = read_half(&file, &path, *start, head, &mut wanted).await;
-                damage.tolerate(read, "a frame is damaged")?;
-            }
-        }
-        file.close().await.map_err(failed)?;
-        Ok(Some(Self { path, heads, wanted, damage }))
+        file.close().await.map_err(|error| found.failed(&error))?;
+        Ok(found)
     }
 
-    pub(super) fn check(
-        &self,
-        directory: Option<Uuid>,
-        had_clean_shutdown: bool,
-    ) -> Result<(), DirError> {
-        let away = "move the file away to continue with the records that the logs have";
-        let owner = self.heads.iter().find(|(_, head)| Some(head.directory) != directory);
-        if let Some((_, head)) = owner {
-            let reason = format!(
-                "the commit journal of another log directory, directory.id {}; {away}",
-                head.directory
-            );
-            return Err(DirError::unreadable(&self.path, reason));
+    /// Whether the journal is intact and not in use.
+    pub(super) fn is_empty(&self) -> bool {
+        self.damage.first.is_none() && self.heads.iter().all(|(_, head)| !head.in_use)
+    }
+
+    pub(super) fn check_owner(&self, directory: Option<Uuid>) -> Result<(), DirError> {
+        let is_foreign = |head: &Head| head.in_use && Some(head.directory) != directory;
+        let Some((_, head)) = self.heads.iter().find(|(_, head)| is_foreign(head)) else {
+            return Ok(());
+        };
+        let id = head.directory;
+        let reason =
+            format!("the commit journal of another log directory, directory.id {id}; {AWAY}");
+        Err(DirError::unreadable(&self.path, reason))
+    }
+
+    /// Fails if the journal has records, although the directory was shut down cleanly.
+    pub(super) fn reject_records(&self) -> Result<(), DirError> {
+        if self.wanted.is_empty() {
+            return Ok(());
         }
-        if had_clean_shutdown && !self.wanted.is_empty() {
-            let reason = format!(
-                "holds records that were acknowledged before a crash, but another program used the \
-                 directory since then; {away}"
-            );
-            return Err(DirError::unreadable(&self.path, reason));
+        let reason = format!(
+            "holds records that were acknowledged before a crash, but another program used the \
+             directory since then; {AWAY}"
+        );
+        Err(DirError::unreadable(&self.path, reason))
+    }
+
+    async fn read_heads(&mut self, file: &File) -> Result<(), DirError> {
+        let len = file.len().await.map_err(|error| self.failed(&error))?;
+        let half = len / 2;
+        let has_halves = half > 0 && half.is_multiple_of(BLOCK as u64);
+        for start in [0, half].into_iter().take(if has_halves { 2 } else { 1 }) {
+            let blocks = file.read_at(start, HEAD_BYTES + BLOCK).await;
+            let blocks = blocks.map_err(|error| self.failed(&error))?;
+            let (block, first_frame) = blocks.split_at(blocks.len().min(HEAD_BYTES));
+            match Head::decode(block) {
+                // The middle of such a file may lie inside a record.
+                Ok(head) if head.half_bytes != half => {
+                    let reason = format!("of a different size than its header records; {REMEDY}");
+                    let error = DirError::unreadable(&self.path, reason);
+                    return self.damage.tolerate(error, "it is cut short");
+                }
+                Ok(head) if format::is_newer(first_frame, head.generation) => {
+                    self.damaged("a head is older than its frames")?;
+                }
+                Ok(head) => self.heads.push((start, head)),
+                Err(newer @ BadHead::Newer(_)) => {
+                    return Err(DirError::unreadable(&self.path, newer.to_string()));
+                }
+                Err(BadHead::Damaged) if is_zero(block) => {}
+                Err(BadHead::Damaged) => self.damaged("a head is damaged")?,
+            }
+        }
+        self.heads.cold_sort_by_key(|(_, head)| head.generation);
+        // Both heads are synced before the first frame, so only an interrupted creation leaves one zero.
+        if self.heads.len() < 2 && (!self.is_empty() || self.has_frames(file, len).await?) {
+            self.damaged("a head is missing")?;
         }
         Ok(())
     }
-}
 
-/// Reads the frames of one half into `wanted`.
-async fn read_half(
-    file: &File,
-    path: &Path,
-    start: u64,
-    head: &Head,
-    wanted: &mut Wanted,
-) -> Result<(), DirError> {
-    let end = start + head.half_bytes;
-    let reads = (start + HEAD_BYTES as u64..end).step_by(STEP_BYTES).map(|at| {
-        file.read_at(at, usize::try_from(end - at).unwrap_or(STEP_BYTES).min(STEP_BYTES))
-    });
-    let mut reads = pin!(stream::iter(reads).buffered(READS_MAX));
-    let (mut bytes, mut number, mut has_ended) = (Vec::new(), 0, false);
-    loop {
-        let read = reads.next().await.transpose();
-        let read = read.map_err(|error| DirError::io("read", path, &error))?;
-        bytes.extend_from_slice(read.as_deref().unwrap_or_default());
-        // A frame that may reach beyond the bytes read so far waits for the next read.
-        let (mut at, undecided) = (0, if read.is_some() { FRAME_BYTES } else { 0 });
-        while at + undecided < bytes.len() {
-            let rest = &bytes[at..];
-            if !has_ended
-                && let Some((entries, whole)) = format::open(rest, head.generation, number)
-            {
-                entries.into_iter().for_each(|entry| take(wanted, entry));
-                (at, number) = (at + whole, number + 1);
-                continue;
+    /// Whether the file has anything but zeros and its intact heads.
+    async fn has_frames(&self, file: &File, len: u64) -> Result<bool, DirError> {
+        for start in (0..len).step_by(STEP_BYTES) {
+            let read = file.read_at(start, STEP_BYTES).await.map_err(|e| self.failed(&e))?;
+            let is_head = |at: u64| self.heads.iter().any(|(start, _)| *start == at);
+            let mut blocks = (start..).step_by(BLOCK).zip(read.chunks(BLOCK));
+            if blocks.any(|(at, block)| !is_head(at) && !is_zero(block)) {
+                return Ok(true);
             }
-            // A crash can tear only a frame that was still being written. If a later frame shows that the
-            // first invalid one was already durable, the cause is damage.
-            if format::follows(rest, head.generation, number) {
-                return Err(damaged(path));
-            }
-            (at, has_ended) = (at + BLOCK, true);
         }
-        if read.is_none() {
-            return Ok(());
-        }
-        bytes.drain(..at);
+        Ok(false)
     }
-}
 
-fn take(wanted: &mut Wanted, entry: Entry<'_>) {
-    let key = |target: Target<'_>| (target.name.to_owned(), target.topic_id, target.partition);
-    match entry {
-        Entry::Void(target) => drop(wanted.remove(&key(target))),
-        Entry::Bytes(target, data) => {
-            let stretches = wanted.entry(key(target)).or_default().entry(target.base).or_default();
-            match stretches.last_mut() {
-                Some((position, bytes)) if *position + bytes.len() as u64 == target.position => {
-                    bytes.extend_from_slice(data);
+    /// Reads the frames of one half. If it `is_older`, all of them were durable when the other half began.
+    async fn read_half(
+        &mut self,
+        file: &File,
+        start: u64,
+        head: &Head,
+        is_older: bool,
+    ) -> Result<(), DirError> {
+        let (end, generation) = (start + head.half_bytes, head.generation);
+        let reads = (start + HEAD_BYTES as u64..end).step_by(STEP_BYTES).map(|at| {
+            file.read_at(at, usize::try_from(end - at).unwrap_or(STEP_BYTES).min(STEP_BYTES))
+        });
+        let mut reads = pin!(stream::iter(reads).buffered(READS_MAX));
+        let (mut bytes, mut number, mut has_ended) = (Vec::new(), 0, false);
+        loop {
+            let read = reads.next().await.transpose().map_err(|error| self.failed(&error))?;
+            bytes.extend_from_slice(read.as_deref().unwrap_or_default());
+            // A frame that may reach beyond the bytes read so far waits for the next read.
+            let (mut at, undecided) = (0, if read.is_some() { FRAME_BYTES } else { 0 });
+            while at + undecided < bytes.len() {
+                let rest = &bytes[at..];
+                if !has_ended && let Some((entries, whole)) = format::open(rest, generation, number)
+                {
+                    entries.into_iter().for_each(|entry| self.take(entry));
+                    (at, number) = (at + whole, number + 1);
+                    continue;
                 }
-                _ => stretches.push((target.position, data.to_vec())),
+                // A crash can tear only a frame that was still being written. If a later frame or half
+                // shows that the first invalid one was already durable, the cause is damage.
+                let is_begun = format::is_begun(rest, generation, number);
+                if (is_older && is_begun) || format::follows(rest, generation, number) {
+                    self.damaged("a frame is damaged")?;
+                }
+                self.is_torn |= is_begun;
+                let later = format::open_any(rest, generation);
+                let (entries, whole) = later.unwrap_or((Vec::new(), BLOCK));
+                entries.into_iter().for_each(|entry| self.cancel_by(entry));
+                (at, has_ended) = (at + whole, true);
             }
+            if read.is_none() {
+                return Ok(());
+            }
+            bytes.drain(..at);
         }
+    }
+
+    fn take(&mut self, entry: Entry<'_>) {
+        // Bytes after damage could leave a gap in their log.
+        let (Entry::Bytes(target, data), None) = (entry, &self.damage.first) else {
+            return self.cancel_by(entry);
+        };
+        let stretches = self.wanted.entry(key(target)).or_default().entry(target.base).or_default();
+        let position = target.position;
+        match stretches.last_mut() {
+            Some(last) if last.end() == position => last.bytes.extend_from_slice(data),
+            _ => stretches.push(Stretch { position, bytes: data.to_vec(), present: 0 }),
+        }
+    }
+
+    /// Drops a log's bytes if `entry` cancels them, or takes their place and so proves that a lost entry did.
+    fn cancel_by(&mut self, entry: Entry<'_>) {
+        let (Entry::Void(target) | Entry::Bytes(target, _)) = entry;
+        let log = key(target);
+        let last = self.wanted.get(&log).and_then(|segments| segments.last_key_value());
+        let end = last.and_then(|(base, stretches)| Some((*base, stretches.last()?.end())));
+        if matches!(entry, Entry::Void(_)) || Some((target.base, target.position)) < end {
+            self.wanted.remove(&log);
+        }
+    }
+
+    fn damaged(&mut self, what: &str) -> Result<(), DirError> {
+        let reason = format!(
+            "damaged ({what}), and may hold records that were acknowledged before a crash; {REMEDY}"
+        );
+        self.damage.tolerate(DirError::unreadable(&self.path, reason), what)
+    }
+
+    fn failed(&self, error: &io::Error) -> DirError {
+        DirError::io("read", &self.path, error)
     }
 }
 
-fn damaged(path: &Path) -> DirError {
-    DirError::unreadable(
-        path,
-        "damaged, and may hold records that were acknowledged before a crash; restore it, or \
-         move it away to continue without them",
-    )
+fn key(target: Target<'_>) -> (String, Uuid, i32) {
+    (target.name.to_owned(), target.topic_id, target.partition)
 }
 
+fn is_zero(bytes: &[u8]) -> bool {
+    bytes.iter().all(|byte| *byte == 0)
+}
+
+const AWAY: &str = "move the file away to continue with the records that the logs have";
+const REMEDY: &str = "restore it, or move it away to continue without its records";
 /// Reads of one journal that are in flight at a time.
 const READS_MAX: usize = 2;

@@ -1,0 +1,145 @@
+//! Keeps the records of one log that the replay cannot write, so that the other logs can be served.
+//!
+//! They are copied into a journal file of their own. That file is replayed when the log is opened, and by each
+//! later start. The log stays closed for as long as the file exists, so nothing can outdate its entries.
+
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use cold::BTreeSet;
+use futures_util::future::LocalBoxFuture;
+use wire::primitives::Uuid;
+
+use super::super::FRAME_BYTES;
+use super::super::format::{
+    self, FRAME_HEAD_BYTES, FramePosition, FrameSum, HEAD_BYTES, Head, Target,
+};
+use super::write::Room;
+use super::{Leftover, Patch};
+use crate::buf::BLOCK;
+use crate::error::{DirError, LogError, OpenError};
+use crate::log::LogSpec;
+use crate::rt::Rt;
+
+/// What the replay of a directory's journals means for its logs. All cores share it.
+#[derive(Debug, Default)]
+pub(crate) struct Outcome {
+    /// The names of the files with unreplayed records that may exist.
+    unreplayed: Mutex<BTreeSet<String>>,
+    is_cut: AtomicBool,
+}
+
+impl Outcome {
+    /// Whether a part of a journal was not replayed. Nothing shows whose records it had.
+    pub(crate) fn is_cut(&self) -> bool {
+        self.is_cut.load(Relaxed)
+    }
+
+    pub(super) fn note_cut(&self) {
+        self.is_cut.store(true, Relaxed);
+    }
+
+    pub(super) fn note_unreplayed(&self, name: &str) {
+        self.unreplayed().insert(name.to_owned());
+    }
+
+    fn unreplayed(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.unreplayed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Leftover {
+    /// Copies the records of a log with an obstacle into a file of their own.
+    pub(super) async fn keep(&self, room: &Room<'_>, patch: &Patch) -> Result<(), DirError> {
+        let name = file_name(patch.topic, patch.partition);
+        let (path, directory) = (self.root.join(&name), self.directory.unwrap_or(Uuid::ZERO));
+        let contents = encode(patch, directory, format::new_generation(room.rt()));
+        let written = room.replace_file(&path, &contents).await;
+        written.map_err(|error| DirError::io("write", &path, &error))?;
+        self.shared.replayed.note_unreplayed(&name);
+        let error = patch.obstacle.as_ref().map(ToString::to_string).unwrap_or_default();
+        tracing::warn!(log = &*patch.name, kept = %path.display(), error, "failed to replay the commit journal into a partition, will retry before the partition is opened");
+        Ok(())
+    }
+}
+
+/// Replays the records that the start could not write to a log, if there are any.
+///
+/// # Errors
+/// Fails if they still cannot be written. The log must then not be opened.
+pub(in crate::log) fn replay_before_open<'a>(
+    rt: &'a Rt,
+    spec: &'a LogSpec,
+) -> LocalBoxFuture<'a, Result<(), OpenError>> {
+    Box::pin(async move {
+        let (dir, name) = (spec.dir.contents(), file_name(spec.topic_id.0, spec.partition));
+        if !dir.journal.replayed.unreplayed().contains(&name) {
+            return Ok(());
+        }
+        let (journal, path) = (Leftover::of(dir, &name), dir.path.join(&name));
+        let failed = |error| LogError::io("inspect", &path, &error);
+        if !spec.entries.is_empty() && !rt.exists(&spec.path).await.map_err(failed)? {
+            // The caller reports the missing directory, which may come back.
+            return Ok(());
+        }
+        if rt.exists(&path).await.map_err(failed)? {
+            let mut checked = journal.read(rt, true).await.map_err(OpenError::of_dir)?;
+            let patches = std::mem::take(&mut checked.patches);
+            let left = Room::of(rt, &dir.path).write_all(patches).await.pop();
+            left.and_then(|patch| patch.obstacle).map_or(Ok(()), Err)?;
+            journal.finish(rt, &checked, false).await.map_err(OpenError::of_dir)?;
+            dir.log_replay(checked.totals);
+        } else {
+            // An earlier attempt may have failed to sync the removal.
+            journal.sync_root(rt).await.map_err(OpenError::of_dir)?;
+        }
+        dir.journal.replayed.unreplayed().remove(&name);
+        Ok(())
+    })
+}
+
+/// Whether a file of this name in a log directory holds the unreplayed records of one log.
+pub(in crate::log::journal) fn is_unreplayed(name: &str) -> bool {
+    name.starts_with(PREFIX) && name.ends_with(SUFFIX)
+}
+
+fn file_name(topic: Uuid, partition: i32) -> String {
+    format!("{PREFIX}{topic}-{partition}{SUFFIX}")
+}
+
+/// A journal file whose first half has the patch's bytes.
+fn encode(patch: &Patch, directory: Uuid, generation: u64) -> Vec<u8> {
+    let (name, topic_id, partition) = (&*patch.name, patch.topic, patch.partition);
+    let data_at = FRAME_HEAD_BYTES + format::entry_bytes(name);
+    let (mut file, mut number) = (vec![0; HEAD_BYTES], 0);
+    for (&base, stretches) in &patch.stretches {
+        for stretch in stretches {
+            let mut position = stretch.position;
+            for data in stretch.bytes.chunks(FRAME_BYTES - data_at) {
+                let (start, len) = (file.len(), data_at + data.len());
+                file.resize(start + len.next_multiple_of(BLOCK), 0);
+                let (frame, target) =
+                    (&mut file[start..], Target { name, topic_id, partition, base, position });
+                target.encode(false, &mut frame[FRAME_HEAD_BYTES..]);
+                format::set_data_bytes(&mut frame[FRAME_HEAD_BYTES..], data.len());
+                frame[data_at..len].copy_from_slice(data);
+                let place = FramePosition { generation, number, under_way: 0 };
+                format::seal(frame, place, len - FRAME_HEAD_BYTES, 1, FrameSum::default());
+                (position, number) = (position + data.len() as u64, number + 1);
+            }
+        }
+    }
+    let half = file.len();
+    file.resize(2 * half, 0);
+    // The second half is in use too, which shows that the last frame of the first one is complete.
+    for (start, generation) in [(0, generation), (half, generation + 1)] {
+        let half_bytes = half as u64;
+        let head = Head { in_use: true, is_filled: true, generation, directory, half_bytes };
+        head.encode(&mut file[start..start + HEAD_BYTES]);
+    }
+    file
+}
+
+const PREFIX: &str = "odradek-unreplayed-";
+const SUFFIX: &str = ".journal";
