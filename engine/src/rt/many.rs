@@ -105,7 +105,7 @@ impl Rt {
         })
     }
 
-    /// Replaces many small files, each as [`Rt::replace_file`] does, all on the file system of `root`.
+    /// Replaces many small files, each as [`Rt::replace_file`] does, most of them on the file system of `root`.
     ///
     /// # Errors
     /// Any file system error. Each file then has either its old or its new content.

@@ -420,8 +420,8 @@ impl Rt {
     }
 
     /// Makes all completed writes to `files` durable, with one sync of the file system that holds
-    /// them and `dir` (syncfs). This also flushes everything else on that file system, including
-    /// other programs' data.
+    /// `dir` (syncfs). This also flushes everything else on that file system, including
+    /// other programs' data. A file on another one is synced by itself.
     ///
     /// # Errors
     /// As for [`File::sync`]. None of the files may then be considered durable.
@@ -432,7 +432,7 @@ impl Rt {
     ) -> LocalBoxFuture<'a, io::Result<()>> {
         Box::pin(async move {
             match &self.0 {
-                RtForm::Real(core) if core.trusts_syncfs => core.sync_file_system(dir).await,
+                RtForm::Real(core) if core.trusts_syncfs => core.sync_files(dir, files).await,
                 RtForm::Real(_) => try_join_all(files.iter().map(File::sync)).await.map(drop),
                 RtForm::Sim(core) => core.sync_files(dir, files).await,
             }

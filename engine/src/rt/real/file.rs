@@ -351,6 +351,10 @@ impl OpenFile {
         Ok(u64::try_from(self.stat()?.st_size).unwrap_or(0))
     }
 
+    pub(super) fn device(&self) -> io::Result<u64> {
+        Ok(self.stat()?.st_dev)
+    }
+
     pub(in crate::rt) fn modified_ms(&self) -> io::Result<i64> {
         let stat = self.stat()?;
         Ok(stat.st_mtime * 1_000 + stat.st_mtime_nsec / 1_000_000)

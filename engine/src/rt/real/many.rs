@@ -50,7 +50,7 @@ impl Core {
         dirs: Vec<PathBuf>,
     ) -> io::Result<()> {
         if dirs.len() >= MANY && self.trusts_syncfs {
-            return self.sync_file_system(root).await;
+            return self.sync_file_systems(root, dirs).await;
         }
         let root = root.to_owned();
         self.in_pool(move || {
@@ -78,15 +78,18 @@ impl Core {
             name.push(".tmp");
             PathBuf::from(name)
         };
+        let mut dirs: Vec<_> =
+            files.iter().filter_map(|(path, _)| Some(path.parent()?.to_owned())).collect();
+        dirs.dedup();
         let renames: Vec<(PathBuf, PathBuf)> =
             files.iter().map(|(path, _)| (temporary(path), path.clone())).collect();
         let writes = files.into_iter().map(|(path, contents)| (temporary(&path), contents));
         self.in_parts(writes.collect(), |(path, contents)| fs::write(path, contents)).await?;
         // Sync the contents before renaming, so that a power loss cannot leave a name without its
         // data.
-        self.sync_file_system(root).await?;
+        self.sync_file_systems(root, dirs.clone()).await?;
         self.in_parts(renames, |(from, to)| fs::rename(from, to)).await?;
-        self.sync_file_system(root).await
+        self.sync_file_systems(root, dirs).await
     }
 
     /// Applies `work` to every item, spread over the threads of the blocking pool.

@@ -26,6 +26,7 @@
 
 mod check;
 mod core;
+mod devices;
 mod driver;
 pub(super) mod epoll;
 pub(super) mod file;
