@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use engine::rt::sim::Crash;
+use engine::rt::sim::{Crash, DiskOp};
 use wire::error_code::ErrorCode;
 
 use super::produce;
@@ -21,6 +21,20 @@ fn reserve_bytes(node: &Whole) -> u64 {
         let entries = rt.list_dir(Path::new("/data")).await.expect("a directory");
         entries.iter().find(|entry| entry.name == "odradek-reserve").expect("it is there").len
     })
+}
+
+#[test]
+fn a_start_that_needs_space_to_recover_the_metadata_log_gets_it_from_the_reserve() {
+    let mut node = Whole::start(1, 1, &[]);
+    node.run(async |rt, addr| Client::connect(&rt, addr).await.create("t", 1, &[]).await);
+    node.world.run_for(Duration::from_secs(1));
+    node.crash(Crash::Kill);
+    let segment = Path::new("/data/__cluster_metadata-0/00000000000000000000.log");
+    (0..3).for_each(|_| node.world.fail_next(node.node, segment, DiskOp::Write, libc::ENOSPC));
+    node.boot();
+    let code =
+        node.run(async |rt, addr| Client::connect(&rt, addr).await.create("t", 1, &[]).await);
+    assert_eq!(code, ErrorCode::TOPIC_ALREADY_EXISTS);
 }
 
 #[test]

@@ -219,14 +219,22 @@ impl Opening<'_> {
     }
 
     async fn open_partition(&self) -> Result<Rc<Partition>, OpenError> {
-        let spec = PartitionSpec {
+        let spec = || PartitionSpec {
             topic: METADATA_TOPIC.to_owned(),
             topic_id: TOPIC_ID,
             partition: PARTITION,
             log_dir: Rc::clone(&self.log_dir),
             config: Rc::new(topic_config(&self.core.node.config)),
         };
-        Partition::open(&self.core.engine, spec).await
+        // Recovery writes the log's end again, which needs space where blocks are copied on write.
+        let reserve = engine::log::dir::Reserve::of(&self.core.rt, self.log_dir.path());
+        let mut releases = 0;
+        loop {
+            match Partition::open(&self.core.engine, spec()).await {
+                Err(error) if error.lacks_room() && reserve.release(&mut releases).await => {}
+                opened => return opened,
+            }
+        }
     }
 }
 
