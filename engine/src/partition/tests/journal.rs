@@ -130,6 +130,8 @@ fn appends_that_wait_for_memory_have_the_journal_cleaned() {
     // The disk is so slow that memory fills up again before the logs of the full journal half are synced.
     let slow = Duration::from_millis(50);
     let disk = DiskOptions { latency_min: slow, latency_max: slow, ..DiskOptions::default() };
+    // A hiccup of this disk takes 2.5 s, and two in a row would look like the stall.
+    let disk = DiskOptions { hiccup_one_in: 0, ..disk };
     let world = World::new(1, SimOptions { disk, ..SimOptions::default() });
     let node = world.add_node(1);
     on(&world, node, async |rt| {
