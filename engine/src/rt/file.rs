@@ -1,9 +1,16 @@
 //! Files opened for direct I/O, and their metadata.
 
-use std::{ffi::OsString, fmt, io, path::Path, rc::Rc};
+use std::{
+    ffi::OsString,
+    fmt, io, mem,
+    path::Path,
+    pin::{Pin, pin},
+    rc::Rc,
+};
 
 use futures_util::future::LocalBoxFuture;
 
+use super::hangs::{Operations, Watched};
 use super::{DMA_ALIGN, DmaBuf, real, sim};
 
 /// How [`super::Rt::open`] treats an existing or a missing file.
@@ -59,7 +66,7 @@ impl Space {
 /// before a [`File::sync`] that started after the write completed, unless the file is opened with
 /// [`OpenMode::WriteThrough`]; the file's name is durable only after [`super::Rt::sync_dir`].
 #[derive(Clone)]
-pub struct File(pub(super) FileForm);
+pub struct File(pub(super) FileForm, pub(super) Option<Rc<Operations>>);
 
 #[derive(Clone)]
 pub(super) enum FileForm {
@@ -68,7 +75,7 @@ pub(super) enum FileForm {
 }
 
 /// A lock on a file, held by this process until dropped.
-pub struct FileLock(#[expect(dead_code, reason = "held for its drop")] pub(super) FileLockForm);
+pub struct FileLock(pub(super) FileLockForm, pub(super) Option<Rc<Operations>>);
 
 impl FileLock {
     /// Locks a real file, creating it if necessary, from outside any core. Both Odradek and Apache
@@ -77,12 +84,23 @@ impl FileLock {
     /// # Errors
     /// `WouldBlock` when another process, or another holder in this one, has it.
     pub fn take(path: &Path) -> io::Result<Self> {
-        real::file::lock_file(path).map(|file| Self(FileLockForm::Real(file)))
+        real::file::lock_file(path).map(|file| Self(FileLockForm::Real(Rc::new(file)), None))
+    }
+}
+
+impl Drop for FileLock {
+    fn drop(&mut self) {
+        // Abandoned writes may still arrive, so no other process may use the directory before this one ends.
+        if let FileLockForm::Real(file) = &self.0
+            && self.1.as_ref().is_some_and(|it| it.dir.is_hung())
+        {
+            mem::forget(Rc::clone(file));
+        }
     }
 }
 
 pub(super) enum FileLockForm {
-    Real(#[expect(dead_code, reason = "held for its drop")] std::fs::File),
+    Real(Rc<std::fs::File>),
     Sim(#[expect(dead_code, reason = "held for its drop")] sim::disk::HeldLock),
 }
 
@@ -98,10 +116,13 @@ impl File {
     pub async fn write_at(&self, buf: Rc<DmaBuf>, len: usize, pos: u64) -> io::Result<()> {
         assert!(len <= buf.len(), "write {len} bytes of a buffer of {}", buf.len());
         assert_aligned(pos, len);
-        match &self.0 {
-            FileForm::Real(file) => file.write_at(buf, len, pos).await,
-            FileForm::Sim(file) => file.write_at(buf, len, pos).await,
-        }
+        let operation = pin!(async move {
+            match &self.0 {
+                FileForm::Real(file) => file.write_at(buf, len, pos).await,
+                FileForm::Sim(file) => file.write_at(buf, len, pos).await,
+            }
+        });
+        self.watched(operation).await
     }
 
     /// Reads up to `len` bytes at `pos`; the buffer's length tells how many there were before the
@@ -114,10 +135,13 @@ impl File {
     /// When `len` or `pos` is not a multiple of 4096 or `len` is 0.
     pub async fn read_at(&self, pos: u64, len: usize) -> io::Result<DmaBuf> {
         assert_aligned(pos, len);
-        match &self.0 {
-            FileForm::Real(file) => file.read_at(pos, len).await,
-            FileForm::Sim(file) => file.read_at(pos, len).await,
-        }
+        let operation = pin!(async {
+            match &self.0 {
+                FileForm::Real(file) => file.read_at(pos, len).await,
+                FileForm::Sim(file) => file.read_at(pos, len).await,
+            }
+        });
+        self.watched(operation).await
     }
 
     /// Opens the same file again with [`OpenMode::WriteThrough`].
@@ -125,10 +149,13 @@ impl File {
     /// # Errors
     /// Any system error, such as too many open files.
     pub async fn write_through(&self) -> io::Result<Self> {
-        Ok(Self(match &self.0 {
-            FileForm::Real(file) => FileForm::Real(Rc::new(file.write_through().await?)),
-            FileForm::Sim(file) => FileForm::Sim(Rc::new(file.write_through().await?)),
-        }))
+        let operation = pin!(async {
+            Ok(match &self.0 {
+                FileForm::Real(file) => FileForm::Real(Rc::new(file.write_through().await?)),
+                FileForm::Sim(file) => FileForm::Sim(Rc::new(file.write_through().await?)),
+            })
+        });
+        Ok(Self(self.watched(operation).await?, self.1.clone()))
     }
 
     /// Makes durable every write and length change that completed before this call (fdatasync).
@@ -137,10 +164,13 @@ impl File {
     /// Any device error. The kernel drops the data that it could not write, so never trust a later
     /// sync after an error.
     pub async fn sync(&self) -> io::Result<()> {
-        match &self.0 {
-            FileForm::Real(file) => file.sync().await,
-            FileForm::Sim(file) => file.sync().await,
-        }
+        let operation = pin!(async {
+            match &self.0 {
+                FileForm::Real(file) => file.sync().await,
+                FileForm::Sim(file) => file.sync().await,
+            }
+        });
+        self.watched(operation).await
     }
 
     /// Cuts the file to `len` bytes, or extends it with zeros. Durable after [`File::sync`].
@@ -149,10 +179,13 @@ impl File {
     /// Any file system error.
     pub fn truncate(&self, len: u64) -> LocalBoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
-            match &self.0 {
-                FileForm::Real(file) => file.truncate(len).await,
-                FileForm::Sim(file) => file.truncate(len).await,
-            }
+            let operation = pin!(async {
+                match &self.0 {
+                    FileForm::Real(file) => file.truncate(len).await,
+                    FileForm::Sim(file) => file.truncate(len).await,
+                }
+            });
+            self.watched(operation).await
         })
     }
 
@@ -162,10 +195,13 @@ impl File {
     /// # Errors
     /// Any file system error, such as `StorageFull`.
     pub async fn allocate(&self, len: u64) -> io::Result<()> {
-        match &self.0 {
-            FileForm::Real(file) => file.allocate(len).await,
-            FileForm::Sim(file) => file.allocate(len).await,
-        }
+        let operation = pin!(async {
+            match &self.0 {
+                FileForm::Real(file) => file.allocate(len).await,
+                FileForm::Sim(file) => file.allocate(len).await,
+            }
+        });
+        self.watched(operation).await
     }
 
     /// The file's length in bytes.
@@ -173,10 +209,13 @@ impl File {
     /// # Errors
     /// Any file system error.
     pub async fn len(&self) -> io::Result<u64> {
-        match &self.0 {
-            FileForm::Real(file) => file.len(),
-            FileForm::Sim(file) => file.len().await,
-        }
+        let operation = pin!(async {
+            match &self.0 {
+                FileForm::Real(file) => file.len(),
+                FileForm::Sim(file) => file.len().await,
+            }
+        });
+        self.watched(operation).await
     }
 
     /// When the file last changed, in Unix milliseconds.
@@ -184,10 +223,13 @@ impl File {
     /// # Errors
     /// Any file system error.
     pub async fn modified_ms(&self) -> io::Result<i64> {
-        match &self.0 {
-            FileForm::Real(file) => file.modified_ms(),
-            FileForm::Sim(file) => file.modified_ms().await,
-        }
+        let operation = pin!(async {
+            match &self.0 {
+                FileForm::Real(file) => file.modified_ms(),
+                FileForm::Sim(file) => file.modified_ms().await,
+            }
+        });
+        self.watched(operation).await
     }
 
     /// Closes the file and waits for that, if this is its last clone. Otherwise only drops this
@@ -196,15 +238,39 @@ impl File {
     /// # Errors
     /// Any file system error.
     pub async fn close(self) -> io::Result<()> {
-        match self.0 {
-            FileForm::Real(file) => match Rc::try_unwrap(file) {
-                Ok(file) => file.close().await,
-                Err(_) => Ok(()),
-            },
-            FileForm::Sim(file) => {
-                drop(file);
-                Ok(())
+        let (form, operations) = (self.0.clone(), self.1.clone());
+        drop(self);
+        let operation = pin!(async move {
+            match form {
+                FileForm::Real(file) => match Rc::try_unwrap(file) {
+                    Ok(file) => file.close().await,
+                    Err(_) => Ok(()),
+                },
+                FileForm::Sim(file) => {
+                    drop(file);
+                    Ok(())
+                }
             }
+        });
+        Watched::new(operations.as_deref(), operation).await
+    }
+
+    fn watched<'a, T>(
+        &'a self,
+        operation: Pin<&'a mut (dyn Future<Output = io::Result<T>> + 'a)>,
+    ) -> Watched<'a, T> {
+        Watched::new(self.1.as_deref(), operation)
+    }
+}
+
+impl Drop for File {
+    #[inline]
+    fn drop(&mut self) {
+        // io_uring closes a file on the core's own thread, which a hung disk could block. So it stays open.
+        if let FileForm::Real(file) = &self.0
+            && self.1.as_ref().is_some_and(|it| it.dir.is_hung())
+        {
+            mem::forget(Rc::clone(file));
         }
     }
 }

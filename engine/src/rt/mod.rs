@@ -22,6 +22,7 @@ use crate::ids::CoreId;
 
 mod dma;
 mod file;
+mod hangs;
 mod hash;
 mod inbox;
 mod instant;
@@ -42,6 +43,7 @@ mod timer;
 
 pub use dma::{DMA_ALIGN, DmaBuf};
 pub use file::{DirEntry, File, FileLock, OpenMode, Space};
+pub use hangs::{DirWatch, Hang};
 pub use hash::{HashState, Map, Set, WideHash};
 pub use inbox::{Inbox, InboxClosed, InboxSender, inbox};
 pub use instant::Instant;
@@ -249,7 +251,7 @@ impl Rt {
     }
 
     /// Runs `f` on a thread where blocking is allowed. For system calls, not for computing: there
-    /// are two such threads per core.
+    /// are two such threads per core. File operations have threads of their own.
     ///
     /// # Errors
     /// When `f` panicked.
@@ -265,7 +267,7 @@ impl Rt {
 }
 
 /// Files and directories. Names become durable with [`Rt::sync_dir`], contents with
-/// [`File::sync`].
+/// [`File::sync`]. In a directory that [hangs](DirWatch), every operation fails with `TimedOut`.
 impl Rt {
     /// A buffer of `len` bytes for direct I/O, with unspecified contents (zero or recycled).
     ///
@@ -324,15 +326,12 @@ impl Rt {
         path: &'a Path,
         mode: OpenMode,
     ) -> LocalBoxFuture<'a, io::Result<File>> {
-        Box::pin(async move {
-            match &self.0 {
-                RtForm::Real(core) => {
-                    core.open(path, mode).await.map(|f| File(file::FileForm::Real(Rc::new(f))))
-                }
-                RtForm::Sim(core) => {
-                    core.open(path, mode).await.map(|f| File(file::FileForm::Sim(Rc::new(f))))
-                }
-            }
+        self.watched(path, async move {
+            let form = match &self.0 {
+                RtForm::Real(core) => file::FileForm::Real(Rc::new(core.open(path, mode).await?)),
+                RtForm::Sim(core) => file::FileForm::Sim(Rc::new(core.open(path, mode).await?)),
+            };
+            Ok(File(form, self.watch().of(path)))
         })
     }
 
@@ -341,7 +340,7 @@ impl Rt {
     /// # Errors
     /// Any file system error. An existing directory is not an error.
     pub fn create_dir_all<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
-        Box::pin(async move {
+        self.watched(path, async move {
             match &self.0 {
                 RtForm::Real(core) => core.create_dir_all(path).await,
                 RtForm::Sim(core) => core.create_dir_all(path).await,
@@ -358,7 +357,7 @@ impl Rt {
         from: &'a Path,
         to: &'a Path,
     ) -> LocalBoxFuture<'a, io::Result<()>> {
-        Box::pin(async move {
+        self.watched(from, async move {
             match &self.0 {
                 RtForm::Real(core) => core.rename(from, to).await,
                 RtForm::Sim(core) => core.rename(from, to).await,
@@ -371,7 +370,7 @@ impl Rt {
     /// # Errors
     /// Any file system error.
     pub fn remove_file<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
-        Box::pin(async move {
+        self.watched(path, async move {
             match &self.0 {
                 RtForm::Real(core) => core.remove_file(path).await,
                 RtForm::Sim(core) => core.remove_file(path).await,
@@ -384,7 +383,7 @@ impl Rt {
     /// # Errors
     /// Any file system error.
     pub fn remove_dir_all<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
-        Box::pin(async move {
+        self.watched(path, async move {
             match &self.0 {
                 RtForm::Real(core) => core.remove_dir_all(path).await,
                 RtForm::Sim(core) => core.remove_dir_all(path).await,
@@ -397,7 +396,7 @@ impl Rt {
     /// # Errors
     /// Any file system error.
     pub fn list_dir<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<Vec<DirEntry>>> {
-        Box::pin(async move {
+        self.watched(path, async move {
             match &self.0 {
                 RtForm::Real(core) => core.list_dir(path).await,
                 RtForm::Sim(core) => core.list_dir(path).await,
@@ -411,12 +410,25 @@ impl Rt {
     /// # Errors
     /// Any file system error.
     pub fn sync_dir<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
-        Box::pin(async move {
+        self.watched(path, async move {
             match &self.0 {
                 RtForm::Real(core) => core.sync_dir(path).await,
                 RtForm::Sim(core) => core.sync_dir(path).await,
             }
         })
+    }
+
+    /// Makes the name of the directory `path` durable, by a sync of its `parent`.
+    ///
+    /// # Errors
+    /// Any file system error.
+    pub fn sync_parent<'a>(
+        &'a self,
+        path: &'a Path,
+        parent: &'a Path,
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
+        // The parent of a log directory is not watched, but may be on the same disk.
+        self.watched(path, self.sync_dir(parent))
     }
 
     /// Makes all completed writes to `files` durable, with one sync of the file system that holds
@@ -430,7 +442,7 @@ impl Rt {
         dir: &'a Path,
         files: &'a [File],
     ) -> LocalBoxFuture<'a, io::Result<()>> {
-        Box::pin(async move {
+        self.watched(dir, async move {
             match &self.0 {
                 RtForm::Real(core) if core.trusts_syncfs => core.sync_files(dir, files).await,
                 RtForm::Real(_) => try_join_all(files.iter().map(File::sync)).await.map(drop),
@@ -444,7 +456,7 @@ impl Rt {
     /// # Errors
     /// Fails if existence cannot be determined. "Not found" is `Ok(false)`.
     pub fn exists<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<bool>> {
-        Box::pin(async move {
+        self.watched(path, async move {
             match &self.0 {
                 RtForm::Real(core) => core.exists(path).await,
                 RtForm::Sim(core) => core.exists(path).await,
@@ -475,10 +487,13 @@ impl Rt {
         max_len: usize,
         decode: impl FnOnce(Vec<u8>) -> R + Send + 'static,
     ) -> io::Result<R> {
-        match &self.0 {
-            RtForm::Real(core) => core.read_file_then(path, max_len, decode).await,
-            RtForm::Sim(core) => core.read_file(path, max_len).await.map(decode),
-        }
+        let read = async move {
+            match &self.0 {
+                RtForm::Real(core) => core.read_file_then(path, max_len, decode).await,
+                RtForm::Sim(core) => core.read_file(path, max_len).await.map(decode),
+            }
+        };
+        self.watched(path, read).await
     }
 
     /// Writes a small file in place, creating or truncating it, and syncs its contents. A crash
@@ -491,7 +506,7 @@ impl Rt {
         path: &'a Path,
         contents: &'a [u8],
     ) -> LocalBoxFuture<'a, io::Result<()>> {
-        Box::pin(async move {
+        self.watched(path, async move {
             match &self.0 {
                 RtForm::Real(core) => core.write_file(path, contents).await,
                 RtForm::Sim(core) => core.write_file(path, contents).await,
@@ -530,7 +545,7 @@ impl Rt {
     /// # Errors
     /// Any file system error.
     pub fn space<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<Space>> {
-        Box::pin(async move {
+        self.watched(path, async move {
             match &self.0 {
                 RtForm::Real(core) => core.space(path).await,
                 RtForm::Sim(core) => core.space(path).await,
@@ -538,16 +553,20 @@ impl Rt {
         })
     }
 
-    /// Locks a file, creating it if need be, against other processes and other callers. It blocks the core
-    /// for two system calls, so use it only at startup.
+    /// Locks a file, creating it if need be, against other processes and other callers.
     ///
     /// # Errors
     /// `WouldBlock` if the lock is already held, or any file system error.
-    pub fn lock_file(&self, path: &Path) -> io::Result<FileLock> {
-        match &self.0 {
-            RtForm::Real(_) => FileLock::take(path),
-            RtForm::Sim(core) => core.lock_file(path).map(|l| FileLock(file::FileLockForm::Sim(l))),
-        }
+    pub fn lock_file<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<FileLock>> {
+        self.watched(path, async move {
+            let form = match &self.0 {
+                RtForm::Real(core) => {
+                    file::FileLockForm::Real(Rc::new(core.lock_file(path).await?))
+                }
+                RtForm::Sim(core) => file::FileLockForm::Sim(core.lock_file(path)?),
+            };
+            Ok(FileLock(form, self.watch().of(path)))
+        })
     }
 }
 

@@ -189,9 +189,9 @@ impl DirContents {
     ///
     /// # Errors
     /// Fails if another process holds the lock.
-    pub fn lock(rt: &Rt, path: &Path) -> Result<FileLock, DirError> {
+    pub async fn lock(rt: &Rt, path: &Path) -> Result<FileLock, DirError> {
         let file = path.join(LOCK_FILE);
-        rt.lock_file(&file).map_err(|error| match error.kind() {
+        rt.lock_file(&file).await.map_err(|error| match error.kind() {
             io::ErrorKind::WouldBlock => DirError::Locked { path: path.to_owned() },
             _ => DirError::io("lock", &file, &error),
         })
@@ -204,7 +204,7 @@ impl DirContents {
     pub async fn lock_again(rt: &Rt, path: &Path) -> Result<Option<FileLock>, DirError> {
         let file = path.join(LOCK_FILE);
         match rt.exists(&file).await {
-            Ok(true) => Self::lock(rt, path).map(Some),
+            Ok(true) => Self::lock(rt, path).await.map(Some),
             Ok(false) => Ok(None),
             Err(error) => Err(DirError::io("inspect", &file, &error)),
         }
@@ -241,7 +241,7 @@ impl DirContents {
         let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) else {
             return Ok(());
         };
-        rt.sync_dir(parent).await.or_else(|error| match error.kind() {
+        rt.sync_parent(path, parent).await.or_else(|error| match error.kind() {
             PermissionDenied | ReadOnlyFilesystem | InvalidInput => Ok(()),
             _ => Err(error),
         })

@@ -18,11 +18,16 @@ use super::{
     lend::Lender,
     net::Accepting,
     op::InFlight,
+    pool::Queue,
     resolver::Resolver,
+    threads::DirThreads,
 };
 use crate::{
     ids::CoreId,
-    rt::{BlockingPanicked, DmaBuf, HashState, Instant, Timer, dma::DmaPool, task::fenced_call},
+    rt::{
+        BlockingPanicked, DmaBuf, HashState, Instant, Timer, dma::DmaPool, hangs::Watch,
+        task::fenced_call,
+    },
 };
 
 /// A core's executor and what belongs to it.
@@ -40,6 +45,10 @@ pub(in crate::rt) struct Core {
     pool: DmaPool,
     lender: Rc<Lender>,
     in_flight: InFlight,
+    pub(in crate::rt) watch: Watch,
+    pub(super) threads: Arc<DirThreads>,
+    /// The usual limit on the kernel's io_uring threads, once it is known, and what was added to it.
+    pub(super) kernel_threads: Cell<(Option<u32>, u32)>,
     /// Devices for which glommio's I/O polling has been disabled.
     probed: RefCell<BTreeSet<u64>>,
     listeners: RefCell<Vec<Weak<Accepting>>>,
@@ -59,6 +68,7 @@ pub(super) struct Common {
     pub(super) epoch: std::time::Instant,
     pub(super) hash_seed: u64,
     pub(super) resolver: Arc<Resolver>,
+    pub(super) threads: Arc<DirThreads>,
 }
 
 struct Entropy {
@@ -87,6 +97,9 @@ impl Core {
             lender: Rc::new(Lender::new(pool.clone())),
             pool,
             in_flight: InFlight::default(),
+            watch: Watch::default(),
+            threads: Arc::clone(&common.threads),
+            kernel_threads: Cell::default(),
             probed: RefCell::default(),
             listeners: RefCell::default(),
             entropy: RefCell::new(Entropy { bytes: [0; ENTROPY_BYTES], used: ENTROPY_BYTES }),
@@ -251,11 +264,20 @@ impl Core {
         }
     }
 
-    /// Runs `f` on the blocking pool. The result goes through our own cell because glommio leaks
-    /// its cell when the future is dropped, and panics are caught because they would end the pool's
-    /// thread. It counts as in flight, because that thread panics if the executor ends before it.
+    /// Runs `f` on the core's blocking pool.
     pub(in crate::rt) async fn blocking<R: Send + 'static>(
         self: &Rc<Self>,
+        f: impl FnOnce() -> R + Send + 'static,
+    ) -> Result<R, BlockingPanicked> {
+        self.on_thread(None, f).await
+    }
+
+    /// Runs `f` through `queue`, or else on the core's pool. The result goes through our own cell because
+    /// glommio leaks its cell when the future is dropped, and panics are caught because they would end the
+    /// pool's thread. It counts as in flight, because that thread panics if the executor ends before it.
+    pub(super) async fn on_thread<R: Send + 'static>(
+        self: &Rc<Self>,
+        queue: Option<Queue>,
         f: impl FnOnce() -> R + Send + 'static,
     ) -> Result<R, BlockingPanicked> {
         let result = Arc::new(Mutex::new(None));
@@ -264,7 +286,7 @@ impl Core {
             let done = fenced_call(f);
             *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(done);
         };
-        self.finish(self.driver.clone().blocking(Box::new(work))).await;
+        self.finish(self.driver.clone().blocking(queue, Box::new(work))).await;
         let done = result.lock().unwrap_or_else(PoisonError::into_inner).take();
         done.expect("the pool says that it is done when it is")
     }

@@ -18,12 +18,13 @@ impl Core {
         dir: &Path,
         files: &[File],
     ) -> io::Result<()> {
-        let path = dir.to_owned();
-        let device = self.in_pool(move || Ok(fs::metadata(path)?.dev())).await?;
+        let steps = self.steps(dir);
+        let device = self.in_pool(dir, |dir| Ok(fs::metadata(dir)?.dev())).await?;
         self.sync_file_system(dir).await?;
         for file in files {
             if is_elsewhere(file, device)? {
                 file.sync().await?;
+                steps.note();
             }
         }
         Ok(())
@@ -35,8 +36,7 @@ impl Core {
         root: &Path,
         dirs: Vec<PathBuf>,
     ) -> io::Result<()> {
-        let path = root.to_owned();
-        for dir in self.in_pool(move || one_for_each_device(&path, dirs)).await? {
+        for dir in self.in_pool(root, move |root| one_for_each_device(root, dirs)).await? {
             self.sync_file_system(&dir).await?;
         }
         Ok(())

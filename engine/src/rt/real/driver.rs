@@ -4,7 +4,7 @@ use std::{fmt, rc::Rc, time::Duration};
 
 use glommio::TaskQueueHandle;
 
-use super::epoll;
+use super::{epoll, pool::Queue};
 use crate::rt::Timer;
 
 /// The kernel interface through which the cores do their I/O.
@@ -77,10 +77,11 @@ impl Driver {
     }
 
     /// Runs `work` on a thread where blocking is allowed. It must not panic.
-    pub(super) async fn blocking(self, work: Box<dyn FnOnce() + Send>) {
-        match self {
-            Self::IoUring => glommio::executor().spawn_blocking(work).await,
-            Self::Epoll(executor) => executor.blocking(work).await,
+    pub(super) async fn blocking(self, queue: Option<Queue>, work: Box<dyn FnOnce() + Send>) {
+        match (queue, self) {
+            (Some(queue), _) => queue.run(work).await,
+            (None, Self::IoUring) => glommio::executor().spawn_blocking(work).await,
+            (None, Self::Epoll(executor)) => executor.blocking(work).await,
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Files and directories of the real runtime. Contents go through glommio's `DmaFile` or a
-//! [`PooledFile`], and directory operations through the blocking pool.
+//! [`PooledFile`], and directory operations through the [threads](super::threads) of their log directory.
 //!
 //! glommio writes only whole buffers. A full buffer with a power-of-two size is written as it is.
 //! For any other, the part to write is copied into glommio's registered memory. That is cheap,
@@ -10,21 +10,31 @@ use std::{
     io::{self, Read as _, Write as _},
     os::{
         fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd},
-        unix::{ffi::OsStrExt as _, fs::MetadataExt as _},
+        unix::{
+            ffi::OsStrExt as _,
+            fs::{MetadataExt as _, OpenOptionsExt as _},
+        },
     },
     panic::AssertUnwindSafe,
     path::{Path, PathBuf},
+    pin::pin,
     rc::Rc,
+    time::Duration,
 };
 
 use cold::Sort;
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, future::select};
 use glommio::{
     GlommioError,
     io::{DmaBuffer, DmaFile, OpenOptions},
 };
 
-use super::{Core, driver::Driver, epoll::PooledFile};
+use super::{
+    Core,
+    driver::Driver,
+    epoll::PooledFile,
+    threads::{Jobs, Steps},
+};
 use crate::rt::{
     DMA_ALIGN, DirEntry, DmaBuf, OpenMode, Space, file::too_large, task::panic_message,
 };
@@ -47,12 +57,26 @@ impl Core {
         path: &Path,
         mode: OpenMode,
     ) -> io::Result<OpenFile> {
-        let (core, path) = (Rc::clone(self), path.to_owned());
+        self.open_by(path, path, mode).await
+    }
+
+    /// Opens the file `path` by its other name `name`.
+    async fn open_by(
+        self: &Rc<Self>,
+        path: &Path,
+        name: &Path,
+        mode: OpenMode,
+    ) -> io::Result<OpenFile> {
+        let (core, path, name) = (Rc::clone(self), path.to_owned(), name.to_owned());
         self.finish(async move {
             let handle = match &core.driver {
-                Driver::IoUring => Handle::IoUring(core.open_dma(&path, mode).await?),
+                Driver::IoUring => {
+                    core.disable_polling(&path, &name).await;
+                    Handle::IoUring(Self::open_dma(&name, mode).await?)
+                }
                 Driver::Epoll(executor) => {
-                    Handle::Epoll(PooledFile::open(executor, &path, mode).await?)
+                    let queue = core.queue(&path, Jobs::Descriptors);
+                    Handle::Epoll(PooledFile::open(executor, queue, &name, mode).await?)
                 }
             };
             Ok(OpenFile { core, handle, path })
@@ -60,8 +84,7 @@ impl Core {
         .await
     }
 
-    async fn open_dma(&self, path: &Path, mode: OpenMode) -> io::Result<DmaFile> {
-        self.disable_polling(path).await;
+    async fn open_dma(path: &Path, mode: OpenMode) -> io::Result<DmaFile> {
         let options = options(mode);
         // glommio accesses the path again after opening it, and panics if it is gone.
         let dma = AssertUnwindSafe(options.dma_open(path)).catch_unwind().await;
@@ -86,12 +109,10 @@ impl Core {
     /// glommio decides by the first file that it opens on a device whether the device supports
     /// polling, and decides wrongly if that file is empty. A core with other work never wants to
     /// poll. So the first file is one that cannot be read, which disables polling.
-    async fn disable_polling(&self, path: &Path) {
-        let parent = path.parent().filter(|p| !p.as_os_str().is_empty());
-        let parent = parent.unwrap_or(Path::new("."));
-        let real = fs::canonicalize(path).ok();
-        let dir = real.as_deref().and_then(Path::parent).unwrap_or(parent);
-        let Ok(device) = fs::metadata(real.as_deref().unwrap_or(dir)).map(|m| m.dev()) else {
+    async fn disable_polling(self: &Rc<Self>, path: &Path, name: &Path) {
+        // Looking up a name may wait for the disk.
+        let (queue, name) = (self.queue(path, Jobs::Descriptors), name.to_owned());
+        let Ok(Ok((device, dir))) = self.on_thread(Some(queue), move || locate(&name)).await else {
             return;
         };
         if self.probed().borrow().contains(&device) {
@@ -99,14 +120,14 @@ impl Core {
         }
         let mut write_only = OpenOptions::new();
         write_only.write(true);
-        let nameless = write_only.clone().tmpfile(true).dma_open(dir).await;
+        let nameless = write_only.clone().tmpfile(true).dma_open(&dir).await;
         let probed = match nameless {
             Ok(file) => file.close().await.is_ok(),
             // Not every file system supports unnamed temporary files.
             Err(_) => {
                 let name = dir.join(format!(".probe-{}-{}", std::process::id(), self.id()));
                 let named = write_only.create_new(true).dma_open(&name).await;
-                let removed = fs::remove_file(&name);
+                let removed = self.in_pool(path, move |_| fs::remove_file(name)).await;
                 named.is_ok() && removed.is_ok()
             }
         };
@@ -118,44 +139,51 @@ impl Core {
     }
 
     pub(in crate::rt) async fn create_dir_all(self: &Rc<Self>, path: &Path) -> io::Result<()> {
-        let path = path.to_owned();
-        self.in_pool(move || fs::create_dir_all(path)).await
+        self.in_pool(path, |path| fs::create_dir_all(path)).await
     }
 
     pub(in crate::rt) async fn rename(self: &Rc<Self>, from: &Path, to: &Path) -> io::Result<()> {
-        let (from, to) = (from.to_owned(), to.to_owned());
-        self.in_pool(move || fs::rename(from, to)).await
+        let to = to.to_owned();
+        self.in_pool(from, move |from| fs::rename(from, to)).await
     }
 
     pub(in crate::rt) async fn remove_file(self: &Rc<Self>, path: &Path) -> io::Result<()> {
-        let path = path.to_owned();
-        self.in_pool(move || fs::remove_file(path)).await
+        self.in_pool(path, |path| fs::remove_file(path)).await
     }
 
     pub(in crate::rt) async fn remove_dir_all(self: &Rc<Self>, path: &Path) -> io::Result<()> {
-        let path = path.to_owned();
-        self.in_pool(move || fs::remove_dir_all(path)).await
+        let steps = self.steps(path);
+        self.in_pool(path, move |path| remove_tree(path, &steps)).await
     }
 
     pub(in crate::rt) async fn list_dir(self: &Rc<Self>, path: &Path) -> io::Result<Vec<DirEntry>> {
-        let path = path.to_owned();
-        self.in_pool(move || list(&path)).await
+        let steps = self.steps(path);
+        self.in_pool(path, move |path| list(path, &steps)).await
     }
 
     pub(in crate::rt) async fn sync_dir(self: &Rc<Self>, path: &Path) -> io::Result<()> {
-        let path = path.to_owned();
-        self.in_pool(move || fs::File::open(path)?.sync_all()).await
+        self.in_pool(path, |path| fs::File::open(path)?.sync_all()).await
     }
 
     pub(in crate::rt) async fn sync_file_system(self: &Rc<Self>, dir: &Path) -> io::Result<()> {
-        let dir = dir.to_owned();
         // Open a new descriptor, so that syncfs reports the errors from now on.
-        self.in_pool(move || Ok(rustix::fs::syncfs(fs::File::open(dir)?)?)).await
+        let sync = self.in_pool(dir, |dir| Ok(rustix::fs::syncfs(fs::File::open(dir)?)?));
+        // It also writes the data of other programs, which can take minutes. That is no hang while small writes
+        // get through.
+        let steps = self.steps(dir);
+        let probe = async {
+            for _ in 0..PROBES_MAX {
+                self.driver.sleep(PROBE_INTERVAL).await;
+                drop(self.in_pool(dir, reach_disk).await);
+                steps.note();
+            }
+            std::future::pending().await
+        };
+        select(pin!(sync), pin!(probe)).await.factor_first().0
     }
 
     pub(in crate::rt) async fn exists(self: &Rc<Self>, path: &Path) -> io::Result<bool> {
-        let path = path.to_owned();
-        self.in_pool(move || path.try_exists()).await
+        self.in_pool(path, Path::try_exists).await
     }
 
     pub(in crate::rt) async fn read_file_then<R: Send + 'static>(
@@ -164,8 +192,7 @@ impl Core {
         len_max: usize,
         decode: impl FnOnce(Vec<u8>) -> R + Send + 'static,
     ) -> io::Result<R> {
-        let path = path.to_owned();
-        self.in_pool(move || read_whole(&path, len_max).map(decode)).await
+        self.in_pool(path, move |path| read_whole(path, len_max).map(decode)).await
     }
 
     pub(in crate::rt) async fn write_file(
@@ -173,8 +200,8 @@ impl Core {
         path: &Path,
         contents: &[u8],
     ) -> io::Result<()> {
-        let (path, contents) = (path.to_owned(), contents.to_owned());
-        self.in_pool(move || {
+        let contents = contents.to_owned();
+        self.in_pool(path, move |path| {
             let mut file = fs::File::create(path)?;
             file.write_all(&contents)?;
             file.sync_data()
@@ -183,16 +210,52 @@ impl Core {
     }
 
     pub(in crate::rt) async fn space(self: &Rc<Self>, path: &Path) -> io::Result<Space> {
-        let path = path.to_owned();
-        self.in_pool(move || space(&path)).await
+        self.in_pool(path, space).await
     }
 
+    pub(in crate::rt) async fn lock_file(self: &Rc<Self>, path: &Path) -> io::Result<fs::File> {
+        self.in_pool(path, lock_file).await
+    }
+
+    /// Calls `f` with `path`, on a thread of the log directory that holds it.
     pub(super) async fn in_pool<R: Send + 'static>(
         self: &Rc<Self>,
-        f: impl FnOnce() -> io::Result<R> + Send + 'static,
+        path: &Path,
+        f: impl FnOnce(&Path) -> io::Result<R> + Send + 'static,
     ) -> io::Result<R> {
-        self.blocking(f).await.unwrap_or_else(|panicked| Err(io::Error::other(panicked)))
+        let (queue, path) = (self.queue(path, Jobs::Blocking), path.to_owned());
+        let done = self.on_thread(Some(queue), move || f(&path)).await;
+        done.unwrap_or_else(|panicked| Err(io::Error::other(panicked)))
     }
+}
+
+/// The device of a file that may not exist yet, and the directory that really holds it.
+fn locate(path: &Path) -> io::Result<(u64, PathBuf)> {
+    let parent = path.parent().filter(|p| !p.as_os_str().is_empty());
+    let real = fs::canonicalize(path).ok();
+    let dir = real.as_deref().and_then(Path::parent).or(parent).unwrap_or(Path::new("."));
+    Ok((fs::metadata(real.as_deref().unwrap_or(dir))?.dev(), dir.to_owned()))
+}
+
+/// Returns only if the disk under `dir` responds. A sync with nothing to write may not reach the disk.
+fn reach_disk(dir: &Path) -> io::Result<()> {
+    match fs::File::options().write(true).custom_flags(libc::O_TMPFILE).open(dir) {
+        Ok(mut nameless) => nameless.write_all(&[0]).and_then(|()| nameless.sync_data()),
+        // Not every file system supports unnamed temporary files.
+        Err(_) => fs::File::open(dir)?.sync_all(),
+    }
+}
+
+/// Removes the files of a directory one by one, because a large partition can take minutes.
+fn remove_tree(path: &Path, steps: &Steps) -> io::Result<()> {
+    if fs::symlink_metadata(path)?.is_dir() {
+        for entry in fs::read_dir(path)?.flatten() {
+            // The call below removes directories, and reports the errors.
+            drop(fs::remove_file(entry.path()));
+            steps.note();
+        }
+    }
+    fs::remove_dir_all(path)
 }
 
 /// A lock on a file, created if need be.
@@ -336,15 +399,14 @@ impl OpenFile {
     /// another file by now.
     pub(in crate::rt) async fn write_through(&self) -> io::Result<Self> {
         let descriptor = PathBuf::from(format!("/proc/self/fd/{}", self.fd()));
-        let through = self.core.open(&descriptor, OpenMode::WriteThrough).await?;
-        Ok(Self { path: self.path.clone(), ..through })
+        self.core.open_by(&self.path, &descriptor, OpenMode::WriteThrough).await
     }
 
     /// Truncates through a duplicated descriptor, because glommio's pool would not notice if the
     /// file was closed meanwhile.
     pub(in crate::rt) async fn truncate(&self, len: u64) -> io::Result<()> {
         let fd = self.duplicate()?;
-        self.core.in_pool(move || fs::File::from(fd).set_len(len)).await
+        self.core.in_pool(&self.path, move |_| fs::File::from(fd).set_len(len)).await
     }
 
     pub(in crate::rt) fn len(&self) -> io::Result<u64> {
@@ -378,7 +440,7 @@ impl OpenFile {
     /// runs in the blocking pool.
     pub(in crate::rt) async fn close(self) -> io::Result<()> {
         let last = self.duplicate()?;
-        let Self { core, handle, .. } = self;
+        let Self { core, handle, path } = self;
         let pool = Rc::clone(&core);
         core.finish(async move {
             let closed = match handle {
@@ -388,7 +450,7 @@ impl OpenFile {
                     Ok(())
                 }
             };
-            pool.in_pool(move || close(last)).await.and(closed)
+            pool.in_pool(&path, move |_| close(last)).await.and(closed)
         })
         .await
     }
@@ -450,10 +512,11 @@ fn options(mode: OpenMode) -> OpenOptions {
     options
 }
 
-pub(super) fn list(path: &Path) -> io::Result<Vec<DirEntry>> {
+pub(super) fn list(path: &Path, steps: &Steps) -> io::Result<Vec<DirEntry>> {
     let mut entries = Vec::new();
     for entry in fs::read_dir(path)? {
         let entry = entry?;
+        steps.note();
         let metadata = match entry.metadata() {
             Ok(metadata) => metadata,
             // The entry was removed meanwhile.
@@ -502,3 +565,7 @@ fn close(fd: OwnedFd) -> io::Result<()> {
         _ => Err(io::Error::last_os_error()),
     }
 }
+
+/// How often a long sync of a file system checks that the disk responds, and for how long: ten minutes.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+const PROBES_MAX: usize = 1200;

@@ -20,9 +20,9 @@ impl Core {
         wanted: &'static [&'static str],
         len_max: usize,
     ) -> io::Result<DirFiles> {
-        let dir = dir.to_owned();
-        self.in_pool(move || {
-            let entries = list(&dir)?;
+        let steps = self.steps(dir);
+        self.in_pool(dir, move |dir| {
+            let entries = list(dir, &steps)?;
             let there = wanted.iter().filter(|&&name| entries.iter().any(|e| e.name == *name));
             let files = there.map(|&name| Ok((name, read_whole(&dir.join(name), len_max)?)));
             let files = files.collect::<io::Result<_>>()?;
@@ -36,9 +36,8 @@ impl Core {
         dir: &Path,
         files: Vec<(String, Vec<u8>)>,
     ) -> io::Result<()> {
-        let dir = dir.to_owned();
-        self.in_pool(move || {
-            fs::create_dir_all(&dir)?;
+        self.in_pool(dir, move |dir| {
+            fs::create_dir_all(dir)?;
             files.iter().try_for_each(|(name, contents)| fs::write(dir.join(name), contents))
         })
         .await
@@ -52,14 +51,15 @@ impl Core {
         if dirs.len() >= MANY && self.trusts_syncfs {
             return self.sync_file_systems(root, dirs).await;
         }
-        let root = root.to_owned();
-        self.in_pool(move || {
+        let steps = self.steps(root);
+        self.in_pool(root, move |root| {
             for dir in dirs {
-                let Some(entries) = if_there(list(&dir))? else { continue };
+                let Some(entries) = if_there(list(&dir, &steps))? else { continue };
                 let files = entries.iter().filter(|entry| !entry.is_dir);
                 for path in files.map(|entry| dir.join(&entry.name)).chain([dir.clone()]) {
                     if let Some(file) = if_there(fs::File::open(path))? {
                         file.sync_all()?;
+                        steps.note();
                     }
                 }
             }
@@ -84,28 +84,31 @@ impl Core {
         let renames: Vec<(PathBuf, PathBuf)> =
             files.iter().map(|(path, _)| (temporary(path), path.clone())).collect();
         let writes = files.into_iter().map(|(path, contents)| (temporary(&path), contents));
-        self.in_parts(writes.collect(), |(path, contents)| fs::write(path, contents)).await?;
+        self.in_parts(root, writes.collect(), |(path, contents)| fs::write(path, contents)).await?;
         // Sync the contents before renaming, so that a power loss cannot leave a name without its
         // data.
         self.sync_file_systems(root, dirs.clone()).await?;
-        self.in_parts(renames, |(from, to)| fs::rename(from, to)).await?;
+        self.in_parts(root, renames, |(from, to)| fs::rename(from, to)).await?;
         self.sync_file_systems(root, dirs).await
     }
 
-    /// Applies `work` to every item, spread over the threads of the blocking pool.
+    /// Applies `work` to every item, spread over the threads of the log directory.
     async fn in_parts<T: Send + 'static>(
         self: &Rc<Self>,
+        root: &Path,
         items: Vec<T>,
         work: fn(T) -> io::Result<()>,
     ) -> io::Result<()> {
         let mut items = items.into_iter();
-        let mut parts = Vec::new();
+        let (mut parts, steps) = (Vec::new(), self.steps(root));
         loop {
             let part: Vec<T> = items.by_ref().take(PART).collect();
             if part.is_empty() {
                 return try_join_all(parts).await.map(drop);
             }
-            parts.push(self.in_pool(move || part.into_iter().try_for_each(work)));
+            let steps = steps.clone();
+            let step = move |item| work(item).map(|()| steps.note());
+            parts.push(self.in_pool(root, move |_| part.into_iter().try_for_each(step)));
         }
     }
 }

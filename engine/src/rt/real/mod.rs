@@ -35,11 +35,13 @@ mod many;
 pub(super) mod net;
 mod op;
 mod pages;
+mod pool;
 mod resolver;
 mod socket;
 mod start;
 #[cfg(test)]
 mod tests;
+mod threads;
 
 // Links the shim between glommio and the kernel, to which the linker redirects glommio's calls.
 use odradek_ring as _;

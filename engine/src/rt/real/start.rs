@@ -20,6 +20,7 @@ use super::{
     core::{Common, fill_from_kernel},
     driver::{Backend, Driver},
     epoll,
+    threads::DirThreads,
 };
 use crate::{
     ids::CoreId,
@@ -120,6 +121,7 @@ impl Executors {
             epoch: std::time::Instant::now(),
             hash_seed: u64::from_le_bytes(seed),
             resolver: Arc::default(),
+            threads: Arc::new(DirThreads::new()),
         };
         let count = specs.len();
         let (exit, exits) = flume::bounded(count.max(1));

@@ -22,6 +22,7 @@ use crate::{
     rt::{
         BlockingPanicked, DmaBuf, HashState, Instant,
         dma::DmaPool,
+        hangs::Watch,
         names::Names,
         rng::Rng,
         task::{Witness, fenced_call},
@@ -38,6 +39,7 @@ pub(in crate::rt) struct Core {
     rng: RefCell<Rng>,
     pub(super) pool: DmaPool,
     disks: Disks,
+    pub(in crate::rt) watch: Watch,
 }
 
 /// A timer of the simulated clock.
@@ -63,6 +65,7 @@ impl Core {
             rng: RefCell::new(shared.sched.random(Rng::fork)),
             pool: DmaPool::new(POOL_IDLE_BYTES_MAX),
             disks,
+            watch: Watch::default(),
         }
     }
 

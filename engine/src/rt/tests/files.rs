@@ -340,10 +340,10 @@ behaviours! {
 
     async fn a_lock_has_one_holder(rt: Rt, dir: PathBuf) {
         let path = dir.join(".lock");
-        let lock = rt.lock_file(&path).unwrap();
-        assert_eq!(kind(rt.lock_file(&path)), io::ErrorKind::WouldBlock);
+        let lock = rt.lock_file(&path).await.unwrap();
+        assert_eq!(kind(rt.lock_file(&path).await), io::ErrorKind::WouldBlock);
         drop(lock);
-        let _lock = rt.lock_file(&path).unwrap();
+        let _lock = rt.lock_file(&path).await.unwrap();
     }
 
     async fn free_space_is_reported(rt: Rt, dir: PathBuf) {

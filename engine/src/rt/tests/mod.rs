@@ -11,6 +11,7 @@ use super::{
 };
 
 mod files;
+mod hangs;
 mod meshes;
 mod streams;
 mod tasks;

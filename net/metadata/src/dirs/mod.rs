@@ -369,7 +369,7 @@ impl Root {
             path: path.clone(),
             message: error.to_string(),
         })?;
-        self.lock = Some(DirContents::lock(rt, path)?);
+        self.lock = Some(DirContents::lock(rt, path).await?);
         if DirContents::inspect_for(rt, path, self.usage).await? != self.state {
             let path = path.display();
             return Err(BootError::Mismatch(format!(

@@ -19,9 +19,9 @@ use slab::Slab;
 
 use super::{
     poller::{Notifier, Poller, Wait},
-    pool::Pools,
     timer::{Timer, Timers},
 };
+use crate::rt::real::pool::Pools;
 
 /// One core's executor.
 pub(in crate::rt::real) struct Executor {

@@ -20,10 +20,8 @@ use rustix::{
     io::{Errno, retry_on_intr},
 };
 
-use super::{
-    Executor,
-    pool::{Calls, Pool},
-};
+use super::Executor;
+use crate::rt::real::pool::{Calls, Pool, Queue};
 use crate::rt::{DmaBuf, OpenMode};
 
 pub(in crate::rt::real) struct PooledFile {
@@ -31,7 +29,7 @@ pub(in crate::rt::real) struct PooledFile {
     file: Option<Arc<fs::File>>,
     reads: Arc<Pool>,
     writes: Arc<Pool>,
-    descriptors: Arc<Pool>,
+    descriptors: Queue,
 }
 
 /// Bytes of a buffer that stays on its core while a pool's thread uses them.
@@ -49,10 +47,11 @@ impl Bytes {
 impl PooledFile {
     pub(in crate::rt::real) async fn open(
         executor: &Executor,
+        descriptors: Queue,
         path: &Path,
         mode: OpenMode,
     ) -> io::Result<Self> {
-        let (path, descriptors) = (path.to_owned(), Arc::clone(&executor.pools.descriptors));
+        let path = path.to_owned();
         let (file, device) = descriptors.run(move || open_direct(&path, mode)).await?;
         let writes =
             if mode == OpenMode::WriteThrough { Calls::DurableWrites } else { Calls::Writes };

@@ -7,7 +7,6 @@
 mod executor;
 mod file;
 mod poller;
-mod pool;
 mod socket;
 mod timer;
 

@@ -75,7 +75,10 @@ fn a_crash_drops_every_task_and_restart_finds_the_disk() {
                 rt.sync_dir(path("/")).await.unwrap();
                 rt.replace_file(path("/d/kept"), b"yes").await.unwrap();
             }
-            let _lock = (rt.core() == CORE).then(|| rt.lock_file(path("/d/lock")).unwrap());
+            let _lock = match rt.core() == CORE {
+                true => Some(rt.lock_file(path("/d/lock")).await.unwrap()),
+                false => None,
+            };
             let own = rt.clone();
             rt.spawn("waits", async move { own.sleep(MINUTE * 1000).await }).await.unwrap();
         });
@@ -89,7 +92,7 @@ fn a_crash_drops_every_task_and_restart_finds_the_disk() {
     assert_eq!(world.tasks(), 0);
     world.restart(node);
     let kept = on_node(&world, node, |rt| async move {
-        let _lock = rt.lock_file(path("/d/lock")).unwrap();
+        let _lock = rt.lock_file(path("/d/lock")).await.unwrap();
         rt.read_file(path("/d/kept"), 10).await.unwrap()
     });
     assert_eq!(kept, b"yes");

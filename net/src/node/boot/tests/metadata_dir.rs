@@ -58,7 +58,7 @@ fn it_holds_the_metadata_and_no_partitions() {
         assert!(has(SEGMENT) && has("/meta/meta.properties") && has("/meta/bootstrap.checkpoint"));
         assert!((0..4).all(|it| has(&format!("{data}/t-{it}"))));
         assert!(!has(&format!("{data}/__cluster_metadata-0")));
-        assert!(node.on_node(async |rt| rt.lock_file(Path::new("/meta/.lock")).is_err()));
+        assert!(node.on_node(async |rt| rt.lock_file(Path::new("/meta/.lock")).await.is_err()));
     }
 }
 

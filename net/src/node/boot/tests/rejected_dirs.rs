@@ -120,7 +120,7 @@ rejected! {
         put(&rt, "/data/odradek-core-7.journal", &[0xff; 16_384]).await;
     } &["odradek-core-7.journal", "damaged"];
     a_directory_locked_by_another_process: TWO, USED, |rt| {
-        rt.lock_file(Path::new("/data/.lock")).expect("free")
+        rt.lock_file(Path::new("/data/.lock")).await.expect("free")
     } &["/data"];
     two_metadata_logs: TWO, USED, |rt| {
         let ours = read(&rt, META).await;

@@ -1,4 +1,4 @@
-//! The threads that make a core's blocking calls. They start on demand, and all but one of a pool end
+//! Threads that make blocking calls for the cores. They start on demand, and all but one of a pool end
 //! when idle.
 
 use std::{
@@ -12,13 +12,11 @@ use std::{
 use async_task::{Runnable, Task};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-/// One core's pools. They are separate so that a slow disk, or a sync of a whole file system, does not
+/// One core's pools on epoll. They are separate so that a slow disk, or a sync of a whole file system, does not
 /// hold up the writes to another disk.
 pub(super) struct Pools {
-    /// For [`crate::rt::Rt::blocking`] and directories.
+    /// For [`crate::rt::Rt::blocking`].
     pub(super) blocking: Arc<Pool>,
-    /// For opening and closing files. In one queue, opens cannot overtake closes and use up the descriptors.
-    pub(super) descriptors: Arc<Pool>,
     devices: RefCell<BTreeMap<(u64, Calls), Arc<Pool>>>,
 }
 
@@ -39,10 +37,21 @@ pub(super) struct Pool {
     has_job: Condvar,
 }
 
+/// One core's queue in a pool that several share. The queues take turns, so that the backlog of one core
+/// does not look like a hang to another.
+pub(super) struct Queue {
+    pool: Arc<Pool>,
+    index: usize,
+}
+
 #[derive(Default)]
 struct State {
-    /// Each job belongs to a waiting task or an open file, so their limits bound this queue.
-    jobs: VecDeque<Runnable>,
+    /// Each job belongs to a waiting task or an open file, so their limits bound these queues.
+    queues: Vec<VecDeque<Runnable>>,
+    /// The jobs in all queues.
+    jobs: usize,
+    /// The queue whose turn is next.
+    turn: usize,
     threads: usize,
     /// The threads that wait for a job.
     idle: usize,
@@ -51,11 +60,7 @@ struct State {
 impl Pools {
     pub(super) fn new() -> Self {
         let cpus = sched_getaffinity(None).ok();
-        Self {
-            blocking: Pool::new(BLOCKING_THREADS, cpus),
-            descriptors: Pool::new(DESCRIPTOR_THREADS, cpus),
-            devices: RefCell::default(),
-        }
+        Self { blocking: Pool::new(BLOCKING_THREADS, cpus), devices: RefCell::default() }
     }
 
     pub(super) fn of_device(&self, device: u64, calls: Calls) -> Arc<Pool> {
@@ -64,8 +69,39 @@ impl Pools {
     }
 }
 
+impl Queue {
+    pub(super) fn new(pool: Arc<Pool>, index: usize) -> Self {
+        Self { pool, index }
+    }
+
+    /// As [`Pool::run`].
+    pub(super) fn run<R: Send + 'static>(
+        &self,
+        call: impl FnOnce() -> R + Send + 'static,
+    ) -> Task<R> {
+        self.pool.run_in(self.index, call)
+    }
+}
+
+impl State {
+    fn push(&mut self, queue: usize, job: Runnable) {
+        if self.queues.len() <= queue {
+            self.queues.resize_with(queue + 1, VecDeque::new);
+        }
+        self.queues[queue].push_back(job);
+        self.jobs += 1;
+    }
+
+    fn pop(&mut self) -> Option<Runnable> {
+        let mut in_turn = (self.turn..self.queues.len()).chain(0..self.turn);
+        let queue = in_turn.find(|queue| !self.queues[*queue].is_empty())?;
+        (self.turn, self.jobs) = (queue + 1, self.jobs - 1);
+        self.queues[queue].pop_front()
+    }
+}
+
 impl Pool {
-    fn new(threads_max: usize, cpus: Option<CpuSet>) -> Arc<Self> {
+    pub(super) fn new(threads_max: usize, cpus: Option<CpuSet>) -> Arc<Self> {
         let pool =
             Arc::new(Self { threads_max, cpus, state: Mutex::default(), has_job: Condvar::new() });
         // Start one thread now, before a burst in another pool can use up a container's limit.
@@ -86,15 +122,23 @@ impl Pool {
         self: &Arc<Self>,
         call: impl FnOnce() -> R + Send + 'static,
     ) -> Task<R> {
+        self.run_in(0, call)
+    }
+
+    fn run_in<R: Send + 'static>(
+        self: &Arc<Self>,
+        queue: usize,
+        call: impl FnOnce() -> R + Send + 'static,
+    ) -> Task<R> {
         // The future ends at its first poll, so it is never scheduled again.
         let (job, task) = async_task::spawn(async move { call() }, drop::<Runnable>);
-        self.submit(job);
+        self.submit(queue, job);
         task
     }
 
-    fn submit(self: &Arc<Self>, job: Runnable) {
+    fn submit(self: &Arc<Self>, queue: usize, job: Runnable) {
         let mut state = self.state();
-        if state.jobs.len() >= state.idle {
+        if state.jobs >= state.idle {
             self.grow(&mut state);
         }
         if state.threads == 0 {
@@ -103,8 +147,8 @@ impl Pool {
             job.run();
             return;
         }
-        state.jobs.push_back(job);
-        let needs_wake_up = state.jobs.len() <= state.idle;
+        state.push(queue, job);
+        let needs_wake_up = state.jobs <= state.idle;
         drop(state);
         if needs_wake_up {
             self.has_job.notify_one();
@@ -126,14 +170,14 @@ impl Pool {
         let mut state = self.state();
         state.idle += 1;
         loop {
-            let waited = self.has_job.wait_timeout_while(state, IDLE_MAX, |it| it.jobs.is_empty());
+            let waited = self.has_job.wait_timeout_while(state, IDLE_MAX, |it| it.jobs == 0);
             (state, _) = waited.unwrap_or_else(PoisonError::into_inner);
-            if !state.jobs.is_empty() || state.threads > 1 {
+            if state.jobs > 0 || state.threads > 1 {
                 break;
             }
         }
         state.idle -= 1;
-        let job = state.jobs.pop_front();
+        let job = state.pop();
         state.threads -= usize::from(job.is_none());
         job
     }
@@ -145,8 +189,6 @@ impl Pool {
 
 /// As many as glommio's pool has.
 const BLOCKING_THREADS: usize = 2;
-
-const DESCRIPTOR_THREADS: usize = 16;
 
 /// The calls of one kind that a core can have in flight on one device.
 const DEVICE_THREADS: usize = 16;
@@ -178,6 +220,19 @@ mod tests {
         assert_eq!(next_report(), "other");
         drop(hang);
         (0..DEVICE_THREADS).for_each(|_| assert_eq!(next_report(), "begun"));
+    }
+
+    #[test]
+    fn the_queues_of_a_pool_take_turns() {
+        let (pool, (release, released)) = (Pool::new(1, None), mpsc::channel::<()>());
+        let (report, reports) = mpsc::channel();
+        pool.run(move || released.recv()).detach();
+        for core in [0, 0, 0, 1] {
+            let report = report.clone();
+            Queue::new(Arc::clone(&pool), core).run(move || report.send(core)).detach();
+        }
+        drop((release, report));
+        assert_eq!(reports.iter().collect::<Vec<_>>(), [1, 0, 0, 0]);
     }
 
     #[test]
