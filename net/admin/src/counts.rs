@@ -138,6 +138,8 @@ pub struct Standing {
     pub lacks_controller: bool,
     /// Committed metadata records that this node has not applied, if it is more than a moment behind.
     pub metadata_behind: i64,
+    /// Why the metadata cannot change on this node until it is restarted.
+    pub log_failure: Option<String>,
     pub vote: Vote,
     /// The voters that respond. A health report has them only while there is no active controller.
     pub reach: Option<Reach>,

@@ -7,12 +7,18 @@ use replication::image::{ConfigResource, Topic, directory};
 use super::{Phase, Report};
 use crate::counts::Vote;
 
-/// Reasons to restart the process: cores that do not respond. Nothing else counts, because a
-/// supervisor kills a process that fails the liveness check.
+/// Reasons to restart the process: cores that do not respond, and a metadata log that has failed. Nothing
+/// else counts, because a supervisor kills a process that fails the liveness check.
 #[must_use]
 pub fn missing_for_life(report: &Report) -> Vec<String> {
     let silent = report.cores.iter().enumerate().filter(|(_, shot)| shot.is_none());
-    silent.map(|(core, _)| format!("core {core} does not answer")).collect()
+    let failure = report.standing.log_failure.iter().map(|why| {
+        format!(
+            "the metadata log has failed, so restart the node: {}",
+            why.replace(char::is_control, " ")
+        )
+    });
+    silent.map(|(core, _)| format!("core {core} does not answer")).chain(failure).collect()
 }
 
 /// Reasons why the node is not ready, a line each.

@@ -157,6 +157,7 @@ fn a_controller_is_ready_once_it_serves_and_caught_up_once_it_can_vote() {
         is_controller_only: true,
         lacks_controller: true,
         metadata_behind: 7,
+        log_failure: None,
         vote: Vote::Lost,
         reach: Some(Reach { voters: 3, unreachable }),
     };

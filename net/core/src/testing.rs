@@ -52,7 +52,7 @@ pub fn bare_node(cores: usize, settings: &[&str], apis: &'static [ApiKey]) -> Ar
         loggers: None,
         dirs: Vec::new(),
         metadata_dir: None,
-        separate_metadata_dir: None,
+        other_dirs: Default::default(),
         to_brokers: Arc::default(),
         to_controllers: Arc::default(),
         past: Default::default(),

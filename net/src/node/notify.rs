@@ -98,7 +98,7 @@ fn run(
 /// What matters here of a report.
 struct Health {
     phase: Phase,
-    all_cores_respond: bool,
+    is_alive: bool,
     missing: Option<String>,
 }
 
@@ -106,7 +106,7 @@ impl Health {
     fn of(report: &Report) -> Self {
         Self {
             phase: report.phase,
-            all_cores_respond: health::missing_for_life(report).is_empty(),
+            is_alive: health::missing_for_life(report).is_empty(),
             missing: health::missing_to_catch_up(report).into_iter().next(),
         }
     }
@@ -134,7 +134,7 @@ impl State {
 
     /// The lines to send now. `fresh` is a report that has arrived since the last call.
     fn message(&mut self, fresh: Option<Health>) -> String {
-        let is_alive = fresh.as_ref().is_some_and(|it| it.all_cores_respond);
+        let is_alive = fresh.as_ref().is_some_and(|it| it.is_alive);
         if fresh.as_ref().is_some_and(|it| it.phase == Phase::Stopping) {
             self.stage = self.stage.max(Stage::Stopping);
         }
@@ -211,8 +211,8 @@ const STATUS_CHARS_MAX: usize = 500;
 mod tests {
     use super::*;
 
-    fn health(phase: Phase, all_cores_respond: bool) -> Option<Health> {
-        Some(Health { phase, all_cores_respond, missing: Some("no\n controller".to_owned()) })
+    fn health(phase: Phase, is_alive: bool) -> Option<Health> {
+        Some(Health { phase, is_alive, missing: Some("no\n controller".to_owned()) })
     }
 
     #[test]

@@ -31,7 +31,7 @@ impl Broker {
         dirs: &Dirs,
         removed: &Removed,
     ) -> Result<(), BootError> {
-        if dirs.has_offline {
+        if !dirs.offline.is_empty() {
             self.homes.borrow_mut().fail_unlisted();
         }
         let (core, id) = (&self.core, self.core.node.id);
@@ -172,7 +172,7 @@ impl Broker {
 
     async fn previous_epoch(&self, dirs: &Dirs) -> i64 {
         // An offline directory may have lost records, so claim no clean shutdown.
-        if dirs.has_offline {
+        if !dirs.offline.is_empty() {
             return -1;
         }
         let image = self.replica.image();

@@ -56,8 +56,7 @@ pub struct Node {
     pub dirs: Vec<Arc<DirContents>>,
     /// Index of the directory with the metadata log; `None` if that is not one of `log.dirs`.
     pub metadata_dir: Option<usize>,
-    /// The metadata log's directory, if it is not one of `log.dirs`.
-    pub separate_metadata_dir: Option<Arc<DirContents>>,
+    pub other_dirs: OtherDirs,
     /// The security settings for connections to other brokers, and to controllers.
     pub to_brokers: Arc<Outgoing>,
     pub to_controllers: Arc<Outgoing>,
@@ -65,6 +64,15 @@ pub struct Node {
     /// Which other brokers are known to be alive.
     pub probes: Probes,
     pub past: Past,
+}
+
+/// The directories that are not in [`Node::dirs`].
+#[derive(Debug, Default)]
+pub struct OtherDirs {
+    /// The metadata log's directory, if it is not one of `log.dirs`.
+    pub metadata: Option<Arc<DirContents>>,
+    /// The paths of the log directories that could not be used at the start, each with its error.
+    pub offline: Vec<(String, Arc<str>)>,
 }
 
 /// What the node remembers for DescribeFacts. It is lost when the node stops.

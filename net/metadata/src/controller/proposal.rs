@@ -185,21 +185,22 @@ impl ActiveController {
     async fn restart(&self, reason: &str) {
         *self.state.borrow_mut() = None;
         if self.replica.has_failed() {
-            logging::error!("the metadata can't be changed until a restart: {reason}");
-            return;
+            return self.halt(reason);
         }
         logging::warn!("a change of the metadata failed: {reason}");
         let first = match self.activate(&[]) {
             Ok(first) => first,
-            Err(error) => {
-                logging::error!("the metadata can't be changed until a restart: {error}");
-                return;
-            }
+            Err(error) => return self.halt(&error.to_string()),
         };
-        if let Err(reason) = self.write(first).await {
-            logging::error!("the metadata can't be changed until a restart: {reason}");
-            *self.state.borrow_mut() = None;
+        if let Err(error) = self.write(first).await {
+            self.halt(&error.to_string());
         }
+    }
+
+    fn halt(&self, reason: &str) {
+        logging::error!("the metadata can't be changed until a restart: {reason}");
+        *self.state.borrow_mut() = None;
+        self.replica.halt(reason);
     }
 }
 

@@ -40,8 +40,9 @@ pub struct Dirs {
     pub contents: Vec<Arc<DirContents>>,
     /// The directory that holds the metadata log, or will. It is one of `contents`, unless it is separate.
     metadata: Arc<DirContents>,
-    /// Whether a directory of `log.dirs` is offline. Partitions that are in none of the others may be there.
-    pub has_offline: bool,
+    /// The directories of `log.dirs` that are offline, each with its error. Partitions that are in none of
+    /// the others may be there.
+    pub offline: Vec<(String, Arc<str>)>,
     _locks: Vec<FileLock>,
 }
 
@@ -281,7 +282,7 @@ impl Found {
             cluster_id,
             contents,
             metadata: metadata.expect("its errors end the start"),
-            has_offline: offline.report(),
+            offline: offline.report(),
             _locks: locks,
         })
     }

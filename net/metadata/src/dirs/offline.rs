@@ -5,6 +5,7 @@
 //! release is the operator's mistake, and stops the start.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use engine::error::DirError;
 
@@ -41,8 +42,8 @@ impl Offline {
         self.0.iter().find(|(failed, _)| failed == path).map_or(Ok(()), |(_, it)| Err(it.clone()))
     }
 
-    /// Logs each directory, and returns whether there is any.
-    pub(super) fn report(&self) -> bool {
+    /// Logs each directory, and returns its path and error as text.
+    pub(super) fn report(&self) -> Vec<(String, Arc<str>)> {
         for (path, error) in &self.0 {
             tracing::error!(
                 target: "net::node::boot::offline",
@@ -51,6 +52,9 @@ impl Offline {
                 path.display()
             );
         }
-        !self.0.is_empty()
+        self.0
+            .iter()
+            .map(|(path, error)| (path.display().to_string(), error.to_string().into()))
+            .collect()
     }
 }

@@ -57,8 +57,10 @@ impl MetadataReplica {
         let applied = core.with_image(|image| image.provenance());
         let is_old = core.rt.wall_ms().saturating_sub(applied.timestamp_ms) > STALE_MS;
         let committed = self.follower_state.committed.get().max(self.applied.get().0);
-        let lacks_controller = !self.has_controller();
+        let log_failure = self.log_failure();
+        let lacks_controller = log_failure.is_some() || !self.has_controller();
         Standing {
+            log_failure,
             is_controller_only: !roles.broker,
             lacks_controller,
             metadata_behind: if is_old { (committed - applied.end.0).max(0) } else { 0 },

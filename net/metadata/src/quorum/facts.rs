@@ -25,6 +25,7 @@ impl MetadataReplica {
             epoch: quorum.epoch().0,
             directory: quorum.directory(),
             is_barred: quorum.is_blank(),
+            log_failure: self.log_failure(),
             ..QuorumFacts::default()
         };
         if let Some(led) = quorum.describe(now_ms) {

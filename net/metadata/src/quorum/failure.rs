@@ -4,12 +4,32 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use engine::error::LogError;
 use replication::quorum::{Effect, Event};
 
 use super::MetadataReplica;
 use super::follow::FollowError;
 
 impl MetadataReplica {
+    /// Why the metadata cannot change on this node until it is restarted. The only voter keeps serving its
+    /// partitions meanwhile, and fails its health check. Any other node stops.
+    pub(super) fn log_failure(&self) -> Option<String> {
+        match self.log.partition().failure() {
+            Some(LogError::Failed { reason, .. }) => Some(reason.to_string()),
+            _ => self.log.halted.get().cloned(),
+        }
+    }
+
+    /// Records that the only controller makes no more changes.
+    pub(crate) fn halt(&self, reason: &str) {
+        self.log.halted.get_or_init(|| reason.to_owned());
+    }
+
+    /// Fails the log, because its directory has failed.
+    pub fn fail_log(&self, reason: &str) {
+        self.log.partition().fail(reason);
+    }
+
     /// Stops this node because a change of the quorum's state could not be written to disk, or the log
     /// accepts no more records. It resigns first, because its broker may need another controller for its
     /// controlled shutdown.

@@ -3,7 +3,7 @@
 //! It is an ordinary partition on core 0, in `metadata.log.dir` or the log directory that
 //! already holds it. Kafka's other files lie beside its segments: see [`MetaFiles`].
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -39,6 +39,8 @@ pub(crate) struct MetaLog {
     /// If startup found damage in the log below a snapshot: that snapshot's end offset. The log is intact
     /// from there on.
     pub(super) intact_from: Offset,
+    /// Why the only controller has stopped appending for good, although the log itself works.
+    pub(super) halted: OnceCell<String>,
 }
 
 impl MetaLog {
@@ -53,8 +55,17 @@ impl MetaLog {
         partition.become_follower(FollowerSpec { epoch: LeaderEpoch::NONE });
         let wanted_start = Cell::new(partition.offsets().log_start);
         let (base_epoch, synced_end) = (Cell::new(LeaderEpoch(0)), synced_end.map(Mutex::new));
-        let intact_from = Offset::ZERO;
-        Self { files, reserve, partition, synced_end, wanted_start, base_epoch, intact_from }
+        let (intact_from, halted) = (Offset::ZERO, OnceCell::new());
+        Self {
+            files,
+            reserve,
+            partition,
+            synced_end,
+            wanted_start,
+            base_epoch,
+            intact_from,
+            halted,
+        }
     }
 
     /// Lowers the recorded synced offset to `end`. Must be called before the log is truncated to `end`.

@@ -348,6 +348,7 @@ pub(super) fn problems(survey: &Survey, nodes: &[Node], quorum: &Quorum) -> Vec<
         problems.push(no_controller(quorum));
     }
     for (node, registered) in nodes.iter().zip(&survey.cluster.nodes) {
+        problems.extend(failed_log(survey, quorum, node.id));
         problems.extend(node_problem(survey, node, registered));
     }
     let (voters, is_whole) = (quorum.voters.len(), quorum.voting.len() == quorum.voters.len());
@@ -408,6 +409,20 @@ fn no_controller(quorum: &Quorum) -> Problem {
         ),
     };
     Level::Failing.problem("no-controller", text, fix)
+}
+
+fn failed_log(survey: &Survey, quorum: &Quorum, id: i32) -> Option<Problem> {
+    let why = survey.facts(id)?.quorum.log_failure.as_ref()?;
+    let (level, effect) = match quorum.leader == Some(id) || quorum.voters == [id] {
+        true => (Level::Failing, ", so the metadata cannot change"),
+        false => (Level::AtRisk, ""),
+    };
+    let text = format!("the metadata log of node {id} has failed{effect}: {why}");
+    Some(level.problem(
+        "metadata-log-failed",
+        text,
+        format!("fix that cause, and restart node {id}"),
+    ))
 }
 
 fn node_problem(survey: &Survey, node: &Node, registered: &RegisteredNode) -> Option<Problem> {

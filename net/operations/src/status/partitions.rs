@@ -80,13 +80,15 @@ pub(super) fn assess(survey: &Survey, nodes: &[Node]) -> (Counts, Vec<Problem>) 
         let mut note = |kind, missing| {
             causes.entry(Cause { kind, internal, missing }).or_default().add(topic);
         };
-        let live = live_isr(nodes, partition);
+        let is_unusable = |id: &i32| is_unusable(survey, topic, partition, *id);
+        let mut live = live_isr(nodes, partition);
+        live.retain(|id| !is_unusable(id));
         let wanted = partition.replicas.len().saturating_sub(partition.adding.len());
         counts.all += 1;
         counts.moving +=
             usize::from(!partition.adding.is_empty() || !partition.removing.is_empty());
         counts.single_copy += usize::from(wanted == 1);
-        let (kind, number) = if !is_led(nodes, partition) {
+        let (kind, number) = if !is_led(nodes, partition) || is_unusable(&partition.leader) {
             (Kind::Offline(successor(nodes, partition, &live)), &mut counts.offline)
         } else if live.len() < min_isr(topic, partition).min(wanted) {
             (Kind::UnderMinIsr, &mut counts.under_min_isr)
@@ -102,8 +104,10 @@ pub(super) fn assess(survey: &Survey, nodes: &[Node]) -> (Counts, Vec<Problem>) 
         };
         *number += 1;
         let missing = missing(nodes, partition, &live);
-        let reason = |id| {
-            follower(survey, topic, partition, id).map(|it| cause_of(survey, topic, partition, it))
+        let reason = |id| match is_unusable(&id) {
+            true => Some(UNUSABLE),
+            false => follower(survey, topic, partition, id)
+                .map(|it| cause_of(survey, topic, partition, it)),
         };
         let serves = |id: &i32| find(nodes, *id).is_some_and(|it| it.state.serves());
         note(kind, missing.map(|id| (id, Some(id).filter(serves).and_then(reason))));
@@ -118,11 +122,20 @@ pub(super) fn assess(survey: &Survey, nodes: &[Node]) -> (Counts, Vec<Problem>) 
     (counts, problems.collect())
 }
 
+/// Whether the broker is the leader, but reports that its replica does not serve. The only replica of a
+/// partition stays its leader.
+fn is_unusable(survey: &Survey, topic: &TopicFacts, partition: &PartitionFacts, id: i32) -> bool {
+    let own = || survey.facts(id)?.replica(&topic.name, partition.index);
+    partition.leader == id && own().is_some_and(|it| it.error.is_some() && !it.is_leader)
+}
+
 fn successor(nodes: &[Node], partition: &PartitionFacts, live: &[i32]) -> Successor {
     let serves = |id: &i32| find(nodes, *id).is_some_and(|it| it.state.serves());
     match live {
         [_, ..] => Successor::InSync,
-        [] if partition.replicas.iter().any(serves) => Successor::OutOfSync,
+        [] if partition.replicas.iter().any(|id| serves(id) && *id != partition.leader) => {
+            Successor::OutOfSync
+        }
         [] => Successor::None,
     }
 }
@@ -188,6 +201,7 @@ fn problem(
             let absent = cause.missing.map(|(id, _)| id);
             let absent = absent.filter(|id| find(nodes, *id).is_none_or(|it| !it.state.serves()));
             let first = match absent {
+                None if matches!(cause.missing, Some((_, Some(UNUSABLE)))) => fix,
                 None => "see the controller's log".to_owned(),
                 Some(id) if find(nodes, id).is_some_and(|it| it.remedy == Remedy::Rejoin) => fix,
                 Some(id) => format!("start broker {id}"),
@@ -244,6 +258,10 @@ fn lack(survey: &Survey, nodes: &[Node], (id, reason): (i32, Option<i8>)) -> (St
             "is catching up under a throttle".to_owned(),
             "odradek status --wait; to lift the throttle and end all moves: odradek move cancel"
                 .into(),
+        ),
+        (_, Some(UNUSABLE)) => (
+            "runs, but cannot use its replica".to_owned(),
+            format!("fix what the log of broker {id} reports, and restart it"),
         ),
         (_, Some(TIER_FAILS)) => room_to_make(survey, id).map_or_else(
             || ("waits for tiered storage".to_owned(), "odradek tier status".to_owned()),
@@ -336,8 +354,9 @@ fn name_of(code: i8) -> &'static str {
     }
 }
 
-/// A cause that no leader sends.
+/// Causes that no leader sends.
 const TIER_FAILS: i8 = i8::MIN;
+const UNUSABLE: i8 = i8::MIN + 1;
 
 /// The internal topics, and whose state they hold.
 const INTERNAL: [(&str, &str); 3] = [

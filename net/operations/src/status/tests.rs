@@ -323,6 +323,32 @@ fn a_disk_that_fills_within_an_hour_is_a_risk_once_that_is_measured() {
 }
 
 #[test]
+fn a_partition_whose_only_replica_cannot_serve_is_offline() {
+    let mut survey = cluster(1);
+    add_topic(&mut survey, "orders", 1, &[&[1], &[1]]);
+    // A damaged replica keeps leading, and serves what it can.
+    for (is_leader, offline, verdict) in [(true, 0, "at risk"), (false, 1, "failing")] {
+        let error = Some("Input/output error".to_owned());
+        led(&mut survey, ReplicaFacts { error, is_leader, ..Default::default() });
+        let status = judge(&survey);
+        assert_eq!((status.counts.offline, status.verdict()), (offline, verdict));
+    }
+    let Problem { text, fix, .. } = &judge(&survey).problems[0];
+    assert!(text.ends_with("offline without broker 1, which runs, but cannot use its replica"));
+    assert_eq!(fix, "fix what the log of broker 1 reports, and restart it");
+}
+
+#[test]
+fn a_failed_metadata_log_is_never_well() {
+    for (nodes, id, verdict) in [(1, 1, "failing"), (3, 1, "failing"), (3, 2, "at risk")] {
+        let mut survey = cluster(nodes);
+        facts_of(&mut survey, id).quorum.log_failure = Some("Input/output error".to_owned());
+        let status = judge(&survey);
+        assert_eq!((status.verdict(), kinds(&status)), (verdict, vec!["metadata-log-failed"]));
+    }
+}
+
+#[test]
 fn no_broker_may_stop_while_topics_are_hidden() {
     let mut survey = healthy();
     for hidden in [1, -1] {

@@ -124,6 +124,7 @@ fn failed_replicas(survey: &Survey, facts: &Facts) -> Option<Problem> {
             false => "free space on that disk, and the broker retries",
         },
         _ if text.contains("odradek.tier.url") => super::tier::ADD_STORE,
+        _ if text.contains("stopped serving") => "check that disk, and restart the broker",
         true => "a replica is copied again from its leader, so fix the offline partitions first",
         false => "odradek scrub",
     };

@@ -15,7 +15,7 @@ use crate::api;
 use crate::controller::check;
 use crate::core::busyness::Busyness;
 use crate::core::certificates::Outgoing;
-use crate::core::node::{Listening, Node};
+use crate::core::node::{Listening, Node, OtherDirs};
 use crate::dirs::{Dirs, Found, Workers, controllers, metadata};
 use crate::quorum::replay::{Checked, Replayed};
 
@@ -53,7 +53,10 @@ pub(super) async fn prepare(
         loggers: purpose.loggers(),
         dirs: dirs.contents.clone(),
         metadata_dir: dirs.metadata_index(),
-        separate_metadata_dir: dirs.all().nth(dirs.contents.len()).cloned(),
+        other_dirs: OtherDirs {
+            metadata: dirs.all().nth(dirs.contents.len()).cloned(),
+            offline: dirs.offline.clone(),
+        },
         to_brokers,
         to_controllers,
         past: Default::default(),

@@ -133,8 +133,8 @@ impl Serve<ApiCore, NodeCalls> for GatherCounts {
     fn serve(core: Rc<ApiCore>, request: Self) -> impl Future<Output = CoreReport> + 'static {
         cold::boxed(async move {
             let offline = core.dirs.iter().filter_map(|dir| Some((dir, dir.failure()?)));
-            let failed_dirs =
-                offline.map(|(dir, why)| (dir.path().display().to_string(), why)).collect();
+            let offline = offline.map(|(dir, why)| (dir.path().display().to_string(), why));
+            let failed_dirs = offline.chain(core.node.other_dirs.offline.iter().cloned()).collect();
             let counts = match request.counts {
                 true => Some(Box::new(count(&core, request.lags_max).await)),
                 false => None,

@@ -253,6 +253,8 @@ wire! {
         voters: Vec<QuorumMember>,
         /// Only the leader knows them.
         observers: Vec<QuorumMember>,
+        /// Why this node cannot append to its metadata log until it is restarted.
+        log_failure: Option<String> [0.., tag 0] = None,
     }
 
     /// A replica of the metadata log. Only the leader knows its progress.
@@ -350,6 +352,7 @@ wire! {
         dir: i32 = -1,
         /// Why the replica does not serve.
         error: Option<String> = None,
+        /// False if the replica has no usable log, even while the metadata names it as the leader.
         is_leader: bool,
         size_bytes: i64,
         log_start: i64 = -1,

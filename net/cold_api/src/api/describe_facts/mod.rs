@@ -79,6 +79,9 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
         }
         cx.core.rt.yield_now().await;
     }
+    if wants(section::DIRS) {
+        response.dirs.extend(offline_since_start(&cx.core));
+    }
     // Each core has sorted its part, and a stable sort only merges those.
     response.replicas.cold_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     cx.core.rt.yield_now().await;
@@ -203,7 +206,7 @@ async fn gather(
 async fn volumes(cx: &Cx, is_wanted: bool, until: Instant) -> Vec<DirFacts> {
     let image = cx.image();
     let cordoned = image.brokers().get(cx.core.node.id).and_then(|it| it.cordoned.as_deref());
-    let dirs = cx.core.node.dirs.iter().chain(&cx.core.node.separate_metadata_dir);
+    let dirs = cx.core.node.dirs.iter().chain(&cx.core.node.other_dirs.metadata);
     let dirs = dirs.filter(|_| is_wanted).map(async |dir| {
         let space = by(cx, until, cx.core.rt.space(&dir.path)).await.and_then(Result::ok);
         let id = dir.meta.directory_id.unwrap_or_default();
@@ -217,6 +220,15 @@ async fn volumes(cx: &Cx, is_wanted: bool, until: Instant) -> Vec<DirFacts> {
         }
     });
     join_all(dirs).await
+}
+
+/// The log directories that the node started without. They follow those that replicas refer to by index.
+fn offline_since_start(core: &ApiCore) -> impl Iterator<Item = DirFacts> {
+    core.node.other_dirs.offline.iter().map(|(path, error)| DirFacts {
+        path: path.clone(),
+        error: Some(replicas::short(error)),
+        ..DirFacts::default()
+    })
 }
 
 fn add_core(viewer: &Viewer<'_>, core: CoreFacts, response: &mut DescribeFactsResponse) {

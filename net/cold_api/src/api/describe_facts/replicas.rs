@@ -95,7 +95,7 @@ fn open(core: &ApiCore, image: &Image, key: PartitionKey, partition: &Partition)
     ReplicaFacts {
         dir: index(&partition.log_dir()).unwrap_or(-1),
         error: partition.failure().map(short).or_else(damaged),
-        is_leader: partition.is_leader(),
+        is_leader: partition.is_leader() && partition.failure().is_none(),
         size_bytes: number(partition.size_bytes()),
         log_start: offsets.log_start.0,
         high_watermark: offsets.high_watermark.0,
