@@ -215,9 +215,10 @@ keys! {
             "The throttle rates and the cordon that a command has replaced on this broker, so that \
              they are put back even if the command is killed. Only the commands set it.";
         "log.dir.failure.timeout.ms" log_dir_failure_timeout_ms: Millis = 30_000, min(1), fixed,
-            "How long a broker tries to report a failed log directory to the controller while it \
-             leads a replicated partition in that directory. After this time the broker shuts \
-             down.";
+            "How long a file operation may take before its log directory counts as failed; less \
+             than a second counts as one. Also how long a broker tries to report a failed log \
+             directory to the controller while it leads a replicated partition in that directory. \
+             After this time the broker shuts down.";
         "initial.broker.registration.timeout.ms" initial_broker_registration_timeout_ms: IntMillis = 60_000,
             min(1), fixed,
             "How long a starting broker tries to register with the controller before it exits. \

@@ -151,12 +151,7 @@ fn run_cores(
             return Err(ServeError::Core { core: exit.core.0, message });
         }
     }
-    if let Err(exits) = running.join()
-        && let Some((core, message)) =
-            exits.into_iter().find_map(|exit| Some((exit.core.0, exit.result.err()?)))
-    {
-        return Err(ServeError::Core { core, message });
-    }
+    // The threads are not joined: one whose io_uring waits for a hung disk does not end.
     outcomes.into_iter().collect::<Result<(), _>>().map_err(|it| volume::explain(config, it).into())
 }
 

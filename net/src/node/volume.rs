@@ -3,17 +3,27 @@
 //! It reads the real file system, so a simulated node does not use it.
 
 use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::sync::mpsc;
+use std::{fs, io, thread};
 
 use config::Config;
 use engine::volume::{denial, obstacle};
 
 use crate::boot_error::BootError;
+use crate::core::deadlines::millis;
 use crate::dirs::{METADATA_TOPIC, metadata};
 
 /// Fails if the node cannot start for lack of access. A directory that the node may do without is
-/// only logged.
+/// only logged. If a directory hangs, the check is skipped, and the start goes on to find out which.
 pub(super) fn check(config: &Config) -> Result<(), BootError> {
+    let ((done, outcome), own) = (mpsc::channel(), config.clone());
+    match thread::Builder::new().spawn(move || drop(done.send(check_access(&own)))) {
+        Ok(_) => outcome.recv_timeout(millis(config.log_dir_failure_timeout_ms)).unwrap_or(Ok(())),
+        Err(_) => check_access(config),
+    }
+}
+
+fn check_access(config: &Config) -> Result<(), BootError> {
     let (dirs, named) = (metadata::all_dirs(config), metadata::named_dir(config));
     let log_dirs = &dirs[..config.log_dirs().len()];
     let is_usable = |dir: &PathBuf| obstacle(dir).is_none();

@@ -482,6 +482,24 @@ fn a_broker_that_cannot_report_a_failed_directory_stops() {
 }
 
 #[test]
+fn a_leader_whose_disk_hangs_hands_over_and_stops_only_without_its_metadata_log() {
+    let timeout = "log.dir.failure.timeout.ms=3000";
+    for (dirs, disk, stops) in [(TWO_DISKS, "/b", false), ("log.dirs=/data", "/data", true)] {
+        let cluster = Cluster::start(&[dirs, timeout]).filled();
+        cluster.world.set_disk(cluster.machines[1], Path::new(disk), |it| {
+            (it.latency_min, it.latency_max) = (3600 * SECOND, 3600 * SECOND);
+        });
+        assert_ne!(cluster.produce(1, "x"), ErrorCode::NONE);
+        cluster.expect(SECOND, |it| has_left(it, 1));
+        cluster.world.run_for(3 * SOON);
+        let leader = state().leader.expect("it has one").0 as usize;
+        assert_eq!(cluster.produce(leader, "x"), ErrorCode::NONE);
+        let errors = cluster.errors.borrow().concat();
+        assert_eq!(errors.contains(timeout), stops, "{errors}");
+    }
+}
+
+#[test]
 fn preferred_elections_go_on_at_once_after_a_full_batch() {
     let mut node = Whole::new(1, 1, &["leader.imbalance.check.interval.seconds=30"]);
     let preferred = node.probe(async |core| {

@@ -1,7 +1,9 @@
-//! A node that starts while one of its log directories cannot be used.
+//! A node with a log directory that cannot be used, from the start or because it hangs.
 
 use std::path::Path;
+use std::time::Duration;
 
+use admin::health;
 use engine::rt::sim::{Crash, DiskOp, DiskOptions};
 use wire::error_code::ErrorCode;
 
@@ -43,6 +45,85 @@ fn append(node: &Whole, topic: &'static str) -> Vec<Option<i64>> {
     })
 }
 
+/// Checks that the node is alive, and reports `/b` as offline.
+fn assert_only_b_is_offline(node: &Whole) {
+    let report = node.ask(false).expect("it runs");
+    assert_eq!(health::missing_for_life(&report), [""; 0]);
+    let missing = health::missing(&report);
+    assert!(
+        missing.len() == 1 && missing[0].starts_with("log directory /b is offline"),
+        "{missing:?}"
+    );
+}
+
+/// Makes the operations that begin on `disk` from now on take a very long time, or the usual time again.
+fn set_hung(node: &Whole, disk: &str, is_hung: bool) {
+    node.world.set_disk(node.node, Path::new(disk), |disk| {
+        *disk = DiskOptions::default();
+        if is_hung {
+            (disk.latency_min, disk.latency_max, disk.hiccup_one_in) = (HANG, HANG, 0);
+        }
+    });
+}
+
+#[test]
+fn a_directory_that_hangs_is_offline_until_a_restart_and_keeps_its_records() {
+    let (mut node, on_b) = filled();
+    set_hung(&node, "/b", true);
+    let on_a = |offset| on_b.iter().map(|on_b| (!on_b).then_some(offset)).collect::<Vec<_>>();
+    assert_eq!(append(&node, "t"), on_a(1));
+    node.run(|rt, addr| async move {
+        assert_eq!(Client::connect(&rt, addr).await.create("u", 4, &[]).await, ErrorCode::NONE);
+    });
+    assert_eq!(append(&node, "u"), [Some(0); 4]);
+    // The abandoned operations arrive.
+    set_hung(&node, "/b", false);
+    node.world.run_for(HANG);
+    assert_eq!(append(&node, "t"), on_a(2));
+    assert_only_b_is_offline(&node);
+    assert!(node.stop().iter().all(Result::is_ok));
+    node.boot();
+    for (offset, on_b) in append(&node, "t").into_iter().zip(on_b) {
+        assert!(matches!((on_b, offset), (true, Some(1 | 2)) | (false, Some(3))), "{offset:?}");
+    }
+}
+
+#[test]
+fn a_directory_that_hangs_stops_neither_the_shutdown_nor_the_start() {
+    let (mut node, on_b) = filled();
+    set_hung(&node, "/b", true);
+    node.stop();
+    node.crash(Crash::Kill);
+    node.boot();
+    assert_only_b_is_offline(&node);
+    let expected: Vec<_> = on_b.iter().map(|on_b| (!on_b).then_some(1)).collect();
+    assert_eq!(append(&node, "t"), expected);
+}
+
+#[test]
+fn the_only_voter_fails_its_health_check_when_its_metadata_log_fails() {
+    for hangs in [false, true] {
+        let (node, on_b) = filled();
+        match hangs {
+            true => set_hung(&node, "/a", true),
+            false => node.world.kill_disk(node.node, Path::new("/a")),
+        }
+        node.world.run_for(Duration::from_secs(35));
+        let missing = health::missing_for_life(&node.ask(false).expect("it runs"));
+        assert!(missing.concat().starts_with("the metadata log has failed"), "{missing:?}");
+        let expected: Vec<_> = on_b.iter().map(|on_b| on_b.then_some(1)).collect();
+        assert_eq!(append(&node, "t"), expected);
+    }
+}
+
+#[test]
+fn a_node_whose_only_directory_hangs_exits() {
+    let node = Whole::start(1, 2, &[]);
+    set_hung(&node, "/data", true);
+    assert!(node.world.run_until(HANG / 2, || node.has_ended()));
+    assert!(node.why().contains("/data hangs"), "{}", node.why());
+}
+
 #[test]
 fn the_partitions_of_an_unusable_directory_are_offline_until_it_is_back() {
     // A disk that cannot be read after a shutdown or a crash, and one that cannot be written.
@@ -59,6 +140,7 @@ fn the_partitions_of_an_unusable_directory_are_offline_until_it_is_back() {
         let errors = Lines::of("log directory /b is offline");
         tracing::subscriber::with_default(errors.clone(), || node.boot());
         assert_eq!(errors.take().len(), 1);
+        assert_only_b_is_offline(&node);
         let on_a: Vec<bool> = on_b.iter().map(|on_b| !on_b).collect();
         let expected: Vec<_> = on_a.iter().map(|on_a| on_a.then_some(1)).collect();
         assert_eq!(append(&node, "t"), expected);
@@ -102,10 +184,11 @@ fn with_a_separate_metadata_directory_a_node_runs_until_its_last_log_directory_f
         assert_eq!(append(&node, topic), [Some(0); 4]);
         node.world.kill_disk(node.node, Path::new(disk));
         assert!(append(&node, topic).contains(&None));
-        node.world.run_for(std::time::Duration::from_secs(20));
+        node.world.run_for(Duration::from_secs(20));
         assert_eq!(node.has_ended(), is_last);
     }
     assert!(node.why().contains("no log directory is left"), "{}", node.why());
 }
 
+const HANG: Duration = Duration::from_secs(150);
 const EROFS: i32 = 30;

@@ -4,8 +4,10 @@
 //! A write error fails only that log. Its core then probes the directory by writing a file, which
 //! fails if the disk is gone or read-only. In that case every core takes its partitions there
 //! offline, and the controller moves their leadership to other replicas. The directory of the
-//! metadata log never goes offline as a whole, because the node cannot run without it: its logs
-//! [give up leadership](super::availability) one by one.
+//! metadata log is not probed: its logs [give up leadership](super::availability) one by one.
+//!
+//! A directory that [hangs](engine::rt::DirWatch) goes offline without a probe, and so does a metadata log
+//! in it.
 
 use std::io;
 use std::rc::Rc;
@@ -14,6 +16,7 @@ use std::sync::Arc;
 use cold::join_all;
 use engine::error::LogError;
 use engine::ids::CoreId;
+use engine::rt::Hang;
 use replication::cores::PartitionKey;
 
 use super::Broker;
@@ -48,14 +51,39 @@ pub(crate) async fn check(core: &Rc<BrokerCore>, seen: &mut u64) {
             continue;
         }
         if let Err(error) = probe(core, dir).await {
-            let reason = format!("{} has failed: {error}", log_dir.path().display()).into();
-            let cores: Vec<CoreId> = core.mesh.cores().collect();
-            let failed = FailDirectory { dir, reason };
-            let notified = cores.into_iter().map(|id| core.call(id, failed.clone()));
-            // A core that does not respond has stopped.
-            drop(join_all(notified).await);
+            let reason = format!("{} has failed: {error}", log_dir.path().display());
+            fail_on_all_cores(core, dir, reason.into()).await;
         }
     }
+}
+
+/// Starts the task that takes hung directories offline. No other task can do that, because each may be
+/// waiting for a disk.
+pub(super) fn watch_for_hangs(broker: &Rc<Broker>) {
+    let (core, replica) = (Rc::clone(&broker.core), Rc::clone(&broker.replica));
+    let watch = async move {
+        loop {
+            let Hang { path, reason } = core.rt.next_hang().await;
+            let node = &core.node;
+            let shared = node.metadata_dir.map(|dir| &node.dirs[dir]);
+            if shared.or(node.other_dirs.metadata.as_ref()).is_some_and(|dir| dir.path == path) {
+                replica.fail_log(&reason);
+            }
+            // A directory that hung during the start has been left out.
+            if let Some(dir) = core.dirs.iter().position(|dir| dir.path() == path) {
+                fail_on_all_cores(&core, dir, reason).await;
+            }
+        }
+    };
+    broker.core.rt.spawn("hung directories", watch).detach();
+}
+
+async fn fail_on_all_cores(core: &Rc<BrokerCore>, dir: usize, reason: Arc<str>) {
+    let cores: Vec<CoreId> = core.mesh.cores().collect();
+    let failed = FailDirectory { dir, reason };
+    let notified = cores.into_iter().map(|id| core.call(id, failed.clone()));
+    // A core that does not respond has stopped.
+    drop(join_all(notified).await);
 }
 
 /// Checks that a file can be written to the directory. A full disk does not count as a failure.
@@ -105,7 +133,7 @@ impl Serve<BrokerCore> for FailDirectory {
             if let Some(broker) = core.broker.get() {
                 broker.homes.borrow_mut().fail(dir);
                 broker.heartbeat_soon();
-                // That is possible only with a separate metadata directory. Kafka stops then too.
+                // Kafka stops then too.
                 if core.dirs.iter().all(|dir| dir.failure().is_some()) {
                     let why = format!(
                         "{reason}; no log directory is left, so repair or replace the disk"

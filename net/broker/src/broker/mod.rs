@@ -92,6 +92,7 @@ impl Broker {
     ) -> Result<Rc<Self>, BootError> {
         let broker = Self::new(core, replica, dirs, incarnation).await;
         core.broker.begin(&broker);
+        dir_failure::watch_for_hangs(&broker);
         broker.join(dirs, removed).await?;
         core.rt.spawn("publisher", publisher::run(Rc::clone(&broker), wanted)).detach();
         core.rt.spawn("heartbeat", heartbeat::run(Rc::clone(&broker))).detach();
@@ -110,6 +111,7 @@ impl Broker {
         let broker = Self::new(core, replica, dirs, incarnation).await;
         broker.publish(|| ()).await;
         broker.core.broker.begin(&broker);
+        dir_failure::watch_for_hangs(&broker);
         broker.core.rt.spawn("publisher", publisher::run(Rc::clone(&broker), wanted)).detach();
         broker
     }

@@ -9,12 +9,13 @@ use std::time::Duration;
 use admin::{NodeChannel, NodeRequest};
 use config::Config;
 use engine::rt::store::StorePort;
-use engine::rt::{Inbox, InboxSender, MeshPort, inbox, mesh};
+use engine::rt::{DirWatch, Inbox, InboxSender, MeshPort, inbox, mesh};
 
 #[cfg(test)]
 use crate::api::ApiCore;
 use crate::core::Core;
-use crate::dirs::{Worker, Workers};
+use crate::core::deadlines::millis;
+use crate::dirs::{Worker, Workers, metadata};
 use crate::mesh::Msg;
 use crate::node::adopt::Adoption;
 use logging::Loggers;
@@ -46,6 +47,7 @@ pub struct Ready {
 pub struct CoreStart {
     pub(super) port: MeshPort<Msg<Core>>,
     pub(super) role: Role,
+    pub(super) watch: DirWatch,
     /// A real core's way to the object store.
     pub(crate) store: Option<StorePort>,
 }
@@ -200,10 +202,13 @@ fn core_starts_for(
     admin_requests: Inbox<NodeRequest>,
 ) -> Vec<CoreStart> {
     let (workers, others) = Workers::new(cores);
+    let timeout = millis(config.log_dir_failure_timeout_ms);
+    let watch = DirWatch::new(metadata::all_dirs(&config), timeout);
     let first = Role::First { config, purpose, admin_requests, workers };
     let roles = std::iter::once(first).chain(others.into_iter().map(Role::Other));
     let ports = mesh(cores, MESH_CAPACITY);
-    ports.into_iter().zip(roles).map(|(port, role)| CoreStart { port, role, store: None }).collect()
+    let start = |(port, role)| CoreStart { port, role, watch: watch.clone(), store: None };
+    ports.into_iter().zip(roles).map(start).collect()
 }
 
 /// Capacity of the control channel. Further shutdown requests can be dropped: one is enough.

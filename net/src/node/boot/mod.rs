@@ -68,7 +68,8 @@ pub fn run(rt: Rt, start: CoreStart) -> LocalBoxFuture<'static, Result<(), BootE
 }
 
 async fn run_core(rt: Rt, start: CoreStart) -> Result<(), BootError> {
-    let CoreStart { port, role, store } = start;
+    let CoreStart { port, role, watch, store } = start;
+    rt.watch_dirs(watch);
     let store = store.map(Store::real).or_else(|| rt.simulated_store());
     match role {
         Role::Other(worker) => {

@@ -57,6 +57,20 @@ impl Controllers {
     }
 }
 
+#[test]
+fn a_leader_whose_disk_hangs_is_replaced_and_stops() {
+    let controllers = Controllers::start(1, 3);
+    let [first, ..] = controllers.settled();
+    controllers.world.set_disk(controllers.nodes[first], Path::new("/data"), |disk| {
+        let hang = Duration::from_secs(3600);
+        (disk.latency_min, disk.latency_max) = (hang, hang);
+    });
+    controllers.world.run_for(Duration::from_secs(33));
+    let outcome = controllers.outcomes[first].take().expect("it has ended");
+    assert!(outcome.is_err_and(|error| error.to_string().contains("/data hangs")));
+    assert_ne!(controllers.leader().0, first);
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Damage {
     /// A flipped bit in this byte of the last batch.
