@@ -17,7 +17,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::{AbortHandle, spawn_blocking};
+use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
@@ -103,7 +103,7 @@ async fn maintain(server: Arc<Server>) {
 }
 
 async fn accept(socket: tokio::net::TcpListener, server: Arc<Server>) {
-    let mut connections: Vec<(IpAddr, AbortHandle)> = Vec::new();
+    let mut connections: Vec<(IpAddr, JoinHandle<_>)> = Vec::new();
     loop {
         // Accept fails when file descriptors run out; closing connections frees them.
         let Ok((stream, peer)) = socket.accept().await else {
@@ -115,7 +115,10 @@ async fn accept(socket: tokio::net::TcpListener, server: Arc<Server>) {
             // The oldest connection of the address that has the most makes room.
             let of = |ip| connections.iter().filter(|it| it.0 == ip).count();
             let busiest = (0..connections.len()).rev().max_by_key(|at| of(connections[*at].0));
-            connections.remove(busiest.unwrap_or_default()).1.abort();
+            let (_, oldest) = connections.remove(busiest.unwrap_or_default());
+            oldest.abort();
+            // Its descriptor must be free before the next accept.
+            drop(oldest.await);
         }
         let server = Arc::clone(&server);
         let connection = async move {
@@ -127,7 +130,7 @@ async fn accept(socket: tokio::net::TcpListener, server: Arc<Server>) {
                 serve(Box::new(stream), peer.ip(), server).await;
             }
         };
-        connections.push((peer.ip(), tokio::spawn(timeout(LIFE_LIMIT, connection)).abort_handle()));
+        connections.push((peer.ip(), tokio::spawn(timeout(LIFE_LIMIT, connection))));
     }
 }
 

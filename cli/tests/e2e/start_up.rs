@@ -296,6 +296,30 @@ fn a_foreign_directory_is_refused() {
 }
 
 #[test]
+fn connections_leave_descriptors_for_the_logs() {
+    let home = broker::home();
+    let log = fs::File::create(home.path().join("log")).expect("a writable home");
+    let mut command = serve(&data_of(&home), "127.0.0.1:0");
+    command.args(["--set", "socket.listen.backlog.size=1024"]);
+    command.stdout(std::process::Stdio::piped()).stderr(log);
+    process::limit_open_files(&mut command, 300);
+    let mut child = command.spawn().expect("a binary that can be run");
+    let mut line = String::new();
+    let mut out = std::io::BufReader::new(child.stdout.take().expect("piped"));
+    std::io::BufRead::read_line(&mut out, &mut line).expect("a line");
+    let address = line.trim().strip_prefix("odradek ready on ").expect("the ready line");
+    let connect = |_| std::net::TcpStream::connect(address).expect("it listens");
+    let mut crowd: Vec<_> = (0..300).map(connect).collect();
+    crowd[299].set_read_timeout(Some(Duration::from_secs(10))).expect("a socket");
+    let last = std::io::Read::read(&mut crowd[299], &mut [0]);
+    process::signal(&child, libc::SIGTERM);
+    let status = process::wait(&mut child, Duration::from_secs(60)).expect("it stops");
+    let log = fs::read_to_string(home.path().join("log")).unwrap_or_default();
+    assert_eq!((last.ok(), status.code()), (Some(0), Some(0)), "{log}");
+    assert!(log.contains("the limit of 300 open files allows"), "{log}");
+}
+
+#[test]
 fn more_partitions_than_open_files_are_served_and_stop_cleanly() {
     const PARTITIONS: i32 = 400;
     let home = broker::home();

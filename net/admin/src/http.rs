@@ -26,7 +26,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
-use tokio::task::AbortHandle;
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
@@ -134,7 +134,7 @@ impl Port {
         {
             tokio::spawn(guard::renew(Arc::clone(tls), settings.clone()));
         }
-        let mut connections: VecDeque<AbortHandle> = VecDeque::new();
+        let mut connections: VecDeque<JoinHandle<_>> = VecDeque::new();
         loop {
             // Accept fails when file descriptors run out; closing connections frees them.
             let Ok((stream, _)) = listener.accept().await else {
@@ -146,9 +146,11 @@ impl Port {
                 && let Some(oldest) = connections.pop_front()
             {
                 oldest.abort();
+                // Its descriptor must be free before the next accept.
+                drop(oldest.await);
             }
             let life = timeout(LIFE_LIMIT, connect(stream, self.tls.clone(), Arc::clone(&routes)));
-            connections.push_back(tokio::spawn(life).abort_handle());
+            connections.push_back(tokio::spawn(life));
         }
     }
 }

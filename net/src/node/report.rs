@@ -36,8 +36,8 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
         logging::warn!(
             limit = files,
             wanted = FILES_WANTED,
-            "the open file limit is low: every connection needs a file descriptor, and \
-             partitions may use only a quarter of the limit, so many partitions will be slow; \
+            "the open file limit is low: connections may use only a part of it, and \
+             partitions only a quarter, so many partitions will be slow; \
              raise the hard limit with `ulimit -Hn`, LimitNOFILE= in the systemd unit, or \
              --ulimit nofile="
         );

@@ -17,8 +17,6 @@ const CROWD: usize = 10_000;
 /// The memory limit per half-open connection, in bytes. It covers the task, the state, the 256-byte
 /// receive buffer and allocator overhead.
 const HALF_OPEN_MAX: u64 = 16 << 10;
-/// The file descriptors that the test process needs besides its sockets.
-const SPARE_FILES: usize = 500;
 
 /// Raises this process's soft limit on open files to its hard limit, and returns it.
 fn open_files_max() -> usize {
@@ -31,6 +29,14 @@ fn open_files_max() -> usize {
     };
     assert_eq!(result, 0, "the soft limit may rise to the hard one");
     usize::try_from(limit.rlim_max).unwrap_or(usize::MAX)
+}
+
+/// The broker keeps a share of its descriptors for the logs, which is largest under a low limit.
+fn crowd_size() -> usize {
+    match open_files_max() {
+        limit if limit >= 2 * CROWD => CROWD,
+        limit => limit / 4,
+    }
 }
 
 fn crowd(broker: &Broker, count: usize, first_words: &[u8]) -> Vec<TcpStream> {
@@ -52,7 +58,7 @@ fn half_open_connections_wait_without_cost() {
 }
 
 fn half_open_handshakes() {
-    let count = CROWD.min(open_files_max() - SPARE_FILES);
+    let count = crowd_size();
     let identity = format!("ssl.keystore.location={}", store("server.pem"));
     // Use a large listen backlog: a client that finds it full waits a second before it retries.
     let mut broker = secured("SSL", &[&identity, "socket.listen.backlog.size=4096"]);
@@ -66,7 +72,7 @@ fn half_open_handshakes() {
 }
 
 fn half_open_requests() {
-    let count = CROWD.min(open_files_max() - SPARE_FILES);
+    let count = crowd_size();
     let mut broker = super::broker();
     let witness = Witness::start(&broker);
     let before = broker.memory_now();

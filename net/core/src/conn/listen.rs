@@ -16,6 +16,7 @@ use super::ConnCore;
 use super::service::Service;
 use super::slots::{Limits, Pace};
 use crate::calls::connections::{Handover, Identity, Origin, Principal};
+use crate::core::descriptors::Descriptors;
 use crate::core::{Core, Notice};
 
 /// Accepts on core 0 until the listener is shut down.
@@ -73,7 +74,11 @@ fn creation_pause(core: &ConnCore, listener: usize, own: &Pace) -> Duration {
 
 fn admit<S: Service>(service: &Rc<S>, listener: usize, stream: StreamHandoff, peer: SocketAddr) {
     let core = service.conns();
+    let files = Descriptors::divide(core.rt.open_files_max(), core.node.cores);
+    let share = if is_exempt(core, listener) { files.connections } else { files.of_clients() };
+    let share = share.saturating_sub(core.quotas.held.get());
     if core.quotas.is_on()
+        && core.slots.taken() < share
         && let Some(late) = too_early(core, peer.ip())
     {
         return hold(core, stream, late);
@@ -84,6 +89,7 @@ fn admit<S: Service>(service: &Rc<S>, listener: usize, stream: StreamHandoff, pe
         node: if is_exempt(core, listener) { usize::MAX } else { config.max_connections as usize },
         listener: own.map_or(usize::MAX, |most| most as usize),
         ip: config.max_connections_from(peer.ip()) as usize,
+        files: (share, files.limit),
     };
     let (slot, to) = match core.slots.take(peer.ip(), listener, limits) {
         Ok(taken) => taken,

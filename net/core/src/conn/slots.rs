@@ -30,6 +30,8 @@ pub(super) struct Limits {
     pub(super) node: usize,
     pub(super) listener: usize,
     pub(super) ip: usize,
+    /// What the limit on open files leaves for connections, and that limit.
+    pub(super) files: (usize, usize),
 }
 
 /// Limits the rate of new connections, allowing a burst of one second's worth.
@@ -58,6 +60,11 @@ pub(crate) enum Full {
     Listener(usize),
     #[error("max.connections.per.ip = {0} is reached")]
     Ip(usize),
+    #[error(
+        "the limit of {1} open files allows {0} connections, because logs need the rest; raise the hard \
+         limit with `ulimit -Hn`, LimitNOFILE= in the systemd unit, or --ulimit nofile="
+    )]
+    Files(usize, usize),
 }
 
 impl ConnectionSlots {
@@ -80,6 +87,9 @@ impl ConnectionSlots {
     ) -> Result<(ConnectionSlot, CoreId), Full> {
         if self.taken.get() >= limits.node {
             return Err(Full::Node(limits.node));
+        }
+        if self.taken.get() >= limits.files.0 {
+            return Err(Full::Files(limits.files.0, limits.files.1));
         }
         let mut by_listener = self.by_listener.borrow_mut();
         let on_listener = by_listener.entry(listener).or_default();
@@ -105,6 +115,11 @@ impl ConnectionSlots {
             ConnectionSlot { listener, ip },
             CoreId(u16::try_from(core).expect("cores are numbered by a u16")),
         ))
+    }
+
+    /// The number of open connections.
+    pub(super) fn taken(&self) -> usize {
+        self.taken.get()
     }
 
     /// Releases the slot of a connection that closed on `core`.
@@ -136,7 +151,7 @@ mod tests {
     const THERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
 
     fn limits(node: usize, ip: usize) -> Limits {
-        Limits { node, listener: usize::MAX, ip }
+        Limits { node, listener: usize::MAX, ip, files: (100, 400) }
     }
 
     #[test]
@@ -158,6 +173,13 @@ mod tests {
         assert!(slots.take(HERE, 0, limits(2, 1)).is_ok());
         slots.moved(other.1, CoreId(0));
         slots.free(CoreId(0), &other.0);
+    }
+
+    #[test]
+    fn connections_stay_within_their_share_of_the_descriptors() {
+        let slots = ConnectionSlots::new(2);
+        let taken: Vec<_> = (0..101).map(|_| slots.take(HERE, 0, limits(999, 999)).err()).collect();
+        assert_eq!(taken[99..], [None, Some(Full::Files(100, 400))]);
     }
 
     #[test]

@@ -8,6 +8,7 @@ pub mod authorizer;
 pub mod busyness;
 pub mod certificates;
 pub mod deadlines;
+pub(crate) mod descriptors;
 pub mod events;
 pub mod expiry;
 pub mod history;
@@ -192,17 +193,15 @@ fn attach(rt: &Rt, node: &Node, contents: &Arc<DirContents>) -> Rc<LogDir> {
 fn engine_limits(rt: &Rt, cache: u64, cores: usize) -> EngineLimits {
     // Consumers of old records need a few read buffers each, so they get a larger share of a small cache.
     let cold = (cache / 8).max(COLD_BYTES_MIN.min(cache / 4));
-    // Active segments get a quarter of the open file limit, and so do closed segments. Connections get the
-    // rest.
-    let files = size(rt.open_files_max() / 4) / cores;
+    let files = descriptors::Descriptors::divide(rt.open_files_max(), cores);
     EngineLimits {
         tail_bytes: size(cache - cold),
         cold_bytes: size(cold),
         // Bytes in the journal stay in memory until they are written to their segments, so scale this limit
         // with the cache for recent records.
         dirty_bytes: size((cache - cold) / 2).max(EngineLimits::default().dirty_bytes),
-        shelf: ShelfLimits { segments: files.min(1_000), ..ShelfLimits::default() },
-        open_files: files,
+        shelf: ShelfLimits { segments: files.closed, ..ShelfLimits::default() },
+        open_files: files.active,
     }
 }
 
