@@ -98,7 +98,12 @@ pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }
 
-/// Whether the error means that the disk or the disk quota is full.
+/// Whether the error means a lack of descriptors or of kernel memory, which passes without any deletion.
+pub(crate) fn is_short(error: &io::Error) -> bool {
+    is_out_of_files(error) || error.raw_os_error() == Some(libc::ENOMEM)
+}
+
+/// Whether the error means that the disk or the disk quota has no space or no inode left.
 #[must_use]
 pub fn is_full(error: &io::Error) -> bool {
     is_full_kind(error.kind())

@@ -66,8 +66,9 @@ impl Log {
         let txns = segment.txns_to_save();
         let pages = segment.pages_to_save();
         drop(appends);
-        appender.sync_through(entry.position).await.ok()?;
-        if self.retry_side_files().await.is_err() {
+        if appender.sync_through(entry.position).await.is_err()
+            || self.retry_side_files().await.is_err()
+        {
             if txns.is_some() {
                 segment.set_txns_changed();
             }

@@ -15,7 +15,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 
 use super::appender::{Appender, Growth, Write};
-use crate::error::LogError;
+use crate::error::{LogError, is_full};
 use crate::rt::{File, Instant, Timer};
 
 impl Appender {
@@ -57,28 +57,17 @@ async fn run(appender: Rc<Appender>) {
     let mut through = Through::Closed;
     loop {
         through.open_for(&appender).await;
-        while let Some(write) = appender.next_write(matches!(through, Through::Open(_))) {
-            let Write { start, buf, len, .. } = write;
+        while let Some(write) = appender.next_write(matches!(through, Through::Open { .. })) {
             let through = match &through {
-                Through::Open(file) if write.through => Some(file.clone()),
+                Through::Open { file, .. } if write.through => Some(file.clone()),
                 _ => None,
             };
             appender.cx.metrics.device_writes.inc();
-            appender.cx.metrics.device_bytes.add(len as u64);
+            appender.cx.metrics.device_bytes.add(write.len as u64);
             if write.through {
                 appender.cx.metrics.syncs.inc();
             }
-            let appender = Rc::clone(&appender);
-            writes.push(async move {
-                let file = match through {
-                    Some(file) => Ok(file),
-                    None => appender.file().await,
-                };
-                match file {
-                    Ok(file) => (start, file.write_at(buf, len, start).await),
-                    Err(error) => (start, Err(error)),
-                }
-            });
+            writes.push(write_file(Rc::clone(&appender), through, write));
         }
         if sync.is_terminated()
             && let Some(covered) = appender.next_sync()
@@ -120,7 +109,10 @@ async fn run(appender: Rc<Appender>) {
 /// One system call then replaces a write and a sync, each of which would need a kernel thread.
 enum Through {
     Closed,
-    Open(File),
+    Open {
+        file: File,
+        _permission: Rc<()>,
+    },
     /// Opening the file with `O_DSYNC` failed, and is not retried.
     Unavailable,
 }
@@ -130,9 +122,10 @@ impl Through {
         if !matches!(self, Self::Closed) || !appender.is_awaited() {
             return;
         }
+        let Some(permission) = appender.cx.open_files.second_handle() else { return };
         let through = async { appender.file().await?.write_through().await };
         *self = match through.await {
-            Ok(file) => Self::Open(file),
+            Ok(file) => Self::Open { file, _permission: permission },
             Err(error) => {
                 tracing::debug!(log = &*appender.log, %error, "failed to open the segment with O_DSYNC, will use separate writes and syncs");
                 Self::Unavailable
@@ -141,11 +134,33 @@ impl Through {
     }
 
     async fn close(self, appender: &Appender) {
-        if let Self::Open(file) = self
+        if let Self::Open { file, .. } = self
             && let Err(error) = file.close().await
         {
             tracing::warn!(log = &*appender.log, %error, "failed to close a segment file");
         }
+    }
+}
+
+async fn write_file(
+    appender: Rc<Appender>,
+    through: Option<File>,
+    write: Write,
+) -> (u64, io::Result<()>) {
+    let Write { start, buf, len, .. } = write;
+    let file = match through {
+        Some(file) => Ok(file),
+        None => appender.file().await,
+    };
+    let file = match file {
+        Ok(file) => file,
+        Err(error) => return (start, Err(error)),
+    };
+    match file.write_at(Rc::clone(&buf), len, start).await {
+        Err(error) if is_full(&error) => {
+            (start, appender.write_with_room(&file, (buf, len), start).await)
+        }
+        written => (start, written),
     }
 }
 
@@ -163,7 +178,7 @@ async fn grow(appender: Rc<Appender>, growth: Growth) -> (Growth, io::Result<u64
         Err(error) => return (growth, Err(error)),
     };
     let result = match file.allocate(growth.wish).await {
-        Err(error) if crate::error::is_full(&error) && growth.need > 0 => {
+        Err(error) if is_full(&error) && growth.need > 0 => {
             file.allocate(growth.need).await.map(|()| growth.need)
         }
         other => other.map(|()| growth.wish),

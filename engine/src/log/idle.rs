@@ -11,8 +11,11 @@ use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::task::Poll;
+use std::time::Duration;
 
 use super::Log;
+use super::appender::Appender;
+use crate::error::is_full;
 use crate::rt::{Instant, Rt};
 use crate::waiters::Signal;
 
@@ -110,7 +113,7 @@ impl Log {
             return Some(idle_at);
         }
         // Journaled bytes may not have been written to the file yet.
-        appender.write_through(appender.end()).await;
+        appender.write_unless(appender.end(), Appender::is_stalled).await;
         // If the append lock is held, the log is not idle.
         let Some(_appends) = self.append_lock.try_lock() else { return Some(rt.now() + time) };
         if self.check_open().is_err() || self.leftover.borrow().is_some() {
@@ -124,6 +127,10 @@ impl Log {
         self.is_long.set(false);
         match appender.cut().await {
             Ok(_) => self.active().close_file_unless_pinned(),
+            Err(error) if is_full(&error) => {
+                self.is_long.set(true);
+                return Some(rt.now() + AGAIN_WHEN_FULL);
+            }
             Err(error) => {
                 self.fail(&format!("cannot truncate a segment to the end of its records: {error}"));
             }
@@ -131,3 +138,6 @@ impl Log {
         None
     }
 }
+
+/// A file system that copies on write needs space to shorten a file's last block.
+const AGAIN_WHEN_FULL: Duration = Duration::from_secs(5);

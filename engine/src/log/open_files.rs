@@ -6,7 +6,7 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::rc::Weak;
+use std::rc::{Rc, Weak};
 
 use super::segment::Segment;
 
@@ -14,16 +14,30 @@ use super::segment::Segment;
 pub(crate) struct OpenFiles {
     max: usize,
     opened: RefCell<VecDeque<Weak<Segment>>>,
+    /// Has one more reference for each second handle.
+    second_handles: Rc<()>,
 }
 
 impl OpenFiles {
     pub(crate) fn new(max: usize) -> Self {
-        Self { max: max.max(1), opened: RefCell::default() }
+        Self { max: max.max(1), opened: RefCell::default(), second_handles: Rc::default() }
     }
 
     /// The maximum number of open files.
     pub(crate) fn max(&self) -> usize {
         self.max
+    }
+
+    /// The most files that one task may keep open besides. It must not take all descriptors, and then wait
+    /// for another.
+    pub(crate) fn extra_max(&self) -> usize {
+        (self.max / 8).max(2)
+    }
+
+    /// The permission to open a segment a second time, until it is dropped.
+    pub(crate) fn second_handle(&self) -> Option<Rc<()>> {
+        let taken = Rc::strong_count(&self.second_handles) - 1;
+        (taken < self.extra_max()).then(|| Rc::clone(&self.second_handles))
     }
 
     /// The number of files that are open now.

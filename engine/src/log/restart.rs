@@ -71,9 +71,9 @@ impl Log {
         };
         let old = self.segments.all();
         let old: Vec<_> = old.into_iter().filter(|s| !Rc::ptr_eq(s, &begun.0)).collect();
-        for segment in &old {
+        old.iter().for_each(|segment| segment.pin(&self.site.cx));
+        for segment in old.iter().rev().take(self.site.cx.open_files.extra_max()) {
             // Open the file now, so that readers can still use it after the rename.
-            segment.pin(&self.site.cx);
             segment.file(&self.site.cx).await?;
         }
         self.appender().rest();
@@ -86,7 +86,7 @@ impl Log {
         for segment in &old {
             self.site.cx.cold.forget(segment.uid);
             self.forget_oldest(segment);
-            self.retire_segment(segment).await?;
+            self.with_room(&|| Box::pin(self.retire_segment(segment))).await?;
         }
         let place = self.site.path();
         let listed = rt.list_dir(&place).await;

@@ -18,7 +18,7 @@ use crate::batch::header::BatchHeader;
 use crate::buf::{BLOCK, Chunk};
 use crate::cache::{SegmentUid, WINDOW};
 use crate::cx::EngineCx;
-use crate::error::{LogError, is_bad_sector, is_out_of_files};
+use crate::error::{LogError, is_bad_sector, is_short};
 use crate::formats::index::{OffsetIndex, TimeIndex};
 use crate::formats::sidecar::Sidecar;
 use crate::ids::Offset;
@@ -269,18 +269,20 @@ impl Segment {
             cx.shelf.touch(self);
             return Ok(file);
         }
-        let mut attempts = 0;
+        let mut wait = None;
         let file = loop {
             let path = self.path(FileKind::Log);
-            match cx.rt.open(&path, OpenMode::ReadWrite).await {
+            match cx.rt.try_open(&path, OpenMode::ReadWrite).await {
                 Ok(file) => break file,
                 Err(error)
                     if error.kind() == io::ErrorKind::NotFound
                         && self.has_moved(cx, FileKind::Log, &path).await => {}
-                Err(error) if is_out_of_files(&error) && attempts < OPEN_ATTEMPTS => {
-                    attempts += 1;
+                Err(error) if is_short(&error) => {
                     cx.open_files.make_room();
-                    cx.rt.sleep(OPEN_PAUSE * attempts).await;
+                    let wait = wait.get_or_insert_with(|| Box::new(cx.rt.wait_in(&path)));
+                    if !wait.pause(&error).await {
+                        return Err(error);
+                    }
                 }
                 Err(error) => return Err(error),
             }
@@ -655,9 +657,6 @@ pub(crate) async fn read_index_file(
     }
 }
 
-/// Retries and pause for opening a file while the process is out of file descriptors.
-const OPEN_ATTEMPTS: u32 = 10;
-const OPEN_PAUSE: Duration = Duration::from_millis(2);
 /// How often a reader polls for a directory rename to finish.
 const RENAME_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The number of sequential readers that are tracked per segment.

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{FutureExt, LocalBoxFuture, TryFutureExt};
 
 use super::appender::Appender;
 use super::reader::{BatchPosition, Windows};
@@ -168,10 +168,11 @@ impl Log {
                 self.forget(gone);
                 let keeps = fate == Later::SetAside && gone.size() > 0;
                 for path in gone.paths() {
-                    match keeps && path == gone.path(FileKind::Log) {
-                        true => aside::rename_truncated(&self.site, gone).await?,
-                        false => remove_if_there(&rt, &path).await?,
-                    }
+                    let remove = || match keeps && path == gone.path(FileKind::Log) {
+                        true => aside::rename_truncated(&self.site, gone).boxed_local(),
+                        false => remove_if_there(&rt, &path).boxed_local(),
+                    };
+                    self.with_room(&remove).await?;
                 }
             }
             let place = self.site.path();
@@ -182,7 +183,7 @@ impl Log {
             let file = segment.file(&self.site.cx).await?;
             let path = segment.path(FileKind::Log);
             let failed = |error| LogError::io("truncate", &path, &error);
-            file.truncate(position).await.map_err(failed)?;
+            self.with_room(&|| file.truncate(position).map_err(failed).boxed_local()).await?;
             file.sync().await.map_err(failed)?;
             self.forget(segment);
             segment.set_size(position);
@@ -207,7 +208,7 @@ impl Log {
             // with records appended after it, the next start would mistake it for a gap that the leader has too.
             // At the end of a closed segment it is detected again.
             if segment.health.has_holes() && end > segment.base {
-                self.roll().await?;
+                self.with_room(&|| self.roll()).await?;
             }
             Ok(())
         })

@@ -11,7 +11,7 @@ use super::recovery::{Leftover, Report};
 use super::segment::Segment;
 use crate::batch::header::{BatchHeader, HEADER_BYTES};
 use crate::checksum::CrcTrail;
-use crate::error::LogError;
+use crate::error::{LogError, is_full};
 use crate::ids::PartitionId;
 use crate::waiters::OwnedFifoGuard;
 
@@ -193,7 +193,12 @@ impl Log {
             let (began, metrics) = (self.site.cx.rt.now(), &self.site.cx.metrics);
             let (old, appender) = (self.active(), self.appender());
             appender.drain().await?;
-            if let Err(error) = appender.trim().await {
+            let trimmed = match appender.cut().await {
+                Ok(_) => appender.trim().await,
+                Err(error) if is_full(&error) => return Err(self.site.full()),
+                Err(error) => Err(error),
+            };
+            if let Err(error) = trimmed {
                 return Err(self.fail(&format!("cannot trim a segment: {error}")));
             }
             let base = self.log_end();

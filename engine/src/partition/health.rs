@@ -45,6 +45,12 @@ impl Partition {
         self.log.append_error.take().map(|error| *error)
     }
 
+    /// Whether the write of appended records waits for space.
+    #[must_use]
+    pub fn is_stalled(&self) -> bool {
+        self.log.appender().is_stalled()
+    }
+
     /// Notes that disk space was freed. After a full disk, appends are otherwise rejected for a moment
     /// without a try.
     pub fn note_room(&self) {

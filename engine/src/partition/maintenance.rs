@@ -31,6 +31,10 @@ impl Partition {
     pub fn housekeep(self: &Rc<Self>, now_ms: i64) -> LocalBoxFuture<'_, Result<(), LogError>> {
         Box::pin(async move {
             self.check_open()?;
+            // The caller must get to the other logs, whose retention frees space.
+            if self.log.is_locked_by_stall() {
+                return Ok(());
+            }
             let high_watermark = self.log.high_watermark.get();
             let start = self.log.log_start();
             let applied = match self.is_tiered() {

@@ -11,7 +11,8 @@ use std::{
 use futures_util::future::LocalBoxFuture;
 
 use super::hangs::{Operations, Watched};
-use super::{DMA_ALIGN, DmaBuf, real, sim};
+use super::{DMA_ALIGN, DmaBuf, Rt, RtForm, Wait, real, sim};
+use crate::error::is_short;
 
 /// How [`super::Rt::open`] treats an existing or a missing file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,13 +117,14 @@ impl File {
     pub async fn write_at(&self, buf: Rc<DmaBuf>, len: usize, pos: u64) -> io::Result<()> {
         assert!(len <= buf.len(), "write {len} bytes of a buffer of {}", buf.len());
         assert_aligned(pos, len);
-        let operation = pin!(async move {
+        let buf = &buf;
+        self.repeated(move || async move {
             match &self.0 {
-                FileForm::Real(file) => file.write_at(buf, len, pos).await,
-                FileForm::Sim(file) => file.write_at(buf, len, pos).await,
+                FileForm::Real(file) => file.write_at(Rc::clone(buf), len, pos).await,
+                FileForm::Sim(file) => file.write_at(Rc::clone(buf), len, pos).await,
             }
-        });
-        self.watched(operation).await
+        })
+        .await
     }
 
     /// Reads up to `len` bytes at `pos`; the buffer's length tells how many there were before the
@@ -135,13 +137,13 @@ impl File {
     /// When `len` or `pos` is not a multiple of 4096 or `len` is 0.
     pub async fn read_at(&self, pos: u64, len: usize) -> io::Result<DmaBuf> {
         assert_aligned(pos, len);
-        let operation = pin!(async {
+        self.repeated(move || async move {
             match &self.0 {
                 FileForm::Real(file) => file.read_at(pos, len).await,
                 FileForm::Sim(file) => file.read_at(pos, len).await,
             }
-        });
-        self.watched(operation).await
+        })
+        .await
     }
 
     /// Opens the same file again with [`OpenMode::WriteThrough`].
@@ -179,13 +181,13 @@ impl File {
     /// Any file system error.
     pub fn truncate(&self, len: u64) -> LocalBoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
-            let operation = pin!(async {
+            self.repeated(move || async move {
                 match &self.0 {
                     FileForm::Real(file) => file.truncate(len).await,
                     FileForm::Sim(file) => file.truncate(len).await,
                 }
-            });
-            self.watched(operation).await
+            })
+            .await
         })
     }
 
@@ -195,13 +197,13 @@ impl File {
     /// # Errors
     /// Any file system error, such as `StorageFull`.
     pub async fn allocate(&self, len: u64) -> io::Result<()> {
-        let operation = pin!(async {
+        self.repeated(move || async move {
             match &self.0 {
                 FileForm::Real(file) => file.allocate(len).await,
                 FileForm::Sim(file) => file.allocate(len).await,
             }
-        });
-        self.watched(operation).await
+        })
+        .await
     }
 
     /// The file's length in bytes.
@@ -209,13 +211,13 @@ impl File {
     /// # Errors
     /// Any file system error.
     pub async fn len(&self) -> io::Result<u64> {
-        let operation = pin!(async {
+        self.repeated(move || async move {
             match &self.0 {
                 FileForm::Real(file) => file.len(),
                 FileForm::Sim(file) => file.len().await,
             }
-        });
-        self.watched(operation).await
+        })
+        .await
     }
 
     /// When the file last changed, in Unix milliseconds.
@@ -223,13 +225,13 @@ impl File {
     /// # Errors
     /// Any file system error.
     pub async fn modified_ms(&self) -> io::Result<i64> {
-        let operation = pin!(async {
+        self.repeated(move || async move {
             match &self.0 {
                 FileForm::Real(file) => file.modified_ms(),
                 FileForm::Sim(file) => file.modified_ms().await,
             }
-        });
-        self.watched(operation).await
+        })
+        .await
     }
 
     /// Closes the file and waits for that, if this is its last clone. Otherwise only drops this
@@ -252,7 +254,35 @@ impl File {
                 }
             }
         });
-        Watched::new(operations.as_deref(), operation).await
+        // Without a descriptor for the thread that should close it, the file was closed by its drop.
+        let closed = Watched::new(operations.as_deref(), operation).await;
+        closed.or_else(|error| if is_short(&error) { Ok(()) } else { Err(error) })
+    }
+
+    /// Runs an operation under the watch, as often as it lacks a descriptor or memory.
+    async fn repeated<T, F: Future<Output = io::Result<T>>>(
+        &self,
+        operation: impl Fn() -> F,
+    ) -> io::Result<T> {
+        let mut wait = None;
+        loop {
+            let attempt = pin!(operation());
+            match self.watched(attempt).await {
+                Err(error)
+                    if is_short(&error)
+                        && wait.get_or_insert_with(|| self.wait()).pause(&error).await => {}
+                done => return done,
+            }
+        }
+    }
+
+    #[cold]
+    fn wait(&self) -> Box<Wait> {
+        let form = match &self.0 {
+            FileForm::Real(file) => RtForm::Real(Rc::clone(&file.core)),
+            FileForm::Sim(file) => RtForm::Sim(Rc::clone(&file.core)),
+        };
+        Box::new(Wait::new(Rt(form), self.1.clone()))
     }
 
     fn watched<'a, T>(

@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -55,6 +55,8 @@ pub(super) struct Dir {
     hang: Hang,
     is_hung: AtomicBool,
     progress: AtomicU64,
+    /// The operations that have [waited](super::Wait) long for a shortage to end.
+    pub(super) stalled: AtomicUsize,
 }
 
 /// One core's part of the watch. It is empty until [`Rt::watch_dirs`].
@@ -62,6 +64,8 @@ pub(super) struct Dir {
 pub(super) struct Watch {
     shared: RefCell<Option<DirWatch>>,
     dirs: RefCell<Vec<Rc<Operations>>>,
+    /// Set by [`Rt::end_waits`].
+    pub(super) has_ended_waits: Cell<bool>,
 }
 
 /// The operations that one core waits for in one directory.
@@ -102,7 +106,13 @@ impl DirWatch {
                 timeout.as_millis()
             );
             let hang = Hang { path, reason: reason.into() };
-            Arc::new(Dir { index, hang, is_hung: false.into(), progress: 0.into() })
+            Arc::new(Dir {
+                index,
+                hang,
+                is_hung: false.into(),
+                progress: 0.into(),
+                stalled: 0.into(),
+            })
         });
         let dirs: Vec<_> = dirs.collect();
         Self { hangs: flume::bounded(dirs.len()), dirs, timeout: timeout.max(TIMEOUT_MIN) }
@@ -114,6 +124,7 @@ impl Rt {
     pub fn watch_dirs(&self, watch: DirWatch) {
         let dirs: Vec<_> = watch.dirs.iter().map(Operations::new).collect();
         self.watch().dirs.replace(dirs.clone());
+        self.watch().has_ended_waits.set(false);
         self.watch().shared.replace(Some(watch.clone()));
         self.spawn("hung directories", count_ticks(self.clone(), watch, dirs)).detach();
     }
@@ -178,6 +189,10 @@ impl Dir {
     #[inline]
     pub(super) fn is_hung(&self) -> bool {
         self.is_hung.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.hang.path
     }
 
     /// Restarts all counts in this directory, because an operation of many steps has done another.

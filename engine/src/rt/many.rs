@@ -37,7 +37,7 @@ impl Rt {
         len_max: usize,
     ) -> io::Result<DirFiles> {
         if let RtForm::Real(core) = &self.0 {
-            return self.watched(dir, core.look_into(dir, wanted, len_max)).await;
+            return self.repeated(dir, || core.look_into(dir, wanted, len_max)).await;
         }
         let entries = self.list_dir(dir).await?;
         let mut files = Vec::new();
@@ -60,7 +60,7 @@ impl Rt {
     ) -> LocalBoxFuture<'a, io::Result<()>> {
         Box::pin(async move {
             if let RtForm::Real(core) = &self.0 {
-                return self.watched(dir, core.make_dir_with(dir, files)).await;
+                return self.repeated(dir, || core.make_dir_with(dir, files.clone())).await;
             }
             self.create_dir_all(dir).await?;
             for (name, contents) in files {
@@ -89,7 +89,7 @@ impl Rt {
     ) -> LocalBoxFuture<'a, io::Result<()>> {
         Box::pin(async move {
             if let RtForm::Real(core) = &self.0 {
-                return self.watched(root, core.sync_trees(root, dirs)).await;
+                return self.repeated_sync(root, || core.sync_trees(root, dirs.clone())).await;
             }
             for dir in dirs {
                 let Some(entries) = if_there(self.list_dir(&dir).await)? else { continue };
@@ -119,7 +119,7 @@ impl Rt {
                 && core.trusts_syncfs
                 && files.len() >= MANY
             {
-                return self.watched(root, core.replace_files(root, files)).await;
+                return self.repeated_sync(root, || core.replace_files(root, files.clone())).await;
             }
             for (path, contents) in files {
                 self.replace_file(&path, &contents).await?;

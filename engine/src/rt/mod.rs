@@ -32,6 +32,7 @@ mod mesh;
 mod names;
 pub mod real;
 mod rng;
+mod shortage;
 pub mod sim;
 pub(crate) mod slice;
 pub mod store;
@@ -52,6 +53,7 @@ pub use many::DirFiles;
 pub use mesh::{MeshClosed, MeshPort, TrySendError, mesh};
 #[cfg(test)]
 pub(crate) use rng::split_mix;
+pub use shortage::Wait;
 pub use stream::{Listener, Outgoing, Stream, StreamHandoff};
 pub use task::{BlockingPanicked, JoinHandle, TaskPanicked};
 pub use timer::Timer;
@@ -267,7 +269,8 @@ impl Rt {
 }
 
 /// Files and directories. Names become durable with [`Rt::sync_dir`], contents with
-/// [`File::sync`]. In a directory that [hangs](DirWatch), every operation fails with `TimedOut`.
+/// [`File::sync`]. In a directory that [hangs](DirWatch), every operation fails with `TimedOut`. Without
+/// a free descriptor or kernel memory, it [waits](Wait).
 impl Rt {
     /// A buffer of `len` bytes for direct I/O, with unspecified contents (zero or recycled).
     ///
@@ -326,13 +329,24 @@ impl Rt {
         path: &'a Path,
         mode: OpenMode,
     ) -> LocalBoxFuture<'a, io::Result<File>> {
-        self.watched(path, async move {
-            let form = match &self.0 {
-                RtForm::Real(core) => file::FileForm::Real(Rc::new(core.open(path, mode).await?)),
-                RtForm::Sim(core) => file::FileForm::Sim(Rc::new(core.open(path, mode).await?)),
-            };
-            Ok(File(form, self.watch().of(path)))
-        })
+        self.repeated(path, move || self.open_once(path, mode))
+    }
+
+    /// Like [`Rt::open`], but does not wait out a shortage.
+    pub(crate) fn try_open<'a>(
+        &'a self,
+        path: &'a Path,
+        mode: OpenMode,
+    ) -> LocalBoxFuture<'a, io::Result<File>> {
+        self.watched(path, self.open_once(path, mode))
+    }
+
+    async fn open_once(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
+        let form = match &self.0 {
+            RtForm::Real(core) => file::FileForm::Real(Rc::new(core.open(path, mode).await?)),
+            RtForm::Sim(core) => file::FileForm::Sim(Rc::new(core.open(path, mode).await?)),
+        };
+        Ok(File(form, self.watch().of(path)))
     }
 
     /// Creates a directory and its missing parents.
@@ -340,7 +354,7 @@ impl Rt {
     /// # Errors
     /// Any file system error. An existing directory is not an error.
     pub fn create_dir_all<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
-        self.watched(path, async move {
+        self.repeated(path, move || async move {
             match &self.0 {
                 RtForm::Real(core) => core.create_dir_all(path).await,
                 RtForm::Sim(core) => core.create_dir_all(path).await,
@@ -357,7 +371,7 @@ impl Rt {
         from: &'a Path,
         to: &'a Path,
     ) -> LocalBoxFuture<'a, io::Result<()>> {
-        self.watched(from, async move {
+        self.repeated(from, move || async move {
             match &self.0 {
                 RtForm::Real(core) => core.rename(from, to).await,
                 RtForm::Sim(core) => core.rename(from, to).await,
@@ -370,7 +384,7 @@ impl Rt {
     /// # Errors
     /// Any file system error.
     pub fn remove_file<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
-        self.watched(path, async move {
+        self.repeated(path, move || async move {
             match &self.0 {
                 RtForm::Real(core) => core.remove_file(path).await,
                 RtForm::Sim(core) => core.remove_file(path).await,
@@ -383,7 +397,7 @@ impl Rt {
     /// # Errors
     /// Any file system error.
     pub fn remove_dir_all<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
-        self.watched(path, async move {
+        self.repeated(path, move || async move {
             match &self.0 {
                 RtForm::Real(core) => core.remove_dir_all(path).await,
                 RtForm::Sim(core) => core.remove_dir_all(path).await,
@@ -396,7 +410,7 @@ impl Rt {
     /// # Errors
     /// Any file system error.
     pub fn list_dir<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<Vec<DirEntry>>> {
-        self.watched(path, async move {
+        self.repeated(path, move || async move {
             match &self.0 {
                 RtForm::Real(core) => core.list_dir(path).await,
                 RtForm::Sim(core) => core.list_dir(path).await,
@@ -410,7 +424,7 @@ impl Rt {
     /// # Errors
     /// Any file system error.
     pub fn sync_dir<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
-        self.watched(path, async move {
+        self.repeated_sync(path, move || async move {
             match &self.0 {
                 RtForm::Real(core) => core.sync_dir(path).await,
                 RtForm::Sim(core) => core.sync_dir(path).await,
@@ -428,7 +442,12 @@ impl Rt {
         parent: &'a Path,
     ) -> LocalBoxFuture<'a, io::Result<()>> {
         // The parent of a log directory is not watched, but may be on the same disk.
-        self.watched(path, self.sync_dir(parent))
+        self.repeated_sync(path, move || async move {
+            match &self.0 {
+                RtForm::Real(core) => core.sync_dir(parent).await,
+                RtForm::Sim(core) => core.sync_dir(parent).await,
+            }
+        })
     }
 
     /// Makes all completed writes to `files` durable, with one sync of the file system that holds
@@ -442,7 +461,7 @@ impl Rt {
         dir: &'a Path,
         files: &'a [File],
     ) -> LocalBoxFuture<'a, io::Result<()>> {
-        self.watched(dir, async move {
+        self.repeated_sync(dir, move || async move {
             match &self.0 {
                 RtForm::Real(core) if core.trusts_syncfs => core.sync_files(dir, files).await,
                 RtForm::Real(_) => try_join_all(files.iter().map(File::sync)).await.map(drop),
@@ -456,7 +475,7 @@ impl Rt {
     /// # Errors
     /// Fails if existence cannot be determined. "Not found" is `Ok(false)`.
     pub fn exists<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<bool>> {
-        self.watched(path, async move {
+        self.repeated(path, move || async move {
             match &self.0 {
                 RtForm::Real(core) => core.exists(path).await,
                 RtForm::Sim(core) => core.exists(path).await,
@@ -485,15 +504,15 @@ impl Rt {
         &self,
         path: &Path,
         max_len: usize,
-        decode: impl FnOnce(Vec<u8>) -> R + Send + 'static,
+        decode: impl FnOnce(Vec<u8>) -> R + Copy + Send + 'static,
     ) -> io::Result<R> {
-        let read = async move {
+        let read = move || async move {
             match &self.0 {
                 RtForm::Real(core) => core.read_file_then(path, max_len, decode).await,
                 RtForm::Sim(core) => core.read_file(path, max_len).await.map(decode),
             }
         };
-        self.watched(path, read).await
+        self.repeated(path, read).await
     }
 
     /// Writes a small file in place, creating or truncating it, and syncs its contents. A crash
@@ -506,7 +525,7 @@ impl Rt {
         path: &'a Path,
         contents: &'a [u8],
     ) -> LocalBoxFuture<'a, io::Result<()>> {
-        self.watched(path, async move {
+        self.repeated(path, move || async move {
             match &self.0 {
                 RtForm::Real(core) => core.write_file(path, contents).await,
                 RtForm::Sim(core) => core.write_file(path, contents).await,
@@ -545,7 +564,7 @@ impl Rt {
     /// # Errors
     /// Any file system error.
     pub fn space<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<Space>> {
-        self.watched(path, async move {
+        self.repeated(path, move || async move {
             match &self.0 {
                 RtForm::Real(core) => core.space(path).await,
                 RtForm::Sim(core) => core.space(path).await,
@@ -558,7 +577,7 @@ impl Rt {
     /// # Errors
     /// `WouldBlock` if the lock is already held, or any file system error.
     pub fn lock_file<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<FileLock>> {
-        self.watched(path, async move {
+        self.repeated(path, move || async move {
             let form = match &self.0 {
                 RtForm::Real(core) => {
                     file::FileLockForm::Real(Rc::new(core.lock_file(path).await?))

@@ -10,8 +10,7 @@ use super::{
     WriteInFlight,
 };
 use crate::buf::BLOCK;
-use crate::error::{LogError, is_out_of_files};
-use crate::log::FileKind;
+use crate::error::LogError;
 use crate::rt::{DmaBuf, Instant};
 
 /// A device write of the first `len` bytes of `buf` at file position `start`.
@@ -257,18 +256,10 @@ impl Appender {
                 }
                 Err(error) if crate::error::is_full(&error) => {
                     if growth.need > 0 {
-                        let log = Arc::clone(&self.log);
                         self.cx.metrics.disk_full.inc();
-                        state.space.growing = Growing::Failed(Box::new(LogError::DiskFull { log }));
+                        state.space.growing = Growing::Failed(Box::new(self.disk_full()));
                     }
                     state.space.no_growth_ahead_until = Some(self.cx.rt.now() + NO_GROWTH_AHEAD);
-                }
-                // Treat running out of file descriptors like a full disk: no data has been accepted
-                // that could be lost.
-                Err(error) if is_out_of_files(&error) => {
-                    let path = self.segment.path(FileKind::Log);
-                    state.space.growing =
-                        Growing::Failed(Box::new(LogError::io("open", &path, &error)));
                 }
                 Err(error) => {
                     drop(state);

@@ -25,6 +25,7 @@
 mod device;
 pub(super) mod handover;
 mod positions;
+mod stall;
 mod state;
 mod tee;
 mod write_cache;
@@ -39,6 +40,7 @@ use std::time::Duration;
 use wire::plant::Plant;
 
 pub(super) use self::device::Write;
+use self::stall::Stall;
 pub(super) use self::state::Growth;
 use self::state::{Growing, State, WriteInFlight};
 pub(super) use self::write_cache::CommitTimes;
@@ -96,6 +98,7 @@ pub(crate) struct Appender {
     pub(super) segment: Rc<Segment>,
     /// Signalled to wake the flush task when it has something to write or sync.
     pub(super) work: Signal,
+    stall: Stall,
 }
 
 /// The parameters for creating an appender.
@@ -143,6 +146,7 @@ impl Appender {
             moved: Waiters::default(),
             on_progress: Box::new(on_progress),
             slot: spec.slot,
+            stall: Stall::default(),
         })
     }
 
@@ -309,6 +313,11 @@ impl Appender {
 
     /// Waits until everything below `target` is written to the device, or the log has failed.
     pub(super) async fn write_through(self: &Rc<Self>, target: u64) {
+        self.write_unless(target, |_| false).await;
+    }
+
+    /// Like `write_through`, but ends early if `gives_up`.
+    pub(super) async fn write_unless(self: &Rc<Self>, target: u64, gives_up: fn(&Self) -> bool) {
         {
             let mut state = self.state.borrow_mut();
             if state.positions.written() >= target {
@@ -321,13 +330,30 @@ impl Appender {
         self.moved
             .until(0, || {
                 let state = self.state.borrow();
-                (state.positions.written() >= target || state.failed.is_some()).then_some(())
+                (state.positions.written() >= target || state.failed.is_some() || gives_up(self))
+                    .then_some(())
             })
             .await;
     }
 
     /// Waits until everything below `target` is synced.
+    ///
+    /// # Errors
+    /// `DiskFull` while a write waits for space, or the error with which the appender failed.
     pub(crate) async fn sync_through(self: &Rc<Self>, target: u64) -> Result<(), LogError> {
+        self.sync_unless(target, Self::is_stalled).await
+    }
+
+    /// Like `sync_through`, but waits for space too.
+    pub(crate) async fn sync_with_room(self: &Rc<Self>, target: u64) -> Result<(), LogError> {
+        self.sync_unless(target, |_| false).await
+    }
+
+    async fn sync_unless(
+        self: &Rc<Self>,
+        target: u64,
+        gives_up: fn(&Self) -> bool,
+    ) -> Result<(), LogError> {
         {
             let mut state = self.state.borrow_mut();
             if state.positions.synced() >= target && state.failed.is_none() {
@@ -342,7 +368,8 @@ impl Appender {
                 let state = self.state.borrow();
                 match &state.failed {
                     Some(error) => Some(Err(LogError::clone(error))),
-                    None => (state.positions.synced() >= target).then_some(Ok(())),
+                    None if state.positions.synced() >= target => Some(Ok(())),
+                    None => gives_up(self).then(|| Err(self.disk_full())),
                 }
             })
             .await

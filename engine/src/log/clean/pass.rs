@@ -131,7 +131,8 @@ impl<'a> Pass<'a> {
         Ok(true)
     }
 
-    /// The segments that begin at or before `latest`, in groups that fit one segment each.
+    /// The segments that begin at or before `latest`, in groups that fit one segment each. The files of a
+    /// group are open together.
     fn groups(&self) -> Vec<Vec<Rc<Segment>>> {
         let bytes_max = self.log.config().segment_bytes;
         let mut groups: Vec<(u64, Vec<Rc<Segment>>)> = Vec::new();
@@ -142,7 +143,9 @@ impl<'a> Pass<'a> {
             }
             let size = segment.size();
             let fits = |(bytes, group): &&mut (u64, Vec<Rc<Segment>>)| {
-                *bytes + size <= bytes_max && group[0].relative(next - 1).is_some()
+                *bytes + size <= bytes_max
+                    && group[0].relative(next - 1).is_some()
+                    && group.len() < self.log.site.cx.open_files.extra_max()
             };
             match groups.last_mut().filter(fits) {
                 Some((bytes, group)) => {

@@ -1,4 +1,4 @@
-//! Disk space that is set aside for metadata, in a file of zeros.
+//! Disk space that is set aside for metadata, in a file of zeros, and inodes, in empty files.
 //!
 //! Starting a node, deleting a topic and shortening its retention all append to the metadata log, and each
 //! upload to `__remote_log_metadata`. Without a reserve, a full disk would prevent exactly what frees it.
@@ -25,6 +25,8 @@ pub struct Reserve {
     user: &'static str,
     /// The bytes that this process leaves for the next start; `None` until it first needs the reserve.
     floor: Cell<Option<u64>>,
+    /// The number of empty files, whose names are `file` and a number.
+    inodes: u8,
 }
 
 impl Reserve {
@@ -32,13 +34,20 @@ impl Reserve {
     #[must_use]
     pub fn of(rt: &Rt, dir: &Path) -> Self {
         let (file, user) = ("odradek-reserve", "the metadata log");
-        Self { rt: rt.clone(), dir: dir.to_owned(), file, user, floor: Cell::default() }
+        Self {
+            rt: rt.clone(),
+            dir: dir.to_owned(),
+            file,
+            user,
+            floor: Cell::default(),
+            inodes: INODES,
+        }
     }
 
     /// The reserve of `__remote_log_metadata`, and of the producer snapshots that replace uploaded segments. It
     /// is a file of its own, so that uploads cannot use up what an operator needs to delete a topic.
     pub(super) fn for_uploads(rt: &Rt, dir: &Path) -> Self {
-        Self { file: "odradek-tier-reserve", user: METADATA_TOPIC, ..Self::of(rt, dir) }
+        Self { file: "odradek-tier-reserve", user: METADATA_TOPIC, inodes: 0, ..Self::of(rt, dir) }
     }
 
     /// Creates the reserve or makes it whole again, if the disk has plenty of room.
@@ -56,6 +65,22 @@ impl Reserve {
             if let Err(error) = refilled.await {
                 tracing::debug!("failed to reserve space for the metadata, will retry: {error}");
             }
+            self.refill_inodes().await;
+        })
+    }
+
+    /// Creates the empty files that are missing, as far as there are inodes.
+    pub fn refill_inodes(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            let mut has_created = false;
+            for number in 0..self.inodes {
+                let path = self.dir.join(self.empty_file(number));
+                has_created |= self.rt.open(&path, OpenMode::CreateNew).await.is_ok();
+            }
+            if has_created {
+                // The next refill replaces what a power loss takes.
+                drop(self.rt.sync_dir(&self.dir).await);
+            }
         })
     }
 
@@ -72,9 +97,33 @@ impl Reserve {
     /// fails again. `releases` counts those times. Returns whether to retry.
     pub fn release<'a>(&'a self, releases: &'a mut u32) -> LocalBoxFuture<'a, bool> {
         Box::pin(async move {
+            if *releases == RELEASES_MAX {
+                return false;
+            }
             *releases += 1;
-            *releases <= RELEASES_MAX && self.shrink(STEP_BYTES << (*releases - 1), 0).await
+            // The error does not say what is lacking, but free space suggests that it is an inode.
+            let free_bytes = self.rt.space(&self.dir).await.map_or(0, |space| space.free_bytes);
+            let has_inode = free_bytes >= START_BYTES && self.release_inode(free_bytes).await;
+            self.shrink(STEP_BYTES << (*releases - 1), 0).await || has_inode
         })
+    }
+
+    /// Removes an empty file. An earlier release has left none, and then the file of zeros goes, if it can be
+    /// created again.
+    async fn release_inode(&self, free_bytes: u64) -> bool {
+        let last = (self.inodes > 0 && free_bytes >= 2 * BYTES).then(|| self.file.to_owned());
+        for name in (0..self.inodes).rev().map(|number| self.empty_file(number)).chain(last) {
+            if self.rt.remove_file(&self.dir.join(name)).await.is_ok() {
+                // A file system may hand out the inode only after it has committed the removal.
+                drop(self.rt.sync_dir(&self.dir).await);
+                return true;
+            }
+        }
+        false
+    }
+
+    fn empty_file(&self, number: u8) -> String {
+        format!("{}-{number}", self.file)
     }
 
     /// Frees space for a side file of `bytes`, unless the file would not fit even then. Half of the reserve stays
@@ -121,6 +170,8 @@ impl Reserve {
 
 /// Lasts for hours in a cluster, whose idle metadata log grows by half a megabyte an hour.
 const BYTES: u64 = 16 << 20;
+/// A new segment takes three, and a replaced file one for a moment.
+const INODES: u8 = 8;
 const START_BYTES: u64 = 512 << 10;
 const STEP_BYTES: u64 = 16 << 10;
 /// The last step is as large as the largest batch of the metadata log.

@@ -198,7 +198,7 @@ async fn write_out(journal: Rc<Journal>, owners: Vec<(Rc<Appender>, u64)>) {
 
 /// Syncs each log up to its position. A log that is deleted meanwhile, or fails afterwards, is no error.
 async fn sync_each(owners: &[(Rc<Appender>, u64)]) -> Result<(), LogError> {
-    let syncs = owners.iter().map(async |(owner, end)| match owner.sync_through(*end).await {
+    let syncs = owners.iter().map(async |(owner, end)| match owner.sync_with_room(*end).await {
         Err(error) if owner.needs_journal(*end) => Err(error),
         _ => Ok(()),
     });

@@ -19,6 +19,7 @@ use super::shared::{Event, Mailbox, Piece, Request, Sender};
 use super::writer::{Next, Senders, Writer};
 use super::{Frame, HANDED_MAX, Journal, Sent, Stage, State};
 use crate::buf::BLOCK;
+use crate::error::is_full;
 use crate::rt::DmaBuf;
 
 impl Journal {
@@ -40,7 +41,7 @@ impl Journal {
     }
 
     /// The next write to the journal file, if this core has the writer and one may start now.
-    fn next_write(&self) -> Option<impl Future<Output = io::Result<()>> + use<>> {
+    fn next_write(self: &Rc<Self>) -> Option<impl Future<Output = io::Result<()>> + use<>> {
         let (state, me) = (&mut *self.state.borrow_mut(), self.member().mailbox.id);
         let has_frame = state.next_frame().is_some();
         if has_frame && state.writer.is_none() {
@@ -71,8 +72,23 @@ impl Journal {
                 self.seal(state.writer.as_mut()?, frame, smallvec![sender])
             }
         };
-        let (file, len) = (state.file(), buf.len());
-        Some(async move { file.write_at(Rc::new(buf), len, at).await })
+        let (journal, file, buf) = (Rc::clone(self), state.file(), Rc::new(buf));
+        Some(async move {
+            let mut wait = None;
+            loop {
+                match file.write_at(Rc::clone(&buf), buf.len(), at).await {
+                    // A file system that copies on write needs space even for blocks that the file has.
+                    Err(error) if is_full(&error) => {
+                        let wait =
+                            wait.get_or_insert_with(|| Box::new(journal.rt.wait_in(&journal.path)));
+                        if !wait.pause(&error).await {
+                            return Err(error);
+                        }
+                    }
+                    written => return written,
+                }
+            }
+        })
     }
 
     /// Queues copies of this core's frames, to be written with those of other cores.

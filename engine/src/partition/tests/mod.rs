@@ -33,6 +33,7 @@ mod restart;
 mod rolls;
 mod sequences;
 mod shared_journal;
+mod shortage;
 mod side_faults;
 mod tiered;
 mod trim;

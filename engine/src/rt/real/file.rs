@@ -35,13 +35,14 @@ use super::{
     epoll::PooledFile,
     threads::{Jobs, Steps},
 };
+use crate::error::is_full;
 use crate::rt::{
     DMA_ALIGN, DirEntry, DmaBuf, OpenMode, Space, file::too_large, task::panic_message,
 };
 
 /// An open file.
 pub(in crate::rt) struct OpenFile {
-    core: Rc<Core>,
+    pub(in crate::rt) core: Rc<Core>,
     handle: Handle,
     path: PathBuf,
 }
@@ -111,8 +112,9 @@ impl Core {
     /// poll. So the first file is one that cannot be read, which disables polling.
     async fn disable_polling(self: &Rc<Self>, path: &Path, name: &Path) {
         // Looking up a name may wait for the disk.
-        let (queue, name) = (self.queue(path, Jobs::Descriptors), name.to_owned());
-        let Ok(Ok((device, dir))) = self.on_thread(Some(queue), move || locate(&name)).await else {
+        let (queue, owned) = (self.queue(path, Jobs::Descriptors), name.to_owned());
+        let Ok(Ok((device, dir))) = self.on_thread(Some(queue), move || locate(&owned)).await
+        else {
             return;
         };
         if self.probed().borrow().contains(&device) {
@@ -125,10 +127,15 @@ impl Core {
             Ok(file) => file.close().await.is_ok(),
             // Not every file system supports unnamed temporary files.
             Err(_) => {
-                let name = dir.join(format!(".probe-{}-{}", std::process::id(), self.id()));
-                let named = write_only.create_new(true).dma_open(&name).await;
-                let removed = self.in_pool(path, move |_| fs::remove_file(name)).await;
-                named.is_ok() && removed.is_ok()
+                let probe = dir.join(format!(".probe-{}-{}", std::process::id(), self.id()));
+                let named = write_only.clone().create_new(true).dma_open(&probe).await;
+                let removed = self.in_pool(path, move |_| fs::remove_file(probe)).await;
+                // Without a free inode, the file itself is the probe.
+                let named = named.map_err(|error| is_full(&cause(error)));
+                match named {
+                    Err(true) => write_only.dma_open(name).await.is_ok(),
+                    named => named.is_ok() && removed.is_ok(),
+                }
             }
         };
         // If the directory is not writable, no probe file was opened, and glommio decides about polling by

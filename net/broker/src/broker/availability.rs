@@ -5,6 +5,7 @@
 //! |---|---|
 //! | its log could not be opened | when a [retry](super::reopen) opens it |
 //! | the disk rejected an append | after a backoff, once the disk has room |
+//! | its directory is [stalled](engine::rt::Rt::is_stalled) by a shortage | likewise, once nothing waits there |
 //! | it is [damaged](set_damaged) | when it is repaired |
 //! | it lost committed records | when the partition has a leader to fetch them from |
 //! | a write or sync failed | at the next start: acknowledged records may be in the journal only |
@@ -91,7 +92,8 @@ pub async fn watch(core: Rc<BrokerCore>) {
         if has_failed {
             note_rejected_appends(&core);
         }
-        if retry_unwritable(&core).await || has_failed || is_signalled {
+        let has_stalled = note_stalls(&core);
+        if retry_unwritable(&core).await || has_stalled || has_failed || is_signalled {
             report(&core).await;
         }
     }
@@ -118,6 +120,22 @@ fn note_rejected_appends(core: &BrokerCore) {
     }
 }
 
+/// Marks the replicas in stalled directories as unwritable. Returns whether that changed any.
+fn note_stalls(core: &BrokerCore) -> bool {
+    let mut has_changed = false;
+    for dir in core.dirs.iter().filter(|dir| core.rt.is_stalled(dir.path())) {
+        for (key, partition) in core.partitions.all_open() {
+            if Rc::ptr_eq(&partition.log_dir(), dir)
+                && core.availability.unwritable.borrow_mut().insert(key)
+            {
+                core.availability.back_off(key, core.rt.now());
+                has_changed = true;
+            }
+        }
+    }
+    has_changed
+}
+
 /// Puts unwritable replicas back in service if their backoff has expired and their disk has space.
 /// Returns whether there were any.
 async fn retry_unwritable(core: &BrokerCore) -> bool {
@@ -128,7 +146,7 @@ async fn retry_unwritable(core: &BrokerCore) -> bool {
         return false;
     }
     let mut roomy = Vec::new();
-    for dir in &core.dirs {
+    for dir in core.dirs.iter().filter(|dir| !core.rt.is_stalled(dir.path())) {
         let space = core.rt.space(dir.path()).await;
         if space.is_ok_and(|space| space.free_bytes > space.needed_to_resume()) {
             roomy.push(dir);

@@ -26,6 +26,7 @@ pub(super) async fn clean_shutdown(
     roles: &Roles,
     listeners: &[Listener],
 ) -> Result<(), BootError> {
+    core.rt.end_waits();
     // In a cluster, hand over leadership first, so clients move while their last requests finish.
     let leaves_first = !roles.replica.is_alone();
     if leaves_first {
@@ -97,6 +98,7 @@ impl Serve<ApiCore, NodeCalls> for DrainConnections {
     fn serve(core: Rc<ApiCore>, _: Self) -> impl Future<Output = usize> + 'static {
         cold::boxed(async move {
             core.conns.start_draining();
+            core.rt.end_waits();
             let timeout = core.node.config.odradek_drain_timeout_ms;
             let timeout = millis(timeout);
             let deadline = core.rt.now() + timeout;

@@ -83,7 +83,7 @@ pub(super) struct Disks(Rc<RefCell<fs::Fs>>);
 
 /// An open simulated file.
 pub(in crate::rt) struct OpenFile {
-    core: Rc<Core>,
+    pub(in crate::rt) core: Rc<Core>,
     ino: names::Ino,
     path: PathBuf,
     mode: OpenMode,
