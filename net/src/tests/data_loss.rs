@@ -234,6 +234,39 @@ fn a_crashed_replica_that_lost_its_end_unnoticed_is_not_elected() {
 }
 
 #[test]
+fn a_leader_whose_write_waits_for_space_resigns_and_returns() {
+    let cluster = Cluster::start(&[]).filled();
+    let (world, machine) = (&cluster.world, cluster.machines[1]);
+    (0..200)
+        .for_each(|_| world.fail_next(machine, Path::new(SEGMENT), DiskOp::Write, libc::ENOSPC));
+    assert_eq!(cluster.produce(1, "waits"), ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    cluster.expect(SOON, |it| has_left(it, 1));
+    world.clear_faults(machine);
+    cluster.expect(3 * SOON, |it| it.isr.len() == 3);
+    assert_eq!(core(1).engine.metrics.logs_failed.get(), 0);
+}
+
+#[test]
+fn a_broker_without_room_for_the_metadata_is_fenced_until_it_has_some() {
+    let cluster = Cluster::start(&[]);
+    let resize = |bytes| {
+        cluster.world.set_disk(cluster.machines[3], Path::new("/data"), |it| it.total_bytes = bytes)
+    };
+    resize(0);
+    cluster.client(1, async |mut client| {
+        // More than the log's last block has room for.
+        let large = vec!["1:1"; 7_000].join(",");
+        client.create("new", 1, &[("leader.replication.throttled.replicas", &*large)]).await
+    });
+    cluster.expect(Duration::from_secs(30), |it| has_left(it, 3));
+    assert!(core(3).image().topics().named("new").is_none());
+    resize(1 << 40);
+    cluster.expect(Duration::from_secs(30), |it| it.isr.len() == 3);
+    assert!(core(3).image().topics().named("new").is_some());
+    assert_eq!(*cluster.errors.borrow(), [""; 0]);
+}
+
+#[test]
 fn a_clean_shutdown_counts_only_for_a_whole_log() {
     for is_missing in [false, true] {
         let mut cluster = Cluster::start(&[]).filled();

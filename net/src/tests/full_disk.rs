@@ -73,3 +73,35 @@ fn the_reserve_serves_each_start_and_change_although_partitions_take_what_is_fre
     node.run(async |rt, _| rt.sleep(Duration::from_secs(301)).await);
     assert_eq!(reserve_bytes(&node), whole);
 }
+
+#[test]
+fn a_start_without_free_inodes_takes_one_from_the_reserve_and_returns_it() {
+    let empty_files = |node: &Whole| {
+        let entries = node.on_node(async |rt| rt.list_dir(Path::new("/data")).await);
+        let names = entries.expect("a directory").into_iter().map(|entry| entry.name);
+        names.filter(|name| name.to_string_lossy().starts_with("odradek-reserve-")).count()
+    };
+    let mut node = Whole::start(1, 1, &[]);
+    node.world.run_for(Duration::from_secs(1));
+    node.crash(Crash::PowerLoss);
+    assert_eq!(empty_files(&node), 8);
+    // Released bytes would be a reason to retry too.
+    let removed = node.on_node(async |rt| rt.remove_file(Path::new("/data/odradek-reserve")).await);
+    removed.expect("it is there");
+    let state = Path::new("/data/__cluster_metadata-0/quorum-state.tmp");
+    node.world.fail_next(node.node, state, DiskOp::Meta, libc::ENOSPC);
+    node.boot();
+    assert_eq!(empty_files(&node), 8);
+}
+
+#[test]
+fn a_metadata_write_that_needs_space_for_allocated_blocks_gets_it_from_the_reserve() {
+    let node = Whole::start(1, 1, &[]);
+    node.world.run_for(Duration::from_secs(1));
+    let (whole, log) = (reserve_bytes(&node), Path::new("/data/__cluster_metadata-0"));
+    (0..12).for_each(|_| node.world.fail_next(node.node, log, DiskOp::Write, libc::ENOSPC));
+    let created =
+        node.run(async |rt, addr| Client::connect(&rt, addr).await.create("t", 1, &[]).await);
+    assert_eq!(created, ErrorCode::NONE);
+    assert!(reserve_bytes(&node) < whole);
+}

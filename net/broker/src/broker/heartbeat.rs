@@ -61,7 +61,13 @@ impl Broker {
     /// for all cores.
     async fn renew_session(&self, session_end: &mut Instant) -> Result<(), Failure> {
         let (core, sent) = (&self.core, self.core.rt.now());
-        let response = pin!(self.send_heartbeat(false));
+        let response = pin!(async {
+            // A broker that cannot follow the metadata would not notice new leaderships, so it gets itself fenced.
+            while self.replica.waits_for_room() {
+                core.rt.sleep(AGAIN).await;
+            }
+            self.send_heartbeat(false).await
+        });
         let response = match select(core.rt.sleep_until(*session_end), response).await {
             Either::Left(((), response)) => {
                 if !core.node.session_has_expired.swap(true, Ordering::Relaxed) {

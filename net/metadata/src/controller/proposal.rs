@@ -188,12 +188,20 @@ impl ActiveController {
             return self.halt(reason);
         }
         logging::warn!("a change of the metadata failed: {reason}");
-        let first = match self.activate(&[]) {
-            Ok(first) => first,
-            Err(error) => return self.halt(&error.to_string()),
-        };
-        if let Err(error) = self.write(first).await {
-            self.halt(&error.to_string());
+        while !self.is_over() {
+            let first = match self.activate(&[]) {
+                Ok(first) => first,
+                Err(error) => return self.halt(&error.to_string()),
+            };
+            match self.write(first).await {
+                Ok(()) => return,
+                // The log works, but has no room for the record that aborts a decision.
+                Err(ProposeError::Log(_)) if !self.replica.has_failed() => {
+                    *self.state.borrow_mut() = None;
+                    self.core.rt.sleep(engine::rt::Wait::PAUSE_MAX).await;
+                }
+                Err(error) => return self.halt(&error.to_string()),
+            }
         }
     }
 

@@ -16,6 +16,7 @@ use replication::record::BatchPlace;
 use wire::plant::Plant;
 
 use super::MetadataReplica;
+use super::room::WithoutRoom;
 use super::uncommitted::{Batch, Proposal};
 use crate::calls::metadata::ProposeError;
 
@@ -33,7 +34,8 @@ impl MetadataReplica {
         let mut records = decision.records.into_iter();
         for DecidedBatch { place, records: count, bytes } in decided {
             let len = bytes.len();
-            let appended = self.log.append(bytes).await;
+            // Without room, the controller resigns in favour of a voter that may have some.
+            let appended = self.log.append(bytes, WithoutRoom::Fails).await;
             // Leadership may have ended during the append. Whether the batch is committed then depends on the
             // next leader.
             self.check_leads(epoch)?;

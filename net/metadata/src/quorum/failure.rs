@@ -20,6 +20,11 @@ impl MetadataReplica {
         }
     }
 
+    /// Whether this node has stopped following the other voters until its disk has room.
+    pub fn waits_for_room(&self) -> bool {
+        self.log.room.is_awaited() || (self.log.partition().is_stalled() && !self.is_alone())
+    }
+
     /// Records that the only controller makes no more changes.
     pub(crate) fn halt(&self, reason: &str) {
         self.log.halted.get_or_init(|| reason.to_owned());
@@ -80,6 +85,14 @@ impl MetadataReplica {
             }
             if let Some(failure) = self.log.partition().failure().filter(|_| !self.is_alone()) {
                 return self.break_down(&failure.to_string());
+            }
+            // Another voter may not have to wait.
+            if self.leader_epoch().is_some()
+                && !self.is_alone()
+                && rt.is_stalled(&self.log.files.dir)
+            {
+                logging::warn!("this controller resigns, because its disk has a shortage");
+                self.resign().await;
             }
             if rt.now() >= warns_at && self.quorum.borrow().loss().is_some() {
                 warns_at = rt.now() + BLANK_WARNING;

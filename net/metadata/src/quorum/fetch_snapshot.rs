@@ -41,7 +41,7 @@ impl MetadataReplica {
             false => defect(error),
         })?;
         self.log.prepare_cut(id.end).await.map_err(FollowError::Defect)?;
-        self.log.files.write_snapshot(id, &bytes).await.map_err(defect)?;
+        self.log.write_fetched_snapshot(id, &bytes).await.map_err(defect)?;
         self.log.restart_at(epoch, id).await.map_err(defect)?;
         {
             let mut quorum = self.quorum.borrow_mut();

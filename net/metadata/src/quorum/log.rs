@@ -13,7 +13,6 @@ use config::{Config, TopicConfig};
 use engine::buf::Slice;
 use engine::error::{AppendError, FollowError};
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
-use engine::log::dir::Reserve;
 use engine::partition::{
     Acks, AppendOptions, Appended, FollowerSpec, LeaderLog, LeaderSpec, Origin, Partition,
 };
@@ -22,6 +21,7 @@ use replication::quorum::{DataVersion, ElectionState, QuorumConfig, SnapshotId, 
 use wire::primitives::Uuid;
 
 use super::files::MetaFiles;
+use super::room::{Room, WithoutRoom};
 use super::synced_end::{SyncedEnd, SyncedEndFile};
 use crate::boot_error::BootError;
 use crate::core::node::Listening;
@@ -29,7 +29,7 @@ use crate::core::node::Listening;
 /// The open log.
 pub(crate) struct MetaLog {
     pub files: MetaFiles,
-    pub(super) reserve: Reserve,
+    pub(super) room: Room,
     partition: Rc<Partition>,
     synced_end: Option<Mutex<SyncedEndFile>>,
     /// The log start offset that a follower's log should move to.
@@ -48,7 +48,7 @@ impl MetaLog {
     /// other node relies on a broker's copy of the log.
     pub(super) fn new(
         files: MetaFiles,
-        reserve: Reserve,
+        room: Room,
         partition: Rc<Partition>,
         synced_end: Option<SyncedEndFile>,
     ) -> Self {
@@ -56,23 +56,16 @@ impl MetaLog {
         let wanted_start = Cell::new(partition.offsets().log_start);
         let (base_epoch, synced_end) = (Cell::new(LeaderEpoch(0)), synced_end.map(Mutex::new));
         let (intact_from, halted) = (Offset::ZERO, OnceCell::new());
-        Self {
-            files,
-            reserve,
-            partition,
-            synced_end,
-            wanted_start,
-            base_epoch,
-            intact_from,
-            halted,
-        }
+        Self { files, room, partition, synced_end, wanted_start, base_epoch, intact_from, halted }
     }
 
     /// Lowers the recorded synced offset to `end`. Must be called before the log is truncated to `end`.
     pub(super) async fn prepare_cut(&self, end: Offset) -> Result<(), String> {
         let Some(file) = &self.synced_end else { return Ok(()) };
-        let mut file = file.lock().await;
-        file.retreat(end).await.map_err(|error| format!("{}: {error}", file.path.display()))
+        let path = file.lock().await.path.clone();
+        let retreat = || async { file.lock().await.retreat(end).await };
+        let retreated = self.room.write(WithoutRoom::Waits, retreat).await;
+        retreated.map_err(|error| format!("{}: {error}", path.display()))
     }
 
     /// Records how far the log is synced, before another node may rely on that. `synced` is called
@@ -120,7 +113,8 @@ impl MetaLog {
         epoch: LeaderEpoch,
         id: SnapshotId,
     ) -> Result<(), String> {
-        let restarted = self.partition.restart_at(epoch, id.end).await;
+        let restart = || self.partition.restart_at(epoch, id.end);
+        let restarted = self.room.write(WithoutRoom::Waits, restart).await;
         restarted.map_err(|error| error.to_string())?;
         self.base_epoch.set(LeaderEpoch(id.epoch));
         self.wanted_start.set(id.end);
@@ -153,25 +147,28 @@ impl MetaLog {
     }
 
     /// Appends a batch whose offsets and epoch are set. In memory only: see [`MetaLog::durable`].
-    pub(crate) async fn append(&self, batch: Vec<u8>) -> Result<Appended, String> {
+    pub(super) async fn append(
+        &self,
+        batch: Vec<u8>,
+        without_room: WithoutRoom,
+    ) -> Result<Appended, String> {
         let options = AppendOptions {
             acks: Acks::All,
             origin: Origin::Controller,
             ..AppendOptions::default()
         };
-        let (batch, mut releases) = (Slice::from_vec(batch), 0);
+        let batch = Slice::from_vec(batch);
         let place = || (self.partition.leadership().map(|leads| leads.epoch), self.end());
         let first = place();
-        loop {
-            match self.partition.append_as_leader(batch.clone(), options).await {
-                // The batch was made for this epoch and offset, which may pass while space is released.
-                Err(AppendError::Log(error))
-                    if error.lacks_room()
-                        && self.make_room(&mut releases).await
-                        && place() == first => {}
-                appended => return appended.map_err(|error| error.to_string()),
+        let append = || async {
+            // The batch was made for this epoch and offset, which may pass while space is released.
+            if place() != first {
+                return Err(AppendError::NotLeader);
             }
-        }
+            self.partition.note_room();
+            self.partition.append_as_leader(batch.clone(), options).await
+        };
+        self.room.write(without_room, append).await.map_err(|error| error.to_string())
     }
 
     /// Appends what the leader has sent, and returns the log end offset.
@@ -180,21 +177,20 @@ impl MetaLog {
         records: Slice,
         leader: LeaderLog,
     ) -> Result<Offset, FollowError> {
-        let mut releases = 0;
-        loop {
-            match self.partition.append_as_follower(records.clone(), leader).await {
-                Err(FollowError::Log(error))
-                    if error.lacks_room() && self.make_room(&mut releases).await => {}
-                appended => return appended,
-            }
-        }
+        let append = || {
+            self.partition.note_room();
+            self.partition.append_as_follower(records.clone(), leader)
+        };
+        self.room.write(WithoutRoom::Waits, append).await
     }
 
-    /// Releases some of the reserve for an append. Returns whether to retry it, which must happen at once.
-    async fn make_room(&self, releases: &mut u32) -> bool {
-        let has_released = self.reserve.release(releases).await;
-        self.partition.note_room();
-        has_released
+    /// Writes a snapshot that the leader has sent.
+    pub(super) async fn write_fetched_snapshot(
+        &self,
+        id: SnapshotId,
+        bytes: &[u8],
+    ) -> io::Result<()> {
+        self.room.write(WithoutRoom::Waits, || self.files.write_snapshot(id, bytes)).await
     }
 
     /// Replaces `quorum-state`.
@@ -203,23 +199,13 @@ impl MetaLog {
         state: &ElectionState,
         version: DataVersion,
     ) -> io::Result<()> {
-        let mut releases = 0;
-        loop {
-            match self.files.persist(state, version).await {
-                Err(error)
-                    if engine::error::is_full(&error)
-                        && self.reserve.release(&mut releases).await => {}
-                persisted => return persisted,
-            }
-        }
+        self.room.write(WithoutRoom::Waits, || self.files.persist(state, version)).await
     }
 
     /// Waits until all that the leader of `epoch` has appended is on disk.
     pub(crate) async fn durable(&self, epoch: LeaderEpoch) -> Result<(), String> {
-        self.partition
-            .acked(self.partition.log_end_in(epoch))
-            .await
-            .map_err(|error| error.to_string())
+        let acked = self.partition.acked(self.partition.log_end_in(epoch));
+        self.room.sync(&self.partition, acked).await.map_err(|error| error.to_string())
     }
 
     /// Waits until the whole log is synced, and returns its end offset; `None` if the log has
@@ -233,7 +219,7 @@ impl MetaLog {
             if durable >= end {
                 return Some(end);
             }
-            self.partition.durable_past(durable).await;
+            self.room.sync(&self.partition, self.partition.durable_past(durable)).await;
         }
     }
 

@@ -28,6 +28,7 @@ mod members;
 mod open;
 mod progress;
 pub mod replay;
+mod room;
 mod rpc;
 pub mod serve;
 mod snapshots;
@@ -64,6 +65,7 @@ pub(crate) use self::log::quorum_config;
 pub(crate) use self::open::classify;
 use self::progress::Progress;
 use self::replay::{Checked, Removed, none_removed};
+use self::room::WithoutRoom;
 use self::snapshots::Snapshots;
 pub use self::state::QuorumCore;
 use self::synced_end::SyncedEnd;
@@ -269,6 +271,7 @@ impl MetadataReplica {
         let node = &self.core.node;
         node.kraft_version.store(self.kraft_version(), Ordering::Relaxed);
         node.decides_alone.store(self.is_alone(), Ordering::Relaxed);
+        self.log.room.may_wait.set(!self.is_alone());
     }
 
     /// Whether this node is the quorum's only voter, and so leads from startup on.
@@ -425,8 +428,8 @@ impl MetadataReplica {
             quorum.is_blank() && (is_marked || quorum.leader().is_some())
         };
         if wanted != is_marked {
-            let marked =
-                self.log.files.set_blank_mark(wanted.then_some(BlankMark::EmptyDisk)).await;
+            let mark = || self.log.files.set_blank_mark(wanted.then_some(BlankMark::EmptyDisk));
+            let marked = self.log.room.write(WithoutRoom::Waits, mark).await;
             marked.map_err(|error| format!("cannot record whether this node may vote: {error}"))?;
             self.is_marked_blank.set(wanted);
             if !wanted {
@@ -446,7 +449,7 @@ impl MetadataReplica {
         let place = BatchPlace { base: at, epoch, timestamp_ms };
         let batch = record::control_batch(place, records).map_err(|error| error.to_string())?;
         let bytes = batch.len();
-        let appended = self.log.append(batch).await?;
+        let appended = self.log.append(batch, WithoutRoom::Waits).await?;
         if !self.is_alone() {
             self.progress.note();
         }
@@ -520,7 +523,7 @@ fn options(core: &Core) -> QuorumOptions {
 /// Periodically rolls and indexes the metadata log's segments, and refills its reserve, forever.
 async fn housekeep(replica: Rc<MetadataReplica>) {
     loop {
-        replica.log.reserve.refill().await;
+        replica.log.room.reserve.refill().await;
         replica.core.rt.sleep(HOUSEKEEPING).await;
         if replica.core.is_draining() {
             return;

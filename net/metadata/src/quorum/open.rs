@@ -6,7 +6,7 @@ use std::rc::Rc;
 use engine::error::OpenError;
 use engine::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use engine::log::Throttle;
-use engine::log::dir::{LogDir, Reserve};
+use engine::log::dir::LogDir;
 use engine::partition::{Partition, PartitionSpec};
 use replication::quorum::{Loss, QuorumConfig};
 use wire::plant::Plant;
@@ -15,6 +15,7 @@ use wire::primitives::Uuid;
 use super::files::{BlankMark, MetaFiles};
 use super::log::{MetaLog, topic_config};
 use super::replay::{Checked, Replayed, Scan};
+use super::room::Room;
 use super::synced_end::SyncedEndFile;
 use super::{damage, format};
 use crate::boot_error::BootError;
@@ -49,8 +50,8 @@ pub(super) async fn open(
         Some(BlankMark::Lost(loss)) => replayed.quorum.loss = Some(loss),
         None => {}
     }
-    let reserve = Reserve::of(&core.rt, &dirs.metadata_dir().path);
-    let mut log = MetaLog::new(files, reserve, partition, is_controller.then_some(synced_end));
+    let room = Room::of(&core.rt, &dirs.metadata_dir().path);
+    let mut log = MetaLog::new(files, room, partition, is_controller.then_some(synced_end));
     if let Some(what) = &replayed.old_damage {
         let end = replayed.snapshot_end;
         logging::warn!(
