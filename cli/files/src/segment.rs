@@ -9,6 +9,7 @@ use client::batches::OPENED_BYTES_MAX;
 use engine::batch::BatchView;
 use engine::batch::header::{HEADER_BYTES, is_zero_header};
 use engine::batch::legacy::{stored_header, to_format_2};
+use engine::batch::records::fill_exactly;
 use engine::compress::Codecs;
 
 /// Reads the batches of a `.log` or `.checkpoint` file in order.
@@ -57,6 +58,8 @@ impl SegmentReader {
         &mut self,
         visit: &mut dyn FnMut(u64, &BatchView<'_>) -> Result<()>,
     ) -> Result<Tail> {
+        // After a batch whose length may be damaged: the offset that the next one must have.
+        let mut expected = None;
         loop {
             let left = self.len - self.position;
             if left == 0 {
@@ -69,6 +72,10 @@ impl SegmentReader {
                 return self.zeros(left);
             }
             let size = match stored_header(&self.batch) {
+                Ok(header) if expected.is_some_and(|it| it != header.base_offset) => {
+                    let what = "the batch before is damaged, so its end is unknown".to_owned();
+                    return Ok(Tail::Broken(self.position, what));
+                }
                 Ok(header) if header.size() as u64 <= left => header.size(),
                 Ok(header) => {
                     let what = format!("a batch of {} bytes, {left} are left", header.size());
@@ -84,8 +91,12 @@ impl SegmentReader {
                 Ok(batch) => batch,
                 Err(error) => return Ok(Tail::Broken(self.position, error.to_string())),
             };
-            visit(self.position, &BatchView::decode(&batch)?)
-                .with_context(|| self.path.display().to_string())?;
+            let batch = BatchView::decode(&batch)?;
+            visit(self.position, &batch).with_context(|| self.path.display().to_string())?;
+            // A wrong length may point into a record, whose value may look like a batch.
+            let has_right_length =
+                batch.checksum_holds() || fill_exactly(batch.payload(), batch.records_count);
+            expected = (!has_right_length).then(|| batch.next_offset());
             self.position += size as u64;
         }
     }
@@ -182,4 +193,43 @@ pub fn base_offset(path: &Path) -> Result<i64> {
 /// A file name's extension, as text.
 pub fn extension(path: &Path) -> &str {
     path.extension().and_then(|e| e.to_str()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
+    use engine::ids::Offset;
+
+    use super::*;
+
+    fn batch(base: i64, value: &[u8]) -> Vec<u8> {
+        let options = BatchOptions { base_offset: Offset(base), ..BatchOptions::default() };
+        let mut builder = BatchBuilder::new(options);
+        builder.push(&NewRecord { value: Some(value), ..NewRecord::default() });
+        builder.build(&mut Codecs::default())
+    }
+
+    fn offsets(bytes: &[u8]) -> (Vec<i64>, Tail) {
+        let file = tempfile::NamedTempFile::new().expect("created");
+        fs::write(file.path(), bytes).expect("written");
+        let mut offsets = Vec::new();
+        let tail = SegmentReader::open(file.path()).expect("opens").for_each(&mut |_, batch| {
+            offsets.push(batch.base_offset.0);
+            Ok(())
+        });
+        (offsets, tail.expect("read"))
+    }
+
+    #[test]
+    fn a_damaged_length_does_not_lead_into_a_value() {
+        let inner = batch(77, b"inner");
+        let mut log = [batch(0, &inner), batch(5, b"after a gap")].concat();
+        let at = log.windows(inner.len()).position(|it| it == inner).expect("there");
+        log[at + 1] ^= 1;
+        assert_eq!(offsets(&log), (vec![0, 5], Tail::None));
+        log[at + 1] ^= 1;
+        log[8..12].copy_from_slice(&(at as i32 - 12).to_be_bytes());
+        let (offsets, tail) = offsets(&log);
+        assert!(offsets == [0] && matches!(tail, Tail::Broken(..)), "{offsets:?} {tail:?}");
+    }
 }

@@ -117,6 +117,13 @@ impl<'a> Records<'a> {
     }
 }
 
+/// Whether the uncompressed `payload` consists of `count` records and nothing else.
+#[must_use]
+pub fn fill_exactly(payload: &[u8], count: i32) -> bool {
+    (count > 0 || payload.is_empty())
+        && Records::new(payload, count).is_ok_and(|mut records| records.all(|it| it.is_ok()))
+}
+
 impl<'a> Iterator for Records<'a> {
     type Item = Result<Record<'a>, RecordError>;
 

@@ -406,6 +406,11 @@ impl Segment {
         self.summary.size.set(position + size);
     }
 
+    /// Gives the next batch an index entry. After a hole, that entry proves where the batches continue.
+    pub(super) fn index_next_batch(&self) {
+        self.summary.bytes_since_index.set(u64::MAX / 2);
+    }
+
     fn add_index_entry(&self, last: i64, position: u64) {
         let (Some(relative), Ok(at)) = (self.relative(last), u32::try_from(position)) else {
             return;
@@ -662,4 +667,4 @@ const RENAME_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The number of sequential readers that are tracked per segment.
 const READERS: usize = 4;
 /// The maximum size of an index file. Kafka preallocates it to `segment.index.bytes`, which is an i32.
-const INDEX_FILE_MAX: usize = 1 << 31;
+pub(super) const INDEX_FILE_MAX: usize = 1 << 31;

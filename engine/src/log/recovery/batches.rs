@@ -106,7 +106,8 @@ impl Recovery<'_> {
         let goes_on = self.spec.ours || self.spec.had_clean_shutdown || hides_loss;
         let successor = self.successor.filter(|_| goes_on);
         let is_synced = self.spec.had_clean_shutdown || successor.is_some();
-        let stop = Stop { len, next: self.next, successor, is_synced, why };
+        let batch_bytes_max = self.spec.config.max_message_bytes;
+        let stop = Stop { len, next: self.next, successor, is_synced, batch_bytes_max, why };
         let Some(next) = skip_hole(self.site, segment, stop).await? else { return Ok(false) };
         self.next = next;
         Ok(true)

@@ -213,7 +213,10 @@ impl Repairer<'_> {
                     indexes.iter_mut().for_each(|check| check.see(&found));
                     txns.iter_mut().for_each(|check| check.see(&found));
                 }
-                Step::Hole(hole) => holes.push(hole),
+                Step::Hole(hole) => {
+                    rebuilt.index_next_batch();
+                    holes.push(hole);
+                }
                 Step::End => break,
             }
         }

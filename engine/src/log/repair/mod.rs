@@ -16,6 +16,7 @@
 //! | `reads` | keeps readers away from damaged bytes |
 //! | `resumed` | keeps a recomputed block checksum from vouching for damaged bytes |
 //! | `raw`, `walk` | read a file that may be damaged, and divide it into batches and holes |
+//! | `boundary` | finds where the batches continue after a damaged one |
 //! | `intact` | reads the intact batches for a truncation or a replay that cannot wait for the repair |
 //! | `examine`, `derived` | check a segment and the files derived from it |
 //! | `recover` | holes and missing segments that opening a log finds |
@@ -23,6 +24,7 @@
 //! | `replay` | rebuilds the producer state and transaction indexes that a hole has falsified |
 //! | `marks` | the file that lets a restart continue a repair |
 
+mod boundary;
 mod derived;
 mod examine;
 mod fetch;

@@ -4,15 +4,17 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
+use std::rc::Weak;
 
 use cold::BTreeSet;
 
-use super::super::segment::Segment;
+use super::super::segment::{INDEX_FILE_MAX, Segment};
 use super::super::{FileKind, Throttle};
 use crate::buf::BLOCK;
 use crate::cache::WINDOW;
 use crate::cx::EngineCx;
 use crate::error::{LogError, is_bad_sector};
+use crate::formats::index::OffsetIndex;
 use crate::formats::sidecar::{BLOCK_BYTES, Sidecar};
 use crate::rt::{DmaBuf, File, Rt};
 
@@ -29,6 +31,7 @@ pub(super) struct RawReader<'a> {
     rt: Rt,
     file: File,
     path: PathBuf,
+    segment: Weak<Segment>,
     len: u64,
     throttle: Option<&'a Throttle>,
     /// The last windows that were read, by position.
@@ -56,6 +59,7 @@ impl<'a> RawReader<'a> {
             rt: cx.rt.clone(),
             file: segment.file(cx).await?,
             path: segment.path(FileKind::Log),
+            segment: segment.weak(),
             len,
             throttle,
             windows: VecDeque::new(),
@@ -125,6 +129,18 @@ impl<'a> RawReader<'a> {
             throttle.pause(len, began).await;
         }
         Ok(())
+    }
+
+    /// The segment's offset index in memory and in its file. Either may have entries that the other lacks.
+    pub(super) async fn offset_indexes(&self) -> Result<Vec<OffsetIndex>, LogError> {
+        let Some(segment) = self.segment.upgrade() else { return Ok(Vec::new()) };
+        let path = segment.path(FileKind::Index);
+        let stored = match self.rt.read_file(&path, INDEX_FILE_MAX).await {
+            Ok(bytes) => OffsetIndex::decode(&bytes, u64::MAX).ok(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound || is_bad_sector(&error) => None,
+            Err(error) => return Err(LogError::io("read", &path, &error)),
+        };
+        Ok(stored.into_iter().chain(segment.with_indexes(|it| it.offsets.clone())).collect())
     }
 
     pub(super) fn len(&self) -> u64 {

@@ -27,6 +27,8 @@ pub(in crate::log) struct Stop<'a> {
     pub(in crate::log) successor: Option<i64>,
     /// Whether the file was fully synced, so that no crash can have torn it.
     pub(in crate::log) is_synced: bool,
+    /// The topic's `max.message.bytes`.
+    pub(in crate::log) batch_bytes_max: u64,
     pub(in crate::log) why: &'a str,
 }
 
@@ -37,17 +39,21 @@ pub(in crate::log) async fn skip_hole(
     segment: &Segment,
     stop: Stop<'_>,
 ) -> Result<Option<i64>, LogError> {
-    let Stop { len, next, successor, is_synced, why } = stop;
+    let Stop { len, next, successor, is_synced, batch_bytes_max, why } = stop;
     let position = segment.size();
     if site.is_metadata() || successor.is_some_and(|base| base <= next) {
         return Ok(None);
     }
-    let mut reader = RawReader::open(&site.cx, segment, len, Sidecar::default(), None).await?;
-    if !is_synced && is_torn(&mut reader, position..position + SECTOR).await? {
-        return Ok(None);
-    }
+    let reader = RawReader::open(&site.cx, segment, len, Sidecar::default(), None).await?;
     let end = successor.unwrap_or(segment.base + i64::from(i32::MAX) + 1);
     let mut walk = Walk::new(reader, EpochCache::default(), position, next..end);
+    if !is_synced {
+        // These batches are recent, so the limit has applied to them, unless it was just lowered.
+        walk.batch_bytes_max = batch_bytes_max.max(BATCH_BYTES_DEFAULT);
+        if is_batch_torn(&mut walk, position).await? {
+            return Ok(None);
+        }
+    }
     let hole = walk.skip_hole(why).await?;
     let goes_on = hole.bytes.end < len || successor.is_some();
     if !goes_on
@@ -59,9 +65,24 @@ pub(in crate::log) async fn skip_hole(
     site.report_hole(segment, &hole);
     segment.end_sidecar(position);
     segment.set_size(hole.bytes.end);
+    segment.index_next_batch();
     let next = hole.offsets.end;
     segment.health.push_hole(hole);
     Ok(Some(next))
+}
+
+/// Whether an unfinished write explains the invalid batch at `position`. What follows may then be the rest of
+/// its records, which the producer chose.
+async fn is_batch_torn(walk: &mut Walk<'_>, position: u64) -> Result<bool, LogError> {
+    if is_torn(&mut walk.reader, position..position + SECTOR).await? {
+        return Ok(true);
+    }
+    let Some(claim) = walk.claim_at(position).await? else { return Ok(true) };
+    let looks_torn = claim.size() <= walk.batch_bytes_max
+        && (claim.end() > walk.reader.len()
+            || is_torn(&mut walk.reader, position..claim.end()).await?);
+    // A damaged length looks the same. Only the lengths of uncompressed records tell the two apart.
+    Ok(looks_torn && (claim.is_compressed() || walk.corrected_end(&claim).await?.is_none()))
 }
 
 /// Whether `bytes` look like a torn write: some sector is zero from its start, or from the start of
@@ -153,3 +174,5 @@ pub(in crate::log) async fn relearn_epochs(
 
 /// The unit that a disk writes atomically.
 const SECTOR: u64 = 512;
+/// The default of `max.message.bytes`.
+const BATCH_BYTES_DEFAULT: u64 = 1_048_588;

@@ -357,6 +357,9 @@ impl Rewrite<'_> {
         let start = self.sink.segment.size();
         let bytes = if hole.is_certain { HEADER_BYTES } else { 0 };
         self.sink.push_zeros(bytes);
+        if bytes > 0 {
+            self.sink.segment.index_next_batch();
+        }
         let (bytes, offsets) = (start..start + bytes as u64, self.next..hole.offsets.end);
         self.next = hole.offsets.end;
         let hole = Hole { bytes, offsets, is_certain: hole.is_certain, why: KEPT.into() };

@@ -8,9 +8,10 @@ use std::ops::Range;
 
 use super::super::epochs::EpochCache;
 use super::super::scan::{CONTROL_MAX, Found};
+use super::boundary::MAGIC_AT;
 use super::health::Hole;
 use super::raw::{Blocks, RawReader};
-use crate::batch::header::{BatchHeader, HEADER_BYTES, MAGIC};
+use crate::batch::header::{BatchHeader, HEADER_BYTES};
 use crate::batch::legacy::{StoredSum, stored_header};
 use crate::error::LogError;
 
@@ -27,7 +28,9 @@ pub(super) struct Walk<'a> {
     epochs: EpochCache,
     position: u64,
     /// The offsets that the rest of the file may hold.
-    offsets: Range<i64>,
+    pub(super) offsets: Range<i64>,
+    /// No batch in the rest of the file is larger.
+    pub(super) batch_bytes_max: u64,
     /// Header of the batch that ends at `position`.
     before: Option<BatchHeader>,
 }
@@ -40,7 +43,7 @@ impl<'a> Walk<'a> {
         position: u64,
         offsets: Range<i64>,
     ) -> Self {
-        Self { reader, epochs, position, offsets, before: None }
+        Self { reader, epochs, position, offsets, batch_bytes_max: BATCH_BYTES_MAX, before: None }
     }
 
     /// The offset after the last intact batch, or after the last hole.
@@ -66,7 +69,7 @@ impl<'a> Walk<'a> {
     /// Skips from the damage at the current position to the next intact batch, or to the end.
     pub(super) async fn skip_hole(&mut self, why: &str) -> Result<Hole, LogError> {
         self.before = None;
-        let (position, offset) = match self.next_sound_batch().await? {
+        let (position, offset) = match self.batch_after(self.position).await? {
             Some(found) => (found.position, found.header.base_offset.0),
             None => (self.reader.len(), self.offsets.end),
         };
@@ -75,38 +78,30 @@ impl<'a> Walk<'a> {
         Ok(Hole { bytes, offsets, is_certain: true, why: why.into() })
     }
 
-    async fn next_sound_batch(&mut self) -> Result<Option<Found>, LogError> {
-        // Try the length field first, since most damage spares it. This also skips batches embedded
-        // in a record's value.
-        if let Some(header) = self.header_at(self.position).await? {
-            let after = self.position + header.size() as u64;
-            let expected = self.offsets.start + i64::from(header.last_offset_delta) + 1;
-            if let Ok(found) = self.batch_at(after).await?
-                && found.header.base_offset.0 == expected
-            {
-                return Ok(Some(found));
-            }
+    /// The batch at `position`, or why there is no intact one.
+    pub(super) async fn batch_at(
+        &mut self,
+        position: u64,
+    ) -> Result<Result<Found, String>, LogError> {
+        let header = match self.whole_batch_at(position).await? {
+            Ok(header) => header,
+            Err(why) => return Ok(Err(why)),
+        };
+        if !self.is_in_place(position, &header).await? {
+            return Ok(Err("a batch has a wrong offset or leader epoch".to_owned()));
         }
-        let mut magic_at = self.position + 1 + MAGIC_AT;
-        loop {
-            let bytes = self.reader.bytes_at(magic_at).await?;
-            if bytes.is_empty() {
-                return Ok(None);
-            }
-            let Some(index) = bytes.iter().position(|byte| *byte == MAGIC as u8) else {
-                magic_at += bytes.len() as u64;
-                continue;
-            };
-            magic_at += index as u64;
-            if let Ok(found) = self.batch_at(magic_at - MAGIC_AT).await? {
-                return Ok(Some(found));
-            }
-            magic_at += 1;
-        }
+        let control = match header.attributes.is_control() && header.size() <= CONTROL_MAX {
+            true => Some(self.reader.copy(position..position + header.size() as u64).await?),
+            false => None,
+        };
+        Ok(Ok(Found { position, header, control }))
     }
 
-    /// The batch at `position`, or why there is no intact one.
-    async fn batch_at(&mut self, position: u64) -> Result<Result<Found, String>, LogError> {
+    /// Like [`Walk::batch_at`], but does not compare the batch with its neighbours.
+    pub(super) async fn whole_batch_at(
+        &mut self,
+        position: u64,
+    ) -> Result<Result<BatchHeader, String>, LogError> {
         let head = self.reader.copy(position..position + HEADER_BYTES as u64).await?;
         let header = match stored_header(&head) {
             Ok(header) => header,
@@ -126,14 +121,7 @@ impl<'a> Walk<'a> {
         if sum.finish() != header.crc {
             return Ok(Err("checksum does not match".to_owned()));
         }
-        if !self.is_in_place(position, &header).await? {
-            return Ok(Err("a batch has a wrong offset or leader epoch".to_owned()));
-        }
-        let control = match header.attributes.is_control() && header.size() <= CONTROL_MAX {
-            true => Some(self.reader.copy(position..end).await?),
-            false => None,
-        };
-        Ok(Ok(Found { position, header, control }))
+        Ok(Ok(header))
     }
 
     /// Whether the offset and leader epoch of a batch with a valid checksum can be trusted.
@@ -180,5 +168,5 @@ impl<'a> Walk<'a> {
     }
 }
 
-/// Offset, length and leader epoch come before the magic byte.
-const MAGIC_AT: u64 = 16;
+/// More than a request may have by default. The topic's limit may have been higher than it is now.
+const BATCH_BYTES_MAX: u64 = 128 << 20;

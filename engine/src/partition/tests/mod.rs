@@ -9,6 +9,7 @@ mod compaction;
 mod compaction_rules;
 mod compaction_txns;
 mod damage;
+mod damaged_headers;
 mod damaged_producers;
 mod damaged_times;
 mod files;
