@@ -229,6 +229,7 @@ impl Log {
     /// indexes. No checkpoint or producer snapshot may be written before this succeeds: startup would not rescan
     /// these segments, and consumers would get aborted records. The caller holds `side_files_lock`.
     pub(super) async fn retry_side_files(&self) -> io::Result<()> {
+        self.save_skipped().await.map_err(io::Error::other)?;
         let Some(from) = self.side_files.retry_from.take() else { return Ok(()) };
         let active = self.active();
         for segment in self.segments.starting_at(from) {

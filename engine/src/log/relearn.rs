@@ -2,6 +2,7 @@
 
 use std::io;
 use std::iter::once;
+use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
 
@@ -20,6 +21,9 @@ use crate::producer::{AppendPlan, PlanRules, ProducerLimits, ProducerStates};
 use crate::rt::Rt;
 use futures_util::future::LocalBoxFuture;
 use smallvec::SmallVec;
+
+/// The offsets of holes, each with the base offset of its segment.
+type Skipped = Vec<(i64, Range<i64>)>;
 
 /// Applies a batch that was read from disk to the producer state. Returns the transactions that it
 /// aborts.
@@ -131,6 +135,7 @@ impl Log {
             segment.set_size(size);
         })
         .await
+        .map(drop)
     }
 
     /// Rebuilds the producer state as of `end`, the new log end offset. The caller holds `side_files_lock`, or is
@@ -139,7 +144,15 @@ impl Log {
         let mut gone = self.snapshots().await?;
         gone.retain(|offset| *offset > end);
         self.remove_snapshots(&gone).await?;
-        let mut producers = self.producers_at(end).await?;
+        self.repair.note_truncation(end);
+        let (mut producers, skipped) = match self.snapshot_at(end).await? {
+            Some(producers) => (producers, Vec::new()),
+            None => self.replay_producers_until(end).await?,
+        };
+        // The indexes already have the transactions that ended since, so only those still open are in doubt.
+        for (base, offsets) in skipped.iter().filter(|_| !self.site.is_metadata()) {
+            self.repair.note_skipped(*base, offsets, &producers);
+        }
         // If the replay skipped damage, only its mark tells the next start that this state is incomplete. A full
         // disk must not fail a truncation, and the repair task saves the marks again.
         let _ = self.save_new_marks().await;
@@ -184,7 +197,7 @@ impl Log {
         // Usually there is one at `end`, and a directory with a backlog of uploads is slow to list.
         match self.snapshot_at(end).await? {
             Some(producers) => Ok(producers),
-            None => self.replay_producers_until(end).await,
+            None => Ok(self.replay_producers_until(end).await?.0),
         }
     }
 
@@ -195,25 +208,29 @@ impl Log {
         Ok(Some(found).filter(|it| it.end().0 == end))
     }
 
+    /// Also returns the holes that the replay has skipped.
     pub(super) fn replay_producers_until(
         &self,
         end: i64,
-    ) -> LocalBoxFuture<'_, Result<ProducerStates, LogError>> {
+    ) -> LocalBoxFuture<'_, Result<(ProducerStates, Skipped), LogError>> {
         Box::pin(async move {
             let (rt, dir) = (&self.site.cx.rt, self.site.path());
             let (snapshots, limits) = (self.snapshots().await?, self.site.cx.producer_limits());
             let known = snapshots_at_most(&snapshots, end - 1).iter().copied();
             let mut producers = load_snapshot(rt, &dir, known, limits, self.local_start()).await?;
-            let from = producers.end().0;
+            let (from, mut skipped) = (producers.end().0, Vec::new());
             for segment in self.segments.starting_at(from).iter().take_while(|it| it.base < end) {
                 let apply = |found: &Found| {
                     if found.header.base_offset.0 >= from {
                         let _ = replay(&mut producers, found, rt.wall_ms());
                     }
                 };
-                self.visit_intact_batches(segment, 0, self.end_of(segment), apply).await?;
+                let holes =
+                    self.visit_intact_batches(segment, 0, self.end_of(segment), apply).await?;
+                let holes = holes.into_iter().filter(|offsets| offsets.end > from);
+                skipped.extend(holes.map(|offsets| (segment.base, offsets)));
             }
-            Ok(producers)
+            Ok((producers, skipped))
         })
     }
 }

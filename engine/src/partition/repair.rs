@@ -154,7 +154,9 @@ impl Partition {
     ) -> LocalBoxFuture<'a, Result<Vec<Range<Offset>>, LogError>> {
         Box::pin(async move {
             let sources = WithStore::new(self, replicas);
-            self.log.repairer(throttle).discard_damaged(&sources).await
+            let discarded = self.log.repairer(throttle).discard_damaged(&sources).await;
+            self.changed();
+            discarded
         })
     }
 }

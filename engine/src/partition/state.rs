@@ -60,7 +60,11 @@ impl Partition {
 
     fn last_stable(&self) -> Offset {
         let (start, high) = (Offset(self.log.log_start()), Offset(self.log.high_watermark.get()));
-        self.log.producers(|producers| producers.last_stable(start, high))
+        let stable = self.log.producers(|producers| producers.last_stable(start, high));
+        match self.log.repair.unstable_from() {
+            None => stable,
+            Some(from) => stable.min(Offset(from).max(start)),
+        }
     }
 
     /// The offset up to which a reader of this kind may see.

@@ -278,6 +278,12 @@ impl ProducerStates {
         self.txns.first_open().is_some()
     }
 
+    /// The first offset of the oldest transaction that has no marker yet.
+    #[must_use]
+    pub fn first_open(&self) -> Option<Offset> {
+        self.txns.first_open()
+    }
+
     /// The first unstable offset: the start of the oldest transaction that is open, or whose marker
     /// is not replicated yet.
     #[must_use]

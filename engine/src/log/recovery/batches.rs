@@ -109,8 +109,16 @@ impl Recovery<'_> {
         let batch_bytes_max = self.spec.config.max_message_bytes;
         let stop = Stop { len, next: self.next, successor, is_synced, batch_bytes_max, why };
         let Some(next) = skip_hole(self.site, segment, stop).await? else { return Ok(false) };
-        self.next = next;
+        self.skip_to(segment, next);
         Ok(true)
+    }
+
+    /// Goes on at offset `next` without the batches before it, which `segment` should have had.
+    pub(super) fn skip_to(&mut self, segment: &Segment, next: i64) {
+        if next > self.producers_from.max(self.log_start(0)) && !self.site.is_metadata() {
+            self.repair.note_skipped(segment.base, &(self.next..next), &self.producers);
+        }
+        self.next = next;
     }
 
     /// Whether a batch's base offset or leader epoch jumps ahead because the field is damaged. No checksum

@@ -44,10 +44,7 @@ impl Recovery<'_> {
                 if tail == Tail::Zeros && self.next < segment.base {
                     self.miss(self.next, segment.base);
                 }
-                if self.next < segment.base && !self.spec.config.cleanup_policy.compact {
-                    todo[index - 1].health.suspect();
-                }
-                self.next = segment.base;
+                self.pass_gap(&todo[index - 1], segment.base);
             }
             if segment.size() == 0 && self.spec.settled {
                 self.begin_empty(segment, listing).await?;
@@ -66,6 +63,22 @@ impl Recovery<'_> {
         // The last one is the active segment.
         self.reread.pop();
         Ok(())
+    }
+
+    /// Goes on at `base`, where the segment after `before` begins. Only compaction explains a gap there.
+    fn pass_gap(&mut self, before: &Segment, base: i64) {
+        if self.next < base {
+            let is_marked = self.repair.is_pending(before);
+            let is_compacted = self.spec.config.cleanup_policy.compact;
+            if !is_compacted {
+                before.health.suspect();
+            }
+            // A mark would make a segment that Kafka has emptied count as lost.
+            if is_marked || !is_compacted && before.size() > 0 {
+                self.skip_to(before, base);
+            }
+        }
+        self.next = base;
     }
 
     /// Initializes an empty segment without opening its file, because most partitions may be empty.

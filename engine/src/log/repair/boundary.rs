@@ -25,7 +25,7 @@ pub(super) struct Claim {
     position: u64,
     length: u32,
     /// Without the length, which need not be valid.
-    header: BatchHeader,
+    pub(super) header: BatchHeader,
     /// Whether the magic byte and the base offset fit, which overwritten bytes hardly do.
     is_credible: bool,
 }

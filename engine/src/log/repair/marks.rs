@@ -2,11 +2,14 @@
 //! continues them without waiting for a scrub. It exists only while there are any.
 //!
 //! ```text
-//! 4711      base offset of a segment that is damaged, or whose producer state has to be replayed
-//! refetch   some segments of a compacted log were replaced, and the others have to follow
+//! 4711               base offset of a segment that is damaged, or whose producer state has to be replayed
+//! refetch            some segments of a compacted log were replaced, and the others have to follow
+//! skipped 4720 4725  the producer state was computed without the batches from the first offset to the second
+//! unstable 4700      so transactions from this offset on may have a wrong outcome until the replay
 //! ```
 
 use std::cell::{Cell, RefCell};
+use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
 
@@ -15,8 +18,9 @@ use cold::BTreeSet;
 use super::super::Log;
 use super::super::segment::Segment;
 use super::super::truncate::remove_if_there;
-use super::Repairer;
+use super::{Repair, Repairer};
 use crate::error::LogError;
+use crate::producer::ProducerStates;
 use crate::rt::Rt;
 
 /// The file's name.
@@ -27,6 +31,10 @@ pub(in crate::log) const FILE: &str = "damaged.odradek";
 pub(super) struct Marks {
     segments: RefCell<BTreeSet<i64>>,
     must_refetch: Cell<bool>,
+    /// The start and end offsets of the holes that the producer state lacks.
+    skipped: RefCell<BTreeSet<(i64, i64)>>,
+    /// The last stable offset stays at or below this.
+    unstable_from: Cell<Option<i64>>,
     /// The file's current content, or `None` if there is no file.
     saved: RefCell<Option<Vec<u8>>>,
 }
@@ -35,7 +43,14 @@ impl Marks {
     /// Parses the file. Unknown lines are skipped, because a scrub finds the damage again.
     pub(super) fn decode(file: Option<&[u8]>) -> Self {
         let text = String::from_utf8_lossy(file.unwrap_or_default());
+        let values = |key: &'static str| text.lines().filter_map(move |it| it.strip_prefix(key));
+        let range = |value: &str| {
+            let (start, end) = value.split_once(' ')?;
+            Some((start.parse().ok()?, end.parse().ok()?))
+        };
         Self {
+            skipped: RefCell::new(values(SKIPPED).filter_map(range).collect()),
+            unstable_from: Cell::new(values(UNSTABLE).find_map(|value| value.parse().ok())),
             segments: RefCell::new(text.lines().filter_map(|line| line.parse().ok()).collect()),
             must_refetch: Cell::new(text.lines().any(|line| line == REFETCH)),
             saved: RefCell::new(file.map(<[u8]>::to_vec)),
@@ -45,6 +60,9 @@ impl Marks {
     fn encode(&self) -> Option<Vec<u8>> {
         let mut lines: Vec<String> = self.segments.borrow().iter().map(i64::to_string).collect();
         lines.extend(self.must_refetch.get().then(|| REFETCH.to_owned()));
+        let skipped = self.skipped.borrow();
+        lines.extend(skipped.iter().map(|(start, end)| format!("{SKIPPED}{start} {end}")));
+        lines.extend(self.unstable_from.get().map(|from| format!("{UNSTABLE}{from}")));
         (!lines.is_empty()).then(|| (lines.join("\n") + "\n").into_bytes())
     }
 
@@ -74,6 +92,28 @@ impl Marks {
         self.segments.borrow_mut().remove(&base);
     }
 
+    /// Holds the last stable offset at `offset` until every marked segment is replayed.
+    pub(super) fn hold(&self, offset: i64) {
+        self.unstable_from.update(|from| Some(from.map_or(offset, |from| from.min(offset))));
+    }
+
+    pub(super) fn has_skipped(&self) -> bool {
+        !self.skipped.borrow().is_empty()
+    }
+
+    /// Whether the producer state was computed without some of `offsets`.
+    pub(super) fn is_skipped(&self, offsets: &Range<i64>) -> bool {
+        self.skipped
+            .borrow()
+            .iter()
+            .any(|(start, end)| *start < offsets.end && offsets.start < *end)
+    }
+
+    /// Whether only the batches at `offsets` can tell how a transaction ended that was open at `first`.
+    pub(super) fn hides_outcome(&self, offsets: &Range<i64>, first: i64) -> bool {
+        self.is_skipped(offsets) && self.unstable_from.get().is_some_and(|from| from <= first)
+    }
+
     pub(super) fn set_must_refetch(&self, must: bool) {
         self.must_refetch.set(must);
     }
@@ -95,7 +135,45 @@ impl Marks {
     }
 }
 
+impl Repair {
+    /// Notes that `producers` lacks the batches at `offsets` of the segment at `base`. They may have ended a
+    /// transaction that is still open there, and its producer's next marker must not decide it.
+    pub(in crate::log) fn note_skipped(
+        &self,
+        base: i64,
+        offsets: &Range<i64>,
+        producers: &ProducerStates,
+    ) {
+        self.marks.insert(base);
+        self.marks.skipped.borrow_mut().insert((offsets.start, offsets.end));
+        if let Some(first) = producers.first_open().filter(|first| first.0 < offsets.end) {
+            self.marks.hold(first.0);
+        }
+    }
+
+    /// Forgets what lay at or after the new log end offset `end`.
+    pub(in crate::log) fn note_truncation(&self, end: i64) {
+        self.marks.skipped.borrow_mut().retain(|(start, _)| *start < end);
+        self.marks.unstable_from.update(|from| from.filter(|from| *from < end));
+    }
+
+    /// The offset from which a hole may have changed the outcome of transactions.
+    #[inline]
+    pub(crate) fn unstable_from(&self) -> Option<i64> {
+        self.marks.unstable_from.get()
+    }
+}
+
 impl Log {
+    /// Saves the marks if the producer state lacks a hole. A start that trusts that state must know it. The caller
+    /// holds `side_files_lock`.
+    pub(in crate::log) async fn save_skipped(&self) -> Result<(), LogError> {
+        match self.repair.marks.has_skipped() {
+            true => self.save_new_marks().await,
+            false => Ok(()),
+        }
+    }
+
     /// Saves the mark of a damaged segment. Its indexes may be incomplete, and only the mark tells that to
     /// the next start. The caller holds `side_files_lock`, or is opening the log.
     pub(in crate::log) async fn mark_if_damaged(&self, segment: &Segment) -> Result<(), LogError> {
@@ -133,9 +211,16 @@ impl Repairer<'_> {
         let _files = self.log.side_files_lock.lock().await;
         self.log.check_open()?;
         let is_there = |base: &i64| self.log.segments.get(*base).is_some();
-        self.log.repair.marks.segments.borrow_mut().retain(is_there);
-        self.log.repair.marks.save(&self.log.site.cx.rt, &self.log.site.path()).await
+        let marks = &self.log.repair.marks;
+        marks.segments.borrow_mut().retain(is_there);
+        if marks.segments.borrow().is_empty() {
+            marks.skipped.borrow_mut().clear();
+            marks.unstable_from.set(None);
+        }
+        marks.save(&self.log.site.cx.rt, &self.log.site.path()).await
     }
 }
 
 const REFETCH: &str = "refetch";
+const SKIPPED: &str = "skipped ";
+const UNSTABLE: &str = "unstable ";

@@ -21,6 +21,7 @@
 //! | `examine`, `derived` | check a segment and the files derived from it |
 //! | `recover` | holes and missing segments that opening a log finds |
 //! | `fetch`, `rewrite` | get the records of a hole, and swap the repaired segment in |
+//! | `markers` | ends the transactions whose markers are discarded |
 //! | `replay` | rebuilds the producer state and transaction indexes that a hole has falsified |
 //! | `marks` | the file that lets a restart continue a repair |
 
@@ -31,6 +32,7 @@ mod fetch;
 pub(super) mod health;
 mod intact;
 pub(super) mod lost;
+mod markers;
 pub(super) mod marks;
 pub(super) mod raw;
 mod reads;
@@ -255,8 +257,12 @@ impl Repairer<'_> {
         let ranges = self.log.damaged_ranges();
         for segment in self.segments_with_holes() {
             self.discard_holes(&segment).await?;
-            // A replay without the records would open transactions whose markers were among them.
-            self.log.repair.marks.remove(segment.base);
+            match self.log.repair.marks.has_skipped() {
+                // The next segment's markers depend on the state at its start.
+                true => self.replay_marked().await?,
+                // The producer state is right, and a replay would forget the discarded sequence numbers.
+                false => self.log.repair.marks.remove(segment.base),
+            }
         }
         self.save_marks().await?;
         Ok(ranges)

@@ -13,6 +13,7 @@ use super::super::{FileKind, aside};
 use super::Repairer;
 use super::fetch::{OtherReplicas, Piece, Wanted};
 use super::health::Hole;
+use super::markers::Loss;
 use super::raw::RawReader;
 use super::walk::{Step, Walk};
 use crate::batch::header::{Attributes, BatchHeader, BatchView, HEADER_BYTES, seal};
@@ -26,6 +27,10 @@ struct Rewrite<'a> {
     sink: Sink<'a>,
     /// The offset after the last batch in the sink.
     next: i64,
+    /// The producer state as of `next`, if records may be given up.
+    producers: Option<ProducerStates>,
+    /// The first fetched offset of a transaction in a hole.
+    fetched_txn: Option<i64>,
     /// Leader epochs of the fetched batches, and where they start.
     epochs: Vec<(i32, i64)>,
     fetched_bytes: u64,
@@ -37,6 +42,7 @@ struct Rewrite<'a> {
 struct Staged {
     old: Rc<Segment>,
     fresh: Rc<Segment>,
+    fetched_txn: Option<i64>,
     epochs: Vec<(i32, i64)>,
     fetched_bytes: u64,
     /// Whether records were discarded, in which case the new segment does not count as a repair.
@@ -52,9 +58,9 @@ impl Repairer<'_> {
     ) -> Result<(), LogError> {
         // Rewrite the segment only if at least one hole can be filled.
         for hole in segment.health.holes() {
-            let wanted = self.wanted(hole.offsets);
+            let wanted = self.wanted(hole.offsets.clone());
             if wanted.offsets.is_empty()
-                || wanted.fetch_from_any(replicas, !hole.is_certain).await.is_some()
+                || wanted.fetch_from_any(replicas, self.may_be_empty(&hole)).await.is_some()
             {
                 return self.rewrite(segment, Some(replicas)).await;
             }
@@ -62,7 +68,12 @@ impl Repairer<'_> {
         Ok(())
     }
 
-    /// Replaces the holes of one segment with empty batches.
+    /// Whether a hole may pass for a gap without any replica's word for it.
+    fn may_be_empty(&self, hole: &Hole) -> bool {
+        !hole.is_certain && !self.log.repair.marks.hides_outcome(&hole.offsets, hole.offsets.start)
+    }
+
+    /// Replaces the holes of one segment with empty batches, and with the markers that they had.
     pub(super) async fn discard_holes(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
         self.rewrite(segment, None).await
     }
@@ -91,6 +102,9 @@ impl Repairer<'_> {
         let (cx, holes) = (&self.log.site.cx, old.health.holes());
         let end = self.log.segments.next_base(old).ok_or(LogError::Retry)?;
         let mut rewrite = self.begin_rewrite(old).await?;
+        if replicas.is_none() || holes.iter().any(|hole| self.may_be_empty(hole)) {
+            rewrite.producers = Some(self.log.producers_at(old.base).await?);
+        }
         old.load_sidecar(cx).await?;
         let reader =
             RawReader::open(cx, old, old.size(), old.checksums(), Some(self.throttle)).await?;
@@ -107,7 +121,7 @@ impl Repairer<'_> {
                 Step::End => (holes.last().filter(|it| it.bytes.is_empty()).cloned(), true),
             };
             if let Some(hole) = hole {
-                self.fill(&mut rewrite, &hole, replicas).await?;
+                self.fill(&mut rewrite, &mut walk, &hole, replicas).await?;
             }
             if is_last {
                 break;
@@ -125,13 +139,14 @@ impl Repairer<'_> {
     async fn fill(
         &self,
         rewrite: &mut Rewrite<'_>,
+        walk: &mut Walk<'_>,
         hole: &Hole,
         replicas: Option<&dyn OtherReplicas>,
     ) -> Result<(), LogError> {
         let mut wanted = self.wanted(hole.offsets.start.max(rewrite.next)..hole.offsets.end);
         while let Some(replicas) = replicas.filter(|_| !wanted.offsets.is_empty()) {
             self.log.check_open()?;
-            let Some(piece) = wanted.fetch_from_any(replicas, !hole.is_certain).await else {
+            let Some(piece) = wanted.fetch_from_any(replicas, self.may_be_empty(hole)).await else {
                 rewrite.keep_hole(hole);
                 return Ok(());
             };
@@ -139,6 +154,12 @@ impl Repairer<'_> {
         }
         let rest = rewrite.next.max(hole.offsets.start)..hole.offsets.end;
         if rest.end > rest.start.max(self.log.log_start()) {
+            if (replicas.is_none() || self.may_be_empty(hole))
+                && !self.push_markers(rewrite, walk, hole, replicas.is_none()).await?
+            {
+                rewrite.keep_hole(hole);
+                return Ok(());
+            }
             rewrite.has_lost = true;
             tracing::warn!(
                 partition = &*self.log.site.name,
@@ -147,7 +168,45 @@ impl Repairer<'_> {
                 "no replica has records at these offsets; consumers skip them from now on"
             );
         }
+        let rest = rewrite.next.max(rest.start)..rest.end;
         self.push_empty(rewrite, rest).await
+    }
+
+    /// Adds the markers that are lost with the rest of `hole`. Returns false if that takes a guess, unless an
+    /// operator discards the records.
+    async fn push_markers(
+        &self,
+        rewrite: &mut Rewrite<'_>,
+        walk: &mut Walk<'_>,
+        hole: &Hole,
+        is_discard: bool,
+    ) -> Result<bool, LogError> {
+        let (segment, Some(producers)) = (&*rewrite.old, &rewrite.producers) else {
+            return Ok(true);
+        };
+        let offsets = rewrite.next.max(hole.offsets.start)..hole.offsets.end;
+        let has_index = match segment.txns(&self.log.site.cx).await {
+            // A segment that is lost with its block checksums may have lost this index too.
+            Ok(txns) => {
+                hole.is_certain || segment.size() > 0 || !txns.borrow().entries().is_empty()
+            }
+            Err(LogError::Corrupt { .. }) => false,
+            Err(error) => return Err(error),
+        };
+        if !has_index && producers.has_open_transactions() {
+            self.log.repair.note_skipped(segment.base, &offsets, producers);
+            if !is_discard {
+                return Ok(false);
+            }
+        }
+        let seen = match offsets == hole.offsets {
+            true => walk.markers_in(hole).await?,
+            false => None,
+        };
+        for marker in self.lost_markers(&Loss { segment, offsets, producers, seen }).await? {
+            rewrite.push(&BatchHeader::decode(&marker).expect("just encoded"), &marker).await?;
+        }
+        Ok(true)
     }
 
     /// Replaces all closed segments of a compacted log with those of one replica. Replicas compact at different
@@ -236,7 +295,16 @@ impl Repairer<'_> {
         let sink =
             Sink::begin(&self.log.site, old.base, self.log.config().index_interval_bytes).await?;
         let (old, next) = (Rc::clone(old), old.base);
-        Ok(Rewrite { old, sink, next, epochs: Vec::new(), fetched_bytes: 0, has_lost: false })
+        Ok(Rewrite {
+            old,
+            sink,
+            next,
+            producers: None,
+            fetched_txn: None,
+            epochs: Vec::new(),
+            fetched_bytes: 0,
+            has_lost: false,
+        })
     }
 
     /// Adds an empty batch, like those that compaction leaves, to show that nothing is missing at
@@ -270,7 +338,7 @@ impl Repairer<'_> {
     }
 
     async fn swap_in(&self, staged: Staged, truncations: u64) -> Result<(), LogError> {
-        let Staged { old, fresh, mut epochs, fetched_bytes, has_lost } = staged;
+        let Staged { old, fresh, fetched_txn, mut epochs, fetched_bytes, has_lost } = staged;
         let cx = &self.log.site.cx;
         // Readers finish on the open file after its name belongs to the new segment.
         old.pin(cx);
@@ -291,6 +359,13 @@ impl Repairer<'_> {
                     tracing::warn!(partition, %error, "failed to set the damaged bytes aside, the repair continues without a copy");
                 }
             }
+        }
+        let marks = &self.log.repair.marks;
+        if holes.iter().any(|hole| marks.is_skipped(&hole.offsets)) {
+            // Until the replay, the index lacks the aborted transactions among the fetched records.
+            fetched_txn.into_iter().for_each(|offset| marks.hold(offset));
+            marks.insert(old.base);
+            self.save_marks().await?;
         }
         self.log.leave_journal().await?;
         self.log.swap(&fresh, std::slice::from_ref(&old), truncations).await?;
@@ -331,6 +406,11 @@ impl Repairer<'_> {
 impl Rewrite<'_> {
     async fn push(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<(), LogError> {
         self.next = header.next_offset().0;
+        if let (Some(producers), Ok(batch)) = (&mut self.producers, BatchView::decode(batch)) {
+            // The state serves only to find the open transactions, which never expire.
+            drop(producers.replay(&batch, 0));
+            producers.on_high_watermark(Offset(self.next));
+        }
         self.sink.push(batch).await
     }
 
@@ -345,6 +425,12 @@ impl Rewrite<'_> {
                 self.epochs.push((header.leader_epoch.0, header.base_offset.0));
             }
             BatchView::decode(batch).iter().for_each(&mut see);
+            let offset = header.base_offset.0;
+            if header.attributes.is_transactional()
+                && self.old.health.find_hole(|hole| hole.offsets.contains(&offset)).is_some()
+            {
+                self.fetched_txn.get_or_insert(offset);
+            }
             self.fetched_bytes += batch.len() as u64;
             self.push(header, batch).await?;
         }
@@ -367,9 +453,9 @@ impl Rewrite<'_> {
     }
 
     async fn finish(self) -> Result<Staged, LogError> {
-        let Self { old, sink, epochs, fetched_bytes, has_lost, .. } = self;
+        let Self { old, sink, fetched_txn, epochs, fetched_bytes, has_lost, .. } = self;
         let fresh = sink.finish().await?;
-        Ok(Staged { old, fresh, epochs, fetched_bytes, has_lost })
+        Ok(Staged { old, fresh, fetched_txn, epochs, fetched_bytes, has_lost })
     }
 }
 

@@ -89,7 +89,7 @@ impl TieredRetention<'_> {
             return Ok(false);
         }
         self.log.tiering.unsaved_snapshot_bytes.set(0);
-        let producers = self.log.replay_producers_until(end).await?;
+        let (producers, _) = self.log.replay_producers_until(end).await?;
         if self.log.marked_before(end).is_some() {
             return Ok(false);
         }

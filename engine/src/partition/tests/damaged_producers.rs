@@ -45,6 +45,17 @@ fn the_damaged_segment_is_marked_on_disk_before_the_truncation_ends() {
     on(&world, node, async move |rt| {
         let _partition = truncated(&rt).await;
         let marks = rt.read_file(&partition_dir().join("damaged.odradek"), 100).await;
-        assert_eq!(&marks.expect("saved")[..], b"19\n");
+        assert_eq!(&marks.expect("saved")[..], b"19\nskipped 21 22\n");
+    });
+}
+
+#[test]
+fn a_batch_with_a_flipped_offset_is_not_replayed() {
+    let (world, node, _) = filled(config, true);
+    flip(&world, node, 21, 6);
+    on(&world, node, async move |rt| {
+        let partition = truncated(&rt).await;
+        assert_eq!(partition.log.producers(|producers| producers.end()), Offset(30));
+        assert!(partition.is_suspect());
     });
 }
