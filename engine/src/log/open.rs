@@ -197,6 +197,7 @@ impl Log {
         }
         log.active().close_file_unless_pinned();
         spec.dir.register(&log);
+        spec.dir.note_opened(&log);
         log.continue_repairs();
         sweep(cx, spec, log.log_start(), &listing).await;
         Ok((log, report))

@@ -360,6 +360,7 @@ impl Partition {
         }
         let unfinished = Unfinished::begin(&self.log, "a truncation");
         let (end, log_start) = (end(self).0, self.log.log_start());
+        let committed = self.log.high_watermark.get();
         let mut truncated = match keep {
             Keep::Nothing => self.log.truncate_to(end).await,
             Keep::All => self.log.truncate_aside(end).await,
@@ -372,6 +373,10 @@ impl Partition {
         }
         unfinished.done();
         truncated?;
+        if self.log.log_end() < committed && !matches!(keep, Keep::Nothing) {
+            // After a crash, the old checkpoint would report these records as lost.
+            self.log_dir().checkpoint_soon();
+        }
         // The producer state was rebuilt; mark the transactions that end below the high watermark
         // as replicated.
         let high_watermark = Offset(self.log.high_watermark.get());

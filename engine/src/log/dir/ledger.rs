@@ -24,6 +24,8 @@ pub(super) struct Ledger {
     closed: RefCell<BTreeMap<TopicPartition, CheckpointOffsets>>,
     /// Logs that could not be opened.
     unopened: RefCell<BTreeSet<(Uuid, i32)>>,
+    /// The cores that no longer exist, and whose files can go once this core's has their entries.
+    pub(super) missing_cores: RefCell<Vec<u16>>,
     /// Bytes appended since the last checkpoint began.
     appended: Cell<u64>,
     /// The approximate number of logs that were appended to since the last checkpoint began.
@@ -59,6 +61,12 @@ impl Ledger {
         }
         self.entries.borrow_mut().remove(&key).is_some()
     }
+
+    /// Like `forget`, but keeps an entry that this run has written.
+    pub(super) fn forget_inherited(&self, key: (Uuid, i32)) -> bool {
+        let is_inherited = self.entries.borrow().get(&key).is_some_and(|known| known.inherited);
+        is_inherited && self.forget(key)
+    }
 }
 
 impl LogDir {
@@ -66,6 +74,13 @@ impl LogDir {
     pub(crate) fn register(&self, log: &Rc<Log>) {
         self.ledger.open.borrow_mut().insert(log.key(), Rc::downgrade(log));
         self.ledger.unopened.borrow_mut().remove(&log.key());
+    }
+
+    /// Starts a checkpoint if that lets another core drop its entry for a log that was just opened here.
+    pub(crate) fn note_opened(self: &Rc<Self>, log: &Log) {
+        if self.has_foreign_entry(log.key()) {
+            self.checkpoint_soon();
+        }
     }
 
     /// Unregisters a log. `last` is the final checkpoint entry of a closed log; a deleted log has none.
@@ -118,10 +133,7 @@ impl LogDir {
 
     fn keep_notes(&self, topic: &str, topic_id: TopicId, partition: PartitionId) {
         let (ledger, contents) = (&self.ledger, &self.contents);
-        let entries = contents.entries(topic_id, partition.0);
-        let log_start = entries.iter().map(|entry| entry.log_start).max();
-        if let Some((mut entry, log_start)) = entries.into_iter().next().zip(log_start) {
-            entry.log_start = log_start;
+        if let Some(entry) = contents.best_entry(topic_id, partition.0) {
             let known = Known { entry, inherited: false };
             ledger.entries.borrow_mut().insert((topic_id.0, partition.0), known);
         }
@@ -247,6 +259,13 @@ impl LogDir {
             }
             self.rt.yield_now().await;
         }
+        self.forget_outdated();
+        let arrived = {
+            let entries = self.ledger.entries.borrow();
+            let is_new = |it: &Known| !it.inherited && it.entry.segment != Entry::NO_SEGMENT;
+            let new = entries.iter().filter(|(_, known)| is_new(known)).map(|(key, _)| *key);
+            new.filter(|key| self.has_foreign_entry(*key)).collect()
+        };
         let checkpoint = Checkpoint {
             generation: self.contents.generation,
             entries: self.ledger.entries.borrow().values().map(|k| k.entry.clone()).collect(),
@@ -256,6 +275,7 @@ impl LogDir {
         let written = self.rt.replace_file(&path, &bytes).await;
         written.map_err(|error| LogError::io("write", &path, &error))?;
         self.ledger.file_bytes.set(bytes.len() as u64);
+        self.supersede(arrived).await;
         tracing::debug!(path = %path.display(), bytes = bytes.len(), "checkpoint written");
         Ok(())
     }

@@ -14,6 +14,7 @@ mod kafka;
 mod ledger;
 mod meta;
 mod moves;
+mod outdated;
 mod own;
 mod reserve;
 mod strays;
@@ -107,6 +108,8 @@ pub struct DirContents {
     /// Logs that have moved to another broker since startup, and so may come back empty. All cores
     /// share this rarely used set.
     gone: Mutex<BTreeSet<(Uuid, i32)>>,
+    /// For logs with an entry in another core's checkpoint: the core that has written a newer one.
+    new_owners: Mutex<BTreeMap<(Uuid, i32), u16>>,
     pub(crate) journal: Arc<journal::Shared>,
 }
 
@@ -321,6 +324,7 @@ impl DirContents {
                 generation: own.map_or_else(|| rt.random_u64(), |own| own.generation),
                 checkpoints,
                 gone: Mutex::default(),
+                new_owners: Mutex::default(),
                 journal: Arc::default(),
                 recovery_points: offsets(OffsetFile::RecoveryPoint).await?,
                 high_watermarks: offsets(OffsetFile::HighWatermark).await?,
@@ -517,6 +521,13 @@ impl DirContents {
         checkpoints.filter_map(move |entries| {
             entries.binary_search_by_key(&key, Entry::key).ok().map(|at| &entries[at])
         })
+    }
+
+    /// One entry that can stand for all of a log's entries.
+    fn best_entry(&self, topic_id: TopicId, partition: i32) -> Option<Entry> {
+        let entries = self.entries(topic_id, partition);
+        let log_start = entries.iter().map(|entry| entry.log_start).max()?;
+        entries.into_iter().next().map(|entry| Entry { log_start, ..entry })
     }
 
     /// A log's entries in all checkpoints, highest offset first.

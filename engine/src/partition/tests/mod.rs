@@ -30,6 +30,7 @@ mod many;
 mod model;
 mod moving;
 mod older_reads;
+mod outdated_checkpoints;
 mod repair;
 mod restart;
 mod rolls;

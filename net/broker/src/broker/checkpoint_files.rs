@@ -27,6 +27,8 @@ impl Serve<BrokerCore> for GatherPositions {
                 if call.last {
                     dir.close_journal().await.map_err(|error| error.to_string())?;
                     dir.checkpoint_last().await.map_err(|error| error.to_string())?;
+                } else {
+                    dir.drop_outdated_entries();
                 }
                 Ok(DirPositions {
                     positions: dir.positions(),

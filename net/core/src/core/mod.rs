@@ -181,6 +181,7 @@ fn producer_limits(config: &Config) -> ProducerLimits {
 
 fn attach(rt: &Rt, node: &Node, contents: &Arc<DirContents>) -> Rc<LogDir> {
     let dir = LogDir::attach(rt, contents);
+    dir.inherit_from_missing_cores(node.cores);
     dir.set_journal(JournalLimits {
         bytes: node.config.odradek_journal_bytes,
         append_bytes_max: node.config.odradek_journal_append_max_bytes,

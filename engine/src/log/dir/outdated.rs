@@ -1,0 +1,72 @@
+//! Drops the checkpoint entries that a log has left behind on another core.
+//!
+//! A log may have another owner core after a start. The old core's entry must stay until the new core has
+//! written one, or a lost log would go unnoticed. It must not stay longer: after a truncation, it would report
+//! records as lost.
+
+use std::rc::Rc;
+use std::sync::PoisonError;
+
+use wire::primitives::Uuid;
+
+use super::LogDir;
+use crate::ids::TopicId;
+use crate::log::checkpoint::{Checkpoint, Entry};
+use crate::log::truncate::remove_if_there;
+
+impl LogDir {
+    /// Makes core 0 take over the checkpoints of the cores that a node with `cores` cores lacks. Call it before
+    /// any log is opened.
+    pub fn inherit_from_missing_cores(&self, cores: usize) {
+        if self.rt.core().0 != 0 {
+            return;
+        }
+        let files = self.contents.checkpoints.iter();
+        for (core, entries) in files.filter(|(core, _)| usize::from(**core) >= cores) {
+            let best = |entry: &Entry| {
+                self.contents.best_entry(TopicId(Uuid(entry.topic_id)), entry.partition)
+            };
+            self.inherit(entries.iter().filter_map(best));
+            self.ledger.missing_cores.borrow_mut().push(*core);
+        }
+    }
+
+    /// Starts a checkpoint if another core has written a newer entry for one of this core's.
+    pub fn drop_outdated_entries(self: &Rc<Self>) {
+        if self.forget_outdated() {
+            self.checkpoint_soon();
+        }
+    }
+
+    /// Whether the last run has left an entry for this log in another core's checkpoint.
+    pub(super) fn has_foreign_entry(&self, key: (Uuid, i32)) -> bool {
+        let mut files = self.contents.checkpoints.iter();
+        files.any(|(core, entries)| {
+            *core != self.rt.core().0 && entries.binary_search_by_key(&key, Entry::key).is_ok()
+        })
+    }
+
+    /// Returns whether there were any.
+    pub(super) fn forget_outdated(&self) -> bool {
+        let owners = self.contents.new_owners.lock().unwrap_or_else(PoisonError::into_inner);
+        let elsewhere = owners.iter().filter(|(_, core)| **core != self.rt.core().0);
+        elsewhere.filter(|(key, _)| self.ledger.forget_inherited(**key)).count() > 0
+    }
+
+    /// Called once a checkpoint is durable that has new entries for the logs `arrived`.
+    pub(super) async fn supersede(&self, arrived: Vec<(Uuid, i32)>) {
+        if !arrived.is_empty() {
+            let mut owners =
+                self.contents.new_owners.lock().unwrap_or_else(PoisonError::into_inner);
+            owners.extend(arrived.into_iter().map(|key| (key, self.rt.core().0)));
+        }
+        for core in self.ledger.missing_cores.take() {
+            // The next checkpoint or the marker of a clean shutdown syncs the directory.
+            let path = self.path().join(Checkpoint::file_name(core));
+            if let Err(error) = remove_if_there(&self.rt, &path).await {
+                tracing::warn!(%error, "failed to remove the checkpoint of a core that no longer exists, will retry");
+                self.ledger.missing_cores.borrow_mut().push(core);
+            }
+        }
+    }
+}

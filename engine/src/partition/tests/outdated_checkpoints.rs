@@ -1,0 +1,97 @@
+//! Checkpoint entries that a truncation has made wrong.
+
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::TopicConfig;
+
+use super::kit::*;
+use super::restart::on;
+use crate::cx::{EngineCx, EngineLimits};
+use crate::ids::{CoreId, LeaderEpoch, Offset};
+use crate::log::dir::{DirContents, LogDir};
+use crate::partition::*;
+use crate::rt::sim::{Crash, NodeId, SimOptions, World};
+
+/// Starts a node with `cores` cores, and runs `work` on the one that owns the log. Then lets the cores drop
+/// their outdated entries, and crashes the node.
+fn run(
+    (world, node): &(World, NodeId),
+    (owner, cores): (u16, u16),
+    work: impl AsyncFnOnce(Rc<Partition>) + 'static,
+) {
+    let contents = on(world, *node, async |rt| {
+        drop(Kit::start(&rt).await);
+        let mut contents = DirContents::read(&rt, Path::new(ROOT)).await.expect("readable");
+        contents.begin(&rt).await.expect("begun");
+        Arc::new(contents)
+    });
+    let mut work = Some(work);
+    for core in 0..cores {
+        let (contents, work) = (Arc::clone(&contents), work.take_if(|_| core == owner));
+        world.start_core(*node, CoreId(core), async move |rt| {
+            let dir = LogDir::attach(&rt, &contents);
+            dir.inherit_from_missing_cores(cores.into());
+            let kit = Kit { cx: EngineCx::new(rt.clone(), EngineLimits::default()), dir };
+            let mut kept = None;
+            if let Some(work) = work {
+                let partition = kit.open(TopicConfig::default()).await.expect("opens");
+                kept = Some(Rc::clone(&partition));
+                work(partition).await;
+            }
+            rt.sleep(Duration::from_secs(5)).await;
+            kit.dir.drop_outdated_entries();
+            rt.sleep(Duration::from_secs(5)).await;
+            drop(kept);
+        });
+    }
+    world.run_for(Duration::from_secs(20));
+    assert!(world.panics().is_empty(), "{:?}", world.panics());
+    world.crash(*node, Crash::Kill);
+    world.restart(*node);
+}
+
+#[test]
+fn a_truncation_below_the_high_watermark_is_no_loss_at_the_next_start() {
+    // The owner core and the number of cores, before and after.
+    for (before, after) in [((0, 1), (0, 1)), ((1, 2), (0, 1)), ((2, 3), (1, 2)), ((1, 2), (0, 2))]
+    {
+        let world = World::new(1, SimOptions::default());
+        let node = world.add_node(3);
+        let machine = (world, node);
+        run(&machine, before, async |partition| {
+            partition.become_leader(alone(0)).expect("a new epoch");
+            for tag in 0..5 {
+                produce(&partition, batch(tag, 1, 100)).await;
+            }
+            partition.log_dir().checkpoint().await.expect("written");
+        });
+        run(&machine, after, async |partition| {
+            assert_eq!(partition.expected_end(), Offset(5));
+            partition.become_follower(FollowerSpec { epoch: LeaderEpoch(1) });
+            partition.truncate_to(LeaderEpoch(1), Offset(2)).await.expect("cut");
+        });
+        let expected = on(&machine.0, node, async |rt| {
+            Kit::start(&rt).await.open(TopicConfig::default()).await.expect("opens").expected_end()
+        });
+        assert_eq!(expected, Offset(2), "from {before:?} to {after:?}");
+    }
+}
+
+#[test]
+fn the_entry_of_a_missing_core_is_kept_for_a_log_that_is_not_opened() {
+    let world = World::new(1, SimOptions::default());
+    let node = world.add_node(2);
+    let machine = (world, node);
+    run(&machine, (1, 2), async |_| ());
+    on(&machine.0, node, async |rt| {
+        let kit = Kit::start(&rt).await;
+        kit.dir.inherit_from_missing_cores(1);
+        kit.dir.checkpoint().await.expect("written");
+        let file = Path::new(ROOT).join("odradek-core-1.checkpoint");
+        assert!(!rt.exists(&file).await.expect("known"));
+        assert!(Kit::start(&rt).await.dir.contents().knows(TOPIC, 0));
+    });
+}
