@@ -363,7 +363,7 @@ async fn list_or_create(cx: &EngineCx, spec: &LogSpec) -> Result<(DirFiles, bool
         }
     }
     if found.entries.iter().any(|entry| Stage::parse(&entry.name.to_string_lossy()).is_some()) {
-        finish_swaps(cx, &spec.path).await?;
+        finish_swaps(cx, &spec.path, spec.dir.is_ours()).await?;
         found = list_files(&cx.rt, &spec.path).await?.unwrap_or_default();
     }
     Ok((found, false))

@@ -20,6 +20,7 @@
 
 mod map;
 mod pass;
+mod replaced;
 pub(super) mod sink;
 pub(super) mod source;
 mod state;

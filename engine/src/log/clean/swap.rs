@@ -19,13 +19,13 @@ use std::time::Duration;
 use futures_util::TryFutureExt;
 
 use super::super::names::{self, Stage};
-use super::super::scan::Scanner;
 use super::super::segment::Segment;
 use super::super::truncate::remove_if_there;
 use super::super::{FileKind, Log};
+use super::replaced::Interrupted;
 use crate::cx::EngineCx;
 use crate::error::LogError;
-use crate::rt::{OpenMode, Rt};
+use crate::rt::Rt;
 
 impl Log {
     /// Replaces `old` with `fresh`, whose files are `.cleaned`, provided that the log still has the
@@ -134,7 +134,11 @@ impl Log {
 
 /// Finishes or undoes the swap that a crash interrupted in the directory `dir`. Must run before
 /// anything else there is read.
-pub(in crate::log) async fn finish_swaps(cx: &EngineCx, dir: &Path) -> Result<(), LogError> {
+pub(in crate::log) async fn finish_swaps(
+    cx: &EngineCx,
+    dir: &Path,
+    is_ours: bool,
+) -> Result<(), LogError> {
     let rt = &cx.rt;
     let listed = rt.list_dir(dir).await.map_err(|error| LogError::io("list", dir, &error))?;
     let names: Vec<_> =
@@ -160,8 +164,9 @@ pub(in crate::log) async fn finish_swaps(cx: &EngineCx, dir: &Path) -> Result<()
         tracing::info!(path = %path.display(), "removing a file left by an interrupted compaction");
         remove_if_there(rt, &path).await?;
     }
+    let interrupted = Interrupted { rt, dir, names: &names, is_ours };
     for base in swaps {
-        finish(cx, dir, base, &files).await?;
+        finish(&interrupted, base, &files).await?;
     }
     Ok(())
 }
@@ -169,13 +174,13 @@ pub(in crate::log) async fn finish_swaps(cx: &EngineCx, dir: &Path) -> Result<()
 /// Completes the swap of the `.swap` segment at `base`, replacing the old segments in `files` that
 /// it covers.
 async fn finish(
-    cx: &EngineCx,
-    dir: &Path,
+    interrupted: &Interrupted<'_>,
     base: i64,
     files: &[(FileKind, i64)],
 ) -> Result<(), LogError> {
-    let (rt, path) = (&cx.rt, FileKind::Log.path_at(dir, base, Stage::Swap));
-    let (end, whole) = measure(rt, &path).await?;
+    let Interrupted { rt, dir, .. } = *interrupted;
+    let path = FileKind::Log.path_at(dir, base, Stage::Swap);
+    let (end, whole) = interrupted.replaced_until(base).await?;
     if !whole && files.contains(&(FileKind::Log, base)) {
         // The compacted segment is damaged, or has no batch that shows what it replaces, so keep
         // the old segments.
@@ -203,21 +208,6 @@ async fn finish(
         rename_if_there(rt, &from, &kind.path(dir, base)).await?;
     }
     sync(rt, dir).await
-}
-
-/// The offset after a file's last batch, and whether the file is non-empty and consists of complete
-/// batches.
-async fn measure(rt: &Rt, path: &Path) -> Result<(i64, bool), LogError> {
-    let failed = |error: io::Error| LogError::io("read", path, &error);
-    let file = rt.open(path, OpenMode::Read).await.map_err(failed)?;
-    let len = file.len().await.map_err(failed)?;
-    let mut scanner = Scanner::new(rt, file, 0, len);
-    let (mut end, mut seen) = (i64::MIN, 0);
-    while let Ok(found) = scanner.next(|_| ()).await.map_err(failed)? {
-        end = found.header.next_offset().0;
-        seen = found.position + found.header.size() as u64;
-    }
-    Ok((end, seen == len && len > 0))
 }
 
 async fn rename_if_there(rt: &Rt, from: &Path, to: &Path) -> Result<bool, LogError> {

@@ -163,3 +163,22 @@ fn a_scrub_makes_the_checksums_that_are_missing() {
         assert!(is_damage(partition.read(from(3, 100)).await));
     });
 }
+
+#[test]
+fn a_damaged_swap_segment_replaces_no_records_that_it_lacks() {
+    // The batch whose offset is raised and by how much, and how many of the 19 batches are left.
+    for (raised, by, count) in [(18, 1 << 20, 19), (18, 19, 19), (17, 32, 19), (0, 0, 10)] {
+        let (world, node) = world(14);
+        let size = fill(&world, node, true) as usize;
+        on(&world, node, async move |rt| {
+            let mut swap = rt.read_file(&first_segment(), 1 << 20).await.expect("there");
+            swap.truncate(count * size);
+            swap[raised * size..][..8].copy_from_slice(&(raised as i64 + by).to_be_bytes());
+            let path = first_segment().with_extension("log.swap");
+            rt.write_file(&path, &swap).await.expect("written");
+            let (_kit, partition) = open(&rt).await;
+            let tags = read_all(&partition, 0).await.into_iter().map(|(.., tag)| tag);
+            assert!(tags.eq(0..50), "batch {raised} raised by {by}, {count} left");
+        });
+    }
+}
