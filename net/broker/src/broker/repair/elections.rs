@@ -170,7 +170,7 @@ async fn stays_withheld(
             let (name, from) = (partition.name(), partition.offsets().log_end);
             if let Err(error) = partition.truncate_damaged(state.leader_epoch, end).await {
                 logging::warn!(partition = &*name, %error, "failed to truncate the damaged log");
-                return true;
+                return !is_late;
             }
             logging::warn!(
                 partition = &*name,
