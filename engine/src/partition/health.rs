@@ -4,6 +4,7 @@
 use super::Partition;
 use crate::error::LogError;
 use crate::ids::Offset;
+use crate::log::checkpoint::Entry;
 
 impl Partition {
     /// The log end offset that this log is known to have reached before this process started: its end at a
@@ -27,14 +28,23 @@ impl Partition {
         Offset(committed.max(closed_at.filter(|_| counts)).unwrap_or(0))
     }
 
-    /// Whether a checkpoint of the previous process has exactly the log's end offset. If not, the log is
+    /// Whether a checkpoint of the previous process has the log's end offset and last leader epoch. If not, the log is
     /// new, the shutdown was not clean, or the checkpoints are lost, maybe together with records.
     #[must_use]
     pub fn is_end_confirmed(&self) -> bool {
         let (dir, spec) = (self.log_dir(), &self.spec);
         let closed_at = dir.contents().recovery_points.get(&(spec.topic.clone(), spec.partition.0));
-        let noted = dir.entries(spec.topic_id, spec.partition.0).first().map(|entry| entry.offset);
-        closed_at.copied().or(noted) == Some(self.log.log_end())
+        let (entries, end) = (dir.entries(spec.topic_id, spec.partition.0), self.log.log_end());
+        // A copy of the segment from before a truncation may end at the same offset, with other records.
+        let epoch = self.log.epochs(|epochs| epochs.at(end - 1));
+        let has_other_epoch = |entry: &Entry| {
+            let noted = entry.epochs.iter().rfind(|(_, start)| *start < end);
+            noted.zip(epoch).is_some_and(|((noted, _), epoch)| *noted != epoch)
+        };
+        let mut at_end = entries.iter().filter(|entry| entry.offset == end).peekable();
+        let is_other_history = at_end.peek().is_some() && at_end.all(has_other_epoch);
+        let noted = entries.first().map(|entry| entry.offset);
+        closed_at.copied().or(noted) == Some(end) && !is_other_history
     }
 
     /// Takes the error of the last append that the disk rejected while the log stayed open and

@@ -76,6 +76,7 @@ impl Partition {
         let was_there = dir.contents().holds(&spec.topic, spec.partition.0);
         self.recovery.cut_bytes > 0
             || (was_there && dir.contents().journal.replayed.is_cut())
+            || self.recovery.missing_segment.is_some()
             || self.recovery.unconfirmed_epoch.is_some_and(is_gone)
     }
 

@@ -30,7 +30,7 @@ use super::repair::Repair;
 use super::repair::recover::relearn_epochs;
 use super::segment::{Indexes, Segment, TimestampOffset};
 use super::site::Site;
-use super::text;
+use super::{FileKind, text};
 use crate::error::{LogError, OpenError};
 use crate::ids::Offset;
 use crate::producer::ProducerStates;
@@ -48,6 +48,8 @@ pub struct Report {
     /// Offset ranges whose records were lost and replaced by zeros, each as start and exclusive
     /// end.
     pub lost: Vec<(i64, i64)>,
+    /// The base offset of the last segment, if its file is missing.
+    pub(crate) missing_segment: Option<i64>,
     /// The leader epoch and offset of the last batch, if that batch starts a new epoch. No later
     /// batch confirms such an epoch.
     pub(crate) unconfirmed_epoch: Option<(i32, i64)>,
@@ -177,6 +179,7 @@ impl<'a> Recovery<'a> {
                 relearn_epochs(self.site, &segments, read_from, old, &mut self.epochs).await?;
             }
         }
+        self.report_missing_end(listing);
         if self.bad_epochs.is_some() {
             self.repair.report_file(self.site, &self.spec.path.join(EPOCHS_FILE));
         }
@@ -207,6 +210,24 @@ impl<'a> Recovery<'a> {
             report: self.report,
             leftover: self.leftover,
         })
+    }
+
+    /// Reports a last segment of which only the index is left. Its checkpoint entry may be older than its
+    /// records, so that the log does not seem shorter than it was. A truncation removes the index first.
+    fn report_missing_end(&mut self, listing: &Listing) {
+        let last = listing.segments.last_key_value().map_or(i64::MAX, |(base, _)| *base);
+        let mut bases = self.spec.entries.iter().map(|entry| entry.segment);
+        let is_missing = |base: &i64| {
+            *base > last && *base >= self.next && listing.beside.contains(&(FileKind::Index, *base))
+        };
+        self.report.missing_segment = bases.find(is_missing);
+        if let Some(base) = self.report.missing_segment {
+            tracing::warn!(
+                log = &*self.site.name,
+                "records from offset {base} on may be lost: the file of the last segment is missing. Other \
+                 replicas supply them; without any, restore a backup"
+            );
+        }
     }
 
     /// The checkpointed log start offset, given the base offset of the `first` segment.

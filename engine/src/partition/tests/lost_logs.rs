@@ -147,3 +147,50 @@ fn an_unrecovered_log_stays_as_another_program_left_it() {
         assert!(partition.recovery().rescanned_bytes > 0);
     });
 }
+
+#[test]
+fn a_missing_last_segment_is_noticed_although_no_checkpoint_has_its_records() {
+    let (world, node) = world(5);
+    on(&world, node, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(TopicConfig::default(), 0).await;
+        produce(&partition, batch(0, 1, 100)).await;
+        partition.log.roll().await.expect("rolls");
+        kit.dir.checkpoint().await.expect("written");
+        produce(&partition, batch(1, 1, 100)).await;
+    });
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    on(&world, node, async |rt| {
+        rt.remove_file(&partition_dir().join("00000000000000000001.log")).await.expect("there");
+        let partition = Kit::start(&rt).await.open(TopicConfig::default()).await.expect("opens");
+        assert_eq!(partition.expected_end(), partition.offsets().log_end);
+        assert!(partition.was_cut());
+    });
+}
+
+#[test]
+fn a_segment_from_before_a_truncation_is_not_confirmed_by_its_end_offset() {
+    for is_restored in [false, true] {
+        let (world, node) = world(6);
+        on(&world, node, async move |rt| {
+            let (kit, path) =
+                (Kit::start(&rt).await, partition_dir().join("00000000000000000000.log"));
+            let partition = kit.lead(TopicConfig::default(), 0).await;
+            produce(&partition, batch(0, 1, 100)).await;
+            let mut old = rt.read_file(&path, 1 << 30).await.expect("there");
+            old.truncate(batch(0, 1, 100).len());
+            partition.log.truncate_to(0).await.expect("cut");
+            partition.become_leader(alone(1)).expect("a new epoch");
+            produce(&partition, batch(1, 1, 100)).await;
+            partition.close().await.expect("closes");
+            kit.stop(1).await;
+            if is_restored {
+                rt.write_file(&path, &old).await.expect("written");
+            }
+            let partition =
+                Kit::start(&rt).await.open(TopicConfig::default()).await.expect("opens");
+            assert_eq!(partition.is_end_confirmed(), !is_restored);
+        });
+    }
+}
