@@ -6,7 +6,7 @@
 //! | damage | proof |
 //! |---|---|
 //! | anywhere but in the length | the length |
-//! | one bit of the length | the checksum, which holds for the right length |
+//! | only in the length | the checksum, which holds for the right length |
 //! | the whole header | intact batches lead from there to an index entry or to the end of the file, or are longer than any batch |
 //!
 //! Batches without a proof count as part of the hole.
@@ -66,7 +66,7 @@ impl Walk<'_> {
             }
             at = end;
         }
-        self.search(position + 1, is_cut).await
+        self.search(position, is_cut).await
     }
 
     pub(super) async fn claim_at(&mut self, position: u64) -> Result<Option<Claim>, LogError> {
@@ -99,35 +99,34 @@ impl Walk<'_> {
 
     /// Where the batch ends, if it is intact but for one bit of its length.
     pub(super) async fn corrected_end(&mut self, claim: &Claim) -> Result<Option<u64>, LogError> {
-        let payload = claim.position + HEADER_BYTES as u64;
         for length in (0..u32::BITS).map(|bit| claim.length ^ (1 << bit)) {
             let end = claim.position + LENGTH_PREFIX_BYTES as u64 + u64::from(length);
-            if !claim.is_credible || !(payload..=self.reader.len()).contains(&end) {
-                continue;
-            }
             let is_followed = end == self.reader.len()
                 || self.claim_at(end).await?.is_some_and(|next| next.is_credible);
-            if !is_followed {
-                continue;
-            }
-            let (covered, mut crc) = (claim.position + ATTRIBUTES as u64..end, 0);
-            self.reader.visit(covered, |bytes| crc = crc32c_append(crc, bytes)).await?;
-            if crc == claim.header.crc
-                && (claim.is_compressed()
-                    || fill_exactly(
-                        &self.reader.copy(payload..end).await?,
-                        claim.header.records_count,
-                    ))
-            {
+            if is_followed && self.is_intact_until(claim, end).await? {
                 return Ok(Some(end));
             }
         }
         Ok(None)
     }
 
+    /// Whether the batch would be intact if its length said that it ends at `end`.
+    async fn is_intact_until(&mut self, claim: &Claim, end: u64) -> Result<bool, LogError> {
+        let payload = claim.position + HEADER_BYTES as u64..end;
+        if !claim.is_credible || end < payload.start {
+            return Ok(false);
+        }
+        let (covered, mut crc) = (claim.position + ATTRIBUTES as u64..end, 0);
+        self.reader.visit(covered, |bytes| crc = crc32c_append(crc, bytes)).await?;
+        let count = claim.header.records_count;
+        Ok(crc == claim.header.crc
+            && (claim.is_compressed() || fill_exactly(&self.reader.copy(payload).await?, count)))
+    }
+
     /// Searches byte by byte. `is_cut` says that the file ends inside a batch, so that its end proves nothing.
-    async fn search(&mut self, from: u64, is_cut: bool) -> Result<Option<Found>, LogError> {
-        let (mut magic_at, mut index) = (from + MAGIC_AT, None);
+    async fn search(&mut self, damaged: u64, is_cut: bool) -> Result<Option<Found>, LogError> {
+        let (mut magic_at, mut index) = (damaged + 1 + MAGIC_AT, None);
+        let claim = self.claim_at(damaged).await?;
         loop {
             let bytes = self.reader.bytes_at(magic_at).await?;
             if bytes.is_empty() {
@@ -145,6 +144,12 @@ impl Walk<'_> {
                 magic_at += 1;
                 continue;
             };
+            if let Some(claim) = &claim
+                && claim.header.next_offset() == found.header.base_offset
+                && self.is_intact_until(claim, found.position).await?
+            {
+                return Ok(Some(found));
+            }
             let indexes = match &mut index {
                 Some(indexes) => indexes,
                 none => none.insert(self.reader.offset_indexes().await?),

@@ -13,7 +13,7 @@ use super::super::segment::Segment;
 use super::super::site::Site;
 use super::raw::RawReader;
 use super::walk::{Step, Walk};
-use crate::batch::header::BatchHeader;
+use crate::batch::header::{BatchHeader, HEADER_BYTES};
 use crate::error::LogError;
 use crate::formats::sidecar::Sidecar;
 
@@ -74,7 +74,7 @@ pub(in crate::log) async fn skip_hole(
 /// Whether an unfinished write explains the invalid batch at `position`. What follows may then be the rest of
 /// its records, which the producer chose.
 async fn is_batch_torn(walk: &mut Walk<'_>, position: u64) -> Result<bool, LogError> {
-    if is_torn(&mut walk.reader, position..position + SECTOR).await? {
+    if is_torn(&mut walk.reader, position..position + HEADER_BYTES as u64).await? {
         return Ok(true);
     }
     let Some(claim) = walk.claim_at(position).await? else { return Ok(true) };

@@ -60,8 +60,7 @@ fn written(steps: &[Step], is_clean: bool) -> (World, NodeId, Vec<u8>) {
             };
             appended.expect("taken");
         }
-        // Long enough for an index entry at the batch after it, which proves the batches before.
-        produce(&partition, batch(0, 1, 5_000)).await;
+        produce(&partition, batch(7, 1, 5_000)).await;
         produce(&partition, batch(0, 1, 10)).await;
         let log = whole_log(&partition).await;
         if is_clean {
