@@ -196,8 +196,7 @@ impl Log {
             log.side_files.set_saved(Some(log.extent()));
         }
         log.active().close_file_unless_pinned();
-        spec.dir.register(&log);
-        spec.dir.note_opened(&log);
+        spec.dir.register_opened(&log);
         log.continue_repairs();
         sweep(cx, spec, log.log_start(), &listing).await;
         Ok((log, report))

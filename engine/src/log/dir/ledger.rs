@@ -76,8 +76,9 @@ impl LogDir {
         self.ledger.unopened.borrow_mut().remove(&log.key());
     }
 
-    /// Starts a checkpoint if that lets another core drop its entry for a log that was just opened here.
-    pub(crate) fn note_opened(self: &Rc<Self>, log: &Log) {
+    /// Registers a log that was just opened, and starts a checkpoint if that lets another core drop its entry.
+    pub(crate) fn register_opened(self: &Rc<Self>, log: &Rc<Log>) {
+        self.register(log);
         if self.has_foreign_entry(log.key()) {
             self.checkpoint_soon();
         }

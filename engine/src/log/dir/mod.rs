@@ -278,9 +278,7 @@ impl DirContents {
             for entry in entries.iter().filter(|entry| entry.is_dir) {
                 let name = entry.name.to_string_lossy();
                 match dir_kind(&name) {
-                    Some(DirKind::Partition { topic, partition }) => {
-                        partitions.push((topic, partition));
-                    }
+                    Some(DirKind::Partition { topic, partition: n }) => partitions.push((topic, n)),
                     Some(DirKind::Deleted) => deleted.push(path.join(&entry.name)),
                     Some(DirKind::Future { topic, partition }) => {
                         futures.push(((topic, partition), path.join(&entry.name)));
