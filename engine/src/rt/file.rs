@@ -248,10 +248,10 @@ impl File {
                     Ok(file) => file.close().await,
                     Err(_) => Ok(()),
                 },
-                FileForm::Sim(file) => {
-                    drop(file);
-                    Ok(())
-                }
+                FileForm::Sim(file) => match Rc::try_unwrap(file) {
+                    Ok(file) => cold::boxed(file.close()).await,
+                    Err(_) => Ok(()),
+                },
             }
         });
         // Without a descriptor for the thread that should close it, the file was closed by its drop.

@@ -73,6 +73,7 @@ pub(super) struct State {
 }
 
 /// The objects of a bucket at one moment.
+#[derive(Clone)]
 pub struct BucketCopy(BTreeMap<String, Stored>);
 
 #[derive(Clone)]

@@ -37,7 +37,9 @@ mod tests;
 
 pub(super) use self::core::{Core, Timer};
 pub use bucket::{Bucket, BucketCopy, BucketOptions, BucketStep};
-pub use disk::{Crash, DiskOp, DiskOptions};
+pub use disk::{
+    CallFate, CallKind, Crash, DiskCall, DiskOp, DiskOptions, FileTree, Image, StoredFile,
+};
 pub use net::LinkOptions;
 pub use resolver::ResolverOptions;
 pub use sched::present;
@@ -385,6 +387,31 @@ impl World {
     pub fn restore(&self, node: NodeId, backup: &Backup) {
         assert!(!self.is_up(node), "{node} is up");
         self.shared.nodes.borrow_mut()[usize::from(node.0)].disks = backup.0.copy();
+    }
+
+    /// The files that a crash would leave now. Writes in flight are lost, and with a power loss so is all
+    /// that was not synced.
+    #[must_use]
+    pub fn files(&self, node: NodeId, after: Crash) -> FileTree {
+        self.disks(node).tree(after)
+    }
+
+    /// Puts `files` on the disks of a node that has not run yet.
+    ///
+    /// # Errors
+    /// When one of them exists already, or does not fit.
+    pub fn load_files(&self, node: NodeId, files: &FileTree) -> io::Result<()> {
+        self.disks(node).load(files)
+    }
+
+    /// Lets `decide` see each file operation of the node before it begins, also after a restart.
+    pub fn intercept(&self, node: NodeId, decide: impl Fn(DiskCall<'_>) -> CallFate + 'static) {
+        self.disks(node).intercept(Rc::new(decide));
+    }
+
+    /// Shrinks the disk under `path`, so that it has no free space.
+    pub fn fill_disk(&self, node: NodeId, path: &Path) {
+        self.disks(node).fill(path);
     }
 
     /// Changes size or speed of the disk under `path`.

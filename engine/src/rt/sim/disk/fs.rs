@@ -9,8 +9,10 @@ use std::{
 
 use super::{
     Crash, DiskOp, DiskOptions,
+    calls::Interceptor,
     image::{BLOCK, Contents, Odds},
     names::{Ino, Names, ROOT},
+    tree::{FileTree, StoredFile},
 };
 use crate::rt::{DirEntry, OpenMode, Space, rng::Rng};
 
@@ -29,6 +31,7 @@ pub(super) struct Fs {
     ended: BTreeMap<DiskOp, u64>,
     /// The bytes that reads have returned.
     pub(super) read_bytes: u64,
+    pub(super) interceptor: Option<Interceptor>,
 }
 
 #[derive(Clone)]
@@ -78,6 +81,7 @@ impl Fs {
             next_write: 0,
             ended: BTreeMap::new(),
             read_bytes: 0,
+            interceptor: None,
         }
     }
 
@@ -184,6 +188,46 @@ impl Fs {
             let files = self.files.values_mut().filter(|f| f.mount == i);
             mount.used_bytes = files.map(FileNode::recharge).sum();
         }
+    }
+
+    /// The files after a crash that keeps no write in flight, and after a power loss nothing unsynced.
+    pub(super) fn tree(&self, after: Crash) -> FileTree {
+        let mut tree = FileTree::default();
+        for (path, ino, is_dir) in self.names.paths(after == Crash::Kill) {
+            if is_dir {
+                tree.dirs.push(path);
+            } else if let Some(FileNode { contents, modified_ms, .. }) = self.files.get(&ino) {
+                let (image, synced) = match after {
+                    Crash::PowerLoss => (contents.durable(), None),
+                    Crash::Kill => {
+                        (contents.live(), (contents.unsynced() > 0).then(|| contents.durable()))
+                    }
+                };
+                tree.files.insert(path, StoredFile { image, synced, modified_ms: *modified_ms });
+            }
+        }
+        tree
+    }
+
+    /// Creates the directories and files of `tree`, all synced.
+    pub(super) fn load(&mut self, tree: &FileTree) -> io::Result<()> {
+        for dir in &tree.dirs {
+            self.make_dirs(dir)?;
+        }
+        for (path, stored) in &tree.files {
+            let ino = self.open(path, OpenMode::CreateNew, stored.modified_ms)?;
+            self.claim(ino, stored.image.size())?;
+            self.file_mut(ino)?.contents = Contents::of(&stored.image);
+            self.close(ino);
+        }
+        self.names.synced_all();
+        Ok(())
+    }
+
+    /// Shrinks the disk under `path` to the space that its files use.
+    pub(super) fn fill(&mut self, path: &Path) {
+        let at = self.mount_of(path);
+        self.mounts[at].options.total_bytes = self.mounts[at].used_bytes;
     }
 
     // Files.

@@ -19,8 +19,8 @@ pub(super) type Block = [u8; BLOCK];
 
 /// Contents of a file: blocks that are absent read as zeros. No block lies wholly at or beyond
 /// `len`, and bytes beyond it are zero.
-#[derive(Clone, Default)]
-pub(super) struct Image {
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Image {
     len: u64,
     blocks: BTreeMap<u64, Rc<Block>>,
 }
@@ -67,6 +67,19 @@ impl Odds {
 }
 
 impl Contents {
+    /// A file that has `image`, all of it synced.
+    pub(super) fn of(image: &Image) -> Self {
+        Self { live: image.clone(), durable: image.clone(), ..Self::default() }
+    }
+
+    pub(super) fn live(&self) -> Image {
+        self.live.without_zeros()
+    }
+
+    pub(super) fn durable(&self) -> Image {
+        self.durable.without_zeros()
+    }
+
     pub(super) fn len(&self) -> u64 {
         self.live.len
     }
@@ -278,7 +291,39 @@ impl Change {
 }
 
 impl Image {
-    fn read(&self, pos: u64, buf: &mut [u8]) -> usize {
+    /// The file's length in bytes.
+    #[must_use]
+    pub fn size(&self) -> u64 {
+        self.len
+    }
+
+    /// The stored blocks with their positions. All other bytes are zero.
+    pub fn blocks(&self) -> impl Iterator<Item = (u64, &[u8])> {
+        self.blocks.iter().map(|(at, block)| (at * BLOCK as u64, &block[..]))
+    }
+
+    /// Replaces the bytes at `pos`, as far as they lie within the file.
+    pub fn overwrite(&mut self, pos: u64, bytes: &[u8]) {
+        self.insert(&self.compose(pos, bytes));
+        self.settle();
+    }
+
+    /// A copy that stores no block of zeros, so that equal files have equal images.
+    fn without_zeros(&self) -> Self {
+        let (mut copy, mut zero) = (Self { len: self.len, ..Self::default() }, None);
+        for (at, block) in &self.blocks {
+            if zero.is_some_and(|zero| Rc::ptr_eq(zero, block)) || **block == [0; BLOCK] {
+                zero = Some(block);
+            } else {
+                copy.put(*at, Rc::clone(block));
+            }
+        }
+        copy.settle();
+        copy
+    }
+
+    /// Fills `buf` from `pos` on, and returns how many bytes the file has for it.
+    pub fn read(&self, pos: u64, buf: &mut [u8]) -> usize {
         let len = self.len.saturating_sub(pos).min(buf.len() as u64) as usize;
         let mut done = 0;
         while done < len {
@@ -340,7 +385,8 @@ impl Image {
         }
     }
 
-    fn set_len(&mut self, len: u64) {
+    /// Truncates the file, or extends it with zeros.
+    pub fn set_len(&mut self, len: u64) {
         let shrinks = len < self.len;
         self.len = len;
         if shrinks {

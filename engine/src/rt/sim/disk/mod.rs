@@ -22,9 +22,15 @@ use super::{Core, Later};
 use crate::rt::file::FileForm;
 use crate::rt::{DMA_ALIGN, DirEntry, DmaBuf, File, OpenMode, Space, rng::Rng};
 
+mod calls;
 mod fs;
 mod image;
 mod names;
+mod tree;
+
+pub use self::calls::{CallFate, CallKind, DiskCall};
+pub use self::image::Image;
+pub use self::tree::{FileTree, StoredFile};
 
 /// How a node stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,6 +148,22 @@ impl Disks {
         self.0.borrow_mut().crash(kind, rng);
     }
 
+    pub(super) fn intercept(&self, interceptor: calls::Interceptor) {
+        self.0.borrow_mut().interceptor = Some(interceptor);
+    }
+
+    pub(super) fn tree(&self, after: Crash) -> FileTree {
+        self.0.borrow().tree(after)
+    }
+
+    pub(super) fn load(&self, tree: &FileTree) -> io::Result<()> {
+        self.0.borrow_mut().load(tree)
+    }
+
+    pub(super) fn fill(&self, path: &Path) {
+        self.0.borrow_mut().fill(path);
+    }
+
     pub(super) fn unsynced(&self) -> usize {
         self.0.borrow().unsynced()
     }
@@ -183,45 +205,54 @@ impl Core {
         path: &Path,
         mode: OpenMode,
     ) -> io::Result<OpenFile> {
+        let may_create = matches!(mode, OpenMode::Create | OpenMode::CreateNew);
+        self.open_as(if may_create { CallKind::Create } else { CallKind::Open }, path, mode).await
+    }
+
+    async fn open_as(
+        self: &Rc<Self>,
+        kind: CallKind,
+        path: &Path,
+        mode: OpenMode,
+    ) -> io::Result<OpenFile> {
         let now_ms = self.wall_ms();
-        let ino =
-            self.disk_op(path, DiskOp::Meta, 0, move |fs, p| fs.open(p, mode, now_ms)).await?;
+        let ino = self.disk_op(path, kind, 0, move |fs, p| fs.open(p, mode, now_ms)).await?;
         Ok(OpenFile { core: Rc::clone(self), ino, path: path.to_owned(), mode })
     }
 
     pub(in crate::rt) async fn create_dir_all(self: &Rc<Self>, path: &Path) -> io::Result<()> {
-        self.disk_op(path, DiskOp::Meta, 0, |fs, p| fs.make_dirs(p)).await
+        self.disk_op(path, CallKind::MakeDir, 0, |fs, p| fs.make_dirs(p)).await
     }
 
     pub(in crate::rt) async fn rename(self: &Rc<Self>, from: &Path, to: &Path) -> io::Result<()> {
         let to = to.to_owned();
-        self.disk_op(from, DiskOp::Meta, 0, move |fs, p| fs.rename(p, &to)).await
+        self.disk_op(from, CallKind::Rename, 0, move |fs, p| fs.rename(p, &to)).await
     }
 
     pub(in crate::rt) async fn remove_file(self: &Rc<Self>, path: &Path) -> io::Result<()> {
-        self.disk_op(path, DiskOp::Meta, 0, |fs, p| fs.remove_file(p)).await
+        self.disk_op(path, CallKind::Remove, 0, |fs, p| fs.remove_file(p)).await
     }
 
     pub(in crate::rt) async fn remove_dir_all(self: &Rc<Self>, path: &Path) -> io::Result<()> {
-        self.disk_op(path, DiskOp::Meta, 0, |fs, p| fs.remove_dir_all(p)).await
+        self.disk_op(path, CallKind::RemoveDir, 0, |fs, p| fs.remove_dir_all(p)).await
     }
 
     pub(in crate::rt) async fn list_dir(self: &Rc<Self>, path: &Path) -> io::Result<Vec<DirEntry>> {
-        self.disk_op(path, DiskOp::Meta, 0, |fs, p| fs.list(p)).await
+        self.disk_op(path, CallKind::List, 0, |fs, p| fs.list(p)).await
     }
 
     pub(in crate::rt) async fn exists(self: &Rc<Self>, path: &Path) -> io::Result<bool> {
-        self.disk_op(path, DiskOp::Meta, 0, |fs, p| Ok(fs.exists(p))).await
+        self.disk_op(path, CallKind::Inspect, 0, |fs, p| Ok(fs.exists(p))).await
     }
 
     pub(in crate::rt) async fn space(self: &Rc<Self>, path: &Path) -> io::Result<Space> {
-        self.disk_op(path, DiskOp::Meta, 0, |fs, p| fs.space(p)).await
+        self.disk_op(path, CallKind::Inspect, 0, |fs, p| fs.space(p)).await
     }
 
     pub(in crate::rt) async fn sync_dir(self: &Rc<Self>, path: &Path) -> io::Result<()> {
         let (dir, mark) = self.disks().0.borrow().dir_sync_mark(path)?;
         let skipped = self.planted(Plant::SkippedDirSync);
-        self.disk_op(path, DiskOp::Sync, 0, move |fs, _| {
+        self.disk_op(path, CallKind::SyncDir, 0, move |fs, _| {
             if !skipped {
                 fs.dir_synced(dir, mark);
             }
@@ -237,6 +268,11 @@ impl Core {
     ) -> io::Result<()> {
         let disks = self.disks().clone();
         disks.0.borrow().dir_sync_mark(dir)?;
+        let fate = self.begin_call(CallKind::SyncDir, dir).await;
+        // Without a descriptor the sync does not begin, so it loses nothing.
+        if fate.as_ref().is_err_and(|error| error.raw_os_error() == Some(libc::EMFILE)) {
+            return fate;
+        }
         let marked = files.iter().filter_map(|file| {
             let FileForm::Sim(file) = &file.0 else { return None };
             let mark = disks.0.borrow().sync_mark(file.ino).ok()?;
@@ -252,7 +288,7 @@ impl Core {
             let mut fs = disks.0.borrow_mut();
             fs.count(DiskOp::Sync);
             let mut faults = marked.iter().map(|(.., path)| fs.fault(path, DiskOp::Sync));
-            let result = faults.find(Result::is_err).unwrap_or(Ok(()));
+            let result = fate.and(faults.find(Result::is_err).unwrap_or(Ok(())));
             for (ino, mark, _) in &marked {
                 match &result {
                     Ok(()) => fs.synced(*ino, *mark),
@@ -274,7 +310,7 @@ impl Core {
         len_max: usize,
     ) -> io::Result<Vec<u8>> {
         let now_ms = self.wall_ms();
-        self.disk_op(path, DiskOp::Read, 4096, move |fs, p| {
+        self.disk_op(path, CallKind::ReadFile, 4096, move |fs, p| {
             let ino = fs.open(p, OpenMode::Read, now_ms)?;
             let read = fs.len(ino).and_then(|len| {
                 let len = usize::try_from(len).unwrap_or(usize::MAX);
@@ -296,7 +332,7 @@ impl Core {
         path: &Path,
         contents: &[u8],
     ) -> io::Result<()> {
-        let file = self.open(path, OpenMode::Create).await?;
+        let file = self.open_as(CallKind::WriteFile, path, OpenMode::Create).await?;
         file.truncate(0).await?;
         if !contents.is_empty() {
             file.write(contents.to_vec(), 0).await?;
@@ -314,17 +350,18 @@ impl Core {
     async fn disk_op<R: 'static>(
         self: &Rc<Self>,
         path: &Path,
-        op: DiskOp,
+        kind: CallKind,
         len: usize,
         f: impl FnOnce(&mut fs::Fs, &Path) -> io::Result<R> + 'static,
     ) -> io::Result<R> {
+        let (fate, op) = (self.begin_call(kind, path).await, kind.op());
         let (later, deliver) = Later::new();
         let (disks, path) = (self.disks().clone(), path.to_owned());
         let takes = self.random(|rng| disks.duration(&path, len, rng));
         self.call_after(takes, move |_| {
             let mut fs = disks.0.borrow_mut();
             fs.count(op);
-            let result = fs.fault(&path, op).and_then(|()| f(&mut fs, &path));
+            let result = fate.and(fs.fault(&path, op)).and_then(|()| f(&mut fs, &path));
             drop(fs);
             deliver(result);
         });
@@ -350,6 +387,7 @@ impl OpenFile {
         if self.mode == OpenMode::Read {
             return Err(io::Error::from_raw_os_error(libc::EBADF));
         }
+        let fate = self.core.begin_call(CallKind::Write, &self.path).await;
         let (later, deliver) = Later::new();
         let (disks, path) = (self.core.disks().clone(), self.path.clone());
         let takes = self.core.random(|rng| disks.duration(&path, bytes.len(), rng));
@@ -358,7 +396,7 @@ impl OpenFile {
         self.core.call_after(takes, move |core| {
             let mut fs = disks.0.borrow_mut();
             fs.count(DiskOp::Write);
-            let fault = fs.fault(&path, DiskOp::Write);
+            let fault = fate.and(fs.fault(&path, DiskOp::Write));
             let reorder = core.planted(Plant::ReorderedWrites);
             core.random(|rng| fs.end_write(id, fault.is_err(), reorder, rng));
             drop(fs);
@@ -370,7 +408,7 @@ impl OpenFile {
     pub(in crate::rt) async fn read_at(&self, pos: u64, len: usize) -> io::Result<DmaBuf> {
         let (ino, mut buf) = (self.ino, self.core.pool.get(len));
         let stale = self.core.planted(Plant::StaleReads);
-        self.op(DiskOp::Read, len, move |fs, _| {
+        self.op(CallKind::Read, len, move |fs, _| {
             let n = match stale {
                 true => fs.read_stale(ino, pos, &mut buf)?,
                 false => fs.read(ino, pos, &mut buf)?,
@@ -389,13 +427,13 @@ impl OpenFile {
     /// Reopens the file so that each write is durable when it completes.
     pub(in crate::rt) async fn write_through(&self) -> io::Result<Self> {
         let (ino, mode) = (self.ino, OpenMode::WriteThrough);
-        self.op(DiskOp::Meta, 0, move |fs, _| fs.open_again(ino)).await?;
+        self.op(CallKind::Open, 0, move |fs, _| fs.open_again(ino)).await?;
         Ok(Self { core: Rc::clone(&self.core), ino, path: self.path.clone(), mode })
     }
 
     /// Syncs the whole file, or only the position and length in `part` for an `O_DSYNC` write.
     async fn sync_part(&self, part: Option<(u64, usize)>) -> io::Result<()> {
-        let ino = self.ino;
+        let (ino, fate) = (self.ino, self.core.begin_call(CallKind::Sync, &self.path).await);
         let (later, deliver) = Later::new();
         let (disks, path) = (self.core.disks().clone(), self.path.clone());
         let mark = disks.0.borrow().sync_mark(ino)?;
@@ -407,7 +445,7 @@ impl OpenFile {
         self.core.call_after(takes, move |core| {
             let mut fs = disks.0.borrow_mut();
             fs.count(DiskOp::Sync);
-            let mut result = fs.fault(&path, DiskOp::Sync);
+            let mut result = fate.and(fs.fault(&path, DiskOp::Sync));
             match (&result, part) {
                 (Ok(()), None) => fs.synced(ino, mark),
                 (Ok(()), Some((pos, len))) => result = fs.synced_write(ino, mark, pos, len),
@@ -425,38 +463,38 @@ impl OpenFile {
     pub(in crate::rt) async fn truncate(&self, len: u64) -> io::Result<()> {
         let ino = self.ino;
         self.core.disks().0.borrow_mut().modified(ino, self.core.wall_ms());
-        self.op(DiskOp::Meta, 0, move |fs, _| fs.set_len(ino, len)).await
+        self.op(CallKind::Truncate, 0, move |fs, _| fs.set_len(ino, len)).await
     }
 
     pub(in crate::rt) async fn allocate(&self, len: u64) -> io::Result<()> {
         let ino = self.ino;
-        self.op(
-            DiskOp::Meta,
-            0,
-            move |fs, _| {
-                if fs.len(ino)? < len { fs.set_len(ino, len) } else { Ok(()) }
-            },
-        )
+        self.op(CallKind::Allocate, 0, move |fs, _| {
+            if fs.len(ino)? < len { fs.set_len(ino, len) } else { Ok(()) }
+        })
         .await
     }
 
     pub(in crate::rt) async fn len(&self) -> io::Result<u64> {
         let ino = self.ino;
-        self.op(DiskOp::Meta, 0, move |fs, _| fs.len(ino)).await
+        self.op(CallKind::Stat, 0, move |fs, _| fs.len(ino)).await
     }
 
     pub(in crate::rt) async fn modified_ms(&self) -> io::Result<i64> {
         let ino = self.ino;
-        self.op(DiskOp::Meta, 0, move |fs, _| fs.modified_ms(ino)).await
+        self.op(CallKind::Stat, 0, move |fs, _| fs.modified_ms(ino)).await
+    }
+
+    pub(in crate::rt) async fn close(self) -> io::Result<()> {
+        self.core.begin_call(CallKind::Close, &self.path).await
     }
 
     async fn op<R: 'static>(
         &self,
-        op: DiskOp,
+        kind: CallKind,
         len: usize,
         f: impl FnOnce(&mut fs::Fs, &Path) -> io::Result<R> + 'static,
     ) -> io::Result<R> {
-        self.core.disk_op(&self.path, op, len, f).await
+        self.core.disk_op(&self.path, kind, len, f).await
     }
 }
 

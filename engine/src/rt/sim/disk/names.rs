@@ -9,7 +9,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     ffi::{OsStr, OsString},
     io,
-    path::{Component, Path},
+    path::{Component, Path, PathBuf},
 };
 
 use crate::rt::rng::Rng;
@@ -146,6 +146,19 @@ impl Names {
         }
         self.durable.drop_unreachable();
         self.live = self.durable.clone();
+    }
+
+    /// All paths of the live or the durable tree, parents first, and whether each is a directory.
+    pub(super) fn paths(&self, is_live: bool) -> Vec<(PathBuf, Ino, bool)> {
+        let tree = if is_live { &self.live } else { &self.durable };
+        let (mut all, mut next) = (vec![(PathBuf::from("/"), ROOT, true)], 0);
+        while let Some((dir, ino, _)) = all.get(next).cloned() {
+            for (name, ino) in tree.dirs.get(&ino).into_iter().flatten() {
+                all.push((dir.join(name), *ino, tree.dirs.contains_key(ino)));
+            }
+            next += 1;
+        }
+        all
     }
 
     /// Whether a file has a name now, or could have one after a crash.

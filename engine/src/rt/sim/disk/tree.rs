@@ -1,0 +1,28 @@
+//! The files that a crash would leave, as plain data that a driver can compare, damage, and give to another
+//! node.
+
+use std::path::PathBuf;
+
+use cold::BTreeMap;
+
+use super::image::Image;
+
+/// The directories and files of all disks of a node, by absolute path.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct FileTree {
+    /// The directories, each after its parent.
+    pub dirs: Vec<PathBuf>,
+    /// The files.
+    pub files: BTreeMap<PathBuf, StoredFile>,
+}
+
+/// A file of a [`FileTree`]. A clone shares its blocks.
+#[derive(Clone, PartialEq, Eq)]
+pub struct StoredFile {
+    /// Its bytes.
+    pub image: Image,
+    /// The bytes that a power loss would leave at least, if some changes are not synced.
+    pub synced: Option<Image>,
+    /// When it was created or last changed, in Unix milliseconds.
+    pub modified_ms: i64,
+}
