@@ -83,9 +83,53 @@ pub(crate) struct SimArgs {
     /// Number of completed requests in each run.
     #[arg(long, default_value_t = 500)]
     pub(crate) operations: u32,
-    /// Print every step; works only with a single seed.
+    /// Print every step; works only with a single seed, or with the cases of a sweep.
     #[arg(long, conflicts_with = "count")]
     pub(crate) trace: bool,
+    #[command(flatten)]
+    pub(crate) sweep: SweepArgs,
+}
+
+/// `odradek sim --sweep`.
+#[derive(Debug, Args)]
+pub(crate) struct SweepArgs {
+    /// Instead of running seeds, try every `damage` to a file, or let all `calls` to a disk fail in turn.
+    #[arg(
+        long,
+        value_name = "KIND",
+        value_parser = sweep_kind,
+        conflicts_with_all = ["count", "nodes", "groups", "tiered", "operations"]
+    )]
+    pub(crate) sweep: Option<sim::SweepKind>,
+    /// Try only these cases: HISTORY, HISTORY/REPLICAS or a case's name, with `*` for any text; may be repeated.
+    #[arg(long, requires = "sweep", value_name = "PATTERN")]
+    pub(crate) case: Vec<String>,
+    /// Do not try these cases; may be repeated.
+    #[arg(long, requires = "sweep", value_name = "PATTERN")]
+    pub(crate) skip: Vec<String>,
+    /// Try only one of several equal parts of the cases, such as 2/4.
+    #[arg(long, requires = "sweep", value_name = "N/PARTS", value_parser = part)]
+    pub(crate) part: Option<(u64, u64)>,
+    /// Try only this many cases for each history and number of replicas; --seed chooses them.
+    #[arg(long, requires = "sweep", value_name = "COUNT")]
+    pub(crate) sample: Option<usize>,
+    /// Print the names of the cases instead of trying them.
+    #[arg(long, requires = "sweep")]
+    pub(crate) list: bool,
+}
+
+fn sweep_kind(name: &str) -> Result<sim::SweepKind, String> {
+    match name {
+        "damage" => Ok(sim::SweepKind::Damage),
+        "calls" => Ok(sim::SweepKind::Calls),
+        _ => Err("the sweeps are: damage, calls".to_owned()),
+    }
+}
+
+fn part(text: &str) -> Result<(u64, u64), String> {
+    let numbers = text.split_once('/').and_then(|(n, all)| n.parse().ok().zip(all.parse().ok()));
+    let part = numbers.filter(|(n, all)| (1..=*all).contains(n));
+    part.ok_or_else(|| "write N/PARTS, with N from 1 to PARTS, such as 2/4".to_owned())
 }
 
 fn group_type(name: &str) -> Result<sim::GroupType, String> {

@@ -1,4 +1,4 @@
-//! `odradek sim`: runs many seeds in parallel, or traces a single one.
+//! `odradek sim`: runs many seeds in parallel, traces a single one, or sweeps the faults of a disk.
 
 use std::fmt;
 use std::io::IsTerminal as _;
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use anyhow::{Result, bail};
-use sim::{Options, Outcome, Summary, campaign, replay_command};
+use sim::{Options, Outcome, Summary, Sweep, SweepKind, campaign, replay_command};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
@@ -16,6 +16,9 @@ use crate::args::SimArgs;
 /// Runs the seeds.
 pub(crate) fn run(args: &SimArgs) -> Result<()> {
     let trace = args.trace.then_some(print_line as fn(&str));
+    if let Some(kind) = args.sweep.sweep {
+        return sweep(args, kind, trace);
+    }
     if args.trace {
         log_among_lines();
     }
@@ -49,6 +52,41 @@ pub(crate) fn run(args: &SimArgs) -> Result<()> {
         0 => Ok(()),
         failed => bail!("{failed} of {} seeds failed", summary.seeds),
     }
+}
+
+fn sweep(args: &SimArgs, kind: SweepKind, trace: Option<fn(&str)>) -> Result<()> {
+    let sweep = Sweep {
+        kind,
+        only: args.sweep.case.clone(),
+        skip: args.sweep.skip.clone(),
+        part: args.sweep.part.unwrap_or((1, 1)),
+        sample: args.sweep.sample,
+        seed: args.seed,
+        is_dry_run: args.sweep.list,
+        trace,
+    };
+    let (started, tried, failed) = (Instant::now(), AtomicU64::new(0), AtomicU64::new(0));
+    sweep.run(&|name, failure| {
+        tried.fetch_add(1, Ordering::Relaxed);
+        if let Some(what) = failure {
+            failed.fetch_add(1, Ordering::Relaxed);
+            println!("{name} failed: {what}");
+        } else if sweep.is_dry_run {
+            println!("{name}");
+        }
+    });
+    let (tried, failed) = (tried.into_inner(), failed.into_inner());
+    if tried == 0 {
+        bail!("no case is selected; --list without --case and --skip prints all names");
+    }
+    if !sweep.is_dry_run {
+        let seconds = started.elapsed().as_secs_f64();
+        println!("{} of {tried} cases passed, {seconds:.1} s", tried - failed);
+    }
+    if failed > 0 {
+        bail!("{failed} of {tried} cases failed; see one with --case NAME --trace");
+    }
+    Ok(())
 }
 
 fn report(outcome: &Outcome, options: Options) {

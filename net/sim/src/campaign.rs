@@ -1,5 +1,6 @@
 //! Runs many seeds in parallel on the machine's cores.
 
+use std::any::Any;
 use std::panic::catch_unwind;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -62,8 +63,7 @@ pub fn campaign(
 /// Runs one seed, and reports a panic as a violation.
 fn fenced(seed: u64, options: Options) -> Outcome {
     catch_unwind(|| run(seed, options)).unwrap_or_else(|payload| {
-        let text = payload.downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| payload.downcast_ref::<&str>().copied()).unwrap_or("a panic");
+        let text = panic_text(&*payload);
         let violation = Violation { invariant: "alive", message: format!("panicked: {text}") };
         Outcome {
             seed,
@@ -78,6 +78,11 @@ fn fenced(seed: u64, options: Options) -> Outcome {
             violations: vec![violation],
         }
     })
+}
+
+pub(crate) fn panic_text(payload: &(dyn Any + Send)) -> &str {
+    let text = payload.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| payload.downcast_ref::<&str>().copied()).unwrap_or("a panic")
 }
 
 impl Summary {

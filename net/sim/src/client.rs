@@ -86,7 +86,7 @@ async fn in_time<T>(rt: &Rt, patience: Duration, f: impl Future<Output = T>) -> 
     }
 }
 
-async fn frame_from(stream: &Stream) -> io::Result<Vec<u8>> {
+pub(crate) async fn frame_from(stream: &Stream) -> io::Result<Vec<u8>> {
     let mut prefix = [0; 4];
     recv_exact(stream, &mut prefix).await?;
     let len = response_length(prefix, FRAME_MAX).map_err(io::Error::other)?;

@@ -14,7 +14,9 @@
 //!
 //! `tier` adds tiered storage to either: a bucket with faults of its own, and tiered topics.
 //!
-//! In both, nodes have up to 8 cores, and partitions move between them throughout and right before
+//! `sweep` does not draw faults, but tries every damage and every failed call over a few short histories.
+//!
+//! In runs from a seed, nodes have up to 8 cores, and partitions move between them throughout and right before
 //! faults.
 //!
 //! The same seed and options give the same history, down to the last scheduling decision, which
@@ -36,6 +38,7 @@ mod options;
 mod record;
 mod rng;
 mod run;
+mod sweep;
 mod tier;
 mod workload;
 
@@ -45,4 +48,5 @@ pub use faults::Fault;
 pub use history::Violation;
 pub use options::{GroupType, Options, Outcome};
 pub use run::run;
+pub use sweep::{Sweep, SweepKind};
 pub use wire::plant::Plant;

@@ -135,7 +135,8 @@ impl Node {
         }
     }
 
-    fn move_partition(&self) {
+    /// Requests a move of some partition to another core.
+    pub(crate) fn move_partition(&self) {
         if let Some(life) = self.life.as_ref().filter(|_| self.cores > 1 && self.is_ready()) {
             life.handle.move_partition(self.moves.borrow_mut().next());
         }

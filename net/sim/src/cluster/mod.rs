@@ -12,7 +12,7 @@ mod leaders;
 mod members;
 mod permanent;
 mod resolver;
-mod settings;
+pub(crate) mod settings;
 mod tiered;
 mod voters;
 

@@ -7,9 +7,9 @@ use crate::options::Options;
 use crate::rng::Rng;
 
 /// The index ranges of the nodes that are brokers and controllers.
-pub(super) struct Layout {
-    pub(super) brokers: Range<usize>,
-    pub(super) controllers: Range<usize>,
+pub(crate) struct Layout {
+    pub(crate) brokers: Range<usize>,
+    pub(crate) controllers: Range<usize>,
 }
 
 impl Layout {
@@ -70,7 +70,7 @@ pub(super) fn common(rng: &mut Rng, options: Options) -> Vec<String> {
 }
 
 /// Sets each node's id, roles and listeners, and the quorum's voters.
-pub(super) fn introduce(nodes: &mut [Node], layout: &Layout) {
+pub(crate) fn introduce(nodes: &mut [Node], layout: &Layout) {
     let voter = |place: usize| format!("{}@{}:{CONTROLLERS}", place + 1, nodes[place].addr.ip());
     let voters: Vec<String> = layout.controllers.clone().map(voter).collect();
     for (place, node) in nodes.iter_mut().enumerate() {

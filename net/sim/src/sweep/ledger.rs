@@ -1,0 +1,57 @@
+//! What the client has sent, and what of that was acknowledged.
+
+use cold::BTreeMap;
+
+/// The requests of a case so far.
+#[derive(Clone, Default)]
+pub(super) struct Ledger {
+    /// The topics whose creation was acknowledged.
+    pub(super) topics: BTreeMap<&'static str, TopicState>,
+    /// Each attempt to write is a record of its own, with a unique value.
+    pub(super) records: Vec<Sent>,
+    pub(super) transactions: Vec<Decision>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum TopicState {
+    Exists,
+    DeleteSent,
+    Deleted,
+}
+
+#[derive(Clone)]
+pub(super) struct Sent {
+    pub(super) topic: &'static str,
+    pub(super) key: Option<u8>,
+    pub(super) value: Vec<u8>,
+    /// An index into [`Ledger::transactions`].
+    pub(super) transaction: Option<usize>,
+    /// The offset at which it was acknowledged with `acks=all`.
+    pub(super) offset: Option<i64>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Decision {
+    /// It is open or aborted.
+    NoCommit,
+    CommitSent,
+    Committed,
+}
+
+impl Ledger {
+    /// The acknowledged records of a topic, with their indexes and offsets.
+    pub(super) fn acknowledged(&self, topic: &str) -> Vec<(usize, i64)> {
+        let records = self.records.iter().enumerate().filter(|(_, sent)| sent.topic == topic);
+        records.filter_map(|(index, sent)| Some((index, sent.offset?))).collect()
+    }
+
+    /// Whether compaction may have removed a record. `is_served` says whether the log has another one.
+    pub(super) fn is_superseded(&self, index: usize, is_served: &dyn Fn(usize) -> bool) -> bool {
+        let Sent { topic, key, .. } = self.records[index];
+        let replaces = |later: usize| {
+            let sent = &self.records[later];
+            (sent.topic, sent.key) == (topic, key) && (sent.offset.is_some() || is_served(later))
+        };
+        key.is_some() && (index + 1..self.records.len()).any(replaces)
+    }
+}
