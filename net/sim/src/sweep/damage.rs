@@ -94,7 +94,9 @@ impl Damages {
         let (name, image) = (name_of(path), &point.files.files.get(path)?.image);
         let owner = topic_of(path);
         let holds_records = name.contains(".log") || name.ends_with(".journal");
-        if !holds_records && name != "partition.metadata" {
+        // These say which topic a directory belongs to, and which of two copies is valid.
+        let is_identity = name == "partition.metadata" || name == "moved.odradek";
+        if !holds_records && !is_identity {
             return None;
         }
         let units = units(&name, image);
@@ -110,7 +112,11 @@ impl Damages {
         let file =
             owner.filter(|it| it.starts_with("__")).map_or(name.as_str(), |it| it).to_owned();
         let is_hidden = holds_records && is_hidden(point, path, &units, damage);
-        Some(Loss { topic, from, file, is_hidden })
+        let is_segment =
+            |it: &&PathBuf| it.parent() == path.parent() && it.extension() == path.extension();
+        let is_only = owner.is_some() && point.files.files.keys().filter(is_segment).count() == 1;
+        let may_be_offline = is_identity || is_only && damage == Damage::Missing;
+        Some(Loss { topic, from, file, is_hidden, may_be_offline })
     }
 }
 
@@ -129,14 +135,16 @@ impl Cases for Damages {
     fn run(&self, setup: Setup<'_>, index: usize) -> Result<(), String> {
         let case = &self.cases[index];
         let (point, seed) = (&self.points[case.point], hash(0, &self.name(index)));
-        let mut stage = Stage::new(setup, seed, Some(point.moment.wall_ms + DOWNTIME_MS));
+        let is_torn = case.damage.as_ref().is_some_and(|(_, damage)| damage.is_torn());
+        let moment = if is_torn { &point.first } else { &point.last };
+        let mut stage = Stage::new(setup, seed, Some(moment.wall_ms + DOWNTIME_MS));
         let empty = stage.world.back_up(VICTIM);
         let trees = [self.damaged(case)];
-        for (machine, files) in (1..).map(NodeId).zip(trees.iter().chain(&point.moment.others)) {
+        for (machine, files) in (1..).map(NodeId).zip(trees.iter().chain(&moment.others)) {
             stage.world.load_files(machine, files).expect("the disk is empty");
         }
-        stage.world.bucket().load(point.moment.bucket.clone());
-        (stage.ledger, stage.cores) = (point.moment.ledger.clone(), point.moment.cores);
+        stage.world.bucket().load(moment.bucket.clone());
+        (stage.ledger, stage.cores) = (moment.ledger.clone(), moment.cores);
         stage.start_others();
         let damage = case.damage.as_ref().filter(|_| setup.replicas == 1);
         let loss = damage.and_then(|(path, damage)| self.loss(point, path, *damage));
@@ -161,8 +169,8 @@ fn judge_exit(
         || matches!(name.as_str(), "bootstrap.checkpoint" | "odradek-metadata-end");
     let may_exit =
         name == "meta.properties" || is_alone && (is_metadata || name.ends_with(".journal"));
-    let is_named = why.contains(&name) || is_metadata && why.contains(METADATA);
-    if !may_exit || !is_named || matches!(damage, Damage::TornFrom(_) | Damage::TornAt(_)) {
+    let is_named = why.contains(&name) || is_metadata && why.contains("metadata");
+    if !may_exit || !is_named || damage.is_torn() {
         return Err(why);
     }
     if is_alone {
@@ -256,6 +264,12 @@ fn bytes(image: &Image, range: Range<u64>) -> Vec<u8> {
 
 fn name_of(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+impl Damage {
+    fn is_torn(self) -> bool {
+        matches!(self, Self::TornFrom(_) | Self::TornAt(_))
+    }
 }
 
 impl fmt::Display for Damage {

@@ -9,6 +9,7 @@ use wire::error_code::ErrorCode;
 
 use super::histories::Value;
 use super::ledger::{Decision, TopicState};
+use super::lines::Line;
 use super::reading::Reading;
 use super::requests::Mode;
 use super::stage::{Miss, Stage, VICTIM};
@@ -34,6 +35,8 @@ pub(super) struct Loss {
     pub(super) file: String,
     /// Whether a crash could have left the same files, so that they cannot show the loss.
     pub(super) is_hidden: bool,
+    /// Whether the partition has lost all segments or its identity, so that it has to wait for the operator.
+    pub(super) may_be_offline: bool,
 }
 
 impl Stage<'_> {
@@ -83,6 +86,14 @@ impl Stage<'_> {
                 && it.partitions()?.iter().all(|known| known.topic != topic)
             {
                 return it.check_reported(loss, topic, &format!("the topic {topic} is lost"));
+            }
+            let is_offline = |line: &Line| {
+                line.text.contains("is offline") && line.text.contains(&format!("{topic}-0"))
+            };
+            if loss.is_some_and(|loss| loss.may_be_offline)
+                && it.setup.lines.find(&is_offline).is_some()
+            {
+                return Ok(());
             }
             // After a write, the high watermark is above all earlier records.
             if !is_written {

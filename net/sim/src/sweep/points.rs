@@ -15,11 +15,14 @@ pub(super) struct Point {
     pub(super) before: FileTree,
     /// Whether all files are to be damaged, and not only what has changed.
     pub(super) damages_all: bool,
-    pub(super) moment: Moment,
+    /// The first moment with these files. What is unsynced in them is so only then.
+    pub(super) first: Moment,
+    /// The last moment with these files, by which the most has been acknowledged.
+    pub(super) last: Moment,
 }
 
-/// The rest of the world, at the last moment at which a crash leaves those files. By then the most has been
-/// acknowledged.
+/// The rest of the world at a crash.
+#[derive(Clone)]
 pub(super) struct Moment {
     pub(super) others: Vec<FileTree>,
     pub(super) bucket: BucketCopy,
@@ -28,14 +31,12 @@ pub(super) struct Moment {
     pub(super) wall_ms: i64,
 }
 
-#[derive(Default)]
 struct Recorder {
     points: Vec<Point>,
-    /// The present files and those before them, for each of [`CRASHES`].
-    states: [(FileTree, FileTree); 2],
+    /// The present point for each of [`CRASHES`].
+    present: [Point; 2],
     /// The number of file operations at the last check.
     operations: u64,
-    damages_all: [bool; 2],
 }
 
 /// Runs a history without faults, and returns its crash points. No two have equal files.
@@ -43,14 +44,17 @@ pub(super) fn record(setup: Setup<'_>) -> Result<Vec<Point>, String> {
     let mut stage = Stage::new(setup, 1, None);
     stage.start_others();
     stage.play(setup.history.prelude)?;
-    let states = CRASHES.map(|kind| stage.world.files(VICTIM, kind)).map(|it| (it.clone(), it));
-    let recorder = Rc::new(RefCell::new(Recorder { states, ..Recorder::default() }));
+    let files = CRASHES.map(|kind| stage.world.files(VICTIM, kind));
+    let present = files.map(|files| Point::new(files.clone(), files, Moment::of(&stage)));
+    let recorder = Rc::new(RefCell::new(Recorder { points: Vec::new(), present, operations: 0 }));
     let shared = Rc::clone(&recorder);
     stage.watcher = Some(Box::new(move |stage, all| shared.borrow_mut().watch(stage, all)));
     stage.play(setup.history.steps)?;
-    let mut recorder = recorder.take();
-    (0..CRASHES.len()).for_each(|kind| recorder.keep(&stage, kind));
-    stage.without_panic(Ok(())).map(|()| recorder.points)
+    let mut recorder = recorder.borrow_mut();
+    for kind in 0..CRASHES.len() {
+        recorder.advance(&stage, kind, FileTree::default());
+    }
+    stage.without_panic(Ok(())).map(|()| std::mem::take(&mut recorder.points))
 }
 
 impl Recorder {
@@ -60,34 +64,49 @@ impl Recorder {
         if std::mem::replace(&mut self.operations, operations) != operations {
             for (kind, crash) in CRASHES.into_iter().enumerate() {
                 let files = stage.world.files(VICTIM, crash);
-                if !are_equal(&files, &self.states[kind].0) {
-                    self.keep(stage, kind);
-                    self.states[kind].1 = std::mem::replace(&mut self.states[kind].0, files);
+                if !are_equal(&files, &self.present[kind].files) {
+                    self.advance(stage, kind, files);
                 }
             }
         }
         // The files that a killed process leaves are the most complete ones.
-        self.damages_all[0] |= damages_all;
+        self.present[0].damages_all |= damages_all;
     }
 
-    /// Adds the state that ends now as a crash point.
-    fn keep(&mut self, stage: &Stage<'_>, kind: usize) {
+    /// Ends the present point, and begins one with `files`.
+    fn advance(&mut self, stage: &Stage<'_>, kind: usize, files: FileTree) {
+        let now = Moment::of(stage);
+        let next = Point::new(files, self.present[kind].files.clone(), now.clone());
+        let ended = Point { last: now, ..std::mem::replace(&mut self.present[kind], next) };
+        let Some(known) = self.points.iter_mut().find(|it| are_equal(&it.files, &ended.files))
+        else {
+            return self.points.push(ended);
+        };
+        known.damages_all |= ended.damages_all;
+        known.last = ended.last;
+        // Only the files of a killed process say what was unsynced.
+        if CRASHES[kind] == Crash::Kill && known.files.files.values().all(|it| it.synced.is_none())
+        {
+            (known.files, known.first) = (ended.files, ended.first);
+        }
+    }
+}
+
+impl Point {
+    fn new(files: FileTree, before: FileTree, now: Moment) -> Self {
+        Self { files, before, damages_all: false, first: now.clone(), last: now }
+    }
+}
+
+impl Moment {
+    fn of(stage: &Stage<'_>) -> Self {
         let others = stage.nodes[1..].iter();
-        let moment = Moment {
+        Self {
             others: others.map(|node| stage.world.files(node.machine, Crash::Kill)).collect(),
             bucket: stage.world.bucket().copy(),
             ledger: stage.ledger.clone(),
             cores: stage.cores,
             wall_ms: stage.world.client_rt().wall_ms(),
-        };
-        let (files, before) = self.states[kind].clone();
-        let damages_all = std::mem::take(&mut self.damages_all[kind]);
-        match self.points.iter_mut().find(|known| are_equal(&known.files, &files)) {
-            Some(known) => {
-                known.damages_all |= damages_all;
-                known.moment = moment;
-            }
-            None => self.points.push(Point { files, before, damages_all, moment }),
         }
     }
 }

@@ -135,7 +135,7 @@ impl Stage<'_> {
         let producer = self.producer.filter(|_| mode == Mode::Transactional);
         let key = if let Value::Keyed(key) = kind { Some(key) } else { None };
         let transaction = producer.map(|_| self.ledger.transactions.len() - 1);
-        let value = values::make(self, topic, index, kind);
+        let value = values::make(topic, index, kind);
         let sent = Sent { topic, key, value, transaction, offset: None };
         let batch = batch(&sent, producer, self.world.client_rt().wall_ms());
         self.ledger.records.push(sent);

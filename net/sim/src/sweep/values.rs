@@ -7,17 +7,16 @@ use engine::ids::{LeaderEpoch, Offset};
 
 use super::histories::Value;
 use super::layout::{BLOCK, ENTRY_HEAD_BYTES, FRAME_HEAD_BYTES};
-use super::stage::Stage;
 
 /// The value of the record with this index. Plain ones have equal lengths, so that one can take another's place.
-pub(super) fn make(stage: &Stage<'_>, topic: &str, index: usize, kind: Value) -> Vec<u8> {
+pub(super) fn make(topic: &str, index: usize, kind: Value) -> Vec<u8> {
     let mut value = format!("record {index:03}").into_bytes();
     let (at, inner) = match kind {
         Value::Plain | Value::Keyed(_) => (PLAIN_BYTES, Vec::new()),
         Value::Batch => (MARGIN_BYTES, batch()),
         Value::Frame => {
             let entry = FRAME_HEAD_BYTES + ENTRY_HEAD_BYTES + topic.len() + "-0".len();
-            (BLOCK - entry - HEADER_BYTES - RECORD_HEAD_BYTES, frame(generation(stage)))
+            (BLOCK - entry - HEADER_BYTES - RECORD_HEAD_BYTES, frame())
         }
     };
     value.resize(at, b'.');
@@ -37,9 +36,9 @@ fn batch() -> Vec<u8> {
 }
 
 /// An empty frame, whose number claims that many frames before it were durable.
-fn frame(generation: u64) -> Vec<u8> {
+fn frame() -> Vec<u8> {
     let mut frame = b"ODJF\0\0\0\0".to_vec();
-    for field in [generation, 1_000, 0] {
+    for field in [GENERATION, 1_000, 0] {
         frame.extend(field.to_le_bytes());
     }
     frame.extend(crc32fast::hash(&frame).to_le_bytes());
@@ -47,21 +46,8 @@ fn frame(generation: u64) -> Vec<u8> {
     frame
 }
 
-/// The generation of the journal's active half on broker 1.
-fn generation(stage: &Stage<'_>) -> u64 {
-    let (files, mut newest) = (stage.files().files, 0);
-    for (_, file) in
-        files.iter().filter(|(path, _)| path.extension().is_some_and(|it| it == "journal"))
-    {
-        for half in [0, file.image.size() / 2] {
-            let mut field = [0; 8];
-            file.image.read(half + 8, &mut field);
-            newest = newest.max(u64::from_le_bytes(field));
-        }
-    }
-    newest
-}
-
+/// The best guess that a producer has at the generation of a new journal's half.
+const GENERATION: u64 = 2;
 /// The prefix of a value that is unique.
 pub(super) const KEY_BYTES: usize = 10;
 /// Two such records fill a sector.
