@@ -59,7 +59,7 @@ fn no_folders_of_a_crate_import_each_other() {
 }
 
 #[test]
-fn structs_of_the_shell_stay_small() {
+fn structs_stay_small() {
     assert_kept(fields::large_structs);
 }
 
