@@ -84,6 +84,16 @@ impl Load {
         }
     }
 
+    /// Runs until one more record is acknowledged. On a busy machine, the client may need seconds to find
+    /// a broker again, and a fault before that would meet no load.
+    fn run_until_acked(&mut self) {
+        let (before, deadline) = (self.acked(), Instant::now() + Duration::from_secs(60));
+        while self.acked() == before {
+            assert!(Instant::now() < deadline, "{before} records are acknowledged, and no more");
+            self.run_for(Duration::from_millis(5));
+        }
+    }
+
     /// Records acknowledged so far.
     pub(crate) fn acked(&self) -> usize {
         self.acked.len()
@@ -153,9 +163,9 @@ fn kill_under_load(setting: &str, batch_bytes: &str) -> String {
     let mut broker = Broker::own(&[setting]);
     create_topic(broker.address(), "killed", PARTITIONS, &[("segment.bytes", "4194304")]);
     let mut load = Load::new(broker.address(), "killed", batch_bytes);
-    load.run_for(Duration::from_millis(500));
     for round in 1..=rounds {
         let before = load.acked.len();
+        load.run_until_acked();
         load.run_for(Duration::from_millis(50 + random.below(400)));
         broker.kill();
         // Keep the broker down for a short random time.
@@ -186,6 +196,7 @@ fn a_clean_stop_under_load_keeps_everything() {
     create_topic(broker.address(), "stopped", PARTITIONS, &[]);
     let mut load = Load::new(broker.address(), "stopped", SMALL_BATCHES);
     for _ in 0..3 {
+        load.run_until_acked();
         load.run_for(Duration::from_millis(300));
         let status = broker.stop();
         assert!(status.success(), "{status}");
