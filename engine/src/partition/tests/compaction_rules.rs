@@ -149,6 +149,8 @@ fn the_cleanup_policy_decides_what_is_removed() {
         (policy(false, true), "abaacaabd", "acaabd", "abd"),
         (policy(false, false), "abaacaabd", "abaacaabd", "abd"),
     ];
+    // Retention waits 1 % longer than `retention.ms`.
+    let expiry = START + HOUR + HOUR / 100 + 1;
     for (config, compacted, retained, deleted) in cases {
         let policy = config.cleanup_policy;
         let found = sim::run(4, async move |rt| {
@@ -159,10 +161,10 @@ fn the_cleanup_policy_decides_what_is_removed() {
             assert_eq!(compact(&rt, &partition, START).await, policy.compact);
             put(&partition, "abd", START + 1_000).await;
             let mut found = vec![keys(&partition).await];
-            partition.housekeep(START + HOUR + 1).await.expect("works");
+            partition.housekeep(expiry).await.expect("works");
             found.push(keys(&partition).await);
             partition.delete_records(Offset(6)).await.expect("deleted");
-            partition.housekeep(START + HOUR + 1).await.expect("works");
+            partition.housekeep(expiry).await.expect("works");
             found.push(keys(&partition).await);
             found
         });
