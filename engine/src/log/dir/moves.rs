@@ -24,7 +24,7 @@ impl DirContents {
     /// is removed. Call it after the journals are replayed.
     ///
     /// # Errors
-    /// Any file system error.
+    /// Fails if an outdated copy cannot be renamed.
     pub fn finish_moves<'a>(
         rt: &'a Rt,
         dirs: &'a mut [Self],
@@ -37,7 +37,11 @@ impl DirContents {
                 }
             }
             for (name, holders) in holders.into_iter().filter(|(_, holders)| holders.len() > 1) {
-                let superseded = superseded(rt, dirs, &name, &holders).await?;
+                // Without proof both copies stay, and the partition is offline until an operator chooses.
+                let superseded = superseded(rt, dirs, &name, &holders).await.unwrap_or_else(|error| {
+                    tracing::error!("cannot tell which copy of {}-{} is the newer one: {error}", name.0, name.1);
+                    BTreeSet::new()
+                });
                 if superseded.len() == holders.len() {
                     continue;
                 }
