@@ -44,7 +44,10 @@ pub enum StartError {
     )]
     NoVoters,
     /// This node is not a voter.
-    #[error("node {node} (directory {directory}) is not among the voters {voters:?}")]
+    #[error(
+        "node {node} (directory {directory}) is not among the voters {voters:?}; if node.id or \
+         directory.id in meta.properties has changed, restore that file"
+    )]
     NotAVoter {
         node: BrokerId,
         directory: Uuid,
