@@ -374,20 +374,24 @@ fn a_replica_that_has_no_room_to_truncate_at_its_damage_is_elected_in_the_end() 
     let lines = Lines::of("failed to truncate the damaged log");
     let _logging = tracing::subscriber::set_default(lines.clone());
     let mut cluster = Cluster::start(&[TWO_DISKS]).filled();
-    [3, 2].into_iter().for_each(|node| cluster.stop(node));
+    // After a crash the followers are not eligible, so broker 1 has to truncate its log by itself.
+    for node in [3, 2] {
+        cluster.kill(node);
+        cluster.expect(SOON, |it| has_left(it, node as i32));
+    }
     let record = super::batch(&["record"]);
     let in_fifth_batch = 5 * record.len() as u64 - 2;
     cluster.client(1, async move |mut client| {
-        for _ in 0..2 {
-            super::produce_with_acks(&mut client, "t", 0, &record, 1).await;
-        }
+        super::produce_with_acks(&mut client, "t", 0, &record, 1).await
     });
     cluster.stop(1);
     let (machine, segment) = (cluster.machines[1], Path::new("/b/t-0/00000000000000000000.log"));
     cluster.world.flip_bit(machine, segment, in_fifth_batch, 0).expect("there");
     let aside = Path::new("/b/t-0/00000000000000000004.log.truncated.aside.odradek");
     (0..1_000).for_each(|_| cluster.world.fail_next(machine, aside, DiskOp::Write, 28));
-    [1, 2, 3].into_iter().for_each(|node| cluster.boot(node));
+    cluster.boot(1);
+    cluster.expect(3 * SOON, |it| it.leader == Some(BrokerId(1)));
+    [2, 3].into_iter().for_each(|node| cluster.boot(node));
     assert!(cluster.world.run_until(6 * SOON, || !lines.take().is_empty()), "{:?}", state());
     cluster.expect(3 * SOON, |it| it.leader.is_some());
 }
