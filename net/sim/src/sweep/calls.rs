@@ -15,7 +15,7 @@ use engine::rt::sim::{CallFate, CallKind, Crash, DiskOptions, World};
 use super::Cases;
 use super::histories::MAIN;
 use super::judge::Demands;
-use super::stage::{Call, DIRS, METADATA, Phase, Setup, Stage, VICTIM, topic_of};
+use super::stage::{Call, DIRS, METADATA, Phase, REMOTE_METADATA, Setup, Stage, VICTIM, topic_of};
 
 /// The cases of one history.
 pub(super) struct Calls {
@@ -212,8 +212,13 @@ fn judge_degraded(stage: &mut Stage<'_>, number: usize, fault: Fault) -> Result<
         if fails_node {
             offline.extend(stage.ledger.topics.keys().map(|it| (*it).to_owned()));
         }
-        // A tiered partition depends on the records of its uploads.
-        if topic == Some("__remote_log_metadata") {
+        // A new partition is served only once a checkpoint lists it.
+        if topic.is_none() && hit.path.to_string_lossy().contains(".checkpoint") {
+            let topics = stage.ledger.topics.keys();
+            let new = topics.filter(|it| stage.ledger.acknowledged(it).is_empty());
+            offline.extend(new.map(|it| (*it).to_owned()));
+        }
+        if topic == Some(REMOTE_METADATA) {
             offline.push(MAIN.to_owned());
         }
     }

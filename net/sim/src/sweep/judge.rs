@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use wire::error_code::ErrorCode;
 
-use super::histories::Value;
+use super::histories::{MAIN, Value};
 use super::ledger::{Decision, TopicState};
 use super::lines::Line;
 use super::reading::Reading;
 use super::requests::Mode;
-use super::stage::{Miss, Stage, VICTIM};
+use super::stage::{Miss, REMOTE_METADATA, Stage, VICTIM};
 
 /// What a case may get away with.
 #[derive(Default)]
@@ -88,7 +88,9 @@ impl Stage<'_> {
                 return it.check_reported(loss, topic, &format!("the topic {topic} is lost"));
             }
             let is_offline = |line: &Line| {
-                line.text.contains("is offline") && line.text.contains(&format!("{topic}-0"))
+                let names = |topic: &str| line.text.contains(&format!("{topic}-0"));
+                line.text.contains("is offline")
+                    && (names(topic) || topic == MAIN && names(REMOTE_METADATA))
             };
             if loss.is_some_and(|loss| loss.may_be_offline)
                 && it.setup.lines.find(&is_offline).is_some()

@@ -270,6 +270,8 @@ pub(super) const VICTIM: NodeId = NodeId(1);
 /// The log directories, each on a disk of its own. The first has the metadata log.
 pub(super) const DIRS: [&str; 2] = ["/a", "/b"];
 pub(super) const METADATA: &str = "__cluster_metadata";
+/// The records of the uploads. A tiered partition cannot serve its remote segments without them.
+pub(super) const REMOTE_METADATA: &str = "__remote_log_metadata";
 /// Timeout for a start or a shutdown. It allows for an earlier session to expire, and for a disk to time out.
 const START_MAX: Duration = Duration::from_secs(12);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
