@@ -45,6 +45,11 @@ impl Changes {
         self.count.get() != self.captured.get()
     }
 
+    /// Whether a capture has covered the first `count` changes.
+    pub(super) fn has_captured(&self, count: u64) -> bool {
+        self.captured.get() >= count
+    }
+
     /// The state for another core, whose checkpoint has yet to capture the log.
     pub(super) fn hand_over(&self) -> Self {
         Self { count: self.count.clone(), captured: Cell::new(0) }

@@ -47,7 +47,13 @@ impl Repairer<'_> {
                 if truncations != self.log.truncations.get() {
                     return Err(LogError::Retry);
                 }
-                return self.replay_active(&segment, producers).await;
+                let is_replayed = self.replay_active(&segment, producers).await?;
+                drop(appends);
+                if is_replayed {
+                    self.replace_checkpoint().await?;
+                    self.log.repair.marks.remove(segment.base);
+                }
+                return Ok(());
             };
             drop(appends);
             let replayed = self.replay_segment(&segment, end, &mut producers, Some(self.throttle));
@@ -80,16 +86,16 @@ impl Repairer<'_> {
     }
 
     /// Replays the active segment and installs the resulting producer state. The caller holds the
-    /// append lock.
+    /// append lock. Returns false if the segment has a hole.
     async fn replay_active(
         &self,
         segment: &Rc<Segment>,
         mut producers: ProducerStates,
-    ) -> Result<(), LogError> {
+    ) -> Result<bool, LogError> {
         self.log.appender().drain().await?;
         let replayed =
             self.replay_segment(segment, self.log.log_end(), &mut producers, None).await?;
-        let Some(aborted) = replayed else { return Ok(()) };
+        let Some(aborted) = replayed else { return Ok(false) };
         let _files = self.log.side_files_lock.lock().await;
         self.set_aborted(segment, &aborted).await?;
         let mut state = self.log.state.borrow_mut();
@@ -98,10 +104,20 @@ impl Repairer<'_> {
         producers.keep_batches_of(&state.producers);
         state.producers = producers;
         drop(state);
-        self.log.repair.marks.remove(segment.base);
         self.log.side_files.set_saved(None);
         self.log.note_change();
-        Ok(())
+        Ok(true)
+    }
+
+    /// Checkpoints the replayed producer state, if the last checkpoint may lack a hole's batches. Without the
+    /// marks, a start would trust that checkpoint, and reopen a transaction that ended in the hole.
+    async fn replace_checkpoint(&self) -> Result<(), LogError> {
+        if !self.log.repair.marks.has_skipped() {
+            return Ok(());
+        }
+        let changes = self.log.changes.count();
+        self.log.site.dir().checkpoint().await?;
+        self.log.changes.has_captured(changes).then_some(()).ok_or(LogError::Retry)
     }
 
     /// Returns the transactions that the segment aborts; `None` if it has a hole.
