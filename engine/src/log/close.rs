@@ -109,6 +109,7 @@ impl Log {
         self.site.dir().unregister(self, None);
         self.state.borrow_mut().closed = true;
         self.appender().rest();
+        self.appender().abandon();
         self.progressed();
     }
 

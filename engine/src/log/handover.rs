@@ -81,7 +81,7 @@ impl Log {
         self.check_open()?;
         let appender = self.appender();
         appender.drain().await?;
-        appender.leave_journal().await?;
+        self.cancel_journal_entries().await?;
         appender.stop_and_await_growth().await;
         Ok(Flushed { changes: self.changes.count() })
     }

@@ -145,6 +145,9 @@ impl Log {
             path: spec.path.clone(),
         };
         let site = Site::new(cx, site);
+        if spec.dir.journal().is_cancelling((spec.topic_id.0, spec.partition)) {
+            return Err(site.full().into());
+        }
         let (mut files, fresh) = list_or_create(cx, spec).await?;
         let noted_local_start = read_local_start(cx, spec, &mut files).await?;
         let repair = Repair::resumed(files.file(marks::FILE));

@@ -44,7 +44,7 @@ impl Log {
         history: Option<&RemoteStart>,
     ) -> Result<(), LogError> {
         // The journal may still have entries for an earlier segment of the same name.
-        self.appender().leave_journal().await?;
+        self.cancel_journal_entries().await?;
         let same = self.segments.get(offset);
         if let Some(segment) = same.as_ref().filter(|segment| segment.size() > 0) {
             // A segment below the log start already has the file name that we need, so empty it.

@@ -172,17 +172,17 @@ impl Log {
         let _files = self.side_files_lock.lock().await;
         let appender = self.appender();
         appender.discard();
-        let renamed = self.rename_deleted(deleted_name).await;
         // A reassignment may bring the partition back, and a start must not replay old bytes into the new log.
-        if let Err(error) = appender.leave_journal().await {
-            tracing::warn!(log = &*self.site.name, %error, "failed to cancel the commit journal's entries for a deleted partition");
+        // This goes first, because entries without a directory look like a loss.
+        match self.cancel_journal_entries().await {
+            Ok(()) => {}
+            Err(LogError::DiskFull { .. }) => appender.leave_journal_later(),
+            Err(error) => {
+                tracing::warn!(log = &*self.site.name, %error, "failed to cancel the commit journal's entries for a deleted partition");
+            }
         }
-        renamed
-    }
-
-    async fn rename_deleted(&self, deleted_name: &str) -> Result<(), LogError> {
         let rt = &self.site.cx.rt;
-        // Read the path only now: the log may have moved while the caller waited for the locks.
+        // Read the path only now: the log may have moved while we waited for the locks.
         let (from, dir) = (self.site.path(), self.site.dir());
         let to: PathBuf = dir.path().join(deleted_name);
         rt.rename(&from, &to).await.map_err(|e| LogError::io("rename", &from, &e))?;

@@ -160,7 +160,7 @@ impl Log {
             let rt = self.site.cx.rt.clone();
             let later: Vec<_> =
                 self.segments.starting_at(segment.base).into_iter().skip(1).collect();
-            self.appender().leave_journal().await?;
+            self.cancel_journal_entries().await?;
             let files = self.side_files_lock.lock().await;
             segment.pin(&self.site.cx);
             self.appender().stop_and_await_growth().await;

@@ -186,20 +186,14 @@ impl Appender {
     /// `DiskFull`, which leaves the appender unchanged, or the error with which the appender
     /// failed.
     pub(crate) async fn reserve(self: &Rc<Self>, bytes: u64) -> Result<(), LogError> {
-        if !self.room_for(bytes)? {
+        let has_room = self.room_for(bytes)?;
+        if !has_room {
             self.start();
             self.work.raise();
-            self.moved
-                .until(0, || match self.room_for(bytes) {
-                    Ok(false) => None,
-                    Ok(true) => Some(Ok(())),
-                    Err(error) => Some(Err(error)),
-                })
-                .await?;
         }
-        self.cx.dirty.room().await;
-        // The appender may have failed while this call waited for memory.
-        self.failure().map_or(Ok(()), Err)?;
+        if !has_room || !self.cx.dirty.has_room() {
+            self.wait_for_room(bytes).await?;
+        }
         self.choose_journal_or_file(bytes);
         Ok(())
     }

@@ -6,10 +6,11 @@
 
 use std::cell::Cell;
 use std::io;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, select};
 
 use super::{Appender, REJECT_AFTER_FAILURE};
 use crate::error::{LogError, is_full};
@@ -22,6 +23,8 @@ pub(super) struct Stall {
     writes: Cell<u8>,
     /// Changes of the files, which hold the log's locks.
     changes: Cell<u8>,
+    /// Whether the log is about to be deleted, for which a waiting append must release its lock.
+    is_abandoned: Cell<bool>,
 }
 
 /// Counts a step while it waits.
@@ -59,6 +62,27 @@ impl Appender {
         })
     }
 
+    /// Ends the wait of an append for earlier writes, which may be waiting for the space that the log occupies.
+    pub(in crate::log) fn abandon(&self) {
+        self.stall.is_abandoned.set(true);
+        self.moved.wake_all();
+    }
+
+    /// Waits until the file and the core's memory have room for `bytes` more, unless the log is abandoned.
+    pub(super) fn wait_for_room(&self, bytes: u64) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            let room = pin!(async {
+                let in_file = || self.room_for(bytes).map(|has| has.then_some(())).transpose();
+                self.moved.until(0, in_file).await?;
+                self.cx.dirty.room().await;
+                // The appender may have failed while this call waited for memory.
+                self.failure().map_or(Ok(()), Err)
+            });
+            let closed = || self.stall.is_abandoned.get().then_some(Err(LogError::Closed));
+            select(room, pin!(self.moved.until(0, closed))).await.factor_first().0
+        })
+    }
+
     /// Whether a write waits for space.
     pub(crate) fn is_stalled(&self) -> bool {
         self.stall.writes.get() > 0
@@ -91,6 +115,27 @@ impl Log {
                     done => return done,
                 }
             }
+        })
+    }
+
+    /// Cancels the log's journal entries. The caller holds the append lock, and has synced the log.
+    ///
+    /// # Errors
+    /// If the journal has failed. `DiskFull` if the log is closed while its directory is stalled: the journal
+    /// may be waiting for the space that the log's deletion frees.
+    pub(in crate::log) fn cancel_journal_entries(
+        &self,
+    ) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            let (appender, rt) = (self.appender(), &self.site.cx.rt);
+            let _counted = Counted::new(&appender.stall.changes);
+            let gives_up = pin!(async {
+                while self.check_open().is_ok() || !rt.is_stalled(self.site.dir().path()) {
+                    rt.sleep(Wait::PAUSE_MAX).await;
+                }
+                Err(appender.disk_full())
+            });
+            select(pin!(appender.leave_journal()), gives_up).await.factor_first().0
         })
     }
 

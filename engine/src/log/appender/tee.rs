@@ -81,7 +81,7 @@ impl Appender {
 
     /// Cancels this log's journal entries, so that they are not replayed after a crash. The caller must have
     /// synced all appended data.
-    pub(crate) async fn leave_journal(&self) -> Result<(), LogError> {
+    pub(in crate::log) async fn leave_journal(&self) -> Result<(), LogError> {
         match &self.slot {
             Some(slot) => slot.journal.void(slot).await,
             None => Ok(()),

@@ -183,9 +183,8 @@ impl Log {
     pub(super) async fn leave_journal(self: &Rc<Self>) -> Result<(), LogError> {
         let _appends = self.append_lock.lock().await;
         self.check_open()?;
-        let appender = self.appender();
-        appender.drain().await?;
-        appender.leave_journal().await
+        self.appender().drain().await?;
+        self.cancel_journal_entries().await
     }
 
     /// Timestamp of a segment's first batch.

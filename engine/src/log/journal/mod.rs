@@ -32,6 +32,7 @@
 //!
 //! [`replay`]: mod@replay
 
+mod cancel;
 mod clean;
 mod close;
 mod flush;
@@ -60,7 +61,6 @@ use self::writer::Writer;
 use super::appender::{Appender, CommitTimes};
 use crate::buf::BLOCK;
 use crate::cx::LogMetrics;
-use crate::error::LogError;
 use crate::rt::{DmaBuf, File, Instant, Rt};
 use crate::waiters::{Signal, Waiters};
 
@@ -301,38 +301,6 @@ impl Journal {
             drop(state);
             self.work.raise();
         }
-    }
-
-    /// Ensures that none of this log's current entries is replayed, because the log is about to be
-    /// truncated. The caller has synced the whole log.
-    ///
-    /// # Errors
-    /// Fails if the entry that cancels the earlier ones cannot be written. The log must then not be
-    /// truncated.
-    pub(crate) async fn void(self: &Rc<Self>, slot: &JournalSlot) -> Result<(), LogError> {
-        let is_blocked = self.state.borrow().is_blocked;
-        match self.state.borrow().stage {
-            _ if slot.is_cancelled.get() => return Ok(()),
-            Stage::Unused | Stage::Closed => return Ok(()),
-            // Write nothing more: at replay, a valid frame after the failed one would be taken as a sign of
-            // damage.
-            Stage::Failed => return Err(LogError::Closed),
-            Stage::Making | Stage::Ready => {}
-        }
-        let frame = self.begin(slot, 0, 0, true);
-        self.state.borrow_mut().finish_entry();
-        self.start();
-        self.moved
-            .until(0, || {
-                let state = self.state.borrow();
-                match state.stage {
-                    Stage::Failed => Some(Err(LogError::Closed)),
-                    _ => (state.written >= frame).then_some(Ok(())),
-                }
-            })
-            .await?;
-        slot.is_cancelled.set(is_blocked);
-        Ok(())
     }
 
     /// Begins an entry and returns the number of its frame.

@@ -1,6 +1,6 @@
 //! What the cores that use one journal share: the parked [`Writer`], and their queues to and from it.
 //!
-//! Nothing here takes a lock, though a queue spins while another core is in the middle of a push or a pop. A
+//! No append takes a lock here, though a queue spins while another core is in the middle of a push or a pop. A
 //! core that finds the writer parked takes it, and so needs no other core. Otherwise it queues a [`Request`]
 //! for the core that has the writer, and goes on with other work.
 
@@ -13,6 +13,7 @@ use std::task::Context;
 use crossbeam_queue::{ArrayQueue, SegQueue};
 use futures_util::task::AtomicWaker;
 
+use super::cancel::Cancelling;
 use super::replay::Outcome;
 use super::writer::Writer;
 use super::{FULL_BYTES, Stage};
@@ -44,6 +45,7 @@ pub(crate) struct Shared {
     active: AtomicUsize,
     /// What the start's replay has left to the logs.
     pub(crate) replayed: Outcome,
+    pub(super) cancelling: Cancelling,
 }
 
 /// A core's queue of events from the writer.
@@ -117,6 +119,7 @@ impl Default for Shared {
             used: Default::default(),
             active: AtomicUsize::new(0),
             replayed: Outcome::default(),
+            cancelling: Cancelling::default(),
         }
     }
 }

@@ -49,7 +49,7 @@ impl Switch<'_> {
         let _files = self.log.side_files_lock.lock().await;
         let (fresh, segments) = copies.close_active(self.log).await?;
         self.copy_beside().await?;
-        self.log.appender().leave_journal().await?;
+        self.log.cancel_journal_entries().await?;
         self.leave_note(&fresh).await?;
         let mut spec =
             self.to.site.appender_spec(&fresh, self.log.log_end(), &self.log.config()).await?;

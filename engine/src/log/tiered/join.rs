@@ -124,7 +124,7 @@ impl Log {
         self.stop_appends_at(start.end).await?;
         let failed =
             |error| self.fail(&format!("cannot restart the log at offset {}: {error}", start.end));
-        self.appender().leave_journal().await.map_err(failed)?;
+        self.cancel_journal_entries().await.map_err(failed)?;
         let note = Note { local_start: start.end, join: Some(start.clone()) };
         let (begun, is_unchanged) = match note.write(rt, &dir).await {
             Ok(()) => {

@@ -6,18 +6,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use config::TopicConfig;
+use futures_util::future::join;
 
-use super::journal::{crash, journaled, lead_journaled};
+use super::journal::{FILE, crash, journaled, lead_journaled};
 use super::journal_replay::lose_power_after_ten_batches;
 use super::kit::*;
 use super::restart::{on, world};
+use crate::cx::EngineLimits;
 use crate::error::OpenError;
 use crate::ids::{CoreId, LeaderEpoch, Offset};
 use crate::log::FileKind;
 use crate::log::dir::{DirContents, Reserve};
 use crate::partition::*;
-use crate::rt::Rt;
 use crate::rt::sim::{Crash, DiskOp};
+use crate::rt::{DirWatch, Rt};
 
 /// The number of logs whose records the replay has kept for later.
 pub(super) async fn unreplayed(rt: &Rt) -> usize {
@@ -214,6 +216,61 @@ fn a_deleted_log_whose_files_are_gone_does_not_block_the_journal() {
             kit.dir.close_journal().await.expect("empty");
         });
     }
+}
+
+#[test]
+fn a_deletion_does_not_wait_for_a_journal_that_waits_for_space() {
+    for is_truncating in [false, true] {
+        let (world, node) = world(1);
+        let world = Rc::new(world);
+        let disk = Rc::clone(&world);
+        on(&world, node, async move |rt| {
+            rt.watch_dirs(DirWatch::new(vec![ROOT.into()], LIMIT));
+            let (kit, partition) = lead_journaled(&rt, 0).await;
+            produce(&partition, batch(1, 1, 700)).await;
+            let journal = Path::new(ROOT).join(FILE);
+            (0..100).for_each(|_| disk.fail_next(node, &journal, DiskOp::Write, libc::ENOSPC));
+            partition.become_follower(FollowerSpec { epoch: LeaderEpoch(1) });
+            let end = Offset(2 - i64::from(is_truncating));
+            let delete = async {
+                rt.sleep(IDLE).await;
+                assert_eq!(partition.log.is_locked_by_stall(), is_truncating);
+                partition.delete().await.expect("deleted");
+            };
+            drop(join(partition.truncate_to(LeaderEpoch(1), end), delete).await);
+            assert!(rt.is_stalled(Path::new(ROOT)), "the journal still waits");
+            assert!(!rt.exists(&partition_dir()).await.expect("known"));
+            // A crash would replay the old entries into a new log.
+            let opened = kit.open(TopicConfig::default()).await;
+            assert!(opened.is_err_and(|error| error.lacks_room()));
+            disk.clear_faults(node);
+            rt.sleep(IDLE).await;
+            assert_eq!(count_batches(&kit, 2).await, 0);
+        });
+        crash(&world, node, Crash::PowerLoss);
+        assert_eq!(on(&world, node, async |rt| count_batches(&journaled(&rt).await, 3).await), 0);
+    }
+}
+
+#[test]
+fn a_deletion_ends_an_append_that_waits_behind_a_write_without_space() {
+    let (world, node) = world(1);
+    let world = Rc::new(world);
+    let disk = Rc::clone(&world);
+    on(&world, node, async move |rt| {
+        let limits = EngineLimits { dirty_bytes: 64 << 10, ..EngineLimits::default() };
+        let partition = Kit::start_with(&rt, limits).await.lead(TopicConfig::default(), 0).await;
+        (0..100).for_each(|_| disk.fail_next(node, &segment(), DiskOp::Write, libc::ENOSPC));
+        let append =
+            |tag| partition.append_as_leader(batch(tag, 1, 100_000), AppendOptions::default());
+        append(0).await.expect("there is memory for one");
+        let delete = async {
+            rt.sleep(IDLE).await;
+            assert!(partition.log.append_lock.try_lock().is_none(), "the append waits");
+            partition.delete().await.expect("deleted");
+        };
+        assert!(join(append(1), delete).await.0.is_err(), "it has waited for the space");
+    });
 }
 
 /// An idle log has written and closed its file by then, but the journal has not had it synced.
