@@ -161,13 +161,20 @@ fn a_failed_read_of_the_topic_id_keeps_the_records() {
 
 #[test]
 fn a_damaged_topic_id_keeps_the_records() {
+    // The second flip makes it another valid id.
+    for (at, words) in [(0, "restore the file"), (21, "belongs to topic id")] {
+        keeps_the_records_after_a_flip(at, words);
+    }
+}
+
+fn keeps_the_records_after_a_flip(at: u64, words: &'static str) {
     let (world, node) = lose_power_after_ten_batches();
-    let flip = || world.flip_bit(node, &partition_dir().join("partition.metadata"), 0, 1);
+    let flip = || world.flip_bit(node, &partition_dir().join("partition.metadata"), at, 0);
     flip().expect("the file exists");
-    on(&world, node, async |rt| {
+    on(&world, node, async move |rt| {
         let opened = journaled(&rt).await.open(TopicConfig::default()).await;
         let error = opened.err().expect("the file is damaged");
-        assert!(error.to_string().contains("restore the file"), "{error}");
+        assert!(error.to_string().contains(words), "{error}");
     });
     flip().expect("the file exists");
     on(&world, node, async |rt| {
@@ -203,6 +210,7 @@ fn a_journal_of_another_directory_is_rejected() {
     });
     let reported = rejected.expect_err("refused").to_string();
     assert!(reported.contains("another log directory"), "{reported}");
+    assert!(reported.contains("restore meta.properties"), "{reported}");
 }
 
 #[test]

@@ -10,6 +10,7 @@ use super::file::SegmentFile;
 use super::{Patch, STEP_BYTES, Stretch};
 use crate::batch::header::{BatchView, Batches, HEADER_BYTES};
 use crate::error::{LogError, OpenError};
+use crate::ids::TopicId;
 use crate::log::FileKind;
 use crate::log::open::{METADATA_FILE, try_topic_id};
 use crate::log::scan::Scanner;
@@ -18,7 +19,8 @@ use crate::rt::{OpenMode, Rt};
 /// What is known about a log and its entries.
 #[derive(Clone, Copy)]
 pub(super) struct Trust {
-    /// Whether a checkpoint lists the log, so that a missing directory is no proof of its deletion.
+    /// Whether a checkpoint lists the log, so that a missing directory or another topic id is no proof of its
+    /// deletion.
     pub(super) is_known: bool,
     /// Whether the directory is about to be opened as this log.
     pub(super) is_opening: bool,
@@ -59,7 +61,12 @@ impl Patch {
             listed => listed.map_err(|error| LogError::io("list", &place, &error))?,
         };
         match try_topic_id(rt, &place).await.map_err(OpenError::of_dir)? {
-            Some(found) if found.0 != self.topic => return Ok(Fit::Deleted),
+            Some(found) if found.0 != self.topic && !trust.is_known => return Ok(Fit::Deleted),
+            // No checksum covers the id.
+            Some(found) if found.0 != self.topic => {
+                let expected = TopicId(self.topic);
+                return Err(OpenError::OtherTopic { path: place, found, expected });
+            }
             None if !trust.is_opening => {
                 let reason = "missing, so the directory may be another topic's".to_owned();
                 return Err(OpenError::Unreadable { path: place.join(METADATA_FILE), reason });

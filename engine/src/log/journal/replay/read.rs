@@ -55,8 +55,10 @@ impl Found {
             return Ok(());
         };
         let id = head.directory;
-        let reason =
-            format!("the commit journal of another log directory, directory.id {id}; {AWAY}");
+        let reason = format!(
+            "the commit journal of another log directory, directory.id {id}; restore meta.properties \
+             if that has changed, or {AWAY}"
+        );
         Err(DirError::unreadable(&self.path, reason))
     }
 
@@ -166,10 +168,10 @@ impl Found {
     }
 
     fn take(&mut self, entry: Entry<'_>) {
+        // Nothing else shows it if the older half has lost its last frame.
+        self.cancel_by(entry);
         // Bytes after damage could leave a gap in their log.
-        let (Entry::Bytes(target, data), None) = (entry, &self.damage.first) else {
-            return self.cancel_by(entry);
-        };
+        let (Entry::Bytes(target, data), None) = (entry, &self.damage.first) else { return };
         let stretches = self.wanted.entry(key(target)).or_default().entry(target.base).or_default();
         let position = target.position;
         match stretches.last_mut() {

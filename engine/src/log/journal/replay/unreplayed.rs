@@ -5,7 +5,7 @@
 
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cold::BTreeSet;
 use futures_util::future::LocalBoxFuture;
@@ -77,7 +77,9 @@ pub(in crate::log) fn replay_before_open<'a>(
         if !dir.journal.replayed.unreplayed().contains(&name) {
             return Ok(());
         }
-        let (journal, path) = (Leftover::of(dir, &name), dir.path.join(&name));
+        let known = spec.entries.iter().map(|_| (spec.topic_id.0, spec.partition)).collect();
+        let journal = Leftover { known: Arc::new(known), ..Leftover::of(dir, &name) };
+        let path = dir.path.join(&name);
         let failed = |error| LogError::io("inspect", &path, &error);
         if !spec.entries.is_empty() && !rt.exists(&spec.path).await.map_err(failed)? {
             // The caller reports the missing directory, which may come back.
