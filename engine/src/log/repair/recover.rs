@@ -47,10 +47,12 @@ pub(in crate::log) async fn skip_hole(
     let reader = RawReader::open(&site.cx, segment, len, Sidecar::default(), None).await?;
     let end = successor.unwrap_or(segment.base + i64::from(i32::MAX) + 1);
     let mut walk = Walk::new(reader, EpochCache::default(), position, next..end);
+    // Each header begins with zeros, which are no sign of a tear even if a sector ends with them.
+    let telling = position + u64::from(next.leading_zeros() / 8);
     if !is_synced {
         // These batches are recent, so the limit has applied to them, unless it was just lowered.
         walk.batch_bytes_max = batch_bytes_max.max(BATCH_BYTES_DEFAULT);
-        if is_batch_torn(&mut walk, position).await? {
+        if is_batch_torn(&mut walk, position, telling).await? {
             return Ok(None);
         }
     }
@@ -58,7 +60,7 @@ pub(in crate::log) async fn skip_hole(
     let goes_on = hole.bytes.end < len || successor.is_some();
     if !goes_on
         || hole.offsets.is_empty()
-        || !is_synced && is_torn(&mut walk.reader, hole.bytes.clone()).await?
+        || !is_synced && is_torn(&mut walk.reader, telling..hole.bytes.end).await?
     {
         return Ok(None);
     }
@@ -72,15 +74,15 @@ pub(in crate::log) async fn skip_hole(
 }
 
 /// Whether an unfinished write explains the invalid batch at `position`. What follows may then be the rest of
-/// its records, which the producer chose.
-async fn is_batch_torn(walk: &mut Walk<'_>, position: u64) -> Result<bool, LogError> {
-    if is_torn(&mut walk.reader, position..position + HEADER_BYTES as u64).await? {
+/// its records, which the producer chose. Zeros count from position `telling` on.
+async fn is_batch_torn(walk: &mut Walk<'_>, position: u64, telling: u64) -> Result<bool, LogError> {
+    if is_torn(&mut walk.reader, telling..position + HEADER_BYTES as u64).await? {
         return Ok(true);
     }
     let Some(claim) = walk.claim_at(position).await? else { return Ok(true) };
     let looks_torn = claim.size() <= walk.batch_bytes_max
         && (claim.end() > walk.reader.len()
-            || is_torn(&mut walk.reader, position..claim.end()).await?);
+            || is_torn(&mut walk.reader, telling..claim.end()).await?);
     // A damaged length looks the same. Only the lengths of uncompressed records tell the two apart.
     Ok(looks_torn && (claim.is_compressed() || walk.corrected_end(&claim).await?.is_none()))
 }

@@ -141,3 +141,13 @@ fn the_index_proves_the_batches_between_two_destroyed_headers() {
     };
     check(batches, true, damage, (6, &[(1, 2), (4, 5)]));
 }
+
+#[test]
+fn the_leading_zeros_of_an_offset_at_the_end_of_a_sector_are_no_tear() {
+    let batches = vec![batch(0, 1, 438), batch(1, 1, 10), batch(2, 1, 10)];
+    let flip = |bytes: &mut Vec<u8>, at: &[usize]| {
+        assert_eq!(at[1], 508);
+        bytes[at[1] + 70] ^= 1;
+    };
+    check(batches, false, flip, (3, &[(1, 2)]));
+}
