@@ -160,7 +160,10 @@ impl TimeIndex {
         for (entry, raw) in bytes.chunks_exact(Self::ENTRY).enumerate() {
             let timestamp_ms = i64::from_be_bytes(raw[..8].try_into().expect("8 bytes"));
             let offset = be_u32(raw, 8);
-            if timestamp_ms == 0 && offset == 0 {
+            // Zeros are preallocated, unless they are the first entry of several.
+            let is_first_of_more =
+                || entry == 0 && bytes.iter().take(2 * Self::ENTRY).any(|it| *it != 0);
+            if timestamp_ms == 0 && offset == 0 && !is_first_of_more() {
                 break;
             }
             if offset > last_relative

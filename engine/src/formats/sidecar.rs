@@ -8,13 +8,15 @@
 //!
 //! ```text
 //! page of 4096 bytes, little-endian:
-//!  0 "ODBK"   4 version u16   6 zero u16   8 generation u64   16 base offset i64
+//!  0 "ODBK"   4 version u16   6 time index sum u16   8 generation u64   16 base offset i64
 //! 24 page u32  28 count u32   32 covered u64 (bytes of the segment, through this page)
-//! 40 crc32 of the page with this field zero u32   44 zero u32   48 count × u32
+//! 40 crc32 of the page with this field zero u32   44 transaction index sum u32   48 count × u32
 //! ```
 //!
 //! Pages are self-contained, so the intact pages of a torn file are still used. Pages from another
 //! generation are ignored, because another program may have changed the segment.
+//!
+//! The last page has the [`IndexSums`]. Earlier releases wrote zeros there, which mean none, and ignore them.
 //!
 //! Version 1 had a CRC-32 per block, which needed a second pass over every byte. A CRC-32C can be
 //! derived from the batch checksums instead. A segment keeps the version that it began with.
@@ -36,6 +38,16 @@ pub(crate) struct Sidecar {
     open: Option<OpenBlock>,
     /// The number of checksums that are already in the file.
     saved: usize,
+    sums: IndexSums,
+}
+
+/// Checksums of the indexes whose damage no read would notice. Zero stands for none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct IndexSums {
+    /// Of the aborted transactions at the time of writing, even if there were none.
+    pub(crate) txns: u32,
+    /// Of the time index when the segment was last closed.
+    pub(crate) times: u16,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -197,7 +209,8 @@ impl Sidecar {
         let mut bytes = Vec::new();
         for (at, crcs) in self.crcs.chunks(PER_PAGE).enumerate().skip(first) {
             let through = ((at + 1) * PER_PAGE).min(self.crcs.len()) as u64 * BLOCK_BYTES;
-            encode(&mut bytes, owner, at, (self.code, crcs), through.min(self.covered));
+            let sums = if through >= self.covered { self.sums } else { IndexSums::default() };
+            encode(&mut bytes, owner, at, (self.code, crcs, sums), through.min(self.covered));
         }
         Some(((first * PAGE) as u64, bytes))
     }
@@ -211,12 +224,40 @@ impl Sidecar {
         self.saved = count.min(self.crcs.len());
     }
 
+    /// Whether the checksums are those of a closed segment of `len` bytes.
+    pub(crate) fn is_closed_at(&self, len: u64) -> bool {
+        self.open.is_none() && self.covered == len
+    }
+
+    pub(crate) fn sums(&self) -> IndexSums {
+        self.sums
+    }
+
+    /// Replaces the sums. If they differ, the last page has to be saved again.
+    pub(crate) fn set_sums(&mut self, sums: IndexSums) {
+        if std::mem::replace(&mut self.sums, sums) != sums {
+            self.saved = self.saved.min(self.crcs.len().saturating_sub(1));
+        }
+    }
+
+    /// The position and length of the last page in the file of a closed segment of `len` bytes.
+    pub(crate) fn last_page(len: u64) -> (u64, usize) {
+        ((last_page_number(len) * PAGE) as u64, PAGE)
+    }
+
+    /// The sums in that page, if it is intact and was written when the segment was closed.
+    pub(crate) fn sums_in(page: &[u8], owner: PageOwner, len: u64) -> Option<IndexSums> {
+        let (.., covered, sums) =
+            decode(page.get(..PAGE)?, owner, last_page_number(len)).ok()??;
+        (covered == len).then_some(sums)
+    }
+
     /// Parses a sidecar file, stopping at the first page that is damaged or does not belong to
     /// `owner`.
     pub(crate) fn decode(file: &[u8], owner: PageOwner) -> Result<Self, NewerSidecar> {
         let mut sidecar = Self::default();
         for (at, page) in file.chunks_exact(PAGE).enumerate() {
-            let Some((code, crcs, covered)) = decode(page, owner, at)? else { break };
+            let Some((code, crcs, covered, sums)) = decode(page, owner, at)? else { break };
             let before = sidecar.crcs.len() as u64 * BLOCK_BYTES;
             let most = before + crcs.len() as u64 * BLOCK_BYTES;
             if sidecar.covered != before
@@ -228,18 +269,22 @@ impl Sidecar {
             }
             sidecar.code = code;
             sidecar.crcs.extend(crcs);
-            sidecar.covered = covered;
+            (sidecar.covered, sidecar.sums) = (covered, sums);
         }
         sidecar.saved = sidecar.crcs.len();
         Ok(sidecar)
     }
 }
 
+fn last_page_number(len: u64) -> usize {
+    usize::try_from(len.saturating_sub(1) / BLOCK_BYTES).expect("fits into memory") / PER_PAGE
+}
+
 fn encode(
     bytes: &mut Vec<u8>,
     owner: PageOwner,
     number: usize,
-    (code, crcs): (Code, &[u32]),
+    (code, crcs, sums): (Code, &[u32], IndexSums),
     covered: u64,
 ) {
     let mut page = [0; PAGE];
@@ -247,11 +292,13 @@ fn encode(
     let number = u32::try_from(number).expect("segments are below 2 GiB");
     page[..4].copy_from_slice(MAGIC);
     page[4..6].copy_from_slice(&code.version().to_le_bytes());
+    page[6..8].copy_from_slice(&sums.times.to_le_bytes());
     page[8..16].copy_from_slice(&owner.generation.to_le_bytes());
     page[16..24].copy_from_slice(&owner.base.to_le_bytes());
     page[24..28].copy_from_slice(&number.to_le_bytes());
     page[28..32].copy_from_slice(&count.to_le_bytes());
     page[32..40].copy_from_slice(&covered.to_le_bytes());
+    page[44..48].copy_from_slice(&sums.txns.to_le_bytes());
     for (slot, crc) in page[HEAD..].chunks_exact_mut(4).zip(crcs) {
         slot.copy_from_slice(&crc.to_le_bytes());
     }
@@ -260,7 +307,7 @@ fn encode(
     bytes.extend_from_slice(&page);
 }
 
-type Page = (Code, Vec<u32>, u64);
+type Page = (Code, Vec<u32>, u64, IndexSums);
 
 fn decode(page: &[u8], owner: PageOwner, number: usize) -> Result<Option<Page>, NewerSidecar> {
     let u32_at = |at: usize| u32::from_le_bytes(page[at..at + 4].try_into().expect("4 bytes"));
@@ -285,7 +332,8 @@ fn decode(page: &[u8], owner: PageOwner, number: usize) -> Result<Option<Page>, 
     }
     let crcs = page[HEAD..].chunks_exact(4).take(count);
     let crcs = crcs.map(|crc| u32::from_le_bytes(crc.try_into().expect("4 bytes")));
-    Ok(Some((code, crcs.collect(), u64_at(32))))
+    let sums = IndexSums { txns: u32_at(44), times: u16::from_le_bytes([page[6], page[7]]) };
+    Ok(Some((code, crcs.collect(), u64_at(32), sums)))
 }
 
 const MAGIC: &[u8; 4] = b"ODBK";
@@ -380,6 +428,21 @@ mod tests {
     }
 
     #[test]
+    fn the_last_page_has_the_sums() {
+        let (sums, full) = (IndexSums { txns: 7, times: 9 }, PER_PAGE * BLOCK_BYTES as usize);
+        for len in [100, full, full + 1] {
+            let (mut sidecar, len) = (of(&data(len), 1 << 20), len as u64);
+            sidecar.close();
+            sidecar.set_saved(sidecar.count());
+            sidecar.set_sums(sums);
+            let (at, page) = sidecar.pages_to_save(OWNER).expect("the sums have changed");
+            assert_eq!((at, page.len()), Sidecar::last_page(len));
+            assert_eq!(Sidecar::sums_in(&page, OWNER, len), Some(sums));
+            assert_eq!(Sidecar::sums_in(&page, OWNER, len + 1), None);
+        }
+    }
+
+    #[test]
     fn goes_on_after_a_cut() {
         let bytes = data(70_000);
         let mut sidecar = of(&bytes, 5000);
@@ -409,7 +472,7 @@ mod tests {
         ];
         for (code, file) in files {
             let mut read = Sidecar::decode(file, OWNER).expect("known");
-            assert_eq!((read.code, read.covered), (code, 40_000));
+            assert_eq!((read.code, read.covered, read.sums), (code, 40_000, IndexSums::default()));
             assert_eq!(read.first_bad(0, &bytes[..40_000]), None);
             // A checksum file of version 1 stays in version 1 when it is extended, even with batches whose
             // CRC-32C is known.

@@ -32,7 +32,7 @@ impl Pages {
 }
 
 impl Segment {
-    fn page_owner(&self) -> PageOwner {
+    pub(super) fn page_owner(&self) -> PageOwner {
         PageOwner { generation: self.generation, base: self.base }
     }
 
@@ -151,12 +151,20 @@ impl Segment {
         file.sync().await.map_err(failed)
     }
 
-    /// The sidecar pages that are not in its file yet.
+    /// The sidecar pages that are not in its file yet, with the sums of the indexes as they are now.
     pub(super) fn pages_to_save(&self) -> Option<Pages> {
-        let sidecar = self.sidecar.borrow();
-        let sidecar = sidecar.as_ref()?;
+        let mut sidecar = self.sidecar.borrow_mut();
+        let sidecar = sidecar.as_mut()?;
+        self.update_sums(sidecar);
         let (position, bytes) = sidecar.pages_to_save(self.page_owner())?;
         Some(Pages { position, bytes, count: sidecar.count() })
+    }
+
+    /// Records that the caller has written the [whole file](Pages::whole_file).
+    pub(super) fn note_sidecar_saved(&self) {
+        if let Some(sidecar) = &mut *self.sidecar.borrow_mut() {
+            sidecar.set_saved(sidecar.count());
+        }
     }
 
     /// Durably writes pages of block checksums. Returns whether the file was newly created, in which case the

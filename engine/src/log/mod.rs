@@ -43,6 +43,7 @@ mod epochs;
 mod flush;
 pub(crate) mod handover;
 mod idle;
+mod index_sums;
 mod invariants;
 pub mod journal;
 mod names;

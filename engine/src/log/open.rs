@@ -222,7 +222,17 @@ impl Log {
                 return Ok(());
             }
             let next = self.segments.next_base(segment).unwrap_or_else(|| self.log_end());
-            match indexes_from_files(&self.site.cx, segment, next).await? {
+            let mut indexes = indexes_from_files(&self.site.cx, segment, next).await?;
+            // An examination is due anyway for a pending segment, and indexes it around its holes.
+            if let Some(Indexes { times, .. }) = &indexes
+                && !self.repair.is_pending(segment)
+                && segment.contradicts_times(&self.site.cx, times).await?
+                && segment.with_indexes(|_| ()).is_none()
+            {
+                self.repair.report_file(&self.site, &segment.path(FileKind::TimeIndex));
+                indexes = None;
+            }
+            match indexes {
                 Some(indexes) => adopt_indexes(segment, indexes),
                 None => self.rebuild_indexes(segment).await?,
             }

@@ -107,6 +107,7 @@ impl Log {
         // The next start would trust partial indexes, so those are not saved either.
         if is_whole && !segment.is_pinned() {
             self.save_indexes(segment).await;
+            self.save_sums(segment).await?;
         }
         Ok(())
     }

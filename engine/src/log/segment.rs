@@ -459,7 +459,7 @@ impl Segment {
 
     /// Creates an empty aborted transaction index in memory, for a segment that has no aborted transactions.
     pub(crate) fn start_txns(&self) {
-        *self.txns.borrow_mut() = Some(Rc::default());
+        self.set_txns(TxnIndex::default());
     }
 
     /// Records transactions whose abort markers were appended to this segment.
@@ -508,20 +508,22 @@ impl Segment {
         if let Some(txns) = self.txns_now() {
             return Ok(txns);
         }
-        let (path, bytes) = loop {
-            let path = self.path(FileKind::TxnIndex);
-            match read_index_file(cx, &path).await? {
-                Some(bytes) => break (path, bytes),
-                // The directory was renamed, so the file may exist at the new path.
-                None if self.has_moved(cx, FileKind::TxnIndex, &path).await => {}
-                None => break (path, Vec::new()),
+        let read = Box::pin(self.read_checked_txns(cx)).await?;
+        match (self.txns_now(), read) {
+            (Some(txns), _) => Ok(txns),
+            (None, Some(txns)) => Ok(self.set_txns(txns)),
+            (None, None) => {
+                self.health.suspect_txns();
+                Err(self
+                    .corrupt(0, "its .txnindex file is damaged or missing, and is being rebuilt"))
             }
-        };
-        let decoded = TxnIndex::decode(&bytes, Offset(self.base));
-        let decoded =
-            decoded.map_err(|error| self.damaged(0, &format!("{}: {error}", path.display())))?;
-        let txns = Rc::new(RefCell::new(decoded));
-        Ok(Rc::clone(self.txns.borrow_mut().get_or_insert(txns)))
+        }
+    }
+
+    /// Installs aborted transactions that are known to be right.
+    pub(super) fn set_txns(&self, txns: TxnIndex) -> Rc<RefCell<TxnIndex>> {
+        self.health.trust_txns();
+        Rc::clone(self.txns.borrow_mut().insert(Rc::new(RefCell::new(txns))))
     }
 
     /// Whether either index has reached the size limit of `bytes`.
@@ -565,8 +567,9 @@ impl Segment {
             self.set_indexes(None);
         }
         *self.sidecar.borrow_mut() = None;
-        // A task that is saving them holds a reference, and needs them again if it fails.
-        if !self.txns_changed.get() {
+        // A task that is saving them holds a reference, and needs them again if it fails. An empty list stays,
+        // because it takes no memory, and a search may pass through those of all segments.
+        if !self.txns_changed.get() && self.txn_count() > 0 {
             self.txns.borrow_mut().take_if(|txns| Rc::strong_count(txns) == 1);
         }
     }

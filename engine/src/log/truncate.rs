@@ -65,6 +65,9 @@ impl Log {
         self.clear_leftover().await?;
         self.appender().drain().await?;
         let floor = Rc::clone(&self.segments.starting_at(end)[0]);
+        // Only the whole segment's checksum can confirm them. If they are damaged, the log stays as it is
+        // until they are rebuilt.
+        let _txns = floor.txns(&self.site.cx).await?;
         let in_hole = floor.health.truncation_in_hole(end);
         let place = match in_hole {
             Some(_) => None,

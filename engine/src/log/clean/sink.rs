@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use super::super::FileKind;
+use super::super::blocks::Pages;
 use super::super::names::Stage;
 use super::super::segment::Segment;
 use super::super::site::Site;
@@ -86,6 +87,13 @@ impl<'a> Sink<'a> {
     pub(in crate::log) async fn finish(self) -> Result<Rc<Segment>, LogError> {
         self.segment.finish_time_index();
         self.segment.close_sidecar();
+        // These go through the swap too, because only they show a cut or a wrong offset in a `.swap` file.
+        if let Some(Ok(bytes)) = self.segment.pages_to_save().map(Pages::whole_file) {
+            let path = FileKind::Sidecar.path_at(&self.dir, self.segment.base, Stage::Cleaned);
+            let written = self.site.cx.rt.write_file(&path, &bytes).await;
+            written.map_err(|error| LogError::io("write", &path, &error))?;
+            self.segment.note_sidecar_saved();
+        }
         self.finish_open().await
     }
 

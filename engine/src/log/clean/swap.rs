@@ -66,9 +66,6 @@ impl Log {
             self.forget_oldest(segment);
             self.site.cx.cold.forget_ready(segment.uid);
         }
-        if let Some(pages) = fresh.pages_to_save() {
-            self.save_blocks(fresh, pages).await;
-        }
         fresh.unpin(&self.site.cx);
         Ok(())
     }
@@ -104,6 +101,9 @@ impl Log {
         for kind in SWAPPED {
             let from = kind.path_at(&dir, fresh.base, Stage::Swap);
             self.rename_with_room(&from, &kind.path(&dir, fresh.base)).await?;
+            if kind == FileKind::Log {
+                sync(rt, &dir).await?;
+            }
         }
         sync(rt, &dir).await?;
         Ok(deleted)
@@ -150,19 +150,30 @@ pub(in crate::log) async fn finish_swaps(
     let files: Vec<_> = names.iter().filter_map(|name| FileKind::parse(name)).collect();
     let cleaned = staged.iter().filter(|(stage, ..)| *stage == Stage::Cleaned);
     let first_cleaned = cleaned.map(|(.., base)| *base).min().unwrap_or(i64::MAX);
-    let mut swaps = Vec::new();
+    let (mut swaps, mut undone) = (Vec::new(), Vec::new());
     for &(stage, kind, base) in &staged {
-        let has_log = staged.contains(&(Stage::Swap, FileKind::Log, base));
-        if stage == Stage::Swap && base < first_cleaned && has_log {
-            if kind == FileKind::Log {
-                swaps.push(base);
-            }
-            continue;
+        if stage == Stage::Cleaned || base >= first_cleaned {
+            // The new files were not all durable, so no old segment was replaced yet.
+            undone.push((stage, kind, base));
+        } else if kind == FileKind::Log {
+            swaps.push(base);
+        } else if staged.contains(&(Stage::Swap, FileKind::Log, base)) {
+            // It follows its log.
+        } else if !files.contains(&(kind, base)) {
+            // Step 3 has renamed the log already. If the log is lost instead, these files show that.
+            rename_if_there(rt, &kind.path_at(dir, base, stage), &kind.path(dir, base)).await?;
+        } else {
+            undone.push((stage, kind, base));
         }
-        // The new files were not all durable, so no old segment was replaced yet.
-        let path = kind.path_at(dir, base, stage);
-        tracing::info!(path = %path.display(), "removing a file left by an interrupted compaction");
-        remove_if_there(rt, &path).await?;
+    }
+    // Without the `.cleaned` files, another start would complete the swap with the `.swap` files that are left.
+    for wanted in [Stage::Swap, Stage::Cleaned] {
+        for &(stage, kind, base) in undone.iter().filter(|(stage, ..)| *stage == wanted) {
+            let path = kind.path_at(dir, base, stage);
+            tracing::info!(path = %path.display(), "removing a file left by an interrupted compaction");
+            remove_if_there(rt, &path).await?;
+        }
+        sync(rt, dir).await?;
     }
     let interrupted = Interrupted { rt, dir, names: &names, is_ours };
     for base in swaps {
@@ -187,10 +198,12 @@ async fn finish(
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let aside = dir.join(names::aside(&name, "damaged"));
         tracing::error!(path = %aside.display(), "a damaged compacted segment was set aside");
-        rename_if_there(rt, &path, &aside).await?;
-        for kind in SWAPPED {
+        // Without their log, the next start would give these files to the old segment.
+        for kind in SWAPPED.into_iter().skip(1) {
             remove_if_there(rt, &kind.path_at(dir, base, Stage::Swap)).await?;
         }
+        sync(rt, dir).await?;
+        rename_if_there(rt, &path, &aside).await?;
         return sync(rt, dir).await;
     }
     tracing::info!(path = %path.display(), "completing an interrupted compaction");
@@ -206,6 +219,9 @@ async fn finish(
     for kind in SWAPPED {
         let from = kind.path_at(dir, base, Stage::Swap);
         rename_if_there(rt, &from, &kind.path(dir, base)).await?;
+        if kind == FileKind::Log {
+            sync(rt, dir).await?;
+        }
     }
     sync(rt, dir).await
 }
@@ -222,6 +238,7 @@ async fn sync(rt: &Rt, dir: &Path) -> Result<(), LogError> {
     rt.sync_dir(dir).await.map_err(|error| LogError::io("sync", dir, &error))
 }
 
-/// The files of a cleaned segment. The log comes first, because the others are useless without it.
-pub(in crate::log) const SWAPPED: [FileKind; 4] =
-    [FileKind::Log, FileKind::Index, FileKind::TimeIndex, FileKind::TxnIndex];
+/// The files of a cleaned segment. The log is renamed first: while it is a `.swap` file, the files without a
+/// suffix are the old segment's.
+pub(in crate::log) const SWAPPED: [FileKind; 5] =
+    [FileKind::Log, FileKind::Index, FileKind::TimeIndex, FileKind::Sidecar, FileKind::TxnIndex];

@@ -7,6 +7,7 @@ use cold::BTreeMap;
 use super::{EPOCHS_FILE, Recovery, Start, adopt_indexes, snapshots_at_most};
 use crate::cache::WINDOW;
 use crate::error::{LogError, OpenError};
+use crate::formats::sidecar::BLOCK_BYTES;
 use crate::ids::Offset;
 use crate::log::capture;
 use crate::log::checkpoint::Entry;
@@ -25,35 +26,53 @@ impl Recovery<'_> {
         first: i64,
     ) -> Result<Start, OpenError> {
         for entry in &self.spec.entries {
-            if let Some(start) = self.start_at(entry, segments).await? {
-                return Ok(start);
+            let Some(segment) = segments.get(&entry.segment) else { continue };
+            if !capture::fits(entry, segment, &self.site.cx).await?
+                || entry.position == 0 && self.has_other_history(entry, segments).await
+            {
+                continue;
             }
+            self.epochs = EpochCache::from_entries(entry.epochs.iter().copied());
+            return match self.load_txns(segment, entry.offset, Some(entry)).await? {
+                true => self.start_at(entry, segment).await,
+                false => self.start_at_snapshot(segments, listing, first, segment.base).await,
+            };
         }
         if let Some(reason) = self.bad_epochs.clone().filter(|it| it.contains("newer release")) {
             return Err(OpenError::Unreadable { path: self.spec.path.join(EPOCHS_FILE), reason });
         }
-        let base_of =
-            |offset: i64| segments.range(..=offset).next_back().map_or(first, |(base, _)| *base);
-        // An empty last segment may have a base offset inside the previous segment. Only reading the previous
-        // segment reveals that.
-        let filled = segments.iter().rev().find(|(_, segment)| segment.size() > 0);
-        let last = filled.map_or(first, |(base, _)| *base);
         let whole_below = match self.spec.had_clean_shutdown {
             _ if self.bad_epochs.is_some() => first,
-            true if !self.has_txns(&segments[&last], 0).await? => last,
             true => i64::MAX,
-            false if self.spec.ours => last,
-            false => base_of(self.spec.recovery_point.unwrap_or(first)),
+            false if self.spec.ours => last_filled(segments, first),
+            false => base_of(segments, self.spec.recovery_point.unwrap_or(first), first),
         };
         self.old_epochs =
             (self.spec.dir.is_ours() && !self.spec.had_clean_shutdown).then(|| self.epochs.clone());
-        let known = snapshots_at_most(&listing.snapshots, whole_below);
-        let dir = &self.spec.path;
-        let limits = self.site.cx.producer_limits();
-        let rt = &self.site.cx.rt;
-        self.producers = load_snapshot(rt, dir, known.iter().copied(), limits, first).await?;
+        self.start_at_snapshot(segments, listing, first, whole_below).await
+    }
+
+    /// The start position at the newest usable producer snapshot up to offset `whole_below`.
+    async fn start_at_snapshot(
+        &mut self,
+        segments: &BTreeMap<i64, Rc<Segment>>,
+        listing: &Listing,
+        first: i64,
+        mut whole_below: i64,
+    ) -> Result<Start, OpenError> {
+        let (rt, limits) = (&self.site.cx.rt, self.site.cx.producer_limits());
+        let last = last_filled(segments, first);
+        let base = loop {
+            let known = snapshots_at_most(&listing.snapshots, whole_below).iter().copied();
+            self.producers = load_snapshot(rt, &self.spec.path, known, limits, first).await?;
+            let from = self.producers.end().0;
+            let base = base_of(segments, from.min(whole_below), first).min(last);
+            if from <= base || self.load_txns(&segments[&base], from, None).await? {
+                break base;
+            }
+            whole_below = base;
+        };
         self.producers_from = self.producers.end().0;
-        let base = base_of(self.producers_from.min(whole_below)).min(last);
         if !(self.spec.had_clean_shutdown && base == last) {
             return Ok(Start { base, position: 0, offset: base });
         }
@@ -70,26 +89,14 @@ impl Recovery<'_> {
         Ok(Start { base, position, offset: base })
     }
 
-    /// The start position after a checkpoint entry, if the entry matches this log.
-    async fn start_at(
-        &mut self,
-        entry: &Entry,
-        segments: &BTreeMap<i64, Rc<Segment>>,
-    ) -> Result<Option<Start>, OpenError> {
-        let Some(segment) = segments.get(&entry.segment) else { return Ok(None) };
-        if !capture::fits(entry, segment, &self.site.cx).await?
-            || entry.position == 0 && self.has_other_history(entry, segments).await
-            || entry.txn_entries > 0 && !self.has_txns(segment, entry.txn_entries as usize).await?
-        {
-            return Ok(None);
-        }
+    /// The start position after a checkpoint entry that matches this log.
+    async fn start_at(&mut self, entry: &Entry, segment: &Segment) -> Result<Start, OpenError> {
         let now = self.site.cx.rt.wall_ms();
         let (limits, end) = (self.site.cx.producer_limits(), Offset(entry.offset));
         self.producers = ProducerStates::from_image(limits, &entry.producers, end, now);
         self.producers_from = entry.offset;
-        self.epochs = EpochCache::from_entries(entry.epochs.iter().copied());
         let Some(indexes) = indexes_of_entry(&self.site.cx, segment, entry).await? else {
-            return Ok(Some(Start { base: entry.segment, position: 0, offset: entry.segment }));
+            return Ok(Start { base: entry.segment, position: 0, offset: entry.segment });
         };
         segment.set_saved((indexes.offsets.len(), indexes.times.len()));
         segment.set_indexes(Some(indexes));
@@ -99,11 +106,8 @@ impl Recovery<'_> {
         });
         segment.set_first_timestamp_ms(entry.first_ms);
         segment.set_last_batch(entry.last_batch);
-        if entry.txn_entries == 0 {
-            segment.start_txns();
-        }
         let (base, position, offset) = (entry.segment, entry.position, entry.offset);
-        Ok(Some(Start { base, position, offset }))
+        Ok(Start { base, position, offset })
     }
 
     /// Whether the records before the entry's segment were replaced after a truncation. An entry for an empty
@@ -138,12 +142,40 @@ impl Recovery<'_> {
             && Rc::clone(before).read_window(Rc::clone(&self.site.cx), window).await.is_ok()
     }
 
-    /// Whether a segment's aborted transaction index is intact and has at least `count` entries.
-    async fn has_txns(&self, segment: &Segment, count: usize) -> Result<bool, LogError> {
-        match segment.txns(&self.site.cx).await {
-            Ok(txns) => Ok(txns.borrow().entries().len() >= count),
-            Err(LogError::Corrupt { .. }) => Ok(false),
-            Err(error) => Err(error),
+    /// Loads the aborted transactions of a segment that is read from offset `from` on. Returns false if those
+    /// before that offset may be wrong, so that the whole segment has to be read.
+    async fn load_txns(
+        &self,
+        segment: &Segment,
+        from: i64,
+        entry: Option<&Entry>,
+    ) -> Result<bool, LogError> {
+        if entry.is_some_and(|entry| entry.txn_entries == 0) {
+            segment.start_txns();
+            return Ok(true);
         }
+        let Some(txns) = segment.read_txns(&self.site.cx).await? else { return Ok(false) };
+        segment.load_sidecar(&self.site.cx).await?;
+        let count = txns.entries().partition_point(|txn| txn.last.0 < from);
+        // Before its first block is full, a segment has no page for the sum, but is quickly read.
+        let is_small = entry.is_some_and(|entry| entry.position < BLOCK_BYTES);
+        let is_right = segment.confirms_txns(txns.entries(), count).unwrap_or(!is_small)
+            && entry.is_none_or(|entry| entry.txn_entries as usize == count);
+        if is_right {
+            segment.set_txns(txns);
+        }
+        Ok(is_right)
     }
+}
+
+/// The base offset of the segment that has `offset`.
+fn base_of(segments: &BTreeMap<i64, Rc<Segment>>, offset: i64, first: i64) -> i64 {
+    segments.range(..=offset).next_back().map_or(first, |(base, _)| *base)
+}
+
+/// The base offset of the last segment with records. An empty one after it may have a base offset inside it,
+/// which only reading it reveals.
+fn last_filled(segments: &BTreeMap<i64, Rc<Segment>>, first: i64) -> i64 {
+    let filled = segments.iter().rev().find(|(_, segment)| segment.size() > 0);
+    filled.map_or(first, |(base, _)| *base)
 }

@@ -10,7 +10,7 @@ use super::super::aside;
 use super::super::open::indexes_from_files;
 use super::super::recovery::adopt_indexes;
 use super::super::relearn::load_snapshot;
-use super::super::segment::{Indexes, Segment, read_index_file};
+use super::super::segment::{Indexes, Segment};
 use super::super::site::Site;
 use super::super::truncate::remove_if_there;
 use super::Repairer;
@@ -20,8 +20,7 @@ use super::raw::RawReader;
 use super::walk::{Step, Walk};
 use crate::error::LogError;
 use crate::formats::sidecar::Sidecar;
-use crate::ids::Offset;
-use crate::producer::txn_index::{AbortedTxn, TxnIndex};
+use crate::producer::txn_index::AbortedTxn;
 use crate::rt::{File, OpenMode};
 
 /// A segment as it was when its examination began.
@@ -30,7 +29,7 @@ struct Subject {
     size: u64,
     end: i64,
     checksums: Sidecar,
-    /// `None` where the file is missing or cannot be decoded.
+    /// `None` where the file is missing, cannot be decoded, or fails its checksum.
     indexes: Option<Indexes>,
     txns: Option<Vec<AbortedTxn>>,
 }
@@ -166,10 +165,7 @@ impl Repairer<'_> {
         }
         segment.load_sidecar(cx).await?;
         let checksums = segment.checksums();
-        let txns = match read_index_file(cx, &segment.path(FileKind::TxnIndex)).await {
-            Ok(file) => TxnIndex::decode(&file.unwrap_or_default(), Offset(segment.base)).ok(),
-            Err(_) => None,
-        };
+        let txns = segment.read_checked_txns(cx).await.unwrap_or_default();
         Ok(Subject {
             is_closed: true,
             size: segment.size(),
@@ -276,15 +272,17 @@ impl Repairer<'_> {
             self.log.repair.marks.insert(segment.base);
             self.log.site.cx.alarm.raise();
         }
+        // With the aborted transactions in memory, a segment that had no sum of them gets one.
+        let _txns = match are_txns_right {
+            true => segment.txns(&self.log.site.cx).await.ok(),
+            false => None,
+        };
         if let Some(checksums) = checksums {
             remove_if_there(&self.log.site.cx.rt, &segment.path(FileKind::Sidecar)).await?;
             segment.set_sidecar(checksums);
             segment.health.forget_resumed();
-            if let Some(pages) = segment.pages_to_save() {
-                self.log.save_blocks(segment, pages).await;
-            }
         }
-        Ok(())
+        self.log.save_sums(segment).await
     }
 
     /// Schedules a rewrite of the producer snapshot at the end of a closed segment, if it is

@@ -33,6 +33,8 @@ pub(crate) struct Health {
     holes: RefCell<Vec<Hole>>,
     /// The position of the first block that the disk could not read in the last examination.
     pub(super) unreadable: Cell<Option<u64>>,
+    /// Whether the last attempt to load the aborted transactions found their file wrong.
+    has_wrong_txns: Cell<bool>,
     alarm: Rc<Alarm>,
 }
 
@@ -126,8 +128,8 @@ impl Alarm {
 
 impl Health {
     pub(crate) fn new(alarm: &Rc<Alarm>, verified: Verified) -> Self {
-        let (holes, unreadable) = Default::default();
-        Self { verified, holes, unreadable, alarm: Rc::clone(alarm) }
+        let (holes, unreadable, has_wrong_txns) = Default::default();
+        Self { verified, holes, unreadable, has_wrong_txns, alarm: Rc::clone(alarm) }
     }
 
     pub(crate) fn verified(&self) -> Verified {
@@ -140,6 +142,18 @@ impl Health {
             self.keep_suspicion();
             self.alarm.raise();
         }
+    }
+
+    /// Like [`Health::suspect`], for a wrong `.txnindex` file, and only once. The replay that rebuilds the file
+    /// waits while the segment is suspect, so consumers that retry would hold it up for ever.
+    pub(crate) fn suspect_txns(&self) {
+        if !self.has_wrong_txns.replace(true) {
+            self.suspect();
+        }
+    }
+
+    pub(crate) fn trust_txns(&self) {
+        self.has_wrong_txns.set(false);
     }
 
     /// Like [`Health::suspect`], for damage that an earlier examination has not seen.

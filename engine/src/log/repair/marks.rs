@@ -97,6 +97,14 @@ impl Marks {
         self.unstable_from.update(|from| Some(from.map_or(offset, |from| from.min(offset))));
     }
 
+    /// Notes that the segment at `base` lacks its aborted transactions until a replay. They may have begun
+    /// anywhere from `log_start` on.
+    pub(super) fn note_lost_txns(&self, base: i64, log_start: i64) {
+        self.insert(base);
+        self.skipped.borrow_mut().insert((base, base));
+        self.hold(log_start);
+    }
+
     pub(super) fn has_skipped(&self) -> bool {
         !self.skipped.borrow().is_empty()
     }

@@ -3,6 +3,7 @@
 //! Recovery computes them without the batches of a hole. The replay ends at the first stored snapshot that
 //! agrees with it, which usually is the one at the end of the repaired segment.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use super::super::relearn::{load_snapshot, replay};
@@ -14,7 +15,7 @@ use super::raw::RawReader;
 use super::walk::{Step, Walk};
 use crate::error::LogError;
 use crate::ids::Offset;
-use crate::producer::txn_index::AbortedTxn;
+use crate::producer::txn_index::{AbortedTxn, TxnIndex};
 use crate::producer::{ActiveProducer, ProducerStates};
 
 impl Repairer<'_> {
@@ -64,7 +65,8 @@ impl Repairer<'_> {
             if truncations != self.log.truncations.get() || !self.log.segments.contains(&segment) {
                 return Err(LogError::Retry);
             }
-            self.set_aborted(&segment, &aborted).await?;
+            let _txns = self.set_aborted(&segment, &aborted).await?;
+            self.log.save_sums(&segment).await?;
             let stored = self.stored_producers([end].into_iter(), -1).await?;
             let agrees = stored.end().0 == end && agrees(&producers, &stored);
             if !agrees && self.log.save_snapshot(end, &producers.snapshot()).await.is_err() {
@@ -164,22 +166,23 @@ impl Repairer<'_> {
         load_snapshot(&cx.rt, &self.log.site.path(), offsets, cx.producer_limits(), start).await
     }
 
-    /// Replaces a segment's transaction index. The caller holds `side_files_lock`.
+    /// Replaces a segment's transaction index, which stays in memory while the result is held. The caller holds `side_files_lock`.
     async fn set_aborted(
         &self,
         segment: &Rc<Segment>,
         aborted: &[AbortedTxn],
-    ) -> Result<(), LogError> {
-        segment.start_txns();
+    ) -> Result<Rc<RefCell<TxnIndex>>, LogError> {
+        let txns = segment.set_txns(TxnIndex::default());
         segment.note_aborted(aborted);
         let path = segment.path(FileKind::TxnIndex);
         match segment.txns_to_save().filter(|bytes| !bytes.is_empty()) {
             Some(bytes) => {
                 let saved = self.log.save_txns(segment, &bytes).await;
-                saved.map_err(|error| LogError::io("write", &path, &error))
+                saved.map_err(|error| LogError::io("write", &path, &error))?;
             }
-            None => remove_if_there(&self.log.site.cx.rt, &path).await,
+            None => remove_if_there(&self.log.site.cx.rt, &path).await?,
         }
+        Ok(txns)
     }
 }
 

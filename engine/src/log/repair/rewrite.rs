@@ -131,6 +131,9 @@ impl Repairer<'_> {
         // hidden.
         if let Ok(txns) = old.txns(cx).await {
             txns.borrow().entries().iter().for_each(|txn| rewrite.sink.note_aborted(*txn));
+        } else {
+            self.log.repair.marks.note_lost_txns(old.base, self.log.log_start());
+            self.save_marks().await?;
         }
         rewrite.finish().await
     }

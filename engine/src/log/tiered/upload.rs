@@ -116,8 +116,11 @@ impl ClosedSegment {
             // The roll may still be writing them.
             drop(log.side_files_lock.lock().await);
             segment.load_sidecar(cx).await?;
-            // Only the batches show that a transaction index is missing, and the copy replaces all replicas'.
-            let is_from_files = segment.txns_now().is_none() && !segment.health.is_examined();
+            // Without a sum, only the batches show that a transaction index is missing, and the copy replaces
+            // all replicas'.
+            let is_unconfirmed =
+                segment.txns_now().is_none() || segment.checksums().sums().txns == 0;
+            let is_from_files = is_unconfirmed && !segment.health.is_examined();
             if is_from_files || segment.checksums().covered() < segment.size() {
                 // This also gives checksums to a segment that Apache Kafka wrote.
                 log.repairer(&self.throttle).examine(segment).await?;

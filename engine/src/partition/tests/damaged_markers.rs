@@ -20,29 +20,37 @@ use crate::rt::sim::{Crash, DiskOp, NodeId, World};
 
 /// One offset of a history: a producer's record, or its marker.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Step {
+pub(super) enum Step {
     Data(i64),
     Commit(i64),
     Abort(i64),
     /// Closes the segment, and takes no offset.
     Roll,
+    /// Takes no offset either.
+    Checkpoint,
+    /// A plain record that fills a block of the segment.
+    Large,
 }
 
 use Step::{Abort, Commit, Data, Roll};
 
-fn config() -> TopicConfig {
+pub(super) fn config() -> TopicConfig {
     TopicConfig { retention_ms: None, ..TopicConfig::default() }
 }
 
 /// A stopped node whose log has `steps` and then a plain record, and that log's bytes.
-fn written(steps: &[Step], is_clean: bool) -> (World, NodeId, Vec<u8>) {
+pub(super) fn written(steps: &[Step], is_clean: bool) -> (World, NodeId, Vec<u8>) {
     let ((world, node), steps) = (world(43), steps.to_vec());
     let log = on(&world, node, async move |rt| {
         let kit = Kit::start(&rt).await;
         let (partition, mut sequences) = (kit.lead(config(), 0).await, [0; 3]);
         for step in steps {
             let (Data(id) | Commit(id) | Abort(id)) = step else {
-                partition.log.roll().await.expect("rolls");
+                match step {
+                    Roll => partition.log.roll().await.expect("rolls"),
+                    Step::Large => drop(produce(&partition, batch(7, 1, 20_000)).await),
+                    _ => kit.dir.checkpoint().await.expect("written"),
+                }
                 continue;
             };
             let (producer_id, producer_epoch) = (ProducerId(id), ProducerEpoch(0));
@@ -96,7 +104,7 @@ async fn damage(rt: &Rt, log: &[u8], offsets: Range<usize>, how: Damage) {
 }
 
 /// The offsets of the transactional records that a `read_committed` consumer gets before it has to wait.
-async fn committed(partition: &Rc<Partition>) -> Vec<i64> {
+pub(super) async fn committed(partition: &Rc<Partition>) -> Vec<i64> {
     let (mut offsets, mut next) = (Vec::new(), 0);
     let spec = |next| ReadSpec { up_to: ReadBound::LastStable, ..from(next, 100_000) };
     while let Ok(mut read) = partition.read(spec(next)).await

@@ -101,3 +101,38 @@ fn a_search_by_time_skips_records_that_the_operator_has_discarded() {
         assert_eq!(results(&partition).await, [5, 45, 49].map(Some));
     });
 }
+
+#[test]
+fn a_search_by_time_does_not_trust_a_damaged_time_index() {
+    // The file is cut to this length, and a bit flips in this byte.
+    for (len, flip) in [(0, None), (24, None), (usize::MAX, Some(11))] {
+        let (world, node, _) = filled();
+        on(&world, node, async move |rt| {
+            let mut bytes = rt.read_file(&file(19, "timeindex"), 1 << 20).await.expect("there");
+            bytes.truncate(len);
+            flip.into_iter().for_each(|at: usize| bytes[at] ^= 1);
+            rt.replace_file(&file(19, "timeindex"), &bytes).await.expect("written");
+            let partition = Kit::start(&rt).await.lead(config(), 1).await;
+            assert_eq!(results(&partition).await, [5, NEWEST, NEWEST].map(Some), "{len}");
+            assert_eq!(partition.repairs(), 1, "{len}");
+        });
+    }
+}
+
+#[test]
+fn a_first_timestamp_of_zero_does_not_hide_the_later_ones() {
+    let (world, node) = world(31);
+    on(&world, node, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(config(), 0).await;
+        for offset in 0..25 {
+            let timestamp = if offset < 3 { 0 } else { 1_000 + offset };
+            produce(&partition, batch_at(0, 1, 5_000, timestamp, None)).await;
+        }
+        partition.close().await.expect("closes");
+        kit.stop(1).await;
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        assert_eq!(results(&partition).await, [5, -1, 24].map(Some));
+        assert_eq!(partition.repairs(), 0);
+    });
+}

@@ -10,6 +10,7 @@ mod compaction_rules;
 mod compaction_txns;
 mod damage;
 mod damaged_headers;
+mod damaged_indexes;
 mod damaged_markers;
 mod damaged_producers;
 mod damaged_times;

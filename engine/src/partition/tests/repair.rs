@@ -522,15 +522,24 @@ fn damaged_indexes_and_snapshots_are_rebuilt_without_another_replica() {
 
 #[test]
 fn retention_does_not_believe_a_damaged_time_index() {
-    let (world, node, _) = filled(config, true);
-    on(&world, node, async |rt| {
-        let long_ago = [&1_000_i64.to_be_bytes()[..], &[0, 0, 0, 1]].concat();
-        rt.write_file(&file(0, "timeindex"), &long_ago).await.expect("written");
-        let partition = Kit::start(&rt).await.lead(TopicConfig::default(), 1).await;
-        partition.housekeep(rt.wall_ms()).await.expect("done");
-        assert_eq!(partition.offsets().log_start.0, 0);
-        assert!(partition.is_suspect());
-    });
+    for has_sum in [true, false] {
+        let (world, node, _) = filled(config, true);
+        on(&world, node, async move |rt| {
+            let long_ago = [&1_000_i64.to_be_bytes()[..], &[0, 0, 0, 1]].concat();
+            rt.write_file(&file(0, "timeindex"), &long_ago).await.expect("written");
+            if !has_sum {
+                rt.remove_file(&file(0, "blocks.odradek")).await.expect("there");
+            }
+            let partition = Kit::start(&rt).await.lead(TopicConfig::default(), 1).await;
+            partition.housekeep(rt.wall_ms()).await.expect("done");
+            assert_eq!(partition.offsets().log_start.0, 0);
+            // The sum has the index rebuilt at once.
+            assert_eq!(
+                (partition.repairs(), partition.is_suspect()),
+                (u32::from(has_sum), !has_sum)
+            );
+        });
+    }
 }
 
 #[test]

@@ -1,0 +1,128 @@
+//! Checks a segment's aborted transactions and time index before their first use.
+//!
+//! Kafka's formats have no checksums, and a segment without aborted transactions has no file for them. A wrong
+//! offset index shows in the batch that it points to. These two would silently change the result, so the sidecar
+//! has their checksums. A segment without one is trusted until a scrub has checked it and added them.
+
+use std::io;
+
+use super::segment::{Segment, read_index_file};
+use super::{FileKind, Log};
+use crate::cx::EngineCx;
+use crate::error::{LogError, is_bad_sector};
+use crate::formats::index::TimeIndex;
+use crate::formats::sidecar::{IndexSums, Sidecar};
+use crate::ids::Offset;
+use crate::producer::txn_index::{AbortedTxn, TxnIndex};
+use crate::rt::OpenMode;
+
+impl Segment {
+    /// Brings the sums in `sidecar` up to date with the indexes that are in memory.
+    pub(super) fn update_sums(&self, sidecar: &mut Sidecar) {
+        let (mut sums, is_closed) = (sidecar.sums(), sidecar.is_closed_at(self.size()));
+        // For an active segment, its checkpoint entry already says that there are no aborted transactions.
+        if let Some(txns) = self.txns_now()
+            && (is_closed || sums.txns != 0 || self.txn_count() > 0)
+        {
+            sums.txns = txn_sums(txns.borrow().entries()).last().unwrap_or_default();
+        }
+        if is_closed {
+            sums.times = self.with_indexes(|it| time_sum(&it.times)).unwrap_or(sums.times);
+        }
+        sidecar.set_sums(sums);
+    }
+
+    /// Reads the aborted transactions without a check. `None` if the file cannot be decoded.
+    pub(super) async fn read_txns(&self, cx: &EngineCx) -> Result<Option<TxnIndex>, LogError> {
+        let bytes = loop {
+            let path = self.path(FileKind::TxnIndex);
+            match read_index_file(cx, &path).await? {
+                Some(bytes) => break bytes,
+                // The directory was renamed, so the file may exist at the new path.
+                None if self.has_moved(cx, FileKind::TxnIndex, &path).await => {}
+                None => break Vec::new(),
+            }
+        };
+        Ok(TxnIndex::decode(&bytes, Offset(self.base)).ok())
+    }
+
+    /// Reads a closed segment's aborted transactions. `None` if their file is damaged or wrongly missing.
+    pub(super) async fn read_checked_txns(
+        &self,
+        cx: &EngineCx,
+    ) -> Result<Option<TxnIndex>, LogError> {
+        let (txns, sum) = (self.read_txns(cx).await?, self.closed_sums(cx).await?.txns);
+        Ok(txns.filter(|txns| sum == 0 || txn_sums(txns.entries()).last() == Some(sum)))
+    }
+
+    /// Whether the loaded sidecar confirms the first `count` of `txns`; `None` if it has no sum. The file of an
+    /// active segment is written before the sum, so a crash may leave more entries than the sum covers.
+    pub(super) fn confirms_txns(&self, txns: &[AbortedTxn], count: usize) -> Option<bool> {
+        let sum = self.sidecar.borrow().as_ref()?.sums().txns;
+        (sum != 0).then(|| txn_sums(txns).skip(count).any(|it| it == sum))
+    }
+
+    /// Whether `times` is not the time index with which the segment was closed.
+    pub(super) async fn contradicts_times(
+        &self,
+        cx: &EngineCx,
+        times: &TimeIndex,
+    ) -> Result<bool, LogError> {
+        let sum = self.closed_sums(cx).await?.times;
+        Ok(sum != 0 && sum != time_sum(times))
+    }
+
+    /// Reads only the sidecar's last page, because one request may need the indexes of all segments.
+    async fn closed_sums(&self, cx: &EngineCx) -> Result<IndexSums, LogError> {
+        let size = self.size();
+        if let Some(sidecar) = &*self.sidecar.borrow() {
+            let is_current = sidecar.is_closed_at(size);
+            return Ok(if is_current { sidecar.sums() } else { IndexSums::default() });
+        }
+        let (position, len) = Sidecar::last_page(size);
+        let sums = loop {
+            let path = self.path(FileKind::Sidecar);
+            let read =
+                async { cx.rt.open(&path, OpenMode::Read).await?.read_at(position, len).await };
+            match read.await {
+                Ok(page) => break Sidecar::sums_in(&page, self.page_owner(), size),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    if !self.has_moved(cx, FileKind::Sidecar, &path).await {
+                        break None;
+                    }
+                }
+                Err(error) if is_bad_sector(&error) => break None,
+                Err(error) => return Err(LogError::io("read", &path, &error)),
+            }
+        };
+        Ok(sums.unwrap_or_default())
+    }
+}
+
+impl Log {
+    /// Saves the sums of a closed segment's indexes in memory, and any unsaved block checksums. The caller holds
+    /// `side_files_lock`.
+    pub(super) async fn save_sums(&self, segment: &Segment) -> Result<(), LogError> {
+        segment.load_sidecar(&self.site.cx).await?;
+        if let Some(pages) = segment.pages_to_save() {
+            self.save_blocks(segment, pages).await;
+        }
+        Ok(())
+    }
+}
+
+/// The sum of each prefix of `txns`, from the empty one on.
+fn txn_sums(txns: &[AbortedTxn]) -> impl Iterator<Item = u32> {
+    let sums = txns.iter().scan(crc32fast::Hasher::new(), |hasher, txn| {
+        hasher.update(&txn.encode());
+        Some(hasher.clone().finalize())
+    });
+    std::iter::once(0).chain(sums).map(|sum| sum.max(1))
+}
+
+fn time_sum(times: &TimeIndex) -> u16 {
+    // A reader takes a sole entry of zeros for a preallocated file.
+    let is_zeros = times.last() == Some((0, 0));
+    let [low, high, ..] = crc32fast::hash(&times.encode(is_zeros.into())).to_le_bytes();
+    u16::from_le_bytes([low, high]).max(1)
+}

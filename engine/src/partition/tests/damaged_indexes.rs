@@ -1,0 +1,179 @@
+//! Damage in the index of aborted transactions, and in the files of an interrupted swap.
+
+use std::rc::Rc;
+
+use super::damaged_markers::Step::{self, Abort, Checkpoint, Commit, Data, Large, Roll};
+use super::damaged_markers::{committed, config, written};
+use super::kit::*;
+use super::repair::{Copies, file, repair, unthrottled};
+use super::restart::on;
+use crate::batch::Batches;
+use crate::partition::*;
+use crate::rt::Rt;
+use crate::rt::sim::{Crash, DiskOp};
+
+/// Two aborted transactions around one that commits offset 2, and then `rest`.
+fn history(rest: &[Step]) -> Vec<Step> {
+    [&[Data(1), Abort(1), Data(1), Commit(1), Data(1), Abort(1)], rest].concat()
+}
+
+async fn change(rt: &Rt, suffix: &str, how: impl FnOnce(&mut Vec<u8>)) {
+    let mut bytes = rt.read_file(&file(0, suffix), 1 << 20).await.expect("there");
+    how(&mut bytes);
+    rt.replace_file(&file(0, suffix), &bytes).await.expect("written");
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Damage {
+    Missing,
+    /// An older copy looks the same.
+    Cut(usize),
+    Flip(usize),
+}
+
+impl Damage {
+    async fn apply(self, rt: &Rt) {
+        match self {
+            Self::Missing => rt.remove_file(&file(0, "txnindex")).await.expect("there"),
+            Self::Cut(len) => change(rt, "txnindex", |bytes| bytes.truncate(len)).await,
+            Self::Flip(at) => change(rt, "txnindex", |bytes| bytes[at] ^= 1).await,
+        }
+    }
+}
+
+#[test]
+fn a_damaged_transaction_index_reverses_nothing_and_is_rebuilt_without_a_scrub() {
+    let flips = [1, 9, 17, 25, 33, 51].map(Damage::Flip);
+    let all = [Damage::Missing, Damage::Cut(0), Damage::Cut(34), Damage::Cut(50)];
+    let ends = [&[Roll, Checkpoint][..], &[Checkpoint], &[Large, Checkpoint]];
+    for (rest, is_clean) in ends.into_iter().flat_map(|rest| [(rest, true), (rest, false)]) {
+        for damage in all.into_iter().chain(flips) {
+            let (world, node, log) = written(&history(rest), is_clean);
+            let case = format!("{rest:?}, {damage:?}, clean: {is_clean}");
+            let again = case.clone();
+            on(&world, node, async move |rt| {
+                damage.apply(&rt).await;
+                let (kit, throttle) = (Kit::start(&rt).await, unthrottled(&rt));
+                let partition = kit.lead(config(), 1).await;
+                // Consumers retry at any moment.
+                assert!(matches!(committed(&partition).await[..], [] | [2]), "{case}");
+                partition.examine(&throttle).await.expect("examined");
+                assert!(matches!(committed(&partition).await[..], [] | [2]), "{case}");
+                partition.repair(&Copies::of(&log, &[]), &throttle).await.expect("repaired");
+                assert_eq!(committed(&partition).await, [2], "{case}");
+                kit.dir.checkpoint().await.expect("written");
+            });
+            world.crash(node, Crash::Kill);
+            world.restart(node);
+            on(&world, node, async move |rt| {
+                let partition = Kit::start(&rt).await.lead(config(), 2).await;
+                assert_eq!(committed(&partition).await, [2], "{again}");
+                assert!(!partition.needs_repair(), "{again}");
+            });
+        }
+    }
+}
+
+#[test]
+fn a_start_trusts_a_transaction_index_that_its_sum_confirms() {
+    for (rest, is_clean) in [(&[][..], true), (&[Large, Checkpoint], false)] {
+        let (world, node, _) = written(&history(rest), is_clean);
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.lead(config(), 1).await;
+            assert_eq!(partition.recovery.rescanned_from, if is_clean { 8 } else { 7 });
+            assert_eq!(committed(&partition).await, [2]);
+        });
+    }
+}
+
+#[test]
+fn a_scrub_adds_the_sum_that_a_segment_lacks() {
+    let (world, node, log) = written(&history(&[Roll]), true);
+    on(&world, node, async move |rt| {
+        rt.remove_file(&file(0, "blocks.odradek")).await.expect("there");
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        repair(&rt, &partition, &Copies::of(&log, &[])).await;
+        assert_eq!(partition.repairs(), 0);
+    });
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    on(&world, node, async |rt| {
+        Damage::Missing.apply(&rt).await;
+        let partition = Kit::start(&rt).await.lead(config(), 2).await;
+        assert!(committed(&partition).await.is_empty() && partition.is_suspect());
+    });
+}
+
+#[test]
+fn a_truncation_waits_for_a_damaged_transaction_index() {
+    let (world, node, log) = written(&history(&[Roll]), true);
+    on(&world, node, async move |rt| {
+        Damage::Missing.apply(&rt).await;
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        assert!(partition.log.truncate_to(4).await.is_err() && partition.failure().is_none());
+        repair(&rt, &partition, &Copies::of(&log, &[])).await;
+        partition.log.truncate_to(4).await.expect("cut");
+        let aborted = partition.log.aborted(0, 4).await.expect("known");
+        assert!(aborted.iter().map(|txn| (txn.first.0, txn.last.0)).eq([(0, 1)]));
+    });
+}
+
+#[test]
+fn a_discard_rebuilds_a_transaction_index_that_is_damaged_too() {
+    let (world, node, log) = written(&history(&[Large, Roll]), true);
+    on(&world, node, async move |rt| {
+        Damage::Missing.apply(&rt).await;
+        change(&rt, "log", |bytes| bytes[10_000] ^= 1).await;
+        let (partition, nobody) =
+            (Kit::start(&rt).await.lead(config(), 1).await, Copies::of(&log, &[]));
+        repair(&rt, &partition, &nobody).await;
+        partition.discard_damaged(&nobody, &unthrottled(&rt)).await.expect("discarded");
+        assert_eq!(committed(&partition).await, [2]);
+    });
+}
+
+#[test]
+fn a_start_completes_a_swap_that_has_renamed_only_the_log() {
+    let (world, node, _) = written(&history(&[Roll]), true);
+    on(&world, node, async |rt| {
+        for suffix in ["index", "timeindex", "blocks.odradek", "txnindex"] {
+            let swap = file(0, &format!("{suffix}.swap"));
+            rt.rename(&file(0, suffix), &swap).await.expect("there");
+        }
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        assert_eq!(committed(&partition).await, [2]);
+    });
+}
+
+#[test]
+fn a_swap_segment_that_is_cut_after_the_old_one_is_gone_has_a_hole() {
+    let (world, node, log) = written(&history(&[Roll]), true);
+    let size = Batches::new(&log).next().expect("a batch").expect("whole").bytes().len();
+    let world = Rc::new(world);
+    let disk = Rc::clone(&world);
+    on(&world, node, async move |rt| {
+        change(&rt, "log", |bytes| bytes[70] ^= 1).await;
+        let (partition, throttle) =
+            (Kit::start(&rt).await.lead(config(), 1).await, unthrottled(&rt));
+        partition.scrub(&throttle).await.expect("scrubbed");
+        for suffix in ["txnindex", "txnindex.deleted"] {
+            disk.fail_always(node, &file(0, suffix), DiskOp::Meta);
+        }
+        assert!(partition.repair(&Copies::intact(&log), &throttle).await.is_err());
+        disk.clear_faults(node);
+    });
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    on(&world, node, async move |rt| {
+        assert!(!rt.exists(&file(0, "log")).await.expect("seen"));
+        change(&rt, "log.swap", |bytes| bytes.truncate(size)).await;
+        // In a compacted log, the missing offsets could be a gap.
+        let mut config = config();
+        config.cleanup_policy.compact = true;
+        let partition = Kit::start(&rt).await.lead(config, 2).await;
+        assert!(partition.read(from(1, 100)).await.is_err());
+        partition.examine(&unthrottled(&rt)).await.expect("examined");
+        let damaged = partition.damaged_ranges().into_iter().map(|it| (it.start.0, it.end.0));
+        assert!(damaged.eq([(1, 6)]));
+    });
+}
