@@ -1,5 +1,6 @@
 //! Tests of a start after the journal, or a segment that it has bytes for, was damaged.
 
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -7,7 +8,8 @@ use std::time::Duration;
 
 use config::TopicConfig;
 
-use super::journal::{FILE, crash, lead_journaled};
+use super::journal::{FILE, crash, journaled, lead_journaled};
+use super::journal_faults::unreplayed;
 use super::kit::*;
 use super::restart::{on, world};
 use crate::batch::{BatchBuilder, BatchOptions, NewRecord};
@@ -15,13 +17,13 @@ use crate::buf::{BLOCK, Slice};
 use crate::compress::Codecs;
 use crate::cx::{EngineCx, EngineLimits};
 use crate::error::DirError;
-use crate::ids::{LeaderEpoch, Offset};
+use crate::ids::{CoreId, LeaderEpoch, Offset};
 use crate::log::FileKind;
 use crate::log::dir::{DirContents, LogDir};
 use crate::log::journal::{OnDamage, may_hold_records};
 use crate::partition::*;
 use crate::rt::Rt;
-use crate::rt::sim::{Crash, NodeId, World};
+use crate::rt::sim::{Crash, DiskOp, NodeId, World};
 
 /// What a log holds after a start.
 #[derive(Debug, PartialEq)]
@@ -131,14 +133,18 @@ fn any_damage_is_reported_and_brings_no_truncated_record_back() {
         let (world, node) = killed_after(async move |kit, partition| {
             produce_all(partition, 1..3).await;
             truncate_and_lead(partition, 2).await;
-            produce_all(partition, 12..14).await;
+            produce_all(partition, 12..13).await;
+            // The segment's sync may have acknowledged that record while its frame is still in flight.
+            kit.cx.rt.sleep(Duration::from_millis(100)).await;
+            produce_all(partition, 13..14).await;
             if is_in_segment {
                 kit.cx.rt.sleep(Duration::from_secs(5)).await;
             }
         });
         let file = on(&world, node, async |rt| read(&rt, &journal()).await);
         let (backup, frames) = (world.back_up(node), frames(&file));
-        assert_eq!(frames.len(), 5);
+        let in_flight: Vec<u8> = frames.iter().map(|frame| file[frame + 4]).collect();
+        assert_eq!(in_flight, [0; 5], "a crash can have torn only the last frame");
         for damage in damages(&file) {
             world.crash(node, Crash::Kill);
             world.restore(node, &backup);
@@ -203,6 +209,83 @@ fn the_last_frame_of_the_older_half_cannot_be_torn() {
         let error = start(&rt, OnDamage::Fail).await.expect_err("rejected").to_string();
         assert!(error.contains("a frame is damaged"), "{error}");
     });
+}
+
+#[test]
+fn a_cancelling_entry_that_is_lost_at_the_end_of_the_older_half_still_cancels() {
+    let (world, node) = killed_after(async |kit, partition| {
+        produce_all(partition, 1..4).await;
+        truncate_and_lead(partition, 2).await;
+        kit.dir.journal().clean_soon();
+        kit.cx.rt.sleep(Duration::from_secs(1)).await;
+        produce_all(partition, 12..13).await;
+    });
+    on(&world, node, async |rt| {
+        // The second half is used first.
+        edit(&rt, &journal(), |file| Damage::ZeroSector(frames(file)[4]).apply(file)).await;
+        let served = start(&rt, OnDamage::Fail).await.expect("starts");
+        assert_eq!(served, Served { tags: vec![0, 1, 12], is_cut: false });
+    });
+}
+
+#[test]
+fn a_power_loss_at_any_call_is_never_taken_for_damage() {
+    for calls in 0.. {
+        let (world, node) = world(calls);
+        on(&world, node, async |rt| drop(Kit::start(&rt).await.lead_number(0, 0).await));
+        crash(&world, node, Crash::Kill);
+        let acked = Rc::new(Cell::new(0));
+        // The later runs replay the journal, and use the file again.
+        let runs = [(1, calls), (2, calls / 4), (3, calls)];
+        let is_done =
+            runs.map(|(epoch, calls)| lose_power_after(&world, node, calls, epoch, &acked));
+        let served = on(&world, node, async |rt| {
+            let served = start(&rt, OnDamage::Fail).await.expect("no damage");
+            let files = rt.list_dir(Path::new(ROOT)).await.expect("listed");
+            let is_aside = |name: &str| name.ends_with(".aside.odradek");
+            assert!(!files.iter().any(|it| is_aside(&it.name.to_string_lossy())));
+            served
+        });
+        assert!(served.tags.len() as i64 >= acked.get(), "{calls} calls: {served:?}");
+        if is_done[0] && is_done[2] {
+            assert!(calls > 50);
+            break;
+        }
+    }
+}
+
+/// Creates the journal, uses both halves, deletes a log and closes the journal, unless the power fails first.
+/// Returns whether it got to the end.
+fn lose_power_after(
+    world: &World,
+    node: NodeId,
+    calls: u64,
+    epoch: i32,
+    acked: &Rc<Cell<i64>>,
+) -> bool {
+    let count = || [DiskOp::Write, DiskOp::Sync, DiskOp::Meta].map(|op| world.disk_ops(node, op));
+    let end = count().iter().sum::<u64>() + calls;
+    let (is_done, acked) = (Rc::new(Cell::new(false)), Rc::clone(acked));
+    let done = Rc::clone(&is_done);
+    world.start_core(node, CoreId(0), async move |rt: Rt| {
+        let kit = journaled(&rt).await;
+        assert_eq!(unreplayed(&rt).await, 0);
+        let partition = kit.lead_number(0, epoch).await;
+        assert!(partition.offsets().log_end.0 >= acked.get());
+        let deleted = kit.lead_number(epoch, 0).await;
+        for tag in 0..4 {
+            acked.set(produce(&partition, batch(tag, 1, 5_000)).await.last.0 + 1);
+            produce(&deleted, batch(tag, 1, 700)).await;
+            kit.dir.journal().clean_soon();
+        }
+        deleted.delete().await.expect("deleted");
+        kit.dir.close_journal().await.expect("empty");
+        done.set(true);
+    });
+    let is_over = || is_done.get() || count().iter().sum::<u64>() >= end;
+    assert!(world.run_until(Duration::from_secs(60), is_over), "{calls}: {:?}", world.panics());
+    crash(world, node, Crash::PowerLoss);
+    is_done.get()
 }
 
 /// A batch whose value has valid frames at the journal's block boundaries, one for each small generation.
