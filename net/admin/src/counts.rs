@@ -12,8 +12,11 @@ use replication::quorum::outage::Reach;
 /// One core's part of a [`Report`](crate::Report).
 #[derive(Clone, Debug, Default)]
 pub struct CoreReport {
-    /// Log directories that are offline, and why.
+    /// Log directories that have failed since the start, and why.
     pub failed_dirs: Vec<(String, Arc<str>)>,
+    /// The log directories that the node started without. They fail no check, or a restart could not make the
+    /// node ready again.
+    pub dirs_left_out: usize,
     /// Replicas whose logs could not be opened, or have stopped after a failure.
     pub unserved: Vec<PartitionKey>,
     /// Whether the node has an object store.

@@ -253,7 +253,8 @@ fn partitions<'a>(
     metrics.unopened.set(counts.map(|counts| level(counts.unopened as u64)).sum());
     let failed = report.cores.iter().flatten().flat_map(|shot| shot.failed_dirs.iter());
     let failed: BTreeSet<_> = failed.map(|(path, _)| path).collect();
-    metrics.log_dirs_offline.set(level(failed.len() as u64));
+    let left_out = report.cores.iter().flatten().map(|shot| shot.dirs_left_out).max();
+    metrics.log_dirs_offline.set(level((failed.len() + left_out.unwrap_or(0)) as u64));
     metrics
 }
 

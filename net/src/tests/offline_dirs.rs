@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use admin::health;
+use admin::{Form, Limits, Renderer, health};
 use engine::rt::sim::{Crash, DiskOp, DiskOptions};
 use wire::error_code::ErrorCode;
 
@@ -45,15 +45,13 @@ fn append(node: &Whole, topic: &'static str) -> Vec<Option<i64>> {
     })
 }
 
-/// Checks that the node is alive, and reports `/b` as offline.
-fn assert_only_b_is_offline(node: &Whole) {
-    let report = node.ask(false).expect("it runs");
+/// Checks that the node is alive, and counts one directory as offline. Returns why it is not ready.
+fn missing_with_one_offline(node: &Whole) -> Vec<String> {
+    let report = node.ask(true).expect("it runs");
     assert_eq!(health::missing_for_life(&report), [""; 0]);
-    let missing = health::missing(&report);
-    assert!(
-        missing.len() == 1 && missing[0].starts_with("log directory /b is offline"),
-        "{missing:?}"
-    );
+    let page = Renderer::new(Limits { topics: 0, lags: 0 }, 0).page(&report, Form::Prometheus);
+    assert!(page.contains("\nodradek_partition_log_dirs_offline 1\n"), "{page}");
+    health::missing(&report)
 }
 
 /// Makes the operations that begin on `disk` from now on take a very long time, or the usual time again.
@@ -80,7 +78,11 @@ fn a_directory_that_hangs_is_offline_until_a_restart_and_keeps_its_records() {
     set_hung(&node, "/b", false);
     node.world.run_for(HANG);
     assert_eq!(append(&node, "t"), on_a(2));
-    assert_only_b_is_offline(&node);
+    let missing = missing_with_one_offline(&node);
+    assert!(
+        missing.len() == 1 && missing[0].starts_with("log directory /b is offline"),
+        "{missing:?}"
+    );
     assert!(node.stop().iter().all(Result::is_ok));
     node.boot();
     for (offset, on_b) in append(&node, "t").into_iter().zip(on_b) {
@@ -95,7 +97,7 @@ fn a_directory_that_hangs_stops_neither_the_shutdown_nor_the_start() {
     node.stop();
     node.crash(Crash::Kill);
     node.boot();
-    assert_only_b_is_offline(&node);
+    assert_eq!(missing_with_one_offline(&node), [""; 0]);
     let expected: Vec<_> = on_b.iter().map(|on_b| (!on_b).then_some(1)).collect();
     assert_eq!(append(&node, "t"), expected);
 }
@@ -140,7 +142,7 @@ fn the_partitions_of_an_unusable_directory_are_offline_until_it_is_back() {
         let errors = Lines::of("log directory /b is offline");
         tracing::subscriber::with_default(errors.clone(), || node.boot());
         assert_eq!(errors.take().len(), 1);
-        assert_only_b_is_offline(&node);
+        assert_eq!(missing_with_one_offline(&node), [""; 0]);
         let on_a: Vec<bool> = on_b.iter().map(|on_b| !on_b).collect();
         let expected: Vec<_> = on_a.iter().map(|on_a| on_a.then_some(1)).collect();
         assert_eq!(append(&node, "t"), expected);

@@ -133,8 +133,9 @@ impl Serve<ApiCore, NodeCalls> for GatherCounts {
     fn serve(core: Rc<ApiCore>, request: Self) -> impl Future<Output = CoreReport> + 'static {
         cold::boxed(async move {
             let offline = core.dirs.iter().filter_map(|dir| Some((dir, dir.failure()?)));
-            let offline = offline.map(|(dir, why)| (dir.path().display().to_string(), why));
-            let failed_dirs = offline.chain(core.node.other_dirs.offline.iter().cloned()).collect();
+            let failed_dirs =
+                offline.map(|(dir, why)| (dir.path().display().to_string(), why)).collect();
+            let dirs_left_out = core.node.other_dirs.offline.len();
             let counts = match request.counts {
                 true => Some(Box::new(count(&core, request.lags_max).await)),
                 false => None,
@@ -145,7 +146,7 @@ impl Serve<ApiCore, NodeCalls> for GatherCounts {
             });
             let unserved = unserved.into_iter().map(|(key, ())| key).collect();
             let (has_store, tier_problem) = (core.engine.tier().is_some(), tier_problem(&core));
-            CoreReport { failed_dirs, unserved, has_store, tier_problem, counts }
+            CoreReport { failed_dirs, dirs_left_out, unserved, has_store, tier_problem, counts }
         })
     }
 }
