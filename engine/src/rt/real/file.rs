@@ -181,7 +181,9 @@ impl Core {
         let probe = async {
             for _ in 0..PROBES_MAX {
                 self.driver.sleep(PROBE_INTERVAL).await;
-                drop(self.in_pool(dir, reach_disk).await);
+                // In the other queue, the syncs of many cores may have all threads.
+                let (queue, dir) = (self.queue(dir, Jobs::Descriptors), dir.to_owned());
+                drop(self.on_thread(Some(queue), move || reach_disk(&dir)).await);
                 steps.note();
             }
             std::future::pending().await

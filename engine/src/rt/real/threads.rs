@@ -79,13 +79,13 @@ impl Core {
     }
 
     /// Raises the limit on this core's io_uring threads above the operations in flight while a directory
-    /// `is_stalled`, and restores it afterwards. Each sync that hangs keeps one, and there may be only four.
-    pub(in crate::rt) fn fit_kernel_threads(self: &Rc<Self>, is_stalled: bool) {
+    /// `is_blocked`, and restores it afterwards. Each sync that hangs keeps one, and there may be only four.
+    pub(in crate::rt) fn fit_kernel_threads(self: &Rc<Self>, is_blocked: bool) {
         let Driver::IoUring = self.driver else { return };
         let (usual, added) = self.kernel_threads.get();
         // Twice as many, because more operations run into the stall until the next call.
         let wanted = u32::try_from(2 * self.in_flight().count()).unwrap_or(u32::MAX);
-        let wanted = if is_stalled { wanted.min(ADDED_THREADS_MAX).max(added) } else { 0 };
+        let wanted = if is_blocked { wanted.min(ADDED_THREADS_MAX).max(added) } else { 0 };
         if wanted == added {
             return;
         }
@@ -124,3 +124,29 @@ const ADDED_THREADS_MAX: u32 = 4096;
 /// The jobs of one kind that can be under way in one directory.
 const DIR_THREADS: usize = 16;
 const LONG_JOB: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+mod tests {
+    use config::IoMode;
+
+    use super::*;
+    use crate::rt::RtForm;
+    use crate::rt::real::{CoreSpec, Executors, check::kernel_at_least, op::Counted};
+
+    #[test]
+    fn a_core_has_more_kernel_threads_only_while_a_directory_is_blocked() {
+        let executors = Executors::start(IoMode::IoUring, &[CoreSpec::default()]).unwrap();
+        let cores = executors.run([async |rt: crate::rt::Rt| {
+            let RtForm::Real(core) = &rt.0 else { unreachable!() };
+            let Ok(usual) = limit_kernel_threads(0) else {
+                return assert!(!kernel_at_least(5, 15));
+            };
+            let _blocked: Vec<_> = (0..10).map(|_| Counted::new(core)).collect();
+            core.fit_kernel_threads(true);
+            assert_eq!(limit_kernel_threads(0).unwrap(), usual + 20);
+            core.fit_kernel_threads(false);
+            assert_eq!(limit_kernel_threads(0).unwrap(), usual);
+        }]);
+        cores.join().unwrap();
+    }
+}
