@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::io;
+use std::pin::pin;
 use std::rc::Rc;
 
 use super::checkpoint::{Entry, LastBatch};
@@ -58,9 +59,11 @@ impl Changes {
 
 impl Log {
     /// Captures the log's current state and waits until it is synced. Returns `None` if nothing
-    /// changed since the last capture, or if the log fails meanwhile.
+    /// changed since the last capture, or if the log fails or waits for a shortage meanwhile.
     pub(crate) async fn capture(self: &Rc<Self>) -> Option<Entry> {
-        let (appends, files) = self.lock_appends_and_side_files().await;
+        // New topics wait for a checkpoint, and later changes of the metadata wait for them.
+        let locks = pin!(self.lock_appends_and_side_files());
+        let (appends, files) = self.unless_stalled(locks).await.ok()?;
         if self.check_open().is_err() || !self.changes.any_uncaptured() {
             return None;
         }

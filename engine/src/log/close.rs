@@ -15,7 +15,7 @@ use super::recovery::{EPOCHS_FILE, read_epochs};
 use super::segment::Segment;
 use super::truncate::remove_if_there;
 use super::{FileKind, Log, text};
-use crate::error::LogError;
+use crate::error::{LogError, is_full};
 
 /// Which of a log's side files are up to date.
 #[derive(Default)]
@@ -123,7 +123,10 @@ impl Log {
     }
 
     fn cannot_trim(&self, error: &io::Error) -> LogError {
-        self.fail(&format!("cannot trim a segment: {error}"))
+        match is_full(error) {
+            true => self.site.full(),
+            false => self.fail(&format!("cannot trim a segment: {error}")),
+        }
     }
 
     /// The side files (indexes, checksums) to write for the active segment when the log closes. If the

@@ -19,7 +19,7 @@ impl Log {
     pub(crate) async fn restart_at(self: &Rc<Self>, offset: i64) -> Result<(), LogError> {
         self.tiering.lower_start_file(&self.site, offset).await?;
         self.stop_appends_at(offset).await?;
-        match self.begin_anew(offset, None).await {
+        match self.with_room(self.begin_anew(offset, None)).await {
             Ok(()) => Ok(()),
             Err(full @ LogError::DiskFull { .. }) => Err(full),
             Err(error) => {
@@ -86,7 +86,7 @@ impl Log {
         for segment in &old {
             self.site.cx.cold.forget(segment.uid);
             self.forget_oldest(segment);
-            self.with_room(&|| Box::pin(self.retire_segment(segment))).await?;
+            self.retire_segment(segment).await?;
         }
         let place = self.site.path();
         let listed = rt.list_dir(&place).await;

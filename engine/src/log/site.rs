@@ -1,7 +1,7 @@
 //! A log's location and shared resources: everything needed to create its files before the `Log`
 //! exists.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -40,6 +40,8 @@ pub(crate) struct Site {
     pub(crate) partition: i32,
     place: RefCell<Rc<CurrentPath>>,
     pub(crate) tail: Rc<Tail>,
+    /// The changes of the files that have had to wait for space.
+    pub(super) stalled_changes: Cell<u8>,
 }
 
 /// Identifies a log within a log directory.
@@ -59,7 +61,19 @@ impl Site {
         let (dir, place) = (RefCell::new(dir), RefCell::new(CurrentPath::new(path)));
         let tail = Tail::new(&cx.tails);
         let has_clients = topic != config::tier::METADATA_TOPIC;
-        Self { cx: Rc::clone(cx), has_clients, name, dir, topic, topic_id, partition, place, tail }
+        let (cx, stalled_changes) = (Rc::clone(cx), Cell::new(0));
+        Self {
+            cx,
+            has_clients,
+            name,
+            dir,
+            topic,
+            topic_id,
+            partition,
+            place,
+            tail,
+            stalled_changes,
+        }
     }
 
     /// The log directory.

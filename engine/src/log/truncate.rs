@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use futures_util::future::{FutureExt, LocalBoxFuture, TryFutureExt};
+use futures_util::future::LocalBoxFuture;
 
 use super::appender::Appender;
 use super::reader::{BatchPosition, Windows};
@@ -159,7 +159,7 @@ impl Log {
         end: i64,
         fate: Later,
     ) -> LocalBoxFuture<'a, Result<(), LogError>> {
-        Box::pin(async move {
+        let cut = async move {
             let rt = self.site.cx.rt.clone();
             let later: Vec<_> =
                 self.segments.starting_at(segment.base).into_iter().skip(1).collect();
@@ -171,11 +171,10 @@ impl Log {
                 self.forget(gone);
                 let keeps = fate == Later::SetAside && gone.size() > 0;
                 for path in gone.paths() {
-                    let remove = || match keeps && path == gone.path(FileKind::Log) {
-                        true => aside::rename_truncated(&self.site, gone).boxed_local(),
-                        false => remove_if_there(&rt, &path).boxed_local(),
-                    };
-                    self.with_room(&remove).await?;
+                    match keeps && path == gone.path(FileKind::Log) {
+                        true => aside::rename_truncated(&self.site, gone).await?,
+                        false => remove_if_there(&rt, &path).await?,
+                    }
                 }
             }
             let place = self.site.path();
@@ -186,7 +185,7 @@ impl Log {
             let file = segment.file(&self.site.cx).await?;
             let path = segment.path(FileKind::Log);
             let failed = |error| LogError::io("truncate", &path, &error);
-            self.with_room(&|| file.truncate(position).map_err(failed).boxed_local()).await?;
+            file.truncate(position).await.map_err(failed)?;
             file.sync().await.map_err(failed)?;
             self.forget(segment);
             segment.set_size(position);
@@ -211,10 +210,11 @@ impl Log {
             // with records appended after it, the next start would mistake it for a gap that the leader has too.
             // At the end of a closed segment it is detected again.
             if segment.health.has_holes() && end > segment.base {
-                self.with_room(&|| self.roll()).await?;
+                self.create_with_room(&|| self.roll()).await?;
             }
-            Ok(())
-        })
+            Ok::<_, LogError>(())
+        };
+        Box::pin(self.with_room(cut))
     }
 
     fn switch_to(&self, segment: &Rc<Segment>, appender: Rc<Appender>, end: i64) {

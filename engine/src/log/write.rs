@@ -216,7 +216,7 @@ impl Log {
                 Err(error) => {
                     // Remove the new segment again: an empty segment in the middle of the log would hide the
                     // records that are appended to the old one from now on.
-                    if let Err(left) = self.site.discard(base).await {
+                    if let Err(left) = self.with_room(self.site.discard(base)).await {
                         return Err(
                             self.fail(&format!("cannot remove a partly created segment: {left}"))
                         );

@@ -1,5 +1,6 @@
 //! Appends on the partition leader.
 
+use std::cell::Cell;
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
@@ -127,6 +128,32 @@ impl Partition {
         self.begin_pending_role();
         let appended = self.append_admitted(&records, options).await;
         self.end_append(appends, appended)
+    }
+
+    /// Like [`Partition::append_as_leader`], but does not wait out a shortage.
+    ///
+    /// # Errors
+    /// If the log's directory is stalled, an append that has begun may still take effect.
+    pub async fn append_unless_stalled(
+        self: &Rc<Self>,
+        records: Slice,
+        options: AppendOptions,
+    ) -> Result<Appended, AppendError> {
+        let has_begun = Rc::new(Cell::new(false));
+        let (me, begins) = (Rc::clone(self), Rc::clone(&has_begun));
+        let mut append = Box::pin(async move {
+            let appends = me.log.append_lock.lock().await;
+            begins.set(true);
+            me.begin_pending_role();
+            let appended = me.append_admitted(&records, options).await;
+            me.end_append(appends, appended)
+        });
+        let appended = self.log.unless_stalled(&mut append).await;
+        // It may be in the middle of a roll. It holds the lock, so a log has at most one such task.
+        if appended.is_err() && has_begun.get() {
+            self.cx.rt.spawn("stalled append", append).detach();
+        }
+        appended?
     }
 
     /// Like [`Partition::append_as_leader`], but appends only if the log ends at `end`. So the caller has

@@ -1,5 +1,6 @@
 //! ListOffsets: looks up offsets by position in the log or by timestamp.
 
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -89,7 +90,8 @@ impl Partition {
                     Ok(Some(FoundOffset { offset, timestamp_ms: -1, epoch }))
                 }
                 OffsetQuery::MaxTimestamp => {
-                    let found = self.log.newest_record(self.visible(up_to)).await?;
+                    let search = pin!(self.log.newest_record(self.visible(up_to)));
+                    let found = self.log.unless_stalled(search).await??;
                     Ok(found.map(|dated| self.place_of(dated.offset.0, dated.timestamp)))
                 }
                 OffsetQuery::LatestTiered => {
@@ -139,7 +141,8 @@ impl Partition {
                     Searched::Until(end) => searched = end,
                 }
             }
-            let found = self.log.record_at_time(at_ms, self.visible(up_to)).await;
+            let search = pin!(self.log.record_at_time(at_ms, self.visible(up_to)));
+            let found = self.log.unless_stalled(search).await?;
             // Otherwise local segments were dropped during their search.
             if self.local_start().0 <= searched.max(self.log.log_start()) {
                 return Ok(found?);

@@ -83,11 +83,11 @@ impl Partition {
     /// while the records are being downloaded. [`Partition::prepare_read`] tells the two apart.
     ///
     /// # Errors
-    /// As [`Partition::read`].
+    /// As [`Partition::read`], or if the read waits for a shortage to end.
     pub async fn read_ready(self: &Rc<Self>, spec: ReadSpec) -> Result<ReadResult, ReadError> {
         match self.read_now(spec) {
             Some(read) => read,
-            None => self.read_slowly(spec, None).await,
+            None => self.log.unless_stalled(self.read_slowly(spec, None)).await?,
         }
     }
 

@@ -181,13 +181,21 @@ impl File {
     /// Any file system error.
     pub fn truncate(&self, len: u64) -> LocalBoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
-            self.repeated(move || async move {
-                match &self.0 {
-                    FileForm::Real(file) => file.truncate(len).await,
-                    FileForm::Sim(file) => file.truncate(len).await,
+            let mut wait = None;
+            loop {
+                let attempt = pin!(async {
+                    match &self.0 {
+                        FileForm::Real(file) => file.truncate(len).await,
+                        FileForm::Sim(file) => file.truncate(len).await,
+                    }
+                });
+                match self.watched(attempt).await {
+                    Err(error)
+                        if self.rt().repeats_change(&error)
+                            && wait.get_or_insert_with(|| self.wait()).pause(&error).await => {}
+                    done => return done,
                 }
-            })
-            .await
+            }
         })
     }
 
@@ -278,11 +286,14 @@ impl File {
 
     #[cold]
     fn wait(&self) -> Box<Wait> {
-        let form = match &self.0 {
+        Box::new(Wait::new(self.rt(), self.1.clone()))
+    }
+
+    fn rt(&self) -> Rt {
+        Rt(match &self.0 {
             FileForm::Real(file) => RtForm::Real(Rc::clone(&file.core)),
             FileForm::Sim(file) => RtForm::Sim(Rc::clone(&file.core)),
-        };
-        Box::new(Wait::new(Rt(form), self.1.clone()))
+        })
     }
 
     fn watched<'a, T>(

@@ -29,6 +29,7 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use slab::Slab;
 
+use super::shortage::Shortages;
 use super::{Rt, RtForm};
 
 /// The directories that a node watches for hangs. All its cores share one.
@@ -64,8 +65,7 @@ pub(super) struct Dir {
 pub(super) struct Watch {
     shared: RefCell<Option<DirWatch>>,
     dirs: RefCell<Vec<Rc<Operations>>>,
-    /// Set by [`Rt::end_waits`].
-    pub(super) has_ended_waits: Cell<bool>,
+    pub(super) shortages: Shortages,
 }
 
 /// The operations that one core waits for in one directory.
@@ -124,7 +124,7 @@ impl Rt {
     pub fn watch_dirs(&self, watch: DirWatch) {
         let dirs: Vec<_> = watch.dirs.iter().map(Operations::new).collect();
         self.watch().dirs.replace(dirs.clone());
-        self.watch().has_ended_waits.set(false);
+        self.watch().shortages.reset();
         self.watch().shared.replace(Some(watch.clone()));
         self.spawn("hung directories", count_ticks(self.clone(), watch, dirs)).detach();
     }
@@ -170,17 +170,20 @@ async fn count_ticks(rt: Rt, watch: DirWatch, dirs: Vec<Rc<Operations>>) {
     let ticks_max = u32::try_from(watch.timeout.as_nanos() / tick.as_nanos()).unwrap_or(u32::MAX);
     loop {
         rt.sleep(tick).await;
-        let mut is_stalled = false;
+        let mut is_blocked = false;
         for operations in &dirs {
             let (ticks, dir) = (operations.tick(), &operations.dir);
             if ticks >= ticks_max && !dir.is_hung.swap(true, Ordering::Relaxed) {
                 // The channel has room for every directory.
                 drop(watch.hangs.0.try_send(dir.hang.clone()));
             }
-            is_stalled |= ticks > 1 || dir.is_hung();
+            is_blocked |= ticks > 1 || dir.is_hung();
         }
         if let RtForm::Real(core) = &rt.0 {
-            core.fit_kernel_threads(is_stalled);
+            core.fit_kernel_threads(is_blocked);
+        }
+        if rt.stalled_dirs() > 0 {
+            rt.watch().shortages.note_stalled_tick();
         }
     }
 }
@@ -189,6 +192,10 @@ impl Dir {
     #[inline]
     pub(super) fn is_hung(&self) -> bool {
         self.is_hung.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_stalled(&self) -> bool {
+        self.stalled.load(Ordering::Relaxed) > 0
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -207,6 +214,10 @@ impl Dir {
 }
 
 impl Watch {
+    pub(super) fn stalled_dirs(&self) -> usize {
+        self.dirs.borrow().iter().filter(|it| it.dir.is_stalled()).count()
+    }
+
     /// The innermost watched directory that holds `path`.
     pub(super) fn of(&self, path: &Path) -> Option<Rc<Operations>> {
         let dirs = self.dirs.borrow();

@@ -371,7 +371,7 @@ impl Rt {
         from: &'a Path,
         to: &'a Path,
     ) -> LocalBoxFuture<'a, io::Result<()>> {
-        self.repeated(from, move || async move {
+        self.repeated_change(from, move || async move {
             match &self.0 {
                 RtForm::Real(core) => core.rename(from, to).await,
                 RtForm::Sim(core) => core.rename(from, to).await,
@@ -384,7 +384,7 @@ impl Rt {
     /// # Errors
     /// Any file system error.
     pub fn remove_file<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
-        self.repeated(path, move || async move {
+        self.repeated_change(path, move || async move {
             match &self.0 {
                 RtForm::Real(core) => core.remove_file(path).await,
                 RtForm::Sim(core) => core.remove_file(path).await,

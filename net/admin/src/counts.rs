@@ -17,6 +17,8 @@ pub struct CoreReport {
     /// The log directories that the node started without. They fail no check, or a restart could not make the
     /// node ready again.
     pub dirs_left_out: usize,
+    /// The directories in which file operations wait for a shortage to end.
+    pub dirs_stalled: usize,
     /// Replicas whose logs could not be opened, or have stopped after a failure.
     pub unserved: Vec<PartitionKey>,
     /// Whether the node has an object store.

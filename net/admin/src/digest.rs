@@ -255,6 +255,8 @@ fn partitions<'a>(
     let failed: BTreeSet<_> = failed.map(|(path, _)| path).collect();
     let left_out = report.cores.iter().flatten().map(|shot| shot.dirs_left_out).max();
     metrics.log_dirs_offline.set(level((failed.len() + left_out.unwrap_or(0)) as u64));
+    let stalled = report.cores.iter().flatten().map(|shot| shot.dirs_stalled).max();
+    metrics.log_dirs_stalled.set(level(stalled.unwrap_or(0) as u64));
     metrics
 }
 

@@ -125,6 +125,7 @@ engine::metrics! {
         under_replicated: Gauge "Partitions led here with replicas that are not in sync, not counting those that a reassignment adds",
         under_min_isr: Gauge "Partitions led here with fewer replicas in sync than min.insync.replicas",
         log_dirs_offline: Gauge "Log directories that are offline",
+        log_dirs_stalled: Gauge "Log directories in which a file operation has waited for more than a second for space, a file descriptor or memory",
     }
 }
 

@@ -40,7 +40,6 @@ use std::time::Duration;
 use wire::plant::Plant;
 
 pub(super) use self::device::Write;
-use self::stall::Stall;
 pub(super) use self::state::Growth;
 use self::state::{Growing, State, WriteInFlight};
 pub(super) use self::write_cache::CommitTimes;
@@ -98,7 +97,8 @@ pub(crate) struct Appender {
     pub(super) segment: Rc<Segment>,
     /// Signalled to wake the flush task when it has something to write or sync.
     pub(super) work: Signal,
-    stall: Stall,
+    /// The writes that wait for space.
+    stall: stall::Stall,
 }
 
 /// The parameters for creating an appender.
@@ -146,7 +146,7 @@ impl Appender {
             moved: Waiters::default(),
             on_progress: Box::new(on_progress),
             slot: spec.slot,
-            stall: Stall::default(),
+            stall: stall::Stall::default(),
         })
     }
 
@@ -219,6 +219,9 @@ impl Appender {
         if let Some(error) = state.space.growing.take_error() {
             state.space.grow_to = 0;
             return Err(*error);
+        }
+        if self.is_stalled() {
+            return Err(self.disk_full());
         }
         let need = state.need(bytes);
         if need > state.positions.allocated() {

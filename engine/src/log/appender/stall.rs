@@ -3,26 +3,26 @@
 //! An append gets its space before it is accepted. But a file system that copies on write, such as btrfs, needs
 //! more to write the block, and any file system may need some to rename a file. Such a step waits for space.
 //! Tasks that could free some must not wait for it in turn, so they get `DiskFull` meanwhile.
+//! Requests give up after a second or two, whatever the shortage is.
 
 use std::cell::Cell;
+use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use futures_util::future::{LocalBoxFuture, select};
+use futures_util::future::{Either, LocalBoxFuture, select};
 
 use super::{Appender, REJECT_AFTER_FAILURE};
 use crate::error::{LogError, is_full};
 use crate::log::{FileKind, Log};
 use crate::rt::{DmaBuf, File, Wait};
 
-/// The steps of one appender's log that wait for space.
+/// What waits for space in one appender.
 #[derive(Default)]
 pub(super) struct Stall {
     writes: Cell<u8>,
-    /// Changes of the files, which hold the log's locks.
-    changes: Cell<u8>,
     /// Whether the log is about to be deleted, for which a waiting append must release its lock.
     is_abandoned: Cell<bool>,
 }
@@ -74,7 +74,7 @@ impl Appender {
             let room = pin!(async {
                 let in_file = || self.room_for(bytes).map(|has| has.then_some(())).transpose();
                 self.moved.until(0, in_file).await?;
-                self.cx.dirty.room().await;
+                self.await_memory().await?;
                 // The appender may have failed while this call waited for memory.
                 self.failure().map_or(Ok(()), Err)
             });
@@ -88,26 +88,53 @@ impl Appender {
         self.stall.writes.get() > 0
     }
 
+    /// Waits until the core has memory for more unwritten bytes. Writes that wait for space may have it all.
+    ///
+    /// # Errors
+    /// `DiskFull` during a stall, because a deletion may need the caller's lock.
+    async fn await_memory(&self) -> Result<(), LogError> {
+        match select(pin!(self.cx.dirty.room()), pin!(self.cx.rt.next_stall())).await {
+            Either::Right(_) if self.slot.is_some() => Err(self.disk_full()),
+            // The metadata log, which alone has no slot, goes on: it has to record the deletion.
+            _ => Ok(()),
+        }
+    }
+
     pub(super) fn disk_full(&self) -> LogError {
         LogError::DiskFull { log: Arc::clone(&self.log) }
     }
 }
 
 impl Log {
-    /// Repeats a step in the middle of a change of the files, as long as it finds the disk full and the log is
+    /// Runs a change of the files that cannot go back. While the log is open, its renames, removals and
+    /// truncations wait for space.
+    pub(in crate::log) async fn with_room<T>(&self, change: impl Future<Output = T>) -> T {
+        let (mut change, mut counted) = (pin!(change), None);
+        poll_fn(|cx| {
+            if self.check_open().is_err() {
+                return change.as_mut().poll(cx);
+            }
+            let (polled, lacks_room) = self.site.cx.rt.poll_with_room(|| change.as_mut().poll(cx));
+            if lacks_room {
+                counted.get_or_insert_with(|| Counted::new(&self.site.stalled_changes));
+            }
+            polled
+        })
+        .await
+    }
+
+    /// Repeats a step of such a change that needs a new file, as long as it finds the disk full and the log is
     /// open. The step must not sync what it cannot write again.
-    pub(in crate::log) fn with_room<'a, 'b>(
+    pub(in crate::log) fn create_with_room<'a, 'b>(
         &'a self,
         step: &'a dyn Fn() -> LocalBoxFuture<'b, Result<(), LogError>>,
     ) -> LocalBoxFuture<'a, Result<(), LogError>> {
         Box::pin(async move {
-            let (appender, mut wait) =
-                (self.appender(), self.site.cx.rt.wait_in(&self.site.path()));
-            let mut counted = None;
+            let (mut wait, mut counted) = (self.site.cx.rt.wait_in(&self.site.path()), None);
             loop {
                 match step().await {
                     Err(error) if error.lacks_room() && self.check_open().is_ok() => {
-                        counted.get_or_insert_with(|| Counted::new(&appender.stall.changes));
+                        counted.get_or_insert_with(|| Counted::new(&self.site.stalled_changes));
                         if !wait.pause(&io::Error::other(error.clone())).await {
                             return Err(error);
                         }
@@ -128,7 +155,7 @@ impl Log {
     ) -> LocalBoxFuture<'_, Result<(), LogError>> {
         Box::pin(async move {
             let (appender, rt) = (self.appender(), &self.site.cx.rt);
-            let _counted = Counted::new(&appender.stall.changes);
+            let _counted = Counted::new(&self.site.stalled_changes);
             let gives_up = pin!(async {
                 while self.check_open().is_ok() || !rt.is_stalled(self.site.dir().path()) {
                     rt.sleep(Wait::PAUSE_MAX).await;
@@ -141,7 +168,36 @@ impl Log {
 
     /// Whether a change of the files waits for space, and keeps the log's locks meanwhile.
     pub(crate) fn is_locked_by_stall(&self) -> bool {
-        self.appender().stall.changes.get() > 0
+        self.site.stalled_changes.get() > 0
+    }
+
+    /// Runs the work of a request.
+    ///
+    /// # Errors
+    /// If it has waited for a tick while the log's directory is stalled.
+    pub(crate) async fn unless_stalled<T>(
+        &self,
+        work: impl Future<Output = T> + Unpin,
+    ) -> Result<T, LogError> {
+        let stalled = async {
+            loop {
+                self.site.cx.rt.next_stall().await;
+                let path = self.site.path();
+                if self.site.cx.rt.is_stalled(&path) {
+                    let kind = io::ErrorKind::TimedOut;
+                    return LogError::Io {
+                        action: "wait for",
+                        path,
+                        kind,
+                        message: STALLED.into(),
+                    };
+                }
+            }
+        };
+        match select(work, pin!(stalled)).await {
+            Either::Left((done, _)) => Ok(done),
+            Either::Right((error, _)) => Err(error),
+        }
     }
 }
 
@@ -157,3 +213,6 @@ impl Drop for Counted<'_> {
         self.0.set(self.0.get() - 1);
     }
 }
+
+const STALLED: &str =
+    "its log directory lacks space, file descriptors or memory; the broker's log says which";

@@ -10,13 +10,10 @@
 //! segment that begins within its offsets. These are Kafka's steps and names, so either broker can
 //! finish what the other began.
 
-use std::cell::Cell;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
-
-use futures_util::TryFutureExt;
 
 use super::super::names::{self, Stage};
 use super::super::segment::Segment;
@@ -53,7 +50,7 @@ impl Log {
         // Wait for tasks that began writing these segments' side files (indexes, checksums) before the
         // segments were pinned.
         drop(self.side_files_lock.lock().await);
-        match self.swap_files(fresh, old).await {
+        match self.with_room(self.swap_files(fresh, old)).await {
             Ok(deleted) => {
                 let delay = u64::try_from(self.config().file_delete_delay_ms).unwrap_or(0);
                 self.site.dir().delete_later(deleted, Duration::from_millis(delay));
@@ -79,7 +76,7 @@ impl Log {
         let (rt, dir) = (&self.site.cx.rt, self.site.path());
         for kind in SWAPPED {
             let from = kind.path_at(&dir, fresh.base, Stage::Cleaned);
-            self.rename_with_room(&from, &kind.path_at(&dir, fresh.base, Stage::Swap)).await?;
+            rename_if_there(rt, &from, &kind.path_at(&dir, fresh.base, Stage::Swap)).await?;
         }
         sync(rt, &dir).await?;
         let mut deleted = Vec::new();
@@ -92,7 +89,7 @@ impl Log {
                 }
                 let from = kind.path(&dir, segment.base);
                 let to = names::deleted(&from);
-                if self.rename_with_room(&from, &to).await? {
+                if rename_if_there(rt, &from, &to).await? {
                     deleted.push(to);
                 }
             }
@@ -100,21 +97,13 @@ impl Log {
         sync(rt, &dir).await?;
         for kind in SWAPPED {
             let from = kind.path_at(&dir, fresh.base, Stage::Swap);
-            self.rename_with_room(&from, &kind.path(&dir, fresh.base)).await?;
+            rename_if_there(rt, &from, &kind.path(&dir, fresh.base)).await?;
             if kind == FileKind::Log {
                 sync(rt, &dir).await?;
             }
         }
         sync(rt, &dir).await?;
         Ok(deleted)
-    }
-
-    /// Renames a file, for which its directory may have to grow. Returns whether the file was there.
-    async fn rename_with_room(&self, from: &Path, to: &Path) -> Result<bool, LogError> {
-        let was_there = Cell::new(false);
-        let rename = || rename_if_there(&self.site.cx.rt, from, to).map_ok(|it| was_there.set(it));
-        self.with_room(&|| Box::pin(rename())).await?;
-        Ok(was_there.get())
     }
 
     /// Removes the files of an abandoned compacted segment.

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cold::BTreeMap;
+use futures_util::{FutureExt, TryFutureExt};
 use wire::primitives::Uuid;
 
 use super::super::appender::AppenderSpec;
@@ -18,7 +19,7 @@ use super::super::{FileKind, Log, text};
 use super::copy::Copies;
 use super::{Note, Relocation, SWITCH_BYTES};
 use crate::buf::BLOCK;
-use crate::error::LogError;
+use crate::error::{LogError, is_full};
 use crate::rt::{OpenMode, Rt};
 
 /// The switch of a log to its copy.
@@ -127,12 +128,16 @@ impl Switch<'_> {
                 }
                 Err(error) => LogError::io("sync", target.path(), &error),
             },
+            // Nothing has happened, so there is nothing to undo.
+            Err(error) if is_full(&error) => return Err(LogError::io("rename", &from, &error)),
             Err(error) => LogError::io("rename", &from, &error),
         };
         // The rename may or may not be durable. This marker makes the next start discard the copy;
         // without it, records appended from now on could be lost.
         let stayed = self.log.site.path().join(Note::stayed(self.to.id));
-        if let Err(second) = rt.replace_file(&stayed, b"").await {
+        let failed = |error| LogError::io("write", &stayed, &error);
+        let mark = || rt.replace_file(&stayed, b"").map_err(failed).boxed_local();
+        if let Err(second) = self.log.create_with_room(&mark).await {
             return Err(self.log.fail(&format!("failed both to complete and to undo the move to another log directory: {error}; {second}")));
         }
         if is_renamed {

@@ -128,19 +128,19 @@ impl Log {
         let note = Note { local_start: start.end, join: Some(start.clone()) };
         let (begun, is_unchanged) = match note.write(rt, &dir).await {
             Ok(()) => {
-                let begun = self.begin_anew(start.end, Some(start)).await;
+                let begun = self.with_room(self.begin_anew(start.end, Some(start))).await;
                 let is_full = matches!(begun, Err(LogError::DiskFull { .. }));
                 (begun, is_full)
             }
             Err(error) => (Err(error.clone()), error.lacks_room()),
         };
         if is_unchanged {
-            self.cancel_join().await.map_err(failed)?;
+            self.with_room(self.cancel_join()).await.map_err(failed)?;
             return begun;
         }
         begun.map_err(failed)?;
         let _files = self.side_files_lock.lock().await;
-        start.install_files(rt, &dir).await.map_err(failed)?;
+        self.with_room(start.install_files(rt, &dir)).await.map_err(failed)?;
         self.tiering.noted_local_start.set(Some(start.end));
         Ok(())
     }

@@ -16,6 +16,7 @@ use wire::primitives::Uuid;
 
 use super::kit::*;
 use super::restart::{live_a_while, on};
+use super::shortage::full_from;
 use crate::cx::{EngineCx, EngineLimits};
 use crate::error::LogError;
 use crate::ids::{CoreId, Offset, PartitionId};
@@ -23,7 +24,7 @@ use crate::log::Throttle;
 use crate::log::dir::{DirContents, DirState, LogDir, MetaProperties};
 use crate::partition::*;
 use crate::rt::Rt;
-use crate::rt::sim::{Crash, DiskOp, DiskOptions, NodeId, SimOptions, World};
+use crate::rt::sim::{CallFate, CallKind, Crash, DiskOp, DiskOptions, NodeId, SimOptions, World};
 use crate::testing::{Choices, for_seeds, is_slow_run};
 
 const ROOTS: [&str; 2] = ["/a", "/b"];
@@ -433,6 +434,26 @@ fn a_log_stays_where_it_is_if_the_other_disk_is_full() {
 }
 
 #[test]
+fn a_failed_move_is_undone_when_the_first_disk_has_room() {
+    stays(|world, node| {
+        let faults = [
+            (CallKind::Rename, "-future", libc::EIO),
+            (CallKind::WriteFile, ".odradek.tmp", libc::ENOSPC),
+        ];
+        let next = Cell::new(0);
+        world.intercept(node, move |call| match faults.get(next.get()) {
+            Some((kind, name, errno))
+                if call.kind == *kind && call.path.to_string_lossy().ends_with(name) =>
+            {
+                next.set(next.get() + 1);
+                CallFate::Fails(*errno)
+            }
+            _ => CallFate::Runs,
+        });
+    });
+}
+
+#[test]
 fn a_log_stays_where_it_is_if_the_other_disk_dies() {
     stays(|world, node| world.kill_disk(node, Path::new("/b")));
 }
@@ -490,6 +511,26 @@ fn a_failure_at_any_moment_leaves_one_log() {
         let moved = (0..120).filter(|step| fails_at(step % 4, op, step * 40)).count();
         assert!((1..119).contains(&moved), "{moved} of 120 moves with {op:?} show little");
     }
+}
+
+#[test]
+fn no_call_of_a_move_fails_the_log_for_lack_of_space() {
+    let is_hit = |first: &usize| {
+        let ((world, node), first) = (world(2), *first);
+        let (world, model) = (Rc::new(world), Shared::default());
+        let disk = Rc::clone(&world);
+        on(&world, node, async move |rt| {
+            let two = Two::start(&rt, false).await;
+            let partition = some(&two, &model, TopicConfig::default()).await;
+            let it = partition.begin_move(two.other(&partition)).await.expect("begins");
+            let (it, throttle) = (it.expect("a way"), Throttle::new(&rt, 1e12));
+            let ended = full_from((&disk, node), first, it.run(&throttle)).await;
+            assert_eq!(partition.failure(), None, "call {first}");
+            check(&partition, &model).await;
+            ended.is_some()
+        })
+    };
+    assert!((0..).take_while(is_hit).count() > 10);
 }
 
 #[test]

@@ -1,10 +1,12 @@
 //! Tests that a lack of descriptors, memory or space fails no log, and that the work goes on afterwards.
 
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
 use config::{CleanupPolicy, TopicConfig};
+use futures_util::future::{join, join_all};
 
 use super::journal::{FILE, crash, lead_journaled};
 use super::kit::*;
@@ -12,11 +14,12 @@ use super::restart::on;
 use crate::batch::{BatchBuilder, BatchOptions, NewRecord};
 use crate::buf::Slice;
 use crate::compress::Codecs;
-use crate::error::{AppendError, LogError};
-use crate::ids::Offset;
+use crate::cx::EngineLimits;
+use crate::error::{AppendError, LogError, ReadError};
+use crate::ids::{LeaderEpoch, Offset};
 use crate::log::{Cleaner, CleanerLimits, FileKind};
 use crate::partition::*;
-use crate::rt::sim::{Crash, DiskOp, NodeId, SimOptions, World};
+use crate::rt::sim::{CallFate, CallKind, Crash, DiskOp, NodeId, SimOptions, World};
 use crate::rt::{DirWatch, Rt};
 
 /// A node's disk.
@@ -49,6 +52,48 @@ impl Disk {
 
 const SECOND: Duration = Duration::from_secs(1);
 
+/// Runs `change` on a disk that has no space for three seconds, from the call number `first` on. Only calls that
+/// may need space count. Returns `None` if there are not so many.
+pub(super) async fn full_from<T>(
+    (world, node): (&Rc<World>, NodeId),
+    first: usize,
+    change: impl Future<Output = T>,
+) -> Option<T> {
+    use CallKind::{Allocate, Remove, Rename, Truncate, Write};
+    let (calls, until) = (Cell::new(0), Rc::new(Cell::new(None)));
+    let (clock, end) = (Rc::downgrade(world), Rc::clone(&until));
+    world.intercept(node, move |call| {
+        if !call.creates && !matches!(call.kind, Allocate | Remove | Rename | Truncate | Write) {
+            return CallFate::Runs;
+        }
+        let now = clock.upgrade().expect("it runs").now();
+        if calls.replace(calls.get() + 1) == first {
+            end.set(Some(now + 3 * SECOND));
+        }
+        match end.get().is_some_and(|end| now < end) {
+            true => CallFate::Fails(libc::ENOSPC),
+            false => CallFate::Runs,
+        }
+    });
+    let done = change.await;
+    world.intercept(node, |_| CallFate::Runs);
+    until.get().map(|_| done)
+}
+
+/// A leader with the records 0 to 6, in three segments.
+async fn three_segments(rt: &Rt) -> Rc<Partition> {
+    let partition = Kit::start(rt).await.lead(short_segments(), 0).await;
+    for tag in 0..7 {
+        produce(&partition, batch(tag, 1, 5_000)).await;
+    }
+    rt.sleep(2 * SECOND).await;
+    partition
+}
+
+fn is_timeout(error: &LogError) -> bool {
+    matches!(error, LogError::Io { kind: std::io::ErrorKind::TimedOut, .. })
+}
+
 fn segment() -> PathBuf {
     partition_dir().join(FileKind::Log.name(0))
 }
@@ -69,7 +114,11 @@ async fn truncate(partition: &Rc<Partition>, end: i64) {
 }
 
 async fn is_rejected(partition: &Rc<Partition>, size: usize) -> bool {
-    let appended = partition.append_as_leader(batch(9, 1, size), AppendOptions::default()).await;
+    is_rejected_as(partition, 9, size).await
+}
+
+async fn is_rejected_as(partition: &Rc<Partition>, tag: u64, size: usize) -> bool {
+    let appended = partition.append_as_leader(batch(tag, 1, size), AppendOptions::default()).await;
     matches!(appended, Err(AppendError::Log(LogError::DiskFull { .. })))
 }
 
@@ -217,8 +266,115 @@ fn a_swap_of_compacted_segments_waits_for_space() {
             assert!(partition.log.is_locked_by_stall());
         };
         let clean = partition.clean(&cleaner, dirty, rt.wall_ms());
-        futures_util::future::join(clean, housekeep).await.0.expect("it waits");
+        join(clean, housekeep).await.0.expect("it waits");
         let offsets: Vec<_> = read_all(&partition, 0).await.iter().map(|batch| batch.0).collect();
         assert_eq!(offsets, [2, 3]);
+    });
+}
+
+#[test]
+fn no_call_of_a_roll_a_truncation_or_a_restart_fails_a_log_for_lack_of_space() {
+    let changes: [(&str, &[u64]); 3] =
+        [("roll", &[0, 1, 2, 3, 4, 5, 6, 7]), ("truncation", &[0]), ("restart", &[])];
+    for (name, tags) in changes {
+        let change = async move |partition: &Rc<Partition>| match name {
+            "roll" => !is_rejected_as(partition, 7, 12_000).await,
+            "truncation" => partition.truncate_to(LeaderEpoch(1), Offset(1)).await.is_ok(),
+            _ => partition.restart_at(LeaderEpoch(1), Offset(20)).await.is_ok(),
+        };
+        let is_hit = |first: &usize| {
+            let (disk, first) = (Disk::new(), *first);
+            let world = Rc::clone(&disk.0);
+            let is_hit = on(&disk.0, disk.1, async move |rt| {
+                let partition = three_segments(&rt).await;
+                if name != "roll" {
+                    partition.become_follower(FollowerSpec { epoch: LeaderEpoch(1) });
+                }
+                let is_done = full_from((&world, disk.1), first, change(&partition)).await;
+                rt.sleep(SECOND).await;
+                assert_eq!(partition.failure(), None, "{name}, call {first}");
+                assert!(is_done != Some(false) || change(&partition).await, "{name}, call {first}");
+                rt.sleep(SECOND).await;
+                is_done.is_some()
+            });
+            crash(&disk.0, disk.1, Crash::PowerLoss);
+            disk.run(async move |rt, _| {
+                let partition = Kit::start(&rt).await.lead(short_segments(), 2).await;
+                let found = read_all(&partition, partition.offsets().log_start.0).await;
+                let found: Vec<_> = found.iter().map(|batch| batch.2).collect();
+                assert_eq!(found, tags, "{name}, call {first}");
+            });
+            is_hit
+        };
+        assert!((0..).take_while(is_hit).count() > 3, "{name}");
+    }
+}
+
+#[test]
+fn requests_give_up_behind_a_roll_that_waits_and_only_one_append_remains() {
+    Disk::new().run(async |rt, disk| {
+        let partition = three_segments(&rt).await;
+        partition.log.forget_cached_tail();
+        disk.0.intercept(disk.1, |call| match call.kind {
+            CallKind::Create => CallFate::Fails(libc::EMFILE),
+            CallKind::Read => CallFate::Fails(libc::ENOMEM),
+            _ => CallFate::Runs,
+        });
+        let append = |tag| partition.append_unless_stalled(batch(tag, 1, 12_000), <_>::default());
+        for appended in join_all((7..12).map(append)).await {
+            assert!(
+                matches!(&appended, Err(AppendError::Log(it)) if is_timeout(it)),
+                "{appended:?}"
+            );
+        }
+        let read = partition.read_ready(from(0, 100)).await;
+        assert!(matches!(&read, Err(ReadError::Log(it)) if is_timeout(it)), "{read:?}");
+        let found = partition.list_offset(OffsetQuery::AtTime(1_001), ReadBound::LogEnd).await;
+        assert!(matches!(&found, Err(ReadError::Log(it)) if is_timeout(it)), "{found:?}");
+        partition.log_dir().checkpoint().await.expect("written without that log");
+        assert_eq!(rt.stalled_dirs(), 1);
+
+        disk.0.intercept(disk.1, |_| CallFate::Runs);
+        produce(&partition, batch(12, 1, 100)).await;
+        assert_holds(&partition, &[0, 1, 2, 3, 4, 5, 6, 7, 12]).await;
+    });
+}
+
+#[test]
+fn an_append_behind_a_write_that_waits_is_rejected_and_frees_the_lock() {
+    // It waits for the backlog of its own log, or for the memory that another log has.
+    for (dirty_bytes, is_own) in [(1 << 30, true), (1 << 20, false)] {
+        Disk::new().run(async move |rt, disk| {
+            let limits = EngineLimits { dirty_bytes, ..EngineLimits::default() };
+            let kit = Kit::start_with(&rt, limits).await;
+            let config = TopicConfig { max_message_bytes: 16 << 20, ..TopicConfig::default() };
+            let (stalled, other) = (kit.lead(config, 0).await, kit.lead_number(1, 0).await);
+            disk.0.intercept(disk.1, |call| match call.kind {
+                CallKind::Write if call.path == segment() => CallFate::Fails(libc::ENOSPC),
+                _ => CallFate::Runs,
+            });
+            assert!(!is_rejected(&stalled, 9 << 20).await);
+            assert!(is_rejected(if is_own { &stalled } else { &other }, 100).await);
+            stalled.delete().await.expect("renamed");
+            rt.sleep(SECOND).await;
+            produce(&other, batch(0, 1, 100)).await;
+        });
+    }
+}
+
+#[test]
+fn a_shutdown_waits_out_only_one_stall() {
+    Disk::new().run(async |rt, disk| {
+        let calls = Rc::new(Cell::new(0));
+        let counted = Rc::clone(&calls);
+        disk.0.intercept(disk.1, move |_| {
+            counted.set(counted.get() + 1);
+            CallFate::Fails(libc::EMFILE)
+        });
+        rt.end_waits();
+        rt.list_dir(Path::new(ROOT)).await.expect_err("no descriptor");
+        assert!(calls.take() > 5);
+        rt.list_dir(Path::new(ROOT)).await.expect_err("no descriptor");
+        assert_eq!(calls.get(), 1);
     });
 }

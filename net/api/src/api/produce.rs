@@ -311,7 +311,7 @@ fn append_now(core: &ApiCore, part: &ProducePart, options: AppendOptions) -> Opt
 
 async fn append(core: &ApiCore, part: ProducePart, options: AppendOptions) -> Begun {
     let partition = writable(core, part.key)?;
-    let appended = partition.append_as_leader(part.records, options).await;
+    let appended = partition.append_unless_stalled(part.records, options).await;
     begun(core, partition, appended)
 }
 

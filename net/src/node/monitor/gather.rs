@@ -135,7 +135,8 @@ impl Serve<ApiCore, NodeCalls> for GatherCounts {
             let offline = core.dirs.iter().filter_map(|dir| Some((dir, dir.failure()?)));
             let failed_dirs =
                 offline.map(|(dir, why)| (dir.path().display().to_string(), why)).collect();
-            let dirs_left_out = core.node.other_dirs.offline.len();
+            let (dirs_left_out, dirs_stalled) =
+                (core.node.other_dirs.offline.len(), core.rt.stalled_dirs());
             let counts = match request.counts {
                 true => Some(Box::new(count(&core, request.lags_max).await)),
                 false => None,
@@ -146,7 +147,15 @@ impl Serve<ApiCore, NodeCalls> for GatherCounts {
             });
             let unserved = unserved.into_iter().map(|(key, ())| key).collect();
             let (has_store, tier_problem) = (core.engine.tier().is_some(), tier_problem(&core));
-            CoreReport { failed_dirs, dirs_left_out, unserved, has_store, tier_problem, counts }
+            CoreReport {
+                failed_dirs,
+                dirs_left_out,
+                dirs_stalled,
+                unserved,
+                has_store,
+                tier_problem,
+                counts,
+            }
         })
     }
 }

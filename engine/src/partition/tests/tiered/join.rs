@@ -5,6 +5,7 @@ use cold::BTreeSet;
 use super::*;
 use crate::error::FollowError;
 use crate::log::RemoteStart;
+use crate::partition::tests::shortage::full_from;
 
 /// The start behind a remote segment that ends at 8, in a log that starts at 1.
 fn remote_start() -> RemoteStart {
@@ -98,6 +99,27 @@ fn a_disk_that_fills_during_a_join_leaves_a_log_that_can_join_later() {
         }
     }
     assert_eq!(outcomes.len(), 2, "both outcomes occur");
+}
+
+#[test]
+fn no_call_of_a_join_fails_the_log_for_lack_of_space() {
+    let start = remote_start();
+    let is_hit = |first: &usize| {
+        let ((world, node), start, first) = (world(1), start.clone(), *first);
+        let world = Rc::new(world);
+        let disk = Rc::clone(&world);
+        let is_joined = on(&world, node, async move |rt| {
+            let partition = follower_with(&rt, 3).await;
+            let joining = partition.start_from_remote(LeaderEpoch(1), start);
+            let joined = full_from((&disk, node), first, joining).await;
+            assert_eq!(partition.failure(), None, "call {first}");
+            joined.map(|joined| joined.is_ok())
+        });
+        crash(&world, node, Crash::PowerLoss);
+        assert_eq!(has_joined(&world, node), is_joined != Some(false), "call {first}");
+        is_joined.is_some()
+    };
+    assert!((0..).take_while(is_hit).count() > 10);
 }
 
 #[test]
