@@ -40,6 +40,7 @@ use std::time::Duration;
 use wire::plant::Plant;
 
 pub(super) use self::device::Write;
+use self::stall::Stall;
 pub(super) use self::state::Growth;
 use self::state::{Growing, State, WriteInFlight};
 pub(super) use self::write_cache::CommitTimes;
@@ -97,8 +98,7 @@ pub(crate) struct Appender {
     pub(super) segment: Rc<Segment>,
     /// Signalled to wake the flush task when it has something to write or sync.
     pub(super) work: Signal,
-    /// The writes that wait for space.
-    stall: stall::Stall,
+    stall: Stall,
 }
 
 /// The parameters for creating an appender.
@@ -146,7 +146,7 @@ impl Appender {
             moved: Waiters::default(),
             on_progress: Box::new(on_progress),
             slot: spec.slot,
-            stall: stall::Stall::default(),
+            stall: Stall::default(),
         })
     }
 
