@@ -74,7 +74,7 @@ impl Recovery<'_> {
                 before.health.suspect();
             }
             // A mark would make a segment that Kafka has emptied count as lost.
-            if is_marked || !is_compacted && before.size() > 0 {
+            if is_marked || !is_compacted && (before.size() > 0 || self.spec.ours) {
                 self.skip_to(before, base);
             }
         }
