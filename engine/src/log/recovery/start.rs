@@ -73,7 +73,10 @@ impl Recovery<'_> {
             whole_below = base;
         };
         self.producers_from = self.producers.end().0;
-        if !(self.spec.had_clean_shutdown && base == last) {
+        // An index gives a position but no offset, so the batch there could have any. That will do for a log
+        // without a checkpoint, but not for one whose end contradicts its checkpoint.
+        let is_doubted = self.spec.ours && !self.spec.entries.is_empty();
+        if !self.spec.had_clean_shutdown || base != last || is_doubted {
             return Ok(Start { base, position: 0, offset: base });
         }
         let segment = &segments[&last];
