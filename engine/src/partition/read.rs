@@ -106,7 +106,10 @@ impl Partition {
             Err(error) => return Some(Err(error.into())),
         };
         let aborted = match spec.has_aborted(&read) {
-            true => self.log.aborted_now(spec.from.0, read.until)?,
+            true => {
+                self.log.check_replayed(&(spec.from.0..read.until)).ok()?;
+                self.log.aborted_now(spec.from.0, read.until)?
+            }
             false => Vec::new(),
         };
         self.log.note_read(&read, false);
@@ -153,7 +156,10 @@ impl Partition {
         let Some(range) = range else { return Ok(ReadResult::empty(offsets)) };
         let read = self.log.read(range).await;
         let aborted = match &read {
-            Ok(read) if spec.has_aborted(read) => self.log.aborted(spec.from.0, read.until).await,
+            Ok(read) if spec.has_aborted(read) => {
+                self.log.check_replayed(&(spec.from.0..read.until))?;
+                self.log.aborted(spec.from.0, read.until).await
+            }
             _ => Ok(Vec::new()),
         };
         // If the segment was deleted during the wait, the log may have gone on to later records, or have

@@ -173,6 +173,20 @@ impl Repair {
 }
 
 impl Log {
+    /// Fails if `offsets` has batches of a filled hole that the replay has not reached. The transactions that
+    /// began there are in no index yet, so aborted records would pass for committed.
+    pub(crate) fn check_replayed(&self, offsets: &Range<i64>) -> Result<(), LogError> {
+        if !self.repair.marks.is_skipped(offsets) {
+            return Ok(());
+        }
+        Err(LogError::Corrupt {
+            log: self.site.name.clone(),
+            segment: self.segments.at(offsets.start).map_or(offsets.start, |it| it.base),
+            position: 0,
+            reason: "the outcome of transactions is unknown until the repair ends".into(),
+        })
+    }
+
     /// Saves the marks if the producer state lacks a hole. A start that trusts that state must know it. The caller
     /// holds `side_files_lock`.
     pub(in crate::log) async fn save_skipped(&self) -> Result<(), LogError> {
