@@ -22,6 +22,9 @@ pub(super) fn large_structs(tree: &Tree) -> Vec<Finding> {
     for source in &tree.rust {
         let defines_table = TABLES.iter().any(|(_, path)| source.path == *path);
         for at in source.product_hits(&["struct"]) {
+            if at > 0 && source.tokens[at - 1].text == "$" {
+                continue;
+            }
             let Token { text: name, line } = &source.tokens[at + 1];
             let what = match count_fields(&source.tokens[at..]) {
                 Some(fields) if fields > FIELDS_MAX && !is_in_table(source, at) => {
@@ -109,5 +112,7 @@ mod tests {
         let text = "macro_rules! m { ($($f:ident)*) => { struct S { $($f: u8,)* } }; }";
         let count = |path: &str| large_structs(&Tree::of(&[(path, text)])).len();
         assert_eq!((count("engine/src/meter.rs"), count("engine/src/a.rs")), (0, 1));
+        let variable = "macro_rules! m { ($struct:ty) => { impl T for $struct { $($item)* } }; }";
+        assert_eq!(large_structs(&Tree::of(&[("engine/src/a.rs", variable)])).len(), 0);
     }
 }
