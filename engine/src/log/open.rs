@@ -187,14 +187,7 @@ impl Log {
         {
             tracing::warn!(log = &*log.site.name, %error, "failed to create an empty index file");
         }
-        for segment in reread {
-            segment.finish_time_index();
-            segment.close_sidecar();
-            log.save_segment(&segment).await;
-        }
-        let mut closed = log.segments.all();
-        closed.pop();
-        closed.iter().for_each(|segment| segment.unpin(cx));
+        log.finish_closed_segments(reread).await;
         if is_saved {
             log.side_files.set_saved(Some(log.extent()));
         }
@@ -203,6 +196,18 @@ impl Log {
         log.continue_repairs();
         sweep(cx, spec, log.log_start(), &listing).await;
         Ok((log, report))
+    }
+
+    /// Saves the side files of the segments that recovery has `reread`, and releases all closed segments.
+    async fn finish_closed_segments(self: &Rc<Self>, reread: Vec<Rc<Segment>>) {
+        for segment in reread {
+            segment.finish_time_index();
+            segment.close_sidecar();
+            self.save_segment(&segment).await;
+        }
+        let mut closed = self.segments.all();
+        closed.pop();
+        closed.iter().for_each(|segment| segment.unpin(&self.site.cx));
     }
 
     /// Brings a closed segment's indexes into memory, from their files or by reading the segment.
