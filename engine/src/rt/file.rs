@@ -10,9 +10,9 @@ use std::{
 
 use futures_util::future::LocalBoxFuture;
 
+use super::errno::is_short;
 use super::hangs::{Operations, Watched};
 use super::{DMA_ALIGN, DmaBuf, Rt, RtForm, Wait, real, sim};
-use crate::error::is_short;
 
 /// How [`super::Rt::open`] treats an existing or a missing file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -21,6 +21,7 @@ use wire::plant::Plant;
 use crate::ids::CoreId;
 
 mod dma;
+pub(crate) mod errno;
 mod file;
 mod hangs;
 mod hash;

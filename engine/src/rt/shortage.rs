@@ -21,8 +21,8 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 
 use super::Rt;
+use super::errno::{is_full, is_out_of_files, is_short, words};
 use super::hangs::Operations;
-use crate::error::{is_full, is_out_of_files, is_short, words};
 use crate::waiters::Waiters;
 
 /// What one core knows of shortages.

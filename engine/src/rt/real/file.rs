@@ -35,7 +35,7 @@ use super::{
     epoll::PooledFile,
     threads::{Jobs, Steps},
 };
-use crate::error::is_full;
+use crate::rt::errno::is_full;
 use crate::rt::{
     DMA_ALIGN, DirEntry, DmaBuf, OpenMode, Space, file::too_large, task::panic_message,
 };
