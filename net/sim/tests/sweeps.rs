@@ -14,17 +14,51 @@ fn a_sample_of_the_failed_calls_passes() {
     sample(SweepKind::Calls, 1);
 }
 
+#[test]
+fn the_damages_that_have_shown_faults_pass() {
+    for pattern in [
+        // An offset that no checksum covers.
+        "restart/1/*/main-0/*.log/flip-266",
+        "compaction/1/*/main-0/*0.log*/flip-7",
+        // An aborted transaction that no index lists.
+        "transactions/1/*/main-0/*0.log/flip-15",
+        "roll/1/*/main-0/*.txnindex/cut-0",
+        // An emptied segment before the last one.
+        "directories/1/*/main-0/*1.log/cut-0",
+        // Two copies of a partition, and one does not name its topic.
+        "directories/1/*/main-0/partition.metadata/cut-0",
+        // The error has to name the file.
+        "first-start/1/*/meta.properties/flip-47",
+    ] {
+        assert!(passed(&only(SweepKind::Damage, pattern)) > 0, "{pattern}");
+    }
+}
+
+#[test]
+fn a_move_that_cannot_remove_the_old_copy_is_finished_by_a_later_start() {
+    assert!(passed(&only(SweepKind::Calls, "directories/1/*-SyncDir/b*/io-error-file")) > 0);
+}
+
+fn only(kind: SweepKind, pattern: &str) -> Sweep {
+    Sweep { only: vec![pattern.to_owned()], ..Sweep::new(kind) }
+}
+
 /// Tries `count` cases for each history and number of replicas.
 fn sample(kind: SweepKind, count: usize) {
+    assert_eq!(passed(&Sweep { sample: Some(count), ..Sweep::new(kind) }), count * RUNS);
+}
+
+/// The number of cases, all of which have to pass.
+fn passed(sweep: &Sweep) -> usize {
     let results = Mutex::new(Vec::new());
-    Sweep { sample: Some(count), ..Sweep::new(kind) }.run(&|name, failure| {
+    sweep.run(&|name, failure| {
         let failure = failure.map(|what| format!("{name}: {what}"));
         results.lock().expect("no thread panics").push(failure);
     });
     let results = results.into_inner().expect("no thread panics");
     let failed: Vec<_> = results.iter().flatten().collect();
     assert!(failed.is_empty(), "see `odradek sim --sweep KIND --case NAME --trace`: {failed:#?}");
-    assert_eq!(results.len(), count * RUNS);
+    results.len()
 }
 
 /// The histories, counted once for each number of replicas.
