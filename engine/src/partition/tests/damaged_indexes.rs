@@ -8,7 +8,6 @@ use super::kit::*;
 use super::repair::{Copies, file, repair, unthrottled};
 use super::restart::on;
 use crate::batch::Batches;
-use crate::partition::*;
 use crate::rt::Rt;
 use crate::rt::sim::{Crash, DiskOp};
 
