@@ -234,7 +234,7 @@ impl Partition {
         log.producers_mut(|producers| producers.on_high_watermark(Offset(high_watermark)));
         let partition = Rc::new(Self::without_role(cx, &log, recovery, spec));
         partition.listen();
-        if note.is_some() {
+        if note.is_some_and(|note| !partition.log_dir().contents().may_have_old_copy(&note)) {
             moving::keep(&partition).await;
         }
         Ok((partition, is_new))

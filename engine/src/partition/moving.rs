@@ -122,7 +122,9 @@ impl Move {
             partition.log.moving.end(&to);
             match ended {
                 Ok(Ended::Moved) => {
-                    keep(&partition).await;
+                    if !to.has_left_old_copy() {
+                        keep(&partition).await;
+                    }
                     Ok(MoveOutcome::Moved { from })
                 }
                 Ok(Ended::Cancelled) => {

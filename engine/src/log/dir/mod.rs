@@ -111,6 +111,8 @@ pub struct DirContents {
     /// For logs with an entry in another core's checkpoint: the core that has written a newer one.
     new_owners: Mutex<BTreeMap<(Uuid, i32), u16>>,
     pub(crate) journal: Arc<journal::Shared>,
+    /// The ids of the node's log directories that are known to hold no old copy of a moved partition.
+    without_old_copies: Vec<Uuid>,
 }
 
 /// Offsets of one log, for the files that Kafka reads.
@@ -323,6 +325,7 @@ impl DirContents {
                 checkpoints,
                 gone: Mutex::default(),
                 new_owners: Mutex::default(),
+                without_old_copies: Vec::new(),
                 journal: Arc::default(),
                 recovery_points: offsets(OffsetFile::RecoveryPoint).await?,
                 high_watermarks: offsets(OffsetFile::HighWatermark).await?,

@@ -22,14 +22,10 @@ impl DirContents {
     /// Completes moves between `dirs` that a crash interrupted at their last step. If a partition
     /// exists in two directories, and one copy has a note that it came from the other, one of them
     /// is removed. Call it after the journals are replayed.
-    ///
-    /// # Errors
-    /// Fails if an outdated copy cannot be renamed.
-    pub fn finish_moves<'a>(
-        rt: &'a Rt,
-        dirs: &'a mut [Self],
-    ) -> LocalBoxFuture<'a, Result<(), DirError>> {
+    pub fn finish_moves<'a>(rt: &'a Rt, dirs: &'a mut [Self]) -> LocalBoxFuture<'a, ()> {
         Box::pin(async move {
+            let id_of = |dir: &Self| dir.meta.directory_id.unwrap_or(Uuid::ZERO);
+            let mut without_old_copies: Vec<Uuid> = dirs.iter().map(id_of).collect();
             let mut holders: BTreeMap<TopicPartition, Vec<usize>> = BTreeMap::new();
             for (index, dir) in dirs.iter().enumerate() {
                 for name in &dir.partitions {
@@ -38,19 +34,37 @@ impl DirContents {
             }
             for (name, holders) in holders.into_iter().filter(|(_, holders)| holders.len() > 1) {
                 // Without proof both copies stay, and the partition is offline until an operator chooses.
-                let superseded = superseded(rt, dirs, &name, &holders).await.unwrap_or_else(|error| {
-                    tracing::error!("cannot tell which copy of {}-{} is the newer one: {error}", name.0, name.1);
-                    BTreeSet::new()
-                });
+                let superseded =
+                    superseded(rt, dirs, &name, &holders).await.unwrap_or_else(|error| {
+                        tracing::error!(
+                            "cannot tell which copy of {}-{} is the newer one: {error}",
+                            name.0,
+                            name.1
+                        );
+                        BTreeSet::new()
+                    });
                 if superseded.len() == holders.len() {
                     continue;
                 }
                 for index in superseded {
-                    dirs[index].mark_deleted(rt, &name).await?;
+                    let dir = &mut dirs[index];
+                    dir.partitions.retain(|other| *other != name);
+                    if let Err(error) = dir.mark_deleted(rt, &name).await {
+                        tracing::error!(
+                            "failed to remove the old directory of a moved partition, will retry at the next start: {error}"
+                        );
+                        without_old_copies.retain(|id| *id != id_of(dir));
+                    }
                 }
             }
-            Ok(())
+            dirs.iter_mut().for_each(|dir| dir.without_old_copies.clone_from(&without_old_copies));
         })
+    }
+
+    /// Whether the log directory that a partition was moved from may still have its old copy, because it is
+    /// offline or has failed to remove it. Only the note can then tell a later start which copy is the newer one.
+    pub(crate) fn may_have_old_copy(&self, note: &Note) -> bool {
+        !self.without_old_copies.contains(&Uuid(note.from))
     }
 
     /// Renames a partition's directory to mark it for removal.
@@ -64,7 +78,6 @@ impl DirContents {
         .await;
         gone.map_err(|error| DirError::io("rename", &from, &error))?;
         tracing::info!(path = %from.display(), "removing the old copy of a partition that was moved to another log directory");
-        self.partitions.retain(|other| other != name);
         self.deleted.push(to);
         Ok(())
     }

@@ -51,6 +51,7 @@ pub(crate) struct Relocation {
     /// Identifies the move in file names and notes.
     id: Uuid,
     cancelled: Cell<bool>,
+    has_left_old_copy: Cell<bool>,
     /// Everything below this offset is in the copy.
     end: Cell<i64>,
     bytes: Cell<u64>,
@@ -131,9 +132,15 @@ impl Relocation {
             future: path,
             id,
             cancelled: Cell::new(false),
+            has_left_old_copy: Cell::new(false),
             end: Cell::new(log.local_start()),
             bytes: Cell::new(0),
         }))
+    }
+
+    /// Whether the move has failed to remove the old directory, so that the next start needs `moved.odradek`.
+    pub(crate) fn has_left_old_copy(&self) -> bool {
+        self.has_left_old_copy.get()
     }
 
     /// The target log directory.

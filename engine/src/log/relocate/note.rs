@@ -2,7 +2,7 @@
 //! the move.
 //!
 //! The file stays in the log's directory until a checkpoint of the new log directory has the same
-//! facts. It lets startup distinguish the moved log from its original, and avoids rescanning it.
+//! facts, and the original is gone. It lets startup distinguish the moved log from its original, and avoids rescanning it.
 
 use std::io;
 use std::path::Path;

@@ -206,6 +206,7 @@ impl Switch<'_> {
             rt.sync_dir(dir.path()).await
         }
         .await;
+        self.to.has_left_old_copy.set(retired.is_err());
         match retired {
             Ok(()) => {
                 let delay = u64::try_from(self.log.config().file_delete_delay_ms).unwrap_or(0);

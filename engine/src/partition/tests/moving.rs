@@ -50,7 +50,7 @@ impl Two {
             dir.begin(rt).await.expect("begun");
             contents.push(dir);
         }
-        DirContents::finish_moves(rt, &mut contents).await.expect("finished");
+        DirContents::finish_moves(rt, &mut contents).await;
         let dirs = contents.into_iter().map(|dir| LogDir::attach(rt, &Arc::new(dir)));
         let dirs: Vec<_> = dirs.collect();
         if journal {

@@ -275,7 +275,7 @@ impl Found {
         if contents.is_empty() {
             offline.reject()?;
         }
-        DirContents::finish_moves(rt, &mut contents).await?;
+        DirContents::finish_moves(rt, &mut contents).await;
         let contents: Vec<_> = contents.into_iter().map(Arc::new).collect();
         let metadata = contents.iter().find(|dir| dir.path == metadata_path).cloned().or(separate);
         Ok(Dirs {
