@@ -79,7 +79,7 @@ impl Core {
     }
 
     /// Raises the limit on this core's io_uring threads above the operations in flight while a directory
-    /// `is_blocked`, and restores it afterwards. Each sync that hangs keeps one, and there may be only four.
+    /// `is_blocked`, and restores it afterwards. Each sync that hangs keeps one, and there may be only two.
     pub(in crate::rt) fn fit_kernel_threads(self: &Rc<Self>, is_blocked: bool) {
         let Driver::IoUring = self.driver else { return };
         let (usual, added) = self.kernel_threads.get();
@@ -94,7 +94,8 @@ impl Core {
         if limit_kernel_threads(usual.saturating_add(wanted)).is_ok() {
             self.kernel_threads.set((Some(usual), wanted));
             // The kernel starts threads only when it gets more work for them, such as this open's `statx`.
-            self.spawn(self.finish(async { drop(glommio::io::Directory::open("/").await) }));
+            // `Directory::open` makes none, and the open itself needs no thread.
+            self.spawn(self.finish(async { drop(glommio::io::BufferedFile::open("/").await) }));
         }
     }
 }
