@@ -58,7 +58,10 @@ impl Reserve {
                     return Ok(());
                 }
                 let file = self.rt.open(&self.dir.join(self.file), OpenMode::Create).await?;
-                file.allocate(BYTES).await?;
+                // btrfs frees an extent only when the file uses none of it, so each step gets its own.
+                for step in file.len().await? / EXTENT_BYTES..BYTES / EXTENT_BYTES {
+                    file.allocate((step + 1) * EXTENT_BYTES).await?;
+                }
                 self.floor.set(None);
                 file.close().await
             };
@@ -173,6 +176,8 @@ const BYTES: u64 = 16 << 20;
 /// A new segment takes three, and a replaced file one for a moment.
 const INODES: u8 = 8;
 const START_BYTES: u64 = 512 << 10;
+/// No more than a start releases, so that it frees a whole one.
+const EXTENT_BYTES: u64 = START_BYTES;
 const STEP_BYTES: u64 = 16 << 10;
 /// The last step is as large as the largest batch of the metadata log.
 const RELEASES_MAX: u32 = 10;
