@@ -454,6 +454,34 @@ fn a_failed_move_is_undone_when_the_first_disk_has_room() {
 }
 
 #[test]
+fn the_next_start_removes_an_old_copy_that_the_move_could_not() {
+    let (world, node) = world(1);
+    let (world, model) = (Rc::new(world), Shared::default());
+    let (fails, shared) = (Rc::clone(&world), Rc::clone(&model));
+    on(&world, node, async move |rt| {
+        let two = Two::start(&rt, false).await;
+        let partition = some(&two, &shared, TopicConfig::default()).await;
+        let has_failed = Cell::new(false);
+        fails.intercept(node, move |call| {
+            let is_old_copy = call.kind == CallKind::Rename && call.path == Path::new("/a/t-0");
+            match is_old_copy && !has_failed.replace(true) {
+                true => CallFate::Fails(libc::EIO),
+                false => CallFate::Runs,
+            }
+        });
+        relocate(&two, &partition, &shared, 1e12).await.expect("moves").expect("moves");
+        assert!(rt.exists(Path::new("/a/t-0")).await.expect("looked at"));
+    });
+    world.crash(node, Crash::PowerLoss);
+    world.restart(node);
+    on(&world, node, async move |rt| {
+        let two = Two::start(&rt, false).await;
+        assert_eq!(two.holder(), 1);
+        check(&two.lead(TopicConfig::default(), 2).await, &model).await;
+    });
+}
+
+#[test]
 fn a_log_stays_where_it_is_if_the_other_disk_dies() {
     stays(|world, node| world.kill_disk(node, Path::new("/b")));
 }
