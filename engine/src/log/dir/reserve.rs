@@ -44,6 +44,13 @@ impl Reserve {
         }
     }
 
+    /// The same file, for the replay of the commit journal. Where blocks are copied on write, that needs space in
+    /// every log directory.
+    #[must_use]
+    pub fn for_replay(rt: &Rt, dir: &Path) -> Self {
+        Self { user: "the replay of the commit journal", ..Self::of(rt, dir) }
+    }
+
     /// The reserve of `__remote_log_metadata`, and of the producer snapshots that replace uploaded segments. It
     /// is a file of its own, so that uploads cannot use up what an operator needs to delete a topic.
     pub(super) fn for_uploads(rt: &Rt, dir: &Path) -> Self {

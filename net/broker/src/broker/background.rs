@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cold::{BTreeMap, BTreeSet};
 use engine::error::LogError;
+use engine::log::dir::Reserve;
 use engine::log::{Cleaned, Cleaner, CleanerLimits, DirtyLog};
 use engine::partition::Partition;
 use replication::cores::PartitionKey;
@@ -51,10 +52,8 @@ pub async fn housekeep(core: Rc<BrokerCore>) {
             continue;
         }
         due = core.rt.now() + check_interval(&core);
-        if core.rt.core().0 == 0 && core.engine.tier().is_some() {
-            for dir in core.dirs.iter().filter(|dir| dir.failure().is_none()) {
-                dir.tier_reserve().refill().await;
-            }
+        if core.rt.core().0 == 0 {
+            refill_reserves(&core).await;
         }
         for (_, partition) in core.partitions.each_open() {
             if let Err(error) = partition.housekeep(core.rt.wall_ms()).await
@@ -69,6 +68,18 @@ pub async fn housekeep(core: Rc<BrokerCore>) {
                 );
             }
             core.rt.yield_now().await;
+        }
+    }
+}
+
+async fn refill_reserves(core: &BrokerCore) {
+    for (index, dir) in core.dirs.iter().enumerate().filter(|(_, dir)| dir.failure().is_none()) {
+        if core.engine.tier().is_some() {
+            dir.tier_reserve().refill().await;
+        }
+        // The metadata log refills the one in its own directory.
+        if Some(index) != core.node.metadata_dir && core.node.config.odradek_journal_bytes > 0 {
+            Reserve::for_replay(&core.rt, dir.path()).refill().await;
         }
     }
 }

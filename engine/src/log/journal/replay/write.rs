@@ -25,7 +25,7 @@ pub(super) struct Room<'a> {
 
 impl<'a> Room<'a> {
     pub(super) fn of(rt: &'a Rt, root: &'a Path) -> Self {
-        Self { rt, root, reserve: Reserve::of(rt, root), is_full: Cell::new(false) }
+        Self { rt, root, reserve: Reserve::for_replay(rt, root), is_full: Cell::new(false) }
     }
 
     pub(super) fn rt(&self) -> &Rt {
@@ -76,7 +76,7 @@ impl<'a> Room<'a> {
     /// Makes room for the rest of the start again, if the replay has used it up.
     pub(super) async fn leave_for_start(&self) {
         if self.is_full.get() {
-            Reserve::of(self.rt, self.root).release_for_start().await;
+            Reserve::for_replay(self.rt, self.root).release_for_start().await;
         }
     }
 
