@@ -347,8 +347,13 @@ impl Checked {
         match fit {
             Ok(Fit::Deleted) => return Ok(()),
             Ok(Fit::Conflict { segment, position }) => {
-                let what = format!("{} has other records", patch.name);
-                return damage.tolerate(conflict(journal, &segment, position), &what);
+                let error = conflict(journal, &segment, position);
+                let name = journal.file_name().unwrap_or_default().to_string_lossy();
+                if damage.policy != OnDamage::Fail || !is_unreplayed(&name) {
+                    return damage.tolerate(error, &format!("{} has other records", patch.name));
+                }
+                // The file is this log's alone, so the others can be served.
+                patch.obstacle = Some(OpenError::of_dir(error));
             }
             // The journal is not at fault, and the log's recovery handles a lost segment.
             Ok(Fit::Short) => {
