@@ -185,7 +185,7 @@ impl Log {
         // Read the path only now: the log may have moved while we waited for the locks.
         let (from, dir) = (self.site.path(), self.site.dir());
         let to: PathBuf = dir.path().join(deleted_name);
-        rt.rename(&from, &to).await.map_err(|e| LogError::io("rename", &from, &e))?;
+        dir.rename_or_remove(&from, &to).await.map_err(|e| LogError::io("rename", &from, &e))?;
         self.site.place().moved_to(to.clone());
         rt.sync_dir(dir.path()).await.map_err(|e| LogError::io("sync", dir.path(), &e))?;
         for segment in self.segments.all() {

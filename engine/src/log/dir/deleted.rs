@@ -10,13 +10,14 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::Sort;
 use futures_util::future::LocalBoxFuture;
 use wire::primitives::Uuid;
 
 use super::super::names::deleted_dir_name;
-use super::super::open::topic_id;
+use super::super::open::{METADATA_FILE, topic_id};
 use super::LogDir;
-use crate::error::LogError;
+use crate::error::{LogError, is_full};
 use crate::ids::TopicId;
 use crate::rt::{Instant, Rt};
 
@@ -69,10 +70,29 @@ impl LogDir {
 
     /// Renames a directory and schedules its removal.
     pub(super) async fn put_away(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.rt.rename(from, to).await?;
+        self.rename_or_remove(from, to).await?;
         self.rt.sync_dir(self.path()).await?;
         self.delete_later(vec![to.to_owned()], Duration::ZERO);
         Ok(())
+    }
+
+    /// Renames a directory for its removal. The longer name may need space, which only this deletion may free,
+    /// so on a full disk the directory is removed at once.
+    pub(in crate::log) async fn rename_or_remove(&self, from: &Path, to: &Path) -> io::Result<()> {
+        match self.rt.rename(from, to).await {
+            Err(error) if is_full(&error) => {}
+            renamed => return renamed,
+        }
+        // A crash leaves the oldest segments, and the topic id by which the next start goes on.
+        let mut names: Vec<_> =
+            self.rt.list_dir(from).await?.into_iter().map(|it| it.name).collect();
+        names.retain(|name| name != METADATA_FILE);
+        names.cold_sort_by_key(Clone::clone);
+        for name in names.iter().rev() {
+            self.remove(&from.join(name)).await?;
+        }
+        self.rt.sync_dir(from).await?;
+        self.rt.remove_dir_all(from).await
     }
 
     /// As [`deleted_path`], in this directory.

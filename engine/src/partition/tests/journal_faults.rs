@@ -18,7 +18,7 @@ use crate::ids::{CoreId, LeaderEpoch, Offset};
 use crate::log::FileKind;
 use crate::log::dir::{DirContents, Reserve};
 use crate::partition::*;
-use crate::rt::sim::{Crash, DiskOp};
+use crate::rt::sim::{CallFate, CallKind, Crash, DiskOp};
 use crate::rt::{DirWatch, Rt};
 
 /// The number of logs whose records the replay has kept for later.
@@ -216,6 +216,24 @@ fn a_deleted_log_whose_files_are_gone_does_not_block_the_journal() {
             kit.dir.close_journal().await.expect("empty");
         });
     }
+}
+
+#[test]
+fn a_deletion_needs_no_space_for_the_new_name_of_its_directory() {
+    let (world, node) = world(1);
+    world.intercept(node, |call| {
+        match call.kind == CallKind::Rename && call.path == partition_dir() {
+            true => CallFate::Fails(libc::ENOSPC),
+            false => CallFate::Runs,
+        }
+    });
+    on(&world, node, async |rt| {
+        let (_kit, partition) = lead_journaled(&rt, 0).await;
+        produce(&partition, batch(1, 1, 700)).await;
+        partition.delete().await.expect("deleted");
+    });
+    crash(&world, node, Crash::PowerLoss);
+    assert!(!on(&world, node, async |rt| rt.exists(&partition_dir()).await.expect("known")));
 }
 
 #[test]

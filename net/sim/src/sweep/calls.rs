@@ -269,7 +269,9 @@ impl Cause {
         match self {
             Self::Io | Self::Hang => true,
             // Where blocks are copied on write, even an overwrite needs space.
-            Self::Space => matches!(call.kind, CallKind::Write | CallKind::Allocate),
+            Self::Space => {
+                matches!(call.kind, CallKind::Write | CallKind::Allocate | CallKind::Rename)
+            }
             Self::Inodes => call.creates,
             Self::Descriptors => call.kind.needs_descriptor(),
         }
