@@ -87,7 +87,7 @@ impl LogDir {
         let mut names: Vec<_> =
             self.rt.list_dir(from).await?.into_iter().map(|it| it.name).collect();
         names.retain(|name| name != METADATA_FILE);
-        names.cold_sort_by_key(Clone::clone);
+        names.cold_sort();
         for name in names.iter().rev() {
             self.remove(&from.join(name)).await?;
         }

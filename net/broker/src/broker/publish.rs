@@ -265,7 +265,7 @@ async fn open_log(
         Holder::Dir(dir) => dir,
         Holder::Missing(id) => {
             let reason = format!(
-                "its log directory, of directory.id {id}, is not in log.dirs: put it back and \
+                "its log directory, of directory.id {id}, is offline or not in log.dirs: put it back and \
                  restart the node; the log is created anew only when another replica has its \
                  records"
             );
