@@ -20,7 +20,7 @@ use crate::rt::errno::{is_full_kind, words};
 #[non_exhaustive]
 pub enum LogError {
     /// The file system is full. Nothing was half written, so the log continues once there is space.
-    #[error("no space left for {log}; free space on its disk, or move partitions away")]
+    #[error("no space left for {log}; free space or inodes on its disk, or move partitions away")]
     DiskFull {
         /// Directory name of the log.
         log: Arc<str>,

@@ -41,6 +41,12 @@ pub fn set_damaged(core: &Rc<BrokerCore>, key: PartitionKey, damaged: bool) {
     }
 }
 
+/// Whether a replica's disk has rejected an append, and its retry is not due yet.
+#[must_use]
+pub fn is_unwritable(core: &BrokerCore, key: PartitionKey) -> bool {
+    core.availability.unwritable.borrow().contains(&key)
+}
+
 pub(super) fn is_damaged(core: &BrokerCore, key: PartitionKey) -> bool {
     core.availability.damaged.borrow().contains(&key)
 }

@@ -89,7 +89,7 @@ pub(super) fn assess(survey: &Survey, nodes: &[Node]) -> (Counts, Vec<Problem>) 
             usize::from(!partition.adding.is_empty() || !partition.removing.is_empty());
         counts.single_copy += usize::from(wanted == 1);
         let (kind, number) = if !is_led(nodes, partition) || is_unusable(&partition.leader) {
-            (Kind::Offline(successor(nodes, partition, &live)), &mut counts.offline)
+            (Kind::Offline(successor(nodes, partition, &live, &is_unusable)), &mut counts.offline)
         } else if live.len() < min_isr(topic, partition).min(wanted) {
             (Kind::UnderMinIsr, &mut counts.under_min_isr)
         } else if live.len() < wanted {
@@ -122,15 +122,22 @@ pub(super) fn assess(survey: &Survey, nodes: &[Node]) -> (Counts, Vec<Problem>) 
     (counts, problems.collect())
 }
 
-/// Whether the broker is the leader, but reports that its replica does not serve. The only replica of a
-/// partition stays its leader.
+/// Whether the broker reports that its replica does not serve, while no other broker leads. The only replica of a
+/// partition may stay its leader.
 fn is_unusable(survey: &Survey, topic: &TopicFacts, partition: &PartitionFacts, id: i32) -> bool {
     let own = || survey.facts(id)?.replica(&topic.name, partition.index);
-    partition.leader == id && own().is_some_and(|it| it.error.is_some() && !it.is_leader)
+    (partition.leader == id || partition.leader < 0)
+        && own().is_some_and(|it| it.error.is_some() && !it.is_leader)
 }
 
-fn successor(nodes: &[Node], partition: &PartitionFacts, live: &[i32]) -> Successor {
-    let serves = |id: &i32| find(nodes, *id).is_some_and(|it| it.state.serves());
+fn successor(
+    nodes: &[Node],
+    partition: &PartitionFacts,
+    live: &[i32],
+    is_unusable: &dyn Fn(&i32) -> bool,
+) -> Successor {
+    let serves =
+        |id: &i32| find(nodes, *id).is_some_and(|it| it.state.serves()) && !is_unusable(id);
     match live {
         [_, ..] => Successor::InSync,
         [] if partition.replicas.iter().any(|id| serves(id) && *id != partition.leader) => {

@@ -376,10 +376,28 @@ fn a_node_that_may_have_the_only_records_of_an_offline_partition_may_not_stop() 
 }
 
 #[test]
+fn the_only_replica_on_a_hung_disk_needs_a_restart_and_no_election() {
+    let mut survey = cluster(1);
+    add_topic(&mut survey, "orders", 1, &[&[1]]);
+    let partition = &mut survey.cluster.topics[0].partitions[0];
+    (partition.leader, partition.isr, partition.elr) = (-1, vec![], vec![1]);
+    let error = Some("/b hangs: a file operation has not returned".to_owned());
+    let failed = ReplicaFacts { topic: "orders".into(), error, ..Default::default() };
+    facts_of(&mut survey, 1).replicas.push(failed);
+    let status = judge(&survey);
+    assert_eq!(kinds(&status), ["offline", "replica-failed"]);
+    let is_right = |fix: &str| fix.contains("restart") && !fix.contains("--unclean");
+    assert!(status.problems.iter().all(|it| is_right(&it.fix)), "{status:?}");
+}
+
+#[test]
 fn a_log_that_has_failed_on_a_full_disk_needs_a_restart() {
     let full = "No space left on device";
     let failed = LogError::Failed { log: "orders-0".into(), reason: full.into() }.to_string();
-    for (error, remedy) in [(full.to_owned(), "the broker retries"), (failed, "restart the broker")]
+    let rejects = "it rejects writes for lack of space, inodes or file descriptors".to_owned();
+    let retries = "the broker retries";
+    for (error, remedy) in
+        [(full.to_owned(), retries), (rejects, retries), (failed, "restart the broker")]
     {
         let mut survey = healthy();
         let replica =

@@ -123,8 +123,13 @@ fn failed_replicas(survey: &Survey, facts: &Facts) -> Option<Problem> {
             true => "free space on that disk, and restart the broker",
             false => "free space on that disk, and the broker retries",
         },
+        _ if text.contains("rejects writes") => {
+            "see df and df -i for that disk, and free what is lacking; the broker retries"
+        }
         _ if text.contains("odradek.tier.url") => super::tier::ADD_STORE,
-        _ if text.contains("stopped serving") => "check that disk, and restart the broker",
+        _ if text.contains("stopped serving") || text.contains(" hangs: ") => {
+            "check that disk, and restart the broker"
+        }
         true => "a replica is copied again from its leader, so fix the offline partitions first",
         false => "odradek scrub",
     };

@@ -19,6 +19,7 @@ use crate::ColdApis;
 use crate::api::ApiCore;
 use crate::api::authz::ResourceKind;
 use crate::api::facts::{bytes_left, dir_index};
+use crate::broker::availability::is_unwritable;
 use crate::calls::facts::FindAges;
 use crate::core::Serve;
 use crate::core::partitions::Owned;
@@ -92,9 +93,14 @@ fn open(core: &ApiCore, image: &Image, key: PartitionKey, partition: &Partition)
     let [bytes_in, records_in, bytes_out] = core.meter.traffic(core.rt.now(), key, partition);
     let outside = core.broker.isr.outside(key).into_iter();
     let damaged = || partition.needs_repair().then(|| "it is damaged, and awaits a repair".into());
+    // A follower leaves the ISR, but the last leader stays in it, and its disk may seem to have room.
+    let unwritable = || {
+        let rejects = partition.is_leader() && is_unwritable(&core.broker, key);
+        rejects.then(|| "it rejects writes for lack of space, inodes or file descriptors".into())
+    };
     ReplicaFacts {
         dir: index(&partition.log_dir()).unwrap_or(-1),
-        error: partition.failure().map(short).or_else(damaged),
+        error: partition.failure().map(short).or_else(damaged).or_else(unwritable),
         is_leader: partition.is_leader() && partition.failure().is_none(),
         size_bytes: number(partition.size_bytes()),
         log_start: offsets.log_start.0,
