@@ -81,7 +81,7 @@ impl Conn {
             Some(_) => format!("{host_port} does not answer as a Kafka broker does"),
             None => format!(
                 "{host_port} does not answer as a Kafka broker does; if it wants TLS, give \
-                 --command-config"
+                 --command-config. It may also be at its limit of connections"
             ),
         };
         conn.exchange(&greeting).map_err(|error| match is_timeout(&error) {
