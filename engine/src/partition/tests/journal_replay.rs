@@ -160,6 +160,26 @@ fn a_failed_read_of_the_topic_id_keeps_the_records() {
 }
 
 #[test]
+fn other_records_in_the_place_of_unreplayed_ones_stop_only_their_log() {
+    let (world, node) = lose_power_after_ten_batches();
+    world.fail_next(node, &partition_dir().join("partition.metadata"), DiskOp::Read, libc::EIO);
+    on(&world, node, async |rt| {
+        let contents = DirContents::read(&rt, Path::new(ROOT)).await.expect("readable");
+        contents.replay_journals(&rt, true).await.expect("only one log is affected");
+        // An earlier release ignores the file, and gives its offsets to new records.
+        let log = partition_dir().join("00000000000000000000.log");
+        let file = rt.open(&log, OpenMode::Read).await.expect("there");
+        let first = file.read_at(0, 4096).await.expect("readable");
+        let size = 12 + u64::from(u32::from_be_bytes(first[8..12].try_into().expect("4 bytes")));
+        overwrite(&rt, &log, size, &batch_of_others()).await;
+        let opened = journaled(&rt).await.open(TopicConfig::default()).await;
+        let error = opened.err().expect("the records differ").to_string();
+        assert!(error.contains("has others in their place"), "{error}");
+        assert_eq!(unreplayed(&rt).await, 1);
+    });
+}
+
+#[test]
 fn a_damaged_topic_id_keeps_the_records() {
     // The second flip makes it another valid id.
     for (at, words) in [(0, "restore the file"), (21, "belongs to topic id")] {
