@@ -189,6 +189,8 @@ fn on_two_disks(seed: u64) -> Whole {
 fn slow_down(node: &Whole, latency: Duration) {
     node.world.set_disk(node.node, Path::new("/data"), |disk| {
         (disk.latency_min, disk.latency_max) = (latency, latency);
+        // A hiccup of this disk would last for minutes, which is a hang.
+        disk.hiccup_one_in = 0;
     });
 }
 
