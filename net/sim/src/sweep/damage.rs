@@ -10,7 +10,7 @@ use engine::rt::sim::{Backup, Crash, FileTree, Image, NodeId, StoredFile};
 use super::judge::{Demands, Loss};
 use super::layout::{Unit, units};
 use super::points::{Point, record};
-use super::stage::{METADATA, Setup, Stage, VICTIM, topic_of};
+use super::stage::{DIRS, METADATA, Setup, Stage, VICTIM, topic_of};
 use super::{Cases, hash};
 
 /// The cases of one history.
@@ -94,8 +94,7 @@ impl Damages {
         let (name, image) = (name_of(path), &point.files.files.get(path)?.image);
         let owner = topic_of(path);
         let holds_records = name.contains(".log") || name.ends_with(".journal");
-        // These say which topic a directory belongs to, and which of two copies is valid.
-        let is_identity = name == "partition.metadata" || name == "moved.odradek";
+        let is_identity = is_identity(path);
         if !holds_records && !is_identity {
             return None;
         }
@@ -148,12 +147,26 @@ impl Cases for Damages {
         stage.start_others();
         let damage = case.damage.as_ref().filter(|_| setup.replicas == 1);
         let loss = damage.and_then(|(path, damage)| self.loss(point, path, *damage));
+        let is_degraded = case.damage.as_ref().is_some_and(|(path, _)| is_undecidable(point, path));
         let verdict = match stage.start() {
-            Ok(()) => stage.judge(&Demands { loss, ..Demands::default() }),
+            Ok(()) => stage.judge(&Demands { is_degraded, loss, ..Demands::default() }),
             Err(why) => judge_exit(&mut stage, case, &empty, why),
         };
         stage.without_panic(verdict)
     }
+}
+
+/// Whether the file says which topic a directory belongs to, or which of two copies is valid.
+fn is_identity(path: &Path) -> bool {
+    path.ends_with("partition.metadata") || path.ends_with("moved.odradek")
+}
+
+/// Whether a move has left two copies, and without this file nothing proves which may be deleted. That replica
+/// waits for the operator.
+fn is_undecidable(point: &Point, path: &Path) -> bool {
+    let Some(name) = path.parent().and_then(Path::file_name) else { return false };
+    let holds = |dir: &&str| point.files.dirs.iter().any(|it| *it == Path::new(dir).join(name));
+    is_identity(path) && DIRS.iter().all(holds)
 }
 
 /// A node may exit at its start only where the manual says so, and has to name what is damaged.
