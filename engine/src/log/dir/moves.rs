@@ -8,15 +8,18 @@ use cold::{BTreeMap, BTreeSet};
 use futures_util::future::LocalBoxFuture;
 use wire::primitives::Uuid;
 
+use super::super::checkpoint::Entry;
 use super::super::names::partition_dir;
 use super::super::open::{topic_id, try_topic_id};
 use super::super::relocate::Note;
 use super::deleted::deleted_path;
 use super::{DirContents, LogDir, TopicPartition};
+use crate::batch::header::HEADER_BYTES;
+use crate::buf::BLOCK;
 use crate::error::{DirError, LogError};
 use crate::ids::{PartitionId, TopicId};
-use crate::log::Log;
-use crate::rt::Rt;
+use crate::log::{FileKind, Log};
+use crate::rt::{OpenMode, Rt};
 
 impl DirContents {
     /// Completes moves between `dirs` that a crash interrupted at their last step. If a partition
@@ -106,9 +109,38 @@ async fn superseded(
         let stayed = place(source).join(Note::stayed(Uuid(note.id)));
         let stayed = rt.exists(&stayed).await;
         let stayed = stayed.map_err(|error| DirError::io("inspect", &place(source), &error))?;
-        superseded.insert(if stayed { copy } else { source });
+        if stayed {
+            superseded.insert(copy);
+            continue;
+        }
+        let has_grown = has_grown(rt, &place(source), &note.entry).await;
+        if !has_grown.map_err(|error| DirError::io("inspect", &place(source), &error))? {
+            superseded.insert(source);
+        }
     }
     Ok(superseded)
+}
+
+/// Whether the log at `place` goes on after `entry`. A start without the new directory serves the old copy, and
+/// only that copy has the records of that time.
+async fn has_grown(rt: &Rt, place: &Path, entry: &Entry) -> io::Result<bool> {
+    for listed in rt.list_dir(place).await? {
+        let parsed = FileKind::parse(&listed.name.to_string_lossy());
+        let Some((FileKind::Log, base)) = parsed else { continue };
+        if base > entry.segment {
+            return Ok(true);
+        }
+        if base == entry.segment && listed.len > entry.position {
+            // The file may be preallocated.
+            let at = usize::try_from(entry.position % BLOCK as u64).expect("inside a block");
+            let file = rt.open(&place.join(&listed.name), OpenMode::Read).await?;
+            let read = file.read_at(entry.position - at as u64, 2 * BLOCK).await?;
+            if read.iter().skip(at).take(HEADER_BYTES).any(|byte| *byte != 0) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 impl LogDir {
