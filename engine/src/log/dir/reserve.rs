@@ -65,6 +65,10 @@ impl Reserve {
                     return Ok(());
                 }
                 let file = self.rt.open(&self.dir.join(self.file), OpenMode::Create).await?;
+                // An earlier release, which has left no empty files, made it in one piece.
+                if self.inodes > 0 && !self.rt.exists(&self.dir.join(self.empty_file(0))).await? {
+                    file.truncate(0).await?;
+                }
                 // btrfs frees an extent only when the file uses none of it, so each step gets its own.
                 for step in file.len().await? / EXTENT_BYTES..BYTES / EXTENT_BYTES {
                     file.allocate((step + 1) * EXTENT_BYTES).await?;
