@@ -16,6 +16,7 @@ use wire::primitives::Uuid;
 
 use super::super::names::deleted_dir_name;
 use super::super::open::{METADATA_FILE, topic_id};
+use super::super::relocate::Note;
 use super::LogDir;
 use crate::error::{LogError, is_full};
 use crate::ids::TopicId;
@@ -76,23 +77,9 @@ impl LogDir {
         Ok(())
     }
 
-    /// Renames a directory for its removal. The longer name may need space, which only this deletion may free,
-    /// so on a full disk the directory is removed at once.
+    /// As [`rename_or_remove`].
     pub(in crate::log) async fn rename_or_remove(&self, from: &Path, to: &Path) -> io::Result<()> {
-        match self.rt.rename(from, to).await {
-            Err(error) if is_full(&error) => {}
-            renamed => return renamed,
-        }
-        // A crash leaves the oldest segments, and the topic id by which the next start goes on.
-        let mut names: Vec<_> =
-            self.rt.list_dir(from).await?.into_iter().map(|it| it.name).collect();
-        names.retain(|name| name != METADATA_FILE);
-        names.cold_sort();
-        for name in names.iter().rev() {
-            self.remove(&from.join(name)).await?;
-        }
-        self.rt.sync_dir(from).await?;
-        self.rt.remove_dir_all(from).await
+        rename_or_remove(&self.rt, from, to).await
     }
 
     /// As [`deleted_path`], in this directory.
@@ -132,7 +119,7 @@ impl LogDir {
                 };
                 let Some((_, paths)) = due else { return };
                 for path in paths {
-                    if let Err(error) = self.remove(&path).await {
+                    if let Err(error) = remove(&self.rt, &path).await {
                         tracing::warn!(path = %path.display(), %error, "failed to remove the files of a deleted partition or segment");
                     }
                 }
@@ -140,15 +127,33 @@ impl LogDir {
             }
         })
     }
+}
 
-    async fn remove(&self, path: &Path) -> io::Result<()> {
-        let result = match self.rt.list_dir(path).await {
-            Ok(_) => self.rt.remove_dir_all(path).await,
-            Err(_) => self.rt.remove_file(path).await,
-        };
-        match result {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other,
-        }
+/// Renames a directory for its removal. The longer name may need space, which only this deletion may free, so on
+/// a full disk the directory is removed at once.
+pub(super) async fn rename_or_remove(rt: &Rt, from: &Path, to: &Path) -> io::Result<()> {
+    match rt.rename(from, to).await {
+        Err(error) if is_full(&error) => {}
+        renamed => return renamed,
+    }
+    // A crash leaves the oldest segments, and the files by which the next start goes on.
+    let mut names: Vec<_> = rt.list_dir(from).await?.into_iter().map(|it| it.name).collect();
+    names.retain(|name| name != METADATA_FILE && name != Note::FILE);
+    names.cold_sort();
+    for name in names.iter().rev() {
+        remove(rt, &from.join(name)).await?;
+    }
+    rt.sync_dir(from).await?;
+    rt.remove_dir_all(from).await
+}
+
+async fn remove(rt: &Rt, path: &Path) -> io::Result<()> {
+    let result = match rt.list_dir(path).await {
+        Ok(_) => rt.remove_dir_all(path).await,
+        Err(_) => rt.remove_file(path).await,
+    };
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
     }
 }

@@ -12,7 +12,7 @@ use super::super::checkpoint::Entry;
 use super::super::names::partition_dir;
 use super::super::open::{topic_id, try_topic_id};
 use super::super::relocate::Note;
-use super::deleted::deleted_path;
+use super::deleted::{deleted_path, rename_or_remove};
 use super::{DirContents, LogDir, TopicPartition};
 use crate::batch::header::HEADER_BYTES;
 use crate::buf::BLOCK;
@@ -75,7 +75,7 @@ impl DirContents {
         let from = self.path.join(partition_dir(&name.0, name.1));
         let to = deleted_path(rt, &self.path, &name.0, name.1);
         let gone: io::Result<()> = async {
-            rt.rename(&from, &to).await?;
+            rename_or_remove(rt, &from, &to).await?;
             rt.sync_dir(&self.path).await
         }
         .await;
@@ -103,7 +103,9 @@ async fn superseded(
         let Some(note) = note else { continue };
         let is_source = |index: &&usize| dirs[**index].meta.directory_id == Some(Uuid(note.from));
         let Some(&source) = holders.iter().find(is_source) else { continue };
-        if try_topic_id(rt, &path).await? != try_topic_id(rt, &place(source)).await? {
+        // A crash during the removal of the old copy may leave its directory empty.
+        let is_empty = rt.list_dir(&place(source)).await.is_ok_and(|listed| listed.is_empty());
+        if !is_empty && try_topic_id(rt, &path).await? != try_topic_id(rt, &place(source)).await? {
             continue;
         }
         let stayed = place(source).join(Note::stayed(Uuid(note.id)));

@@ -197,7 +197,7 @@ impl Switch<'_> {
         let to = dir.deleted_path(&self.log.site.topic, self.log.site.partition);
         let retired: io::Result<()> = async {
             place.set_moving(true);
-            let renamed = rt.rename(&from, &to).await;
+            let renamed = dir.rename_or_remove(&from, &to).await;
             if renamed.is_ok() {
                 place.moved_to(to.clone());
             }
