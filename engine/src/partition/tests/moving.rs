@@ -453,8 +453,8 @@ fn a_failed_move_is_undone_when_the_first_disk_has_room() {
     });
 }
 
-#[test]
-fn the_next_start_removes_an_old_copy_that_the_move_could_not() {
+/// Moves a partition from `/a` to `/b`, where its old copy cannot be renamed, and then cuts the power.
+fn leave_an_old_copy() -> (Rc<World>, NodeId, Shared) {
     let (world, node) = world(1);
     let (world, model) = (Rc::new(world), Shared::default());
     let (fails, shared) = (Rc::clone(&world), Rc::clone(&model));
@@ -474,10 +474,34 @@ fn the_next_start_removes_an_old_copy_that_the_move_could_not() {
     });
     world.crash(node, Crash::PowerLoss);
     world.restart(node);
+    (world, node, model)
+}
+
+#[test]
+fn the_next_start_removes_an_old_copy_that_the_move_could_not() {
+    let (world, node, model) = leave_an_old_copy();
     on(&world, node, async move |rt| {
         let two = Two::start(&rt, false).await;
         assert_eq!(two.holder(), 1);
         check(&two.lead(TopicConfig::default(), 2).await, &model).await;
+    });
+}
+
+#[test]
+fn an_old_copy_that_was_written_to_again_is_not_removed() {
+    let (world, node, _) = leave_an_old_copy();
+    on(&world, node, async |rt| {
+        let (new, away) = (Path::new("/b/t-0"), Path::new("/b/away-0"));
+        rt.rename(new, away).await.expect("renamed");
+        let old = Two::start(&rt, false).await.lead(TopicConfig::default(), 2).await;
+        produce(&old, batch(999, 1, 100)).await;
+        rt.rename(away, new).await.expect("renamed");
+    });
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    on(&world, node, async |rt| {
+        let two = Two::start(&rt, false).await;
+        assert!(two.dirs.iter().all(|dir| dir.contents().holds("t", 0)));
     });
 }
 
