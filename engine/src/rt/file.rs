@@ -49,6 +49,8 @@ pub struct Space {
     pub free_bytes: u64,
     /// Bytes of the whole file system.
     pub total_bytes: u64,
+    /// Whether too few inodes are left for a new segment.
+    pub lacks_inodes: bool,
 }
 
 impl Space {

@@ -563,7 +563,9 @@ fn space(path: &Path) -> io::Result<Space> {
         return Err(io::Error::last_os_error());
     }
     let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
-    Ok(Space { free_bytes: bytes(stat.f_bavail), total_bytes: bytes(stat.f_blocks) })
+    // A file system without a limit, such as btrfs, reports no inodes at all. A roll takes up to eight.
+    let lacks_inodes = stat.f_files > 0 && stat.f_favail < 8;
+    Ok(Space { free_bytes: bytes(stat.f_bavail), total_bytes: bytes(stat.f_blocks), lacks_inodes })
 }
 
 fn close(fd: OwnedFd) -> io::Result<()> {

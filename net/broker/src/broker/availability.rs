@@ -154,7 +154,9 @@ async fn retry_unwritable(core: &BrokerCore) -> bool {
     let mut roomy = Vec::new();
     for dir in core.dirs.iter().filter(|dir| !core.rt.is_stalled(dir.path())) {
         let space = core.rt.space(dir.path()).await;
-        if space.is_ok_and(|space| space.free_bytes > space.needed_to_resume()) {
+        if space
+            .is_ok_and(|space| space.free_bytes > space.needed_to_resume() && !space.lacks_inodes)
+        {
             roomy.push(dir);
         }
     }

@@ -290,7 +290,7 @@ fn lack(survey: &Survey, nodes: &[Node], (id, reason): (i32, Option<i8>)) -> (St
 fn room_to_make(survey: &Survey, id: i32) -> Option<String> {
     survey.facts(id)?.dirs.iter().find_map(|dir| {
         let (free_bytes, total_bytes) = (dir.free_bytes.try_into().ok()?, dir.total_bytes.try_into().ok()?);
-        let needed = Space { free_bytes, total_bytes }.needed_to_resume();
+        let needed = Space { free_bytes, total_bytes, lacks_inodes: false }.needed_to_resume();
         let (path, enough) = (&dir.path, size(i64::try_from(needed).ok()?));
         (needed > 0 && free_bytes <= needed).then(|| {
             format!(

@@ -473,7 +473,11 @@ impl Fs {
         self.names.get(path)?;
         let mount = &self.mounts[self.mount_of(path)];
         let total_bytes = mount.options.total_bytes;
-        Ok(Space { free_bytes: total_bytes.saturating_sub(mount.used_bytes), total_bytes })
+        Ok(Space {
+            free_bytes: total_bytes.saturating_sub(mount.used_bytes),
+            total_bytes,
+            lacks_inodes: false,
+        })
     }
 
     pub(super) fn lock(&mut self, path: &Path, now_ms: i64) -> io::Result<()> {
