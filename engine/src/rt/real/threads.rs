@@ -25,9 +25,11 @@ use crate::rt::hangs::Dir;
 /// The pools of all log directories of the process.
 pub(super) struct DirThreads {
     cpus: Option<CpuSet>,
-    /// By the index of the directory. Paths outside all log directories have none.
-    pools: Mutex<BTreeMap<(Option<usize>, Jobs), Arc<Pool>>>,
+    pools: Mutex<BTreeMap<PoolKey, Arc<Pool>>>,
 }
+
+/// The index of the directory, and the kind of jobs. Paths outside all log directories have no index.
+type PoolKey = (Option<usize>, Jobs);
 
 /// The kinds of jobs in a directory. Each has a pool.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

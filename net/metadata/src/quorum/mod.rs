@@ -240,7 +240,8 @@ impl MetadataReplica {
     /// Stops the node because a metadata task has failed, so that the metadata can no longer
     /// change.
     pub fn fail(&self) {
-        let why = self.log_failure().map_or("; the log says how".to_owned(), |it| format!(": {it}"));
+        let why =
+            self.log_failure().map_or("; the log says how".to_owned(), |it| format!(": {it}"));
         self.stop_node(BootError::Unclean(format!("the metadata role failed{why}")));
     }
 

@@ -165,7 +165,7 @@ impl Stage<'_> {
         })
     }
 
-    fn move_to_other_core(&mut self) -> Result<(), String> {
+    fn move_to_other_core(&self) -> Result<(), String> {
         let has_moved = Rc::new(Cell::new(false));
         let flag = Rc::clone(&has_moved);
         self.world.observe(move |_, fact: Fact| {

@@ -109,8 +109,10 @@ impl Reading {
     }
 }
 
+type KeyValue<'a> = (&'a [u8], &'a [u8]);
+
 /// The key and value of a batch's record, unless compaction has removed it.
-fn only_record<'a>(batch: &BatchView<'a>) -> Result<Option<(&'a [u8], &'a [u8])>, String> {
+fn only_record<'a>(batch: &BatchView<'a>) -> Result<Option<KeyValue<'a>>, String> {
     let records = RecordsOf::new(batch.payload(), batch.records_count);
     let record = records.and_then(|mut all| all.next().transpose());
     let record = record.map_err(|error| format!("an invalid record: {error}"))?;

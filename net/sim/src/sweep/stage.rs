@@ -142,7 +142,7 @@ impl<'a> Stage<'a> {
     }
 
     /// Shuts broker 1 down.
-    pub(super) fn stop(&mut self) -> Result<(), String> {
+    pub(super) fn stop(&self) -> Result<(), String> {
         self.disk.phase.set(Phase::Stopping);
         let node = &self.nodes[0];
         node.stop();
