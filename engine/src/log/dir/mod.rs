@@ -105,14 +105,19 @@ pub struct DirContents {
     /// The checkpoint entries of each core, sorted by log. Empty if another program has used the
     /// directory since.
     checkpoints: BTreeMap<u16, Vec<Entry>>,
-    /// Logs that have moved to another broker since startup, and so may come back empty. All cores
-    /// share this rarely used set.
-    gone: Mutex<BTreeSet<(Uuid, i32)>>,
-    /// For logs with an entry in another core's checkpoint: the core that has written a newer one.
-    new_owners: Mutex<BTreeMap<(Uuid, i32), u16>>,
+    outdated: Outdated,
     pub(crate) journal: Arc<journal::Shared>,
     /// The ids of the node's log directories that are known to hold no old copy of a moved partition.
     without_old_copies: Vec<Uuid>,
+}
+
+/// What has outdated checkpoint entries since startup. All cores share it, and rarely use it.
+#[derive(Debug, Default)]
+struct Outdated {
+    /// Logs that have moved to another broker, and so may come back empty.
+    gone: Mutex<BTreeSet<(Uuid, i32)>>,
+    /// For logs with an entry in another core's checkpoint: the core that has written a newer one.
+    new_owners: Mutex<BTreeMap<(Uuid, i32), u16>>,
 }
 
 /// Offsets of one log, for the files that Kafka reads.
@@ -323,8 +328,7 @@ impl DirContents {
                 settled: false,
                 generation: own.map_or_else(|| rt.random_u64(), |own| own.generation),
                 checkpoints,
-                gone: Mutex::default(),
-                new_owners: Mutex::default(),
+                outdated: Outdated::default(),
                 without_old_copies: Vec::new(),
                 journal: Arc::default(),
                 recovery_points: offsets(OffsetFile::RecoveryPoint).await?,
@@ -505,13 +509,13 @@ impl DirContents {
 
     /// Disregards a log's checkpoint entries, because the partition has moved to another broker.
     pub fn forget(&self, topic_id: TopicId, partition: PartitionId) {
-        let mut gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut gone = self.outdated.gone.lock().unwrap_or_else(PoisonError::into_inner);
         gone.insert((topic_id.0, partition.0));
     }
 
     /// Whether this log was here but has since moved to another broker.
     pub(crate) fn has_forgotten(&self, topic_id: TopicId, partition: i32) -> bool {
-        let gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
+        let gone = self.outdated.gone.lock().unwrap_or_else(PoisonError::into_inner);
         gone.contains(&(topic_id.0, partition))
     }
 

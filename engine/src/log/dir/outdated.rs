@@ -48,7 +48,8 @@ impl LogDir {
 
     /// Returns whether there were any.
     pub(super) fn forget_outdated(&self) -> bool {
-        let owners = self.contents.new_owners.lock().unwrap_or_else(PoisonError::into_inner);
+        let owners =
+            self.contents.outdated.new_owners.lock().unwrap_or_else(PoisonError::into_inner);
         let elsewhere = owners.iter().filter(|(_, core)| **core != self.rt.core().0);
         elsewhere.filter(|(key, _)| self.ledger.forget_inherited(**key)).count() > 0
     }
@@ -57,7 +58,7 @@ impl LogDir {
     pub(super) async fn supersede(&self, arrived: Vec<(Uuid, i32)>) {
         if !arrived.is_empty() {
             let mut owners =
-                self.contents.new_owners.lock().unwrap_or_else(PoisonError::into_inner);
+                self.contents.outdated.new_owners.lock().unwrap_or_else(PoisonError::into_inner);
             owners.extend(arrived.into_iter().map(|key| (key, self.rt.core().0)));
         }
         for core in self.ledger.missing_cores.take() {
