@@ -7,7 +7,7 @@ use super::{AS_ADMIN, LIMIT, cluster};
 use crate::support::broker::binary;
 use crate::support::fetched::fetched;
 use crate::support::needs::{Need, chromium, is_left_to_slow_run};
-use crate::support::process;
+use crate::support::{network, process};
 
 const PLAYWRIGHT: &str = "playwright-core@1.64.1";
 
@@ -35,6 +35,7 @@ fn go_through(logins: bool) {
         npm.arg(home).arg(PLAYWRIGHT);
         vec![npm]
     });
+    let _unchanged = network::keep_unchanged();
     let changes = format!("odradek.console.allow.changes={}", !logins);
     let (nodes, console) = cluster(logins, &[&changes]);
     let mut node = Command::new("node");

@@ -5,12 +5,23 @@
 
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+/// Shared by all networks that exist.
+static CHANGING: RwLock<()> = RwLock::new(());
+
+/// Waits until no test changes the machine's network, and keeps it so. Chromium ends its requests with
+/// `ERR_NETWORK_CHANGED` when any device comes or goes.
+pub(crate) fn keep_unchanged() -> RwLockWriteGuard<'static, ()> {
+    CHANGING.write().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// A bridge, and the nodes on it.
 pub(crate) struct Network {
     /// Makes device and namespace names unique across tests and test runs.
     run: u32,
     nodes: u8,
+    _changing: RwLockReadGuard<'static, ()>,
 }
 
 impl Network {
@@ -18,7 +29,8 @@ impl Network {
     pub(crate) fn new(nodes: u8) -> Option<Self> {
         static MADE: AtomicU32 = AtomicU32::new(0);
         let run = std::process::id() * 4 + MADE.fetch_add(1, Ordering::Relaxed);
-        let network = Self { run, nodes };
+        let changing = CHANGING.read().unwrap_or_else(PoisonError::into_inner);
+        let network = Self { run, nodes, _changing: changing };
         let bridge = network.bridge();
         let at_bridge = format!("{}/24", network.address(254));
         let is_made = ip(&["link", "add", &bridge, "type", "bridge"])
