@@ -151,7 +151,7 @@ impl Segment {
         file.sync().await.map_err(failed)
     }
 
-    /// The sidecar pages that are not in its file yet, with the sums of the indexes as they are now.
+    /// Returns the pages of block checksums that are not saved yet, with the current checksums of the indexes.
     pub(super) fn pages_to_save(&self) -> Option<Pages> {
         let mut sidecar = self.sidecar.borrow_mut();
         let sidecar = sidecar.as_mut()?;

@@ -1,4 +1,4 @@
-//! An appender's state: its [positions](super::positions), and what is wanted of the device.
+//! An appender's state: its [positions](super::positions), and the writes and syncs that are requested.
 
 use std::collections::VecDeque;
 use std::rc::Rc;

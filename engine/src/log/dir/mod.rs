@@ -111,7 +111,7 @@ pub struct DirContents {
     without_old_copies: Vec<Uuid>,
 }
 
-/// What has outdated checkpoint entries since startup. All cores share it, and rarely use it.
+/// Lists the logs whose checkpoint entries have become outdated since startup. All cores share it.
 #[derive(Debug, Default)]
 struct Outdated {
     /// Logs that have moved to another broker, and so may come back empty.

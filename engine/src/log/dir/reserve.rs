@@ -115,7 +115,7 @@ impl Reserve {
                 return false;
             }
             *releases += 1;
-            // The error does not say what is lacking, but free space suggests that it is an inode.
+            // ENOSPC means no space or no inode. If the disk has free space, an inode is probably lacking.
             let free_bytes = self.rt.space(&self.dir).await.map_or(0, |space| space.free_bytes);
             let has_inode = free_bytes >= START_BYTES && self.release_inode(free_bytes).await;
             self.shrink(STEP_BYTES << (*releases - 1), 0).await || has_inode

@@ -219,7 +219,7 @@ pub(super) fn is_begun(bytes: &[u8], generation: u64, number: u64) -> bool {
     if u64_at(head, 8) == generation {
         return has_magic || has_number;
     }
-    // Only the checksum tells a damaged generation from that of a stale frame.
+    // The generation is damaged, or the frame is from an earlier one. Only the checksum shows which.
     let mut named = [0; 32];
     named.copy_from_slice(&head[..32]);
     named[8..16].copy_from_slice(&generation.to_le_bytes());

@@ -22,7 +22,7 @@ impl Core {
         let device = self.in_pool(dir, |dir| Ok(fs::metadata(dir)?.dev())).await?;
         self.sync_file_system(dir).await?;
         for file in files {
-            if is_elsewhere(file, device)? {
+            if is_on_other_device(file, device)? {
                 file.sync().await?;
                 steps.note();
             }
@@ -43,7 +43,7 @@ impl Core {
     }
 }
 
-fn is_elsewhere(file: &File, device: u64) -> io::Result<bool> {
+fn is_on_other_device(file: &File, device: u64) -> io::Result<bool> {
     match &file.0 {
         FileForm::Real(file) => Ok(file.device()? != device),
         FileForm::Sim(_) => Ok(true),
@@ -86,7 +86,7 @@ mod tests {
         let life = move |rt: Rt| async move {
             for dir in [&plain, &linked] {
                 let file = rt.open(&dir.join("f"), OpenMode::Create).await.unwrap();
-                report.try_send(is_elsewhere(&file, device).unwrap()).unwrap();
+                report.try_send(is_on_other_device(&file, device).unwrap()).unwrap();
                 rt.sync_files(&plain, &[file]).await.unwrap();
             }
         };

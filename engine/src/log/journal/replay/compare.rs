@@ -16,7 +16,7 @@ use crate::log::open::{METADATA_FILE, try_topic_id};
 use crate::log::scan::Scanner;
 use crate::rt::{OpenMode, Rt};
 
-/// What is known about a log and its entries.
+/// The facts that decide whether the replay applies a journal's entries to a log.
 #[derive(Clone, Copy)]
 pub(super) struct Trust {
     /// Whether a checkpoint lists the log, so that a missing directory or another topic id is no proof of its
