@@ -1,12 +1,14 @@
 //! A node with a log directory that cannot be used, from the start or because it hangs.
 
+use std::cell::Cell;
 use std::path::Path;
 use std::time::Duration;
 
 use admin::{Form, Limits, Renderer, health};
-use engine::rt::sim::{Crash, DiskOp, DiskOptions};
+use engine::rt::sim::{CallFate, CallKind, Crash, DiskOp, DiskOptions};
 use wire::error_code::ErrorCode;
 
+use super::dir_moves::alter;
 use super::produce;
 use crate::testing::{Client, Lines, Whole};
 
@@ -103,6 +105,35 @@ fn a_directory_that_hangs_stops_neither_the_shutdown_nor_the_start() {
 }
 
 #[test]
+fn an_old_copy_is_not_served_while_the_directory_of_the_new_one_is_offline() {
+    let (mut node, on_b) = filled();
+    let moved = on_b.iter().position(|on_b| !on_b).expect("one is on /a");
+    let (old, has_failed) = (format!("/a/t-{moved}"), Cell::new(false));
+    node.world.intercept(node.node, move |call| {
+        let is_old_copy = call.kind == CallKind::Rename && call.path == Path::new(&old);
+        match is_old_copy && !has_failed.replace(true) {
+            true => CallFate::Fails(EIO),
+            false => CallFate::Runs,
+        }
+    });
+    node.run(move |rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        assert_eq!(alter(&mut client, "t", &[moved as i32], "/b").await, [ErrorCode::NONE]);
+        rt.sleep(Duration::from_secs(5)).await;
+    });
+    assert_eq!(append(&node, "t"), [Some(1); 4]);
+    assert!(partitions_in(&node, "/a")[moved] && partitions_in(&node, "/b")[moved]);
+    node.crash(Crash::Kill);
+    node.world.kill_disk(node.node, Path::new("/b"));
+    node.boot();
+    assert_eq!(append(&node, "t")[moved], None);
+    node.crash(Crash::Kill);
+    node.world.revive_disk(node.node, Path::new("/b"));
+    node.boot();
+    assert_eq!(append(&node, "t")[moved], Some(2));
+}
+
+#[test]
 fn the_only_voter_fails_its_health_check_when_its_metadata_log_fails() {
     for hangs in [false, true] {
         let (node, on_b) = filled();
@@ -194,3 +225,4 @@ fn with_a_separate_metadata_directory_a_node_runs_until_its_last_log_directory_f
 
 const HANG: Duration = Duration::from_secs(150);
 const EROFS: i32 = 30;
+const EIO: i32 = 5;

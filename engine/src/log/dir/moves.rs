@@ -111,20 +111,17 @@ async fn superseded(
         let stayed = place(source).join(Note::stayed(Uuid(note.id)));
         let stayed = rt.exists(&stayed).await;
         let stayed = stayed.map_err(|error| DirError::io("inspect", &place(source), &error))?;
-        if stayed {
-            superseded.insert(copy);
-            continue;
-        }
-        let has_grown = has_grown(rt, &place(source), &note.entry).await;
-        if !has_grown.map_err(|error| DirError::io("inspect", &place(source), &error))? {
-            superseded.insert(source);
+        let outdated = if stayed { copy } else { source };
+        let has_grown = has_grown(rt, &place(outdated), &note.entry).await;
+        if !has_grown.map_err(|error| DirError::io("inspect", &place(outdated), &error))? {
+            superseded.insert(outdated);
         }
     }
     Ok(superseded)
 }
 
-/// Whether the log at `place` goes on after `entry`. A start without the new directory serves the old copy, and
-/// only that copy has the records of that time.
+/// Whether the log at `place` goes on after `entry`. A start without the other directory in `log.dirs` serves this
+/// copy, and only this copy has the records of that time.
 async fn has_grown(rt: &Rt, place: &Path, entry: &Entry) -> io::Result<bool> {
     for listed in rt.list_dir(place).await? {
         let parsed = FileKind::parse(&listed.name.to_string_lossy());

@@ -22,6 +22,7 @@ use crate::error::LogError;
 use crate::ids::{CoreId, Offset, PartitionId};
 use crate::log::Throttle;
 use crate::log::dir::{DirContents, DirState, LogDir, MetaProperties};
+use crate::log::relocate::Note;
 use crate::partition::*;
 use crate::rt::Rt;
 use crate::rt::sim::{CallFate, CallKind, Crash, DiskOp, DiskOptions, NodeId, SimOptions, World};
@@ -496,6 +497,29 @@ fn an_old_copy_that_was_written_to_again_is_not_removed() {
         let old = Two::start(&rt, false).await.lead(TopicConfig::default(), 2).await;
         produce(&old, batch(999, 1, 100)).await;
         rt.rename(away, new).await.expect("renamed");
+    });
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    on(&world, node, async |rt| {
+        let two = Two::start(&rt, false).await;
+        assert!(two.dirs.iter().all(|dir| dir.contents().holds("t", 0)));
+    });
+}
+
+#[test]
+fn an_abandoned_copy_that_was_written_to_is_not_removed() {
+    let (world, node, _) = leave_an_old_copy();
+    on(&world, node, async |rt| {
+        let (source, away) = (Path::new("/a/t-0"), Path::new("/a/away-0"));
+        let note = Note::read(&rt, Path::new("/b/t-0")).await.expect("readable").expect("kept");
+        rt.replace_file(&source.join(Note::stayed(Uuid(note.id))), b"").await.expect("written");
+        rt.rename(source, away).await.expect("renamed");
+        let copy = Two::start(&rt, false).await.lead(TopicConfig::default(), 2).await;
+        produce(&copy, batch(999, 1, 100)).await;
+        // A start without the whole of `/a` keeps the note.
+        let kept = Path::new("/b/t-0").join(Note::FILE);
+        rt.replace_file(&kept, &note.encode()).await.expect("written");
+        rt.rename(away, source).await.expect("renamed");
     });
     world.crash(node, Crash::Kill);
     world.restart(node);

@@ -7,7 +7,7 @@
 //! A partition's directory is, in order of preference, the one that holds or held it, the
 //! controller's assignment, or one that is [paired](pairing) with its core; the controller is notified. So
 //! the partitions of a lost directory are reported missing and not recreated elsewhere, unless
-//! another broker has their records to fetch.
+//! another broker has their records to fetch. While the assigned directory is offline, no other copy is served.
 
 mod pairing;
 
@@ -273,6 +273,14 @@ impl Homes {
         let preferred = self.preferred.remove(&(topic.name.to_string(), partition.0));
         let preferred = preferred.filter(|dir| self.is_open(*dir));
         let dir = match (self.known(topic, partition), assigned) {
+            (Some(dir), Some(id)) if self.is_absent(id) => {
+                // A move between the two may have failed to remove an outdated copy.
+                if !self.failed.is_empty() {
+                    return Holder::Missing(id);
+                }
+                self.report_other_copy(topic, partition, dir, id);
+                dir
+            }
             (Some(dir), _) => dir,
             (None, Some(id)) => match self.dirs.iter().position(|(known, _)| *known == id) {
                 Some(dir) => dir,
@@ -286,6 +294,25 @@ impl Homes {
         };
         self.dirs[dir].1 += 1;
         Holder::Dir(dir)
+    }
+
+    /// Whether `id` names a log directory that this process does not have.
+    fn is_absent(&self, id: Uuid) -> bool {
+        id != directory::LOST && self.dirs.iter().all(|(known, _)| *known != id)
+    }
+
+    /// Logs that a replica is served from `dir` although it was assigned to the absent directory `id`. As in Kafka,
+    /// operators may move a stopped broker's partitions by hand.
+    fn report_other_copy(&self, topic: &Topic, partition: PartitionId, dir: usize, id: Uuid) {
+        if self.contents[dir].holds(&topic.name, partition.0) {
+            logging::warn!(
+                "{}-{partition} is served from {}, because no log directory has its directory.id {id}. Unless \
+                 you moved it there, this is an old copy that lacks records: stop the node, and put that \
+                 directory back",
+                topic.name,
+                self.contents[dir].path.display()
+            );
+        }
     }
 
     /// Whether a partition whose log directory is gone may be recreated empty: its disk was replaced, and

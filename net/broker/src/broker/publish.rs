@@ -264,6 +264,11 @@ async fn open_log(
     let dir = match home.holder {
         Holder::Dir(dir) => dir,
         Holder::Missing(id) => {
+            for dir in
+                core.dirs.iter().filter(|it| it.contents().holds(&topic.name, key.partition.0))
+            {
+                dir.leave_unopened(&topic.name, key.topic, key.partition);
+            }
             let reason = format!(
                 "its log directory, of directory.id {id}, is offline or not in log.dirs: put it back and \
                  restart the node; the log is created anew only when another replica has its \
