@@ -258,6 +258,11 @@ fn lack(survey: &Survey, nodes: &[Node], (id, reason): (i32, Option<i8>)) -> (St
         (Some(node), _) if !node.state.serves() => {
             (node.absence(), node.fix(&format!("broker {id}")))
         }
+        (_, Some(cause::CATCHING_UP | cause::NOT_FETCHING | TIER_FAILS))
+            if let Some(fix) = room_to_make(survey, id) =>
+        {
+            ("waits for disk space".to_owned(), fix)
+        }
         (_, Some(cause::CATCHING_UP | cause::AWAITS_CONTROLLER)) => {
             ("is catching up".to_owned(), "odradek status --wait".to_owned())
         }
@@ -270,17 +275,13 @@ fn lack(survey: &Survey, nodes: &[Node], (id, reason): (i32, Option<i8>)) -> (St
             "runs, but cannot use its replica".to_owned(),
             format!("fix what the log of broker {id} reports, and restart it"),
         ),
-        (_, Some(TIER_FAILS)) => room_to_make(survey, id).map_or_else(
-            || ("waits for tiered storage".to_owned(), "odradek tier status".to_owned()),
-            |fix| ("waits for disk space".to_owned(), fix),
+        (_, Some(TIER_FAILS)) => {
+            ("waits for tiered storage".to_owned(), "odradek tier status".to_owned())
+        }
+        (_, Some(cause::NOT_FETCHING)) => (
+            "runs, but does not fetch".to_owned(),
+            format!("see the log of broker {id}, and check that it reaches the leaders"),
         ),
-        (_, Some(cause::NOT_FETCHING)) => match room_to_make(survey, id) {
-            Some(fix) => ("waits for disk space".to_owned(), fix),
-            None => (
-                "runs, but does not fetch".to_owned(),
-                format!("see the log of broker {id}, and check that it reaches the leaders"),
-            ),
-        },
         _ => ("runs, but is not in sync".to_owned(), "odradek status --wait".to_owned()),
     };
     (format!("broker {id}, which {which}"), fix)

@@ -323,6 +323,22 @@ fn a_disk_that_fills_within_an_hour_is_a_risk_once_that_is_measured() {
 }
 
 #[test]
+fn a_follower_on_a_full_disk_is_not_catching_up() {
+    let mut survey = cluster(3);
+    add_topic(&mut survey, "orders", 2, &[&[1, 2, 3]]);
+    survey.cluster.topics[0].partitions[0].isr = vec![1, 2];
+    let followers =
+        vec![FollowerFacts { broker: 3, cause: cause::CATCHING_UP, ..Default::default() }];
+    led(&mut survey, ReplicaFacts { followers, ..Default::default() });
+    let says =
+        |survey: &Survey, text| judge(survey).problems.iter().any(|it| it.text.ends_with(text));
+    assert!(says(&survey, "broker 3, which is catching up"));
+    let full = DirFacts { total_bytes: 100 << 30, free_bytes: 0, ..Default::default() };
+    facts_of(&mut survey, 3).dirs.push(full);
+    assert!(says(&survey, "broker 3, which waits for disk space"));
+}
+
+#[test]
 fn a_partition_whose_only_replica_cannot_serve_is_offline() {
     let mut survey = cluster(1);
     add_topic(&mut survey, "orders", 1, &[&[1], &[1]]);
