@@ -229,6 +229,11 @@ impl Sidecar {
         self.open.is_none() && self.covered == len
     }
 
+    /// Whether `other` has different checksums for the same bytes.
+    pub(crate) fn contradicts(&self, other: &Self) -> bool {
+        (self.code, self.covered) == (other.code, other.covered) && self.crcs != other.crcs
+    }
+
     pub(crate) fn sums(&self) -> IndexSums {
         self.sums
     }

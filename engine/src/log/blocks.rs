@@ -64,6 +64,17 @@ impl Segment {
         }
     }
 
+    /// Closes the checksums that recovery has computed, unless those that were `stored` contradict them. Only the
+    /// stored ones can show a damaged offset between the gaps of a compacted segment.
+    pub(crate) fn close_sidecar_beside(&self, mut stored: Sidecar) {
+        self.close_sidecar();
+        if self.sidecar.borrow().as_ref().is_some_and(|computed| computed.contradicts(&stored)) {
+            stored.set_saved(0);
+            self.set_sidecar(stored);
+            self.health.suspect();
+        }
+    }
+
     /// A copy of the checksums that are in memory.
     pub(crate) fn checksums(&self) -> Sidecar {
         self.sidecar.borrow().clone().unwrap_or_default()

@@ -3,6 +3,8 @@
 //! Every batch carries its epoch, so epochs after the checkpoint are recovered from the log. An
 //! epoch without batches exists only in the file.
 
+use std::ops::{Range, RangeInclusive};
+
 use crate::ids::{LeaderEpoch, Offset};
 
 /// Epochs and start offsets, both strictly rising.
@@ -54,6 +56,21 @@ impl EpochCache {
     pub(crate) fn at(&self, offset: i64) -> Option<i32> {
         let after = self.entries.partition_point(|&(_, start)| start <= offset);
         after.checked_sub(1).map(|at| self.entries[at].0)
+    }
+
+    /// The epochs that a batch with these offsets can have, given those of the records around it.
+    pub(crate) fn around(&self, offsets: Range<i64>) -> RangeInclusive<i32> {
+        let after = self.at(offsets.end).or(self.entries.first().map(|&(epoch, _)| epoch));
+        self.at(offsets.start - 1).unwrap_or(0)..=after.unwrap_or(i32::MAX)
+    }
+
+    /// Gives the batch with these `offsets` another `epoch`, which must be [in order](Self::around).
+    pub(crate) fn correct(&mut self, offsets: Range<i64>, epoch: i32, log_end: i64) {
+        let next = self.at(offsets.end).filter(|_| offsets.end < log_end);
+        let before = self.entries.iter().copied().filter(|(_, start)| *start < offsets.start);
+        let after = self.entries.iter().copied().filter(|(_, start)| *start >= offsets.end);
+        let changed = [(epoch, offsets.start)].into_iter().chain(next.zip(Some(offsets.end)));
+        *self = Self::from_entries(before.chain(changed).chain(after));
     }
 
     /// The first offset at or after `from` to which `other` gives another epoch.
@@ -119,6 +136,14 @@ mod tests {
         assert_eq!(cache.end_of(-1, 80), None);
         assert_eq!(EpochCache::default().end_of(0, 80), None);
         assert_eq!((cache.at(9), cache.at(10), cache.at(49)), (None, Some(2), Some(4)));
+    }
+
+    #[test]
+    fn the_records_around_a_batch_bound_its_epoch() {
+        let cache = EpochCache::from_entries([(2, 10), (4, 30)]);
+        let bounds = [0..5, 15..20, 25..30, 40..45].map(|offsets| cache.around(offsets));
+        assert_eq!(bounds, [0..=2, 2..=2, 2..=4, 4..=4]);
+        assert_eq!(EpochCache::default().around(0..5), 0..=i32::MAX);
     }
 
     #[test]

@@ -193,7 +193,7 @@ impl Log {
         }
         log.active().close_file_unless_pinned();
         spec.dir.register_opened(&log);
-        log.continue_repairs();
+        log.continue_repairs(spec);
         sweep(cx, spec, log.log_start(), &listing).await;
         Ok((log, report))
     }
@@ -202,7 +202,6 @@ impl Log {
     async fn finish_closed_segments(self: &Rc<Self>, reread: Vec<Rc<Segment>>) {
         for segment in reread {
             segment.finish_time_index();
-            segment.close_sidecar();
             self.save_segment(&segment).await;
         }
         let mut closed = self.segments.all();

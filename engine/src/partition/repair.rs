@@ -95,6 +95,25 @@ impl Partition {
         })
     }
 
+    /// Whether recovery has found leader epochs whose start no checksum confirms, and
+    /// [`Partition::compare_epochs`] has not finished.
+    #[must_use]
+    pub fn doubts_epochs(&self) -> bool {
+        self.log.doubts_epochs()
+    }
+
+    /// Compares the start of those epochs with the other replicas, and repairs a batch whose epoch is damaged.
+    ///
+    /// # Errors
+    /// As [`Partition::repair`].
+    pub fn compare_epochs<'a>(
+        self: &'a Rc<Self>,
+        replicas: &'a dyn OtherReplicas,
+        throttle: &'a Throttle,
+    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(async move { self.log.repairer(throttle).compare_epochs(replicas).await })
+    }
+
     /// Reads the whole log and records any damage found.
     ///
     /// # Errors

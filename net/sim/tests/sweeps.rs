@@ -20,6 +20,11 @@ fn the_damages_that_have_shown_faults_pass() {
         // An offset that no checksum covers.
         "restart/1/*/main-0/*.log/flip-266",
         "compaction/1/*/main-0/*0.log*/flip-7",
+        "compaction/3/*/main-0/*0.log/flip-7",
+        // A leader epoch that recovery rejects, and one that only the other replicas contradict.
+        "transactions/3/*/main-0/*0.log/flip-15",
+        "directories/3/*/main-0/*1.log/flip-15",
+        "fewer-cores/3/*/main-0/*1.log/flip-15",
         // An aborted transaction that no index lists.
         "transactions/1/*/main-0/*0.log/flip-15",
         "roll/1/*/main-0/*.txnindex/cut-0",
@@ -62,4 +67,4 @@ fn passed(sweep: &Sweep) -> usize {
 }
 
 /// The histories, counted once for each number of replicas.
-const RUNS: usize = 27;
+const RUNS: usize = 28;

@@ -26,7 +26,7 @@ impl Recovery<'_> {
     ) -> Result<(), OpenError> {
         (self.next, self.report.rescanned_from) = (start.offset, start.offset);
         let todo: Vec<_> = segments.range(start.base..).map(|(_, s)| Rc::clone(s)).collect();
-        let (mut whole, mut tail) = (true, Tail::None);
+        let (mut whole, mut tail, mut stored) = (true, Tail::None, Vec::new());
         for (index, segment) in todo.iter().enumerate() {
             let first = segment.base == start.base;
             self.successor = todo.get(index + 1).map(|next| next.base);
@@ -46,6 +46,10 @@ impl Recovery<'_> {
                 }
                 self.pass_gap(&todo[index - 1], segment.base);
             }
+            if self.successor.is_some() && segment.size() > 0 {
+                segment.load_sidecar(&self.site.cx).await?;
+            }
+            stored.push(segment.checksums());
             if segment.size() == 0 && self.spec.settled {
                 self.begin_empty(segment, listing).await?;
                 tail = Tail::None;
@@ -62,6 +66,7 @@ impl Recovery<'_> {
         }
         // The last one is the active segment.
         self.reread.pop();
+        self.reread.iter().zip(stored).for_each(|(segment, it)| segment.close_sidecar_beside(it));
         Ok(())
     }
 

@@ -20,6 +20,7 @@
 //! | `intact` | reads the intact batches for a truncation or a replay that cannot wait for the repair |
 //! | `examine`, `derived` | check a segment and the files derived from it |
 //! | `recover` | holes and missing segments that opening a log finds |
+//! | `epoch_starts` | compares with the other replicas where leader epochs begin |
 //! | `fetch`, `rewrite` | get the records of a hole, and swap the repaired segment in |
 //! | `markers` | ends the transactions whose markers are discarded |
 //! | `replay` | rebuilds the producer state and transaction indexes that a hole has falsified |
@@ -27,6 +28,7 @@
 
 mod boundary;
 mod derived;
+mod epoch_starts;
 mod examine;
 mod fetch;
 pub(super) mod health;
@@ -42,7 +44,7 @@ mod resumed;
 mod rewrite;
 mod walk;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
@@ -53,7 +55,7 @@ pub(crate) use health::Alarm;
 use marks::Marks;
 
 use super::site::Site;
-use super::{Log, Segment, Throttle};
+use super::{Log, LogSpec, Segment, Throttle};
 use crate::error::LogError;
 use crate::ids::Offset;
 
@@ -62,6 +64,8 @@ use crate::ids::Offset;
 pub(crate) struct Repair {
     marks: Marks,
     finished: Cell<u32>,
+    /// Offsets of batches whose leader epoch has yet to be compared with the other replicas, newest first.
+    doubted_epochs: RefCell<Vec<i64>>,
 }
 
 /// Examines and repairs one log, at the rate of a throttle.
@@ -115,8 +119,13 @@ impl Log {
         self.segments.any(|segment| segment.health.is_suspect())
     }
 
-    /// Schedules the repairs that the last process did not finish.
-    pub(super) fn continue_repairs(&self) {
+    /// Schedules the repairs that the last process did not finish, and the checks that its crash makes necessary.
+    pub(super) fn continue_repairs(&self, spec: &LogSpec) {
+        if !spec.had_clean_shutdown && spec.dir.is_ours() {
+            self.doubt_epoch_starts(
+                spec.entries.first().map_or(0, |it| it.offset.min(it.high_watermark)),
+            );
+        }
         if self.repair.marks.any() {
             let segments = self.segments.all();
             let marked = segments.iter().filter(|segment| self.repair.marks.contains(segment.base));

@@ -161,6 +161,17 @@ impl<'a> RawReader<'a> {
         }
     }
 
+    /// Whether these `bits` of the byte at `position`, which was already read, are all that is wrong in its block.
+    pub(super) async fn is_flipped(&mut self, position: u64, bits: u8) -> Result<bool, LogError> {
+        let start = position / BLOCK_BYTES * BLOCK_BYTES;
+        if !self.bad_blocks.contains(&start) {
+            return Ok(false);
+        }
+        let mut block = self.copy(start..start + BLOCK_BYTES).await?;
+        block[usize::try_from(position - start).expect("in a block")] ^= bits;
+        Ok(self.stored.first_bad(start, &block).is_none())
+    }
+
     /// New checksums for the whole file, if the stored ones are wrong or incomplete.
     pub(super) fn better_checksums(mut self) -> Option<Sidecar> {
         self.computed.close();

@@ -11,6 +11,7 @@ use super::super::epochs::EpochCache;
 use super::super::segment::Segment;
 use super::super::{FileKind, aside};
 use super::Repairer;
+use super::epoch_starts::Correction;
 use super::fetch::{OtherReplicas, Piece, Wanted};
 use super::health::Hole;
 use super::markers::Loss;
@@ -62,7 +63,7 @@ impl Repairer<'_> {
             if wanted.offsets.is_empty()
                 || wanted.fetch_from_any(replicas, self.may_be_empty(&hole)).await.is_some()
             {
-                return self.rewrite(segment, Some(replicas)).await;
+                return self.rewrite(segment, Some(replicas), None).await;
             }
         }
         Ok(())
@@ -75,19 +76,25 @@ impl Repairer<'_> {
 
     /// Replaces the holes of one segment with empty batches, and with the markers that they had.
     pub(super) async fn discard_holes(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
-        self.rewrite(segment, None).await
+        self.rewrite(segment, None, None).await
     }
 
-    async fn rewrite(
+    pub(super) async fn rewrite(
         &self,
         segment: &Rc<Segment>,
         replicas: Option<&dyn OtherReplicas>,
+        correction: Option<&Correction>,
     ) -> Result<(), LogError> {
-        self.close_segment(segment).await?;
         let truncations = self.log.truncations.get();
+        self.close_segment(segment).await?;
         let swapped = async {
-            let staged = self.stage_patched(segment, replicas).await?;
-            self.swap_in(staged, truncations).await
+            let staged = self.stage_patched(segment, replicas, correction).await?;
+            self.swap_in(staged, truncations).await?;
+            if let Some(Correction { offsets, epoch }) = correction {
+                let log_end = self.log.log_end();
+                self.log.state.borrow_mut().epochs.correct(offsets.clone(), epoch.0, log_end);
+            }
+            Ok(())
         };
         let swapped = swapped.await;
         self.clean_up(std::slice::from_ref(segment), &swapped).await;
@@ -98,6 +105,7 @@ impl Repairer<'_> {
         &self,
         old: &Rc<Segment>,
         replicas: Option<&dyn OtherReplicas>,
+        correction: Option<&Correction>,
     ) -> Result<Staged, LogError> {
         let (cx, holes) = (&self.log.site.cx, old.health.holes());
         let end = self.log.segments.next_base(old).ok_or(LogError::Retry)?;
@@ -114,7 +122,14 @@ impl Repairer<'_> {
             let (hole, is_last) = match walk.next().await? {
                 Step::Batch(found) => {
                     let bytes = found.position..found.position + found.header.size() as u64;
-                    rewrite.push(&found.header, &walk.reader.copy(bytes).await?).await?;
+                    let (mut header, mut batch) = (found.header, walk.reader.copy(bytes).await?);
+                    if let Some(it) =
+                        correction.filter(|it| it.offsets.start == header.base_offset.0)
+                    {
+                        header.leader_epoch = it.epoch;
+                        batch[..HEADER_BYTES].copy_from_slice(&header.encode());
+                    }
+                    rewrite.push(&header, &batch).await?;
                     continue;
                 }
                 Step::Hole(hole) => (Some(hole), false),

@@ -142,24 +142,50 @@ impl<'a> Walk<'a> {
         if blocks == Blocks::Bad {
             // After a crash the leader epochs may not reach back to this batch.
             let is_confirmed = is_in_order || self.epochs.at(header.base_offset.0).is_some();
-            return Ok(is_anchored && is_confirmed && self.has_known_epoch(header));
+            return Ok(is_anchored
+                && is_confirmed
+                && self.has_known_epoch(header)
+                && !self.is_offset_flipped(position, header, next).await?);
         }
         // Compaction leaves gaps, but it never makes batches overlap.
         let overlaps = next.is_some_and(|next| next < header.next_offset().0);
         // If the known leader epochs disagree with several batches in a row, the epochs are wrong,
         // not the batches.
         let mut neighbours = self.before.iter().chain(&after).peekable();
-        // A batch that is alone in its segment has no neighbours, but it cannot be newer than the log.
-        let is_too_new = self.epochs.latest().is_some_and(|it| it < header.leader_epoch.0);
+        // A batch that is alone in its segment has no neighbours, but it has to fit between the other segments.
         let is_odd_one = !(self.has_known_epoch(header) || is_in_order && blocks == Blocks::Good)
-            && (neighbours.peek().is_some() || is_too_new)
+            && (neighbours.peek().is_some() || !self.fits_epochs(header))
             && neighbours.all(|neighbour| self.has_known_epoch(neighbour));
         Ok((is_anchored || !overlaps) && !is_odd_one)
     }
 
     fn has_known_epoch(&self, header: &BatchHeader) -> bool {
-        let epoch = header.leader_epoch.0;
-        epoch == -1 || self.epochs.at(header.base_offset.0).map_or(epoch >= 0, |it| it == epoch)
+        let (epoch, known) = (header.leader_epoch.0, self.epochs.at(header.base_offset.0));
+        epoch == -1 || known.map_or_else(|| self.fits_epochs(header), |it| it == epoch)
+    }
+
+    fn fits_epochs(&self, header: &BatchHeader) -> bool {
+        let offsets = header.base_offset.0..header.next_offset().0;
+        self.epochs.around(offsets).contains(&header.leader_epoch.0)
+    }
+
+    /// Whether the block checksum holds for another base offset. A flipped bit can move a batch across a gap that
+    /// compaction has left, so that it seems to continue its other neighbour. The following batch begins at `next`.
+    async fn is_offset_flipped(
+        &mut self,
+        position: u64,
+        header: &BatchHeader,
+        next: Option<i64>,
+    ) -> Result<bool, LogError> {
+        let end = next.unwrap_or(self.offsets.end).saturating_sub(header.last_offset_delta.into());
+        for bit in 0..u64::from(i64::BITS) {
+            if (self.offsets.start..end).contains(&(header.base_offset.0 ^ (1 << bit)))
+                && self.reader.is_flipped(position + 7 - bit / 8, 1 << (bit % 8)).await?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     async fn header_at(&mut self, position: u64) -> Result<Option<BatchHeader>, LogError> {

@@ -780,3 +780,38 @@ fn leader_epochs_of_closed_segments_outlive_a_crash_without_a_checkpoint() {
         assert_eq!(epochs, [(0, 0), (1, 12), (2, 24), (3, 36), (4, 48), (9, 50)]);
     });
 }
+
+#[test]
+fn two_other_replicas_correct_the_leader_epoch_of_a_batch_where_an_epoch_begins() {
+    // The flipped bit turns epoch 0 into 2, or 2 into 0.
+    for offset in [3, 4] {
+        let (world, node) = world(33);
+        let log = on(&world, node, async |rt| {
+            let partition = Kit::start(&rt).await.lead(config(), 0).await;
+            for tag in 0..8 {
+                if tag == 4 {
+                    partition.become_leader(alone(2)).expect("a new epoch");
+                }
+                produce(&partition, batch(tag, 1, 5_000)).await;
+            }
+            whole_log(&partition).await
+        });
+        world.crash(node, Crash::Kill);
+        world.restart(node);
+        flip(&world, node, offset, 15);
+        on(&world, node, async move |rt| {
+            let (partition, throttle) =
+                (Kit::start(&rt).await.lead(config(), 9).await, unthrottled(&rt));
+            let one_is_down = Copies::of(&log, &[0..0, 0..8]);
+            partition.compare_epochs(&one_is_down, &throttle).await.expect("compared");
+            assert!(partition.doubts_epochs() && whole_log(&partition).await != log, "{offset}");
+            let both = Copies::of(&log, &[0..0, 0..0]);
+            partition.compare_epochs(&both, &throttle).await.expect("compared");
+            assert!(!partition.doubts_epochs() && whole_log(&partition).await == log, "{offset}");
+            let epochs = partition.log.epochs(|epochs| epochs.entries().to_vec());
+            assert_eq!(epochs, [(0, 0), (2, 4), (9, 8)]);
+            partition.scrub(&throttle).await.expect("scrubbed");
+            assert!(!partition.needs_repair(), "{offset}");
+        });
+    }
+}

@@ -117,6 +117,14 @@ pub(super) const HISTORIES: &[History] = &[
         ..USUAL
     },
     History {
+        name: "epochs",
+        replicas: &[3],
+        // The journal would restore a damaged leader epoch.
+        settings: &[NO_JOURNAL],
+        steps: &[WRITE, WRITE, Kill, Start(1), AwaitIsr, WRITE, WRITE, DamageAll],
+        ..USUAL
+    },
+    History {
         name: "transactions",
         // The journal would restore a damaged marker.
         settings: &[NO_JOURNAL],

@@ -9,15 +9,46 @@ use engine::log::dir::LogDir;
 use engine::log::{Throttle, Work};
 use futures_util::future::{Either, select};
 
+use super::replicas::Replicas;
 use crate::broker::BrokerCore;
 use crate::core::Core;
 use crate::core::deadlines::millis;
+use crate::core::partitions::Owned;
 
 pub(super) fn start(core: &Rc<BrokerCore>) {
     for dir in &core.dirs {
         core.rt.spawn("scrub", by_schedule(Rc::clone(core), Rc::clone(dir))).detach();
     }
     core.rt.spawn("requested scrubs", by_request(Rc::clone(core))).detach();
+    core.rt.spawn("comparison of epochs", compare_epochs(Rc::clone(core))).detach();
+}
+
+/// After a crash, compares with the other replicas what no scrub can check. They may still be down.
+async fn compare_epochs(core: Rc<BrokerCore>) {
+    while core.joined.get().is_none() && !core.is_draining() {
+        core.rt.sleep(AFTER_START).await;
+    }
+    let throttle = Throttle::new(&core.rt, f64::MAX);
+    for attempt in 0..COMPARISONS_MAX {
+        let doubts = |owned: &Owned| matches!(owned, Owned::Open(it) if it.doubts_epochs());
+        let keys = core.partitions.select(|_, owned| doubts(owned).then_some(()));
+        if keys.is_empty() {
+            return;
+        }
+        core.rt.sleep(AFTER_START * (1 << attempt)).await;
+        for (key, ()) in keys {
+            if core.is_draining() {
+                return;
+            }
+            let Ok(partition) = core.partitions.open(key) else { continue };
+            let Some(replicas) = Replicas::of(&core, key, &partition) else { continue };
+            throttle.use_drive(&partition.log_dir().contents().drive, Work::Repair);
+            if let Err(error) = partition.compare_epochs(&replicas, &throttle).await {
+                let partition = &*partition.name();
+                logging::debug!(partition, %error, "failed to compare the leader epochs, will retry");
+            }
+        }
+    }
 }
 
 async fn by_schedule(core: Rc<BrokerCore>, dir: Rc<LogDir>) {
@@ -97,5 +128,7 @@ fn rate(core: &Core) -> f64 {
 }
 
 const AFTER_START: Duration = Duration::from_secs(1);
+/// The pauses double, so these attempts span 18 hours.
+const COMPARISONS_MAX: u32 = 16;
 /// How often to check whether `odradek.scrub.interval.ms` has changed.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
