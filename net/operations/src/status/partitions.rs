@@ -180,6 +180,9 @@ fn cause_of(
         .is_some_and(|it| it.problem.is_some() && !it.is_unreadable);
     match seen.cause {
         cause::THROTTLED | cause::NOT_FETCHING if fails && seen.bytes_per_s <= 0 => TIER_FAILS,
+        cause::CATCHING_UP | cause::NOT_FETCHING if own.is_some_and(|it| it.error.is_some()) => {
+            IMPAIRED
+        }
         cause => cause,
     }
 }
@@ -258,7 +261,7 @@ fn lack(survey: &Survey, nodes: &[Node], (id, reason): (i32, Option<i8>)) -> (St
         (Some(node), _) if !node.state.serves() => {
             (node.absence(), node.fix(&format!("broker {id}")))
         }
-        (_, Some(cause::CATCHING_UP | cause::NOT_FETCHING | TIER_FAILS))
+        (_, Some(cause::CATCHING_UP | cause::NOT_FETCHING | TIER_FAILS | IMPAIRED))
             if let Some(fix) = room_to_make(survey, id) =>
         {
             ("waits for disk space".to_owned(), fix)
@@ -270,6 +273,10 @@ fn lack(survey: &Survey, nodes: &[Node], (id, reason): (i32, Option<i8>)) -> (St
             "is catching up under a throttle".to_owned(),
             "odradek status --wait; to lift the throttle and end all moves: odradek move cancel"
                 .into(),
+        ),
+        (_, Some(IMPAIRED)) => (
+            "runs, but cannot use its replica".to_owned(),
+            format!("see why replicas on broker {id} cannot serve"),
         ),
         (_, Some(UNUSABLE)) => (
             "runs, but cannot use its replica".to_owned(),
@@ -355,7 +362,7 @@ fn name_of(code: i8) -> &'static str {
         cause::CATCHING_UP => "copying",
         cause::THROTTLED => "throttled",
         cause::BROKER_DOWN => "broker down",
-        cause::NOT_FETCHING => "not fetching",
+        cause::NOT_FETCHING | IMPAIRED => "not fetching",
         cause::AWAITS_CONTROLLER => "joining the ISR",
         TIER_FAILS => "tiered storage fails",
         _ => "unknown",
@@ -365,6 +372,7 @@ fn name_of(code: i8) -> &'static str {
 /// Causes that no leader sends.
 const TIER_FAILS: i8 = i8::MIN;
 const UNUSABLE: i8 = i8::MIN + 1;
+const IMPAIRED: i8 = i8::MIN + 2;
 
 /// The internal topics, and whose state they hold.
 const INTERNAL: [(&str, &str); 3] = [

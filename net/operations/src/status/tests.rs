@@ -333,6 +333,10 @@ fn a_follower_on_a_full_disk_is_not_catching_up() {
     let says =
         |survey: &Survey, text| judge(survey).problems.iter().any(|it| it.text.ends_with(text));
     assert!(says(&survey, "broker 3, which is catching up"));
+    let error = Some("it rejects writes for lack of space, inodes or file descriptors".to_owned());
+    let unwritable = ReplicaFacts { topic: "orders".into(), error, ..Default::default() };
+    facts_of(&mut survey, 3).replicas.push(unwritable);
+    assert!(says(&survey, "broker 3, which runs, but cannot use its replica"));
     let full = DirFacts { total_bytes: 100 << 30, free_bytes: 0, ..Default::default() };
     facts_of(&mut survey, 3).dirs.push(full);
     assert!(says(&survey, "broker 3, which waits for disk space"));

@@ -64,8 +64,7 @@ pub fn percent_used(dir: &DirFacts) -> Option<i64> {
     is_known.then(|| 100 - (dir.free_bytes as f64 * 100.0 / dir.total_bytes as f64).ceil() as i64)
 }
 
-const MOVE_DATA: &str =
-    "odradek balance --execute, or odradek topic alter TOPIC --config retention.bytes=N";
+const MOVE_DATA: &str = "odradek topic alter TOPIC --config retention.bytes=N, or if other disks have room: odradek balance --execute";
 const MAKE_ROOM: &str = "enlarge the volume of metadata.log.dir, or remove other files from it";
 
 fn disk(node: i32, dir: &DirFacts, fix: &str) -> Option<Problem> {
@@ -112,10 +111,11 @@ fn failed_replicas(survey: &Survey, facts: &Facts) -> Option<Problem> {
         first.partition,
         first.error.as_deref()?
     );
-    let is_offline = |it: &&ReplicaFacts| {
-        survey.partition(&it.topic, it.partition).is_some_and(|it| it.leader < 0)
+    let awaits_leader = |it: &&ReplicaFacts| {
+        let partition = survey.partition(&it.topic, it.partition);
+        partition.is_some_and(|it| it.leader < 0 && it.replicas.len() > 1)
     };
-    let fix = match failed.iter().all(is_offline) {
+    let fix = match failed.iter().all(awaits_leader) {
         _ if text.contains("Permission denied") => {
             "give the log directory back to the node's user with chown -R, and restart the node"
         }
@@ -131,6 +131,8 @@ fn failed_replicas(survey: &Survey, facts: &Facts) -> Option<Problem> {
             "check that disk, and restart the broker"
         }
         true => "a replica is copied again from its leader, so fix the offline partitions first",
+        // A replica that is not open has no directory, and cannot be scrubbed.
+        false if first.dir < 0 => "follow the error in the log of that broker",
         false => "odradek scrub",
     };
     Some(Level::AtRisk.problem("replica-failed", text, fix))

@@ -93,9 +93,9 @@ fn open(core: &ApiCore, image: &Image, key: PartitionKey, partition: &Partition)
     let [bytes_in, records_in, bytes_out] = core.meter.traffic(core.rt.now(), key, partition);
     let outside = core.broker.isr.outside(key).into_iter();
     let damaged = || partition.needs_repair().then(|| "it is damaged, and awaits a repair".into());
-    // A follower leaves the ISR, but the last leader stays in it, and its disk may seem to have room.
+    // No other fact shows this: without inodes or descriptors, the disk seems to have room.
     let unwritable = || {
-        let rejects = partition.is_leader() && is_unwritable(&core.broker, key);
+        let rejects = is_unwritable(&core.broker, key);
         rejects.then(|| "it rejects writes for lack of space, inodes or file descriptors".into())
     };
     ReplicaFacts {
