@@ -433,7 +433,7 @@ fn metadata_text(spec: &LogSpec) -> Vec<u8> {
 
 /// Fails if a checkpoint lists this log. Such a log has existed, because a log is checkpointed before its
 /// creation is reported, and so it must not be recreated empty.
-fn fail_if_checkpointed(spec: &LogSpec) -> Result<(), OpenError> {
+pub(super) fn fail_if_checkpointed(spec: &LogSpec) -> Result<(), OpenError> {
     let known = spec.entries.iter().map(|entry| entry.offset).max();
     known
         .map_or(Ok(()), |end| Err(OpenError::Missing { path: spec.path.clone(), end: Offset(end) }))

@@ -14,13 +14,11 @@ impl Partition {
     pub fn expected_end(&self) -> Offset {
         let (dir, spec) = (self.log_dir(), &self.spec);
         let (contents, index) = (dir.contents(), spec.partition.0);
-        let entries = dir.entries(spec.topic_id, index);
-        // Records above the high watermark may have been truncated since.
-        let committed = entries.iter().map(|entry| entry.offset.min(entry.high_watermark)).max();
+        let committed = dir.committed_end(spec.topic_id, spec.partition).map(|end| end.0);
         // Kafka's checkpoint file identifies a topic only by name, so its entry may be for an
         // earlier topic.
         let is_namesake =
-            entries.is_empty() && self.log.log_end() == 0 && contents.holds(&spec.topic, index);
+            committed.is_none() && self.log.log_end() == 0 && contents.holds(&spec.topic, index);
         let counts = contents.clean.is_some()
             && !is_namesake
             && !contents.has_forgotten(spec.topic_id, index);

@@ -542,6 +542,31 @@ fn a_broker_that_cannot_report_a_failed_directory_stops() {
 }
 
 #[test]
+fn a_follower_sets_a_second_copy_aside() {
+    let mut cluster = Cluster::start(&[TWO_DISKS]).filled();
+    cluster.stop(1);
+    cluster.on_disk(1, async |rt| rt.create_dir_all(Path::new("/data/t-0")).await);
+    cluster.boot(1);
+    cluster.expect_all_records();
+    let names = cluster.on_disk(1, async |rt| rt.list_dir(Path::new("/data")).await);
+    assert!(names.iter().any(|it| it.name.to_string_lossy().ends_with("-stray")));
+}
+
+#[test]
+fn another_copy_does_not_lead_for_a_replica_whose_disk_has_failed() {
+    let mut cluster = Cluster::with_min_isr("1", &[TWO_DISKS]).filled();
+    [2, 3].into_iter().for_each(|node| cluster.stop(node));
+    cluster.world.kill_disk(cluster.machines[1], Path::new("/b"));
+    assert_eq!(cluster.produce(1, "x"), ErrorCode::KAFKA_STORAGE_ERROR);
+    cluster.expect(SOON, |it| it.leader.is_none());
+    cluster.kill(1);
+    cluster.on_disk(1, async |rt| rt.create_dir_all(Path::new("/data/t-0")).await);
+    cluster.boot(1);
+    cluster.world.run_for(SOON);
+    assert_eq!(state().leader, None);
+}
+
+#[test]
 fn a_leader_whose_disk_hangs_hands_over_and_stops_only_without_its_metadata_log() {
     let timeout = "log.dir.failure.timeout.ms=3000";
     for (dirs, disk, stops) in [(TWO_DISKS, "/b", false), ("log.dirs=/data", "/data", true)] {

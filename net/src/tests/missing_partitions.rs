@@ -1,13 +1,13 @@
 //! Tests of partitions that are missing or exist twice, and of how a shutdown handles them.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use cold::BTreeMap;
 use engine::ids::{CoreId, PartitionId};
 use engine::rt::Rt;
-use engine::rt::sim::DiskOptions;
+use engine::rt::sim::{Crash, DiskOptions};
 use replication::image::Delta;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
@@ -24,7 +24,7 @@ use crate::broker::checkpoint_files;
 use crate::calls::broker::{Change, DeletePartitions};
 use crate::calls::node::ClosePartitions;
 use crate::core::Floor;
-use crate::testing::{Client, Whole};
+use crate::testing::{Client, Lines, Whole};
 
 /// Runs `change` on the disk of a node that stopped.
 fn on_disk<T: 'static, F: Future<Output = std::io::Result<T>> + 'static>(
@@ -138,6 +138,86 @@ fn a_partition_that_exists_twice_is_rejected() {
     });
     node.boot();
     assert_eq!(producible(&node, 2), [false, true]);
+}
+
+fn rename(node: &Whole, from: &str, to: &str) {
+    let (from, to) = (PathBuf::from(from), PathBuf::from(to));
+    on_disk(node, async move |rt| rt.rename(&from, &to).await);
+}
+
+/// The offset that a new record gets in partition 0.
+fn append(node: &Whole) -> i64 {
+    node.run(async |rt, addr| {
+        produce(&mut Client::connect(&rt, addr).await, "t", 0, &["x"]).await.1
+    })
+}
+
+/// A stopped node with two log directories, the path of its only partition, and that path in the other directory.
+fn in_one_of_two() -> (Whole, &'static str, &'static str) {
+    let node = filled(1, &["log.dirs=/a,/b", "odradek.journal.bytes=4194304"]);
+    match on_disk(&node, async |rt| rt.exists(Path::new("/a/t-0")).await) {
+        true => (node, "/a/t-0", "/b/t-0"),
+        false => (node, "/b/t-0", "/a/t-0"),
+    }
+}
+
+/// Starts the node, and cuts its power when the partition ends at offset 20, partly in the journal alone.
+fn crash_with_journalled_records(node: &mut Whole) {
+    node.boot();
+    node.world.run_for(Duration::from_secs(1));
+    (1..20).for_each(|offset| assert_eq!(append(node), offset));
+    node.crash(Crash::PowerLoss);
+}
+
+#[test]
+fn a_partition_that_is_moved_by_hand_after_a_crash_gets_its_records_from_the_journal() {
+    let (mut node, here, there) = in_one_of_two();
+    crash_with_journalled_records(&mut node);
+    rename(&node, here, there);
+    let kept = Lines::of("failed to replay the commit journal");
+    tracing::subscriber::with_default(kept.clone(), || node.boot());
+    assert_eq!((kept.take().len(), append(&node)), (1, 20));
+}
+
+#[test]
+fn a_segment_that_is_put_back_gets_its_records_from_the_journal() {
+    let (mut node, here, _) = in_one_of_two();
+    crash_with_journalled_records(&mut node);
+    let segment = format!("{here}/00000000000000000000.log");
+    rename(&node, &segment, "/away");
+    for _ in 0..2 {
+        node.boot();
+        assert_eq!(producible(&node, 1), [false]);
+        node.stop();
+    }
+    rename(&node, "/away", &segment);
+    node.boot();
+    assert_eq!(append(&node), 20);
+}
+
+#[test]
+fn a_shorter_copy_in_another_directory_is_reported() {
+    let (mut node, here, there) = in_one_of_two();
+    on_disk(&node, async move |rt| rt.create_dir_all(Path::new(there)).await);
+    // A start with both copies must not make the controller forget which one was served.
+    node.boot();
+    node.stop();
+    rename(&node, here, "/away");
+    let lost = Lines::of("records are lost: the log ends at offset 0 and had reached 1");
+    tracing::subscriber::with_default(lost.clone(), || node.boot());
+    assert_eq!(lost.take().len(), 1);
+}
+
+#[test]
+fn a_second_copy_of_an_earlier_topic_is_set_aside() {
+    let (mut node, _, there) = in_one_of_two();
+    on_disk(&node, async move |rt| {
+        rt.create_dir_all(Path::new(there)).await?;
+        let id = format!("version: 0\ntopic_id: {}", Uuid([7; 16]));
+        rt.replace_file(&Path::new(there).join("partition.metadata"), id.as_bytes()).await
+    });
+    node.boot();
+    assert_eq!(append(&node), 1);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use wire::primitives::Uuid;
 use super::kafka::TopicPartition;
 use super::{CheckpointOffsets, LogDir};
 use crate::error::LogError;
-use crate::ids::{PartitionId, TopicId};
+use crate::ids::{Offset, PartitionId, TopicId};
 use crate::log::Log;
 use crate::log::checkpoint::{Checkpoint, Entry};
 use crate::waiters::Waiters;
@@ -147,6 +147,14 @@ impl LogDir {
             cleaned_through: noted(&contents.cleaned_through),
         };
         ledger.closed.borrow_mut().insert(name, positions);
+    }
+
+    /// The offset up to which an earlier run had a log synced and committed in this directory. Records above the
+    /// high watermark may have been truncated since.
+    #[must_use]
+    pub fn committed_end(&self, topic_id: TopicId, partition: PartitionId) -> Option<Offset> {
+        let entries = self.contents.entries_of(topic_id, partition.0);
+        entries.map(|entry| Offset(entry.offset.min(entry.high_watermark))).max()
     }
 
     /// Whether this core could open all of its logs in this directory.

@@ -679,7 +679,8 @@ impl LogDir {
     }
 
     /// Directory of a partition.
-    pub(crate) fn partition_path(&self, topic: &str, partition: i32) -> PathBuf {
+    #[must_use]
+    pub fn partition_path(&self, topic: &str, partition: i32) -> PathBuf {
         self.path().join(super::names::partition_dir(topic, partition))
     }
 }

@@ -9,6 +9,7 @@ use futures_util::future::LocalBoxFuture;
 use wire::primitives::Uuid;
 
 use super::super::checkpoint::Entry;
+use super::super::journal::replay_after_move;
 use super::super::names::partition_dir;
 use super::super::open::{topic_id, try_topic_id};
 use super::super::relocate::Note;
@@ -16,7 +17,7 @@ use super::deleted::{deleted_path, rename_or_remove};
 use super::{DirContents, LogDir, TopicPartition};
 use crate::batch::header::HEADER_BYTES;
 use crate::buf::BLOCK;
-use crate::error::{DirError, LogError};
+use crate::error::{DirError, LogError, OpenError};
 use crate::ids::{PartitionId, TopicId};
 use crate::log::{FileKind, Log};
 use crate::rt::{OpenMode, Rt};
@@ -143,6 +144,30 @@ async fn has_grown(rt: &Rt, place: &Path, entry: &Entry) -> io::Result<bool> {
 }
 
 impl LogDir {
+    /// Replays the records that this directory's journal had for a partition which is now in `home`, where no
+    /// earlier run has served it. That happens when an operator moves a partition by hand after a crash.
+    ///
+    /// # Errors
+    /// Fails if they cannot be written. The partition must then not be opened.
+    pub fn replay_into<'a>(
+        &'a self,
+        home: &'a Self,
+        topic: &'a str,
+        topic_id: TopicId,
+        PartitionId(partition): PartitionId,
+    ) -> LocalBoxFuture<'a, Result<(), OpenError>> {
+        Box::pin(async move {
+            let (from, to) = (&*self.contents, &*home.contents);
+            let was_moved = from.knows(topic_id, partition)
+                && to.holds(topic, partition)
+                && !to.knows(topic_id, partition);
+            match was_moved {
+                true => replay_after_move(&self.rt, (from, to), (topic_id.0, partition)).await,
+                false => Ok(()),
+            }
+        })
+    }
+
     /// Removes the directory of an unfinished copy, if it is there.
     ///
     /// # Errors

@@ -46,6 +46,19 @@ impl LogDir {
         topic: &'a str,
         partition: i32,
     ) -> LocalBoxFuture<'a, Result<PathBuf, LogError>> {
+        self.set_aside_because(topic, partition, "it belongs to no topic of this cluster")
+    }
+
+    /// Like [`LogDir::set_aside`], with another reason in the log.
+    ///
+    /// # Errors
+    /// As [`LogDir::set_aside`].
+    pub fn set_aside_because<'a>(
+        &'a self,
+        topic: &'a str,
+        partition: i32,
+        why: &'a str,
+    ) -> LocalBoxFuture<'a, Result<PathBuf, LogError>> {
         Box::pin(async move {
             let mut unique = [0; 16];
             self.rt.fill_random(&mut unique);
@@ -58,7 +71,7 @@ impl LogDir {
             tracing::warn!(
                 from = %from.display(),
                 to = %to.display(),
-                "partition directory was set aside: it belongs to no topic of this cluster"
+                "partition directory was set aside: {why}"
             );
             Ok(to)
         })

@@ -53,8 +53,8 @@ use std::time::Duration;
 use wire::primitives::Uuid;
 
 use self::format::{FRAME_HEAD_BYTES, FrameSum, HEAD_BYTES, Head, Target};
-pub(super) use self::replay::replay_before_open;
 pub use self::replay::{Leftover, OnDamage, Replayed};
+pub(super) use self::replay::{replay_after_move, replay_before_open};
 use self::shared::Mailbox;
 pub(crate) use self::shared::Shared;
 use self::writer::Writer;

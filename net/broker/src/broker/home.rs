@@ -7,7 +7,7 @@
 //! A partition's directory is, in order of preference, the one that holds or held it, the
 //! controller's assignment, or one that is [paired](pairing) with its core; the controller is notified. So
 //! the partitions of a lost directory are reported missing and not recreated elsewhere, unless
-//! another broker has their records to fetch. While the assigned directory is offline, no other copy is served.
+//! another broker has their records to fetch. While the assigned directory is offline, no other copy may lead.
 
 mod pairing;
 
@@ -91,7 +91,7 @@ impl Homes {
         let mut found = BTreeMap::new();
         for (index, dir) in dirs.contents.iter().enumerate() {
             for place in &dir.partitions {
-                // A partition that exists in two directories is rejected when it is opened.
+                // A partition that exists in two directories is checked when it is opened (`copies`).
                 found.entry(place.clone()).or_insert(index);
             }
         }
@@ -272,9 +272,8 @@ impl Homes {
         let assigned = assigned.filter(|id| *id == directory::LOST || !directory::is_reserved(*id));
         let preferred = self.preferred.remove(&(topic.name.to_string(), partition.0));
         let preferred = preferred.filter(|dir| self.is_open(*dir));
-        let dir = match (self.known(topic, partition), assigned) {
-            (Some(dir), Some(id)) if self.is_absent(id) => {
-                // A move between the two may have failed to remove an outdated copy.
+        let dir = match (self.known(topic, partition, assigned), assigned) {
+            (Some(dir), Some(id)) if self.may_lead_with_old_copy(topic, partition, id) => {
                 if !self.failed.is_empty() {
                     return Holder::Missing(id);
                 }
@@ -296,21 +295,26 @@ impl Homes {
         Holder::Dir(dir)
     }
 
-    /// Whether `id` names a log directory that this process does not have.
-    fn is_absent(&self, id: Uuid) -> bool {
-        id != directory::LOST && self.dirs.iter().all(|(known, _)| *known != id)
+    /// Whether the replica's directory, `id`, is absent or unknown, so that a copy in another one may be what a move
+    /// has failed to remove. That does no harm if it has to fetch from the leader first.
+    fn may_lead_with_old_copy(&self, topic: &Topic, partition: PartitionId, id: Uuid) -> bool {
+        let can_refill = topic.partition(partition).is_some_and(|it| it.can_refill(self.broker));
+        !can_refill && self.dirs.iter().all(|(known, _)| *known != id)
     }
 
-    /// Logs that a replica is served from `dir` although it was assigned to the absent directory `id`. As in Kafka,
-    /// operators may move a stopped broker's partitions by hand.
+    /// Logs that such a copy is served from `dir`. As in Kafka, operators may move a stopped broker's partitions by
+    /// hand.
     fn report_other_copy(&self, topic: &Topic, partition: PartitionId, dir: usize, id: Uuid) {
-        if self.contents[dir].holds(&topic.name, partition.0) {
+        let dir = &self.contents[dir];
+        // A replica that has resigned is assigned to the lost directory, wherever it is.
+        let has_resigned = id == directory::LOST && dir.knows(topic.id, partition.0);
+        if dir.holds(&topic.name, partition.0) && !has_resigned {
             logging::warn!(
                 "{}-{partition} is served from {}, because no log directory has its directory.id {id}. Unless \
-                 you moved it there, this is an old copy that lacks records: stop the node, and put that \
-                 directory back",
+                 you moved it there after a clean shutdown, this copy may lack records: stop the node, and \
+                 put that directory back",
                 topic.name,
-                self.contents[dir].path.display()
+                dir.path.display()
             );
         }
     }
@@ -332,11 +336,21 @@ impl Homes {
     }
 
     /// The directory that holds or held the partition: if it is lost, the partition must not be
-    /// created again elsewhere.
-    fn known(&mut self, topic: &Topic, partition: PartitionId) -> Option<usize> {
-        let found = self.found.remove(&(topic.name.to_string(), partition.0));
-        let knows = |dir: &Arc<DirContents>| dir.knows(topic.id, partition.0);
-        found.or_else(|| self.contents.iter().position(knows))
+    /// created again elsewhere. Of several that hold it, the `assigned` one, or else one that has served it.
+    fn known(
+        &mut self,
+        topic: &Topic,
+        partition: PartitionId,
+        assigned: Option<Uuid>,
+    ) -> Option<usize> {
+        let is_found = self.found.remove(&(topic.name.to_string(), partition.0)).is_some();
+        let knows = |dir: &usize| self.contents[*dir].knows(topic.id, partition.0);
+        let has_it = |dir: &usize| match is_found {
+            true => self.contents[*dir].holds(&topic.name, partition.0),
+            false => knows(dir),
+        };
+        let dirs = (0..self.contents.len()).filter(has_it);
+        dirs.min_by_key(|dir| (Some(self.dirs[*dir].0) != assigned, !knows(dir)))
     }
 
     /// The directory for a new partition, which already has its core.

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cold::{BTreeMap, join_all};
-use engine::ids::{BrokerId, CoreId};
+use engine::ids::{BrokerId, CoreId, Offset};
 use engine::partition::Partition;
 use futures_util::future::{Either, select};
 use replication::controller::recovery::{Integrity, LogEnd};
@@ -105,7 +105,12 @@ pub(super) fn judge(
     if is_in_sync(registered, me) || core.rt.planted(Plant::CleanAfterLoss) {
         return false;
     }
-    let (end, expected) = (log.offsets().log_end, log.expected_end());
+    // A copy in another directory than the assigned one has to reach what the replica had there.
+    let assigned = registered.directory_of(me);
+    let assigned = core.dirs.iter().find(|dir| dir.contents().meta.directory_id == assigned);
+    let there = assigned.and_then(|dir| dir.committed_end(key.topic, key.partition));
+    let (end, expected) =
+        (log.offsets().log_end, log.expected_end().max(there.unwrap_or(Offset::ZERO)));
     let integrity = if end < expected {
         let remedy = match registered.replicas.len() {
             1 => {

@@ -10,6 +10,7 @@ pub mod availability;
 pub mod background;
 pub mod checkpoint_files;
 mod clock;
+mod copies;
 pub mod core_moves;
 pub mod departed;
 pub(crate) mod dir_failure;

@@ -26,6 +26,7 @@ use replication::fact::Fact;
 use replication::image::{self, ConfigResource, Delta, Image, ResourceKind, Topic, directory};
 
 use super::BrokerCore;
+use super::copies::Copies;
 use super::{availability, integrity, reopen, repair};
 use crate::calls::broker::{
     ApplyChange, DeletePartitions, Holder, Home, OpenPartitions, Opened, Published,
@@ -258,25 +259,12 @@ async fn open_log(
     topic: Arc<Topic>,
     config: Rc<TopicConfig>,
 ) -> Result<OpenedLog, Offline> {
-    if let Some(reason) = twice_here(core, &topic, key) {
-        return Err(reject(core, key, &topic, &reason, Reopen::Never));
-    }
-    let dir = match home.holder {
-        Holder::Dir(dir) => dir,
-        Holder::Missing(id) => {
-            for dir in
-                core.dirs.iter().filter(|it| it.contents().holds(&topic.name, key.partition.0))
-            {
-                dir.leave_unopened(&topic.name, key.topic, key.partition);
-            }
-            let reason = format!(
-                "its log directory, of directory.id {id}, is offline or not in log.dirs: put it back and \
-                 restart the node; the log is created anew only when another replica has its \
-                 records"
-            );
-            return Err(reject(core, key, &topic, &reason, Reopen::Empty));
-        }
+    let copies = Copies { core, topic: &topic, partition: key.partition };
+    let settled = match home.holder {
+        Holder::Dir(dir) => copies.settle_on(&core.dirs[dir]).await.map(|()| dir),
+        Holder::Missing(id) => Err((copies.leave_without(id), Reopen::Empty)),
     };
+    let dir = settled.map_err(|(reason, reopen)| reject(core, key, &topic, &reason, reopen))?;
     if config.remote_storage_enable && core.engine.tier().is_none() {
         core.dirs[dir].leave_untouched(&topic.name, key.topic, key.partition);
         return Err(reject(core, key, &topic, TIERED, Reopen::Never));
@@ -404,20 +392,6 @@ fn serve_log(
     core.partitions.insert(key, Owned::Open(Rc::clone(&partition)));
     coordinators_follow(core, &partition);
     Ok(is_incomplete)
-}
-
-/// An error message if the partition exists in several directories, because the broker cannot know
-/// which copy is right.
-fn twice_here(core: &Core, topic: &Topic, key: PartitionKey) -> Option<String> {
-    let (name, number) = (&*topic.name, key.partition.0);
-    let holders: Vec<_> =
-        core.dirs.iter().filter(|dir| dir.contents().holds(name, number)).collect();
-    let [one, other, ..] = holders[..] else { return None };
-    for dir in &holders {
-        dir.leave_unopened(name, key.topic, key.partition);
-    }
-    let (one, other) = (one.path().display(), other.path().display());
-    Some(format!("{name}-{number} is in {one} and in {other}; move the one that is wrong away"))
 }
 
 /// Makes the replica leader or follower, according to the metadata.

@@ -73,6 +73,11 @@ impl Patch {
             }
             _ => {}
         }
+        if bases.is_empty() && trust.is_known {
+            // The log stays offline, and its segment may come back.
+            let error = io::Error::from(io::ErrorKind::NotFound);
+            return Err(LogError::io("find a segment in", &place, &error).into());
+        }
         let last = bases.last().copied();
         // Retention removes a log's first segments, but nothing removes its last one.
         let mut is_short = self.stretches.keys().any(|base| Some(*base) > last);
@@ -171,7 +176,7 @@ impl Stretch {
 }
 
 /// The base offsets of a log's segments, in order.
-async fn bases(rt: &Rt, place: &Path) -> io::Result<Vec<i64>> {
+pub(super) async fn bases(rt: &Rt, place: &Path) -> io::Result<Vec<i64>> {
     let listed = rt.list_dir(place).await?;
     let bases =
         listed.iter().filter_map(|entry| match FileKind::parse(&entry.name.to_string_lossy()) {

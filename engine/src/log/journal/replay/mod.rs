@@ -32,7 +32,7 @@ use self::compare::{Fit, Trust};
 use self::read::Found;
 pub(crate) use self::unreplayed::Outcome;
 pub(super) use self::unreplayed::is_unreplayed;
-pub(in crate::log) use self::unreplayed::replay_before_open;
+pub(in crate::log) use self::unreplayed::{replay_after_move, replay_before_open};
 use self::write::Room;
 use super::format::{HEAD_BYTES, Head};
 use super::{FILE, FRAME_BYTES, Shared};
@@ -210,7 +210,7 @@ impl Leftover {
     /// has used the directory since, or if the journal cannot be read.
     pub fn check<'a>(&'a mut self, rt: &'a Rt) -> LocalBoxFuture<'a, Result<(), DirError>> {
         Box::pin(async move {
-            self.checked = Some(self.read(rt, false).await?);
+            self.checked = Some(self.read(rt, None).await?);
             Ok(())
         })
     }
@@ -229,7 +229,7 @@ impl Leftover {
         Box::pin(async move {
             let mut checked = match self.checked.take() {
                 Some(checked) => checked,
-                None => self.read(rt, false).await?,
+                None => self.read(rt, None).await?,
             };
             let room = Room::of(rt, &self.root);
             let failed = room.write_all(std::mem::take(&mut checked.patches)).await;
@@ -245,12 +245,12 @@ impl Leftover {
         })
     }
 
-    /// Reads the journal, and compares it with its logs. If the log `is_opening`, its directory counts as its
-    /// own even without a topic id.
+    /// Reads the journal, and compares it with its logs. If the log is being opened in a log directory, its
+    /// directory there counts as its own even without a topic id.
     fn read<'a>(
         &'a self,
         rt: &'a Rt,
-        is_opening: bool,
+        opening_in: Option<&'a Path>,
     ) -> LocalBoxFuture<'a, Result<Checked, DirError>> {
         Box::pin(async move {
             let was_emptied = self.last_run == LastRun::Ours && self.name == FILE;
@@ -274,8 +274,12 @@ impl Leftover {
                 let is_known = self.known.contains(&(topic, partition));
                 let mut patch =
                     Patch { name, topic, partition, stretches, last: None, obstacle: None };
-                let trust = Trust { is_known, is_opening, is_doubtful };
-                (patch.bytes(), patch.compare(rt, &self.root, trust).await, patch)
+                let trust = Trust { is_known, is_opening: opening_in.is_some(), is_doubtful };
+                (
+                    patch.bytes(),
+                    patch.compare(rt, opening_in.unwrap_or(&self.root), trust).await,
+                    patch,
+                )
             });
             let mut logs = stream::iter(logs).buffered(LOGS_MAX);
             while let Some((bytes, fit, patch)) = logs.next().await {

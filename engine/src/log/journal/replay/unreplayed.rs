@@ -3,6 +3,8 @@
 //! They are copied into a journal file of their own. That file is replayed when the log is opened, and by each
 //! later start. The log stays closed for as long as the file exists, so nothing can outdate its entries.
 
+use std::io;
+use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,11 +17,14 @@ use super::super::FRAME_BYTES;
 use super::super::format::{
     self, FRAME_HEAD_BYTES, FramePosition, FrameSum, HEAD_BYTES, Head, Target,
 };
+use super::compare::bases;
 use super::write::Room;
 use super::{Leftover, Patch};
 use crate::buf::BLOCK;
 use crate::error::{DirError, LogError, OpenError};
 use crate::log::LogSpec;
+use crate::log::dir::DirContents;
+use crate::log::open::fail_if_checkpointed;
 use crate::rt::Rt;
 
 /// What the replay of a directory's journals means for its logs. All cores share it.
@@ -42,6 +47,11 @@ impl Outcome {
 
     pub(super) fn note_unreplayed(&self, name: &str) {
         self.unreplayed().insert(name.to_owned());
+    }
+
+    fn has_unreplayed(&self, (topic, partition): (Uuid, i32)) -> bool {
+        let names = self.unreplayed();
+        !names.is_empty() && names.contains(&file_name(topic, partition))
     }
 
     fn unreplayed(&self) -> MutexGuard<'_, BTreeSet<String>> {
@@ -73,32 +83,61 @@ pub(in crate::log) fn replay_before_open<'a>(
     spec: &'a LogSpec,
 ) -> LocalBoxFuture<'a, Result<(), OpenError>> {
     Box::pin(async move {
-        let (dir, name) = (spec.dir.contents(), file_name(spec.topic_id.0, spec.partition));
-        if !dir.journal.replayed.unreplayed().contains(&name) {
+        let (dir, log) = (spec.dir.contents(), (spec.topic_id.0, spec.partition));
+        if !dir.journal.replayed.has_unreplayed(log) {
             return Ok(());
         }
-        let known = spec.entries.iter().map(|_| (spec.topic_id.0, spec.partition)).collect();
-        let journal = Leftover { known: Arc::new(known), ..Leftover::of(dir, &name) };
-        let path = dir.path.join(&name);
-        let failed = |error| LogError::io("inspect", &path, &error);
-        if !spec.entries.is_empty() && !rt.exists(&spec.path).await.map_err(failed)? {
-            // The caller reports the missing directory, which may come back.
-            return Ok(());
+        let is_missing = match bases(rt, &spec.path).await {
+            Ok(bases) => bases.is_empty(),
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        };
+        if is_missing {
+            // The files may come back.
+            fail_if_checkpointed(spec)?;
         }
-        if rt.exists(&path).await.map_err(failed)? {
-            let mut checked = journal.read(rt, true).await.map_err(OpenError::of_dir)?;
-            let patches = std::mem::take(&mut checked.patches);
-            let left = Room::of(rt, &dir.path).write_all(patches).await.pop();
-            left.and_then(|patch| patch.obstacle).map_or(Ok(()), Err)?;
-            journal.finish(rt, &checked, false).await.map_err(OpenError::of_dir)?;
-            dir.log_replay(checked.totals);
-        } else {
-            // An earlier attempt may have failed to sync the removal.
-            journal.sync_root(rt).await.map_err(OpenError::of_dir)?;
-        }
-        dir.journal.replayed.unreplayed().remove(&name);
-        Ok(())
+        replay_kept(rt, dir, log, !spec.entries.is_empty(), &dir.path).await
     })
+}
+
+/// Replays the records that `from` has kept for a log, because an operator has moved that log into `to`.
+///
+/// # Errors
+/// As [`replay_before_open`].
+pub(in crate::log) async fn replay_after_move(
+    rt: &Rt,
+    (from, to): (&DirContents, &DirContents),
+    log: (Uuid, i32),
+) -> Result<(), OpenError> {
+    match from.journal.replayed.has_unreplayed(log) {
+        true => replay_kept(rt, from, log, true, &to.path).await,
+        false => Ok(()),
+    }
+}
+
+/// Replays the file that `dir` has for a log into the log directory `root`, and removes the file.
+async fn replay_kept(
+    rt: &Rt,
+    dir: &DirContents,
+    log: (Uuid, i32),
+    is_known: bool,
+    root: &Path,
+) -> Result<(), OpenError> {
+    let (name, known) = (file_name(log.0, log.1), is_known.then_some(log).into_iter().collect());
+    let journal = Leftover { known: Arc::new(known), ..Leftover::of(dir, &name) };
+    let path = dir.path.join(&name);
+    if rt.exists(&path).await.map_err(|error| LogError::io("inspect", &path, &error))? {
+        let mut checked = journal.read(rt, Some(root)).await.map_err(OpenError::of_dir)?;
+        let patches = std::mem::take(&mut checked.patches);
+        let left = Room::of(rt, root).write_all(patches).await.pop();
+        left.and_then(|patch| patch.obstacle).map_or(Ok(()), Err)?;
+        journal.finish(rt, &checked, false).await.map_err(OpenError::of_dir)?;
+        dir.log_replay(checked.totals);
+    } else {
+        // An earlier attempt may have failed to sync the removal.
+        journal.sync_root(rt).await.map_err(OpenError::of_dir)?;
+    }
+    dir.journal.replayed.unreplayed().remove(&name);
+    Ok(())
 }
 
 /// Whether a file of this name in a log directory holds the unreplayed records of one log.

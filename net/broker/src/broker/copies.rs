@@ -1,0 +1,99 @@
+//! Checks what the other log directories have of a replica, before one of them serves it.
+//!
+//! A failed move, a forgotten mount or a move by hand can leave a second copy there, or the replica's last
+//! records in a journal.
+
+use std::rc::Rc;
+
+use engine::ids::PartitionId;
+use engine::log::dir::LogDir;
+use replication::image::Topic;
+use wire::primitives::Uuid;
+
+use crate::core::Core;
+use crate::core::partitions::Reopen;
+
+/// One replica of this broker, in whichever directories it is.
+pub(super) struct Copies<'a> {
+    pub(super) core: &'a Core,
+    pub(super) topic: &'a Topic,
+    pub(super) partition: PartitionId,
+}
+
+impl Copies<'_> {
+    /// Makes the copy in `home` the only and complete one.
+    ///
+    /// # Errors
+    /// Why the replica must stay offline, and when to retry.
+    pub(super) async fn settle_on(&self, home: &Rc<LogDir>) -> Result<(), (String, Reopen)> {
+        for other in self.core.dirs.iter().filter(|dir| !Rc::ptr_eq(dir, home)) {
+            let settled = match self.is_in(other) {
+                true => self.set_aside(other, home).await.map_err(|why| (why, Reopen::Never)),
+                false => {
+                    let Topic { name, id, .. } = self.topic;
+                    let replayed = other.replay_into(home, name, *id, self.partition).await;
+                    replayed.map_err(|error| (error.to_string(), Reopen::Later))
+                }
+            };
+            settled.inspect_err(|_| self.leave_unopened())?;
+        }
+        Ok(())
+    }
+
+    /// Leaves the replica offline because its directory, `id`, is. Returns the reason.
+    pub(super) fn leave_without(&self, id: Uuid) -> String {
+        self.leave_unopened();
+        let otherwise = match self.core.dirs.iter().find(|dir| self.is_in(dir)) {
+            Some(dir) => format!(
+                "the copy in {} may be old, and is served once log.dirs has no offline directory",
+                dir.path().display()
+            ),
+            None => "the log is created anew only when another replica has its records".to_owned(),
+        };
+        format!(
+            "its log directory, of directory.id {id}, is offline or not in log.dirs, or an empty one has \
+             taken its place: put it back and restart the node; {otherwise}"
+        )
+    }
+
+    /// Sets the copy in `other` aside, if it is an earlier topic's or the leader has all its records.
+    async fn set_aside(&self, other: &Rc<LogDir>, home: &LogDir) -> Result<(), String> {
+        let (Topic { name, id, .. }, number) = (self.topic, self.partition.0);
+        let exists = self.core.rt.exists(&other.partition_path(name, number)).await;
+        if exists.is_ok_and(|exists| !exists) {
+            // An earlier attempt to open the replica has done it.
+            return Ok(());
+        }
+        // No checksum covers the id, so the checkpoint has to agree.
+        let is_namesake = !other.contents().knows(*id, number)
+            && other.topic_of(name, number).await.is_some_and(|found| found != *id)
+            && home.topic_of(name, number).await == Some(*id);
+        let state = self.topic.partition(self.partition);
+        let (kept, second) = (home.path().display(), other.path().display());
+        if !is_namesake && !state.is_some_and(|it| it.can_refill(self.core.node.id)) {
+            return Err(format!(
+                "{name}-{number} is in {kept} and in {second}; move the one that is wrong away, and restart \
+                 the node. `odradek log dump` shows the records of each"
+            ));
+        }
+        let why = format!("the replica is in {kept}");
+        other.set_aside_because(name, number, &why).await.map_err(|error| error.to_string())?;
+        other.forget(*id, self.partition);
+        Ok(())
+    }
+
+    /// Keeps the checkpoint entries in all directories, and with them any unreplayed records.
+    fn leave_unopened(&self) {
+        let Topic { name, id, .. } = self.topic;
+        for dir in &self.core.dirs {
+            if self.is_in(dir) || dir.contents().knows(*id, self.partition.0) {
+                dir.leave_unopened(name, *id, self.partition);
+            }
+        }
+    }
+
+    /// Whether `dir` had a directory of this name at the start.
+    fn is_in(&self, dir: &LogDir) -> bool {
+        dir.contents().holds(&self.topic.name, self.partition.0)
+    }
+}
