@@ -180,6 +180,34 @@ fn a_partition_that_is_moved_by_hand_after_a_crash_gets_its_records_from_the_jou
 }
 
 #[test]
+fn a_partition_that_is_moved_back_after_a_crash_gets_them_too() {
+    let (mut node, here, there) = in_one_of_two();
+    rename(&node, here, there);
+    crash_with_journalled_records(&mut node);
+    rename(&node, there, here);
+    node.boot();
+    assert_eq!(append(&node), 20);
+}
+
+#[test]
+fn an_older_copy_in_another_directory_does_not_use_up_the_journal() {
+    let (mut node, here, there) = in_one_of_two();
+    crash_with_journalled_records(&mut node);
+    rename(&node, here, "/away");
+    on_disk(&node, async move |rt| {
+        rt.create_dir_all(Path::new(there)).await?;
+        rt.replace_file(&Path::new(there).join("00000000000000000000.log"), b"").await
+    });
+    node.boot();
+    assert_eq!(producible(&node, 1), [false]);
+    node.stop();
+    rename(&node, there, "/older");
+    rename(&node, "/away", here);
+    node.boot();
+    assert_eq!(append(&node), 20);
+}
+
+#[test]
 fn a_segment_that_is_put_back_gets_its_records_from_the_journal() {
     let (mut node, here, _) = in_one_of_two();
     crash_with_journalled_records(&mut node);

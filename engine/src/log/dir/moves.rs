@@ -144,8 +144,8 @@ async fn has_grown(rt: &Rt, place: &Path, entry: &Entry) -> io::Result<bool> {
 }
 
 impl LogDir {
-    /// Replays the records that this directory's journal had for a partition which is now in `home`, where no
-    /// earlier run has served it. That happens when an operator moves a partition by hand after a crash.
+    /// Replays the records that this directory's journal had for a partition which is now in `home`.
+    /// That happens when an operator moves a partition by hand after a crash.
     ///
     /// # Errors
     /// Fails if they cannot be written. The partition must then not be opened.
@@ -158,10 +158,7 @@ impl LogDir {
     ) -> LocalBoxFuture<'a, Result<(), OpenError>> {
         Box::pin(async move {
             let (from, to) = (&*self.contents, &*home.contents);
-            let was_moved = from.knows(topic_id, partition)
-                && to.holds(topic, partition)
-                && !to.knows(topic_id, partition);
-            match was_moved {
+            match from.knows(topic_id, partition) && to.holds(topic, partition) {
                 true => replay_after_move(&self.rt, (from, to), (topic_id.0, partition)).await,
                 false => Ok(()),
             }

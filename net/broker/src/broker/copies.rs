@@ -11,7 +11,6 @@ use replication::image::Topic;
 use wire::primitives::Uuid;
 
 use crate::core::Core;
-use crate::core::partitions::Reopen;
 
 /// One replica of this broker, in whichever directories it is.
 pub(super) struct Copies<'a> {
@@ -24,16 +23,14 @@ impl Copies<'_> {
     /// Makes the copy in `home` the only and complete one.
     ///
     /// # Errors
-    /// Why the replica must stay offline, and when to retry.
-    pub(super) async fn settle_on(&self, home: &Rc<LogDir>) -> Result<(), (String, Reopen)> {
+    /// Why the replica must stay offline for now.
+    pub(super) async fn settle_on(&self, home: &Rc<LogDir>) -> Result<(), String> {
         for other in self.core.dirs.iter().filter(|dir| !Rc::ptr_eq(dir, home)) {
             let settled = match self.is_in(other) {
-                true => self.set_aside(other, home).await.map_err(|why| (why, Reopen::Never)),
-                false => {
-                    let Topic { name, id, .. } = self.topic;
-                    let replayed = other.replay_into(home, name, *id, self.partition).await;
-                    replayed.map_err(|error| (error.to_string(), Reopen::Later))
-                }
+                // Nothing is served from there before the next start.
+                true if other.failure().is_some() => Ok(()),
+                true => self.set_aside(other, home).await,
+                false => self.replay(other, home).await,
             };
             settled.inspect_err(|_| self.leave_unopened())?;
         }
@@ -67,10 +64,9 @@ impl Copies<'_> {
         // No checksum covers the id, so the checkpoint has to agree.
         let is_namesake = !other.contents().knows(*id, number)
             && other.topic_of(name, number).await.is_some_and(|found| found != *id)
-            && home.topic_of(name, number).await == Some(*id);
-        let state = self.topic.partition(self.partition);
+            && (!self.is_in(home) || home.topic_of(name, number).await == Some(*id));
         let (kept, second) = (home.path().display(), other.path().display());
-        if !is_namesake && !state.is_some_and(|it| it.can_refill(self.core.node.id)) {
+        if !is_namesake && !self.can_refill() {
             return Err(format!(
                 "{name}-{number} is in {kept} and in {second}; move the one that is wrong away, and restart \
                  the node. `odradek log dump` shows the records of each"
@@ -80,6 +76,27 @@ impl Copies<'_> {
         other.set_aside_because(name, number, &why).await.map_err(|error| error.to_string())?;
         other.forget(*id, self.partition);
         Ok(())
+    }
+
+    /// Gives the copy in `home` the records that the journal of `other` has for it.
+    async fn replay(&self, other: &Rc<LogDir>, home: &LogDir) -> Result<(), String> {
+        let Topic { name, id, .. } = self.topic;
+        let Err(error) = other.replay_into(home, name, *id, self.partition).await else {
+            return Ok(());
+        };
+        if self.can_refill() {
+            other.forget(*id, self.partition);
+            return Ok(());
+        }
+        Err(format!(
+            "its last records are in the journal of {}, so put the partition back there and restart the node: \
+             {error}",
+            other.path().display()
+        ))
+    }
+
+    fn can_refill(&self) -> bool {
+        self.topic.partition(self.partition).is_some_and(|it| it.can_refill(self.core.node.id))
     }
 
     /// Keeps the checkpoint entries in all directories, and with them any unreplayed records.

@@ -273,7 +273,7 @@ impl Homes {
         let preferred = self.preferred.remove(&(topic.name.to_string(), partition.0));
         let preferred = preferred.filter(|dir| self.is_open(*dir));
         let dir = match (self.known(topic, partition, assigned), assigned) {
-            (Some(dir), Some(id)) if self.may_lead_with_old_copy(topic, partition, id) => {
+            (Some(dir), Some(id)) if self.may_lead_with_old_copy(topic, partition, dir, id) => {
                 if !self.failed.is_empty() {
                     return Holder::Missing(id);
                 }
@@ -295,20 +295,27 @@ impl Homes {
         Holder::Dir(dir)
     }
 
-    /// Whether the replica's directory, `id`, is absent or unknown, so that a copy in another one may be what a move
+    /// Whether the replica's directory, `id`, is absent or unknown, so that the copy in `dir` may be what a move
     /// has failed to remove. That does no harm if it has to fetch from the leader first.
-    fn may_lead_with_old_copy(&self, topic: &Topic, partition: PartitionId, id: Uuid) -> bool {
+    fn may_lead_with_old_copy(
+        &self,
+        topic: &Topic,
+        partition: PartitionId,
+        dir: usize,
+        id: Uuid,
+    ) -> bool {
         let can_refill = topic.partition(partition).is_some_and(|it| it.can_refill(self.broker));
-        !can_refill && self.dirs.iter().all(|(known, _)| *known != id)
+        // A replica that has resigned is assigned to the lost directory, wherever it is. After a move, the old
+        // directory's checkpoint no longer lists it.
+        let has_resigned = id == directory::LOST && self.contents[dir].knows(topic.id, partition.0);
+        !can_refill && !has_resigned && self.dirs.iter().all(|(known, _)| *known != id)
     }
 
     /// Logs that such a copy is served from `dir`. As in Kafka, operators may move a stopped broker's partitions by
     /// hand.
     fn report_other_copy(&self, topic: &Topic, partition: PartitionId, dir: usize, id: Uuid) {
         let dir = &self.contents[dir];
-        // A replica that has resigned is assigned to the lost directory, wherever it is.
-        let has_resigned = id == directory::LOST && dir.knows(topic.id, partition.0);
-        if dir.holds(&topic.name, partition.0) && !has_resigned {
+        if dir.holds(&topic.name, partition.0) {
             logging::warn!(
                 "{}-{partition} is served from {}, because no log directory has its directory.id {id}. Unless \
                  you moved it there after a clean shutdown, this copy may lack records: stop the node, and \

@@ -107,8 +107,10 @@ pub(super) fn judge(
     }
     // A copy in another directory than the assigned one has to reach what the replica had there.
     let assigned = registered.directory_of(me);
-    let assigned = core.dirs.iter().find(|dir| dir.contents().meta.directory_id == assigned);
-    let there = assigned.and_then(|dir| dir.committed_end(key.topic, key.partition));
+    let is_unknown = assigned == Some(image::directory::LOST);
+    let dirs =
+        core.dirs.iter().filter(|it| is_unknown || it.contents().meta.directory_id == assigned);
+    let there = dirs.filter_map(|dir| dir.committed_end(key.topic, key.partition)).max();
     let (end, expected) =
         (log.offsets().log_end, log.expected_end().max(there.unwrap_or(Offset::ZERO)));
     let integrity = if end < expected {

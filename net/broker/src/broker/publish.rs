@@ -261,7 +261,9 @@ async fn open_log(
 ) -> Result<OpenedLog, Offline> {
     let copies = Copies { core, topic: &topic, partition: key.partition };
     let settled = match home.holder {
-        Holder::Dir(dir) => copies.settle_on(&core.dirs[dir]).await.map(|()| dir),
+        Holder::Dir(dir) => {
+            copies.settle_on(&core.dirs[dir]).await.map(|()| dir).map_err(|it| (it, Reopen::Later))
+        }
         Holder::Missing(id) => Err((copies.leave_without(id), Reopen::Empty)),
     };
     let dir = settled.map_err(|(reason, reopen)| reject(core, key, &topic, &reason, reopen))?;

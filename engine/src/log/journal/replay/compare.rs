@@ -24,6 +24,8 @@ pub(super) struct Trust {
     pub(super) is_known: bool,
     /// Whether the directory is about to be opened as this log.
     pub(super) is_opening: bool,
+    /// Whether it is in another log directory than the journal, so that it may be an older copy.
+    pub(super) has_moved: bool,
     /// Whether an entry that cancels these bytes may be lost. They then replace only zeros.
     pub(super) is_doubtful: bool,
 }
@@ -92,12 +94,19 @@ impl Patch {
                     return Ok(Fit::Conflict { segment, position });
                 }
             }
+            if trust.has_moved {
+                is_short |= has_gap(rt, &file, stretches).await.map_err(failed)?;
+            }
             if !is_last {
                 // The segment was synced before the roll, so only damage is left to repair.
                 is_short |= stretches.iter().any(|stretch| stretch.end() > file.len);
                 stretches.retain(|it| it.end() <= file.len && it.present < it.bytes.len());
             }
             file.file.close().await.map_err(failed)?;
+        }
+        if is_short && trust.has_moved {
+            let reason = "lacks the records before those of the journal".to_owned();
+            return Err(OpenError::Unreadable { path: place, reason });
         }
         self.stretches.retain(|base, stretches| bases.contains(base) && !stretches.is_empty());
         self.last = last;
@@ -173,6 +182,20 @@ impl Stretch {
         }
         Ok(None)
     }
+}
+
+/// Whether `file` lacks intact batches somewhere before or between the `stretches`.
+async fn has_gap(rt: &Rt, file: &SegmentFile, stretches: &[Stretch]) -> io::Result<bool> {
+    let mut reached = 0;
+    for stretch in stretches {
+        let mut scanner = Scanner::new(rt, file.file.clone(), reached.min(file.len), file.len);
+        while reached < stretch.position {
+            let Ok(found) = scanner.next(|_| {}).await? else { return Ok(true) };
+            reached = found.position + found.header.size() as u64;
+        }
+        reached = reached.max(stretch.end());
+    }
+    Ok(false)
 }
 
 /// The base offsets of a log's segments, in order.

@@ -270,11 +270,13 @@ impl Leftover {
             let totals = Replayed { journals: usize::from(!is_empty), ..Replayed::default() };
             let is_doubtful = damage.first.is_some();
             let mut checked = Checked { heads, is_doubtful, is_torn, totals, ..Checked::default() };
+            let has_moved = opening_in.is_some_and(|root| root != self.root);
             let logs = wanted.into_iter().map(async |((name, topic, partition), stretches)| {
                 let is_known = self.known.contains(&(topic, partition));
                 let mut patch =
                     Patch { name, topic, partition, stretches, last: None, obstacle: None };
-                let trust = Trust { is_known, is_opening: opening_in.is_some(), is_doubtful };
+                let trust =
+                    Trust { is_known, is_opening: opening_in.is_some(), has_moved, is_doubtful };
                 (
                     patch.bytes(),
                     patch.compare(rt, opening_in.unwrap_or(&self.root), trust).await,
