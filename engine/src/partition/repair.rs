@@ -37,27 +37,42 @@ impl Partition {
         self.log.repair.finished()
     }
 
-    /// Sets the last batch aside if its leader epoch is damaged, that is, higher than the partition's
-    /// `current` epoch. No checksum covers that field. Such a log would seem the most recent in every
-    /// election, yet could neither lead nor follow. Call this before the partition has a role.
+    /// Sets the last batch aside if it begins a leader epoch that may be wrong. No checksum covers that field.
+    /// Call this before the partition has a role.
+    ///
+    /// With an epoch above the partition's `current` one, the log would seem the most recent in every election, yet
+    /// could neither lead nor follow. With the epoch of the next leader, an uncommitted batch would pass for that
+    /// leader's, and never be truncated. Nothing proves such damage, so that batch goes only if the replica
+    /// `can_refill` its log from others.
     ///
     /// # Errors
     /// When the log cannot be truncated.
-    pub fn cut_future_epoch(
+    pub fn cut_doubtful_epoch(
         self: &Rc<Self>,
         current: LeaderEpoch,
+        can_refill: bool,
     ) -> LocalBoxFuture<'_, Result<(), LogError>> {
         Box::pin(async move {
-            let unconfirmed = self.recovery.unconfirmed_epoch;
-            let Some((epoch, offset)) = unconfirmed.filter(|(epoch, _)| *epoch > current.0) else {
+            let Some((epoch, offset)) = self.recovery.unconfirmed_epoch else { return Ok(()) };
+            let before = self.log.epochs(|epochs| epochs.at(offset - 1)).unwrap_or(0);
+            // Clearing the lowest bit gives the highest epoch from which one flipped bit leads to this one.
+            let may_be_flipped = epoch > 0 && epoch & (epoch - 1) >= before;
+            if epoch > current.0 {
+                self.cx.metrics.damage_found.inc();
+                tracing::error!(
+                    partition = &*self.name(),
+                    "the last batch, at offset {offset}, is damaged and set aside: it has leader epoch {epoch}, and the \
+                     partition's is {current}"
+                );
+            } else if can_refill && may_be_flipped && offset >= self.log.high_watermark.get() {
+                tracing::info!(
+                    partition = &*self.name(),
+                    "the last batch, at offset {offset}, is set aside and fetched again: nothing confirms its leader \
+                     epoch {epoch}"
+                );
+            } else {
                 return Ok(());
-            };
-            self.cx.metrics.damage_found.inc();
-            tracing::error!(
-                partition = &*self.name(),
-                "the last batch, at offset {offset}, is damaged and set aside: it has leader epoch {epoch}, and the \
-                 partition's is {current}"
-            );
+            }
             let _segments = self.log.segments.lock.lock().await;
             let _appends = self.log.append_lock.lock().await;
             self.log.truncate_aside(offset).await?;

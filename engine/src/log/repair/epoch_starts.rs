@@ -23,6 +23,8 @@ enum Verdict {
     /// One has the same epoch, or no two agree on another.
     Keep,
     Correct(LeaderEpoch),
+    /// Two agree on other records.
+    Diverged,
     /// Too few have responded.
     Unknown,
 }
@@ -67,6 +69,7 @@ impl Repairer<'_> {
                         Verdict::Correct(epoch) => {
                             self.correct(&own, epoch, truncations, replicas).await?;
                         }
+                        Verdict::Diverged => self.report_diverged(&own),
                         Verdict::Unknown => return Ok(()),
                     }
                 }
@@ -74,6 +77,23 @@ impl Repairer<'_> {
             doubted.borrow_mut().pop();
         }
         Ok(())
+    }
+
+    /// Reports an uncommitted batch that has escaped its truncation, because a damaged epoch made it seem the
+    /// next leader's.
+    fn report_diverged(&self, own: &BatchHeader) {
+        let log = self.log;
+        if log.config().cleanup_policy.compact || log.compaction.cleaned_through().is_some() {
+            return;
+        }
+        log.site.cx.metrics.damage_found.inc();
+        tracing::error!(
+            partition = &*log.site.name,
+            "the batch at offset {} differs from that of two other replicas: stop this broker, check its disk, and \
+             move {} away. It is then fetched again",
+            own.base_offset,
+            log.site.path().display()
+        );
     }
 
     async fn header_at(&self, offset: i64) -> Result<Option<BatchHeader>, LogError> {
@@ -129,12 +149,17 @@ async fn verdict(own: &BatchHeader, replicas: &dyn OtherReplicas) -> Verdict {
                 continue;
             }
         };
-        // Compaction may have removed or changed the batch there.
-        let is_same = |it: &BatchHeader| (it.base_offset, it.crc) == (own.base_offset, own.crc);
-        match BatchHeader::decode(&bytes).ok().filter(is_same).map(|it| it.leader_epoch) {
-            Some(epoch) if epoch == own.leader_epoch => return Verdict::Keep,
-            Some(epoch) if others.contains(&epoch) => return Verdict::Correct(epoch),
-            epoch => others.extend(epoch),
+        let Ok(other) = BatchHeader::decode(&bytes) else { continue };
+        let batch = |it: &BatchHeader| (it.base_offset, it.crc);
+        let copy = (batch(&other), other.leader_epoch);
+        match batch(&other) == batch(own) {
+            true if other.leader_epoch == own.leader_epoch => return Verdict::Keep,
+            true if others.contains(&copy) => return Verdict::Correct(other.leader_epoch),
+            // An empty batch stands for discarded records.
+            false if others.contains(&copy) && other.records_count.min(own.records_count) > 0 => {
+                return Verdict::Diverged;
+            }
+            _ => others.push(copy),
         }
     }
     otherwise

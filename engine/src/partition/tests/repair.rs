@@ -592,11 +592,39 @@ fn a_last_batch_with_an_epoch_of_the_future_is_set_aside() {
                 rt.remove_file(&checkpoint).await.expect("there");
             }
             let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
-            partition.cut_future_epoch(LeaderEpoch(3)).await.expect("cut");
+            partition.cut_doubtful_epoch(LeaderEpoch(3), false).await.expect("cut");
             assert_eq!(partition.offsets().log_end.0, BATCHES - 1, "{has_checkpoint}");
             assert_eq!(partition.last_epoch(), Some(LeaderEpoch(0)));
         });
     }
+}
+
+#[test]
+fn a_last_batch_with_the_epoch_of_the_next_leader_is_fetched_again() {
+    for can_refill in [true, false] {
+        let (world, node, _) = filled(config, false);
+        flip(&world, node, BATCHES - 1, 15);
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
+            assert_eq!(partition.last_epoch(), Some(LeaderEpoch(2)));
+            partition.cut_doubtful_epoch(LeaderEpoch(2), can_refill).await.expect("cut");
+            assert_eq!(partition.offsets().log_end.0, BATCHES - i64::from(can_refill));
+        });
+    }
+}
+
+#[test]
+fn a_batch_that_two_other_replicas_contradict_is_reported() {
+    let (world, node, mut log) = filled(config, false);
+    flip(&world, node, BATCHES - 1, 15);
+    // The others have another checksum there.
+    log[((BATCHES as u64 - 1) * size()) as usize + 17] ^= 1;
+    on(&world, node, async move |rt| {
+        let partition = Kit::start(&rt).await.lead(config(), 9).await;
+        let others = Copies::of(&log, &[0..0, 0..0]);
+        partition.compare_epochs(&others, &unthrottled(&rt)).await.expect("compared");
+        assert_eq!(partition.cx.metrics.damage_found.get(), 1);
+    });
 }
 
 #[test]

@@ -14,7 +14,7 @@ use cold::{BTreeMap, join_all};
 use config::tier::METADATA_TOPIC;
 use config::{Durability, TopicConfig};
 use engine::error::{LogError, OpenError};
-use engine::ids::{PartitionId, TopicId};
+use engine::ids::{BrokerId, PartitionId, TopicId};
 use engine::log::RemoteStart;
 use engine::log::dir::LogDir;
 use engine::partition::{Partition, PartitionSpec};
@@ -284,7 +284,7 @@ async fn open_log(
     };
     match opened {
         Ok((partition, is_new)) => {
-            if let Err(error) = check_tail(&partition, &topic, key).await {
+            if let Err(error) = check_tail(&partition, &topic, key, core.node.id).await {
                 partition.give_up();
                 return Err(reject(core, key, &topic, &error.to_string(), Reopen::Never));
             }
@@ -346,9 +346,10 @@ async fn check_tail(
     partition: &Rc<Partition>,
     topic: &Topic,
     key: PartitionKey,
+    me: BrokerId,
 ) -> Result<(), LogError> {
     let Some(state) = topic.partition(key.partition) else { return Ok(()) };
-    partition.cut_future_epoch(state.leader_epoch).await?;
+    partition.cut_doubtful_epoch(state.leader_epoch, state.can_refill(me)).await?;
     if state.replicas.len() > 1 {
         partition.check_uncommitted().await;
     }
