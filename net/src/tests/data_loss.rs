@@ -553,6 +553,22 @@ fn a_follower_sets_a_second_copy_aside() {
 }
 
 #[test]
+fn a_follower_that_cannot_use_unreplayed_records_sets_them_aside() {
+    let mut cluster = Cluster::start(&[TWO_DISKS, "odradek.journal.bytes=4194304"]).filled();
+    cluster.kill(1);
+    cluster.on_disk(1, async |rt| {
+        rt.rename(Path::new("/b/t-0"), Path::new(&format!("/b/t-0.{:032}-stray", 0))).await?;
+        rt.create_dir_all(Path::new("/data/t-0")).await
+    });
+    cluster.boot(1);
+    cluster.expect_all_records();
+    let names = cluster.on_disk(1, async |rt| rt.list_dir(Path::new("/b")).await);
+    let names = names.iter().map(|it| it.name.to_string_lossy());
+    let kept: Vec<_> = names.filter(|it| it.starts_with("odradek-unreplayed-")).collect();
+    assert!(matches!(&kept[..], [name] if name.ends_with(".aside.odradek")), "{kept:?}");
+}
+
+#[test]
 fn another_copy_does_not_lead_for_a_replica_whose_disk_has_failed() {
     let mut cluster = Cluster::with_min_isr("1", &[TWO_DISKS]).filled();
     [2, 3].into_iter().for_each(|node| cluster.stop(node));

@@ -236,16 +236,73 @@ fn a_shorter_copy_in_another_directory_is_reported() {
     assert_eq!(lost.take().len(), 1);
 }
 
-#[test]
-fn a_second_copy_of_an_earlier_topic_is_set_aside() {
-    let (mut node, _, there) = in_one_of_two();
-    on_disk(&node, async move |rt| {
+fn leave_earlier_topic(node: &Whole, there: &'static str) {
+    on_disk(node, async move |rt| {
         rt.create_dir_all(Path::new(there)).await?;
         let id = format!("version: 0\ntopic_id: {}", Uuid([7; 16]));
         rt.replace_file(&Path::new(there).join("partition.metadata"), id.as_bytes()).await
     });
+}
+
+fn copy(node: &Whole, here: &'static str, there: &'static str) {
+    on_disk(node, async move |rt| {
+        rt.create_dir_all(Path::new(there)).await?;
+        for file in rt.list_dir(Path::new(here)).await? {
+            let bytes = rt.read_file(&Path::new(here).join(&file.name), 1 << 30).await?;
+            rt.replace_file(&Path::new(there).join(&file.name), &bytes).await?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_second_copy_of_an_earlier_topic_is_set_aside() {
+    let (mut node, _, there) = in_one_of_two();
+    leave_earlier_topic(&node, there);
     node.boot();
     assert_eq!(append(&node), 1);
+}
+
+#[test]
+fn an_earlier_topic_does_not_stand_in_for_a_replica_whose_directory_is_missing() {
+    let (mut node, here, there) = in_one_of_two();
+    leave_earlier_topic(&node, there);
+    rename(&node, here, "/away");
+    node.boot();
+    assert_eq!(producible(&node, 1), [false]);
+    node.stop();
+    rename(&node, "/away", here);
+    node.boot();
+    assert_eq!(append(&node), 1);
+}
+
+#[test]
+fn either_of_two_copies_gets_the_records_from_the_journal() {
+    for keeps_first in [true, false] {
+        let (mut node, here, there) = in_one_of_two();
+        crash_with_journalled_records(&mut node);
+        copy(&node, here, there);
+        for _ in 0..2 {
+            node.boot();
+            assert_eq!(producible(&node, 1), [false]);
+            node.stop();
+        }
+        rename(&node, if keeps_first { there } else { here }, "/away");
+        node.boot();
+        assert_eq!(append(&node), 20);
+    }
+}
+
+#[test]
+fn deleting_a_topic_deletes_both_of_its_copies() {
+    let (mut node, here, there) = in_one_of_two();
+    copy(&node, here, there);
+    node.boot();
+    assert_eq!(producible(&node, 1), [false]);
+    create_again(&node);
+    let exists =
+        |path: &'static str| on_disk(&node, async move |rt| rt.exists(Path::new(path)).await);
+    assert_ne!(exists(here), exists(there));
 }
 
 #[test]
@@ -255,6 +312,11 @@ fn a_topic_that_is_deleted_while_it_is_offline_is_not_in_the_way_of_the_next() {
     on_disk(&node, async move |rt| rt.remove_file(log).await);
     node.boot();
     assert_eq!(producible(&node, 1), [false]);
+    create_again(&node);
+}
+
+/// Deletes `t`, creates it again, and writes its first record.
+fn create_again(node: &Whole) {
     node.run(move |rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
         let topic = DeleteTopicState { name: Some("t"), topic_id: Uuid::ZERO };

@@ -59,6 +59,7 @@ impl Ledger {
         if self.open.borrow().contains_key(&key) {
             return false;
         }
+        self.unopened.borrow_mut().remove(&key);
         self.entries.borrow_mut().remove(&key).is_some()
     }
 

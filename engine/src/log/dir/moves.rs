@@ -9,7 +9,7 @@ use futures_util::future::LocalBoxFuture;
 use wire::primitives::Uuid;
 
 use super::super::checkpoint::Entry;
-use super::super::journal::replay_after_move;
+use super::super::journal::{replay_after_move, set_unreplayed_aside};
 use super::super::names::partition_dir;
 use super::super::open::{topic_id, try_topic_id};
 use super::super::relocate::Note;
@@ -23,6 +23,17 @@ use crate::log::{FileKind, Log};
 use crate::rt::{OpenMode, Rt};
 
 impl DirContents {
+    /// Makes the replay keep the records of each partition that is in several of `dirs`, until one copy is opened.
+    pub fn note_second_copies(dirs: &[&Self]) {
+        for (index, dir) in dirs.iter().enumerate() {
+            let others = || dirs.iter().enumerate().filter(|(other, _)| *other != index);
+            let twice =
+                dir.partitions.iter().filter(|it| others().any(|(_, dir)| dir.holds(&it.0, it.1)));
+            let names = twice.map(|(topic, partition)| partition_dir(topic, *partition));
+            dir.journal.replayed.note_second_copies(names.collect());
+        }
+    }
+
     /// Completes moves between `dirs` that a crash interrupted at their last step. If a partition
     /// exists in two directories, and one copy has a note that it came from the other, one of them
     /// is removed. Call it after the journals are replayed.
@@ -162,6 +173,23 @@ impl LogDir {
                 true => replay_after_move(&self.rt, (from, to), (topic_id.0, partition)).await,
                 false => Ok(()),
             }
+        })
+    }
+
+    /// Drops what this directory knows about a partition that is opened elsewhere, and sets aside the records that
+    /// its journal had for it. A later start must not replay them.
+    ///
+    /// # Errors
+    /// Fails if they cannot be set aside. The partition must then not be opened.
+    pub fn disown(
+        self: &Rc<Self>,
+        topic_id: TopicId,
+        partition: PartitionId,
+    ) -> LocalBoxFuture<'_, Result<(), DirError>> {
+        Box::pin(async move {
+            set_unreplayed_aside(&self.rt, &self.contents, (topic_id.0, partition.0)).await?;
+            self.forget(topic_id, partition);
+            Ok(())
         })
     }
 

@@ -54,7 +54,7 @@ use wire::primitives::Uuid;
 
 use self::format::{FRAME_HEAD_BYTES, FrameSum, HEAD_BYTES, Head, Target};
 pub use self::replay::{Leftover, OnDamage, Replayed};
-pub(super) use self::replay::{replay_after_move, replay_before_open};
+pub(super) use self::replay::{replay_after_move, replay_before_open, set_unreplayed_aside};
 use self::shared::Mailbox;
 pub(crate) use self::shared::Shared;
 use self::writer::Writer;

@@ -5,11 +5,13 @@
 
 use std::rc::Rc;
 
+use engine::error::LogError;
 use engine::ids::PartitionId;
 use engine::log::dir::LogDir;
 use replication::image::Topic;
 use wire::primitives::Uuid;
 
+use crate::calls::broker::Holder;
 use crate::core::Core;
 
 /// One replica of this broker, in whichever directories it is.
@@ -26,7 +28,7 @@ impl Copies<'_> {
     /// Why the replica must stay offline for now.
     pub(super) async fn settle_on(&self, home: &Rc<LogDir>) -> Result<(), String> {
         for other in self.core.dirs.iter().filter(|dir| !Rc::ptr_eq(dir, home)) {
-            let settled = match self.is_in(other) {
+            let settled = match self.was_in(other) {
                 // Nothing is served from there before the next start.
                 true if other.failure().is_some() => Ok(()),
                 true => self.set_aside(other, home).await,
@@ -38,9 +40,13 @@ impl Copies<'_> {
     }
 
     /// Leaves the replica offline because its directory, `id`, is. Returns the reason.
-    pub(super) fn leave_without(&self, id: Uuid) -> String {
+    pub(super) async fn leave_without(&self, id: Uuid) -> String {
         self.leave_unopened();
-        let otherwise = match self.core.dirs.iter().find(|dir| self.is_in(dir)) {
+        let mut copy = None;
+        for dir in self.core.dirs.iter().filter(|dir| dir.failure().is_none()) {
+            copy = copy.or(self.is_in(dir).await.then_some(dir));
+        }
+        let otherwise = match copy {
             Some(dir) => format!(
                 "the copy in {} may be old, and is served once log.dirs has no offline directory",
                 dir.path().display()
@@ -53,18 +59,43 @@ impl Copies<'_> {
         )
     }
 
+    /// Deletes the copies of a replica that is not open. `home` may have an unfinished one.
+    ///
+    /// # Errors
+    /// Fails if one cannot be renamed.
+    pub(super) async fn discard(&self, home: Holder) -> Result<(), LogError> {
+        let (Topic { name, id, .. }, number) = (self.topic, self.partition.0);
+        for (index, dir) in self.core.dirs.iter().enumerate() {
+            let is_home = home == Holder::Dir(index);
+            if !is_home && (!self.was_in(dir) || dir.failure().is_some()) {
+                continue;
+            }
+            let is_its_own = match dir.topic_of(name, number).await {
+                Some(found) => found == *id,
+                None => is_home && dir.is_bare(name, number).await,
+            };
+            if is_its_own {
+                dir.discard(name, number).await?;
+                dir.forget(*id, self.partition);
+            }
+        }
+        Ok(())
+    }
+
     /// Sets the copy in `other` aside, if it is an earlier topic's or the leader has all its records.
     async fn set_aside(&self, other: &Rc<LogDir>, home: &LogDir) -> Result<(), String> {
         let (Topic { name, id, .. }, number) = (self.topic, self.partition.0);
-        let exists = self.core.rt.exists(&other.partition_path(name, number)).await;
-        if exists.is_ok_and(|exists| !exists) {
-            // An earlier attempt to open the replica has done it.
-            return Ok(());
+        if !self.is_in(other).await {
+            // An earlier attempt or the operator has moved it away, or its topic was deleted.
+            return match self.can_refill() {
+                true => self.disown(other).await,
+                false => self.replay(other, home).await,
+            };
         }
         // No checksum covers the id, so the checkpoint has to agree.
         let is_namesake = !other.contents().knows(*id, number)
             && other.topic_of(name, number).await.is_some_and(|found| found != *id)
-            && (!self.is_in(home) || home.topic_of(name, number).await == Some(*id));
+            && (!self.is_in(home).await || home.topic_of(name, number).await == Some(*id));
         let (kept, second) = (home.path().display(), other.path().display());
         if !is_namesake && !self.can_refill() {
             return Err(format!(
@@ -74,8 +105,7 @@ impl Copies<'_> {
         }
         let why = format!("the replica is in {kept}");
         other.set_aside_because(name, number, &why).await.map_err(|error| error.to_string())?;
-        other.forget(*id, self.partition);
-        Ok(())
+        self.disown(other).await
     }
 
     /// Gives the copy in `home` the records that the journal of `other` has for it.
@@ -85,14 +115,17 @@ impl Copies<'_> {
             return Ok(());
         };
         if self.can_refill() {
-            other.forget(*id, self.partition);
-            return Ok(());
+            return self.disown(other).await;
         }
         Err(format!(
             "its last records are in the journal of {}, so put the partition back there and restart the node: \
              {error}",
             other.path().display()
         ))
+    }
+
+    async fn disown(&self, other: &Rc<LogDir>) -> Result<(), String> {
+        other.disown(self.topic.id, self.partition).await.map_err(|error| error.to_string())
     }
 
     fn can_refill(&self) -> bool {
@@ -103,14 +136,20 @@ impl Copies<'_> {
     fn leave_unopened(&self) {
         let Topic { name, id, .. } = self.topic;
         for dir in &self.core.dirs {
-            if self.is_in(dir) || dir.contents().knows(*id, self.partition.0) {
+            if self.was_in(dir) || dir.contents().knows(*id, self.partition.0) {
                 dir.leave_unopened(name, *id, self.partition);
             }
         }
     }
 
+    /// Whether `dir` had a directory of this name at the start, and may still have it.
+    async fn is_in(&self, dir: &LogDir) -> bool {
+        let path = dir.partition_path(&self.topic.name, self.partition.0);
+        self.was_in(dir) && self.core.rt.exists(&path).await.unwrap_or(true)
+    }
+
     /// Whether `dir` had a directory of this name at the start.
-    fn is_in(&self, dir: &LogDir) -> bool {
+    fn was_in(&self, dir: &LogDir) -> bool {
         dir.contents().holds(&self.topic.name, self.partition.0)
     }
 }

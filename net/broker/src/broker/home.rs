@@ -316,10 +316,15 @@ impl Homes {
     fn report_other_copy(&self, topic: &Topic, partition: PartitionId, dir: usize, id: Uuid) {
         let dir = &self.contents[dir];
         if dir.holds(&topic.name, partition.0) {
+            let (cause, missing) = match id == directory::LOST {
+                true => {
+                    ("its log directory is unknown since it failed".to_owned(), "a longer copy")
+                }
+                false => (format!("no log directory has its directory.id {id}"), "that directory"),
+            };
             logging::warn!(
-                "{}-{partition} is served from {}, because no log directory has its directory.id {id}. Unless \
-                 you moved it there after a clean shutdown, this copy may lack records: stop the node, and \
-                 put that directory back",
+                "{}-{partition} is served from {}, because {cause}. Unless you moved it there after a clean \
+                 shutdown, this copy may lack records: stop the node, and put {missing} back",
                 topic.name,
                 dir.path.display()
             );

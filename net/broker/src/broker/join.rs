@@ -11,10 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Durability;
+use engine::ids::PartitionId;
 use replication::controller::brokers::RegisterBroker;
 use replication::fact::Fact;
 use replication::features::{SERVES_ALL_GROUPS, SERVES_TIERS};
-use replication::image::{self, Image};
+use replication::image::{self, Image, directory};
 use wire::plant::Plant;
 
 use super::{Broker, directories, epoch_file, publish, unsupported};
@@ -41,6 +42,7 @@ impl Broker {
         let since = self.replica.take_removed();
         self.clear_deleted(removed).await;
         self.clear_deleted(&since).await;
+        self.park_namesakes().await;
         if core.rt.planted(Plant::EarlyStrays) {
             self.park_strays().await;
         }
@@ -219,19 +221,47 @@ impl Broker {
         }
     }
 
+    /// Sets aside what an earlier topic of the same name has left outside of a replica's log directory. Otherwise
+    /// the replica would seem to have moved there, and begin empty.
+    async fn park_namesakes(&self) {
+        let (image, found) = (self.replica.image(), self.homes.borrow().found(|_| true));
+        for (dir, name, partition) in found {
+            let Some(topic) = image.topics().named(&name) else { continue };
+            let (log_dir, replica) =
+                (&self.core.dirs[dir], topic.partition(PartitionId(partition)));
+            let assigned = replica.and_then(|it| it.directory_of(self.core.node.id));
+            let is_elsewhere = assigned.is_some_and(|id| {
+                (id == directory::LOST || !directory::is_reserved(id))
+                    && Some(id) != log_dir.contents().meta.directory_id
+            });
+            // No checksum covers the id, so the checkpoint has to agree.
+            if is_elsewhere
+                && !log_dir.contents().knows(topic.id, partition)
+                && log_dir.topic_of(&name, partition).await.is_some_and(|id| id != topic.id)
+            {
+                self.homes.borrow_mut().lose(&name, partition);
+                self.set_aside(dir, &name, partition).await;
+            }
+        }
+    }
+
     /// Sets aside stray partition directories, which belong to no topic, as Kafka does. Nothing is
     /// deleted.
     async fn park_strays(&self) {
         let strays = self.homes.borrow_mut().forget();
         for (dir, topic, partition) in strays {
             self.core.rt.report(|| Fact::Removed { topic: topic.to_string(), partition });
-            if let Err(error) = self.core.dirs[dir].set_aside(&topic, partition).await {
-                logging::error!(
-                    topic,
-                    partition,
-                    "failed to set aside a stray partition directory: {error}"
-                );
-            }
+            self.set_aside(dir, &topic, partition).await;
+        }
+    }
+
+    async fn set_aside(&self, dir: usize, topic: &str, partition: i32) {
+        if let Err(error) = self.core.dirs[dir].set_aside(topic, partition).await {
+            logging::error!(
+                topic,
+                partition,
+                "failed to set aside a stray partition directory: {error}"
+            );
         }
     }
 }

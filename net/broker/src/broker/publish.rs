@@ -264,7 +264,7 @@ async fn open_log(
         Holder::Dir(dir) => {
             copies.settle_on(&core.dirs[dir]).await.map(|()| dir).map_err(|it| (it, Reopen::Later))
         }
-        Holder::Missing(id) => Err((copies.leave_without(id), Reopen::Empty)),
+        Holder::Missing(id) => Err((copies.leave_without(id).await, Reopen::Empty)),
     };
     let dir = settled.map_err(|(reason, reopen)| reject(core, key, &topic, &reason, reopen))?;
     if config.remote_storage_enable && core.engine.tier().is_none() {
@@ -472,7 +472,9 @@ async fn delete(core: &Rc<BrokerCore>, topic: &Topic, partition: PartitionId) {
     }
     let deleted = match (owned, home) {
         (Some(Owned::Open(open)), _) => open.delete().await,
-        (Some(Owned::Offline { .. }), Some(home)) => discard(core, home, topic, partition).await,
+        (Some(Owned::Offline { .. }), Some(home)) => {
+            Copies { core, topic, partition }.discard(home.holder).await
+        }
         _ => Ok(()),
     };
     if let Err(error) = deleted {
@@ -482,25 +484,6 @@ async fn delete(core: &Rc<BrokerCore>, topic: &Topic, partition: PartitionId) {
             partition,
             "failed to delete partition, will retry at the next start: {error}"
         );
-    }
-}
-
-/// Deletes the directory of a partition that could not be opened, if it belongs to this topic.
-async fn discard(
-    core: &Rc<BrokerCore>,
-    home: Home,
-    topic: &Topic,
-    partition: PartitionId,
-) -> Result<(), LogError> {
-    let Holder::Dir(dir) = home.holder else { return Ok(()) };
-    let dir = &core.dirs[dir];
-    let is_its_own = match dir.topic_of(&topic.name, partition.0).await {
-        Some(found) => found == topic.id,
-        None => dir.is_bare(&topic.name, partition.0).await,
-    };
-    match is_its_own {
-        true => dir.discard(&topic.name, partition.0).await,
-        false => Ok(()),
     }
 }
 

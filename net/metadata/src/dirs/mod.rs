@@ -259,6 +259,8 @@ impl Found {
             };
             formatted.extend(is_usable(&root.path, outcome)?.then_some(root));
         }
+        let read: Vec<_> = formatted.iter().filter_map(|root| root.contents.as_ref()).collect();
+        DirContents::note_second_copies(&read);
         let is_checked =
             |number| formatted.iter().any(|root| root.number == number && root.contents.is_some());
         let replayed = self.journals.replay(rt, workers, is_checked, has_journal).await;

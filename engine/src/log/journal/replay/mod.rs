@@ -32,7 +32,9 @@ use self::compare::{Fit, Trust};
 use self::read::Found;
 pub(crate) use self::unreplayed::Outcome;
 pub(super) use self::unreplayed::is_unreplayed;
-pub(in crate::log) use self::unreplayed::{replay_after_move, replay_before_open};
+pub(in crate::log) use self::unreplayed::{
+    replay_after_move, replay_before_open, set_unreplayed_aside,
+};
 use self::write::Room;
 use super::format::{HEAD_BYTES, Head};
 use super::{FILE, FRAME_BYTES, Shared};
@@ -110,6 +112,8 @@ struct Patch {
     last: Option<i64>,
     /// Why the bytes cannot be written now.
     obstacle: Option<OpenError>,
+    /// Whether they are kept even after they are written.
+    has_second_copy: bool,
 }
 
 /// What remains to be done for a journal that may be replayed.
@@ -232,11 +236,14 @@ impl Leftover {
                 None => self.read(rt, None).await?,
             };
             let room = Room::of(rt, &self.root);
-            let failed = room.write_all(std::mem::take(&mut checked.patches)).await;
-            if is_unreplayed(&self.name) && !failed.is_empty() {
+            for patch in &mut checked.patches {
+                patch.has_second_copy = self.shared.replayed.has_second_copy(&patch.name);
+            }
+            let left = room.write_all(std::mem::take(&mut checked.patches)).await;
+            if is_unreplayed(&self.name) && !left.is_empty() {
                 return Ok(Replayed::default());
             }
-            for patch in failed.iter().filter(|_| !checked.is_doubtful) {
+            for patch in left.iter().filter(|_| !checked.is_doubtful) {
                 self.keep(&room, patch).await?;
             }
             self.finish(rt, &checked, is_enabled).await?;
@@ -273,8 +280,7 @@ impl Leftover {
             let has_moved = opening_in.is_some_and(|root| root != self.root);
             let logs = wanted.into_iter().map(async |((name, topic, partition), stretches)| {
                 let is_known = self.known.contains(&(topic, partition));
-                let mut patch =
-                    Patch { name, topic, partition, stretches, last: None, obstacle: None };
+                let mut patch = Patch::new(name, (topic, partition), stretches);
                 let trust =
                     Trust { is_known, is_opening: opening_in.is_some(), has_moved, is_doubtful };
                 (
@@ -377,6 +383,23 @@ impl Checked {
 }
 
 impl Patch {
+    fn new(name: String, (topic, partition): (Uuid, i32), stretches: Stretches) -> Self {
+        Self {
+            name,
+            topic,
+            partition,
+            stretches,
+            last: None,
+            obstacle: None,
+            has_second_copy: false,
+        }
+    }
+
+    /// Whether the bytes are still needed after an attempt to write them.
+    fn is_left(&self) -> bool {
+        self.obstacle.is_some() || self.has_second_copy
+    }
+
     fn bytes(&self) -> u64 {
         self.stretches.values().flatten().map(|stretch| stretch.bytes.len() as u64).sum()
     }

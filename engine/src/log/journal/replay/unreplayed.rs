@@ -2,12 +2,14 @@
 //!
 //! They are copied into a journal file of their own. That file is replayed when the log is opened, and by each
 //! later start. The log stays closed for as long as the file exists, so nothing can outdate its entries.
+//!
+//! A log with a second copy in another log directory gets such a file too, because that copy may be the one to stay.
 
 use std::io;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use cold::BTreeSet;
 use futures_util::future::LocalBoxFuture;
@@ -22,9 +24,9 @@ use super::write::Room;
 use super::{Leftover, Patch};
 use crate::buf::BLOCK;
 use crate::error::{DirError, LogError, OpenError};
-use crate::log::LogSpec;
 use crate::log::dir::DirContents;
 use crate::log::open::fail_if_checkpointed;
+use crate::log::{LogSpec, names};
 use crate::rt::Rt;
 
 /// What the replay of a directory's journals means for its logs. All cores share it.
@@ -32,6 +34,8 @@ use crate::rt::Rt;
 pub(crate) struct Outcome {
     /// The names of the files with unreplayed records that may exist.
     unreplayed: Mutex<BTreeSet<String>>,
+    /// The names of the partition directories that another log directory has too.
+    second_copies: OnceLock<BTreeSet<String>>,
     is_cut: AtomicBool,
 }
 
@@ -39,6 +43,15 @@ impl Outcome {
     /// Whether a part of a journal was not replayed. Nothing shows whose records it had.
     pub(crate) fn is_cut(&self) -> bool {
         self.is_cut.load(Relaxed)
+    }
+
+    /// Call it before the replay.
+    pub(crate) fn note_second_copies(&self, names: BTreeSet<String>) {
+        self.second_copies.get_or_init(|| names);
+    }
+
+    pub(super) fn has_second_copy(&self, name: &str) -> bool {
+        self.second_copies.get().is_some_and(|names| names.contains(name))
     }
 
     pub(super) fn note_cut(&self) {
@@ -60,7 +73,7 @@ impl Outcome {
 }
 
 impl Leftover {
-    /// Copies the records of a log with an obstacle into a file of their own.
+    /// Copies the records of a log with an obstacle or a second copy into a file of their own.
     pub(super) async fn keep(&self, room: &Room<'_>, patch: &Patch) -> Result<(), DirError> {
         let name = file_name(patch.topic, patch.partition);
         let (path, directory) = (self.root.join(&name), self.directory.unwrap_or(Uuid::ZERO));
@@ -68,8 +81,9 @@ impl Leftover {
         let written = room.replace_file(&path, &contents).await;
         written.map_err(|error| DirError::io("write", &path, &error))?;
         self.shared.replayed.note_unreplayed(&name);
-        let error = patch.obstacle.as_ref().map(ToString::to_string).unwrap_or_default();
-        tracing::warn!(log = &*patch.name, kept = %path.display(), error, "failed to replay the commit journal into a partition, will retry before the partition is opened");
+        if let Some(error) = &patch.obstacle {
+            tracing::warn!(log = &*patch.name, kept = %path.display(), error = error.to_string(), "failed to replay the commit journal into a partition, will retry before the partition is opened");
+        }
         Ok(())
     }
 }
@@ -112,6 +126,32 @@ pub(in crate::log) async fn replay_after_move(
         true => replay_kept(rt, from, log, true, &to.path).await,
         false => Ok(()),
     }
+}
+
+/// Sets aside the records that `dir` has kept for a log, so that the log can be opened without them.
+///
+/// # Errors
+/// Fails if their file cannot be renamed durably. The log must then not be opened.
+pub(in crate::log) async fn set_unreplayed_aside(
+    rt: &Rt,
+    dir: &DirContents,
+    log: (Uuid, i32),
+) -> Result<(), DirError> {
+    if !dir.journal.replayed.has_unreplayed(log) {
+        return Ok(());
+    }
+    let name = file_name(log.0, log.1);
+    let (journal, path) = (Leftover::of(dir, &name), dir.path.join(&name));
+    if rt.exists(&path).await.map_err(|error| DirError::io("inspect", &path, &error))? {
+        let kept = dir.path.join(names::aside(&name, &format!("unused-{}", rt.wall_ms())));
+        journal.set_aside(rt, &kept).await?;
+        tracing::warn!(kept = %kept.display(), "unreplayed records were set aside: the replica is in another log directory, and fetches them from its leader");
+    } else {
+        // An earlier attempt may have failed to sync the rename.
+        journal.sync_root(rt).await?;
+    }
+    dir.journal.replayed.unreplayed().remove(&name);
+    Ok(())
 }
 
 /// Replays the file that `dir` has for a log into the log directory `root`, and removes the file.

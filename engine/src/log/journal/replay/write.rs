@@ -32,19 +32,19 @@ impl<'a> Room<'a> {
         self.rt
     }
 
-    /// Writes and syncs the patches. Returns those that have an obstacle.
+    /// Writes and syncs the patches. Returns those that have an obstacle or a second copy.
     pub(super) fn write_all(&self, patches: Vec<Patch>) -> LocalBoxFuture<'_, Vec<Patch>> {
         Box::pin(async move {
             let writes = patches.into_iter().map(async |mut patch| {
                 if patch.obstacle.is_none() {
                     patch.obstacle = self.write(&patch).await.err();
                 }
-                patch.obstacle.is_some().then_some(patch)
+                patch.is_left().then_some(patch)
             });
             let written = stream::iter(writes).buffer_unordered(LOGS_MAX);
-            let mut failed: Vec<Patch> = written.filter_map(std::future::ready).collect().await;
+            let mut left: Vec<Patch> = written.filter_map(std::future::ready).collect().await;
             // One log at a time, so that no more of the reserve is released than is needed.
-            for patch in &mut failed {
+            for patch in &mut left {
                 let mut releases = 0;
                 while patch.last.is_some()
                     && patch.obstacle.as_ref().is_some_and(OpenError::lacks_room)
@@ -56,8 +56,8 @@ impl<'a> Room<'a> {
                     }
                 }
             }
-            failed.retain(|patch| patch.obstacle.is_some());
-            failed
+            left.retain(Patch::is_left);
+            left
         })
     }
 
