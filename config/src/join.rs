@@ -25,41 +25,52 @@ impl Settings {
     }
 }
 
+/// A controller listener that the node opens by itself.
+pub(crate) struct Added {
+    pub(crate) name: String,
+    /// The inter-broker listener, whose `listener.name.…` keys it inherits.
+    pub(crate) beside: String,
+}
+
+/// Static values by key.
+type Values = Vec<(&'static str, Value)>;
+
 /// The layers of these static values, with a controller listener added if the node needs one.
 pub(crate) fn with_controller_listener(
     mut fixed: BTreeMap<&'static str, Static>,
-) -> Result<Layers, LoadError> {
+) -> Result<(Layers, Option<Added>), LoadError> {
     let layers = Layers { fixed: Arc::new(fixed.clone()), ..Layers::default() };
     let settings = Settings::read(|key| layers.effective(key));
     if !settings.is_joinable() {
-        return Ok(layers);
+        return Ok((layers, None));
     }
     let cause = if settings.odradek_cluster { "odradek.cluster" } else { "odradek.join" };
     let origin = fixed.get(cause).map_or(Origin::Default, |set| set.origin.clone());
     let added =
         additions(&settings).map_err(|message| LoadError { origin: origin.clone(), message })?;
-    for (key, value) in added {
+    let Some((listener, values)) = added else { return Ok((layers, None)) };
+    for (key, value) in values {
         let origin = fixed.get(key).map_or(&origin, |set| &set.origin).clone();
         fixed.insert(key, Static { value, origin });
     }
-    Ok(Layers { fixed: Arc::new(fixed), ..Layers::default() })
+    Ok((Layers { fixed: Arc::new(fixed), ..Layers::default() }, Some(listener)))
 }
 
 /// The values that give a joinable node its controller listener: on the port after the
 /// inter-broker listener, and secured like it.
-fn additions(settings: &Settings) -> Result<Vec<(&'static str, Value)>, String> {
+fn additions(settings: &Settings) -> Result<Option<(Added, Values)>, String> {
     let has = |role: &str| settings.process_roles.iter().any(|it| it == role);
     let listeners = listener::parse_addresses(&settings.listeners)?;
     let names = &settings.controller_listener_names;
     let is_for_controllers =
         |it: &Address| names.iter().any(|name| name.eq_ignore_ascii_case(&it.name));
     if !has("controller") || !has("broker") || listeners.iter().any(is_for_controllers) {
-        return Ok(Vec::new());
+        return Ok(None);
     }
     let wanted = settings.inter_broker_listener_name.as_ref();
     let wanted = wanted.unwrap_or(&settings.security_inter_broker_protocol);
     let named = listeners.iter().find(|it| it.name.eq_ignore_ascii_case(wanted));
-    let Some(beside) = named.or(listeners.first()) else { return Ok(Vec::new()) };
+    let Some(beside) = named.or(listeners.first()) else { return Ok(None) };
     let name = names.first().map_or(NAME.to_owned(), |name| name.to_ascii_uppercase());
     let extended = |list: &[String], it: &Address, port: u16| {
         let next = port.checked_add(1).filter(|_| port > 0).ok_or_else(|| {
@@ -92,7 +103,7 @@ fn additions(settings: &Settings) -> Result<Vec<(&'static str, Value)>, String> 
         let map = format!("{text},{name}:{}", same.name());
         added.push(("listener.security.protocol.map", Value::Text(map)));
     }
-    Ok(added)
+    Ok(Some((Added { name, beside: beside.name.clone() }, added)))
 }
 
 const NAME: &str = "CONTROLLER";
@@ -128,6 +139,53 @@ mod tests {
         let sets = ["odradek.join=a:1", "listeners=SSL://h:1", "ssl.keystore.location=/h.pem"];
         let config = load(&sets).expect("valid");
         assert_eq!(config.controller_listeners()[0].security, ListenerSecurity::Ssl);
+    }
+
+    const MUTUAL_TLS: [&str; 6] = [
+        "odradek.cluster=true",
+        "listeners=SSL://h:1",
+        "listener.name.ssl.ssl.keystore.location=/h.p12",
+        "listener.name.ssl.ssl.keystore.password=word",
+        "listener.name.ssl.ssl.truststore.location=/ca.pem",
+        "listener.name.ssl.ssl.client.auth=required",
+    ];
+
+    #[test]
+    fn the_controller_listener_inherits_the_keys_of_the_brokers() {
+        let config = load(&MUTUAL_TLS).expect("valid");
+        assert_eq!(config.tls("CONTROLLER").expect("TLS").client_auth, "required");
+        assert_eq!(config.tls("CONTROLLER"), config.tls("SSL"));
+        assert_eq!(config.to_controllers(), config.to_brokers());
+        let laxer = ["ssl.client.auth=required", "listener.name.ssl.ssl.client.auth=none"];
+        let config = load(&[&MUTUAL_TLS[..], &laxer].concat()).expect("valid");
+        assert_eq!(config.tls("CONTROLLER").expect("TLS").client_auth, "required");
+    }
+
+    #[test]
+    fn a_store_of_its_own_inherits_no_password() {
+        let own = ["listener.name.controller.ssl.keystore.location=/own.pem"];
+        let config = load(&[&MUTUAL_TLS[..], &own].concat()).expect("valid");
+        let tls = config.tls("CONTROLLER").expect("TLS");
+        let store = crate::tls::StoreAt::File { path: "/own.pem".into(), password: None };
+        assert_eq!((&tls.identity, &*tls.client_auth), (&store, "required"));
+    }
+
+    #[test]
+    fn the_controller_listener_offers_only_the_brokers_mechanisms_and_that_of_nodes() {
+        let config = load(&[
+            "odradek.cluster=true",
+            "listeners=SASL_PLAINTEXT://h:1",
+            "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
+            "sasl.mechanism.controller.protocol=PLAIN",
+            "listener.name.sasl_plaintext.sasl.enabled.mechanisms=SCRAM-SHA-512",
+            "listener.name.controller.plain.sasl.jaas.config=\
+             org.apache.kafka.common.security.plain.PlainLoginModule required \
+             username=\"node\" password=\"word\" user_node=\"word\";",
+        ])
+        .expect("valid");
+        let offered = &config.logins("CONTROLLER").expect("SASL").mechanisms;
+        let offered: Vec<_> = offered.iter().map(|it| it.kind.name()).collect();
+        assert_eq!(offered, ["SCRAM-SHA-512", "PLAIN"]);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use cold::BTreeMap;
 
 use crate::client::{self, ClientLogin};
 use crate::error::{LoadError, Origin};
+use crate::keys::Settings;
 use crate::sasl::{JAAS, MechanismKind};
 use crate::secret::Secret;
 
@@ -48,6 +49,38 @@ impl PerListenerSettings {
         at(mechanism).or_else(|| at(""))
     }
 
+    /// Gives a controller listener that the node has added the keys of the listener beside it, so
+    /// that it is no easier to enter. Its own keys stay.
+    pub(crate) fn inherit(&mut self, name: &str, beside: &str, settings: &Settings) {
+        let mechanism = settings.sasl_mechanism_controller_protocol.as_str();
+        let (name, beside) = (name.to_ascii_uppercase(), beside.to_ascii_uppercase());
+        let is_own = |theirs: &Place| {
+            let mut own = self.0.keys().filter(|own| own.listener == name);
+            self.find(&name, &theirs.mechanism, theirs.key).is_some()
+                || store_of(theirs.key)
+                    .is_some_and(|it| own.any(|own| store_of(own.key) == Some(it)))
+        };
+        let has_own_login = self.find(&name, mechanism, JAAS).is_some();
+        let mut inherited = Vec::new();
+        for (place, (text, origin)) in self.0.iter().filter(|(it, _)| it.listener == beside) {
+            let mut text = text.reveal().to_owned();
+            // A login that was set up for the nodes must keep working.
+            if place.key == "sasl.enabled.mechanisms"
+                && has_own_login
+                && text.split(',').all(|it| it.trim() != mechanism)
+            {
+                text = format!("{text},{mechanism}");
+            }
+            // The broker-wide value may be stricter.
+            let is_laxer = place.key == "ssl.client.auth" && !text.eq_ignore_ascii_case("required");
+            if !is_own(place) && !is_laxer {
+                let place = Place { listener: name.clone(), ..place.clone() };
+                inherited.push((place, (Secret::from(text), origin.clone())));
+            }
+        }
+        self.0.extend(inherited);
+    }
+
     /// The credentials that this node uses to connect to the same listener on other nodes, if any
     /// are configured.
     pub(crate) fn own_login(
@@ -75,4 +108,9 @@ impl PerListenerSettings {
         });
         login.map(Some)
     }
+}
+
+/// The store that a key describes. A store's keys make sense only together.
+fn store_of(key: &str) -> Option<&'static str> {
+    ["ssl.key", "ssl.truststore"].into_iter().find(|store| key.starts_with(store))
 }

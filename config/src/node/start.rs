@@ -64,7 +64,7 @@ impl Config {
     /// validated individually.
     pub(crate) fn from_start(start: Start) -> Result<Self, LoadError> {
         let Start { fixed, of_listeners, variables, mut notes, host_name } = start;
-        let mut layers = join::with_controller_listener(fixed)?;
+        let (mut layers, added) = join::with_controller_listener(fixed)?;
         let settings = Settings::read(|key| layers.effective(key));
         providers::note_used(&settings, &mut notes.idle);
         let fault = |fault| located(&layers, fault);
@@ -72,9 +72,7 @@ impl Config {
         let Listeners { listeners, advertised, controllers, controllers_advertised } =
             node_listeners::read(&settings, &host).map_err(fault)?;
         check_between(&settings, &listeners).map_err(fault)?;
-        let mut all = [&*listeners, &controllers].concat();
-        all.extend(settings.odradek_admin_tls.then(|| tls::http_listener(tls::ADMIN_LISTENER)));
-        all.extend(settings.odradek_console_tls.then(|| tls::http_listener(tls::CONSOLE_LISTENER)));
+        let all = [&*listeners, &controllers, &https_listeners(&settings)].concat();
         let of_controllers =
             node_listeners::of_controllers(&settings, &controllers).map_err(fault)?;
         let used: Vec<_> = all.iter().chain([&of_controllers]).cloned().collect();
@@ -88,6 +86,7 @@ impl Config {
             notes: &mut notes,
         };
         let initial_users = target.derive()?;
+        added.iter().for_each(|it| of_listeners.inherit(&it.name, &it.beside, &settings));
         let (fault, of_listener) = (|it| located(&layers, it), |it| at_listeners(&layers, it));
         let logins = logins(&settings, &all, &of_listeners, &mut notes).map_err(of_listener)?;
         notes.idle.extend(used.iter().flat_map(|it| tls::overridden(it, &of_listeners, &layers)));
@@ -132,6 +131,13 @@ impl Config {
         let inner = Inner { settings, ..Inner::new(layers, stores, Arc::new(start)) };
         Ok(Self { inner: Arc::new(inner) })
     }
+}
+
+/// The HTTP ports that have TLS.
+fn https_listeners(settings: &Settings) -> Vec<Listener> {
+    let admin = settings.odradek_admin_tls.then_some(tls::ADMIN_LISTENER);
+    let console = settings.odradek_console_tls.then_some(tls::CONSOLE_LISTENER);
+    admin.into_iter().chain(console).map(tls::http_listener).collect()
 }
 
 /// An error at the place where its key is set.

@@ -57,7 +57,8 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
     let anybody_may_all = config.authorizer_class_name.is_empty()
         || config.super_users.split(';').any(|user| user.trim() == "User:ANONYMOUS");
     if anybody_may_all {
-        for listener in config.listeners().iter().filter(is_public) {
+        let all = config.listeners().iter().chain(config.controller_listeners());
+        for listener in all.filter(is_public) {
             logging::warn!(
                 %listener,
                 "anyone who reaches this listener may do everything; run `odradek secure init` \
