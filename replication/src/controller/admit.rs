@@ -34,9 +34,47 @@ pub struct Admitted {
     pub was_registered: bool,
 }
 
-/// When this controller gave each id, within the last session timeout. Such a node shows no other
-/// sign of life until it has formatted its disks.
-pub(super) type Admissions = BTreeMap<BrokerId, Duration>;
+/// The applications that this controller has handled within the last session timeout.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Admissions {
+    /// When it gave each id. Such a node shows no other sign of life until it has formatted its
+    /// disks.
+    given: BTreeMap<BrokerId, Duration>,
+    /// When the node at an address first and last applied for the place of a live node.
+    waiting: BTreeMap<(BrokerId, String), (Duration, Duration)>,
+}
+
+impl Admissions {
+    fn expire(&mut self, now: Duration, timeout: Duration) {
+        self.given.retain(|_, at| now < *at + timeout);
+        self.waiting.retain(|_, (_, last)| now < *last + timeout);
+    }
+
+    /// Rejects the node at `address`, which wants the place of a live node. It may wait only as long as a
+    /// dead node can seem alive. If it waited longer, it would take the place at that node's next restart.
+    fn reject(&mut self, now: Duration, timeout: Duration, id: BrokerId, address: &str) -> Refusal {
+        let key = (id, address.to_owned());
+        let since = self.waiting.remove(&key).map_or(now, |(since, _)| since);
+        let remedy = format!("give this node another address than {address}, and no node.id");
+        if now > since + timeout.max(SILENCE) + IN_FLIGHT {
+            let text = format!(
+                "node {id} has this node's address or id, and is still alive after {} ms, which is \
+                 longer than broker.session.timeout.ms; {remedy}. To replace node {id}, stop it \
+                 first",
+                (now - since).as_millis()
+            );
+            return Refusal::new(ErrorKind::InvalidRequest, text);
+        }
+        if self.waiting.len() < WAITING_MAX {
+            self.waiting.insert(key, (since, now));
+        }
+        let text = format!(
+            "node {id} has this node's address or id, and is still alive; if it has just stopped, \
+             this node takes its place within broker.session.timeout.ms. Otherwise {remedy}"
+        );
+        Refusal::new(ErrorKind::DuplicateBrokerRegistration, text)
+    }
+}
 
 impl Applicant {
     /// The value of its [`Note::Member`].
@@ -63,7 +101,7 @@ impl Controller {
         fetching: &[BrokerId],
     ) -> Decision<Result<Admitted, Refusal>> {
         let timeout = self.options.session_timeout;
-        self.admissions.retain(|_, at| turn.now < *at + timeout);
+        self.admissions.expire(turn.now, timeout);
         let id = match self.choose_id(turn, applicant, replicas, fetching) {
             Ok(id) => id,
             Err(refusal) => return Decision::unchanged(Err(refusal)),
@@ -75,7 +113,8 @@ impl Controller {
             notes.push((Note::AwaitsShare(id), Some(SET)));
         }
         if applicant.is_new {
-            self.admissions.insert(id, turn.now);
+            self.admissions.given.insert(id, turn.now);
+            self.admissions.waiting.retain(|(_, address), _| !applicant.is_at(address));
             let of_node = |id| [(Note::Member(id), None), (Note::AwaitsShare(id), None)];
             notes.extend(self.abandoned(replicas).into_iter().flat_map(of_node));
         }
@@ -96,13 +135,13 @@ impl Controller {
                 || image.controllers().get(*id).is_some()
                 || replicas.contains(id)
         };
-        let absent = members.filter(|id| !has_come(id) && !self.admissions.contains_key(id));
+        let absent = members.filter(|id| !has_come(id) && !self.admissions.given.contains_key(id));
         // The highest ids stay, so no id is given twice.
         absent.collect::<BTreeSet<_>>().into_iter().rev().skip(ABSENT_MAX).collect()
     }
 
     fn choose_id(
-        &self,
+        &mut self,
         turn: &Turn<'_>,
         applicant: &Applicant,
         replicas: &[BrokerId],
@@ -126,20 +165,16 @@ impl Controller {
         let timeout = self.options.session_timeout;
         let is_alive = |id: &&BrokerId| {
             let serves = self.image.brokers().get(**id).is_some_and(|broker| !broker.fenced);
-            let is_arriving = self.admissions.contains_key(*id)
+            let is_arriving = self.admissions.given.contains_key(*id)
                 && Note::Member(**id).value(&self.image) != Some(address);
             **id == self.options.node
                 || is_arriving
                 || fetching.contains(*id)
                 || serves && self.sessions.is_alive(turn.now, **id, timeout)
         };
-        if let Some(id) = applicant.id.iter().chain(&here).find(is_alive) {
-            let text = format!(
-                "node {id} has this node's address or id, and is still alive; if it has just \
-                 stopped, this node takes its place within broker.session.timeout.ms. Otherwise \
-                 give this node another address than {address}, and no node.id"
-            );
-            return Err(Refusal::new(ErrorKind::DuplicateBrokerRegistration, text));
+        let alive = applicant.id.iter().chain(&here).find(is_alive).copied();
+        if let Some(id) = alive {
+            return Err(self.admissions.reject(turn.now, timeout, id, address));
         }
         // Of several nodes that have had the address, the one that registered last.
         let epoch = |id: &BrokerId| self.image.brokers().get(*id).map(|broker| broker.epoch);
@@ -180,6 +215,12 @@ fn used_ids(image: &Image, replicas: &[BrokerId]) -> BTreeSet<BrokerId> {
     used
 }
 
+/// A node that runs fetches the metadata several times within this time.
+pub const SILENCE: Duration = Duration::from_secs(2);
+/// How long after a node's end its last request may still be handled.
+const IN_FLIGHT: Duration = Duration::from_millis(500);
+/// How many nodes that wait for the place of a live node are remembered.
+const WAITING_MAX: usize = 256;
 /// How many nodes that never came keep their ids.
 const ABSENT_MAX: usize = 16;
 /// The longest DNS name with a port, rounded up.

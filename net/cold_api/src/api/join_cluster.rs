@@ -17,9 +17,11 @@ use crate::controller::link::CONTROLLER;
 
 pub(super) async fn handle(cx: &Cx, request: JoinClusterRequest<'_>) -> Reply {
     let listed = cx.call(CONTROLLER, ListControllers).await.unwrap_or_else(|_| Err(stopping()));
+    // A member's report is what opens a cluster whose active controller has no `--cluster`.
+    let is_report = !request.is_new && request.node_id >= 0;
     let outcome = match &listed {
-        Ok(_) => admit(cx, &request).await,
-        Err(failure) => Err(failure.clone()),
+        Err(failure) if !is_report => Err(failure.clone()),
+        _ => admit(cx, &request).await,
     };
     let controllers = listed.iter().flatten();
     cx.reply(&JoinClusterResponse {

@@ -7,7 +7,7 @@ use cold::Sort;
 use config::listener::parse_server;
 use engine::ids::BrokerId;
 use engine::rt::Rt;
-use replication::controller::admit::Admitted;
+use replication::controller::admit::{Admitted, SILENCE};
 use replication::controller::notes::Note;
 use wire::error_code::ErrorCode;
 
@@ -31,6 +31,12 @@ impl Serve<ControllerCore> for ListControllers {
             if !is_noted && !core.node.config.is_joinable() {
                 let why = "that node takes no others; restart it with --cluster";
                 return Err(Failure::new(ErrorCode::INVALID_REQUEST, why));
+            }
+            // Otherwise the active controller would send the new node away for good.
+            if !is_noted && active_controller(&core).is_none() {
+                let why = "no active controller has noted yet that the cluster takes other nodes; \
+                           if that lasts, start a majority of the voters, or upgrade them";
+                return Err(Failure::new(ErrorCode::BROKER_NOT_AVAILABLE, why));
             }
             let mut known = replica.known_controllers();
             known.cold_sort_by_key(|(id, _)| Some(*id) != replica.leader());
@@ -86,6 +92,4 @@ async fn check_reachable(rt: &Rt, address: &str) -> Result<(), Failure> {
     Err(Failure::new(ErrorCode::NETWORK_EXCEPTION, text))
 }
 
-/// A node that runs fetches the metadata several times within this time.
-const SILENCE: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(2);

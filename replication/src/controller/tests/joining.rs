@@ -120,6 +120,20 @@ fn an_empty_node_takes_a_place_only_from_a_dead_one() {
 }
 
 #[test]
+fn a_node_waits_for_a_live_nodes_place_only_for_a_session_timeout() {
+    let mut world = World::of_members(3, &[]);
+    let twin = Applicant { id: Some(BrokerId(3)), ..at("new") };
+    let mut outcomes = Vec::new();
+    for _ in 0..4 {
+        let decided = world.turn(|c, turn| c.admit(turn, &twin, &[], &[BrokerId(3)]));
+        outcomes.push(decided.outcome.expect_err("node 3 fetches").kind);
+        world.now += SESSION_TIMEOUT * 3 / 4;
+    }
+    let (waits, exits) = (ErrorKind::DuplicateBrokerRegistration, ErrorKind::InvalidRequest);
+    assert_eq!(outcomes, [waits, waits, exits, waits], "the next start waits again");
+}
+
+#[test]
 fn voters_are_filled_up_to_three_and_never_to_two() {
     let mut world = World::of_members(4, &[]);
     world.start_broker(5, 1, -1);
