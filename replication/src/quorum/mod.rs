@@ -34,6 +34,7 @@ mod describe;
 pub mod election;
 mod follow;
 pub mod format;
+pub mod founding;
 mod invariants;
 mod lead;
 mod membership;

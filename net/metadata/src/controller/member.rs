@@ -41,18 +41,28 @@ pub async fn send(
     cluster_id: Option<&str>,
     applicant: &Applicant,
 ) -> Result<Option<Welcome>, PeerError> {
-    let channel = peers.open(to, CONNECT_TIMEOUT).await?;
-    if !channel.versions().serves(ApiKey::JoinCluster) {
-        return Ok(None);
-    }
     let request = JoinClusterRequest {
         cluster_id,
         node_id: applicant.id.map_or(-1, |id| id.0),
         is_new: applicant.is_new,
         broker_address: applicant.broker_address.as_deref(),
         controller_address: applicant.controller_address.as_deref(),
+        ..JoinClusterRequest::default()
     };
-    let frame = channel.ask(&request, TIMEOUT).await?;
+    send_request(peers, to, &request).await
+}
+
+/// Like [`send`], for a request that is built already.
+pub async fn send_request(
+    peers: &Peers,
+    to: &Endpoint,
+    request: &JoinClusterRequest<'_>,
+) -> Result<Option<Welcome>, PeerError> {
+    let channel = peers.open(to, CONNECT_TIMEOUT).await?;
+    if !channel.versions().serves(ApiKey::JoinCluster) {
+        return Ok(None);
+    }
+    let frame = channel.ask(request, TIMEOUT).await?;
     let response = frame.read::<JoinClusterResponse<'_>>()?;
     let outcome = match (ErrorCode(response.error_code), response.error_message) {
         (ErrorCode::NONE, _) => Ok(BrokerId(response.node_id)),

@@ -3,7 +3,7 @@
 //! ```text
 //! a join address ─ lists ─▶ controllers ─▶ the active one connects back, and gives the id
 //! a leader that calls this node's port ───▶
-//! with --cluster, if nobody calls, and all join addresses are empty nodes: a new cluster
+//! neither: perhaps a new cluster, see `founding`
 //! ```
 
 use std::cell::RefCell;
@@ -23,7 +23,7 @@ use wire::error_code::ErrorCode;
 
 use super::BootError;
 use super::callers::{Caller, Port};
-use super::founding::{self, Founders};
+use super::founding::{self, Founder, Progress};
 use super::listeners::{certificates, outgoing};
 use crate::calls::Failure;
 use crate::controller::member::{self, Welcome};
@@ -62,15 +62,16 @@ pub(super) async fn run(
     application: &Application<'_>,
     listener: Option<&Listener>,
 ) -> Result<Config, BootError> {
-    let caller = RefCell::new(None);
-    let applying = pin!(application.persist(&caller));
-    let Some((listener, own)) = listener.zip(application.config.controller_listeners().first())
-    else {
+    let (rt, config) = (application.rt, application.config);
+    let (founder, caller) = (&Founder::new(rt, config, CLIENT_ID).await?, RefCell::new(None));
+    let applying = pin!(application.persist(founder, &caller));
+    let Some((listener, own)) = listener.zip(config.controller_listeners().first()) else {
         return applying.await;
     };
-    let (rt, config, name) = (application.rt, application.config, &own.name);
-    let (certificates, claim) = (certificates(rt, config, name).await?, founding::claim(config));
-    let port = Port { rt, listener, name, security: own.security, certificates, claim };
+    let (name, security) = (&own.name, own.security);
+    let certificates = certificates(rt, config, name).await?;
+    let has_logins = security.is_sasl() || config.to_controllers().login.is_some();
+    let port = Port { rt, listener, name, security, certificates, has_logins, founder };
     match select(applying, pin!(port.listen(&caller))).await {
         Either::Left((outcome, _)) => outcome,
         Either::Right((never, _)) => match never {},
@@ -101,42 +102,40 @@ impl<'a> Application<'a> {
         Waiting { rt: self.rt, deadline, next_log: now + QUIET, logged: String::new() }
     }
 
-    async fn persist(&self, caller: &RefCell<Option<Caller>>) -> Result<Config, BootError> {
-        let (rt, config) = (self.rt, self.config);
-        let listen_ms = config.odradek_cluster_listen_ms;
-        let mut may_begin = config.odradek_cluster && config.roles().controller;
-        let begin_at = rt.now() + millis(listen_ms);
-        if may_begin && listen_ms > 0 {
-            logging::info!("there is no metadata; listening {listen_ms} ms for a former cluster");
-        }
-        let founders = Founders::new(rt, config, CLIENT_ID).await?;
+    async fn persist(
+        &self,
+        founder: &Founder,
+        caller: &RefCell<Option<Caller>>,
+    ) -> Result<Config, BootError> {
         let mut waiting = self.waiting();
         loop {
-            let heard = caller.borrow().clone().filter(|_| config.odradek_cluster);
-            let setback = match self.attempt(heard).await {
+            let heard = caller.borrow().clone().filter(|_| self.config.odradek_cluster);
+            let setback = match self.attempt(founder, heard).await {
                 Ok(config) => return Ok(config),
                 Err(setback) => setback,
             };
-            may_begin &= matches!(setback, Setback::Nobody(_));
-            if !may_begin {
-                waiting.after(setback).await?;
-            } else if rt.now() < begin_at || caller.borrow().is_some() {
-                rt.sleep(AGAIN).await;
-            } else if let Err(why) = founders.agree().await {
-                waiting.after(Setback::Nobody(why)).await?;
-            } else if caller.borrow().is_none() {
-                logging::info!("beginning a new cluster; other nodes join it with --join");
-                return Ok(config.clone());
+            if !matches!(setback, Setback::Nobody(_)) {
+                founder.state.borrow_mut().withdraw();
+            }
+            match founder.advance().await {
+                Progress::Joins => waiting.after(setback).await?,
+                Progress::Listens => self.rt.sleep(AGAIN).await,
+                Progress::Waits(why) => waiting.after(Setback::Nobody(why)).await?,
+                Progress::Begins => {
+                    logging::info!("beginning a new cluster; other nodes join it with --join");
+                    return Ok(self.config.clone());
+                }
             }
         }
     }
 
-    async fn attempt(&self, caller: Option<Caller>) -> Result<Config, Setback> {
+    async fn attempt(&self, founder: &Founder, caller: Option<Caller>) -> Result<Config, Setback> {
         if let Some(Caller { leader: Some(leader), .. }) = &caller {
             return self.apply_at(leader, std::slice::from_ref(leader)).await;
         }
         match (self.look_up().await, caller) {
             (Ok((via, welcome)), _) => {
+                founder.state.borrow_mut().note_cluster();
                 welcome.outcome.map_err(|failure| self.rejected(&via, &failure))?;
                 self.apply_at(&via, &self.others(welcome.controllers)).await
             }
@@ -234,7 +233,7 @@ impl<'a> Application<'a> {
         listed
     }
 
-    fn rejected(&self, by: &Endpoint, failure: &Failure) -> Setback {
+    pub(super) fn rejected(&self, by: &Endpoint, failure: &Failure) -> Setback {
         match failure.code {
             ErrorCode::INVALID_REQUEST => {
                 Setback::Never(BootError::Join(format!("{by}: {failure}")))

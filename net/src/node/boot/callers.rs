@@ -23,11 +23,12 @@ use wire::header::RequestHeader;
 use wire::msg::api_versions::{ApiVersion, ApiVersionsResponse};
 use wire::msg::begin_quorum_epoch::BeginQuorumEpochRequest;
 use wire::msg::fetch::FetchRequest;
+use wire::msg::join_cluster::{ControllerAddress, JoinClusterRequest, JoinClusterResponse};
 use wire::msg::vote::VoteRequest;
 use wire::schema::{self, Message};
 use wire::writer::Writer;
 
-use super::founding;
+use super::founding::{EMPTY, Founder};
 use crate::conn::socket::{Secured, Socket};
 use crate::core::certificates::Certificates;
 use crate::peer::Endpoint;
@@ -48,8 +49,10 @@ pub(super) struct Port<'a> {
     pub(super) name: &'a str,
     pub(super) security: ListenerSecurity,
     pub(super) certificates: Option<Arc<Certificates>>,
-    /// This node's [claim](founding::claim) to begin the cluster.
-    pub(super) claim: Option<Endpoint>,
+    /// Whether this port demands a login, or this node logs in at controllers. No caller has logged in
+    /// here, so none is believed then: this node would send its password to the address that it names.
+    pub(super) has_logins: bool,
+    pub(super) founder: &'a Founder,
 }
 
 impl Port<'_> {
@@ -59,6 +62,7 @@ impl Port<'_> {
             let Some(stream) = accepted else { return };
             let hear = async {
                 let Some(caller) = self.hear(stream).await else { return };
+                self.founder.state.borrow_mut().note_cluster();
                 let mut best = best.borrow_mut();
                 if caller.leader.is_some() || best.is_none() {
                     *best = Some(caller);
@@ -99,13 +103,14 @@ impl Port<'_> {
             let mut cur = Cursor::new(&frame);
             let header = RequestHeader::decode(&mut cur).ok()?;
             // It would name its cluster only after a login, which this port cannot check yet.
-            if self.security.is_sasl() && header.client_id.is_some_and(is_of_a_node) {
+            if self.has_logins && header.client_id.is_some_and(is_of_a_node) {
                 return Some(Caller { from, cluster_id: None, leader: None });
             }
             let response = match header.api {
                 api if !api.supports(header.api_version) => return None,
                 ApiKey::ApiVersions => framed(&header, &versions()),
-                ApiKey::JoinCluster => framed(&header, &founding::response(self.claim.as_ref())),
+                ApiKey::JoinCluster => self.respond_as_empty(&header, &mut cur),
+                _ if self.has_logins => return None,
                 _ => {
                     let (cluster_id, leader) = self.cluster_of(&header, &mut cur)?;
                     return Some(Caller { from, cluster_id: Some(cluster_id), leader });
@@ -113,6 +118,24 @@ impl Port<'_> {
             };
             socket.send(&response?).await.ok()?;
         }
+    }
+
+    /// The response to JoinCluster. This node's claim stands in place of the controllers.
+    fn respond_as_empty(
+        &self,
+        header: &RequestHeader<'_>,
+        cur: &mut Cursor<'_>,
+    ) -> Option<Vec<u8>> {
+        let request = JoinClusterRequest::decode(cur, header.api_version).ok()?;
+        let (claim, denial) = self.founder.receive(&request);
+        let claim = claim.iter().map(|it| ControllerAddress { host: &it.host, port: it.port });
+        let response = JoinClusterResponse {
+            error_code: EMPTY.into(),
+            error_message: denial.as_deref(),
+            controllers: claim.collect(),
+            ..JoinClusterResponse::default()
+        };
+        framed(header, &response)
     }
 
     /// The cluster id in a request, and the leader's address if the request has it.

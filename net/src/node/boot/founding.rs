@@ -1,84 +1,117 @@
-//! Whether an empty node with `--cluster` may begin a cluster although it has join addresses.
-//!
-//! A node at such an address that does not respond may be down, with this node's former cluster on
-//! its disk. So each must respond that it is empty too, on the port after the join address, where
-//! it [waits](super::callers). Of several with `--cluster`, the one with the lowest claim begins.
+//! The I/O of [`Founding`], which decides whether an empty node begins a cluster. Its claims travel in
+//! JoinCluster, to the port after each join address, where an empty node [waits](super::callers).
+
+use std::cell::RefCell;
+use std::time::Duration;
 
 use cold::join_all;
 use config::Config;
 use config::client::ClientSecurity;
 use config::listener::parse_server;
 use engine::rt::Rt;
-use replication::controller::admit::Applicant;
+use replication::quorum::founding::{Founding, Response, Step, yields_to};
 use wire::error_code::ErrorCode;
-use wire::msg::join_cluster::{ControllerAddress, JoinClusterResponse};
+use wire::msg::join_cluster::JoinClusterRequest;
 
 use super::BootError;
 use super::listeners::outgoing;
 use crate::controller::member::{self, Welcome};
+use crate::core::deadlines::millis;
 use crate::peer::{Endpoint, Peers};
 
 /// The error code with which an empty node responds to JoinCluster. No other node uses it there.
 pub(super) const EMPTY: ErrorCode = ErrorCode::BROKER_ID_NOT_REGISTERED;
 
-/// The nodes that must be empty before this one begins a cluster.
-pub(super) struct Founders {
+/// An empty node's part in beginning a cluster.
+pub(super) struct Founder {
+    rt: Rt,
     peers: Peers,
-    join_addresses: Vec<Endpoint>,
-    claim: Option<Endpoint>,
+    pub(super) state: RefCell<Founding>,
 }
 
-impl Founders {
+/// How far a [`Founder`] has come.
+pub(super) enum Progress {
+    /// It can only join a cluster.
+    Joins,
+    Listens,
+    /// It may not begin a cluster now, for this reason.
+    Waits(String),
+    Begins,
+}
+
+impl Founder {
     pub(super) async fn new(rt: &Rt, config: &Config, client_id: &str) -> Result<Self, BootError> {
         // An empty node checks certificates, but no logins.
         let security = ClientSecurity { login: None, ..config.to_controllers().clone() };
         let peers = Peers::new(rt, client_id, &outgoing(rt, &security, "controllers").await?);
-        Ok(Self { peers, join_addresses: config.join_addresses(), claim: claim(config) })
+        let own = member::applicant(config).controller_address.filter(|_| config.odradek_cluster);
+        let own = own.as_deref().and_then(address);
+        let listen_ms = config.odradek_cluster_listen_ms;
+        if own.is_some() && listen_ms > 0 {
+            logging::info!("there is no metadata; listening {listen_ms} ms for a former cluster");
+        }
+        let state = Founding::new(own, config.join_addresses(), now(rt) + millis(listen_ms));
+        Ok(Self { rt: rt.clone(), peers, state: RefCell::new(state) })
     }
 
-    /// Fails with the reason why this node may not begin a cluster now.
-    pub(super) async fn agree(&self) -> Result<(), String> {
-        join_all(self.join_addresses.iter().map(|via| self.check(via))).await.into_iter().collect()
+    /// Takes all steps that are possible now.
+    pub(super) async fn advance(&self) -> Progress {
+        loop {
+            let step = self.state.borrow_mut().step(now(&self.rt));
+            let (claim, to, is_binding) = match step {
+                Step::Join => return Progress::Joins,
+                Step::Listen => return Progress::Listens,
+                Step::Yield(other) => return Progress::Waits(yields_to(&other)),
+                Step::Begin => return Progress::Begins,
+                Step::Claim { claim, to, is_binding } => (claim.to_string(), to, is_binding),
+            };
+            let claim = Some(claim.as_str());
+            let request = JoinClusterRequest { claim, is_binding, ..Default::default() };
+            let responses = join_all(to.iter().map(|via| self.send(via, &request))).await;
+            let responses = to.iter().cloned().zip(responses).collect();
+            if let Err(why) = self.state.borrow_mut().responded(responses) {
+                return Progress::Waits(why);
+            }
+        }
     }
 
-    async fn check(&self, via: &Endpoint) -> Result<(), String> {
+    async fn send(&self, via: &Endpoint, request: &JoinClusterRequest<'_>) -> Response {
         let port = Endpoint { host: via.host.clone(), port: via.port.saturating_add(1) };
-        let why = match member::send(&self.peers, &port, None, &Applicant::default()).await {
+        match member::send_request(&self.peers, &port, request).await {
             Ok(Some(Welcome { outcome: Err(failure), controllers, .. }))
                 if failure.code == EMPTY =>
             {
-                let goes_first = |theirs: &Endpoint| Some(theirs) < self.claim.as_ref();
-                return match controllers.iter().any(goes_first) {
-                    true => Err(format!("{via} has --cluster too, and begins the cluster")),
-                    false => Ok(()),
-                };
+                let denial = failure.message.map(String::from);
+                Response::Empty { claim: controllers.into_iter().next(), denial }
             }
-            Ok(_) => "it runs, and is not empty".to_owned(),
-            Err(error) => error.to_string(),
-        };
-        Err(format!(
-            "the node at {via} may have this node's former cluster ({why}); start it. A new \
-             cluster begins only once the nodes at all join addresses run with empty log \
-             directories, or without --join"
-        ))
+            Ok(_) => Response::Unknown("it runs, and is not empty".to_owned()),
+            Err(error) => Response::Unknown(error.to_string()),
+        }
+    }
+
+    /// Handles JoinCluster. Returns this node's claim, and why it denies the sender's. A claim is only a
+    /// name: no connection is opened to it.
+    pub(super) fn receive(
+        &self,
+        request: &JoinClusterRequest<'_>,
+    ) -> (Option<Endpoint>, Option<String>) {
+        let mut state = self.state.borrow_mut();
+        let denial = request.claim.and_then(|claim| match address(claim) {
+            Some(claim) => state.grant(claim, request.is_binding).err(),
+            None => Some(format!("a claim must be HOST:PORT, of at most {CLAIM_LEN_MAX} bytes")),
+        });
+        (state.claim().cloned(), denial)
     }
 }
 
-/// This node's rank among those that would begin a cluster; `None` if it would not. It is its
-/// controller address, or lower than any address if it waits for no other node.
-pub(super) fn claim(config: &Config) -> Option<Endpoint> {
-    let own = member::applicant(config).controller_address.filter(|_| config.odradek_cluster)?;
-    let (host, port) = parse_server(&own).ok()?;
-    let host = if config.odradek_join.is_empty() { String::new() } else { host };
+fn address(text: &str) -> Option<Endpoint> {
+    let (host, port) = parse_server(text).ok().filter(|_| text.len() <= CLAIM_LEN_MAX)?;
     Some(Endpoint { host, port })
 }
 
-/// An empty node's response to JoinCluster. Its claim stands in place of the controllers.
-pub(super) fn response(claim: Option<&Endpoint>) -> JoinClusterResponse<'_> {
-    let claim = claim.map(|it| ControllerAddress { host: &it.host, port: it.port });
-    JoinClusterResponse {
-        error_code: EMPTY.into(),
-        controllers: claim.into_iter().collect(),
-        ..JoinClusterResponse::default()
-    }
+fn now(rt: &Rt) -> Duration {
+    Duration::from_nanos(rt.now().as_nanos())
 }
+
+/// The longest DNS name with a port, rounded up.
+const CLAIM_LEN_MAX: usize = 300;

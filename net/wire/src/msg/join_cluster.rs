@@ -18,6 +18,11 @@ wire! {
         broker_address: Option<&'a str>,
         /// The advertised controller address as `HOST:PORT`; null if the node is no controller.
         controller_address: Option<&'a str>,
+        /// The controller address of an empty node that wants to begin a cluster. Only an empty
+        /// receiver reads it, and responds with an error message unless it would grant that.
+        claim: Option<&'a str> [0.., tag 0, ignorable] = None,
+        /// Whether the receiver is to grant the claim, and no other from then on.
+        is_binding: bool [0.., tag 1, ignorable],
     }
 
     /// The cluster, and the node's id in it.
