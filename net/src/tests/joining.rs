@@ -18,6 +18,8 @@ use crate::api::ApiCore;
 use crate::node::boot::{self, BootError, ExitCode};
 use crate::testing::Client;
 
+mod slips;
+
 thread_local! {
     /// The nodes that serve, by machine. A probe cannot hold an `Rc`, but runs on this thread.
     static SERVING: RefCell<[Option<Rc<ApiCore>>; MACHINES]> = RefCell::default();

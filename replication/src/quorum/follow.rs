@@ -66,19 +66,13 @@ impl Quorum {
         self.commit_as_follower(out);
     }
 
-    /// Whether the log may be truncated to `end`. Committed records are never truncated, whatever a
-    /// leader says.
-    #[must_use]
-    pub fn may_truncate(&self, end: Offset) -> bool {
-        self.high_watermark.is_none_or(|high_watermark| end >= high_watermark)
-    }
-
     /// Notes that the log was truncated, or was restarted after a snapshot, which holds only
     /// committed records.
     pub(super) fn restarted(&mut self, end: Offset, last_epoch: LeaderEpoch) {
         if end < self.log_end {
             self.voters.truncate(end);
             self.kraft_version.truncate(end);
+            self.committed_before = self.committed_before.min(end);
         }
         self.log_end = end;
         self.last_epoch = last_epoch.0;

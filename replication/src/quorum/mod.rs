@@ -23,6 +23,8 @@
 //! | `vote` | standing for election, and votes given to others |
 //! | `lead` | the leader: high watermark, check-quorum, resignation |
 //! | `follow` | the follower: who is followed, and what of the log is committed |
+//! | `history` | a leader that lacks committed records |
+//! | `founding` | whether an empty node begins a cluster |
 //! | `blank` | a voter that may have lost its disk, its log or its votes |
 //! | `invariants` | what is checked after every event |
 //! | `membership` | voters that are added, removed and updated |
@@ -35,6 +37,7 @@ pub mod election;
 mod follow;
 pub mod format;
 pub mod founding;
+mod history;
 mod invariants;
 mod lead;
 mod membership;
@@ -59,6 +62,7 @@ pub use self::blank::Loss;
 pub use self::describe::{QuorumDescription, ReplicaDescription};
 pub use self::election::{DataVersion, ElectionState, ElectionStateError};
 pub use self::follow::Following;
+pub use self::history::{Probed, Truncation};
 pub use self::lead::Leadership;
 pub use self::membership::{Place, VoterChange, VoterRefusal};
 pub use self::messages::{Answer, Fault, Known, Request, Vote, VoteRequest};
@@ -122,6 +126,9 @@ pub struct Quorum {
     voters: History<VoterSet>,
     kraft_version: History<i16>,
     high_watermark: Option<Offset>,
+    /// What was known to be committed at the start. Unlike the high watermark it is not applied, and
+    /// not reported to other nodes.
+    committed_before: Offset,
     /// End of the log, all of it durable.
     log_end: Offset,
     /// Epoch of the last record before `log_end`; 0 for none.

@@ -24,6 +24,8 @@ pub struct Recovered {
     pub log_end: Offset,
     /// Epoch of the last batch, or of the snapshot that the log starts at; 0 if neither exists.
     pub last_epoch: i32,
+    /// The newest [`Quorum::committed`] that was stored.
+    pub committed: Offset,
     /// Whether the node stopped while [`Quorum::is_blank`] was true.
     pub was_blank: bool,
     /// The damage that this start or an earlier one found, unless the node has recovered from it
@@ -129,8 +131,8 @@ impl Quorum {
         options: QuorumOptions,
         recovered: Recovered,
     ) -> Result<Self, StartError> {
-        let Recovered { election, log_end, last_epoch, was_blank, loss, mut voters, kraft_version } =
-            recovered;
+        let Recovered { election, log_end, last_epoch, committed, was_blank, loss, .. } = recovered;
+        let Recovered { mut voters, kraft_version, .. } = recovered;
         let level = kraft_version.last().map_or(0, |(_, &level)| level);
         if !(0..=KRAFT_VERSION_MAX).contains(&level) {
             return Err(StartError::KraftVersion(level));
@@ -172,6 +174,7 @@ impl Quorum {
             voters,
             kraft_version,
             high_watermark: None,
+            committed_before: committed.min(log_end),
             log_end,
             last_epoch,
             timers: BTreeMap::new(),

@@ -1,5 +1,6 @@
 mod cluster;
 mod faults;
+mod history;
 
 use wire::record::control::KRaftVersionRecord;
 

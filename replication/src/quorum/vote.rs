@@ -242,7 +242,9 @@ impl Quorum {
         if epoch.0 > self.epoch {
             self.detach(epoch, out);
         }
-        if self.is_stranger(candidate.id) {
+        // A candidate that needs the only voter's vote has another history, in which this node may have
+        // acknowledged records that it now lacks.
+        if self.is_stranger(candidate.id) || self.decides_alone() {
             return Ok(false);
         }
         self.note_log_of(candidate.id, log_end, out);

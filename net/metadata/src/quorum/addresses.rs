@@ -4,8 +4,11 @@
 //! with a new address may be elected before this node has read that address, so the leader's
 //! address in a request or response takes precedence. That holds only for its epoch: a controller
 //! must restart to change its address, and never leads in the same epoch again.
+//!
+//! Without a leader no stored address can change. So if another node responds at a voter's address, a
+//! candidate searches for that voter at the other known addresses.
 
-use cold::BTreeMap;
+use cold::{BTreeMap, BTreeSet};
 use engine::ids::BrokerId;
 use replication::controller::notes::Note;
 use replication::quorum::{Known, VoterEndpoint};
@@ -112,7 +115,38 @@ impl MetadataReplica {
         (leads || self.core.rt.planted(Plant::StaleAddresses)).then(|| address.endpoint.clone())
     }
 
+    /// The addresses at which a voter may be that is not at its own: those of all voters, and the
+    /// controller ports of the join addresses.
+    pub(super) fn possible_addresses(&self) -> BTreeSet<Endpoint> {
+        let voters: Vec<BrokerId> = self.quorum.borrow().voters().ids().collect();
+        let joined = self.core.node.config.join_addresses().into_iter();
+        let joined = joined.map(|it| Endpoint { port: it.port.saturating_add(1), ..it });
+        voters.into_iter().filter_map(|id| self.stored_address(id)).chain(joined).collect()
+    }
+
+    /// Uses this address for a voter until its stored address changes.
+    pub(super) fn note_moved(&self, voter: BrokerId, found: Endpoint) {
+        let Some(stored) = self.stored_address(voter) else { return };
+        let (addresses, mut moved) = ((stored, found), self.follower_state.moved.borrow_mut());
+        if addresses.0 != addresses.1 && moved.get(&voter) != Some(&addresses) {
+            let (stored, found) = &addresses;
+            logging::warn!(
+                "voter {voter} responds at {found}, and another node at its address {stored}; the \
+                 election continues with the new address. If controller.quorum.voters is set, \
+                 correct it on every node"
+            );
+        }
+        moved.insert(voter, addresses);
+    }
+
     fn address_as_voter(&self, controller: BrokerId) -> Option<Endpoint> {
+        let stored = self.stored_address(controller)?;
+        let moved = self.follower_state.moved.borrow();
+        let found = moved.get(&controller).filter(|(before, _)| *before == stored);
+        Some(found.map_or(stored, |(_, found)| found.clone()))
+    }
+
+    fn stored_address(&self, controller: BrokerId) -> Option<Endpoint> {
         let quorum = self.quorum.borrow();
         let voter = quorum.voters().voters.get(&controller);
         voter.and_then(|voter| self.listener_among(&voter.endpoints)).or_else(|| {

@@ -106,7 +106,8 @@ impl MetadataReplica {
 
     async fn sync(self: &Rc<Self>, epoch: LeaderEpoch, end: Offset) -> Result<(), String> {
         self.log.durable(epoch).await?;
-        self.log.record_synced(|| self.leads_in(epoch).then(|| self.synced_end(end, epoch))).await;
+        let synced = || self.leads_in(epoch).then(|| self.synced_end(end, epoch));
+        self.log.record_synced(self.committed_end(), synced).await;
         self.handle_event(Event::Durable { epoch, end }).await.map(drop)
     }
 }

@@ -43,7 +43,8 @@ pub(crate) fn with_remedy(error: BootError, file: &SyncedEndFile) -> BootError {
         "{what}. No other controller has the metadata, so restore the directory from a copy. To go on without \
          one, remove a damaged snapshot or quorum-state, or cut a damaged segment at the byte named and remove \
          the later ones; then remove {}. Topics, settings and permissions that were changed behind that point \
-         are lost, and partitions of lost topics are set aside",
+         are lost, and partitions of lost topics are set aside. If the cluster has other nodes, run `odradek \
+         quorum recover` before the start in both cases, or they will not follow",
         file.path.display()
     ))
 }

@@ -31,6 +31,7 @@ impl MetadataReplica {
         epoch: LeaderEpoch,
         id: SnapshotId,
     ) -> Result<(), FollowError> {
+        self.check_truncation(channel.endpoint(), id.end)?;
         let bytes = self.download(channel, leader, epoch, id).await?;
         let _turn = self.turn.lock().await;
         if !self.follows(leader, epoch) {

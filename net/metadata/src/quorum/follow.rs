@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! Fetch ─▶ the leader, or bootstrap servers in turn until one names it
+//!   first our last committed batch ─▶ [the same history?](super::history)
 //!   records ─▶ append ─▶ durable ─▶ what is committed ─▶ image
 //!   diverging epoch ─▶ truncate        a snapshot instead ─▶ [`snapshot`](super::fetch_snapshot)
 //! ```
@@ -11,8 +12,9 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::BTreeMap;
 use config::Config;
-use engine::batch::header::{BatchError, Batches};
+use engine::batch::header::{BatchError, BatchHeader, Batches};
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::log::EpochEnd;
 use engine::partition::LeaderLog;
@@ -51,6 +53,11 @@ pub(super) struct FollowerState {
     /// The last candidate that requested a vote without being a voter.
     pub(super) stranger: Cell<Option<BrokerId>>,
     pub(super) foreign: Foreign,
+    /// Whether this node is stopping, because its cluster has an active controller with another history.
+    pub(super) has_yielded: Cell<bool>,
+    /// The voters that were found at other addresses than the stored ones: the stored address, and the
+    /// present one.
+    pub(super) moved: RefCell<BTreeMap<BrokerId, (Endpoint, Endpoint)>>,
     /// Whether the fetch task has been started.
     begun: Cell<bool>,
     /// Whether fetching has stopped for good.
@@ -76,6 +83,14 @@ pub(super) enum FollowError {
          directories of that cluster"
     )]
     OtherCluster { endpoint: Endpoint, cluster_id: String },
+    /// The leader lacks committed records, so it is not followed.
+    #[error(
+        "the controller at {endpoint} lacks metadata that this node has committed below offset \
+         {committed}, so it is not followed. If it has started on an empty or restored disk, stop \
+         it, empty its log directories, and let it join again. To keep its metadata and give up \
+         this node's, stop it and run `odradek quorum recover` there"
+    )]
+    OtherHistory { endpoint: Endpoint, committed: Offset },
     /// The response was damaged. None of it was kept, so this node can continue with the next
     /// response or leader.
     #[error(
@@ -200,7 +215,7 @@ async fn run(replica: Rc<MetadataReplica>) {
         &replica.core.node.to_controllers,
     );
     let (channel, fallbacks, doubts) = (None, 0, false);
-    let mut follower = Follower { replica, peers, channel, fallbacks, doubts };
+    let mut follower = Follower { replica, peers, channel, compared: None, fallbacks, doubts };
     let (mut backoff, mut logged) = (Backoff::new(least, PAUSE_MAX), Vec::new());
     loop {
         follower.replica.others_lead().await;
@@ -209,6 +224,7 @@ async fn run(replica: Rc<MetadataReplica>) {
         match &outcome {
             Err(FollowError::Peer(error)) => follower.connection_lost(error).await,
             Err(FollowError::NoLeader { endpoint }) => follower.not_led_by(endpoint).await,
+            Err(FollowError::OtherHistory { .. }) => follower.replica.reject_leader().await,
             _ => {}
         }
         let replica = &follower.replica;
@@ -319,7 +335,8 @@ fn wait_ms(config: &Config) -> i32 {
 enum Round {
     /// The leader responded.
     Followed,
-    /// A new leader or epoch became known, so the next request goes there.
+    /// A new leader or epoch became known, or the leader has shown this node's history. The next request
+    /// goes there.
     News,
 }
 
@@ -327,6 +344,8 @@ struct Follower {
     replica: Rc<MetadataReplica>,
     peers: Peers,
     channel: Option<Rc<Channel>>,
+    /// The epoch in which the leader on this connection has shown that it has this node's history.
+    compared: Option<LeaderEpoch>,
     /// How often another controller was tried because the leader was unknown or silent. Selects the next one,
     /// round robin.
     fallbacks: usize,
@@ -345,20 +364,28 @@ impl Follower {
             return Ok(Round::News);
         };
         let channel = channel?;
+        let own = match self.compared == Some(known.epoch) {
+            true => None,
+            false => replica.last_committed_batch().await,
+        };
         let (epoch, wanted) = {
             // Take the `turn` lock, because a leader that has just resigned holds it while it updates its log
             // end.
             let _turn = replica.turn.lock().await;
             let quorum = replica.quorum.borrow();
-            let (end, last_epoch) = quorum.log_end();
+            if quorum.epoch() != known.epoch {
+                return Ok(Round::News);
+            }
+            let (end, last_epoch) =
+                own.map_or(quorum.log_end(), |it| (it.base_offset, it.leader_epoch));
+            let max_bytes = replica.core.node.config.controller_quorum_fetch_max_bytes as i32;
             let part = FetchPartition {
                 partition: 0,
                 current_leader_epoch: quorum.epoch().0,
                 fetch_offset: end.0,
                 last_fetched_epoch: last_epoch.0,
                 log_start_offset: -1,
-                partition_max_bytes: replica.core.node.config.controller_quorum_fetch_max_bytes
-                    as i32,
+                partition_max_bytes: if own.is_some() { 1 } else { max_bytes },
                 replica_directory_id: quorum.directory(),
                 high_watermark: quorum.high_watermark().map_or(-1, |offset| offset.0),
                 ..FetchPartition::default()
@@ -369,7 +396,8 @@ impl Follower {
         let topic =
             FetchTopic { topic: METADATA_TOPIC, topic_id: Uuid::ONE, partitions: (&parts).into() };
         let node = &replica.core.node;
-        let replica_id = replica.fetches_as();
+        // The leader must not take the offset of a comparison for this node's progress.
+        let replica_id = if own.is_some() { -1 } else { replica.fetches_as() };
         let request = FetchRequest {
             cluster_id: Some(&node.cluster_id),
             replica_state: ReplicaState { replica_id, replica_epoch: -1 },
@@ -386,7 +414,7 @@ impl Follower {
             self.channel = None;
             return Ok(Round::News);
         };
-        self.take(&endpoint, epoch, &channel, frame?).await
+        self.take(epoch, own, &channel, frame?).await
     }
 
     /// Handles a controller that does not respond. If it is the leader and its port refuses
@@ -449,6 +477,7 @@ impl Follower {
         let channel = match known {
             Some(known) => known,
             None => {
+                self.compared = None;
                 let timeout = self.replica.core.node.config.controller_quorum_request_timeout_ms;
                 Rc::new(self.peers.open(endpoint, millis(timeout)).await?)
             }
@@ -457,14 +486,16 @@ impl Follower {
         Ok(channel)
     }
 
-    /// Handles a Fetch response. `epoch` is the epoch in which the request was sent.
+    /// Handles a Fetch response. `epoch` is the epoch in which the request was sent, and `own` the batch
+    /// that it asked for, if it was a comparison.
     async fn take(
         &mut self,
-        endpoint: &Endpoint,
         epoch: LeaderEpoch,
+        own: Option<BatchHeader>,
         channel: &Channel,
         frame: PeerResponse,
     ) -> Result<Round, FollowError> {
+        let endpoint = channel.endpoint();
         let rejected = |code| FollowError::Refused { endpoint: endpoint.clone(), code };
         let replica = &self.replica;
         let response = frame.read::<FetchResponse<'_>>()?;
@@ -517,6 +548,11 @@ impl Follower {
             code => return Err(rejected(code)),
         }
         self.doubts = false;
+        own.map_or(Ok(()), |own| replica.compare(endpoint, &own, &part))?;
+        self.compared = Some(epoch);
+        if own.is_some() {
+            return Ok(Round::News);
+        }
         self.follow(follows.expect("checked"), epoch, channel, &frame, &part).await?;
         Ok(Round::Followed)
     }
@@ -547,21 +583,7 @@ impl Follower {
         if leaves.epoch >= 0 {
             let leaves =
                 EpochEnd { epoch: LeaderEpoch(leaves.epoch), end: Offset(leaves.end_offset) };
-            // Never truncate committed records: this node may have the last copy of them.
-            let end = partition.common_end(leaves).max(partition.offsets().log_start);
-            if !self.replica.quorum.borrow().may_truncate(end) {
-                return Err(FollowError::Defect(format!(
-                    "the leader's metadata log diverges from this node's at offset {end}, below \
-                     what was committed; stop the node and remove {}",
-                    self.replica.log.files.dir.display()
-                )));
-            }
-            self.replica.log.prepare_cut(end).await.map_err(FollowError::Defect)?;
-            let end = partition.truncate_uncommitted(epoch, leaves).await.map_err(defect)?;
-            let restarted = Event::Restarted { end, last_epoch: self.replica.log.last_epoch() };
-            self.replica.handle_event_locked(restarted).await?;
-            self.replica.record_synced().await;
-            return Ok(());
+            return self.replica.truncate(channel.endpoint(), epoch, leaves).await;
         }
         let records = part.records.and_then(|records| records.inline()).unwrap_or_default();
         let (whole, control) = scan_batches(records, self.replica.log.end(), epoch)?;
@@ -588,6 +610,7 @@ impl Follower {
             .await?;
         self.replica.follower_state.committed.set(part.high_watermark);
         self.replica.follower_state.heard.set(Some((leader, monotonic(&self.replica.core))));
+        self.replica.log.record_committed(self.replica.committed_end()).await;
         Ok(())
     }
 

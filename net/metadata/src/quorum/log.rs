@@ -31,7 +31,9 @@ pub(crate) struct MetaLog {
     pub files: MetaFiles,
     pub(super) room: Room,
     partition: Rc<Partition>,
-    synced_end: Option<Mutex<SyncedEndFile>>,
+    synced_end: Mutex<SyncedEndFile>,
+    /// Only a controller records each sync, because no other node relies on a broker's copy of the log.
+    is_controller: bool,
     /// The log start offset that a follower's log should move to.
     wanted_start: Cell<Offset>,
     /// The epoch of the snapshot after which the log starts.
@@ -44,24 +46,37 @@ pub(crate) struct MetaLog {
 }
 
 impl MetaLog {
-    /// Wraps a log that is neither leader nor follower yet. Only a controller has `synced_end`, because no
-    /// other node relies on a broker's copy of the log.
+    /// Wraps a log that is neither leader nor follower yet.
     pub(super) fn new(
         files: MetaFiles,
         room: Room,
         partition: Rc<Partition>,
-        synced_end: Option<SyncedEndFile>,
+        synced_end: SyncedEndFile,
+        is_controller: bool,
     ) -> Self {
         partition.become_follower(FollowerSpec { epoch: LeaderEpoch::NONE });
         let wanted_start = Cell::new(partition.offsets().log_start);
-        let (base_epoch, synced_end) = (Cell::new(LeaderEpoch(0)), synced_end.map(Mutex::new));
+        let (base_epoch, synced_end) = (Cell::new(LeaderEpoch(0)), Mutex::new(synced_end));
         let (intact_from, halted) = (Offset::ZERO, OnceCell::new());
-        Self { files, room, partition, synced_end, wanted_start, base_epoch, intact_from, halted }
+        Self {
+            files,
+            room,
+            partition,
+            synced_end,
+            is_controller,
+            wanted_start,
+            base_epoch,
+            intact_from,
+            halted,
+        }
     }
 
     /// Lowers the recorded synced offset to `end`. Must be called before the log is truncated to `end`.
     pub(super) async fn prepare_cut(&self, end: Offset) -> Result<(), String> {
-        let Some(file) = &self.synced_end else { return Ok(()) };
+        let file = &self.synced_end;
+        if !self.is_controller && file.lock().await.committed() <= end {
+            return Ok(());
+        }
         let path = file.lock().await.path.clone();
         let retreat = || async { file.lock().await.retreat(end).await };
         let retreated = self.room.write(WithoutRoom::Waits, retreat).await;
@@ -71,19 +86,33 @@ impl MetaLog {
     /// Records how far the log is synced, before another node may rely on that. `synced` is called
     /// once no other write is in progress, and returns `None` if the log may have been truncated
     /// meanwhile.
-    pub(super) async fn record_synced(&self, synced: impl FnOnce() -> Option<SyncedEnd>) {
-        let Some(file) = &self.synced_end else { return };
-        let mut file = file.lock().await;
+    pub(super) async fn record_synced(
+        &self,
+        committed: Offset,
+        synced: impl FnOnce() -> Option<SyncedEnd>,
+    ) {
+        if !self.is_controller {
+            return;
+        }
+        let mut file = self.synced_end.lock().await;
         if let Some(synced) = synced().filter(|synced| synced.end > Offset::ZERO) {
-            file.advance(synced).await;
+            file.advance(synced, committed).await;
+        }
+    }
+
+    /// Records a follower's committed offset, if no write has carried it for a while.
+    pub(super) async fn record_committed(&self, committed: Offset) {
+        let mut file = self.synced_end.lock().await;
+        let of_broker = SyncedEnd { end: committed, epoch: None, has_other_voters: true };
+        let synced = if self.is_controller { file.newest() } else { Some(of_broker) };
+        if let Some(synced) = synced.filter(|_| file.is_due(committed)) {
+            file.advance(synced, committed).await;
         }
     }
 
     /// Closes the log's files.
     pub(super) async fn close(&self) -> Result<(), BootError> {
-        if let Some(file) = &self.synced_end {
-            file.lock().await.close().await;
-        }
+        self.synced_end.lock().await.close().await;
         Ok(self.partition.close().await?)
     }
 

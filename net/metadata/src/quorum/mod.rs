@@ -22,6 +22,7 @@ mod files;
 mod follow;
 mod foreign;
 pub(crate) mod format;
+mod history;
 mod leader_address;
 mod log;
 mod members;
@@ -60,6 +61,7 @@ use self::contact::Contact;
 pub use self::contact::NO_FIRST_VOTERS;
 pub(crate) use self::files::{BlankMark, MetaFiles};
 use self::follow::FollowerState;
+pub use self::history::SECOND_HISTORY;
 use self::log::MetaLog;
 pub(crate) use self::log::quorum_config;
 pub(crate) use self::open::classify;
@@ -136,7 +138,7 @@ impl MetadataReplica {
         let (log, mut replayed) = open::open(core, dirs, &config, checked).await?;
         let is_log_lost = replayed.quorum.loss == Some(Loss::Log);
         core.authorizer.set_replayed(replayed.loader.image(), is_log_lost);
-        let voters = core.node.config.voters();
+        let voters = static_voters(&core.node.config, replayed.end());
         if replayed.quorum.election.is_none() && !voters.is_empty() {
             // Until the log names voters, take them from the configuration.
             replayed.quorum.election = Some(ElectionState {
@@ -457,7 +459,7 @@ impl MetadataReplica {
         }
         let end = appended.last.plus(1);
         self.log.durable(epoch).await?;
-        self.log.record_synced(|| Some(self.synced_end(end, epoch))).await;
+        self.log.record_synced(self.committed_end(), || Some(self.synced_end(end, epoch))).await;
         let info = BatchInfo { base: at, epoch: epoch.0, timestamp_ms };
         self.uncommitted.push(Batch { info, end, bytes, records: None });
         Ok(end)
@@ -502,11 +504,30 @@ impl MetadataReplica {
     /// Records that the whole log is synced. The caller holds the lock on quorum events.
     async fn record_synced(&self) {
         let (end, epoch) = self.quorum.borrow().log_end();
-        self.log.record_synced(|| Some(self.synced_end(end, epoch))).await;
+        self.log.record_synced(self.committed_end(), || Some(self.synced_end(end, epoch))).await;
+    }
+
+    /// The offset below which this node knows its log to be committed.
+    fn committed_end(&self) -> Offset {
+        self.quorum.borrow().committed()
     }
 
     fn synced_end(&self, end: Offset, epoch: LeaderEpoch) -> SyncedEnd {
         SyncedEnd { end, epoch: Some(epoch), has_other_voters: !self.is_alone() }
+    }
+}
+
+/// The configured voters of a node whose log ends at `end`. A list of only this node is from before its
+/// cluster grew, if the node has no log and yet knows other controllers: they have admitted it, and it learns
+/// the voters from their leader.
+fn static_voters(config: &config::Config, end: Offset) -> &[config::listener::Voter] {
+    match config.voters() {
+        [only]
+            if only.id == config.node_id && end == Offset::ZERO && !config.is_only_controller() =>
+        {
+            &[]
+        }
+        voters => voters,
     }
 }
 

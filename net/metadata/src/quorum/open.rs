@@ -50,8 +50,9 @@ pub(super) async fn open(
         Some(BlankMark::Lost(loss)) => replayed.quorum.loss = Some(loss),
         None => {}
     }
+    replayed.quorum.committed = synced_end.committed().max(replayed.snapshot_end);
     let room = Room::of(&core.rt, &dirs.metadata_dir().path);
-    let mut log = MetaLog::new(files, room, partition, is_controller.then_some(synced_end));
+    let mut log = MetaLog::new(files, room, partition, synced_end, is_controller);
     if let Some(what) = &replayed.old_damage {
         let end = replayed.snapshot_end;
         logging::warn!(

@@ -4,6 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use cold::join_all;
 use engine::ids::{BrokerId, LeaderEpoch};
 use replication::fact::Fact;
 use replication::quorum::{Answer, Event, Fault, Known, ReplicaKey, Request, Vote};
@@ -40,7 +41,12 @@ impl MetadataReplica {
                 answer = voter.ask(&request).await;
             }
             match answer {
-                Ok(Ok(answer)) => drop(replica.note(Event::Answered { from: to, answer }).await),
+                Ok(Ok(answer)) => {
+                    replica.note(Event::Answered { from: to, answer }).await;
+                    if answer.fault == Some(Fault::OtherReplica) {
+                        replica.search(voter, &request).await;
+                    }
+                }
                 Ok(Err(ErrorCode::INCONSISTENT_CLUSTER_ID)) => replica.warn_of_stray(to, &endpoint),
                 // It is starting or stopping.
                 Ok(Err(ErrorCode::BROKER_NOT_AVAILABLE)) => {}
@@ -48,12 +54,32 @@ impl MetadataReplica {
                     logging::warn!(%endpoint, "a voter rejected a quorum request: {}", code.name())
                 }
                 Err(error) => {
+                    // It may be back at its stored address.
+                    replica.follower_state.moved.borrow_mut().remove(&to);
                     logging::debug!(controller = to.0, "a voter did not respond: {error}")
                 }
             }
             replica.sending.set(replica.sending.get() - 1);
         };
         self.core.rt.spawn("voter", sending).detach();
+    }
+
+    /// Searches for a voter at whose address another replica has responded, by repeating a pre-vote at the
+    /// other addresses. That changes nothing on a node that it is not meant for.
+    async fn search(self: &Rc<Self>, voter: Voter<'_>, request: &Request) {
+        if !matches!(request, Request::Vote(vote) if vote.pre_vote) || self.leader().is_some() {
+            return;
+        }
+        let others = self.possible_addresses();
+        let probes = others.iter().filter(|it| *it != voter.endpoint).map(async |endpoint| {
+            let answer = Voter { endpoint, ..voter }.ask(request).await.ok()?.ok()?;
+            if answer.fault.is_none() {
+                self.note_moved(voter.id, endpoint.clone());
+                self.note(Event::Answered { from: voter.id, answer }).await;
+            }
+            Some(())
+        });
+        join_all(probes).await;
     }
 
     /// Announces this leader to a controller that does not vote. If it has lost its disk, it learns

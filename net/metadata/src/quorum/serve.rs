@@ -52,7 +52,7 @@ impl Serve<QuorumCore> for VoterRequest {
         Self { request, listener, leader_endpoints }: Self,
     ) -> impl Future<Output = VoterResponse> + 'static {
         cold::boxed(async move {
-            let replica = core.replica.get()?;
+            let replica = core.replica.get().filter(|replica| !replica.yields(&request))?;
             let mut candidate = None;
             match &request {
                 Request::Vote(vote_request) => {

@@ -4,7 +4,7 @@
 //! | the log directories | the node |
 //! |---|---|
 //! | remember other controllers, or have a metadata log | takes its id from them, and warns if `--join` names another cluster. A lone node exits then |
-//! | have neither | [applies](super::apply) for an id, or with `--cluster` begins a cluster if none calls |
+//! | have neither | [applies](super::apply) for an id, or [begins a cluster](super::founding) |
 
 use std::pin::pin;
 use std::time::Duration;
@@ -101,8 +101,9 @@ async fn check_cluster(
     let (rt, config) = (application.rt, application.config);
     let must_wait = is_lone && !config.odradek_cluster;
     let mut waiting = application.waiting();
+    let limit = if is_lone { ALONE } else { BRIEFLY };
     loop {
-        let looked_up = match select(pin!(application.look_up()), rt.sleep(BRIEFLY)).await {
+        let looked_up = match select(pin!(application.look_up()), rt.sleep(limit)).await {
             Either::Left((looked_up, _)) => looked_up,
             Either::Right((_, rest)) if must_wait => rest.await,
             Either::Right(_) => return Ok(Vec::new()),
@@ -116,6 +117,11 @@ async fn check_cluster(
             }
         };
         if welcome.cluster_id == meta.cluster_id {
+            // Without its controllers, this node cannot tell whether it is a copy of that one.
+            if let Some(failure) = welcome.outcome.err().filter(|_| must_wait) {
+                waiting.after(application.rejected(&via, &failure)).await?;
+                continue;
+            }
             return Ok(application.others(welcome.controllers));
         }
         let (own, other) = (&meta.cluster_id, &welcome.cluster_id);
@@ -138,3 +144,5 @@ async fn check_cluster(
 
 /// How long a join address may delay a node that knows its cluster.
 const BRIEFLY: Duration = Duration::from_millis(500);
+/// The same for a node that knows no other controller, and so leads at once afterwards.
+const ALONE: Duration = Duration::from_secs(2);

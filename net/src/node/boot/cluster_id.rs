@@ -1,4 +1,5 @@
-//! Gets the cluster id from the controllers, for a new node whose controllers are on other nodes.
+//! Asks the other controllers before a start: a new node for the cluster id, and the only voter whether
+//! its cluster runs without it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,12 +9,15 @@ use config::Config;
 use engine::rt::Rt;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
+use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+use wire::primitives::Uuid;
 
 use crate::boot_error::BootError;
 use crate::core::certificates::Outgoing;
 use crate::core::deadlines::millis;
+use crate::dirs::METADATA_TOPIC;
 use crate::peer::{Endpoint, Peers};
-use crate::quorum::NO_FIRST_VOTERS;
+use crate::quorum::{NO_FIRST_VOTERS, SECOND_HISTORY};
 
 /// Requests the cluster id from any of the configured controllers. A voter tries only briefly,
 /// because the cluster may not exist until it starts.
@@ -83,6 +87,52 @@ pub(super) async fn reject_running_cluster(
              {server}; empty its directories, and format them with --no-initial-controllers"
         )))
     })
+}
+
+/// Fails if a node that would lead alone finds an active controller of its cluster.
+pub(super) async fn reject_second_leader(
+    rt: &Rt,
+    config: &Config,
+    way: &Arc<Outgoing>,
+    cluster_id: Option<&str>,
+) -> Result<(), BootError> {
+    let Some(cluster_id) = cluster_id.filter(|_| !config.is_only_controller()) else {
+        return Ok(());
+    };
+    let peers = Peers::new(rt, config.node_id.to_string(), way);
+    let probes =
+        config.bootstrap_servers().iter().map(|it| active_controller(&peers, it, cluster_id));
+    join_all(probes).await.into_iter().flatten().next().map_or(Ok(()), |active| {
+        Err(BootError::Mismatch(format!(
+            "this node is the only voter by its own metadata, but its cluster, {cluster_id}, has an \
+             active controller at {active}; {SECOND_HISTORY}"
+        )))
+    })
+}
+
+/// The leader that `server` names, if that confirms it by serving a Fetch. The word of an observer is not
+/// enough: it still names this node, from before its restart.
+async fn active_controller(peers: &Peers, server: &Endpoint, cluster_id: &str) -> Option<Endpoint> {
+    let (mut at, mut current_leader_epoch) = (server.clone(), 0);
+    for _ in 0..2 {
+        let parts =
+            [FetchPartition { current_leader_epoch, last_fetched_epoch: 0, ..Default::default() }];
+        let topic =
+            FetchTopic { topic: METADATA_TOPIC, topic_id: Uuid::ONE, partitions: (&parts).into() };
+        let (cluster_id, topics) = (Some(cluster_id), vec![topic].into());
+        let request = FetchRequest { cluster_id, max_bytes: 1, topics, ..Default::default() };
+        let frame = peers.ask(&at, &request, TIMEOUT).await.ok()?;
+        let response = frame.read::<FetchResponse<'_>>().ok()?;
+        let part = response.responses.first()?.partitions.first()?;
+        if ErrorCode(part.error_code) == ErrorCode::NONE {
+            return Some(at);
+        }
+        let leader = &part.current_leader;
+        let named = response.node_endpoints.iter().find(|it| it.node_id == leader.leader_id)?;
+        at = Endpoint { host: named.host.to_owned(), port: u16::try_from(named.port).ok()? };
+        current_leader_epoch = leader.leader_epoch;
+    }
+    None
 }
 
 fn remedy(config: &Config) -> String {

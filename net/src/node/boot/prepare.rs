@@ -88,6 +88,8 @@ async fn take_directories(
     }
     if checked.is_alone && checked.replayed.as_ref().is_some_and(Replayed::is_only_formatted) {
         cluster_id::reject_running_cluster(rt, config, to_controllers, found.cluster_id()).await?;
+    } else if checked.is_alone {
+        cluster_id::reject_second_leader(rt, config, to_controllers, found.cluster_id()).await?;
     }
     // All checks have passed, and nothing on disk has been changed yet.
     let dirs = found.take(rt, config, workers).await?;

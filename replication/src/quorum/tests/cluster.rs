@@ -36,6 +36,8 @@ struct Node {
     election_synced: Option<ElectionState>,
     log: Vec<Entry>,
     log_synced: usize,
+    /// The committed offset that survives a crash.
+    committed: Offset,
     /// The followed leader and its epoch; `None` while looking for one.
     leader: Option<(BrokerId, LeaderEpoch)>,
     leads: bool,
@@ -200,6 +202,7 @@ impl World {
             election: found.election.clone(),
             log_end: offset(found.log.len()),
             last_epoch: found.log.last().map_or(0, |entry| entry.epoch),
+            committed: found.committed,
             ..Recovered::default()
         };
         // Formatting writes the first voters. A node that returns with an empty disk learns them
@@ -229,7 +232,7 @@ impl World {
 
     fn crash(&mut self, node: usize) {
         let node = &mut self.nodes[node];
-        node.quorum = None;
+        node.committed = node.quorum.take().map_or(node.committed, |quorum| quorum.committed());
         node.leads = false;
         node.life += 1;
         node.election = node.election_synced.clone();
@@ -439,7 +442,7 @@ impl World {
         if end >= found.log.len() {
             return Ok(());
         }
-        if !quorum.may_truncate(offset(end)) {
+        if quorum.truncation(offset(end)) != Truncation::Deletes {
             return Err(format!("{node} is to forget what is committed, from {end} on"));
         }
         found.log.truncate(end);

@@ -1,0 +1,156 @@
+//! Keeps this node out of another history of its cluster, as [`replication::quorum::Truncation`] and
+//! [`Probed`] decide.
+
+use std::rc::Rc;
+
+use engine::batch::header::{BatchHeader, BatchView, HEADER_BYTES};
+use engine::ids::{BrokerId, LeaderEpoch, Offset};
+use engine::log::EpochEnd;
+use engine::partition::{ReadBound, ReadSpec};
+use replication::quorum::{Event, Probed, Request, Truncation};
+use wire::error_code::ErrorCode;
+use wire::msg::fetch::PartitionData;
+
+use super::MetadataReplica;
+use super::follow::{FollowError, defect};
+use crate::boot_error::BootError;
+use crate::peer::Endpoint;
+
+impl MetadataReplica {
+    /// The last batch that this node knows to be committed, which a leader must show before it is followed.
+    /// `None` if the log does not have it, or if the leader need not.
+    pub(super) async fn last_committed_batch(&self) -> Option<BatchHeader> {
+        let (log, committed) = (self.log.partition(), self.committed_end());
+        let was_recovered = self.quorum.borrow().was_recovered();
+        if was_recovered || committed <= log.offsets().log_start.max(self.log.intact_from) {
+            return None;
+        }
+        let from = Offset(committed.0 - 1);
+        let spec = ReadSpec { from, max_bytes: 1, at_least_one: true, up_to: ReadBound::LogEnd };
+        let read = log.read(spec).await.ok()?;
+        let bytes = read.slices.iter().flat_map(|slice| slice.iter().copied());
+        let header = BatchHeader::decode(&bytes.take(HEADER_BYTES).collect::<Vec<_>>()).ok()?;
+        (header.base_offset <= from).then_some(header)
+    }
+
+    /// Compares this node's last committed batch with the leader's response to a Fetch of it.
+    pub(super) fn compare(
+        &self,
+        endpoint: &Endpoint,
+        own: &BatchHeader,
+        part: &PartitionData<'_>,
+    ) -> Result<(), FollowError> {
+        let records = part.records.and_then(|records| records.inline()).unwrap_or_default();
+        let probed = match BatchView::decode(records) {
+            _ if part.snapshot_id.end_offset >= 0 => Probed::Snapshot,
+            _ if part.diverging_epoch.epoch >= 0 => {
+                Probed::Diverging(Offset(part.diverging_epoch.end_offset))
+            }
+            Ok(batch) if batch.checksum_holds() => Probed::Batch(*batch.header()),
+            // Only a leader that has committed in its epoch is sure to serve all that is committed.
+            Err(_) if records.is_empty() && part.high_watermark < 0 => {
+                let code = ErrorCode::BROKER_NOT_AVAILABLE;
+                return Err(FollowError::Refused { endpoint: endpoint.clone(), code });
+            }
+            Err(_) if records.is_empty() => return Err(self.other_history(endpoint)),
+            _ => {
+                let at = own.base_offset;
+                return Err(FollowError::Damaged(format!("the batch at offset {at} is invalid")));
+            }
+        };
+        if probed.contradicts(own) { Err(self.other_history(endpoint)) } else { Ok(()) }
+    }
+
+    /// Decides about a leader that has none of this node's records from `end` on. Returns whether they must
+    /// be set aside.
+    pub(super) fn check_truncation(
+        &self,
+        leader: &Endpoint,
+        end: Offset,
+    ) -> Result<bool, FollowError> {
+        let truncation = self.quorum.borrow().truncation(end);
+        match truncation {
+            Truncation::Deletes => Ok(false),
+            Truncation::Rejects => Err(self.other_history(leader)),
+            // An image cannot go back.
+            Truncation::SetsAside if end < self.applied.get() => Err(FollowError::Defect(format!(
+                "`odradek quorum recover` has kept the metadata only up to offset {end}, but this \
+                 node has applied it up to {}; start the node again. If it stops again, move {} out \
+                 of the log directory first",
+                self.applied.get(),
+                self.log.files.dir.display()
+            ))),
+            Truncation::SetsAside => Ok(true),
+        }
+    }
+
+    /// Truncates the log where it diverges from that of the leader at `endpoint`. The caller holds the `turn`
+    /// lock.
+    pub(super) async fn truncate(
+        self: &Rc<Self>,
+        endpoint: &Endpoint,
+        epoch: LeaderEpoch,
+        diverging: EpochEnd,
+    ) -> Result<(), FollowError> {
+        let log = self.log.partition();
+        let end = log.common_end(diverging).max(log.offsets().log_start);
+        let sets_aside = self.check_truncation(endpoint, end.min(diverging.end))?;
+        self.log.prepare_cut(end).await.map_err(FollowError::Defect)?;
+        let truncated = if sets_aside {
+            logging::warn!(
+                "`odradek quorum recover` has kept the metadata only up to offset {end}, so this \
+                 node sets the rest, up to {}, aside as {}/*.aside.odradek",
+                self.log.end(),
+                self.log.files.dir.display()
+            );
+            log.truncate_damaged(epoch, end).await
+        } else {
+            log.truncate_uncommitted(epoch, diverging).await
+        };
+        let (end, last_epoch) = (truncated.map_err(defect)?, self.log.last_epoch());
+        self.handle_event_locked(Event::Restarted { end, last_epoch }).await?;
+        self.record_synced().await;
+        Ok(())
+    }
+
+    fn other_history(&self, endpoint: &Endpoint) -> FollowError {
+        FollowError::OtherHistory { endpoint: endpoint.clone(), committed: self.committed_end() }
+    }
+
+    /// Handles a leader with another history. The other voters elect one of theirs, unless there are none.
+    pub(super) async fn reject_leader(self: &Rc<Self>) {
+        let (known, decides_alone) = {
+            let quorum = self.quorum.borrow();
+            (quorum.known(), quorum.decides_alone())
+        };
+        let Some(leader) = known.leader else { return };
+        if decides_alone {
+            self.yield_to(leader);
+        }
+        self.note(Event::LeaderGone { leader, epoch: known.epoch }).await;
+    }
+
+    /// Whether this node has another history than the sender of a request, and is stopping therefore. It does
+    /// not respond then, because its epoch would unseat the sender.
+    pub(super) fn yields(&self, request: &Request) -> bool {
+        if let Request::BeginEpoch { leader, .. } = request
+            && self.quorum.borrow().is_from_rival(request)
+        {
+            self.yield_to(*leader);
+        }
+        self.follower_state.has_yielded.get()
+    }
+
+    fn yield_to(&self, leader: BrokerId) {
+        self.follower_state.has_yielded.set(true);
+        self.stop_node(BootError::Mismatch(format!(
+            "this node is the only voter by its own metadata, but node {leader} is the active \
+             controller of the same cluster, {}, and expects a voter at this address; {SECOND_HISTORY}",
+            self.core.node.cluster_id
+        )));
+    }
+}
+
+/// The cause and the remedy for a node that would be a second active controller of its cluster.
+pub const SECOND_HISTORY: &str = "so this node's disk is a copy or a backup, or has been emptied. Empty \
+    its log directories, which deletes what clients wrote to it since, and start it with --join";

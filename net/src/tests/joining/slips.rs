@@ -1,0 +1,276 @@
+//! An operator's slips: disks that are emptied, restored, copied or swapped, and ids that are copied. One
+//! cluster never becomes two, and loses no metadata.
+
+use std::path::Path;
+
+use engine::rt::Rt;
+use engine::rt::sim::Backup;
+use replication::quorum::{DataVersion, ElectionState};
+use wire::error_code::ErrorCode;
+use wire::msg::begin_quorum_epoch::{BeginQuorumEpochRequest, LeaderEndpoint};
+
+use super::*;
+
+const ID: &str = "cluster.id=MkU3OEVBNTcwNTJENDM2Qg";
+const LOG: &str = "/disk0/__cluster_metadata-0";
+
+impl Machines {
+    fn run<T: 'static>(&self, task: impl Future<Output = T> + 'static) -> T {
+        self.world.block_on(Duration::from_secs(60), task).expect("it ends")
+    }
+
+    fn on_disk(&self, machine: usize) -> Rt {
+        self.world.rt(self.nodes[machine], CoreId(0))
+    }
+
+    fn controller(&self, machine: usize) -> SocketAddr {
+        SocketAddr::new(self.addr(machine).ip(), 9093)
+    }
+
+    /// Creates a topic, and waits until every node has stored that it is committed.
+    fn create(&self, machine: usize, name: &'static str) {
+        let (rt, addr) = (self.world.client_rt(), self.addr(machine));
+        let code =
+            self.run(async move { Client::connect(&rt, addr).await.create(name, 1, &[]).await });
+        assert_eq!(code, ErrorCode::NONE);
+        self.pass(Duration::from_secs(6));
+    }
+
+    /// Kills the node, and copies its disk.
+    fn back_up(&self, machine: usize) -> Backup {
+        self.kill(machine);
+        self.world.back_up(self.nodes[machine])
+    }
+
+    fn restore(&self, machine: usize, backup: &Backup) {
+        self.kill(machine);
+        self.world.crash(self.nodes[machine], Crash::Kill);
+        self.world.restore(self.nodes[machine], backup);
+        self.world.restart(self.nodes[machine]);
+    }
+
+    /// Kafka's settings for a machine, with the first `count` machines as static voters.
+    fn static_voter(&self, machine: usize, count: usize) -> [String; 5] {
+        let voters: Vec<_> =
+            (0..count).map(|it| format!("{}@{}", it + 1, self.controller(it))).collect();
+        [
+            format!("controller.quorum.voters={}", voters.join(",")),
+            format!("node.id={}", machine + 1),
+            format!(
+                "listeners=PLAINTEXT://{},CONTROLLER://{}",
+                self.addr(machine),
+                self.controller(machine)
+            ),
+            "controller.listener.names=CONTROLLER".to_owned(),
+            ID.to_owned(),
+        ]
+    }
+
+    /// Starts machines 1 and 2 while the first leads another history. They must keep their own.
+    fn assert_the_majority_prevails(&mut self, case: &str) {
+        (1..3).for_each(|machine| self.boot(machine, &[&self.join(0)]));
+        let (code, why) = self.exit(0);
+        assert!(
+            code == ExitCode::Data && why.contains("is the active controller"),
+            "{case}: {why}"
+        );
+        self.until("the majority serves", || id(1).is_some() && id(2).is_some());
+        self.replace_disk(0, &[&self.join(1)]);
+        self.until_voters(&[1, 2, 3]);
+        assert!((0..3).all(|machine| has_topic(machine, "orders")), "{case}");
+    }
+}
+
+fn has_topic(machine: usize, name: &str) -> bool {
+    let core = SERVING.with_borrow(|all| all[machine].clone());
+    core.is_some_and(|core| core.image().topics().named(name).is_some())
+}
+
+/// How long the first node leads alone: its log stays shorter than the others', or outgrows theirs in
+/// the same epoch.
+const ALONE: [Duration; 2] = [Duration::ZERO, Duration::from_secs(90)];
+
+#[test]
+fn the_majority_keeps_its_metadata_when_the_first_node_returns_empty_with_the_cluster_id() {
+    for (seed, alone) in (1..).zip(ALONE) {
+        let mut machines = Machines::new(seed);
+        machines.boot(0, &[CLUSTER, ID]);
+        (1..3).for_each(|machine| machines.boot(machine, &[&machines.join(0)]));
+        machines.until_voters(&[1, 2, 3]);
+        machines.create(0, "orders");
+        (1..3).for_each(|machine| machines.kill(machine));
+        machines.replace_disk(0, &[CLUSTER, ID]);
+        machines.until("the second cluster serves", || id(0).is_some());
+        machines.world.run_for(alone);
+        machines.assert_the_majority_prevails(&format!("{alone:?}"));
+    }
+}
+
+#[test]
+fn the_majority_keeps_its_metadata_when_the_first_node_returns_on_a_backup() {
+    // Each restart is an epoch, so that of the backup is behind the majority's, equal, or ahead.
+    for (seed, (restarts, alone)) in (1..).zip([(0, ALONE[0]), (1, ALONE[1]), (3, ALONE[0])]) {
+        let mut machines = Machines::cluster(seed, 1);
+        let backup = machines.back_up(0);
+        let restart = |machines: &Machines| {
+            machines.kill(0);
+            machines.boot(0, &[CLUSTER]);
+            machines.until("it serves", || id(0).is_some());
+        };
+        (0..2).for_each(|_| restart(&machines));
+        (1..3).for_each(|machine| machines.boot(machine, &[&machines.join(0)]));
+        machines.until_voters(&[1, 2, 3]);
+        machines.create(0, "orders");
+        (1..3).for_each(|machine| machines.kill(machine));
+        machines.restore(0, &backup);
+        (0..=restarts).for_each(|_| restart(&machines));
+        machines.world.run_for(alone);
+        machines.assert_the_majority_prevails(&format!("{restarts} restarts"));
+    }
+}
+
+#[test]
+fn a_broker_gives_up_committed_metadata_only_after_a_recovery_and_sets_it_aside() {
+    let machines = Machines::cluster(1, 1);
+    let (join, role) = (machines.join(0), "process.roles=broker");
+    machines.boot(1, &[&join, role]);
+    machines.until("the broker serves", || id(1).is_some());
+    let backup = machines.back_up(0);
+    machines.boot(0, &[CLUSTER]);
+    machines.until("the voter serves", || id(0).is_some());
+    machines.create(0, "orders");
+    machines.kill(1);
+    machines.restore(0, &backup);
+    machines.boot(0, &[CLUSTER]);
+    machines.until("the voter serves", || id(0).is_some());
+    let brief = "initial.broker.registration.timeout.ms=30000";
+    let (_, why) = machines.rejection(1, &[&join, role, brief]);
+    assert!(why.contains("lacks metadata that this node has committed"), "{why}");
+
+    // What `odradek quorum recover` adds for a node that is the only voter already.
+    machines.restore(0, &backup);
+    let (rt, state) = (machines.on_disk(0), ElectionState::after_recovery(1).expect("an epoch"));
+    let (path, text) = (Path::new(LOG).join("quorum-state"), state.encode(DataVersion::V1));
+    machines.run(async move { rt.replace_file(&path, text.as_bytes()).await }).expect("written");
+    machines.boot(0, &[CLUSTER]);
+    machines.boot(1, &[&join, role]);
+    machines.until("both serve", || serving().len() == 2);
+    let rt = machines.on_disk(1);
+    let files = machines.run(async move { rt.list_dir(Path::new(LOG)).await }).expect("listed");
+    assert!(files.iter().any(|it| it.name.to_string_lossy().ends_with(".aside.odradek")));
+    assert!(!has_topic(1, "orders"));
+}
+
+#[test]
+fn a_copy_of_the_only_voter_does_not_start_while_that_runs() {
+    for count in [1, 2] {
+        let machines = Machines::cluster(1, count);
+        machines.pass(Duration::from_secs(2));
+        let image = machines.back_up(0);
+        machines.boot(0, &[CLUSTER]);
+        machines.until("an observer's word does not stop the real one", || id(0).is_some());
+        machines.pass(Duration::from_secs(2));
+        machines.restore(2, &image);
+        // The copy remembers the observer, and finds the leader through it.
+        let option = if count == 1 { machines.join(0) } else { CLUSTER.to_owned() };
+        let (code, why) = machines.rejection(2, &[&option]);
+        let active = format!("has an active controller at {}", machines.controller(0));
+        assert!(code == ExitCode::Data && why.contains(&active), "{why}");
+    }
+}
+
+#[test]
+fn a_former_single_static_voter_returns_to_its_cluster_with_a_new_disk() {
+    let mut machines = Machines::new(1);
+    let own = machines.static_voter(0, 1);
+    let own = [&own.each_ref().map(String::as_str)[..], &[CLUSTER]].concat();
+    machines.boot(0, &own);
+    (1..3).for_each(|machine| machines.boot(machine, &[&machines.join(0)]));
+    machines.until_voters(&[1, 2, 3]);
+    machines.create(0, "orders");
+    machines.replace_disk(0, &own);
+    machines.until_voters(&[1, 2, 3]);
+    assert!(has_topic(0, "orders") && machines.errors.lock().expect("one thread").is_empty());
+}
+
+#[test]
+fn a_node_outside_the_join_addresses_begins_no_cluster_of_its_own() {
+    let machines = Machines::new(1);
+    let others = format!("{},{},{}", machines.join(1), machines.addr(2), machines.addr(3));
+    machines.boot(0, &[CLUSTER, &others]);
+    machines.pass(Duration::from_secs(1));
+    (1..4).for_each(|machine| machines.boot(machine, &[CLUSTER, &others]));
+    machines.until("all serve", || serving().len() == 4);
+    assert!(is_one_cluster());
+}
+
+#[test]
+fn a_port_with_logins_believes_no_caller() {
+    let machines = Machines::new(1);
+    let settings = [
+        CLUSTER,
+        &format!("listeners=SASL_PLAINTEXT://{}", machines.addr(0)),
+        "sasl.enabled.mechanisms=PLAIN",
+        "sasl.mechanism.inter.broker.protocol=PLAIN",
+        "sasl.mechanism.controller.protocol=PLAIN",
+        "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
+         org.apache.kafka.common.security.plain.PlainLoginModule required \
+         username=\"node\" password=\"word\" user_node=\"word\";",
+    ];
+    machines.boot(0, &settings);
+    machines.pass(Duration::from_secs(1));
+    let (rt, port) = (machines.world.client_rt(), machines.controller(0));
+    let host = machines.addr(1).ip().to_string();
+    let response = machines.run(async move {
+        let leader = LeaderEndpoint { name: "CONTROLLER", host: &host, port: 9093 };
+        let request = BeginQuorumEpochRequest {
+            cluster_id: Some("any"),
+            leader_endpoints: vec![leader].into(),
+            ..Default::default()
+        };
+        Client::connect(&rt, port).await.ask(ApiKey::BeginQuorumEpoch, 1, &request, |_| ()).await
+    });
+    assert_eq!(response, None);
+    // A node that believed it would try to log in at that address for ever.
+    machines.until("it begins its cluster", || id(0).is_some());
+}
+
+#[test]
+fn a_node_with_a_copied_id_exits_before_the_real_one_restarts() {
+    let machines = Machines::cluster(1, 2);
+    let (code, why) = machines.rejection(2, &[&machines.join(0), "node.id=2"]);
+    assert!(
+        code == ExitCode::Usage && why.contains("node 2 has this node's address or id"),
+        "{why}"
+    );
+}
+
+#[test]
+fn one_standby_controller_with_the_option_opens_a_static_cluster() {
+    let machines = Machines::new(1);
+    let boot = |machine: usize, more: &[&str]| {
+        let own = machines.static_voter(machine, 3);
+        machines.boot(machine, &[&own.each_ref().map(String::as_str)[..], more].concat());
+    };
+    (0..3).for_each(|machine| boot(machine, &[]));
+    machines.until("all serve", || serving().len() == 3);
+    let standby = (machine_of(quorum().expect("a leader").leader.0) + 1) % 3;
+    machines.kill(standby);
+    boot(standby, &[CLUSTER]);
+    machines.boot(3, &[&machines.join(standby)]);
+    machines.until("the new node serves", || id(3) == Some(4));
+}
+
+#[test]
+fn voters_that_return_at_each_others_addresses_elect_a_leader() {
+    let machines = Machines::cluster(1, 3);
+    machines.until_voters(&[1, 2, 3]);
+    let before = [0, 1, 2].map(id);
+    let disks = [0, 1, 2].map(|machine| machines.back_up(machine));
+    for (machine, disk) in [1, 2, 0].into_iter().zip(&disks) {
+        machines.restore(machine, disk);
+        machines.boot(machine, &[&machines.join_three()]);
+    }
+    machines.until_voters(&[1, 2, 3]);
+    assert_eq!([1, 2, 0].map(id), before);
+}

@@ -1,0 +1,118 @@
+//! One cluster has one history: a node follows only a leader that has all that this node knows to
+//! be committed.
+//!
+//! Raft assumes that. It fails if a node that once was the only voter returns on an old copy of its
+//! disk, or empty with the cluster's id, and elects itself. Its id, its directory id, its epoch and
+//! its offsets may then all be the expected ones, so only the records tell the two histories apart.
+//!
+//! | who | does what |
+//! |---|---|
+//! | a follower | compares its last committed batch with the leader's, and truncates nothing committed. It treats a leader that fails either test as gone |
+//! | the only voter | grants no vote, and stops when it learns of another leader |
+//! | `odradek quorum recover` | raises the epoch further than elections do. That tells the followers that an operator has accepted the loss |
+
+use engine::batch::header::BatchHeader;
+use engine::ids::Offset;
+
+use super::{ElectionState, Quorum, Request, State};
+
+/// What a follower does when the leader's log ends, or diverges, at an offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Truncation {
+    /// It deletes the records from there on, which were never committed.
+    Deletes,
+    /// It sets them aside, because an operator has recovered the quorum without them.
+    SetsAside,
+    /// It keeps them, because they are committed, and does not follow this leader.
+    Rejects,
+}
+
+/// The leader's response to a Fetch of a follower's last committed batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Probed {
+    /// The intact batch that it has at that offset.
+    Batch(BatchHeader),
+    /// The offset at which that batch's epoch, or the last one before it, ends in its log.
+    Diverging(Offset),
+    /// A snapshot has replaced that offset.
+    Snapshot,
+}
+
+impl Probed {
+    /// Whether this proves that the leader lacks the follower's batch `own`.
+    #[must_use]
+    pub fn contradicts(self, own: &BatchHeader) -> bool {
+        match self {
+            // The checksum covers the timestamps, so two leaders never write equal batches.
+            Self::Batch(it) => {
+                (it.base_offset, it.leader_epoch, it.crc)
+                    != (own.base_offset, own.leader_epoch, own.crc)
+            }
+            // A leader whose log starts with that batch reports the end of its snapshot.
+            Self::Diverging(end) => end != own.base_offset,
+            Self::Snapshot => false,
+        }
+    }
+}
+
+impl ElectionState {
+    /// The state of a node that an operator makes the only voter, after it has known `epoch`. `None`
+    /// if the epochs are used up.
+    #[must_use]
+    pub fn after_recovery(epoch: i32) -> Option<Self> {
+        let epoch =
+            epoch.checked_add(RECOVERY_EPOCHS).filter(|it| *it < i32::MAX - RECOVERY_EPOCHS)?;
+        Some(Self { epoch, leader: None, voted: None, voters: Vec::new() })
+    }
+}
+
+impl Quorum {
+    /// The offset below which this node knows its log to be committed, from this run or an earlier one.
+    #[must_use]
+    pub fn committed(&self) -> Offset {
+        self.high_watermark.unwrap_or(Offset::ZERO).max(self.committed_before)
+    }
+
+    /// Whether an operator has recovered the quorum since this node's last record was written.
+    #[must_use]
+    pub fn was_recovered(&self) -> bool {
+        // Half, because the recovered node may have missed the last elections.
+        self.epoch - self.last_epoch >= RECOVERY_EPOCHS / 2
+    }
+
+    /// Decides about a leader that has none of this node's records from `end` on.
+    #[must_use]
+    pub fn truncation(&self, end: Offset) -> Truncation {
+        match end >= self.committed() {
+            _ if self.was_recovered() => Truncation::SetsAside,
+            true => Truncation::Deletes,
+            false => Truncation::Rejects,
+        }
+    }
+
+    /// Whether a committed voter set has only this node. No other node can then be elected in the
+    /// same history.
+    #[must_use]
+    pub fn decides_alone(&self) -> bool {
+        self.is_only_voter() && self.voters.last().is_some_and(|(at, _)| at < self.committed())
+    }
+
+    /// Whether a request shows that a majority of other voters has elected a leader, and expects a voter
+    /// here, although this node decides alone. This node's history is then the wrong one.
+    #[must_use]
+    pub fn is_from_rival(&self, request: &Request) -> bool {
+        let Request::BeginEpoch { leader, epoch, receiver: Some(receiver) } = request else {
+            return false;
+        };
+        // A leader that has removed itself may have sent it just before it resigned.
+        let is_followed = matches!(&self.state, State::Follower(it) if it.leader == *leader);
+        self.decides_alone()
+            && !is_followed
+            && epoch.0 >= self.epoch
+            && !receiver.directory.is_zero()
+    }
+}
+
+/// How far a recovery raises the epoch. It also keeps the new epochs apart from those that the lost
+/// voters have used.
+const RECOVERY_EPOCHS: i32 = 1_000_000;

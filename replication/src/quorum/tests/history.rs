@@ -1,0 +1,98 @@
+//! Tests in which a leader or a candidate has another history than node 1.
+
+use engine::batch::header::BatchHeader;
+
+use super::*;
+use crate::record::{self, BatchPlace};
+
+const NOW: Duration = Duration::ZERO;
+
+/// A restarted voter of three, whose log ends at 50 in epoch 5, and was committed up to 40.
+fn restarted() -> Quorum {
+    let voters = [1, 2, 3].map(BrokerId).to_vec();
+    let recovered = Recovered {
+        election: Some(ElectionState { epoch: 5, leader: None, voted: None, voters }),
+        log_end: Offset(50),
+        last_epoch: 5,
+        committed: Offset(40),
+        ..Recovered::default()
+    };
+    Quorum::join(NOW, config(), QuorumOptions::default(), recovered).expect("known").0
+}
+
+/// The only voter, which has committed in epoch 1.
+fn alone() -> Quorum {
+    let (mut quorum, _) = start(formatted());
+    quorum.handle(NOW, Event::Durable { epoch: LeaderEpoch(1), end: Offset(3) });
+    quorum
+}
+
+fn follow(quorum: &mut Quorum, epoch: i32) {
+    let known = Known { epoch: LeaderEpoch(epoch), leader: Some(BrokerId(2)) };
+    quorum.handle(NOW, Event::Learned(known));
+}
+
+#[test]
+fn a_restart_does_not_forget_what_is_committed() {
+    let mut quorum = restarted();
+    follow(&mut quorum, 900);
+    assert_eq!(quorum.high_watermark(), None);
+    assert_eq!(quorum.truncation(Offset(40)), Truncation::Deletes);
+    assert_eq!(quorum.truncation(Offset(39)), Truncation::Rejects);
+}
+
+#[test]
+fn committed_records_are_set_aside_only_for_a_recovery() {
+    let mut quorum = restarted();
+    // The recovered node has missed the last elections.
+    let epoch = ElectionState::after_recovery(2).expect("epochs are left").epoch + 1;
+    follow(&mut quorum, epoch);
+    assert_eq!(quorum.truncation(Offset(10)), Truncation::SetsAside);
+    quorum.handle(NOW, Event::Restarted { end: Offset(10), last_epoch: LeaderEpoch(2) });
+    quorum.handle(NOW, Event::Replicated { end: Offset(20), last_epoch: LeaderEpoch(epoch) });
+    assert_eq!(quorum.truncation(Offset(10)), Truncation::Deletes);
+    assert_eq!(quorum.truncation(Offset(9)), Truncation::Rejects);
+    assert_eq!(ElectionState::after_recovery(i32::MAX - 5), None);
+}
+
+#[test]
+fn only_the_records_tell_two_histories_apart() {
+    let batch = |timestamp_ms| {
+        let place = BatchPlace { base: Offset(7), epoch: LeaderEpoch(2), timestamp_ms };
+        let record = ControlRecord::KRaftVersion(KRaftVersionRecord { k_raft_version: 1 });
+        let bytes = record::control_batch(place, &[record]).expect("a batch");
+        BatchHeader::decode(&bytes).expect("a header")
+    };
+    for (probed, contradicts) in [
+        (Probed::Batch(batch(1)), false),
+        (Probed::Batch(batch(2)), true),
+        (Probed::Diverging(Offset(6)), true),
+        (Probed::Diverging(Offset(7)), false),
+        (Probed::Diverging(Offset(9)), true),
+        (Probed::Snapshot, false),
+    ] {
+        assert_eq!(probed.contradicts(&batch(1)), contradicts, "{probed:?}");
+    }
+}
+
+#[test]
+fn the_only_voter_grants_no_vote() {
+    for pre_vote in [true, false] {
+        assert!(!grants(&alone().handle(NOW, asked_by(2, 100, pre_vote))));
+    }
+}
+
+#[test]
+fn the_only_voter_yields_to_a_leader_that_is_not_outdated() {
+    let begins = |epoch, directory| Request::BeginEpoch {
+        leader: BrokerId(2),
+        epoch: LeaderEpoch(epoch),
+        receiver: Some(ReplicaKey { id: BrokerId(1), directory }),
+    };
+    for directory in [config().directory, Uuid([7; 16])] {
+        assert!(alone().is_from_rival(&begins(1, directory)));
+        assert!(!alone().is_from_rival(&begins(0, directory)));
+        assert!(!restarted().is_from_rival(&begins(9, directory)));
+    }
+    assert!(!alone().is_from_rival(&begins(9, Uuid::ZERO)), "a list of voters may be a mistake");
+}
