@@ -65,7 +65,9 @@ fn configure_node(args: &ServeArgs) -> Result<Config, String> {
         Err(why) => return configure_joined_broker(&settings, flags, cluster).ok_or(why),
     };
     let has_joined = config.log_dirs().iter().any(|dir| dir.join(CONTROLLERS_FILE).exists());
-    if !has_joined || config.is_joinable() || !config.bootstrap_servers().is_empty() {
+    // A list of only this node does not lead to its cluster.
+    let names_others = !config.bootstrap_servers().is_empty() && !config.is_only_controller();
+    if !has_joined || config.is_joinable() || names_others {
         return Ok(config);
     }
     flags.push(cluster);

@@ -1,7 +1,8 @@
 //! `odradek quorum recover`: recovers from the permanent loss of a majority of the controllers. The
 //! remaining stopped node becomes the only voter, with the metadata that it has.
 //!
-//! The command writes a snapshot at the log end that names only this voter. It sets a damaged end
+//! The command writes a snapshot at the log end that names only this voter, and raises the epoch so
+//! that the other nodes give up what this one lacks. It sets a damaged end
 //! of the log aside, and deletes the files that would make the node wait for other voters.
 
 use std::fs::{self, File};
@@ -16,7 +17,7 @@ use engine::ids::{BrokerId, Offset};
 use engine::log::dir::MetaProperties;
 use engine::rt::FileLock;
 use replication::image::{LevelRange, Loader};
-use replication::quorum::{SnapshotId, Voter, VoterSet, snapshot};
+use replication::quorum::{DataVersion, ElectionState, SnapshotId, Voter, VoterSet, snapshot};
 use replication::record::{self, Content};
 
 /// The result of a recovery.
@@ -64,15 +65,32 @@ pub(crate) fn run(root: &Path) -> Result<Recovered> {
     let now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
     let bytes = snapshot::encode(metadata.loader.image(), Some(&voters), now_ms)?;
     let id = SnapshotId { end, epoch: metadata.epoch };
-    let (file, part) = (dir.join(id.to_string()), dir.join(format!("{id}.part")));
-    let mut written = File::create(&part)?;
-    written.write_all(&bytes)?;
-    written.sync_all()?;
-    fs::rename(&part, &file)?;
-    File::open(&dir)?.sync_all()?;
+    raise_epoch(&dir, metadata.epoch)?;
+    let file = replace(&dir, &id.to_string(), &bytes)?;
     let set_aside = cut(&dir, &metadata.unread, now_ms)?;
     forget_other_voters(root)?;
     Ok(Recovered { node: meta.node_id, end: end.0, file, set_aside })
+}
+
+/// Writes the election state from which the other nodes see that the quorum was recovered. A damaged
+/// one is replaced, because no vote in it matters any more.
+fn raise_epoch(dir: &Path, of_log: i32) -> Result<()> {
+    let text = fs::read_to_string(dir.join(QUORUM_STATE)).unwrap_or_default();
+    let known = ElectionState::decode(&text).map_or(of_log, |state| state.epoch.max(of_log));
+    let state = ElectionState::after_recovery(known)
+        .with_context(|| format!("the quorum epoch {known} cannot be raised any more"))?;
+    replace(dir, QUORUM_STATE, state.encode(DataVersion::V1).as_bytes()).map(drop)
+}
+
+/// Writes a file atomically and durably, and returns its path.
+fn replace(dir: &Path, name: &str, bytes: &[u8]) -> Result<PathBuf> {
+    let (file, part) = (dir.join(name), dir.join(format!("{name}.part")));
+    let mut written = File::create(&part)?;
+    written.write_all(bytes)?;
+    written.sync_all()?;
+    fs::rename(&part, &file)?;
+    File::open(dir)?.sync_all()?;
+    Ok(file)
 }
 
 /// Truncates the log at the first damaged batch, and keeps the original segments under other names.
@@ -200,6 +218,7 @@ impl Metadata {
 }
 
 const LOG: &str = "__cluster_metadata-0";
+const QUORUM_STATE: &str = "quorum-state";
 const WAIT_FILES: [&str; 2] = ["odradek-metadata-end", "odradek-no-vote"];
 
 #[cfg(test)]
@@ -240,6 +259,18 @@ mod tests {
         assert_eq!(fs::read(root.path().join(LOG).join(SEGMENT)).expect("there"), batch(0));
         assert_eq!(fs::read(&recovered.set_aside[0]).expect("kept"), log);
         assert_eq!(WAIT_FILES.map(|name| root.path().join(name).exists()), [false; 2]);
+    }
+
+    #[test]
+    fn the_epoch_shows_the_recovery() {
+        let root = directory(&batch(0));
+        let path = root.path().join(LOG).join(QUORUM_STATE);
+        let before =
+            ElectionState { epoch: 7, leader: Some(BrokerId(2)), voted: None, voters: vec![] };
+        fs::write(&path, before.encode(DataVersion::V1)).expect("writable");
+        run(root.path()).expect("recovered");
+        let after = ElectionState::decode(&fs::read_to_string(&path).expect("there")).ok();
+        assert_eq!(after, ElectionState::after_recovery(7));
     }
 
     #[test]
