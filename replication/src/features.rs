@@ -106,6 +106,10 @@ pub const SERVES_ALL_GROUPS: &str = "odradek.groups";
 /// broker has an object store, and 0 if not.
 pub const SERVES_TIERS: &str = "odradek.tier";
 
+/// The beginning of a name like [`SERVES_ALL_GROUPS`], which goes on with the broker's static defaults as
+/// `key=value;…`.
+pub const DEFAULTS_PREFIX: &str = "odradek.defaults:";
+
 /// All features that a Kafka 4.4 node advertises: `metadata.version` first, then by name.
 pub const SUPPORTED: [Feature; 7] = [
     Feature { name: METADATA_VERSION, min: 7, max: 33, default: 30 },

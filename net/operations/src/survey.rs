@@ -157,6 +157,11 @@ impl Survey {
     }
 }
 
+/// Whether a node is a broker that may get new replicas when it runs.
+pub fn accepts_replicas(node: &RegisteredNode) -> bool {
+    node.is_broker && !node.is_cordoned && !node.is_barred
+}
+
 /// The nodes that have fetched from the quorum's leader in the last `ms` milliseconds, and the leader.
 pub fn heard_within(quorum: &QuorumFacts, ms: i64) -> BTreeSet<i32> {
     let members = quorum.voters.iter().chain(&quorum.observers);

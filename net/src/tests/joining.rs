@@ -187,6 +187,48 @@ fn is_one_cluster() -> bool {
     serving().windows(2).all(|pair| pair[0].node.cluster_id == pair[1].node.cluster_id)
 }
 
+/// The records are years old, so only the first node's default keeps them.
+#[test]
+fn a_node_that_is_started_without_its_settings_deletes_nothing() {
+    let (machines, for_ever) = (Machines::new(1), "log.retention.ms=-1");
+    let often = "log.retention.check.interval.ms=5000";
+    machines.boot(0, &[CLUSTER, for_ever]);
+    machines.boot(1, &[&machines.join(0), for_ever]);
+    machines.until("both serve", || serving().len() == 2);
+    machines.pass(Duration::from_secs(5));
+    let readable = |create: bool| {
+        let (rt, addrs) = (machines.world.client_rt(), [machines.addr(0), machines.addr(1)]);
+        let filled = machines.world.block_on(Duration::from_secs(60), async move {
+            if create {
+                assert!(Client::connect(&rt, addrs[0]).await.create("t", 2, &[]).await.is_ok());
+                rt.sleep(Duration::from_secs(1)).await;
+            }
+            let mut filled = 0;
+            for (addr, partition) in addrs.into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
+                let mut client = Client::connect(&rt, addr).await;
+                if create {
+                    super::produce(&mut client, "t", partition, &["old"]).await;
+                }
+                filled += usize::from(
+                    !super::fetch(&mut client, "t", partition, 0, 0).await.2.is_empty(),
+                );
+            }
+            filled
+        });
+        filled.expect("in time")
+    };
+    assert_eq!(readable(true), 2);
+    machines.kill(1);
+    machines.boot(1, &[&machines.join(0), often]);
+    machines.pass(Duration::from_secs(45));
+    assert_eq!(readable(false), 2);
+    // Now all brokers agree, and the second applies its default without a restart.
+    machines.kill(0);
+    machines.boot(0, &[CLUSTER]);
+    machines.pass(Duration::from_secs(45));
+    assert_eq!(readable(false), 0);
+}
+
 #[test]
 fn nodes_that_join_at_once_get_ids_of_their_own_and_three_vote() {
     for seed in 1..=3 {

@@ -24,7 +24,7 @@ pub struct Broker {
     pub rack: Option<Arc<str>>,
     /// Neither fenced nor shutting down.
     pub alive: bool,
-    /// All its directories are cordoned, so it gets no replica and no leader.
+    /// It gets no replica and no leader: all its directories are cordoned, or its settings bar it.
     pub cordoned: bool,
     /// Its online log directories. Without any, its room is unknown and it gets no replica.
     pub directories: Vec<Directory>,

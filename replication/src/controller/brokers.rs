@@ -84,7 +84,11 @@ impl Controller {
         self.sessions.register(id, offset);
         records.push(record.into());
         records.extend(Note::Removed(id).record(&self.image, None));
-        self.decide(records, Ok(epoch)).divisible()
+        let is_known =
+            |known: &Broker| request.directories.iter().any(|it| known.directories.contains(it));
+        let has_new_disks = existing.is_some_and(|it| !it.directories.is_empty() && !is_known(&it));
+        let registered = self.decide(records, Ok(epoch)).divisible();
+        registered.then(self.compare_settings(id, has_new_disks))
     }
 
     /// Removes a broker's registration. No joining node gets its id, but the broker itself may register

@@ -5,7 +5,8 @@ use config::TopicConfig;
 use engine::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use wire::record::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
 
-use super::place::{self, UsableBroker};
+use super::agreement::{accepts_replicas, why_barred};
+use super::place::{self, PlaceError, UsableBroker};
 use super::{Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, Refusal, Turn, configs, names};
 use crate::image::{
     ConfigMap, ConfigResource, LeaderRecovery, Partition, ResourceKind, partition_record,
@@ -241,7 +242,7 @@ impl Controller {
             )
         };
         let placed = place::place(&self.usable_brokers(), count, factor, &mut turn.random);
-        let placed = placed.map_err(|error| unable(&error))?;
+        let placed = placed.map_err(|error| unable(&self.explain(error)))?;
         placed
             .into_iter()
             .map(|replicas| self.new_partition(replicas).ok_or_else(|| unable(&ALL_FENCED)))
@@ -272,7 +273,7 @@ impl Controller {
                 )));
             }
             self.check_assignment(replicas, factor)?;
-            self.check_uncordoned(replicas, &[])?;
+            self.check_accepted(replicas, &[])?;
             factor = Some(replicas.len());
             let partition = self.new_partition(replicas.clone()).ok_or_else(|| {
                 invalid(format!(
@@ -355,12 +356,20 @@ impl Controller {
         }
     }
 
+    /// Kafka's text for a failed placement, which knows only of cordons, and a broker that is barred.
+    pub(super) fn explain(&self, error: PlaceError) -> String {
+        match self.image.brokers().iter().find_map(|it| why_barred(&self.image, it.id)) {
+            Some(why) => format!("{error} Also, {why}."),
+            None => error.to_string(),
+        }
+    }
+
     pub(super) fn usable_brokers(&self) -> Vec<UsableBroker> {
         let brokers = self.image.brokers().iter();
         let usable = brokers
             // As in Kafka, a broker whose shutdown has ended counts like any other fenced one.
             .filter(|broker| broker.fenced || !broker.in_controlled_shutdown)
-            .filter(|broker| !self.image.is_cordoned(broker.id))
+            .filter(|broker| accepts_replicas(&self.image, broker.id))
             .map(|broker| UsableBroker {
                 id: broker.id,
                 rack: broker.rack.as_ref().map(ToString::to_string),

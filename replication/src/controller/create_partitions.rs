@@ -83,7 +83,7 @@ impl Controller {
             None => {
                 let factor = i16::try_from(factor).unwrap_or(i16::MAX);
                 place::place(&self.usable_brokers(), added, factor, &mut turn.random).map_err(
-                    |error| Refusal::new(ErrorKind::InvalidReplicationFactor, error.to_string()),
+                    |error| Refusal::new(ErrorKind::InvalidReplicationFactor, self.explain(error)),
                 )?
             }
         };
@@ -92,7 +92,7 @@ impl Controller {
         for (index, replicas) in (present..).zip(placed) {
             if request.assignments.is_some() {
                 self.check_assignment(&replicas, Some(factor))?;
-                self.check_uncordoned(&replicas, &[])?;
+                self.check_accepted(&replicas, &[])?;
             }
             let mut partition = self.new_partition(replicas).ok_or_else(|| {
                 if request.assignments.is_some() {

@@ -8,6 +8,7 @@ use wire::record::metadata::MetadataRecord;
 
 use super::Controller;
 use super::activate::MIN_ISR;
+use super::agreement::accepts_replicas;
 use super::notes::{Note, SET};
 use crate::image::{ConfigMap, ConfigResource, Partition, ResourceKind};
 
@@ -19,10 +20,10 @@ impl Controller {
             && self.config.origin("default.replication.factor").is_none()
             && brokers().count() >= REPLICAS;
         let factor = match is_automatic {
-            // A broker that is being drained takes no replicas.
-            true => {
-                brokers().filter(|it| !self.image.is_cordoned(it.id)).count().clamp(1, REPLICAS)
-            }
+            true => brokers()
+                .filter(|it| accepts_replicas(&self.image, it.id))
+                .count()
+                .clamp(1, REPLICAS),
             false => self.config.default_replication_factor as usize,
         };
         i16::try_from(factor).unwrap_or(i16::MAX)

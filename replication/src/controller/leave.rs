@@ -9,6 +9,7 @@ use engine::ids::BrokerId;
 use wire::primitives::Uuid;
 use wire::record::metadata::{ConfigRecord, MetadataRecord, UnregisterControllerRecord};
 
+use super::agreement::why_barred;
 use super::notes::{self, Note};
 use super::{Controller, Decision, ErrorKind, Refusal};
 use crate::image::{ConfigMap, ConfigResource, Image};
@@ -97,23 +98,21 @@ impl Controller {
         }
     }
 
-    /// Rejects new replicas on cordoned brokers. Unlike in Kafka, a reassignment may keep a replica
-    /// that is `present` on one, or two brokers that share a partition could not be drained in turn.
-    pub(super) fn check_uncordoned(
+    /// Rejects new replicas on cordoned or barred brokers. Unlike in Kafka, a reassignment may keep a
+    /// replica that is `present` on one, or two brokers that share a partition could not be drained in turn.
+    pub(super) fn check_accepted(
         &self,
         replicas: &[BrokerId],
         present: &[BrokerId],
     ) -> Result<(), Refusal> {
-        match replicas.iter().find(|id| !present.contains(id) && self.image.is_cordoned(**id)) {
-            Some(id) => Err(Refusal::new(
-                ErrorKind::InvalidReplicaAssignment,
-                format!(
-                    "The manual partition assignment includes broker {id}, but all its log \
-                     directories are cordoned."
-                ),
-            )),
-            None => Ok(()),
-        }
+        let rejection = replicas.iter().filter(|id| !present.contains(id)).find_map(|&id| {
+            let why = match self.image.is_cordoned(id) {
+                true => "all its log directories are cordoned".to_owned(),
+                false => why_barred(&self.image, id)?,
+            };
+            Some(format!("The manual partition assignment includes broker {id}, but {why}."))
+        });
+        rejection.map_or(Ok(()), |it| Err(Refusal::new(ErrorKind::InvalidReplicaAssignment, it)))
     }
 
     /// Rejects a new `cordoned.log.dirs` while the metadata version cannot express it.

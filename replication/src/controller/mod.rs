@@ -21,6 +21,7 @@ pub mod acls;
 pub mod activate;
 pub mod admit;
 pub mod adopt;
+pub mod agreement;
 pub mod balancing;
 pub mod brokers;
 pub mod change;

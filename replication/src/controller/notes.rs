@@ -22,7 +22,8 @@ pub enum Note {
     /// address, or its inter-broker address if it is no controller.
     Member(BrokerId),
     /// The broker has joined, and has not had its share of replicas and leaders yet. The note is
-    /// written with the id, so the broker may not be registered yet.
+    /// written with the id, so the broker may not be registered yet. A member also gets it if it
+    /// returns with new disks and [other settings](super::agreement).
     AwaitsShare(BrokerId),
     /// The node's vote is passing to its new disk. The value is the number of voters before that,
     /// which the next controller restores if this one fails between the removal and the addition.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use cold::BTreeMap;
 use engine::ids::BrokerId;
 
+use super::agreement::is_barred;
 use super::change::Election;
 use super::{Controller, Decision};
 use crate::cores::PartitionKey;
@@ -35,7 +36,8 @@ impl Returns {
         self.ended.retain(|_, wait| now < wait.until + wait.length + STEADY_AFTER);
         // Most of the time nothing has changed, and there may be very many partitions.
         let is_same = std::ptr::eq(self.seen.topics(), image.topics())
-            && std::ptr::eq(self.seen.brokers(), image.brokers());
+            && std::ptr::eq(self.seen.brokers(), image.brokers())
+            && std::ptr::eq(self.seen.configs(), image.configs());
         if !is_same {
             self.seen = image.clone();
             self.waiting = self.waits(now, image);
@@ -46,9 +48,11 @@ impl Returns {
     }
 
     fn waits(&self, now: Duration, image: &Image) -> BTreeMap<PartitionKey, Wait> {
+        let ids = image.brokers().iter().map(|it| it.id);
+        let barred: Vec<_> = ids.filter(|id| is_barred(image, *id)).collect();
         let waits = image.topics().partitions().filter_map(|(topic, partition, state)| {
-            let (key, broker) =
-                (PartitionKey { topic: topic.id, partition }, returning(image, state)?);
+            let key = PartitionKey { topic: topic.id, partition };
+            let broker = returning(image, state).filter(|id| !barred.contains(id))?;
             let of_broker = |wait: &&Wait| wait.broker == broker;
             let wait = self.waiting.get(&key).filter(of_broker).copied().unwrap_or_else(|| {
                 // A broker that loses the partition again and again waits longer each time.

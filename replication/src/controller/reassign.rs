@@ -124,7 +124,7 @@ impl Controller {
         allow_factor_change: bool,
     ) -> Result<Option<MetadataRecord>, Refusal> {
         self.check_assignment(target, None)?;
-        self.check_uncordoned(target, &partition.replicas)?;
+        self.check_accepted(target, &partition.replicas)?;
         let present = original_replicas(partition).len();
         if !allow_factor_change && target.len() != present {
             return Err(Refusal::new(

@@ -1,3 +1,4 @@
+mod agreement;
 mod balancing;
 mod dead_letters;
 mod joining;

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use config::Durability;
 use engine::ids::PartitionId;
+use replication::controller::agreement;
 use replication::controller::brokers::RegisterBroker;
 use replication::fact::Fact;
 use replication::features::{SERVES_ALL_GROUPS, SERVES_TIERS};
@@ -62,6 +63,9 @@ impl Broker {
         let serves = |image: &Image| image.brokers().get(id).is_some_and(|broker| !broker.fenced);
         self.wait_for("that it is unfenced", |image| serves(image) || core.gives_up()).await?;
         self.publish(|| ()).await;
+        if let Some(why) = agreement::why_barred(&core.image(), id) {
+            logging::warn!("{why}");
+        }
         core.rt.spawn("directories", directories::run(Rc::clone(self))).detach();
         Ok(())
     }
@@ -160,6 +164,7 @@ impl Broker {
         let node = &self.core.node;
         let own = [(SERVES_ALL_GROUPS, 1), (SERVES_TIERS, node.config.tier().is_some().into())];
         let own = own.map(|(name, max)| (name.to_owned(), image::LevelRange { min: 0, max }));
+        let own = own.into_iter().chain([agreement::listed_defaults(&node.config)]);
         RegisterBroker {
             id: node.id,
             cluster_id: node.cluster_id.clone(),

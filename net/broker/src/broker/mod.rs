@@ -40,6 +40,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use futures_util::lock::Mutex;
+use replication::image::ConfigMap;
 use wire::primitives::Uuid;
 
 use self::home::Homes;
@@ -75,6 +76,8 @@ pub struct Broker {
     is_past_start: Cell<bool>,
     assignments: Assignments,
     leaderless: RefCell<Leaderless>,
+    /// The values that replace this broker's static defaults, because other brokers keep more records.
+    held_back: RefCell<ConfigMap>,
     /// Signals that the next heartbeat should be sent at once. Holds one signal at most.
     heartbeat_due: (flume::Sender<()>, flume::Receiver<()>),
 }
@@ -134,6 +137,7 @@ impl Broker {
             incarnation: Cell::new(incarnation),
             epoch: Cell::new(-1),
             offline: Cell::new(0),
+            held_back: RefCell::default(),
             has_incomplete_log: Cell::new(false),
             is_old_copy: Cell::new(false),
             is_leaving: Cell::new(false),

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use cold::{BTreeMap, join_all};
 use config::tier::METADATA_TOPIC;
-use config::{Durability, TopicConfig};
+use config::{Config, Durability, TopicConfig};
 use engine::error::{LogError, OpenError};
 use engine::ids::{BrokerId, PartitionId, TopicId};
 use engine::log::RemoteStart;
@@ -81,6 +81,8 @@ impl Serve<BrokerCore> for ApplyChange {
                     _ => {}
                 }
             }
+            let defaults = |config: &Config| TopicConfig::effective(config, &BTreeMap::new());
+            let has_new_defaults = defaults(&core.config()) != defaults(&change.published.config);
             core.publish(change.published.clone());
             if restore::is_changed_by(&change.delta) {
                 // The ids that this core holds may be those of the lost cluster's producers.
@@ -95,7 +97,7 @@ impl Serve<BrokerCore> for ApplyChange {
                 // Leaders should stop waiting for a fenced follower at once.
                 core.isr.tick(&core);
             }
-            reconfigure(&core, image, &change.delta);
+            reconfigure(&core, image, &change.delta, has_new_defaults);
         })
     }
 }
@@ -431,15 +433,16 @@ fn coordinators_follow(core: &Rc<BrokerCore>, partition: &Rc<Partition>) {
 }
 
 /// Gives every partition of this core whose topic or broker defaults changed its new settings.
-fn reconfigure(core: &Rc<BrokerCore>, image: &Arc<Image>, delta: &Delta) {
+fn reconfigure(core: &Rc<BrokerCore>, image: &Arc<Image>, delta: &Delta, has_new_defaults: bool) {
     let of_broker = |resource: &ConfigResource| resource.kind == ResourceKind::Broker;
-    let all = delta.configs_changed.iter().any(|change| of_broker(&change.resource));
+    let all =
+        has_new_defaults || delta.configs_changed.iter().any(|change| of_broker(&change.resource));
     let changed = |topic: &Topic| {
         all || delta.configs_changed.iter().any(|change| {
             change.resource.kind == ResourceKind::Topic && *change.resource.name == *topic.name
         })
     };
-    if delta.configs_changed.is_empty() {
+    if !all && delta.configs_changed.is_empty() {
         return;
     }
     let published = core.published();

@@ -13,6 +13,8 @@ use std::time::Duration;
 use cold::{BTreeMap, join_all};
 use config::Config;
 use futures_util::future::{Either, select};
+use replication::controller::agreement::Agreement;
+use replication::controller::notes::Note;
 use replication::cores::PartitionKey;
 use replication::fact::Fact;
 use replication::image::{self, ConfigResource, Delta, Image, Topic};
@@ -83,7 +85,7 @@ impl Broker {
         respond: impl FnOnce(),
     ) {
         let delta = image::delta(&self.core.image(), &image);
-        let config = if delta.configs_changed.is_empty() {
+        let config = if !self.hold_back(&image) && delta.configs_changed.is_empty() {
             self.core.published().config
         } else {
             self.dynamic_config(&image)
@@ -198,12 +200,33 @@ impl Broker {
         self.save_homes().await;
     }
 
+    /// Finds the defaults by which this broker would delete records that others keep. Returns whether they
+    /// have changed. In a cluster with Kafka's settings each broker applies its own, as in Kafka.
+    fn hold_back(&self, image: &Image) -> bool {
+        let held = match Note::Joinable.is_set(image) {
+            true => Agreement::of(image).held_back(self.core.node.id),
+            false => BTreeMap::new(),
+        };
+        if *self.held_back.borrow() == held {
+            return false;
+        }
+        for (key, value) in &held {
+            logging::warn!(
+                "this broker applies {key}={value} instead of its own default, because another \
+                 broker keeps more records; give all brokers the same value"
+            );
+        }
+        self.held_back.replace(held);
+        true
+    }
+
     /// The node's configuration with the image's dynamic settings applied.
     pub(super) fn dynamic_config(&self, image: &Image) -> Config {
         let of = |resource: &ConfigResource| -> BTreeMap<String, String> {
             image.configs().get(resource).map(|map| (**map).clone()).unwrap_or_default()
         };
-        let cluster = of(&ConfigResource::cluster_default());
+        let mut cluster = self.held_back.borrow().clone();
+        cluster.extend(of(&ConfigResource::cluster_default()));
         let broker = of(&ConfigResource::broker(self.core.node.id));
         let (config, errors) = self.core.node.config.with_dynamic(&cluster, &broker);
         for error in errors {

@@ -7,8 +7,7 @@ use std::time::Duration;
 use cold::BTreeSet;
 use futures_util::{StreamExt, stream};
 use operations::model::measure;
-use replication::balance::Cluster;
-use replication::controller::balancing::{Driver, Goal, NewReplica, Next, Planned};
+use replication::controller::balancing::{self, Driver, Goal, NewReplica, Next, Planned};
 
 use super::ActiveController;
 use crate::quorum::monotonic;
@@ -95,7 +94,7 @@ async fn plan(active: &ActiveController, goal: Goal) -> Option<Planned> {
     }
     // A plan for a large cluster takes too long for a core, which also serves heartbeats and clients.
     let plan = move || {
-        let mut model = Cluster::of_image(&image, &config);
+        let mut model = balancing::model(&image, &config);
         measure(&mut model, &facts.iter().map(|(id, facts)| (*id, facts)).collect()).ok()?;
         Some(goal.plan(&model))
     };

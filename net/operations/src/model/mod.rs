@@ -52,7 +52,7 @@ fn of_facts(facts: &ClusterFacts) -> Model {
         id: BrokerId(it.id),
         rack: it.rack.as_deref().map(Arc::from),
         alive: !it.is_fenced && !it.is_shutting_down,
-        cordoned: it.is_cordoned,
+        cordoned: it.is_cordoned || it.is_barred,
         directories: Vec::new(),
     });
     let partitions = facts.topics.iter().flat_map(|topic| {

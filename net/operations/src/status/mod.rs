@@ -1,12 +1,13 @@
 //! Whether a cluster is well, and what the next failure would break.
 //!
 //! [`Status::of`] is a pure function of the nodes' facts. `nodes`, `partitions`, `groups`,
-//! `tier` and `warnings` each judge their part, and `screen` and `json` show the result.
+//! `placement`, `tier` and `warnings` each judge their part, and `screen` and `json` show the result.
 
 pub mod groups;
 pub mod json;
 pub mod nodes;
 pub mod partitions;
+mod placement;
 pub mod screen;
 #[cfg(test)]
 mod tests;
@@ -88,6 +89,7 @@ impl Status {
         let mut groups = groups::furthest_behind(survey, ages);
         let mut problems = nodes::problems(survey, &nodes, &quorum);
         problems.extend(of_partitions);
+        problems.extend(placement::problems(survey));
         problems.extend(tier::problems(survey));
         problems.extend(warnings::of(survey, &nodes, &counts, now_ms));
         problems.extend(groups.iter().filter_map(GroupLag::problem));

@@ -6,7 +6,7 @@ use wire::msg::describe_facts::{
 };
 
 use super::{Level, Problem};
-use crate::survey::{FRESH_MS, Missing, Survey};
+use crate::survey::{FRESH_MS, Missing, Survey, accepts_replicas};
 use crate::words::{count, some, span};
 
 /// One node, judged.
@@ -21,7 +21,7 @@ pub struct Node {
     pub remedy: Remedy,
     pub leaders: usize,
     pub replicas: usize,
-    /// Its leaders and replicas if all were spread evenly over the brokers that are not cordoned.
+    /// Its leaders and replicas if all were spread evenly over the brokers that accept replicas.
     pub fair_share: (usize, usize),
     /// What stopping it now would break. Empty if it may be stopped.
     pub breaks: Vec<String>,
@@ -259,9 +259,10 @@ fn count_replicas(survey: &Survey, nodes: &mut [Node]) {
             }
         }
     }
-    let shares = |it: &RegisteredNode| it.is_broker && !it.is_cordoned;
-    let brokers = survey.cluster.nodes.iter().filter(|it| shares(it)).count();
-    for (node, _) in nodes.iter_mut().zip(&survey.cluster.nodes).filter(|(_, it)| shares(it)) {
+    let brokers = survey.cluster.nodes.iter().filter(|it| accepts_replicas(it)).count();
+    for (node, _) in
+        nodes.iter_mut().zip(&survey.cluster.nodes).filter(|(_, it)| accepts_replicas(it))
+    {
         node.fair_share =
             ((partitions + brokers / 2) / brokers, (replicas + brokers / 2) / brokers);
     }

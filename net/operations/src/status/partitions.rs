@@ -6,7 +6,7 @@ use wire::msg::describe_facts::{FollowerFacts, PartitionFacts, TopicFacts, cause
 
 use super::nodes::{Affected, Node, Remedy, find, is_led, live_isr, min_isr, unless_joining};
 use super::{Level, Problem, Status};
-use crate::survey::Survey;
+use crate::survey::{Survey, accepts_replicas};
 use crate::words::{count, quoted, size};
 
 /// The numbers of partitions. A partition counts for only the worst of the first three.
@@ -74,7 +74,7 @@ struct Cause<'a> {
 
 pub(super) fn assess(survey: &Survey, nodes: &[Node]) -> (Counts, Vec<Problem>) {
     let (mut counts, mut causes) = (Counts::default(), BTreeMap::<_, Affected<'_>>::new());
-    let brokers = survey.cluster.nodes.iter().filter(|it| it.is_broker && !it.is_cordoned).count();
+    let brokers = survey.cluster.nodes.iter().filter(|it| accepts_replicas(it)).count();
     for (topic, partition) in survey.partitions() {
         let internal = Some(&*topic.name).filter(|name| INTERNAL.iter().any(|it| it.0 == *name));
         let mut note = |kind, missing| {

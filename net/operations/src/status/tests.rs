@@ -2,9 +2,9 @@
 
 use engine::error::LogError;
 use wire::msg::describe_facts::{
-    CertificateFacts, CommitFacts, DirFacts, FollowerFacts, GroupFacts, IgnoredSettings,
-    MemberFacts, PartitionFacts, QuorumFacts, QuorumMember, RegisteredNode, ReplicaFacts,
-    TierFacts, TopicFacts, cause, hold, section,
+    CertificateFacts, CommitFacts, DifferenceFacts, DirFacts, FollowerFacts, GroupFacts,
+    IgnoredSettings, MemberFacts, PartitionFacts, QuorumFacts, QuorumMember, RegisteredNode,
+    ReplicaFacts, TierFacts, TopicFacts, cause, hold, section,
 };
 use wire::primitives::Uuid;
 
@@ -104,6 +104,34 @@ fn nodes_that_ignore_the_same_settings_share_a_warning() {
         facts_of(&mut survey, id).node.ignored_settings.push(ignored);
         assert_eq!(judge(&survey).problems[0].text, expected);
     }
+}
+
+#[test]
+fn a_broker_that_differs_is_named_with_its_settings() {
+    let mut survey = cluster(4);
+    add_topic(&mut survey, "orders", 2, &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]]);
+    let difference = |key: &str, value: &str, other_value: &str| DifferenceFacts {
+        key: key.into(),
+        value: value.into(),
+        other_broker: 1,
+        other_value: other_value.into(),
+    };
+    survey.cluster.nodes[3].differences.push(difference("log.retention.ms", "5", "-1"));
+    let status = judge(&survey);
+    assert_eq!((status.verdict(), kinds(&status)), ("well", vec!["settings-differ"]));
+    assert!(status.problems[0].fix.ends_with("--broker-default --set log.retention.ms=-1"));
+
+    survey.cluster.nodes[3].differences.push(difference("listeners", "", "CLIENTS:SSL"));
+    survey.cluster.nodes[3].is_barred = true;
+    let status = judge(&survey);
+    assert_eq!((status.verdict(), status.nodes[3].fair_share), ("at risk", (0, 0)));
+    assert_eq!(
+        status.reason(),
+        "broker 4 gets no replicas, because it has log.retention.ms=5, where broker 1 has -1; and it \
+         lacks the listener CLIENTS:SSL, which broker 1 has"
+    );
+    let fix = "restart broker 4 with log.retention.ms=-1 and a listener CLIENTS:SSL";
+    assert_eq!(status.problems[0].fix, fix);
 }
 
 #[test]

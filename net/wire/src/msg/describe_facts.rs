@@ -296,6 +296,19 @@ wire! {
         is_cordoned: bool,
         /// The lower of its replication throttles for leaders and followers, in bytes per second.
         throttle: i64 = -1,
+        /// The settings in which the broker differs from the others.
+        differences: Vec<DifferenceFacts> [0.., tag 0],
+        /// It gets no replicas because of them.
+        is_barred: bool [0.., tag 1],
+    }
+
+    /// A default or a listener in which a broker differs from another.
+    struct DifferenceFacts {
+        /// A broker key. For `listeners`, each value is one `NAME:PROTOCOL`, or empty.
+        key: String,
+        value: String,
+        other_broker: i32,
+        other_value: String,
     }
 
     /// A topic in the metadata.

@@ -4,11 +4,13 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use cold::BTreeMap;
+use config::Config;
 use config::tier::METADATA_TOPIC;
 use engine::ids::BrokerId;
 
 use crate::balance::{self, Cluster, Move, Obstacle, Partition, Reason};
 use crate::controller::Controller;
+use crate::controller::agreement::accepts_replicas;
 use crate::controller::configs::{AlterConfigs, AlterResource, ConfigsChange};
 use crate::controller::notes::Note;
 use crate::controller::{Decision, activate};
@@ -187,7 +189,15 @@ impl Controller {
 
 /// Whether a broker may get replicas.
 pub(super) fn is_usable(image: &Image, broker: BrokerId) -> bool {
-    image.brokers().is_active(broker) && !image.is_cordoned(broker)
+    image.brokers().is_active(broker) && accepts_replicas(image, broker)
+}
+
+/// The balancer's model of the metadata. To a plan, a barred broker is the same as a cordoned one.
+#[must_use]
+pub fn model(image: &Image, config: &Config) -> Cluster {
+    let mut model = Cluster::of_image(image, config);
+    model.brokers.iter_mut().for_each(|it| it.cordoned = !accepts_replicas(image, it.id));
+    model
 }
 
 const OFFSETS: &str = "__consumer_offsets";

@@ -20,7 +20,7 @@ use std::time::Duration;
 use cold::{BTreeMap, BTreeSet};
 use engine::ids::{BrokerId, PartitionId};
 
-pub use self::goal::{Goal, Planned};
+pub use self::goal::{Goal, Planned, model};
 use self::goal::{Waiting, is_usable};
 use self::ledger::{Ledger, Running};
 pub use self::replaced::{Replaced, Setting};

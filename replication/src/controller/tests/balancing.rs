@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::balance::{Cluster, Directory};
-use crate::controller::balancing::{Driver, MOVES_MAX, Next, Replaced, Setting};
+use crate::controller::balancing::{Driver, MOVES_MAX, Next, Replaced, Setting, model};
 use crate::controller::notes::Note;
 use crate::controller::preferred::Returns;
 
@@ -28,7 +28,7 @@ impl World {
 
     /// The cluster with roomy disks, and a megabyte in each partition.
     fn model(&self) -> Cluster {
-        let mut model = Cluster::of_image(self.controller.image(), self.controller.config());
+        let mut model = model(self.controller.image(), self.controller.config());
         let disk = Directory { total_bytes: 1 << 40, free_bytes: 1 << 39, ..Directory::default() };
         model.brokers.iter_mut().for_each(|it| it.directories.push(disk.clone()));
         model.partitions.iter_mut().for_each(|it| it.bytes = 1 << 20);
@@ -61,7 +61,7 @@ impl World {
     }
 
     /// Every follower on an active broker joins the ISR.
-    fn catch_up(&mut self) {
+    pub(super) fn catch_up(&mut self) {
         let image = self.controller.image().clone();
         for (topic, partition, state) in image.topics().partitions() {
             let active = state.replicas.iter().filter(|id| image.brokers().is_active(**id));
@@ -84,7 +84,7 @@ impl World {
         }
     }
 
-    fn drive_to_rest(&mut self, driver: &mut Driver) {
+    pub(super) fn drive_to_rest(&mut self, driver: &mut Driver) {
         for _ in 0..20 {
             self.catch_up();
             self.drive(driver, 2);
@@ -98,12 +98,12 @@ impl World {
     }
 
     /// The numbers of a broker's leaders and replicas.
-    fn holds(&self, id: i32) -> (usize, usize) {
+    pub(super) fn holds(&self, id: i32) -> (usize, usize) {
         let held = || self.controller.image().topics().partitions_of(BrokerId(id));
         (held().filter(|(.., it)| it.leader == Some(BrokerId(id))).count(), held().count())
     }
 
-    fn put(&mut self, resource: ConfigResource, key: &str, value: &str) {
+    pub(super) fn put(&mut self, resource: ConfigResource, key: &str, value: &str) {
         let outcome = self.controller.alter_configs(&alter(resource, &[(key, 0, Some(value))]));
         assert_eq!(outcome.outcome[0].result, Ok(()));
     }

@@ -2,10 +2,13 @@
 
 use cold::{BTreeMap, BTreeSet, Sort};
 use engine::ids::{BrokerId, PartitionId};
+use replication::controller::agreement::Agreement;
 use replication::controller::leave::is_gone;
 use replication::controller::notes::Note;
 use replication::image::{ConfigResource, Endpoint, Image, Partition, Topic};
-use wire::msg::describe_facts::{ClusterFacts, PartitionFacts, RegisteredNode, TopicFacts};
+use wire::msg::describe_facts::{
+    ClusterFacts, DifferenceFacts, PartitionFacts, RegisteredNode, TopicFacts,
+};
 
 use super::{PARTITIONS_A_TURN, Room, Viewer, default_min_isr};
 use crate::api::Cx;
@@ -80,8 +83,14 @@ fn describe_partition(index: PartitionId, it: &Partition) -> PartitionFacts {
 }
 
 fn nodes(cx: &Cx, image: &Image) -> Vec<RegisteredNode> {
-    let mut nodes = BTreeMap::new();
+    let (mut nodes, agreement) = (BTreeMap::new(), Agreement::of(image));
     for broker in image.brokers().iter() {
+        let differences = agreement.differences(broker.id).into_iter().map(|it| DifferenceFacts {
+            key: it.key.to_owned(),
+            value: it.value,
+            other_broker: it.other.0,
+            other_value: it.other_value,
+        });
         let node = RegisteredNode {
             id: broker.id.0,
             address: address(cx, &broker.endpoints),
@@ -92,6 +101,8 @@ fn nodes(cx: &Cx, image: &Image) -> Vec<RegisteredNode> {
             is_shutting_down: broker.in_controlled_shutdown,
             is_cordoned: image.is_cordoned(broker.id),
             throttle: throttle(image, broker.id).unwrap_or(-1),
+            differences: differences.collect(),
+            is_barred: agreement.is_barred(broker.id),
         };
         nodes.insert(broker.id, node);
     }
