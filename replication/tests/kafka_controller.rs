@@ -209,7 +209,11 @@ fn new_topic(name: &str, partitions: i32, configs: &[(&str, &str)]) -> CreateTop
 fn alter(resource: ConfigResource, key: &str, op: i8, value: Option<&str>) -> AlterConfigs {
     let operation = (key.to_owned(), op, value.map(str::to_owned));
     let change = ConfigsChange::Incremental(vec![operation]);
-    AlterConfigs { resources: vec![AlterResource { resource, change }], validate_only: false }
+    AlterConfigs {
+        resources: vec![AlterResource { resource, change }],
+        validate_only: false,
+        may_raise_features: true,
+    }
 }
 
 #[test]

@@ -280,7 +280,7 @@ impl World {
         let operation = (key.to_owned(), i8::from(value.is_none()), value);
         let change = ConfigsChange::Incremental(vec![operation]);
         let resources = vec![AlterResource { resource, change }];
-        let request = AlterConfigs { resources, validate_only: false };
+        let request = AlterConfigs { resources, validate_only: false, may_raise_features: true };
         self.run(|desk, _| desk.alter_configs(&request));
     }
 

@@ -4,6 +4,10 @@ use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 use wire::msg::create_acls::{AclCreation, CreateAclsRequest, CreateAclsResponse};
 use wire::msg::delete_topics::{DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse};
+use wire::msg::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse,
+};
 
 use crate::testing::{Client, Whole};
 
@@ -56,5 +60,36 @@ fn a_denied_topic_stays_while_others_are_deleted() {
             [("mine-1", ErrorCode::NONE), ("mine-2", ErrorCode::NONE), ("theirs", denied)];
         let expected = expected.map(|(name, code)| (name.to_owned(), code));
         assert_eq!(outcome.await.expect("answered"), expected);
+    });
+}
+
+#[test]
+fn a_dead_letter_topic_raises_no_feature_without_alter_on_the_cluster() {
+    let node = Whole::start(1, 1, &[AUTHORIZER, "allow.everyone.if.no.acl.found=true"]);
+    node.run(|rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        // With this ACL the cluster is no longer open to everyone, but groups are.
+        let acl = AclCreation {
+            resource_type: 4,
+            resource_name: "kafka-cluster",
+            resource_pattern_type: 3,
+            principal: "User:admin",
+            host: "*",
+            operation: 7,
+            permission_type: 3,
+        };
+        let request = CreateAclsRequest { creations: vec![acl].into() };
+        client.ask(ApiKey::CreateAcls, 3, &request, |_| ()).await.expect("a response");
+        let name = "errors.deadletterqueue.topic.name";
+        let configs = vec![AlterableConfig { name, config_operation: 0, value: Some("dlq.g") }];
+        let group =
+            AlterConfigsResource { resource_type: 32, resource_name: "g", configs: configs.into() };
+        let request =
+            IncrementalAlterConfigsRequest { resources: vec![group].into(), validate_only: false };
+        let why = client.ask(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
+            let response = IncrementalAlterConfigsResponse::decode(cur, 1).expect("a response");
+            response.responses.first().expect("one resource").error_message.map(str::to_owned)
+        });
+        assert!(why.await.flatten().is_some_and(|it| it.contains("needs ALTER on the cluster")));
     });
 }

@@ -16,6 +16,8 @@ pub struct AlterConfigs {
     pub resources: Vec<AlterResource>,
     /// Only validate the changes, without applying them.
     pub validate_only: bool,
+    /// Whether the caller has the permission for UpdateFeatures, so that a change may raise a level it needs.
+    pub may_raise_features: bool,
 }
 
 /// Changes to one resource's configs.
@@ -56,7 +58,7 @@ impl Controller {
             let result = if counts[&asked.resource] > 1 {
                 invalid_request("Each resource must appear at most once.")
             } else {
-                self.alter(asked).map(|changed| records.extend(changed))
+                self.alter(asked, request.may_raise_features).map(|changed| records.extend(changed))
             };
             outcomes.push(AlterOutcome { resource: asked.resource.clone(), result });
         }
@@ -67,13 +69,17 @@ impl Controller {
         self.decide_configs(records, outcomes)
     }
 
-    fn alter(&self, asked: &AlterResource) -> Result<Vec<MetadataRecord>, Refusal> {
+    fn alter(
+        &self,
+        asked: &AlterResource,
+        may_raise_features: bool,
+    ) -> Result<Vec<MetadataRecord>, Refusal> {
         let resource = &asked.resource;
         check_keys(&asked.change)?;
         match resource.kind {
             ResourceKind::Topic => self.alter_topic(resource, &asked.change),
             ResourceKind::Broker => self.alter_broker(resource, &asked.change),
-            ResourceKind::Group => self.alter_group(resource, &asked.change),
+            ResourceKind::Group => self.alter_group(resource, &asked.change, may_raise_features),
             ResourceKind::ClientMetrics => self.alter_subscription(resource, &asked.change),
             ResourceKind::Other(code) => invalid_request(format!("Unknown resource type {code}")),
         }
@@ -139,6 +145,7 @@ impl Controller {
         &self,
         resource: &ConfigResource,
         change: &ConfigsChange,
+        may_raise_features: bool,
     ) -> Result<Vec<MetadataRecord>, Refusal> {
         if resource.name.is_empty() {
             return invalid_request("Default group resources are not allowed.");
@@ -149,7 +156,8 @@ impl Controller {
             self.apply(alter::Resource::Group, resource, change).map_err(invalid)?;
         check_lengths(&after)?;
         config::validate_group_change(&self.config, &before, &after).map_err(invalid)?;
-        let mut changed = Vec::from_iter(self.allow_dead_letters(&before, &after)?);
+        let mut changed =
+            Vec::from_iter(self.allow_dead_letters(&before, &after, may_raise_features)?);
         changed.extend(records(resource, &before, &after, &BTreeSet::new()));
         Ok(changed)
     }

@@ -14,6 +14,7 @@ impl Controller {
         &self,
         before: &ConfigMap,
         after: &ConfigMap,
+        may_raise_features: bool,
     ) -> Result<Option<MetadataRecord>, Refusal> {
         let changed = after.get(TOPIC).filter(|_| before.get(TOPIC) != after.get(TOPIC));
         let Some(topic) = changed.map(|name| name.trim()).filter(|name| !name.is_empty()) else {
@@ -33,6 +34,12 @@ impl Controller {
                 "dead letters need {SHARE_VERSION} 2. {why}; upgrade that node, or unregister it"
             ))
         })?;
+        if !may_raise_features {
+            return Err(invalid(format!(
+                "dead letters need {SHARE_VERSION} 2, and the cluster has 1. Raising it needs ALTER on \
+                 the cluster, so ask an administrator to run: odradek feature upgrade {SHARE_VERSION}=2"
+            )));
+        }
         Ok(Some(FeatureLevelRecord { name: SHARE_VERSION.to_owned(), feature_level: 2 }.into()))
     }
 }

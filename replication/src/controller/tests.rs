@@ -395,7 +395,11 @@ fn alter(resource: ConfigResource, operations: &[(&str, i8, Option<&str>)]) -> A
         (key.to_owned(), op, value.map(str::to_owned))
     };
     let change = ConfigsChange::Incremental(operations.iter().map(operation).collect());
-    AlterConfigs { resources: vec![AlterResource { resource, change }], validate_only: false }
+    AlterConfigs {
+        resources: vec![AlterResource { resource, change }],
+        validate_only: false,
+        may_raise_features: true,
+    }
 }
 
 /// Brokers forward requests for their own configs to the controller.
@@ -604,6 +608,7 @@ fn refusals_of_configs_are_kafkas() {
     let both = AlterConfigs {
         resources: [one.resources.clone(), one.resources].concat(),
         validate_only: false,
+        may_raise_features: true,
     };
     for outcome in world.controller.alter_configs(&both).outcome {
         assert_eq!(
@@ -651,6 +656,7 @@ fn configs_are_written_as_kafka_does() {
     let request = AlterConfigs {
         resources: vec![AlterResource { resource: t.clone(), change: replace }],
         validate_only: true,
+        may_raise_features: true,
     };
     assert_eq!(world.controller.alter_configs(&request).records, []);
     let request = AlterConfigs { validate_only: false, ..request };

@@ -97,7 +97,8 @@ async fn alter_here(cx: &Cx, resources: Vec<AlterResource>, validate_only: bool)
         .filter(|_| !validate_only)
         .map(|it| (it.resource.clone(), super::audit::settings(cx, &it.resource, &it.change)))
         .collect();
-    match cx.change(AlterConfigs { resources: allowed, validate_only }).await {
+    let may_raise_features = cx.may(Operation::Alter, authz::ResourceKind::Cluster, CLUSTER);
+    match cx.change(AlterConfigs { resources: allowed, validate_only, may_raise_features }).await {
         Ok(outcomes) => altered.extend(outcomes.into_iter().map(|outcome| {
             let failure = outcome.result.err().map(Failure::from);
             if let (None, Some(event)) = (&failure, events.remove(&outcome.resource)) {

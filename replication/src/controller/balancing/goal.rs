@@ -183,7 +183,7 @@ impl Controller {
         let set = vec![(activate::MIN_ISR.to_owned(), 0, Some(wanted.to_string()))];
         let resource = ConfigResource::topic(topic);
         let resources = vec![AlterResource { resource, change: ConfigsChange::Incremental(set) }];
-        self.alter_configs(&AlterConfigs { resources, validate_only: false }).map(drop)
+        self.alter_configs(&AlterConfigs { resources, ..AlterConfigs::default() }).map(drop)
     }
 }
 

@@ -49,7 +49,11 @@ impl Controller {
         let resource = ConfigResource::new(kind, &config.resource_name);
         let change = ConfigsChange::Incremental(vec![(config.name, SET, config.value)]);
         let resources = vec![AlterResource { resource, change }];
-        let altered = self.alter_configs(&AlterConfigs { resources, validate_only: false });
+        let altered = self.alter_configs(&AlterConfigs {
+            resources,
+            validate_only: false,
+            may_raise_features: true,
+        });
         altered.map(|all| outcome(&what, all.into_iter().map(|it| it.result)))
     }
 

@@ -31,6 +31,19 @@ fn the_first_dead_letter_topic_raises_the_level() {
 }
 
 #[test]
+fn only_a_caller_that_may_change_features_raises_the_level() {
+    let mut world = World::new(1);
+    let of_owner = AlterConfigs { may_raise_features: false, ..naming("dlq.a") };
+    let mut decision = world.controller.alter_configs(&of_owner);
+    let (_, text) = parts(decision.outcome.remove(0).result.expect_err("it needs level 2"));
+    assert!(text.ends_with("odradek feature upgrade share.version=2"), "{text}");
+    assert_eq!((decision.records.len(), level(&world)), (0, 1));
+    let upgrade = raise(&[(SHARE_VERSION, 2)], Direction::Upgrade);
+    assert_eq!(world.controller.update_features(&upgrade).outcome, Ok(()));
+    assert_eq!(world.controller.alter_configs(&of_owner).outcome[0].result, Ok(()));
+}
+
+#[test]
 fn an_unfit_name_or_an_older_broker_changes_nothing() {
     let mut world = World::new(1);
     let mut older = World::registration(2, 1, -1);

@@ -265,6 +265,10 @@ fn an_operators_choice_replaces_the_defaults() {
     let mut world = World::of_members(3, &[]);
     let change = ConfigsChange::Incremental(vec![(MIN_ISR.to_owned(), 0, Some("1".to_owned()))]);
     let resources = vec![AlterResource { resource: ConfigResource::cluster_default(), change }];
-    drop(world.controller.alter_configs(&AlterConfigs { resources, validate_only: false }));
+    drop(world.controller.alter_configs(&AlterConfigs {
+        resources,
+        validate_only: false,
+        may_raise_features: true,
+    }));
     assert_eq!(world.defaults_of(topic("t", 1, -1)), (3, None));
 }

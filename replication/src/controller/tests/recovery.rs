@@ -211,8 +211,11 @@ fn allowing_unclean_elections_ends_a_wait_at_the_next_heartbeat() {
     assert_eq!(world.report(3, (0, 20), Cut), None);
     let resource = ConfigResource::topic("t");
     let change = ConfigsChange::Replace(vec![(UNCLEAN.to_owned(), Some("true".to_owned()))]);
-    let request =
-        AlterConfigs { resources: vec![AlterResource { resource, change }], validate_only: false };
+    let request = AlterConfigs {
+        resources: vec![AlterResource { resource, change }],
+        validate_only: false,
+        may_raise_features: true,
+    };
     assert_eq!(world.controller.alter_configs(&request).outcome[0].result, Ok(()));
     assert_eq!(world.report(2, (0, 10), Cut), Some(3));
 }
