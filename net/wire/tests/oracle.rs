@@ -39,6 +39,7 @@ const ONE_SIDED: &[&str] = &[
     ",log_ends:None",
     ",with_damage:false",
     ",for_good:false",
+    ",is_moved:false",
     ",has_damage_reports:false,damage_reports:[]",
     ",capabilities:[]",
     ",scrub:[],discard_damaged:[]",

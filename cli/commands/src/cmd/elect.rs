@@ -3,12 +3,15 @@
 use anyhow::{Context, Result, bail, ensure};
 use client::cluster::{Cluster, Partition};
 use client::executor::note;
+use client::gaps::Gaps;
+use client::groups::{self, Groups};
 use client::moves::{self, Rejected};
 use client::offsets;
 use client::partitions::TopicPartition;
+use client::share::inspect;
 use cold::BTreeMap;
 use operations::plan::without;
-use operations::words::ids;
+use operations::words::{ids, printable};
 use wire::error_code::ErrorCode;
 
 use crate::args::ElectArgs;
@@ -36,6 +39,15 @@ pub(super) fn run(args: &ElectArgs) -> Result<()> {
         }
     }
     report(&mut cluster, &all, &rejected, unclean);
+    let elected: Vec<_> = all.iter().filter(|at| unclean && !rejected.contains_key(at)).collect();
+    if !elected.is_empty()
+        && let Err(error) = rewind_share_groups(args, &elected)
+    {
+        note(&format!(
+            "warning: not all share groups could be checked, so a backlog may read too low until the \
+             group's next consumer starts: {error:#}"
+        ));
+    }
     rejected.retain(|_, why| why.code != ErrorCode::ELECTION_NOT_NEEDED);
     let failures: Vec<_> = rejected.iter().map(|(at, why)| format!("{at}: {why}")).collect();
     let remedy = match lost.is_empty() || args.replicas_are_lost {
@@ -114,6 +126,30 @@ fn report(cluster: &mut Cluster, all: &[TopicPartition], rejected: &Rejected, un
             println!("{at} continues at offset {}.", end.offset);
         }
     }
+}
+
+/// Has the new leaders load their share partitions, at which they notice lost records. Until then a group
+/// without consumers would show no backlog.
+fn rewind_share_groups(args: &ElectArgs, elected: &[&TopicPartition]) -> Result<()> {
+    let (mut groups, mut gaps) = (Groups::of(args.bootstrap.connect_briefly()?), Gaps::default());
+    for listed in groups::list_known(groups.cluster(), &[], &["share"], &mut gaps)? {
+        let starts = gaps.keep(groups.starts(&listed.group)).unwrap_or_default();
+        for (at, before) in elected.iter().filter_map(|at| Some((at, starts.get(at)?.offset?))) {
+            let group = printable(&listed.group);
+            match gaps.keep(inspect::list(groups.cluster(), &listed.group, at)) {
+                Some(Some(now)) if now.start_offset < before => println!(
+                    "Share group {group} goes back from offset {before} of {at} to {}.",
+                    now.start_offset
+                ),
+                Some(None) => note(&format!(
+                    "warning: share group {group} is at offset {before} of {at}, whose leader does \
+                     not check that. If the partition continues below it, use odradek group reset."
+                )),
+                _ => {}
+            }
+        }
+    }
+    gaps.finish()
 }
 
 /// Gives a partition whose replicas are all lost new ones on other brokers, and elects one of those.

@@ -35,7 +35,11 @@ impl Target<'_> {
                 Ok(Decision { change, ..Decision::default() })
             }
             Operation::Summary => {
-                let summary = |state: &State| Stored { ranges: Vec::new(), ..state.stored };
+                let summary = |state: &State| Stored {
+                    ranges: Vec::new(),
+                    is_moved: state.stored.start_offset != state.initial_start,
+                    ..state.stored
+                };
                 Ok(Decision { change: None, response: self.state.map(summary).unwrap_or_default() })
             }
         }

@@ -79,6 +79,7 @@ impl State {
             start_offset: value.start_offset,
             delivery_complete_count: value.delivery_complete_count,
             ranges: ranges(&value.state_batches, value.start_offset)?,
+            is_moved: false,
         };
         let (snapshot_epoch, created_ms) = (value.snapshot_epoch, value.create_timestamp);
         Ok(Self {
@@ -104,6 +105,7 @@ impl State {
             start_offset,
             delivery_complete_count: update.delivery_complete_count,
             ranges: merged(&old.ranges, &update.ranges, start_offset),
+            is_moved: false,
         };
         Self { stored, updates: self.updates.saturating_add(1), ..*self }
     }

@@ -98,6 +98,9 @@ pub struct Stored {
     pub delivery_complete_count: i32,
     /// Sorted, disjoint, and not below the start. Offsets between them were never delivered.
     pub ranges: Vec<StateRange>,
+    /// In a summary: a leader has moved the start offset since the initialization. Only then does a
+    /// `leader_epoch` of 0 stand for a leader, because an initialization stores 0 too.
+    pub is_moved: bool,
 }
 
 /// The summary of a share partition that has no state.
@@ -109,6 +112,7 @@ impl Default for Stored {
             start_offset: -1,
             delivery_complete_count: -1,
             ranges: Vec::new(),
+            is_moved: false,
         }
     }
 }

@@ -26,6 +26,7 @@ mod signal;
 mod state;
 mod store;
 mod task;
+mod truncation;
 mod wait;
 
 pub use self::serve::end_session;

@@ -164,12 +164,21 @@ impl Owner {
     }
 
     async fn load(&self) -> Result<(), Failure> {
+        let kept = self.rewind_if_truncated().await?;
         let parts = vec![(self.topic_partition(), self.leader_epoch.0)];
         let stored = only(share_state::read(&self.core.coordinator, &self.group, parts).await)?;
         self.writes.state_epoch.set(stored.state_epoch);
         let (settings, _) = settings_of(&self.core, &self.group);
-        let state = match stored.start_offset {
-            start @ 0.. => SharePartition::load(settings, self.now(), start, &stored.ranges),
+        let state = match (stored.start_offset, kept) {
+            (start @ 0.., Some(kept)) => {
+                let mut state = SharePartition::load(settings, self.now(), start, &kept);
+                // None of these ranges is stored in the new state epoch.
+                state.write_failed();
+                state
+            }
+            (start @ 0.., None) => {
+                SharePartition::load(settings, self.now(), start, &stored.ranges)
+            }
             _ => {
                 // Stored before the first response. Otherwise a consumer that restarts before its first
                 // acknowledgement would skip all records in between.
@@ -232,12 +241,12 @@ impl Owner {
         self.with(SharePartition::write_failed);
     }
 
-    fn topic_partition(&self) -> TopicPartition {
+    pub(super) fn topic_partition(&self) -> TopicPartition {
         TopicPartition { topic: self.key.topic.0, partition: self.key.partition.0 }
     }
 }
 
-fn only<T>(mut outcomes: Vec<T>) -> T {
+pub(super) fn only<T>(mut outcomes: Vec<T>) -> T {
     outcomes.pop().expect("each partition gets a result")
 }
 

@@ -37,6 +37,7 @@ fn result(partition: i32, outcome: &Outcome) -> PartitionResult<'_> {
         leader_epoch: stored.leader_epoch,
         start_offset: stored.start_offset,
         delivery_complete_count: stored.delivery_complete_count,
+        is_moved: stored.is_moved,
         ..result
     }
 }

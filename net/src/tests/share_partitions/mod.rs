@@ -7,6 +7,7 @@ mod late_writes;
 mod member;
 mod offsets;
 mod sessions;
+mod truncations;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -45,5 +45,8 @@ wire! {
         leader_epoch: i32,
         start_offset: i64,
         delivery_complete_count: i32 [1.., ignorable] = -1,
+        /// An Odradek extension, which Kafka ignores: a leader has moved the start offset since the state
+        /// was initialized.
+        is_moved: bool [0.., tag 1000, ignorable],
     }
 }

@@ -153,6 +153,7 @@ impl<'a> Request<'a> {
                 start_offset: it.start_offset,
                 delivery_complete_count: it.delivery_complete_count,
                 ranges: Vec::new(),
+                is_moved: it.is_moved,
             })
         };
         let request =
