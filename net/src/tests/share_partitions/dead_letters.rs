@@ -28,7 +28,7 @@ const WAITING: &str = "odradek_share_group_records_archiving";
 struct Letter {
     key: Option<String>,
     value: Option<String>,
-    /// As `name=value`, without the prefix of the broker's headers.
+    /// As `name=value`, without the prefix of the broker's headers, and without the last two.
     headers: Vec<String>,
 }
 
@@ -72,6 +72,7 @@ impl Site {
         let (_, _, bytes) = fetch(&mut self.client().await, "dlq.g", partition, 0, 0).await;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).replace("__dlq.errors.", "");
         let (mut letters, mut opened) = (Vec::new(), Vec::new());
+        let topic_id = format!("topic.id={}", self.member("a").await.topic);
         for batch in Batches::new(&bytes).map(|batch| batch.expect("a batch")) {
             let payload = open(&batch, &mut Codecs::default(), &mut opened).expect("its records");
             for record in Records::new(payload, batch.records_count).expect("a count") {
@@ -80,7 +81,10 @@ impl Site {
                     format!("{}={}", text(header.key), text(header.value.expect("a value")))
                 });
                 let (key, value) = (record.key.map(text), record.value.map(text));
-                letters.push(Letter { key, value, headers: headers.collect() });
+                let mut headers: Vec<_> = headers.collect();
+                assert!(headers.pop().is_some_and(|it| it.starts_with("leader.epoch=")));
+                assert_eq!(headers.pop().as_ref(), Some(&topic_id));
+                letters.push(Letter { key, value, headers });
             }
         }
         letters

@@ -1,5 +1,7 @@
 //! A dead letter (KIP-1191), and the record that it stands for.
 
+use wire::primitives::Uuid;
+
 use crate::format::RecordView;
 use crate::partitions::TopicPartition;
 
@@ -20,6 +22,19 @@ pub struct Letter {
     pub origin: (TopicPartition, i64),
     /// The letter's own copy of the record, if the group makes copies.
     copy: Option<Record>,
+    /// The id of its record's topic, and the leader epoch in which it was written. Letters of Kafka and of
+    /// earlier releases have neither.
+    pub(super) written_in: Option<(Uuid, i32)>,
+    timestamp_ms: i64,
+}
+
+/// The record that has a letter's offset now.
+#[derive(Debug, Clone)]
+pub(super) struct Found {
+    pub(super) record: Record,
+    pub(super) topic_id: Uuid,
+    pub(super) leader_epoch: i32,
+    pub(super) timestamp_ms: i64,
 }
 
 impl Record {
@@ -41,18 +56,29 @@ impl Letter {
         let at = TopicPartition::new(header("topic")?, header("partition")?.parse().ok()?);
         let offset = header("offset")?.parse().ok().filter(|it| (0..i64::MAX).contains(it))?;
         let copy = (record.key.is_some() || record.value.is_some()).then(|| Record::of(record));
-        Some(Self { offset: record.offset, origin: (at, offset), copy })
+        let written_in = header("topic.id").and_then(|it| it.parse().ok());
+        let written_in = written_in.zip(header("leader.epoch").and_then(|it| it.parse().ok()));
+        let timestamp_ms = record.timestamp_ms;
+        Some(Self { offset: record.offset, origin: (at, offset), copy, written_in, timestamp_ms })
+    }
+
+    /// Whether this is the letter's record, and not one that got its offset after the topic was created anew
+    /// or the partition was truncated.
+    pub(super) fn is_about(&self, found: &Found) -> bool {
+        let Record { key, value, .. } = &found.record;
+        match (self.written_in, &self.copy) {
+            (_, Some(copy)) if (key, value) != (&copy.key, &copy.value) => false,
+            (Some((id, epoch)), _) => found.topic_id == id && found.leader_epoch <= epoch,
+            (None, Some(_)) => true,
+            (None, None) => found.timestamp_ms <= self.timestamp_ms.saturating_add(CLOCK_ERROR_MS),
+        }
     }
 
     /// The record to replay, given what its offset holds now. That is preferred, because Apache
-    /// Kafka copies no headers. If it differs from the copy, the topic was created anew.
-    pub fn record(&self, found: Option<Record>) -> Option<Record> {
-        match (found, &self.copy) {
-            (Some(found), Some(copy)) if (&found.key, &found.value) != (&copy.key, &copy.value) => {
-                Some(copy.clone())
-            }
-            (found, copy) => found.or_else(|| copy.clone()),
-        }
+    /// Kafka copies no headers.
+    pub(super) fn record(&self, found: Option<&Found>) -> Option<Record> {
+        let original = found.filter(|it| self.is_about(it)).map(|it| &it.record);
+        original.or(self.copy.as_ref()).cloned()
     }
 }
 
@@ -73,6 +99,8 @@ pub(super) fn bytes_of(record: &RecordView<'_>) -> usize {
 }
 
 const PREFIX: &str = "__dlq.errors.";
+/// By how much a producer's clock may be ahead of the broker's that writes a letter.
+const CLOCK_ERROR_MS: i64 = 60_000;
 
 #[cfg(test)]
 mod tests {
@@ -110,17 +138,33 @@ mod tests {
         assert!(letter("other", "7", None).is_none() && letter("g", "-7", None).is_none());
     }
 
+    fn record(value: &str, headers: usize) -> Record {
+        let headers = vec![("h".to_owned(), None); headers];
+        Record { key: None, value: Some(value.into()), headers }
+    }
+
+    fn found(value: &str) -> Found {
+        Found { record: record(value, 1), topic_id: Uuid::ONE, leader_epoch: 3, timestamp_ms: 0 }
+    }
+
     #[test]
     fn the_original_is_preferred_unless_it_is_another_record() {
-        let record = |value: &str, headers: usize| Record {
-            key: None,
-            value: Some(value.into()),
-            headers: vec![("h".to_owned(), None); headers],
-        };
         let copied = letter("g", "7", Some(b"v")).expect("a letter");
-        assert_eq!(copied.record(Some(record("v", 1))), Some(record("v", 1)));
-        assert_eq!(copied.record(Some(record("new", 1))), Some(record("v", 0)));
+        assert_eq!(copied.record(Some(&found("v"))), Some(record("v", 1)));
+        assert_eq!(copied.record(Some(&found("new"))), Some(record("v", 0)));
         assert_eq!(copied.record(None), Some(record("v", 0)));
         assert_eq!(letter("g", "7", None).expect("a letter").record(None), None);
+    }
+
+    #[test]
+    fn a_letter_without_a_copy_does_not_stand_for_a_later_record_at_its_offset() {
+        let replays = |written_in, timestamp_ms| {
+            let letter = Letter { written_in, ..letter("g", "7", None).expect("a letter") };
+            letter.record(Some(&Found { timestamp_ms, ..found("v") })).is_some()
+        };
+        assert!(replays(Some((Uuid::ONE, 3)), i64::MAX) && replays(Some((Uuid::ONE, 4)), 0));
+        assert!(!replays(Some((Uuid([9; 16]), 3)), 0), "the topic was created anew");
+        assert!(!replays(Some((Uuid::ONE, 2)), 0), "the partition was truncated");
+        assert!(replays(None, CLOCK_ERROR_MS) && !replays(None, CLOCK_ERROR_MS + 1));
     }
 }

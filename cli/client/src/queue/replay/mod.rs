@@ -15,8 +15,9 @@ use cold::{BTreeMap, BTreeSet};
 use engine::batch::NewRecord;
 use operations::words::printable;
 use wire::error_code::ErrorCode;
+use wire::primitives::Uuid;
 
-use self::letter::{Letter, Record, bytes_of};
+use self::letter::{Found, Letter, Record, bytes_of};
 use super::{read, share_group};
 use crate::cause::Cause;
 use crate::cluster::Cluster;
@@ -59,7 +60,11 @@ pub struct Report {
 }
 
 /// Records by partition and offset.
-type Originals = BTreeMap<(TopicPartition, i64), Record>;
+type Originals = BTreeMap<(TopicPartition, i64), Found>;
+
+/// What twin letters have in common: their origin, whether it still holds their record, and if not, the id of
+/// that record's topic.
+type Twin = ((TopicPartition, i64), bool, Option<Uuid>);
 
 struct Replay<'a> {
     args: Job<'a>,
@@ -74,8 +79,8 @@ struct Replay<'a> {
     sources: BTreeSet<TopicPartition>,
     fetcher: Fetcher,
     producers: BTreeMap<String, Producer>,
-    /// The origins of the records of this run. After a failover a leader may write a letter twice.
-    seen: BTreeSet<(TopicPartition, i64)>,
+    /// The letters of this run. After a failover a leader may write a letter twice.
+    seen: BTreeSet<Twin>,
     replayed: u64,
     skipped: u64,
 }
@@ -138,7 +143,7 @@ impl Replay<'_> {
                 break;
             }
             let (letters, mut next) = self.letters(at, position, end)?;
-            let Some(mut originals) = self.originals(&letters)? else {
+            let Some(originals) = self.originals(&letters)? else {
                 self.chunk = letters.len() as u64 / 2;
                 continue;
             };
@@ -150,13 +155,15 @@ impl Replay<'_> {
             }
             let (mut pushed, mut is_stuck) = (0, false);
             for letter in letters {
-                if self.seen.contains(&letter.origin) {
+                let found = originals.get(&letter.origin);
+                let twin = twin(&letter, found);
+                if self.seen.contains(&twin) {
                     continue;
                 }
-                match self.record(&letter, originals.remove(&letter.origin)) {
+                match self.record(&letter, found) {
                     Ok(record) => {
                         self.push(&letter.origin.0, &record)?;
-                        self.seen.insert(letter.origin);
+                        self.seen.insert(twin);
                         pushed += 1;
                     }
                     Err(why) if self.args.skip_missing => {
@@ -239,8 +246,11 @@ impl Replay<'_> {
         let is_too_much = |bytes: usize| bytes > CHUNK_BYTES && letters.len() > 1;
         for (at, offsets) in wanted.into_iter().filter(|(at, _)| self.sources.contains(at)) {
             let ranges: Vec<_> = offsets.into_iter().map(|offset| offset..offset + 1).collect();
+            let topic_id = self.fetcher.cluster().find(&at.topic)?.id;
             read::ranges(&mut self.fetcher, at, &ranges, &mut |record| {
-                found.insert((at.clone(), record.offset), Record::of(record));
+                let (leader_epoch, timestamp_ms) = (record.leader_epoch, record.timestamp_ms);
+                let it = Found { record: Record::of(record), topic_id, leader_epoch, timestamp_ms };
+                found.insert((at.clone(), record.offset), it);
                 bytes += bytes_of(record);
                 Ok(if is_too_much(bytes) {
                     ControlFlow::Break(())
@@ -256,11 +266,15 @@ impl Replay<'_> {
     }
 
     /// The record to write for a letter, or why there is none.
-    fn record(&self, letter: &Letter, original: Option<Record>) -> Result<Record, String> {
+    fn record(&self, letter: &Letter, found: Option<&Found>) -> Result<Record, String> {
         let (at, offset) = &letter.origin;
         let (is_source, at) = (self.sources.contains(at), printable(&at.to_string()));
-        let record = letter.record(original).filter(|_| is_source || self.args.to.is_some());
+        let record = letter.record(found).filter(|_| is_source || self.args.to.is_some());
         record.ok_or_else(|| match is_source {
+            true if found.is_some() => format!(
+                "offset {offset} of {at} holds a newer record, because the topic was created anew or \
+                 lost records, and the letter has no copy"
+            ),
             true => format!("offset {offset} of {at} is deleted, and the letter has no copy"),
             false => {
                 format!("the group does not read {at}, so only a copy can be replayed, with --to")
@@ -297,6 +311,11 @@ impl Replay<'_> {
         let record = NewRecord { timestamp: now_ms(), key, value, headers: &headers };
         producer.push(self.args.to.is_none().then_some(origin.partition), &record)
     }
+}
+
+fn twin(letter: &Letter, found: Option<&Found>) -> Twin {
+    let is_there = found.is_some_and(|it| letter.is_about(it));
+    (letter.origin.clone(), is_there, letter.written_in.filter(|_| !is_there).map(|(id, _)| id))
 }
 
 fn reject_compacted(cluster: &mut Cluster, topic: &str) -> Result<()> {

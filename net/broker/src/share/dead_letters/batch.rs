@@ -1,7 +1,8 @@
 //! Builds a batch of dead letters, with copies of their records if the group wants them.
 //!
 //! A letter has Kafka's six headers. Its record's own headers come before them, which Kafka does not copy. A
-//! record that cannot be copied still gets its letter, with a seventh header that says why.
+//! record that cannot be copied still gets its letter, with a seventh header that says why. Two last headers
+//! tell its record from one that gets the same offset later, in a new topic or after a truncation.
 
 use std::rc::Rc;
 
@@ -51,6 +52,8 @@ enum Content<'a> {
 struct Letters<'a> {
     /// The values of the headers `topic`, `partition` and `group`.
     source: [&'a str; 3],
+    /// The values of [`IDENTITY`].
+    identity: [String; 2],
     delivery_limit: i16,
     timestamp: i64,
     bytes_max: usize,
@@ -70,6 +73,7 @@ pub(super) async fn build(
     let partition = owner.key.partition.0.to_string();
     let mut letters = Letters {
         source: [log.topic(), &partition, &owner.group],
+        identity: [owner.key.topic.0.to_string(), owner.leader_epoch.0.to_string()],
         delivery_limit: owner.with(|state| state.settings().delivery_limit).unwrap_or(i16::MAX),
         timestamp: owner.core.rt.wall_ms(),
         bytes_max: if limits.is_too_large { 0 } else { limits.bytes },
@@ -165,7 +169,10 @@ impl Letters<'_> {
             (size, codec) = (size + record.size, of_batch);
         }
         let omitted = if let Content::Omitted(reason) = content { Some(reason) } else { None };
-        for (name, value) in HEADERS.into_iter().zip(values.into_iter().chain(omitted)) {
+        let identity = IDENTITY.into_iter().zip(self.identity.iter().map(String::as_str));
+        for (name, value) in
+            HEADERS.into_iter().zip(values.into_iter().chain(omitted)).chain(identity)
+        {
             headers.push((name.as_bytes(), Some(value.as_bytes())));
             size += name.len() + value.len();
         }
@@ -212,6 +219,8 @@ const HEADERS: [&str; 7] = [
     "__dlq.errors.message",
     "__dlq.errors.copy.omitted",
 ];
+/// The id of the record's topic, and its partition's leader epoch when the letter was written.
+const IDENTITY: [&str; 2] = ["__dlq.errors.topic.id", "__dlq.errors.leader.epoch"];
 const TOO_LARGE: &str = "the letter would exceed the dead-letter topic's max.message.bytes";
 const GONE: &str = "the record is no longer in the log";
 const UNREADABLE: &str = "the record's batch is damaged, or larger than 64 MiB when decompressed";
