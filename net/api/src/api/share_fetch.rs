@@ -6,8 +6,7 @@
 //!               └─ wait in the share partitions' queues ── call the core that has some
 //! ```
 //!
-//! A client over its quota gets its records and is throttled afterwards, so that no record is locked without
-//! being sent.
+//! A client over its byte quota waits as if there were no records, so that it can always acknowledge in time.
 
 mod poll;
 mod response;

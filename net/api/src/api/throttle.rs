@@ -3,6 +3,9 @@
 //!
 //! The bytes of a Produce are charged when it starts. Otherwise a client could send many more requests while
 //! the first waits for its sync.
+//!
+//! A share consumer is never throttled for its bytes, because its locks would run while it cannot acknowledge.
+//! Instead its fetches acquire nothing while it is over its quota.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -93,6 +96,22 @@ impl Cx {
         limits.of(Quota::Fetch).map_or(usize::MAX, |limit| earned(limit) as usize)
     }
 
+    /// The most bytes that a ShareFetch may acquire now, or else how long the client is over its quota.
+    /// Consumers that share a quota may all acquire before the first is charged, so each gets only one
+    /// second's worth.
+    pub(crate) fn share_bytes_max(&self) -> Result<usize, Duration> {
+        if !self.core.quotas.is_on() {
+            return Ok(usize::MAX);
+        }
+        let limits = self.limits();
+        let Some(limit) = limits.of(Quota::Fetch) else { return Ok(usize::MAX) };
+        match limit.account.owed(self.core.rt.now()).saturating_sub(self.burst()) {
+            // The cast to `usize` saturates.
+            Duration::ZERO => Ok((limit.per_second as usize).max(1)),
+            late => Err(late),
+        }
+    }
+
     /// Charges the creation or deletion of `partitions` to the controller mutation quota. From
     /// version `strict_from` on, a client over its quota is rejected; older versions succeed and
     /// are throttled afterwards.
@@ -154,7 +173,13 @@ impl Cx {
         let bytes = match self.row.key {
             // Its bytes are charged already.
             ApiKey::Produce => late(Quota::Produce, 0.0),
-            ApiKey::Fetch | ApiKey::ShareFetch => late(Quota::Fetch, response_bytes as f64),
+            ApiKey::Fetch => late(Quota::Fetch, response_bytes as f64),
+            ApiKey::ShareFetch => {
+                if !late(Quota::Fetch, response_bytes as f64).is_zero() {
+                    self.core.metrics.requests_throttled.inc();
+                }
+                Duration::ZERO
+            }
             _ => Duration::ZERO,
         };
         let time = turn.since.map_or(Duration::ZERO, |since| {

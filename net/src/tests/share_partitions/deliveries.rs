@@ -212,14 +212,46 @@ fn read_committed_gets_neither_open_nor_aborted_transactions() {
 }
 
 #[test]
-fn a_throttled_member_gets_the_records_that_it_locks() {
+fn a_member_over_its_quota_gets_the_records_that_it_locks_and_can_acknowledge_them() {
     run(&queue(1, 1, &[], &[]), async |site| {
         let mut client = site.client().await;
-        produce_batch(&mut client, "t", 0, &batch(&[&"x".repeat(50_000)])).await;
+        for _ in 0..2 {
+            produce_batch(&mut client, "t", 0, &batch(&[&"x".repeat(50_000)])).await;
+        }
         quotas::limit(&mut client, &[("client-id", Some("test"))], "consumer_byte_rate", 2_000.0)
             .await;
-        let fetched = site.member("a").await.fetch(&[]).await;
-        assert!(fetched.throttle_time_ms > 0, "{fetched:?}");
-        assert_eq!(fetched.held, [(0, 0, 0, 1)]);
+        let (mut member, began) = (site.member("a").await, site.rt.now());
+        let fetched = member.fetch(&[]).await;
+        assert_eq!((fetched.held, fetched.throttle_time_ms), (vec![(0, 0, 0, 1)], 0));
+        assert_eq!(member.poll(&[(0, 0, 0, ACCEPT)]).await, []);
+        assert!(site.rt.now().since(began) < SECOND);
+        // The first batch takes 25 s of the quota, of which 10 s are a burst.
+        member.limits.max_wait_ms = 60_000;
+        assert_eq!(member.poll(&[]).await, [(0, 1, 1, 1)]);
+        assert_eq!(site.rt.now().since(began).as_secs(), 15);
+    });
+}
+
+#[test]
+fn members_that_share_a_quota_keep_it_and_get_no_record_twice() {
+    run(&queue(2, 1, &[], &[("share.record.lock.duration.ms", "15000")]), async |site| {
+        let mut client = site.client().await;
+        for _ in 0..150 {
+            produce_batch(&mut client, "t", 0, &batch(&[&"x".repeat(5_000)])).await;
+        }
+        quotas::limit(&mut client, &[("client-id", Some("test"))], "consumer_byte_rate", 10_000.0)
+            .await;
+        let (until, records) = (site.rt.now() + 30 * SECOND, Cell::new(0));
+        let work = async |id: &str| {
+            let (mut member, mut held) = (site.member(id).await, Vec::new());
+            while site.rt.now() < until {
+                held = member.poll(&accepting(&held)).await;
+                assert!(held.iter().all(|it| it.3 == 1), "{held:?}");
+                records.update(|sum| sum + held.iter().map(|it| it.2 - it.1 + 1).sum::<i64>());
+            }
+        };
+        join_all(["a", "b", "c", "d", "e", "f"].map(work)).await;
+        // The quota allows 80 records in these 30 s and the burst.
+        assert!((75..=92).contains(&records.get()), "{records:?}");
     });
 }

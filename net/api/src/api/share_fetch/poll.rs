@@ -41,11 +41,19 @@ impl Fetch {
             if is_over {
                 self.limits.min_bytes = 0;
             }
-            let pinned = self.round(cx, only).await;
+            let allowed = cx.share_bytes_max();
+            let pinned = self.round(cx, only, allowed.ok()).await;
             if is_over || self.is_done() {
                 return pinned;
             }
             drop(pinned);
+            if let Err(late) = allowed {
+                // The queues would wake this fetch at once.
+                let until = deadline.min(cx.core.rt.now() + late);
+                select(pin!(cx.hurried()), cx.core.rt.sleep_until(until)).await;
+                only = None;
+                continue;
+            }
             let withheld: usize = self.slots().map(|slot| slot.outcome.withheld_bytes).sum();
             if withheld > 0 {
                 // The queues know nothing of `min_bytes`, and would wake this fetch at once.
@@ -68,10 +76,18 @@ impl Fetch {
         }
     }
 
-    /// Calls the owner cores once.
-    async fn round(&mut self, cx: &Cx, only: Option<CoreId>) -> Option<Ticket> {
+    /// Calls the owner cores once. Without `allowed` bytes it acquires nothing.
+    async fn round(
+        &mut self,
+        cx: &Cx,
+        only: Option<CoreId>,
+        allowed: Option<usize>,
+    ) -> Option<Ticket> {
         let wants = self.limits.acquire.records > 0 && self.slots().any(Slot::fetches);
-        let pinned = if wants { self.reserve(cx).await } else { None };
+        let pinned = match allowed.filter(|_| wants) {
+            Some(allowed) => self.reserve(cx, allowed).await,
+            None => None,
+        };
         let limits = match &pinned {
             Some(pinned) => ShareLimits { max_bytes: pinned.bytes(), ..self.limits },
             None => ShareLimits::default(),
@@ -87,9 +103,9 @@ impl Fetch {
 
     /// Reserves cache memory for the response; `None` if the client has disconnected. The reservation lasts
     /// through the commit, so it follows the session's responses instead of the client's generous limit.
-    async fn reserve(&self, cx: &Cx) -> Option<Ticket> {
+    async fn reserve(&self, cx: &Cx, allowed: usize) -> Option<Ticket> {
         let budget = &cx.core.conns.pinned;
-        let most = self.limits.max_bytes.min(budget.by_connection()).min(cx.fetch_bytes_max());
+        let most = self.limits.max_bytes.min(budget.by_connection()).min(allowed);
         let most = most.min(cx.core.node.config.fetch_max_bytes as usize);
         let bytes = most.min(PRESSED_BYTES.max(2 * self.session.response_bytes));
         if let Some(ticket) = budget.try_acquire(bytes) {
