@@ -28,22 +28,11 @@ pub fn plan(survey: &Survey, id: i32) -> Result<Option<Handover>, String> {
              feature upgrade kraft.version=1"
         ));
     }
-    let is_up = |it: &QuorumMember| {
-        let follows = it.id == quorum.leader || (0..FRESH_MS).contains(&it.silent_ms);
-        follows && !matches!(survey.nodes.get(&it.id), Some(Err(Missing::Down)))
-    };
-    let may_vote = |it: &&QuorumMember| {
-        let node = survey.registered(it.id);
-        node.is_some_and(|node| node.is_controller && !node.is_cordoned)
-            && quorum.voters.iter().all(|voter| voter.id != it.id)
-            && is_up(it)
-    };
     // An even number survives no more failures than one voter less. It is also what a handover
     // leaves if it ends after its first half.
-    let candidates = quorum.observers.iter().filter(may_vote).map(|it| it.id);
-    let successor = candidates.min().filter(|_| quorum.voters.len() % 2 == 1);
+    let successor = successor(survey, id).filter(|_| quorum.voters.len() % 2 == 1);
     let others = quorum.voters.iter().filter(|voter| voter.id != id);
-    let down: Vec<_> = others.filter(|it| !is_up(it)).map(|it| it.id).collect();
+    let down: Vec<_> = others.filter(|it| !is_up(survey, it)).map(|it| it.id).collect();
     let voters = quorum.voters.len() - usize::from(successor.is_none());
     if voters == 0 {
         return Err(format!(
@@ -60,6 +49,33 @@ pub fn plan(survey: &Survey, id: i32) -> Result<Option<Handover>, String> {
         ));
     }
     Ok(Some(Handover { successor, voters, may_fail: up - needed }))
+}
+
+/// The best observer for the vote of a node: one in the rack that has the fewest other voters.
+pub(crate) fn successor(survey: &Survey, id: i32) -> Option<i32> {
+    let others = || survey.quorum.voters.iter().filter(|it| it.id != id);
+    let votes_beside = |new| others().filter(|it| rack(survey, it.id) == rack(survey, new)).count();
+    // An observer without a rack may be in any.
+    candidates(survey).min_by_key(|it| (rack(survey, *it).is_none(), votes_beside(*it), *it))
+}
+
+/// The observers that could vote.
+pub(crate) fn candidates(survey: &Survey) -> impl Iterator<Item = i32> {
+    let may_vote = move |it: &&QuorumMember| {
+        survey.registered(it.id).is_some_and(|node| node.is_controller && !node.is_cordoned)
+            && survey.quorum.voters.iter().all(|voter| voter.id != it.id)
+            && is_up(survey, it)
+    };
+    survey.quorum.observers.iter().filter(may_vote).map(|it| it.id)
+}
+
+pub(crate) fn rack(survey: &Survey, id: i32) -> Option<&str> {
+    survey.registered(id)?.rack.as_deref()
+}
+
+fn is_up(survey: &Survey, it: &QuorumMember) -> bool {
+    let follows = it.id == survey.quorum.leader || (0..FRESH_MS).contains(&it.silent_ms);
+    follows && !matches!(survey.nodes.get(&it.id), Some(Err(Missing::Down)))
 }
 
 #[cfg(test)]
@@ -81,6 +97,16 @@ mod tests {
         assert_eq!(after(&[1, 2, 3, 4], &[5]), Some((None, 3, 1)));
         assert_eq!(after(&[1], &[2]), Some((Some(2), 1, 0)));
         assert_eq!(after(&[2], &[1]), None);
+    }
+
+    #[test]
+    fn a_vote_goes_to_the_rack_that_it_leaves_without_one() {
+        let mut survey = survey(&[1, 2, 3], &[4, 5]);
+        for (node, rack) in survey.cluster.nodes.iter_mut().zip(["x", "y", "z", "x", "z"]) {
+            node.rack = Some(rack.to_owned());
+        }
+        let successor = |id| plan(&survey, id).expect("possible").and_then(|it| it.successor);
+        assert_eq!([successor(1), successor(3)], [Some(4), Some(5)]);
     }
 
     #[test]

@@ -187,6 +187,20 @@ fn is_one_cluster() -> bool {
     serving().windows(2).all(|pair| pair[0].node.cluster_id == pair[1].node.cluster_id)
 }
 
+#[test]
+fn a_node_in_a_third_rack_gets_a_vote() {
+    let machines = Machines::new(1);
+    for (machine, rack) in ["x", "x", "y", "z"].into_iter().enumerate() {
+        if machine == 3 {
+            machines.until_voters(&[1, 2, 3]);
+        }
+        let way = if machine == 0 { CLUSTER.to_owned() } else { machines.join(0) };
+        machines.boot(machine, &[&way, &format!("broker.rack={rack}")]);
+        machines.until("it serves", || id(machine).is_some());
+    }
+    machines.until_voters(&[1, 3, 4]);
+}
+
 /// The records are years old, so only the first node's default keeps them.
 #[test]
 fn a_node_that_is_started_without_its_settings_deletes_nothing() {

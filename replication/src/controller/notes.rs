@@ -28,6 +28,9 @@ pub enum Note {
     /// The node's vote is passing to its new disk. The value is the number of voters before that,
     /// which the next controller restores if this one fails between the removal and the addition.
     AwaitsVote(BrokerId),
+    /// The node's vote is passing to a node in another rack. The value is the number of voters before
+    /// that, by which the next controller finishes if this one fails between the addition and the removal.
+    YieldsVote(BrokerId),
     /// An operator removed the node from the voters, so it does not become one again by itself.
     NoVote(BrokerId),
     /// The node was removed from the cluster. No joining node gets its id.
@@ -61,6 +64,7 @@ impl Note {
             Self::Member(id)
             | Self::AwaitsShare(id)
             | Self::AwaitsVote(id)
+            | Self::YieldsVote(id)
             | Self::NoVote(id)
             | Self::Removed(id) => Some(id),
         }
@@ -86,6 +90,7 @@ impl Note {
             Self::Member(id) => format!("odradek.member.{id}"),
             Self::AwaitsShare(id) => format!("odradek.awaits.share.{id}"),
             Self::AwaitsVote(id) => format!("odradek.awaits.vote.{id}"),
+            Self::YieldsVote(id) => format!("odradek.yields.vote.{id}"),
             Self::NoVote(id) => format!("odradek.no.vote.{id}"),
             Self::Removed(id) => format!("odradek.removed.{id}"),
         }
@@ -93,8 +98,14 @@ impl Note {
 
     fn parse(key: &str) -> Option<Self> {
         let id = key.rsplit_once('.')?.1.parse().ok().map(BrokerId);
-        let of_node =
-            [Self::Member, Self::AwaitsShare, Self::AwaitsVote, Self::NoVote, Self::Removed];
+        let of_node = [
+            Self::Member,
+            Self::AwaitsShare,
+            Self::AwaitsVote,
+            Self::YieldsVote,
+            Self::NoVote,
+            Self::Removed,
+        ];
         let of_node = of_node.into_iter().filter_map(|note| id.map(note));
         of_node.chain([Self::Joinable, Self::MinIsrChosen]).find(|note| note.key() == key)
     }
@@ -116,8 +127,13 @@ impl Controller {
 /// The records that note a node as removed, and delete the other notes about it.
 #[must_use]
 pub fn removal(image: &Image, id: BrokerId) -> Vec<MetadataRecord> {
-    let outdated =
-        [Note::Member(id), Note::AwaitsShare(id), Note::AwaitsVote(id), Note::NoVote(id)];
+    let outdated = [
+        Note::Member(id),
+        Note::AwaitsShare(id),
+        Note::AwaitsVote(id),
+        Note::YieldsVote(id),
+        Note::NoVote(id),
+    ];
     let deleted = outdated.into_iter().filter_map(|note| note.record(image, None));
     Note::Removed(id).record(image, Some(SET)).into_iter().chain(deleted).collect()
 }

@@ -2,10 +2,10 @@
 //! `--join`.
 //!
 //! The voters are filled up to three, and never from one to two: two voters are worse than one,
-//! because the failure of either stops the quorum.
+//! because the failure of either stops the quorum. A vote moves to another rack if one rack has so many
+//! that its loss would stop the quorum.
 
-use std::sync::Arc;
-
+use cold::BTreeSet;
 use engine::ids::BrokerId;
 
 use super::{QuorumDescription, ReplicaDescription, ReplicaKey};
@@ -19,6 +19,8 @@ pub struct Seating {
     pub remove: Option<ReplicaKey>,
     /// The observers that become voters.
     pub add: Vec<ReplicaKey>,
+    /// A voter in a crowded rack. It is removed last, so that the quorum is never smaller than at the end.
+    pub yields: Option<ReplicaKey>,
 }
 
 /// The next changes of the voter set. `now_ms` is the time at which the quorum was described.
@@ -35,18 +37,23 @@ pub fn plan(
         |it: &&ReplicaDescription| !doubted.contains(&it.id) && is_ready(it, quorum, image, now_ms);
     let mut replaced = lost_votes(quorum, now_ms).filter(|(_, new)| is_ready(new));
     if let Some((old, new)) = replaced.next() {
-        return Seating { remove: Some(key(old)), add: vec![key(new)] };
+        return Seating { remove: Some(key(old)), add: vec![key(new)], yields: None };
     }
     let mut seated: Vec<BrokerId> = quorum.voters.iter().map(|voter| voter.id).collect();
     let is_willing =
         |it: &&ReplicaDescription| !image.is_cordoned(it.id) && !Note::NoVote(it.id).is_set(image);
     let is_owed = |it: &&ReplicaDescription| {
-        !seated.contains(&it.id) && voters_before(image, it.id) > seated.len()
+        !seated.contains(&it.id) && voters_noted(image, Note::AwaitsVote(it.id)) > seated.len()
     };
     if let Some(new) = quorum.observers.iter().filter(is_ready).filter(is_willing).find(is_owed) {
-        return Seating { remove: None, add: vec![key(new)] };
+        return Seating { add: vec![key(new)], ..Seating::default() };
     }
-    let rack = |id: BrokerId| -> Option<Arc<str>> { image.brokers().get(id)?.rack.clone() };
+    if seated.len() >= VOTERS {
+        let candidates = quorum.observers.iter().filter(is_ready).filter(is_willing);
+        let candidates: Vec<_> = candidates.filter(|it| !seated.contains(&it.id)).collect();
+        return spread(quorum, image, &candidates, now_ms).unwrap_or_default();
+    }
+    let rack = |id| rack(image, id);
     let mut add = Vec::new();
     while seated.len() < VOTERS {
         let candidates = quorum.observers.iter().filter(is_ready).filter(is_willing);
@@ -58,23 +65,72 @@ pub fn plan(
         seated.push(best.id);
         add.push(key(best));
     }
-    Seating { remove: None, add }
+    Seating { add, ..Seating::default() }
 }
 
-/// The nodes whose [`Note::AwaitsVote`] is outdated, because there are as many voters as before.
+/// Moves one vote out of a rack that the quorum cannot do without, while all voters run.
+fn spread(
+    quorum: &QuorumDescription,
+    image: &Image,
+    candidates: &[&ReplicaDescription],
+    now_ms: i64,
+) -> Option<Seating> {
+    let voters = &quorum.voters;
+    let runs =
+        |it: &ReplicaDescription| it.id == quorum.leader || is_recent(it.last_fetch_ms, now_ms);
+    if let Some(old) = voters.iter().find(|it| is_yielding(quorum, image, it.id)) {
+        let may_go = voters.iter().all(|it| it.id == old.id || runs(it));
+        return may_go.then(|| Seating { yields: Some(key(old)), ..Seating::default() });
+    }
+    // An even number or a cordon means that an operator is changing the voters.
+    let is_steady = |it: &ReplicaDescription| {
+        runs(it) && !image.is_cordoned(it.id) && rack(image, it.id).is_some()
+    };
+    let all = voters.iter().chain(candidates.iter().copied());
+    let racks: BTreeSet<_> = all.filter_map(|it| rack(image, it.id)).collect();
+    if voters.len().is_multiple_of(2) || !voters.iter().all(is_steady) || racks.len() < VOTERS {
+        return None;
+    }
+    let votes_beside =
+        |id| voters.iter().filter(|it| rack(image, it.id) == rack(image, id)).count();
+    let crowded = voters.iter().filter(|it| votes_beside(it.id) > voters.len() / 2);
+    let may_yield =
+        |it: &&ReplicaDescription| it.id != quorum.leader && Note::Member(it.id).is_set(image);
+    let old = crowded.filter(may_yield).max_by_key(|it| it.id)?;
+    let placed = candidates.iter().filter(|it| rack(image, it.id).is_some());
+    let new = placed.min_by_key(|it| (votes_beside(it.id), it.id))?;
+    (votes_beside(new.id) + 1 < votes_beside(old.id)).then(|| Seating {
+        remove: None,
+        add: vec![key(new)],
+        yields: Some(key(old)),
+    })
+}
+
+fn rack(image: &Image, id: BrokerId) -> Option<&str> {
+    image.brokers().get(id)?.rack.as_deref()
+}
+
+/// Whether a voter's successor has been added, and the voter has yet to be removed.
+fn is_yielding(quorum: &QuorumDescription, image: &Image, id: BrokerId) -> bool {
+    voters_noted(image, Note::YieldsVote(id)) + 1 == quorum.voters.len()
+        && Note::YieldsVote(id).is_set(image)
+}
+
+/// The notes of votes that pass to another disk or node, once they are outdated.
 #[must_use]
-pub fn settled(quorum: &QuorumDescription, image: &Image) -> Vec<BrokerId> {
-    let awaiting = Note::all(image).filter_map(|(note, _)| match note {
-        Note::AwaitsVote(id) => Some(id),
-        _ => None,
-    });
-    let votes = |id: &BrokerId| quorum.voters.iter().any(|voter| voter.id == *id);
-    awaiting.filter(|id| votes(id) || voters_before(image, *id) <= quorum.voters.len()).collect()
+pub fn settled(quorum: &QuorumDescription, image: &Image) -> Vec<Note> {
+    let votes = |id: BrokerId| quorum.voters.iter().any(|voter| voter.id == id);
+    let is_outdated = |note: &Note| match *note {
+        Note::AwaitsVote(id) => votes(id) || voters_noted(image, *note) <= quorum.voters.len(),
+        Note::YieldsVote(id) => !votes(id) || !is_yielding(quorum, image, id),
+        _ => false,
+    };
+    Note::all(image).map(|(note, _)| note).filter(is_outdated).collect()
 }
 
-/// How many voters there were before this node's old disk was removed; 0 if it awaits no vote.
-fn voters_before(image: &Image, id: BrokerId) -> usize {
-    Note::AwaitsVote(id).value(image).and_then(|count| count.parse().ok()).unwrap_or(0)
+/// How many voters there were before the change that a note stands for; 0 without the note.
+fn voters_noted(image: &Image, note: Note) -> usize {
+    note.value(image).and_then(|count| count.parse().ok()).unwrap_or(0)
 }
 
 /// The voters that have returned with another disk: each silent voter, with the observer that has

@@ -77,9 +77,9 @@ impl ActiveController {
         if monotonic(&self.core) < self.seats_held_until.get() {
             return;
         }
-        for id in seats::settled(&quorum, &image) {
+        for note in seats::settled(&quorum, &image) {
             // The next check tries again.
-            drop(self.write_note(Note::AwaitsVote(id), None).await);
+            drop(self.write_note(note, None).await);
         }
         if let Err(failure) = self.seat(seating, &image).await {
             logging::debug!("failed to change the voters, will retry: {failure}");
@@ -99,7 +99,16 @@ impl ActiveController {
         if let Some(old) = seating.remove {
             self.write_note(Note::AwaitsVote(old.id), Some(voters.to_string())).await?;
         }
-        for change in seating.remove.map(VoterChange::Remove).into_iter().chain(additions) {
+        if let Some(old) = seating.yields.filter(|_| !additions.is_empty()) {
+            logging::info!(
+                "the vote of controller {} moves to another rack, because the loss of its rack \
+                 would stop the quorum",
+                old.id
+            );
+            self.write_note(Note::YieldsVote(old.id), Some(voters.to_string())).await?;
+        }
+        let [first, last] = [seating.remove, seating.yields].map(|it| it.map(VoterChange::Remove));
+        for change in first.into_iter().chain(additions).chain(last) {
             self.change_and_commit(change, Some(COMMIT_TIMEOUT)).await?;
         }
         // `quorum add` removes the old voter too, and leaves this note if it is overtaken.

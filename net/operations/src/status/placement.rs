@@ -1,14 +1,50 @@
-//! Brokers that would treat replicas differently.
+//! Where replicas and votes are: brokers that would treat replicas differently, and racks with too many votes.
 
+use cold::BTreeSet;
 use replication::controller::agreement::{LISTENERS, in_words};
 use wire::msg::describe_facts::{DifferenceFacts, RegisteredNode};
 
+use super::nodes::unless_joining;
 use super::{Level, Problem};
 use crate::survey::Survey;
+use crate::vote::{candidates, rack, successor};
 use crate::words::printable;
 
 pub(super) fn problems(survey: &Survey) -> Vec<Problem> {
-    survey.cluster.nodes.iter().filter_map(differing).collect()
+    survey.cluster.nodes.iter().filter_map(differing).chain(crowded_rack(survey)).collect()
+}
+
+/// A rack without which the quorum has no majority. With fewer than three racks, some rack always is one.
+fn crowded_rack(survey: &Survey) -> Option<Problem> {
+    let racks = |ids: &mut dyn Iterator<Item = i32>| {
+        ids.filter_map(|id| rack(survey, id)).collect::<BTreeSet<_>>()
+    };
+    let voters = || survey.quorum.voters.iter().map(|it| it.id);
+    let all = voters().count();
+    if all < 3 || racks(&mut survey.cluster.nodes.iter().map(|it| it.id)).len() < 3 {
+        return None;
+    }
+    let in_rack = |name| voters().filter(move |id| rack(survey, *id) == Some(name));
+    let name = racks(&mut voters()).into_iter().find(|it| 2 * in_rack(it).count() >= all)?;
+    let old = in_rack(name).max_by_key(|id| (*id != survey.quorum.leader, *id))?;
+    let text = format!(
+        "rack {} has {} of {all} voters, so its loss would stop the quorum",
+        printable(name),
+        in_rack(name).count()
+    );
+    if racks(&mut voters().chain(candidates(survey))).len() < 3 {
+        let fix =
+            "run a controller in each of three racks, and give it a vote: odradek quorum add ID";
+        return Some(Level::Warning.problem("voters-in-one-rack", text, fix));
+    }
+    let remove = format!("odradek quorum remove {old}");
+    let fix = match successor(survey, old).filter(|new| rack(survey, *new) != Some(name)) {
+        Some(new) if all % 2 == 1 => {
+            unless_joining(survey, format!("odradek quorum add {new}, and then {remove}"))
+        }
+        _ => remove,
+    };
+    Some(Level::AtRisk.problem("voters-in-one-rack", text, fix))
 }
 
 /// Only a barred broker is a risk. The others differ during a rolling change of a setting, in which an

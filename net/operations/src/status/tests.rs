@@ -135,6 +135,26 @@ fn a_broker_that_differs_is_named_with_its_settings() {
 }
 
 #[test]
+fn a_rack_that_the_quorum_cannot_lose_is_a_risk_if_the_voters_could_be_spread() {
+    let judged = |racks: &str, is_controller| {
+        let mut survey = cluster(4);
+        let observer = survey.quorum.voters.remove(3);
+        survey.quorum.observers.push(observer);
+        survey.cluster.nodes[3].is_controller = is_controller;
+        for (node, rack) in survey.cluster.nodes.iter_mut().zip(racks.chars()) {
+            node.rack = Some(rack.into());
+        }
+        judge(&survey)
+    };
+    let status = judged("xxyz", true);
+    assert_eq!(status.reason(), "rack x has 2 of 3 voters, so its loss would stop the quorum");
+    assert_eq!(status.problems[0].fix, "odradek quorum add 4, and then odradek quorum remove 2");
+    let status = judged("xxyz", false);
+    assert_eq!((status.verdict(), kinds(&status)), ("well", vec!["voters-in-one-rack"]));
+    assert!(judged("xyzx", true).problems.is_empty() && judged("xxyy", true).problems.is_empty());
+}
+
+#[test]
 fn a_healthy_cluster_is_well_and_any_node_may_stop() {
     let status = judge(&healthy());
     assert_eq!((status.verdict(), kinds(&status)), ("well", vec![]));

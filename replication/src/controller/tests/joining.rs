@@ -148,6 +148,43 @@ fn voters_are_filled_up_to_three_and_never_to_two() {
     assert_eq!(world.added(&[1, 2], &[3, 4]), [4]);
 }
 
+/// Members 1 and up, each in the rack that a letter names.
+fn in_racks(racks: &str) -> World {
+    let mut world = World::of_members(i32::try_from(racks.len()).expect("few"), &[]);
+    for (id, rack) in (1..).zip(racks.chars()) {
+        world.serve(&RegisterBroker { rack: Some(rack.into()), ..World::registration(id, 1, -1) });
+    }
+    world
+}
+
+#[test]
+fn a_vote_leaves_a_rack_whose_loss_would_stop_the_quorum() {
+    let moved = |world: &World, voters: i32, silent: i32| {
+        let all = (1..).take(world.controller.image().brokers().iter().count());
+        let all = all.map(|id| replica(id, if id == silent { 5000 } else { 0 }));
+        let (voters, observers): (Vec<_>, Vec<_>) = all.partition(|it| it.id.0 <= voters);
+        let Seating { add, yields, .. } = world.seating(&voters, &observers);
+        (yields.map(|it| it.id.0), add.first().map(|it| it.id.0))
+    };
+    assert_eq!(moved(&in_racks("xxyyz"), 3, 0), (Some(2), Some(5)));
+    assert_eq!(moved(&in_racks("xxxyzz"), 5, 0), (Some(3), Some(6)));
+    for (racks, voters, silent) in
+        [("xyzw", 3, 0), ("xxxy", 3, 0), ("xxyz", 3, 3), ("xxyzw", 4, 0), ("xxyyzw", 5, 0)]
+    {
+        assert_eq!(moved(&in_racks(racks), voters, silent), (None, None), "{racks}");
+    }
+
+    // The next controller finishes a move, unless that needs the vote of a silent node.
+    let (mut world, note) = (in_racks("xxyz"), Note::YieldsVote(BrokerId(2)));
+    drop(world.controller.write_note(note, Some("3")));
+    assert_eq!([moved(&world, 4, 0), moved(&world, 4, 3)], [(Some(2), None), (None, None)]);
+    let settled = |voters: &[i32]| {
+        let voters: Vec<_> = voters.iter().map(|id| replica(*id, 0)).collect();
+        seats::settled(&quorum(&voters, &[]), world.controller.image()) == [note]
+    };
+    assert_eq!([&[1, 2, 3][..], &[1, 2, 3, 4], &[1, 3, 4]].map(settled), [true, false, true]);
+}
+
 #[test]
 fn a_new_disk_replaces_only_a_silent_voter() {
     let world = World::of_members(3, &[]);
@@ -156,7 +193,7 @@ fn a_new_disk_replaces_only_a_silent_voter() {
         world.seating(&[replica(1, 0), replica(2, 0), old], &[replica(3, 0)])
     };
     assert_eq!(seating(500), Seating::default());
-    let Seating { remove, add } = seating(5000);
+    let Seating { remove, add, .. } = seating(5000);
     assert_eq!(remove.map(|key| key.directory), Some(Uuid([9; 16])));
     assert_eq!(add.iter().map(|key| key.directory).collect::<Vec<_>>(), [World::directory(3)]);
 }
