@@ -31,6 +31,23 @@ pub fn plan(survey: &Survey, id: i32) -> Result<Option<Handover>, String> {
     // An even number survives no more failures than one voter less. It is also what a handover
     // leaves if it ends after its first half.
     let successor = successor(survey, id).filter(|_| quorum.voters.len() % 2 == 1);
+    hand_over(survey, id, successor).map(Some)
+}
+
+/// Checks that the quorum keeps its majority if a node loses its vote, and no other gets it.
+///
+/// # Errors
+/// Too few of the other voters are running.
+pub fn check_removal(survey: &Survey, id: i32) -> Result<(), String> {
+    let voters = &survey.quorum.voters;
+    // The controller rejects the other cases itself.
+    let is_possible =
+        voters.len() > 1 && voters.iter().any(|it| it.id == id && !it.directory.is_zero());
+    if is_possible { hand_over(survey, id, None).map(drop) } else { Ok(()) }
+}
+
+fn hand_over(survey: &Survey, id: i32, successor: Option<i32>) -> Result<Handover, String> {
+    let quorum = &survey.quorum;
     let others = quorum.voters.iter().filter(|voter| voter.id != id);
     let down: Vec<_> = others.filter(|it| !is_up(survey, it)).map(|it| it.id).collect();
     let voters = quorum.voters.len() - usize::from(successor.is_none());
@@ -48,7 +65,7 @@ pub fn plan(survey: &Survey, id: i32) -> Result<Option<Handover>, String> {
             ids(&down)
         ));
     }
-    Ok(Some(Handover { successor, voters, may_fail: up - needed }))
+    Ok(Handover { successor, voters, may_fail: up - needed })
 }
 
 /// The best observer for the vote of a node: one in the rack that has the fewest other voters.
@@ -107,6 +124,17 @@ mod tests {
         }
         let successor = |id| plan(&survey, id).expect("possible").and_then(|it| it.successor);
         assert_eq!([successor(1), successor(3)], [Some(4), Some(5)]);
+    }
+
+    #[test]
+    fn a_running_voter_is_not_removed_while_the_majority_needs_it() {
+        let ill = survey(&[1, 2, -3], &[4]);
+        let why = check_removal(&ill, 2).expect_err("the observer gets no vote by this");
+        assert!(why.ends_with("First start or remove node 3"), "{why}");
+        assert_eq!(
+            [check_removal(&ill, 3), check_removal(&survey(&[1, 2, 3], &[]), 2)],
+            [Ok(()), Ok(())]
+        );
     }
 
     #[test]

@@ -19,6 +19,7 @@ use operations::survey::{Ages, FRESH_MS, Facts, Missing, Survey, heard_within};
 use wire::msg::describe_facts::{DescribeFactsRequest, POSITIONS_MAX, Position, section};
 
 pub(crate) use self::queues::add_share_groups;
+use crate::cluster::Cluster;
 use crate::conn::{Access, Conn, check};
 use crate::times::now_ms;
 
@@ -48,6 +49,16 @@ pub fn survey(access: &Access, sections: i32, limit: Duration) -> Result<Survey>
     find_out_of_reach(&mut survey, access, requested, part(0.9));
     ask_nodes(&mut survey, access, sections, deadline);
     survey.apply_default_min_isr();
+    Ok(survey)
+}
+
+/// A survey that has at least the quorum as its leader sees it. A controller of Kafka or of an earlier
+/// release gives no more than that.
+pub fn with_quorum(cluster: &mut Cluster, limit: Duration) -> Result<Survey> {
+    let mut survey = survey(cluster.access(), 0, limit).unwrap_or_default();
+    if !survey.has_controller {
+        survey.set_quorum(kafka::quorum(cluster.any())?);
+    }
     Ok(survey)
 }
 

@@ -3,12 +3,13 @@
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Error, Result, bail, ensure};
 use client::cluster::{Cluster, Topic};
 use client::conn::Access;
 use client::facts;
 use client::quorum::{self, Quorum, Replica};
 use operations::survey::{Facts, Survey};
+use operations::vote;
 
 use super::recover::{self, Recovered};
 use super::table::print;
@@ -33,6 +34,9 @@ pub(crate) fn run(command: QuorumCommand) -> Result<()> {
         QuorumCommand::Remove { bootstrap, nodes } => {
             let mut cluster = bootstrap.connect()?;
             nodes.iter().try_for_each(|node| {
+                let survey = facts::with_quorum(&mut cluster, SURVEY_LIMIT)?;
+                let checked = vote::check_removal(&survey, *node).map_err(Error::msg);
+                checked.with_context(|| format!("controller {node} keeps its vote"))?;
                 quorum::remove(&mut cluster, *node)?;
                 println!("Controller {node} votes no more.");
                 Ok(())
