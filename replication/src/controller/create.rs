@@ -85,6 +85,9 @@ impl Controller {
             } else {
                 self.create_topic(turn, topic, &mut records)
             };
+            if result.is_ok() && !request.validate_only {
+                self.warn_of_few_replicas(topic);
+            }
             outcomes.push(TopicOutcome { name: topic.name.clone(), result });
         }
         if request.validate_only {

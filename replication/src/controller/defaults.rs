@@ -9,24 +9,41 @@ use wire::record::metadata::MetadataRecord;
 use super::Controller;
 use super::activate::MIN_ISR;
 use super::agreement::accepts_replicas;
+use super::create::NewTopic;
 use super::notes::{Note, SET};
 use crate::image::{ConfigMap, ConfigResource, Partition, ResourceKind};
 
 impl Controller {
     /// The replication factor of a topic that asks for none.
     pub(super) fn default_replication_factor(&self) -> i16 {
+        let factor =
+            self.automatic_factor().unwrap_or(self.config.default_replication_factor as usize);
+        i16::try_from(factor).unwrap_or(i16::MAX)
+    }
+
+    /// `None` if the cluster does not choose the factor itself.
+    fn automatic_factor(&self) -> Option<usize> {
         let brokers = || self.image.brokers().iter();
         let is_automatic = Note::Joinable.is_set(&self.image)
             && self.config.origin("default.replication.factor").is_none()
             && brokers().count() >= REPLICAS;
-        let factor = match is_automatic {
-            true => brokers()
-                .filter(|it| accepts_replicas(&self.image, it.id))
-                .count()
-                .clamp(1, REPLICAS),
-            false => self.config.default_replication_factor as usize,
-        };
-        i16::try_from(factor).unwrap_or(i16::MAX)
+        let usable = brokers().filter(|it| accepts_replicas(&self.image, it.id));
+        is_automatic.then(|| usable.count().clamp(1, REPLICAS))
+    }
+
+    /// Warns of a new topic that gets fewer replicas by default than it would at another time.
+    pub(super) fn warn_of_few_replicas(&self, new: &NewTopic) {
+        if new.replication_factor == -1
+            && new.assignments.is_empty()
+            && let Some(factor) = self.automatic_factor().filter(|it| *it < REPLICAS)
+        {
+            let topic = &new.name;
+            tracing::warn!(
+                "topic {topic} gets the replication factor {factor}, because the other brokers are \
+                 cordoned or barred; once they accept replicas, run `odradek topic alter {topic} \
+                 --replication-factor {REPLICAS} --config {MIN_ISR}=2`"
+            );
+        }
     }
 
     /// Gives a new topic with three replicas or more a minimum of two, unless an operator has

@@ -6,6 +6,7 @@ use std::time::Duration;
 use config::Config;
 use config::tier::TierConfig;
 use engine::tier::record::METADATA_TOPIC;
+use replication::controller::agreement::accepts_replicas;
 use replication::controller::create::NewTopic;
 use replication::image::Image;
 
@@ -98,10 +99,10 @@ fn replicas(key: &str, wanted: i16, config: &Config, image: &Image, uptime: Dura
     if waits && !config.is_only_controller() { wanted } else { wanted.min(brokers(image)) }
 }
 
-/// The number of registered brokers, including fenced ones: they get replicas too, and catch up
-/// when they return.
+/// The number of brokers that accept replicas, including fenced ones, which catch up when they return.
 fn brokers(image: &Image) -> i16 {
-    i16::try_from(image.brokers().iter().count()).unwrap_or(i16::MAX).max(1)
+    let usable = image.brokers().iter().filter(|it| accepts_replicas(image, it.id));
+    i16::try_from(usable.count()).unwrap_or(i16::MAX).max(1)
 }
 
 fn set(key: &str, value: &impl ToString) -> (String, Option<String>) {
@@ -155,7 +156,7 @@ pub fn partition_of(group: &str, partitions: usize) -> i32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use wire::record::metadata::RegisterBrokerRecord;
+    use wire::record::metadata::{ConfigRecord, RegisterBrokerRecord};
 
     #[test]
     fn a_broker_that_is_away_gets_its_replica() {
@@ -180,6 +181,24 @@ mod tests {
             assert_eq!(share.replication_factor, expected);
             assert!(share.configs.contains(&set("min.insync.replicas", &expected.min(2))));
         }
+    }
+
+    #[test]
+    fn a_cordoned_broker_does_not_hold_up_an_internal_topic() {
+        let mut image = Image::default();
+        for broker_id in 1..=3 {
+            let record = RegisterBrokerRecord { broker_id, ..RegisterBrokerRecord::default() };
+            image.replay(&record.into()).expect("a new broker");
+        }
+        let cordon = ConfigRecord {
+            resource_type: 4,
+            resource_name: "3".to_owned(),
+            name: config::cordon::KEY.to_owned(),
+            value: Some(config::cordon::ALL.to_owned()),
+        };
+        image.replay(&cordon.into()).expect("a config");
+        let topic = new_topic(CONSUMER_OFFSETS, &Config::default(), &image, Duration::ZERO);
+        assert_eq!(topic.map(|it| it.replication_factor), Some(2));
     }
 
     #[test]

@@ -1,17 +1,44 @@
-//! Where replicas and votes are: brokers that would treat replicas differently, and racks with too many votes.
+//! Where replicas and votes are: brokers that would treat replicas differently, racks with too many votes,
+//! and topics with too few replicas.
 
 use cold::BTreeSet;
 use replication::controller::agreement::{LISTENERS, in_words};
+use replication::controller::names::is_internal;
 use wire::msg::describe_facts::{DifferenceFacts, RegisteredNode};
 
 use super::nodes::unless_joining;
 use super::{Level, Problem};
-use crate::survey::Survey;
+use crate::survey::{Survey, accepts_replicas};
 use crate::vote::{candidates, rack, successor};
-use crate::words::printable;
+use crate::words::{printable, some};
 
 pub(super) fn problems(survey: &Survey) -> Vec<Problem> {
-    survey.cluster.nodes.iter().filter_map(differing).chain(crowded_rack(survey)).collect()
+    let differing = survey.cluster.nodes.iter().filter_map(differing);
+    differing.chain(crowded_rack(survey)).chain(two_replicas(survey)).collect()
+}
+
+/// Topics that lack the defaults of a cluster with three brokers, as those created during a drain. A topic
+/// with its own `min.insync.replicas` is as an operator wants it.
+fn two_replicas(survey: &Survey) -> Option<Problem> {
+    let brokers = survey.cluster.nodes.iter().filter(|it| accepts_replicas(it)).count();
+    let topics = survey.cluster.topics.iter().filter(|it| {
+        it.has_default_min_isr
+            && it.min_isr == 1
+            && !is_internal(&it.name)
+            && it.partitions.iter().any(|it| it.replicas.len() == 2 && it.adding.is_empty())
+    });
+    let names: Vec<_> = topics.map(|it| &it.name).collect();
+    if !survey.cluster.is_joinable || brokers < 3 || names.is_empty() {
+        return None;
+    }
+    let text = format!(
+        "after one failure, writes to {} would be acknowledged with a single copy: there are two \
+         replicas among {brokers} brokers",
+        some(names)
+    );
+    let fix = "odradek topic alter TOPIC --replication-factor 3 --config min.insync.replicas=2; or, if \
+               that is intended, set min.insync.replicas=1 on the topic";
+    Some(Level::Warning.problem("two-replicas", text, fix))
 }
 
 /// A rack without which the quorum has no majority. With fewer than three racks, some rack always is one.

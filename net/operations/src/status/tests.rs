@@ -155,6 +155,18 @@ fn a_rack_that_the_quorum_cannot_lose_is_a_risk_if_the_voters_could_be_spread() 
 }
 
 #[test]
+fn a_topic_that_was_created_during_a_drain_gets_a_warning_afterwards() {
+    let mut survey = healthy();
+    add_topic(&mut survey, "pair", 1, &[&[1, 2]]);
+    survey.cluster.is_joinable = true;
+    assert_eq!(kinds(&judge(&survey)), [""; 0], "it has a minimum of its own");
+    survey.cluster.topics[1].has_default_min_isr = true;
+    assert_eq!(kinds(&judge(&survey)), ["two-replicas"]);
+    survey.cluster.nodes[2].is_cordoned = true;
+    assert_eq!(kinds(&judge(&survey)), ["cordoned"]);
+}
+
+#[test]
 fn a_healthy_cluster_is_well_and_any_node_may_stop() {
     let status = judge(&healthy());
     assert_eq!((status.verdict(), kinds(&status)), ("well", vec![]));
