@@ -9,12 +9,14 @@
 //! | [`drain`] | which moves empty a broker, and what ends a drain |
 //! | [`remove`] | whether a node can be removed, and the next step of its removal |
 //! | [`vote`] | who gets the vote of a node that is removed |
+//! | [`recover`] | what the last controller continues with when the others are lost |
 //! | [`model`] | what the balancer knows of a cluster |
 
 pub mod drain;
 pub mod model;
 pub mod partition;
 pub mod plan;
+pub mod recover;
 pub mod remove;
 pub mod status;
 pub mod survey;

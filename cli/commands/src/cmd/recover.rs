@@ -10,15 +10,12 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result, bail, ensure};
-use engine::batch::header::{BatchView, Batches, is_zero_header};
+use anyhow::{Context, Error, Result, bail, ensure};
 use engine::dir_id::MetadataPointer;
 use engine::ids::{BrokerId, Offset};
 use engine::log::dir::MetaProperties;
 use engine::rt::FileLock;
-use replication::image::{LevelRange, Loader};
-use replication::quorum::{DataVersion, ElectionState, SnapshotId, Voter, VoterSet, snapshot};
-use replication::record::{self, Content};
+use operations::recover::{LOG, Metadata, QUORUM_STATE, WAIT_FILES};
 
 /// The result of a recovery.
 pub(crate) struct Recovered {
@@ -53,33 +50,23 @@ pub(crate) fn run(root: &Path) -> Result<Recovered> {
         format!("{} has no directory.id: start the node once with a majority", file.display())
     })?;
     let dir = root.join(LOG);
-    let metadata = Metadata::read(&dir)?;
+    let mut names: Vec<String> = Vec::new();
+    for entry in fs::read_dir(&dir)? {
+        names.extend(entry?.file_name().into_string());
+    }
+    let metadata = Metadata::read(&dir, names, &|path| fs::read(path)).map_err(Error::msg)?;
     let end = metadata.end;
     ensure!(end > Offset::ZERO, "{} holds no metadata{strays}", dir.display());
-    // Leave the endpoints empty. The node then finds its entry outdated when it starts, and writes the voter
-    // set to the log, where other nodes can read it.
-    let kraft_version = LevelRange { min: 0, max: 1 };
-    let voter = Voter { directory, endpoints: Vec::new(), kraft_version };
-    let voters = (1, VoterSet::of_one(BrokerId(meta.node_id), voter));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
-    let bytes = snapshot::encode(metadata.loader.image(), Some(&voters), now_ms)?;
-    let id = SnapshotId { end, epoch: metadata.epoch };
-    raise_epoch(&dir, metadata.epoch)?;
+    let snapshot = metadata.snapshot(BrokerId(meta.node_id), directory, now_ms);
+    let (id, bytes) = snapshot.map_err(Error::msg)?;
+    let state = fs::read_to_string(dir.join(QUORUM_STATE)).unwrap_or_default();
+    replace(&dir, QUORUM_STATE, metadata.election_state(&state).map_err(Error::msg)?.as_bytes())?;
     let file = replace(&dir, &id.to_string(), &bytes)?;
     let set_aside = cut(&dir, &metadata.unread, now_ms)?;
     forget_other_voters(root)?;
     Ok(Recovered { node: meta.node_id, end: end.0, file, set_aside })
-}
-
-/// Writes the election state from which the other nodes see that the quorum was recovered. A damaged
-/// one is replaced, because no vote in it matters any more.
-fn raise_epoch(dir: &Path, of_log: i32) -> Result<()> {
-    let text = fs::read_to_string(dir.join(QUORUM_STATE)).unwrap_or_default();
-    let known = ElectionState::decode(&text).map_or(of_log, |state| state.epoch.max(of_log));
-    let state = ElectionState::after_recovery(known)
-        .with_context(|| format!("the quorum epoch {known} cannot be raised any more"))?;
-    replace(dir, QUORUM_STATE, state.encode(DataVersion::V1).as_bytes()).map(drop)
 }
 
 /// Writes a file atomically and durably, and returns its path.
@@ -144,87 +131,11 @@ fn stray_advice(root: &Path) -> String {
     )
 }
 
-/// All metadata in the directory, committed or not, because no quorum is left to decide that.
-struct Metadata {
-    loader: Loader,
-    end: Offset,
-    epoch: i32,
-    /// The segments from the first damaged batch on, each with the byte at which its unread part begins.
-    unread: Vec<(String, usize)>,
-}
-
-impl Metadata {
-    fn read(dir: &Path) -> Result<Self> {
-        let mut names: Vec<String> = Vec::new();
-        for entry in fs::read_dir(dir)? {
-            names.extend(entry?.file_name().into_string());
-        }
-        names.sort_unstable();
-        let newest = names.iter().filter_map(|name| SnapshotId::parse(name)).max();
-        let (loader, id) = match newest {
-            Some(id) => {
-                let read = snapshot::decode(id, &fs::read(dir.join(id.to_string()))?)?;
-                (Loader::new(read.image), id)
-            }
-            None => (Loader::default(), SnapshotId::EMPTY_LOG),
-        };
-        let mut metadata = Self { loader, end: id.end, epoch: id.epoch, unread: Vec::new() };
-        names.retain(|name| name.ends_with(".log"));
-        // Skip the segments that the snapshot covers, whether or not they are damaged.
-        let last_replaced = format!("{:020}.log", id.end.0);
-        let needed = names.partition_point(|name| *name <= last_replaced).saturating_sub(1);
-        for name in names.into_iter().skip(needed) {
-            let path = dir.join(&name);
-            let damage = match metadata.unread.is_empty() {
-                true => metadata.segment(&fs::read(&path)?),
-                false => Ok(Some(0)),
-            };
-            let damage = damage.with_context(|| path.display().to_string())?;
-            metadata.unread.extend(damage.map(|at| (name, at)));
-        }
-        Ok(metadata)
-    }
-
-    /// Applies the batches of one segment. Returns the position of the first damaged batch, if any.
-    fn segment(&mut self, bytes: &[u8]) -> Result<Option<usize>> {
-        let (mut batches, mut next) = (Batches::new(bytes), None);
-        loop {
-            let at = batches.position();
-            let batch = match batches.next() {
-                None => return Ok(None),
-                // Segments are preallocated, so zeros mark the end.
-                Some(Err(_)) if is_zero_header(&bytes[at..]) => return Ok(None),
-                Some(Err(_)) => return Ok(Some(at)),
-                Some(Ok(batch)) => batch,
-            };
-            let follows = next.is_none_or(|next| next == batch.base_offset);
-            let is_replaced = batch.next_offset() <= self.end;
-            if !(follows && (is_replaced || batch.base_offset == self.end && self.take(&batch)?)) {
-                return Ok(Some(at));
-            }
-            next = Some(batch.next_offset());
-        }
-    }
-
-    fn take(&mut self, batch: &BatchView<'_>) -> Result<bool> {
-        let Ok(opened) = record::open(batch) else { return Ok(false) };
-        match opened.content {
-            Content::Metadata(records) => self.loader.apply_records(opened.info, &records)?,
-            Content::Control(_) => self.loader.skip_control(opened.info, opened.end),
-        }
-        (self.end, self.epoch) = (opened.end, opened.info.epoch);
-        Ok(true)
-    }
-}
-
-const LOG: &str = "__cluster_metadata-0";
-const QUORUM_STATE: &str = "quorum-state";
-const WAIT_FILES: [&str; 2] = ["odradek-metadata-end", "odradek-no-vote"];
-
 #[cfg(test)]
 mod tests {
     use engine::ids::LeaderEpoch;
-    use replication::record::{BatchPlace, ControlRecord};
+    use replication::quorum::{DataVersion, ElectionState};
+    use replication::record::{self, BatchPlace, ControlRecord};
     use wire::record::control::KRaftVersionRecord;
 
     use super::*;
