@@ -63,6 +63,8 @@ pub(super) struct State {
     next_id: u64,
     /// The nodes that cannot reach the bucket.
     cut_off: BTreeSet<NodeId>,
+    /// The nodes that see only one folder of the bucket.
+    folders: BTreeMap<NodeId, String>,
     requests: BTreeMap<&'static str, u64>,
     downloaded_bytes: u64,
     /// The sizes of each core's open requests for records.
@@ -107,6 +109,12 @@ impl Bucket {
     /// Lets all requests of one node fail until [`Bucket::heal`].
     pub fn cut_off(&self, node: NodeId) {
         self.0.bucket.borrow_mut().cut_off.insert(node);
+    }
+
+    /// Gives one node a store of its own under the same name, as a wrong mount does: the objects whose keys
+    /// begin with `folder`. An empty `folder` undoes that.
+    pub fn mount(&self, node: NodeId, folder: &str) {
+        self.0.bucket.borrow_mut().folders.insert(node, folder.to_owned());
     }
 
     /// Ends all faults, and restores the default speed.
@@ -288,6 +296,8 @@ impl Shared {
         self.notify(node, BucketStep::Arrived, &request);
         let Request { key, action, .. } = request;
         let mut state = self.bucket.borrow_mut();
+        let folder = state.folders.get(&node).cloned().unwrap_or_default();
+        let key = format!("{folder}{key}");
         let missing = || StoreError::new(StoreErrorKind::NotFound, format!("{key}: not found"));
         let joined = |body: Vec<Slice>| body.iter().map(|it| &**it).collect::<Vec<_>>().concat();
         match action {
@@ -325,7 +335,11 @@ impl Shared {
                 return Ok(Response::Size(stored.bytes.len() as u64));
             }
             Action::Delete => drop(state.objects.remove(&key)),
-            Action::List { after } => return Ok(Response::Listing(state.list(&key, after))),
+            Action::List { after } => {
+                let mut listing = state.list(&key, after.map(|after| format!("{folder}{after}")));
+                listing.objects.iter_mut().for_each(|it| it.key.replace_range(..folder.len(), ""));
+                return Ok(Response::Listing(listing));
+            }
         }
         Ok(Response::Done)
     }
