@@ -80,6 +80,12 @@ pub(crate) struct SimArgs {
     /// Use tiered storage, with a simulated bucket that has faults of its own.
     #[arg(long)]
     pub(crate) tiered: bool,
+    /// Let an operator start and run a cluster by the manual, and make mistakes.
+    #[arg(long, conflicts_with_all = ["nodes", "groups", "tiered", "operations"])]
+    pub(crate) operator: bool,
+    /// Let the operator make no mistakes.
+    #[arg(long, requires = "operator")]
+    pub(crate) no_slips: bool,
     /// Number of completed requests in each run.
     #[arg(long, default_value_t = 500)]
     pub(crate) operations: u32,
@@ -98,7 +104,7 @@ pub(crate) struct SweepArgs {
         long,
         value_name = "KIND",
         value_parser = sweep_kind,
-        conflicts_with_all = ["count", "nodes", "groups", "tiered", "operations"]
+        conflicts_with_all = ["count", "nodes", "groups", "tiered", "operations", "operator"]
     )]
     pub(crate) sweep: Option<sim::SweepKind>,
     /// Try only these cases: HISTORY, HISTORY/REPLICAS or a case's name, with `*` for any text; may be repeated.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use anyhow::{Result, bail};
-use sim::{Options, Outcome, Summary, Sweep, SweepKind, campaign, replay_command};
+use sim::{Operator, Options, Outcome, Summary, Sweep, SweepKind, campaign, replay_command};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
@@ -22,7 +22,9 @@ pub(crate) fn run(args: &SimArgs) -> Result<()> {
     if args.trace {
         log_among_lines();
     }
+    let operator = if args.no_slips { Operator::Careful } else { Operator::Careless };
     let options = Options {
+        operator: args.operator.then_some(operator),
         controllers: args.controllers,
         fault: args.fault,
         groups: args.groups,
@@ -108,12 +110,15 @@ fn summarize(summary: &Summary, seconds: f64) {
         summary.operations,
         summary.seeds as f64 / seconds.max(1e-9),
     );
-    println!("{:>9} with role changes", summary.role_changes);
-    println!("{:>9} moves of partitions between cores", summary.core_moves);
+    // Runs with an operator count other things.
+    if summary.actions.is_empty() {
+        println!("{:>9} with role changes", summary.role_changes);
+        println!("{:>9} moves of partitions between cores", summary.core_moves);
+    }
     for (fault, times) in &summary.faults {
         println!("{times:>9} {fault}");
     }
-    for (what, times) in &summary.tiered {
+    for (what, times) in summary.tiered.iter().chain(&summary.actions) {
         println!("{times:>9} {what}");
     }
 }

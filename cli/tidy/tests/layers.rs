@@ -46,7 +46,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "wire",
         ],
     ),
-    ("net/sim", &["config", "coordinator", "engine", "replication", "net", "wire"]),
+    ("net/sim", &["config", "coordinator", "engine", "operations", "replication", "net", "wire"]),
     // None of these knows the broker, so an edit there does not compile them again.
     (
         "cli/client",

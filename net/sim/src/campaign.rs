@@ -10,7 +10,7 @@ use cold::BTreeMap;
 
 use crate::faults::Fault;
 use crate::history::Violation;
-use crate::options::{GroupType, Options, Outcome};
+use crate::options::{GroupType, Operator, Options, Outcome};
 use crate::run::run;
 
 /// Results of many runs.
@@ -28,6 +28,8 @@ pub struct Summary {
     pub core_moves: u64,
     /// The sums of [`Outcome::tiered`].
     pub tiered: BTreeMap<&'static str, u64>,
+    /// The sums of [`Outcome::actions`].
+    pub actions: BTreeMap<&'static str, u64>,
     /// The violations of the runs that failed, by seed.
     pub failed: BTreeMap<u64, Vec<Violation>>,
 }
@@ -73,6 +75,7 @@ fn fenced(seed: u64, options: Options) -> Outcome {
             role_changes: 0,
             core_moves: 0,
             tiered: BTreeMap::new(),
+            actions: BTreeMap::new(),
             polls: 0,
             virtual_time: std::time::Duration::ZERO,
             violations: vec![violation],
@@ -97,6 +100,9 @@ impl Summary {
         for (what, times) in outcome.tiered {
             *self.tiered.entry(what).or_default() += times;
         }
+        for (what, times) in outcome.actions {
+            *self.actions.entry(what).or_default() += times;
+        }
         if !outcome.violations.is_empty() {
             self.failed.insert(outcome.seed, outcome.violations);
         }
@@ -106,6 +112,10 @@ impl Summary {
 /// The command line that replays a run.
 #[must_use]
 pub fn replay_command(seed: u64, options: Options) -> String {
+    if let Some(operator) = options.operator {
+        let careful = if operator == Operator::Careful { "--no-slips " } else { "" };
+        return format!("odradek sim --operator {careful}--seed {seed} --trace");
+    }
     let nodes = match (options.nodes, options.controllers) {
         (1, _) => String::new(),
         (nodes, None) => format!("--nodes {nodes} "),

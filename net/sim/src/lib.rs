@@ -14,6 +14,8 @@
 //!
 //! `tier` adds tiered storage to either: a bucket with faults of its own, and tiered topics.
 //!
+//! `operator` starts a cluster as the manual says, and draws its operations and an operator's slips.
+//!
 //! `sweep` does not draw faults, but tries every damage and every failed call over a few short histories.
 //!
 //! In runs from a seed, nodes have up to 8 cores, and partitions move between them throughout and right before
@@ -34,6 +36,7 @@ mod faults;
 mod history;
 mod invariants;
 mod node;
+mod operator;
 mod options;
 mod record;
 mod rng;
@@ -46,7 +49,7 @@ pub use campaign::{Summary, campaign, replay_command};
 pub use engine::rt::sim::present;
 pub use faults::Fault;
 pub use history::Violation;
-pub use options::{GroupType, Options, Outcome};
+pub use options::{GroupType, Operator, Options, Outcome};
 pub use run::run;
 pub use sweep::{Sweep, SweepKind};
 pub use wire::plant::Plant;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use config::Config;
 use engine::ids::CoreId;
 use engine::rt::sim::{Crash, NodeId, World};
-use net::boot::{self, BootError, Handle};
+use net::boot::{self, BootError, ExitCode, Handle};
 
 use crate::rng::Rng;
 
@@ -49,6 +49,11 @@ impl Node {
     /// Adds settings, which override earlier ones.
     pub(crate) fn set(&mut self, settings: impl IntoIterator<Item = String>) {
         self.settings.extend(settings);
+    }
+
+    /// Replaces all settings from the next start on.
+    pub(crate) fn configure(&mut self, settings: Vec<String>) {
+        self.settings = settings;
     }
 
     /// The value that a key was last set to; empty if it was never set.
@@ -116,6 +121,12 @@ impl Node {
     pub(crate) fn why_ended(&self) -> Option<String> {
         let outcome = self.life.as_ref()?.outcome.borrow();
         outcome.as_ref()?.as_ref().err().map(ToString::to_string)
+    }
+
+    /// The code with which the node has exited; `None` while it runs, or once it was crashed.
+    pub(crate) fn exit_code(&self) -> Option<ExitCode> {
+        let outcome = self.life.as_ref()?.outcome.borrow();
+        Some(outcome.as_ref()?.as_ref().map_or_else(BootError::exit_code, |()| ExitCode::Stopped))
     }
 
     /// Whether the node exited because it could not join the cluster in time.

@@ -23,6 +23,8 @@ pub struct Options {
     pub groups: GroupType,
     /// Whether the nodes have tiered storage, with a bucket that has faults of its own.
     pub is_tiered: bool,
+    /// If set, an operator sets up and runs a cluster, and the options above do not apply.
+    pub operator: Option<Operator>,
     /// A bug to plant, to check that the invariants find it.
     pub plant: Option<Plant>,
     /// In a cluster, a fault that replaces all that the seed plans. Use it for a bug that needs a
@@ -30,6 +32,15 @@ pub struct Options {
     pub fault: Option<Fault>,
     /// Called with a trace line for everything that happens.
     pub trace: Option<fn(&str)>,
+}
+
+/// How an operator works.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operator {
+    /// Follows the manual.
+    Careful,
+    /// Also makes mistakes, and loses quorums.
+    Careless,
 }
 
 /// A type of group. A run has only one, so that its few operations reach deep into that type's states.
@@ -69,6 +80,7 @@ impl Options {
             operations,
             groups,
             is_tiered: false,
+            operator: None,
             plant: None,
             fault: None,
             trace: None,
@@ -93,6 +105,8 @@ pub struct Outcome {
     pub core_moves: usize,
     /// With tiered storage: the faults of the store and the work of the nodes, with their counts.
     pub tiered: BTreeMap<&'static str, u64>,
+    /// With an operator: what happened, with the counts.
+    pub actions: BTreeMap<&'static str, u64>,
     /// Task polls: the simulation's measure of work.
     pub polls: u64,
     /// Virtual time that passed.

@@ -21,6 +21,7 @@ use crate::faults::{self, Fault};
 use crate::history::{Event, History, Place};
 use crate::invariants;
 use crate::node::{Node, draw_cores, node_settings, start_moves};
+use crate::operator;
 use crate::options::{Options, Outcome};
 use crate::rng::Rng;
 use crate::tier::Tiering;
@@ -31,6 +32,7 @@ use crate::workload::{Client, Scene, transactions};
 #[must_use]
 pub fn run(seed: u64, options: Options) -> Outcome {
     match options.nodes {
+        _ if options.operator.is_some() => operator::run(seed, options),
         0 | 1 => Run::new(seed, options).finish(),
         _ => cluster::run(seed, options),
     }
@@ -142,6 +144,7 @@ impl Run {
             role_changes: self.role_changes,
             core_moves: self.core_moves.get(),
             tiered: history.tier.counts.clone(),
+            actions: BTreeMap::new(),
             polls: self.world.polls(),
             virtual_time: self.scene.now(),
             violations: invariants::check(&history),

@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::thread;
 
-use sim::{Fault, GroupType, Options, Outcome, Plant, run};
+use sim::{Fault, GroupType, Operator, Options, Outcome, Plant, run};
 
 #[test]
 fn every_planted_bug_is_found() {
@@ -26,6 +26,11 @@ fn bugs_of_tiered_storage_are_found() {
     let few = [Plant::EarlyLocalRetention, Plant::UnannouncedUploads, Plant::RemoteOutOfRange];
     let plants: &[Plant] = if is_slow_run() { &Plant::OF_TIERS } else { &few };
     find(plants, Options { is_tiered: true, ..Options::new(1, 400) });
+}
+
+#[test]
+fn bugs_that_an_operator_meets_are_found() {
+    find(&Plant::OF_OPERATORS, Options { operator: Some(Operator::Careful), ..Options::new(1, 0) });
 }
 
 /// `.ci/long slow` plants every bug, also those whose runs take long.
@@ -80,11 +85,11 @@ fn hunt(plant: Plant, options: Options) -> Option<Outcome> {
 fn first_seed(plant: Plant) -> u64 {
     match plant {
         Plant::CleanAfterLoss => 93,
-        Plant::LateEpoch => 10,
+        Plant::LateEpoch | Plant::SecondCluster => 10,
         Plant::UncommittedChanges | Plant::JoinWithoutProducers => 8,
         Plant::EarlyIsr => 7,
         Plant::UnannouncedDeletions | Plant::UnstableUploads | Plant::ForgottenRemoteAborts => 3,
-        Plant::LeftIndexes | Plant::RemoteOutOfRange => 3,
+        Plant::LeftIndexes | Plant::RemoteOutOfRange | Plant::FullIsr => 3,
         _ => 1,
     }
 }
@@ -128,6 +133,9 @@ fn watcher(plant: Plant) -> Option<&'static str> {
         Plant::LeftIndexes => Some("leftovers"),
         Plant::AppendsAwaitStore => Some("store_budget"),
         Plant::ShortRestore => Some("restores"),
+        Plant::SecondCluster => Some("one_cluster"),
+        Plant::EarlyRetention => Some("kept"),
+        Plant::FullIsr => Some("well"),
         _ => None,
     }
 }

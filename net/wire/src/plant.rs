@@ -116,6 +116,12 @@ pub enum Plant {
     AppendsAwaitStore,
     /// A restore overlooks the last segment of each partition.
     ShortRestore,
+    /// A node with `--cluster` begins a cluster without looking for one.
+    SecondCluster,
+    /// Retention runs by a clock that is a year ahead.
+    EarlyRetention,
+    /// A node's facts list every replica as in sync.
+    FullIsr,
 }
 
 impl Plant {
@@ -157,6 +163,9 @@ impl Plant {
         Self::AppendsAwaitStore,
         Self::ShortRestore,
     ];
+
+    /// Bugs that runs with an operator show.
+    pub const OF_OPERATORS: [Self; 3] = [Self::SecondCluster, Self::EarlyRetention, Self::FullIsr];
 
     /// The other bugs that the simulator finds on a single node.
     pub const ALL: [Self; 20] = [
@@ -237,6 +246,9 @@ impl fmt::Display for Plant {
             Self::LeftIndexes => "left-indexes",
             Self::AppendsAwaitStore => "appends-await-store",
             Self::ShortRestore => "short-restore",
+            Self::SecondCluster => "second-cluster",
+            Self::EarlyRetention => "early-retention",
+            Self::FullIsr => "full-isr",
         })
     }
 }

@@ -9,6 +9,7 @@ use engine::log::dir::Reserve;
 use engine::log::{Cleaned, Cleaner, CleanerLimits, DirtyLog};
 use engine::partition::Partition;
 use replication::cores::PartitionKey;
+use wire::plant::Plant;
 
 use super::BrokerCore;
 use crate::broker::{dir_failure, reopen};
@@ -55,8 +56,9 @@ pub async fn housekeep(core: Rc<BrokerCore>) {
         if core.rt.core().0 == 0 {
             refill_reserves(&core).await;
         }
+        let ahead_ms = if core.rt.planted(Plant::EarlyRetention) { 365 * 86_400_000 } else { 0 };
         for (_, partition) in core.partitions.each_open() {
-            if let Err(error) = partition.housekeep(core.rt.wall_ms()).await
+            if let Err(error) = partition.housekeep(core.rt.wall_ms() + ahead_ms).await
                 && !core.is_draining()
                 && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
             {

@@ -196,6 +196,7 @@ impl Run {
             role_changes,
             core_moves: history.steps.iter().filter(is_move).count(),
             tiered: history.tier.counts.clone(),
+            actions: BTreeMap::new(),
             polls: self.world.polls(),
             virtual_time: self.scene.now(),
             violations: invariants::check(&history),

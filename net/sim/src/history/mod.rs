@@ -2,6 +2,7 @@
 //! only this.
 
 pub(crate) mod deliveries;
+pub(crate) mod operator;
 pub(crate) mod tier;
 
 use std::fmt;
@@ -15,6 +16,7 @@ use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 
 use self::deliveries::Deliveries;
+use self::operator::OperatorHistory;
 use self::tier::TierHistory;
 use crate::faults::Fault;
 use crate::record::RecordId;
@@ -331,6 +333,8 @@ pub(crate) struct History {
     pub deliveries: Deliveries,
     /// What the nodes did with the object store.
     pub tier: TierHistory,
+    /// What was promised and seen in a run with an operator.
+    pub operator: OperatorHistory,
     /// Prints trace lines, if tracing is on.
     pub(crate) trace: Option<fn(&str)>,
 }

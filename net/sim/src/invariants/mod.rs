@@ -16,11 +16,13 @@ mod images;
 mod in_sync;
 mod joins;
 mod kafka_nodes;
+mod kept;
 mod leaders;
 pub(crate) mod leftovers;
 mod liveness;
 mod log_start;
 mod offsets;
+mod one_cluster;
 mod owned;
 mod quorum;
 mod remote_reads;
@@ -36,6 +38,7 @@ mod topics;
 mod uploads;
 mod visible;
 mod watermark;
+mod well;
 
 use crate::history::{History, Violation};
 
@@ -83,10 +86,12 @@ const TABLE: &[(&str, Check)] = &[
     ("in_sync", in_sync::check),
     ("joins", joins::check),
     ("kafka_nodes", kafka_nodes::check),
+    ("kept", kept::check),
     ("leaders", leaders::check),
     ("liveness", liveness::check),
     ("log_start", log_start::check),
     ("offsets", offsets::check),
+    ("one_cluster", one_cluster::check),
     ("owned", owned::check),
     ("quorum", quorum::check),
     ("remote_reads", remote_reads::check),
@@ -102,5 +107,6 @@ const TABLE: &[(&str, Check)] = &[
     ("uploads", uploads::check),
     ("visible", visible::check),
     ("watermark", watermark::check),
+    ("well", well::check),
 ];
 const REPORTED_MAX: usize = 3;

@@ -8,6 +8,7 @@ use config::Config;
 use engine::ids::BrokerId;
 use engine::rt::{Listener, Rt};
 use futures_util::future::{Either, select};
+use wire::plant::Plant;
 
 use super::listeners::{listening, outgoing};
 use super::{BootError, Purpose, arrive, cluster_id};
@@ -28,7 +29,10 @@ pub(super) async fn prepare(
     workers: Workers,
 ) -> Result<(Arc<Node>, Dirs, Checked), BootError> {
     metadata::check_nesting(&config).map_err(BootError::Mismatch)?;
-    let config = arrive::arrive(rt, config, purpose, listeners).await?;
+    let config = match config.odradek_cluster && rt.planted(Plant::SecondCluster) {
+        true => config,
+        false => arrive::arrive(rt, config, purpose, listeners).await?,
+    };
     crate::node::report::own_voter_entry(&config);
     let (clients, controllers) = listeners.split_at(listeners.len().min(config.listeners().len()));
     let listening =

@@ -9,6 +9,7 @@ use replication::image::{ConfigResource, Endpoint, Image, Partition, Topic};
 use wire::msg::describe_facts::{
     ClusterFacts, DifferenceFacts, PartitionFacts, RegisteredNode, TopicFacts,
 };
+use wire::plant::Plant;
 
 use super::{PARTITIONS_A_TURN, Room, Viewer, default_min_isr};
 use crate::api::Cx;
@@ -42,6 +43,9 @@ pub(super) async fn describe(
                 if visited.is_multiple_of(PARTITIONS_A_TURN) {
                     cx.core.rt.yield_now().await;
                 }
+            }
+            if cx.core.rt.planted(Plant::FullIsr) {
+                described.partitions.iter_mut().for_each(|it| it.isr.clone_from(&it.replicas));
             }
             facts.topics.push(described);
         }

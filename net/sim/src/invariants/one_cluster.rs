@@ -1,0 +1,26 @@
+//! At most one cluster with a given id acknowledges writes, once its nodes can reach each other. Nodes
+//! that are started to form one cluster never form two, whatever their ids.
+
+use super::Report;
+use crate::history::History;
+use crate::history::operator::Observation;
+
+pub(super) fn check(history: &History, report: &mut Report) {
+    for observation in &history.operator.observations {
+        let Observation::Controllers { active, is_founding } = observation else { continue };
+        let active: Vec<_> = active.iter().filter(|it| it.accepts_writes).collect();
+        for (index, one) in active.iter().enumerate() {
+            for other in &active[index + 1..] {
+                let both = format!("machines {} and {}", one.machine, other.machine);
+                if *is_founding {
+                    report.violated(format!("{both} have each begun a cluster"));
+                } else if one.cluster_id == other.cluster_id {
+                    report.violated(format!(
+                        "{both} are both active controllers of cluster {}, and acknowledge writes",
+                        one.cluster_id
+                    ));
+                }
+            }
+        }
+    }
+}

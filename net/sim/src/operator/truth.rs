@@ -1,0 +1,125 @@
+//! What only the simulator knows: the committed metadata, and where each record is stored.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use cold::{BTreeMap, BTreeSet};
+use engine::batch::{Batches, Records};
+use engine::ids::{BrokerId, Offset};
+use engine::rt::sim::{BucketStep, FileTree, Image as FileImage, NodeId, World};
+use engine::rt::store::Action;
+use replication::fact::Fact;
+use replication::image::Image;
+
+use super::Run;
+use crate::history::Step;
+use crate::record::RecordId;
+
+/// What the nodes that have kept their disks report. The others may belong to a cluster of their own.
+#[derive(Default)]
+pub(super) struct Truth {
+    trusted: BTreeSet<NodeId>,
+    /// The newest committed metadata.
+    pub(super) image: Image,
+    pub(super) voters: Vec<BrokerId>,
+    /// The end of the metadata log on each machine's disk.
+    synced: BTreeMap<NodeId, Offset>,
+    /// The images that were applied since the last check of the invariants.
+    pub(super) applied: Vec<Step>,
+    /// The segments that were deleted from the bucket since then, with their records.
+    pub(super) deleted: Vec<(NodeId, String, Vec<usize>)>,
+}
+
+impl Truth {
+    pub(super) fn observe(world: &World) -> Rc<RefCell<Self>> {
+        let truth = Rc::new(RefCell::new(Self::default()));
+        let of_nodes = Rc::clone(&truth);
+        world.observe(move |machine, fact| of_nodes.borrow_mut().note(machine, fact));
+        let (of_bucket, bucket) = (Rc::clone(&truth), world.bucket());
+        world.bucket().observe(move |machine, step, request| {
+            let deletes = step == BucketStep::Arrived && matches!(request.action, Action::Delete);
+            if let Some(bytes) = bucket.object(&request.key).filter(|_| deletes)
+                && request.key.ends_with(SEGMENT)
+            {
+                let records = records_in(&bytes).into_iter().map(|it| it.1).collect();
+                of_bucket.borrow_mut().deleted.push((machine, request.key.clone(), records));
+            }
+        });
+        truth
+    }
+
+    pub(super) fn trust(&mut self, machine: NodeId, is_trusted: bool) {
+        match is_trusted {
+            true => self.trusted.insert(machine),
+            false => self.trusted.remove(&machine),
+        };
+    }
+
+    /// Whether a machine's disk has all committed metadata.
+    pub(super) fn is_current(&self, machine: NodeId) -> bool {
+        self.synced.get(&machine).is_some_and(|end| *end >= self.image.provenance().end)
+    }
+
+    fn note(&mut self, machine: NodeId, fact: Fact) {
+        match fact {
+            Fact::SyncedMetadata(end) => drop(self.synced.insert(machine, end)),
+            _ if !self.trusted.contains(&machine) => {}
+            Fact::Committed { voters, .. } => self.voters = voters,
+            Fact::Applied(ref image) => {
+                if image.provenance().end > self.image.provenance().end {
+                    self.image = image.clone();
+                }
+                self.applied.push(Step::Reported(BrokerId(machine.0.into()), fact));
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Run {
+    /// The records in a machine's segments, also in directories that are set aside.
+    pub(super) fn records_on(&self, machine: usize) -> BTreeSet<usize> {
+        let FileTree { files, .. } = self.files(machine);
+        let segments = files.iter().filter(|(path, _)| {
+            let path = path.to_string_lossy();
+            path.ends_with(SEGMENT) && !path.contains("/__")
+        });
+        segments.flat_map(|(_, it)| records_in(&bytes_of(&it.image))).map(|it| it.1).collect()
+    }
+
+    /// The records in the objects whose keys begin with `prefix`.
+    pub(super) fn records_under(&self, prefix: &str) -> BTreeSet<usize> {
+        let bucket = self.world.bucket();
+        let keys = bucket.keys().into_iter();
+        let segments = keys.filter(|key| key.starts_with(prefix) && key.ends_with(SEGMENT));
+        let objects = segments.filter_map(|key| bucket.object(&key));
+        objects.flat_map(|bytes| records_in(&bytes)).map(|it| it.1).collect()
+    }
+
+    /// The records on all disks.
+    pub(super) fn records_on_disks(&self) -> BTreeSet<usize> {
+        (0..self.machines.len()).flat_map(|it| self.records_on(it)).collect()
+    }
+}
+
+/// The offsets and indexes of the client's records in these batches, each of which has one.
+pub(super) fn records_in(bytes: &[u8]) -> Vec<(i64, usize)> {
+    let batches = Batches::new(bytes).map_while(Result::ok);
+    let records = batches.filter_map(|batch| {
+        let record = Records::new(batch.payload(), batch.records_count).ok()?.next()?.ok()?;
+        Some((batch.base_offset.0, RecordId::read(record.value?)?.batch()))
+    });
+    records.collect()
+}
+
+/// A file's bytes, without the blocks of zeros that a segment has at its end.
+pub(super) fn bytes_of(file: &FileImage) -> Vec<u8> {
+    let used = file.blocks().take_while(|(_, block)| block.iter().any(|byte| *byte != 0));
+    // One more block, because the last batch may end with zeros.
+    let end = used.last().map_or(0, |(at, block)| at + 2 * block.len() as u64).min(file.size());
+    let mut bytes = vec![0; usize::try_from(end).expect("a small file")];
+    file.read(0, &mut bytes);
+    bytes
+}
+
+const SEGMENT: &str = ".log";
