@@ -73,6 +73,8 @@ pub struct S3Config {
     pub ca_file: Option<PathBuf>,
     /// `None` for the bucket's default.
     pub storage_class: Option<String>,
+    /// Whether writes have a checksum header.
+    pub sends_checksums: bool,
     pub request_timeout_ms: i64,
 }
 

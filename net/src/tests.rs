@@ -45,6 +45,7 @@ mod start;
 mod streams_groups;
 mod sync_counts;
 mod telemetry;
+mod tier;
 mod transactions;
 
 use std::net::SocketAddr;

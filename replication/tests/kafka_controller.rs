@@ -254,7 +254,7 @@ fn the_records_are_kafkas() {
     let grow = CreatePartitions { topics: vec![grow], validate_only: false };
     kafka.expect(quietly(|turn| controller.create_partitions(turn, &grow)));
     let doomed = TopicRef { name: Some("doomed".to_owned()), id: None };
-    kafka.expect(controller.delete_topics(&[doomed]));
+    kafka.expect(controller.delete_topics(&[doomed], 0));
 
     // Configs.
     let set = |resource, key, value| alter(resource, key, 0, Some(value));

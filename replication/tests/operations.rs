@@ -163,7 +163,7 @@ impl World {
             }
             Op::Delete { name } => {
                 let topic = TopicRef { name: Some(named(*name)), id: None };
-                self.run(|desk, _| desk.delete_topics(&[topic]));
+                self.run(|desk, _| desk.delete_topics(&[topic], 0));
             }
             Op::Grow { name, by } => {
                 let name = named(*name);

@@ -30,7 +30,8 @@ keys! {
             "PEM file with the authorities that may sign the S3 server's certificate. If it is \
              empty, the system's are used.";
         "odradek.tier.request.timeout.ms" request_timeout_ms: IntMillis = 30_000, min(1), fixed,
-            "How long one request to the object store may take before it is retried.";
+            "How long a request to the object store may take before it is retried. A transfer to \
+             or from S3 is retried only after it has made no progress for that long.";
         "odradek.tier.threads" threads: Count = 0, range(0, 256), fixed,
             "Threads that send requests to the object store. 0 is one for every four cores.";
         "odradek.tier.memory.bytes" memory_bytes: Bytes = 67_108_864, min(65_536), fixed,
@@ -44,7 +45,11 @@ keys! {
              record waits for its upload.";
         "odradek.tier.store.check" checks_store: Bool = true, dynamic,
             "Whether a broker uploads and deletes only if its store has the partition's latest \
-             segments, and discards damaged records only if the store can be read.";
+             segments, drops a local segment only if its store has that one, and discards damaged \
+             records only if the store can be read.";
+        "odradek.tier.delete.grace.ms" delete_grace_ms: Millis = 86_400_000, min(0), dynamic,
+            "How long the remote segments of a deleted topic stay in the store. Retention, \
+             DeleteRecords and switching tiering off do not wait for it.";
         "odradek.tier.sweep.interval.ms" sweep_interval_ms: Millis = 300_000, min(1), fixed,
             "How often the remote segments of deleted topics and of failed uploads are deleted.";
         "odradek.tier.backup.interval.ms" backup_interval_ms: Millis = 300_000, min(1), fixed,
@@ -76,8 +81,8 @@ keys! {
             "`min.insync.replicas` that `__remote_log_metadata` is created with, capped at its \
              replication factor.";
         "rlmm.config.remote.log.metadata.topic.retention.ms" metadata_retention_ms: Millis = -1, min(-1), fixed,
-            "`retention.ms` that `__remote_log_metadata` is created with. A remote segment whose \
-             records have expired there is lost.";
+            "`retention.ms` that `__remote_log_metadata` is created with. Only Kafka's brokers \
+             apply it, and a remote segment whose records have expired there cannot be read.";
     }
 
     "Tiered storage as in Kafka with Aiven's plug-in" {
@@ -124,7 +129,10 @@ keys! {
             "Size of the parts of an upload, capped at a quarter of `odradek.tier.memory.bytes`. \
              S3 needs at least 5 MiB.";
         "rsm.config.storage.s3.storage.class" s3_storage_class: Text = "STANDARD", fixed,
-            "Storage class of new objects.";
+            "Storage class of new objects. It cannot be `GLACIER` or `DEEP_ARCHIVE`.";
+        "rsm.config.storage.aws.checksum.check.enabled" aws_sends_checksums: Bool = false, fixed,
+            "Whether each write has the header `x-amz-checksum-sha256`. A bucket with Object Lock \
+             needs it, and some other servers reject it.";
         "rsm.config.storage.aws.credentials.provider.class" aws_provider_class: Text = "", fixed,
             "Names a source of `odradek.tier.credentials` by its class in the AWS SDK, such as \
              `software.amazon.awssdk.auth.credentials.InstanceProfileCredentialsProvider`.";

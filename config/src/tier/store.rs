@@ -179,7 +179,8 @@ fn s3(
     if !is_name(region) {
         return fault(key, "write a region's name, such as eu-central-1");
     }
-    let amazon = format!("https://s3.{region}.amazonaws.com");
+    let country = if region.starts_with("cn-") { ".cn" } else { "" };
+    let amazon = format!("https://s3.{region}.amazonaws.com{country}");
     let (key, endpoint) = match (&*settings.endpoint, &*settings.s3_endpoint) {
         ("", "") => (key, &*amazon),
         ("", endpoint) => ("rsm.config.storage.s3.endpoint.url", endpoint),
@@ -203,10 +204,6 @@ fn s3(
         let why = format!("{bytes} is too little for S3's parts; set at least {least}");
         return fault("odradek.tier.memory.bytes", &why);
     }
-    let class = &settings.s3_storage_class;
-    if !is_name(class) {
-        return fault("rsm.config.storage.s3.storage.class", "write a name, such as STANDARD_IA");
-    }
     Ok(S3Config {
         bucket: bucket.to_owned(),
         region: region.to_owned(),
@@ -217,9 +214,25 @@ fn s3(
         is_path_style,
         credentials: credentials(settings, layers, variables)?,
         ca_file: (!settings.ca_file.is_empty()).then(|| PathBuf::from(&settings.ca_file)),
-        storage_class: (class != "STANDARD").then(|| class.clone()),
+        storage_class: storage_class(&settings.s3_storage_class)?,
+        sends_checksums: settings.aws_sends_checksums,
         request_timeout_ms: settings.request_timeout_ms,
     })
+}
+
+/// `None` for the bucket's default.
+fn storage_class(class: &str) -> Result<Option<String>, Fault> {
+    const KEY: &str = "rsm.config.storage.s3.storage.class";
+    if !is_name(class) {
+        return fault(KEY, "write a name, such as STANDARD_IA");
+    }
+    if ["GLACIER", "DEEP_ARCHIVE"].iter().any(|it| it.eq_ignore_ascii_case(class)) {
+        let why = format!(
+            "consumers cannot read objects of the class {class}; use STANDARD_IA or GLACIER_IR"
+        );
+        return fault(KEY, &why);
+    }
+    Ok((class != "STANDARD").then(|| class.to_owned()))
 }
 
 /// The scheme, the host with its port, and the host of a URL that has nothing else.

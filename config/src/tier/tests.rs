@@ -62,6 +62,10 @@ fn a_bucket_is_addressed_as_its_server_expects() {
         ("odradek.tier.url=s3://b".to_owned(), "https://b.s3.us-east-1.amazonaws.com"),
         ("odradek.tier.url=s3://b.c".to_owned(), "https://s3.us-east-1.amazonaws.com"),
         (
+            "odradek.tier.url=s3://b odradek.tier.region=cn-north-1".to_owned(),
+            "https://s3.cn-north-1.amazonaws.com.cn",
+        ),
+        (
             format!(
                 "{PLUG_IN} {BACKEND}.s3.S3Storage rsm.config.storage.s3.bucket.name=b rsm.config.storage.s3.region=r"
             ),
@@ -118,6 +122,8 @@ fn mistakes_and_missing_features_are_named_without_secrets() {
         (format!("{S3} {KEYS} odradek.tier.credentials=instance"), "remove one"),
         (format!("{S3} odradek.tier.credentials=environment"), "needs $AWS_ACCESS_KEY_ID"),
         (format!("{S3} {KEYS} odradek.tier.memory.bytes=1000000"), "at least 20971520"),
+        (format!("{S3} {KEYS} rsm.config.storage.s3.storage.class=GLACIER"), "cannot read"),
+        (format!("{S3} {KEYS} rsm.config.storage.s3.storage.class=DEEP_ARCHIVE"), "cannot read"),
         (format!("{S3} odradek.tier.secret.access.keyzebra7"), "not of the form"),
     ] {
         let error = load(&settings).expect_err(&settings);

@@ -166,7 +166,7 @@ impl Log {
         if fresh || untouched {
             recovery.forget_hints();
         }
-        let found = recovery.run(&listing, start_floor).await?;
+        let found = recovery.run(&listing, start_floor, noted_local_start).await?;
         let is_saved = listing.is_complete(&found, spec);
         let report = found.report.clone();
         let stray = listing.snapshots.iter().any(|&snapshot| snapshot > found.end);

@@ -104,7 +104,7 @@ impl Log {
         self.modified_ms(segment).await
     }
 
-    async fn modified_ms(&self, segment: &Segment) -> Result<i64, LogError> {
+    pub(super) async fn modified_ms(&self, segment: &Segment) -> Result<i64, LogError> {
         let file = segment.file(&self.site.cx).await?;
         let modified = file.modified_ms().await;
         modified.map_err(|error| LogError::io("inspect", &segment.path(FileKind::Log), &error))

@@ -338,7 +338,7 @@ impl Partition {
         if self.log.config().odradek_durability == Durability::WriteCache {
             self.acked_unsynced.set(self.log.high_watermark.get());
         }
-        if config.remote_storage_enable && !self.is_tiered() {
+        if config.remote_storage_enable && !self.config().remote_storage_enable {
             self.remote.note_switched_on(self.cx.rt.now());
         }
         self.log.set_config(config);

@@ -42,10 +42,8 @@ impl Tier {
             let outcome = op(&self.store).await;
             self.metrics.store_attempts.inc();
             self.metrics.store_time.record(self.rt.now().since(began));
-            // A missing or damaged object is a problem of its partition, and shows that the store responds.
-            let failure = outcome.as_ref().err().filter(|error| {
-                !matches!(error.kind, StoreErrorKind::NotFound | StoreErrorKind::Damaged)
-            });
+            // The fault of one object is a problem of its partition, and shows that the store responds.
+            let failure = outcome.as_ref().err().filter(|error| !error.kind.is_of_object());
             self.metrics.store_errors.add(failure.is_some().into());
             left = left.saturating_sub(1);
             if left == 0 || failure.is_none_or(|error| error.kind != StoreErrorKind::Transient) {

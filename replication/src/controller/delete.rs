@@ -24,8 +24,12 @@ pub struct DeleteOutcome {
 }
 
 impl Controller {
-    /// Deletes topics. A topic named twice, in whichever way, is not deleted.
-    pub fn delete_topics(&mut self, topics: &[TopicRef]) -> Decision<Vec<DeleteOutcome>> {
+    /// Deletes topics. A topic named twice, in whichever way, is not deleted. `now_ms` is the wall clock.
+    pub fn delete_topics(
+        &mut self,
+        topics: &[TopicRef],
+        now_ms: i64,
+    ) -> Decision<Vec<DeleteOutcome>> {
         if !self.config.delete_topic_enable {
             let disabled = |topic: &TopicRef| DeleteOutcome {
                 name: topic.name.clone(),
@@ -72,8 +76,8 @@ impl Controller {
         }
         let remove = |id: TopicId| RemoveTopicRecord { topic_id: id.0 };
         let starts = gone.iter().flat_map(|id| super::restore::removal_of_starts(&self.image, *id));
-        let records =
-            gone.iter().copied().map(remove).map(MetadataRecord::from).chain(starts).collect();
+        let removals = gone.iter().copied().map(remove).map(MetadataRecord::from);
+        let records = removals.chain(starts).chain(self.record_deletions(&gone, now_ms)).collect();
         self.decide(records, outcomes)
     }
 

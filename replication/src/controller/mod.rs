@@ -49,7 +49,7 @@ pub mod recovery;
 mod refusal;
 pub mod restore;
 mod sessions;
-mod tiering;
+pub mod tiering;
 pub mod tokens;
 pub mod update_features;
 

@@ -307,7 +307,7 @@ fn topics_are_deleted_by_name_or_id_but_not_twice() {
         by_name("x"),
         by_name("x"),
     ];
-    let decision = world.controller.delete_topics(&request);
+    let decision = world.controller.delete_topics(&request, 0);
     assert_eq!(decision.records.len(), 2);
     let told: Vec<_> = decision
         .outcome

@@ -2,15 +2,62 @@
 //!
 //! Odradek's brokers state that in their registration. For Kafka's, the controller's own
 //! `remote.log.storage.system.enable` decides, as in Kafka.
+//!
+//! The deletion of a tiered topic is recorded together with its RemoveTopic record. A topic that the metadata
+//! merely lacks may have been lost in a recovery, so only that record lets brokers delete the objects. The
+//! records are configs of broker -3, for the reasons given for the [notes](super::notes).
 
+use std::sync::Arc;
+
+use cold::{BTreeSet, Sort as _};
 use config::TopicConfig;
 use config::tier::METADATA_TOPIC;
+use engine::ids::{BrokerId, TopicId};
+use wire::record::metadata::{ConfigRecord, MetadataRecord};
 
 use super::{Controller, ErrorKind, Refusal};
 use crate::features::{SERVES_ALL_GROUPS, SERVES_TIERS};
-use crate::image::ConfigMap;
+use crate::image::{ConfigMap, ConfigResource, Image};
+
+/// When a topic that had remote segments was deleted, in Unix milliseconds.
+#[must_use]
+pub fn deleted_at(image: &Image, topic: TopicId) -> Option<i64> {
+    deletions(image)?.get(&format!("{DELETED}{topic}"))?.parse().ok()
+}
+
+/// All records of deletions. They change with each one.
+#[must_use]
+pub fn deletions(image: &Image) -> Option<&Arc<ConfigMap>> {
+    image.configs().get(&resource())
+}
 
 impl Controller {
+    /// The records of the deletion of those `topics` that may have remote segments. They replace the oldest
+    /// ones beyond the limit, whose segments then wait for an operator if they are still there.
+    pub(super) fn record_deletions(
+        &self,
+        topics: &BTreeSet<TopicId>,
+        now_ms: i64,
+    ) -> Vec<MetadataRecord> {
+        let may_have_segments = |id: &&TopicId| {
+            let config = self.image.configs().of_topic(&self.config, &self.topic(**id).name);
+            config.remote_storage_enable || config.remote_log_delete_on_disable
+        };
+        let new = topics.iter().filter(may_have_segments);
+        let mut records: Vec<_> =
+            new.map(|id| record(format!("{DELETED}{id}"), Some(now_ms.to_string()))).collect();
+        if let Some(old) =
+            deletions(&self.image).filter(|it| it.len() + records.len() > DELETIONS_MAX)
+        {
+            let surplus = old.len() + records.len() - DELETIONS_MAX;
+            let mut old: Vec<_> =
+                old.iter().map(|(key, at)| (at.parse::<i64>().ok(), key)).collect();
+            old.cold_sort();
+            records.extend(old.into_iter().take(surplus).map(|(_, key)| record(key.clone(), None)));
+        }
+        records
+    }
+
     /// Checks a change of `remote.storage.enable`. Other changes of a tiered topic need no object store.
     pub(super) fn allow_tiering(
         &self,
@@ -95,6 +142,20 @@ impl Controller {
     }
 }
 
+fn resource() -> ConfigResource {
+    ConfigResource::broker(BrokerId(-3))
+}
+
+fn record(name: String, value: Option<String>) -> MetadataRecord {
+    let ConfigResource { kind, name: resource } = resource();
+    ConfigRecord { resource_type: kind.code(), resource_name: resource.to_string(), name, value }
+        .into()
+}
+
+/// The key of a deletion, before the topic's id.
+const DELETED: &str = "odradek.deleted.";
+/// About a megabyte of metadata.
+pub(super) const DELETIONS_MAX: usize = 10_000;
 /// Kafka's text.
 const DISABLED: &str = "Tiered Storage functionality is disabled in the broker. Topic cannot be \
                         configured with remote log storage.";

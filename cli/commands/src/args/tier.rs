@@ -39,6 +39,25 @@ Repeat the command to finish a restore that was interrupted."
     Confirm(TierJob),
     /// Let the original cluster upload and delete again, after a restore that was not confirmed.
     Resume(TierJob),
+    /// Delete the remote segments of a deleted topic now, instead of after the grace period.
+    Purge {
+        /// The topic's name, or its id as `odradek tier status` shows it.
+        #[arg(allow_hyphen_values = true)]
+        topic: String,
+        #[command(flatten)]
+        job: TierJob,
+        /// Report what would be deleted, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Write the lost records of __remote_log_metadata again, from the objects in the store.
+    Rebuild {
+        #[command(flatten)]
+        job: TierJob,
+        /// Report what would be written, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
+    },
 }
 
 /// The options of every command that a broker carries out.

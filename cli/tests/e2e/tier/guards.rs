@@ -23,7 +23,7 @@ pub(super) fn on_a_directory() -> (Broker, TempDir) {
     on_a_directory_with(&[])
 }
 
-fn on_a_directory_with(settings: &[&str]) -> (Broker, TempDir) {
+pub(super) fn on_a_directory_with(settings: &[&str]) -> (Broker, TempDir) {
     let bucket = home();
     let url = format!("odradek.tier.url=file://{}", bucket.path().display());
     (Broker::own(&[&PROMPT[..], &[&*url], settings].concat()), bucket)

@@ -10,6 +10,7 @@ mod replay;
 mod replicas;
 mod restore;
 mod seen;
+mod slips;
 mod sweeper;
 
 use std::fs;
@@ -46,10 +47,11 @@ const TIERED: [(&str, &str); 4] = [
 /// About a hundred records fill a segment.
 const RECORD_BYTES: usize = 10_000;
 
-/// The settings of a node that uses `minio`, and `more`.
+/// The settings of a node that uses `minio` and deletes a deleted topic's objects at once, and `more`.
 fn settings(minio: &Minio, more: &[&str]) -> Vec<String> {
     let store = minio.settings().into_iter().map(|(key, value)| format!("{key}={value}"));
-    store.chain(PROMPT.iter().chain(more).map(|it| (*it).to_owned())).collect()
+    let own = PROMPT.iter().chain(&["odradek.tier.delete.grace.ms=0"]).chain(more);
+    store.chain(own.map(|it| (*it).to_owned())).collect()
 }
 
 fn borrowed(settings: &[String]) -> Vec<&str> {

@@ -108,7 +108,11 @@ fn a_cluster_whose_disks_were_deleted_is_restored() {
 
     let (is_ok, report) = tier(address, "restore --replication-factor 3");
     assert!(is_ok, "{report}");
-    assert_eq!(kinds(&report), ["aborted_transaction", "offsets_cut", "untiered_topic"]);
+    let tail = "never_uploaded";
+    assert_eq!(
+        kinds(&report),
+        ["aborted_transaction", tail, tail, "offsets_cut", "untiered_topic"]
+    );
     assert_eq!(report["counts"]["segments"], before.len() / 3);
     assert_eq!(watermarks(address, "history", 0), (0, end));
     assert_records(address, "history", 0..end);
@@ -256,7 +260,9 @@ fn users_and_acls_come_back_and_damaged_segments_are_named_and_kept() {
 
     let address = new.address();
     let (is_ok, report) = tier(address, "restore");
-    assert_eq!((is_ok, kinds(&report)), (false, vec!["damaged_segment", "existing_user"]));
+    let found = vec!["damaged_segment", "earlier_end", "existing_user", "never_uploaded"];
+    assert_eq!((is_ok, kinds(&report)), (false, found));
+    assert_eq!(report["counts"]["lost_records"], 450 - end);
     assert_eq!(watermarks(address, "history", 0), (0, end));
     assert!(odradek(address, "acl list").expect_success().contains("alice"));
     for (user, has_old_password) in [("alice", true), ("bob", false)] {

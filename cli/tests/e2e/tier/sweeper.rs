@@ -78,8 +78,13 @@ fn a_deleted_topic_leaks_no_object_and_a_neighbour_loses_none() {
     assert_eq!(objects(&minio, "deleted", ".log").len(), 2);
     broker.restart();
     eventually("the sweeper deletes the objects", LIMIT, || {
-        ["deleted", "off", "gone"].iter().all(|it| objects(&minio, it, "").is_empty()).then_some(())
+        ["deleted", "off"].iter().all(|it| objects(&minio, it, "").is_empty()).then_some(())
     });
+    // No deletion of this one is recorded.
+    assert_eq!(objects(&minio, "gone", "").len(), 1);
+    assert!(odradek(address, "status").expect_success().contains("1 segment of topic gone"));
+    odradek(address, "tier purge gone").expect_success();
+    assert_eq!(objects(&minio, "gone", ""), [""; 0]);
     let (log_start, _) =
         client::watermarks(&client::consumer(address, &[]), METADATA_TOPIC, planted());
     assert_eq!(

@@ -103,7 +103,7 @@ impl Log {
         let is_held_back =
             self.compaction.is_uncleanable() || self.moving.is_running() || self.needs_repair();
         // A broker's default can make a tiered topic compacted. A tombstone must outlive its remote records.
-        if !config.cleanup_policy.compact || config.remote_storage_enable || is_held_back {
+        if !config.cleanup_policy.compact || self.is_tiered() || is_held_back {
             return Ok(None);
         }
         let segments = self.segments.all();

@@ -115,7 +115,7 @@ impl Recovery<'_> {
 
     /// Goes on at offset `next` without the batches before it, which `segment` should have had.
     pub(super) fn skip_to(&mut self, segment: &Segment, next: i64) {
-        if next > self.producers_from.max(self.log_start(0)) && !self.site.is_metadata() {
+        if next > self.producers_from.max(self.log_start(0, 0, None)) && !self.site.is_metadata() {
             self.repair.note_skipped(segment.base, &(self.next..next), &self.producers);
         }
         self.next = next;

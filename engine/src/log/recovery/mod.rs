@@ -30,6 +30,7 @@ use super::repair::Repair;
 use super::repair::recover::relearn_epochs;
 use super::segment::{Indexes, Segment, TimestampOffset};
 use super::site::Site;
+use super::tiered::is_undecided;
 use super::{FileKind, text};
 use crate::error::{LogError, OpenError};
 use crate::ids::Offset;
@@ -144,11 +145,13 @@ impl<'a> Recovery<'a> {
         self.trusts_hints = false;
     }
 
-    /// The log starts at `start_floor` or later, whatever the checkpoints say.
+    /// The log starts at `start_floor` or later, whatever the checkpoints say. Segments below
+    /// `local_start` were dropped because they were uploaded.
     pub(super) async fn run(
         mut self,
         listing: &Listing,
         start_floor: Option<i64>,
+        local_start: Option<i64>,
     ) -> Result<Recovered, OpenError> {
         if !self.spec.settled {
             // A killed process may have left file names that are not durable yet.
@@ -167,7 +170,7 @@ impl<'a> Recovery<'a> {
         }
         self.drop_misplaced(&mut segments).await?;
         let first = segments.first_key_value().map_or(0, |(base, _)| *base);
-        let log_start = self.log_start(first).max(start_floor.unwrap_or(0));
+        let log_start = self.log_start(first, start_floor.unwrap_or(0), local_start);
         if segments.is_empty() {
             self.next = log_start;
             self.producers = ProducerStates::new(self.site.cx.producer_limits(), Offset(log_start));
@@ -231,13 +234,16 @@ impl<'a> Recovery<'a> {
     }
 
     /// The checkpointed log start offset, given the base offset of the `first` segment.
-    fn log_start(&self, first: i64) -> i64 {
+    fn log_start(&self, first: i64, floor: i64, local_start: Option<i64>) -> i64 {
         let noted = self.spec.entries.iter().map(|entry| entry.log_start).max();
         let noted = self.spec.log_start.max(noted).filter(|_| self.trusts_hints);
-        match self.spec.config.remote_storage_enable {
-            // The first segments may be remote, and a leader deletes those below its log start offset.
-            true => noted.or(self.epochs.entries().first().map(|(_, start)| *start)).unwrap_or(0),
-            false => noted.unwrap_or(first).max(first),
+        // The first segments may be remote, and a leader deletes those below its log start offset.
+        let oldest = self.epochs.entries().first().map(|(_, start)| *start);
+        let (with_remote, config) = (noted.or(oldest).unwrap_or(0).max(floor), &self.spec.config);
+        let has_lost_tiering = is_undecided(config) && local_start > Some(with_remote);
+        match config.remote_storage_enable || has_lost_tiering {
+            true => with_remote,
+            false => noted.unwrap_or(first).max(first).max(floor),
         }
     }
 }

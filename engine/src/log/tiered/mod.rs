@@ -17,6 +17,7 @@ mod upload;
 
 use std::cell::Cell;
 
+use config::TopicConfig;
 pub use join::RemoteStart;
 pub(crate) use retention::{TieredRetention, Uploaded};
 pub use upload::{ClosedSegment, SegmentFiles};
@@ -37,14 +38,29 @@ pub(super) struct Tiering {
     unsaved_snapshot_bytes: Cell<u64>,
 }
 
+/// Whether a topic's config neither switches tiering on nor gives up the remote records.
+pub(super) fn is_undecided(config: &TopicConfig) -> bool {
+    !config.remote_storage_enable && !config.remote_log_delete_on_disable
+}
+
 impl Log {
     /// The first offset that may be read from this disk.
     pub(crate) fn local_start(&self) -> i64 {
         self.log_start().max(self.segments.first_base())
     }
 
+    /// Whether records may be remote.
     pub(crate) fn is_tiered(&self) -> bool {
-        self.config.borrow().remote_storage_enable
+        self.config.borrow().remote_storage_enable || self.has_lost_tiering()
+    }
+
+    /// Whether the log has dropped uploaded segments, although its topic is not tiered and nobody has
+    /// given up those records. A recovery of the cluster metadata can lose the topic's config.
+    pub(crate) fn has_lost_tiering(&self) -> bool {
+        self.tiering.noted_local_start.get().is_some_and(|noted| {
+            is_undecided(&self.config.borrow())
+                && self.log_start() < noted.min(self.segments.first_base())
+        })
     }
 
     /// Replaces the leader epochs by others that differ only in the remote part.

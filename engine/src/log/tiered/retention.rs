@@ -143,7 +143,12 @@ impl TieredRetention<'_> {
         let Some(keep_ms) = self.log.config().local_retention_ms_effective() else {
             return Ok(false);
         };
-        Ok(self.now_ms.saturating_sub(self.log.age_from(segment).await?) > keep_ms)
+        let mut since_ms = self.log.age_from(segment).await?;
+        if since_ms > self.now_ms {
+            // One record that is dated in the future would keep this segment and all later ones on disk.
+            since_ms = self.log.modified_ms(segment).await?;
+        }
+        Ok(self.now_ms.saturating_sub(since_ms) > keep_ms)
     }
 
     /// Rolls an active segment that is past `segment.ms` or its retention. Only closed segments are

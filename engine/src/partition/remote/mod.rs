@@ -62,6 +62,8 @@ pub(super) struct RemoteState {
     has_no_deletions: bool,
     /// No segment file is dropped before this time.
     keeps_files_until: Instant,
+    /// The offset after the last remote segment that this node has found in its own store.
+    found_until: Option<i64>,
     /// Why the last upload or deletion failed.
     failure: Option<String>,
     /// Why the last join failed, and in which epoch.
@@ -105,7 +107,8 @@ impl Remote {
     pub(super) fn note_switched_on(&self, now: Instant) {
         if self.is_loaded() {
             // It was on before, and the deletion of those segments may be on its way to the catalog.
-            self.state.borrow_mut().keeps_files_until = now + DELETION_DELAY_MAX;
+            let mut state = self.state.borrow_mut();
+            (state.keeps_files_until, state.found_until) = (now + DELETION_DELAY_MAX, None);
         }
     }
 
@@ -115,10 +118,17 @@ impl Remote {
 }
 
 impl Partition {
-    /// Whether the topic has `remote.storage.enable=true`.
+    /// Whether the topic has `remote.storage.enable=true`, or [has lost](Self::has_lost_tiering) it.
     #[must_use]
     pub fn is_tiered(&self) -> bool {
         self.log.is_tiered()
+    }
+
+    /// Whether records are only remote, although the topic has neither `remote.storage.enable=true` nor
+    /// `remote.log.delete.on.disable=true`. They are served, but nothing is uploaded and nothing expires.
+    #[must_use]
+    pub fn has_lost_tiering(&self) -> bool {
+        self.log.has_lost_tiering()
     }
 
     /// The first offset on this disk. Those from the log start offset up to it are only in the store.

@@ -388,8 +388,14 @@ impl RemoteRead<'_> {
                 StoreErrorKind::NotFound | StoreErrorKind::Damaged => {
                     self.alarm(format!("{error}; {REMEDY}"))
                 }
+                // The store may deny only this object. Its health would then show the next success.
+                StoreErrorKind::Archived | StoreErrorKind::Denied | StoreErrorKind::Other => {
+                    self.alarm(error.to_string())
+                }
                 // The tier reports what concerns the whole store.
-                _ => self.unreadable(&error.to_string()),
+                StoreErrorKind::Transient | StoreErrorKind::NoBucket => {
+                    self.unreadable(&error.to_string())
+                }
             },
         })
     }
@@ -397,7 +403,9 @@ impl RemoteRead<'_> {
     pub(in crate::partition) fn hole(&self, offset: i64) -> ReadError {
         match self.partition.catalog_is_current() {
             true => self.alarm(format!(
-                "offset {offset} is neither on this disk nor in a remote segment; {REMEDY}"
+                "offset {offset} is neither on this disk nor in a remote segment; consumers stop there. \
+                 Run `odradek tier rebuild`, or if the objects are lost, delete the records before the \
+                 next segment with kafka-delete-records"
             )),
             false => RemoteError::CatalogLoading.into(),
         }

@@ -32,6 +32,10 @@ pub(in crate::partition) struct Retention<'a> {
 impl Retention<'_> {
     /// The periodic retention check.
     pub(in crate::partition) async fn apply(&self) -> Result<(), LogError> {
+        if self.partition.has_lost_tiering() {
+            // The topic's retention may have been lost with it.
+            return self.apply_local().await;
+        }
         if let Some(leadership) = self.partition.leadership() {
             let to = self.expired_until().await?;
             if self.partition.leader_epoch() == leadership.epoch {
@@ -46,7 +50,8 @@ impl Retention<'_> {
 
     async fn apply_local(&self) -> Result<(), LogError> {
         self.move_log_start(self.first_not_deleted()).await?;
-        if !self.partition.is_tiered() {
+        let is_on = || self.partition.config().remote_storage_enable;
+        if !is_on() {
             return Ok(());
         }
         let space = self.partition.cx.rt.space(self.partition.log_dir().path()).await;
@@ -59,8 +64,9 @@ impl Retention<'_> {
             // An older catalog may list segments that were deleted when tiering was switched off.
             let is_trusted =
                 state.is_current() && self.partition.cx.rt.now() >= state.keeps_files_until;
-            let until = if is_trusted && self.partition.is_tiered() {
-                self.partition.first_to_upload()
+            let found = self.partition.cx.tier().map_or(Some(i64::MAX), |_| state.found_until);
+            let until = if is_trusted && is_on() {
+                self.partition.first_to_upload().min(found.unwrap_or(0))
             } else {
                 0
             };
@@ -169,6 +175,22 @@ impl Partition {
         now_ms: i64,
     ) -> LocalBoxFuture<'_, Result<(), LogError>> {
         Box::pin(async move { Retention { partition: self, now_ms }.apply_local().await })
+    }
+
+    /// The next remote segment that this node must find in its own store, before it drops those records from
+    /// its disk. The first one is the latest: its uploader has found the ones before.
+    #[must_use]
+    pub fn segment_to_find(&self) -> Option<RemoteSegment> {
+        let uploaded = self.log.local_start()..self.first_to_upload();
+        let found_until = self.remote.state.borrow().found_until;
+        let offset = found_until.map_or(uploaded.end - 1, |it| it.max(uploaded.start));
+        let is_due = self.catalog_is_current() && uploaded.contains(&offset);
+        is_due.then(|| self.catalog(|catalog, history, end| catalog.find(offset, history, end)))?
+    }
+
+    /// Notes that this node's store has the [segment to find](Self::segment_to_find).
+    pub fn note_found(&self, segment: &RemoteSegment) {
+        self.remote.state.borrow_mut().found_until = Some(segment.end + 1);
     }
 
     /// Up to `count` remote segments that a leader should delete, and the log start offset that the in-sync

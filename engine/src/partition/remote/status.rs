@@ -50,7 +50,7 @@ impl Partition {
             segments.fold((0, 0), |(count, bytes), it| (count + 1, bytes + u64::from(it.size)))
         });
         let (waiting_segments, waiting_bytes, waiting_since_ms) =
-            match self.config().remote_log_copy_disable {
+            match self.config().remote_log_copy_disable || self.has_lost_tiering() {
                 true => (0, 0, None),
                 false => self.log.closed_backlog(self.first_to_upload()),
             };
@@ -118,7 +118,7 @@ impl Partition {
         (hole < local_start && self.is_tiered() && self.catalog_is_current()).then(|| {
             format!(
                 "no remote segment has offset {hole}, and the local segments begin at {local_start}; \
-                 see `odradek tier check`, or delete the records before that offset"
+                 run `odradek tier rebuild`, or if the objects are lost, delete the records before that offset"
             )
         })
     }

@@ -62,7 +62,7 @@ impl Partition {
     #[must_use]
     pub fn may_upload(&self) -> bool {
         self.is_leader()
-            && self.is_tiered()
+            && self.config().remote_storage_enable
             && !self.config().remote_log_copy_disable
             && self.catalog_is_current()
     }

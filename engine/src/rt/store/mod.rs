@@ -56,6 +56,8 @@ pub enum StoreErrorKind {
     NoBucket,
     /// The bytes failed their check.
     Damaged,
+    /// The object exists, but its storage class cannot be read. This needs an operator.
+    Archived,
     Other,
 }
 
@@ -258,6 +260,14 @@ impl Rt {
             RtForm::Real(_) => None,
             RtForm::Sim(core) => Some(Store { form: StoreForm::Sim(Rc::clone(core)), pace: None }),
         }
+    }
+}
+
+impl StoreErrorKind {
+    /// Whether the failure concerns only the requested object.
+    #[must_use]
+    pub fn is_of_object(self) -> bool {
+        matches!(self, Self::NotFound | Self::Damaged | Self::Archived)
     }
 }
 

@@ -263,7 +263,7 @@ impl Tier {
 
 /// Adds the offsets of its segment to a fault of an object, because the remedy needs them.
 fn at(first: i64, last: i64, mut error: StoreError) -> StoreError {
-    if matches!(error.kind, StoreErrorKind::NotFound | StoreErrorKind::Damaged) {
+    if error.kind.is_of_object() {
         error.message = format!("offsets {first} to {last}: {}", error.message);
     }
     error

@@ -199,6 +199,9 @@ pub(crate) fn effective(published: &Published, topic: &Topic) -> TopicConfig {
     if &*topic.name == METADATA_TOPIC {
         // Replicas drop their segment files when they read its records.
         config.odradek_durability = Durability::Sync;
+        // A record is needed for as long as its segment exists, so only the sweeper trims the topic.
+        (config.retention_ms, config.retention_bytes) = (None, None);
+        config.cleanup_policy.compact = false;
     }
     config
 }

@@ -7,7 +7,7 @@ use engine::ids::Offset;
 use engine::rt::Instant;
 use replication::cores::PartitionKey;
 use wire::msg::describe_facts::{
-    ClientFacts, DenialFacts, DirFacts, GroupFacts, QuorumFacts, ReplicaFacts,
+    ClientFacts, DenialFacts, DirFacts, GroupFacts, KeptFacts, QuorumFacts, ReplicaFacts,
 };
 
 /// Requests a core's part of these sections of DescribeFacts.
@@ -30,6 +30,8 @@ pub struct CoreFacts {
     pub store_failure: Option<String>,
     /// Why the backup that this core writes is not up to date.
     pub backup_failure: Option<String>,
+    /// The remote segments that this core's sweeper keeps.
+    pub kept: Vec<KeptFacts>,
     /// A size limit was reached.
     pub is_partial: bool,
 }

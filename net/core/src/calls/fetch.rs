@@ -128,6 +128,8 @@ pub enum Source {
     Downloaded,
     /// They are only in the object store, from which a follower does not get them.
     Moved,
+    /// They are only in the object store, and cannot be read from there.
+    Failed(ErrorCode),
 }
 
 impl Found {
@@ -135,7 +137,7 @@ impl Found {
     pub fn is_readable(&self) -> bool {
         self.diverging.is_none()
             && self.preferred_read_replica.is_none()
-            && self.source != Source::Moved
+            && !matches!(self.source, Source::Moved | Source::Failed(_))
     }
 
     /// The offset up to which a reader with this bound may read.

@@ -118,7 +118,11 @@ pub struct Forward {
 pub type Forwarded = Decided<Vec<u8>>;
 
 /// Topics to delete.
-pub struct DeleteTopics(pub Vec<TopicRef>);
+pub struct DeleteTopics {
+    pub topics: Vec<TopicRef>,
+    /// The wall clock, from which the grace period of their remote segments counts.
+    pub now_ms: i64,
+}
 
 /// Leaders to elect: of the partitions given, or of all that need one.
 pub struct ElectLeaders {

@@ -71,11 +71,12 @@ impl Leaders<'_> {
         listed.filter(|it| it.code.is_ok()).map(|it| it.offset)
     }
 
-    /// The log start offsets of `keys`, which are sorted. Partitions are left out if their leader does not
-    /// report them in time.
-    pub async fn log_starts(
+    /// The offsets of `keys`, which are sorted, for one of ListOffsets' special timestamps. Partitions are
+    /// left out if they have no such offset, or if their leader does not report it in time.
+    pub async fn offsets(
         &self,
         keys: impl Iterator<Item = PartitionKey>,
+        timestamp: i64,
     ) -> BTreeMap<PartitionKey, i64> {
         let mut by_leader: BTreeMap<BrokerId, Vec<PartitionKey>> = BTreeMap::new();
         for (key, leader) in keys.filter_map(|key| Some((key, self.leader(key)?))) {
@@ -83,7 +84,7 @@ impl Leaders<'_> {
         }
         let requests = by_leader
             .iter()
-            .map(|(leader, keys)| self.list_offsets(*leader, keys, EARLIEST, CONSUMER));
+            .map(|(leader, keys)| self.list_offsets(*leader, keys, timestamp, CONSUMER));
         let found = join_all(requests).await.into_iter().flatten();
         found.filter(|it| it.code.is_ok() && it.offset >= 0).map(|it| (it.key, it.offset)).collect()
     }
@@ -145,7 +146,10 @@ impl Leaders<'_> {
 }
 
 /// The ListOffsets timestamps for the start and the end of a partition.
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
+pub const EARLIEST: i64 = -2;
+pub const LATEST: i64 = -1;
+/// Those for the first record on the leader's disk, and for the last uploaded one.
+pub const EARLIEST_LOCAL: i64 = -4;
+pub const LATEST_TIERED: i64 = -5;
 /// The replica id of a consumer, for whom a partition ends at its high watermark.
 const CONSUMER: i32 = -1;

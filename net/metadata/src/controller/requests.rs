@@ -59,7 +59,7 @@ decided! { propose:
     CreateTopics => TopicsCreated =
         |controller, turn, request| controller.create_topics(turn, &request);
     DeleteTopics => TopicsDeleted =
-        |controller, _turn, request| controller.delete_topics(&request.0);
+        |controller, _turn, request| controller.delete_topics(&request.topics, request.now_ms);
     CreatePartitions => PartitionsCreated =
         |controller, turn, request| controller.create_partitions(turn, &request);
     AlterConfigs => ConfigsAltered =

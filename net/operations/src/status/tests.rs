@@ -588,6 +588,29 @@ fn brokers_that_name_different_stores_are_reported() {
 }
 
 #[test]
+fn kept_segments_are_a_warning_unless_they_only_await_the_end_of_their_grace_period() {
+    use wire::msg::describe_facts::{KeptFacts, kept};
+    for (cause, expected) in [(kept::DELETED, None), (kept::MISSING, Some("segments-kept"))] {
+        let mut survey = healthy();
+        let kept = KeptFacts { topic: "t".into(), cause, segments: 2, ..KeptFacts::default() };
+        (1..=2).for_each(|id| facts_of(&mut survey, id).kept = vec![kept.clone()]);
+        let status = judge(&survey);
+        assert_eq!(kinds(&status), Vec::from_iter(expected));
+        assert!(status.problems.iter().all(|it| it.text.contains("4 segments of topic t")));
+    }
+}
+
+#[test]
+fn a_retention_of_the_remote_metadata_is_a_risk_if_a_broker_may_apply_it() {
+    let mut survey = healthy();
+    for (id, verdict) in [(1, "at risk"), (2, "at risk"), (3, "well")] {
+        facts_of(&mut survey, id).remote_metadata_expiry = Some("retention.ms=9".into());
+        let status = judge(&survey);
+        assert_eq!((status.verdict(), kinds(&status)), (verdict, vec!["remote-metadata-expires"]));
+    }
+}
+
+#[test]
 fn a_failing_backup_is_a_warning_unless_the_store_explains_it() {
     let mut survey = tiered(&waiting(0, hold::NONE));
     facts_of(&mut survey, 2).backup_failure = Some("it is too large".into());
@@ -625,7 +648,8 @@ fn a_missing_object_fails_the_cluster() {
     assert!(status.reason().starts_with("remote records of 1 partition cannot be read"));
     assert_eq!(
         status.problems[0].fix,
-        "replace a damaged object, or put back the missing ones that odradek tier check lists"
+        "replace a damaged object, or put back the missing ones that odradek tier check lists. If it \
+         lists unknown ones instead, run odradek tier rebuild"
     );
     facts_of(&mut survey, 1).store = None;
     assert!(judge(&survey).problems[0].fix.contains("odradek.tier.url"));

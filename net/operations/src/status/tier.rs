@@ -1,8 +1,8 @@
 //! Tiered storage: how much is in the object store, what waits for its upload, and why.
 
-use cold::BTreeSet;
+use cold::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
-use wire::msg::describe_facts::{ReplicaFacts, TierFacts, hold};
+use wire::msg::describe_facts::{KeptFacts, ReplicaFacts, TierFacts, hold, kept};
 
 use super::{Level, Problem};
 use crate::survey::{Facts, Survey};
@@ -106,6 +106,8 @@ pub(super) fn problems(survey: &Survey) -> Vec<Problem> {
     problems.extend(failing_replicas(survey));
     problems.extend(failing_backup(survey));
     problems.extend(different_stores(survey));
+    problems.extend(undecided_segments(survey));
+    problems.extend(expiring_metadata(survey));
     problems.extend(SLOW.iter().filter_map(|&(hold, fix)| slow_uploads(survey, hold, fix)));
     problems
 }
@@ -176,6 +178,73 @@ fn different_stores(survey: &Survey) -> Option<Problem> {
     Some(Level::Warning.problem("stores-differ", text, fix))
 }
 
+/// The remote segments that belong to no tiered topic, summed up for each topic.
+pub fn kept_segments(survey: &Survey) -> Vec<KeptFacts> {
+    let mut topics = BTreeMap::<_, KeptFacts>::new();
+    for it in survey.nodes.values().flatten().flat_map(|node| &node.kept) {
+        let none = || KeptFacts { segments: 0, bytes: 0, ..it.clone() };
+        let sum = topics.entry((&it.topic, it.topic_id)).or_insert_with(none);
+        sum.segments = sum.segments.saturating_add(it.segments);
+        sum.bytes = sum.bytes.saturating_add(it.bytes);
+    }
+    topics.into_values().collect()
+}
+
+/// Why these segments stay, and the remedy.
+pub fn why_kept(it: &KeptFacts, now_ms: i64) -> (String, String) {
+    let (bytes, segments) = (size(it.bytes), amount(it.segments, "segment", "segments"));
+    let (topic, id) = (&it.topic, it.topic_id);
+    let stays = format!("the store keeps {bytes} in {segments} of");
+    match it.cause {
+        kept::DELETED => (
+            format!(
+                "{stays} the deleted topic {topic} for another {}",
+                span(it.due_ms.saturating_sub(now_ms).max(0))
+            ),
+            format!("odradek tier purge {id} deletes them now"),
+        ),
+        kept::UNTIERED => (
+            format!("{stays} topic {topic}, which is not tiered"),
+            "set remote.storage.enable=true again together with the topic's retention, or set \
+             remote.log.delete.on.disable=true to delete them"
+                .to_owned(),
+        ),
+        _ => (
+            format!(
+                "{stays} topic {topic}, which the metadata lacks although no deletion is recorded"
+            ),
+            format!(
+                "read them with odradek tier restore --drill --unlisted in a spare cluster, or delete \
+                 them with odradek tier purge {id}"
+            ),
+        ),
+    }
+}
+
+fn undecided_segments(survey: &Survey) -> Option<Problem> {
+    let mut all = kept_segments(survey).into_iter().filter(|it| it.cause != kept::DELETED);
+    let (mut text, fix) = why_kept(&all.next()?, 0);
+    if let more @ 1.. = all.count() {
+        text += &format!("; odradek tier status lists {more} more");
+    }
+    Some(Level::Warning.problem("segments-kept", text, fix))
+}
+
+fn expiring_metadata(survey: &Survey) -> Option<Problem> {
+    let nodes = || survey.nodes.values().flatten();
+    let config = nodes().find_map(|it| it.remote_metadata_expiry.as_ref())?;
+    let keeps = |id| survey.facts(id).is_some_and(|it| it.remote_metadata_expiry.is_some());
+    let all_keep = survey.cluster.nodes.iter().all(|it| !it.is_broker || keeps(it.id));
+    let text = format!(
+        "__remote_log_metadata has {config}, by which a broker of Kafka or of an older release would \
+         lose the list of remote segments"
+    );
+    let fix = "odradek topic alter __remote_log_metadata --config retention.ms=-1 --config \
+               retention.bytes=-1 --config cleanup.policy=delete";
+    let level = if all_keep { Level::Warning } else { Level::AtRisk };
+    Some(level.problem("remote-metadata-expires", text, fix))
+}
+
 /// Why the backup is not up to date, unless a failing store explains it.
 pub fn backup_failure(survey: &Survey) -> Option<String> {
     let mut nodes = survey.nodes.values().flatten().filter(|it| it.store_failure.is_none());
@@ -218,7 +287,7 @@ const SLOW: [(i8, &str); 3] = [
 ];
 /// A longer wait is reported. The alert `OdradekUploadsWaiting` has the same limit.
 const SLOW_MS: i64 = 15 * 60_000;
-const REPLACE_OBJECTS: &str =
-    "replace a damaged object, or put back the missing ones that odradek tier check lists";
+const REPLACE_OBJECTS: &str = "replace a damaged object, or put back the missing ones that odradek tier check lists. If it \
+     lists unknown ones instead, run odradek tier rebuild";
 pub(super) const ADD_STORE: &str =
     "set odradek.tier.url on that broker as on the others, and restart it";

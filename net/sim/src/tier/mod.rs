@@ -54,6 +54,7 @@ impl Tiering {
             "remote.log.manager.task.interval.ms=1000".to_owned(),
             format!("odradek.tier.sweep.interval.ms={}", rng.pick(&[500, 3_000])),
             "odradek.tier.backup.interval.ms=2000".to_owned(),
+            "odradek.tier.delete.grace.ms=0".to_owned(),
             format!("{metadata}.num.partitions={}", rng.between(1, 2)),
             format!("{metadata}.replication.factor={}", brokers.clamp(1, 3)),
         ]

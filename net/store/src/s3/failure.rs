@@ -35,7 +35,7 @@ impl Failure {
     /// An error response of the S3 server. Its body may repeat the key's id and the session token, so only
     /// a few fields are shown.
     pub(super) fn of_response(status: StatusCode, body: &str) -> Self {
-        use StoreErrorKind::{Denied, NoBucket, NotFound, Other, Transient};
+        use StoreErrorKind::{Archived, Denied, NoBucket, NotFound, Other, Transient};
         let code = field(body, "Code").unwrap_or_default();
         let (kind, remedy) = match (status.as_u16(), code) {
             (_, "NoSuchBucket") => (NoBucket, "create the bucket, or correct its name"),
@@ -46,6 +46,18 @@ impl Failure {
                 "redirects are not followed; check odradek.tier.region and odradek.tier.endpoint",
             ),
             (_, "RequestTimeTooSkewed") => (Denied, "set this machine's clock"),
+            (_, "InvalidObjectState") => (
+                Archived,
+                "the object is archived; restore it, and remove the bucket's rule that archives objects",
+            ),
+            (_, "AccessDenied") => (
+                Denied,
+                "check the credentials, and their permissions for the bucket. Without s3:ListBucket, \
+                 Amazon also denies the read of a missing object",
+            ),
+            (400, _) if body.contains("Object Lock") => {
+                (Other, "Object Lock needs rsm.config.storage.aws.checksum.check.enabled=true")
+            }
             (401 | 403, _) | (_, "ExpiredToken" | "InvalidToken") => {
                 (Denied, "check the credentials, and their permissions for the bucket")
             }

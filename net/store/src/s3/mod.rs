@@ -6,11 +6,13 @@
 
 mod failure;
 mod guard;
+mod link;
 #[cfg(test)]
 mod tests;
 mod transport;
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,7 +20,7 @@ use config::tier::{Credentials, S3Config};
 use engine::buf::Slice;
 use engine::rt::store::{Action, Listing, Object, Request, Response, StoreError, StoreErrorKind};
 use futures_util::TryStreamExt;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::client::HttpClient;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::{MultipartStore, PartId};
@@ -30,30 +32,31 @@ use object_store::{
 
 use self::failure::Failure;
 use self::guard::{Guard, Route};
+use self::link::Link;
 use self::transport::Transport;
 
 pub(crate) struct S3 {
     client: AmazonS3,
     /// Those of a new object.
     attributes: Attributes,
-    timeout: Duration,
+    link: Arc<Link>,
 }
 
 impl S3 {
     pub(crate) fn new(config: &S3Config) -> Result<Self, String> {
-        Self::with_transport(config, |url, is_endpoint| {
+        Self::with_transport(config, |url, is_endpoint, link| {
             let ca_file = config.ca_file.as_deref().filter(|_| is_endpoint);
-            Transport::new(url, ca_file).map(HttpClient::new)
+            Transport::new(url, ca_file, link).map(HttpClient::new)
         })
     }
 
     /// `transport` gets the URL of the endpoint, and that of the source of credentials if there is one.
     fn with_transport(
         config: &S3Config,
-        transport: impl Fn(&str, bool) -> Result<HttpClient, String>,
+        transport: impl Fn(&str, bool, Arc<Link>) -> Result<HttpClient, String>,
     ) -> Result<Self, String> {
         // Not `from_env`: the environment must not choose another server or other credentials.
-        let builder = AmazonS3Builder::new()
+        let mut builder = AmazonS3Builder::new()
             .with_bucket_name(&config.bucket)
             .with_region(&config.region)
             .with_endpoint(&config.endpoint)
@@ -61,8 +64,15 @@ impl S3 {
             .with_virtual_hosted_style_request(!config.is_path_style)
             .with_disable_bulk_delete(true)
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
+        if config.sends_checksums {
+            // The signature needs that hash anyway.
+            builder = builder.with_checksum_algorithm(Checksum::SHA256);
+        }
         let (builder, source) = with_credentials(builder, config);
-        let route = |url: &str, is_endpoint| Route::new(url, transport(url, is_endpoint)?);
+        let link = Link::new(Duration::from_millis(config.request_timeout_ms.unsigned_abs()));
+        let route = |url: &str, is_endpoint| {
+            Route::new(url, transport(url, is_endpoint, Arc::clone(&link))?)
+        };
         let source = source.map(|url| route(&url, false)).transpose()?;
         let guard = Guard { endpoint: route(&config.endpoint, true)?, source };
         let client = builder.with_http_connector(guard).build();
@@ -73,22 +83,32 @@ impl S3 {
         Ok(Self {
             client: client.map_err(|error| format!("cannot set up the S3 client: {error}"))?,
             attributes,
-            timeout: Duration::from_millis(config.request_timeout_ms.unsigned_abs()),
+            link,
         })
     }
 
     pub(crate) async fn call(&self, request: Request) -> Result<Response, StoreError> {
         let Request { key, action, .. } = request;
         let name = action.name();
-        let failure = match tokio::time::timeout(self.timeout, self.send(&key, action)).await {
-            Ok(Ok(outcome)) => return outcome,
-            Ok(Err(failure)) => failure,
-            Err(_) => Failure::transient(format!(
-                "no complete response within {} ms (odradek.tier.request.timeout.ms)",
-                self.timeout.as_millis()
-            )),
+        let uploaded_bytes = match &action {
+            Action::Put { body } | Action::PutPart { body, .. } => {
+                Some(body.iter().map(|it| it.len()).sum())
+            }
+            Action::Get { .. } => Some(0),
+            _ => None,
         };
-        Err(StoreError::new(failure.kind, format!("{name} {key}: {failure}")))
+        let (sending, timeout) = (self.send(&key, action), self.link.timeout);
+        let sent = match uploaded_bytes {
+            // A transfer may take any time, and the transport ends it if it stalls.
+            Some(bytes) => self.link.upload(bytes, sending).await,
+            None => tokio::time::timeout(timeout, sending).await.unwrap_or_else(|_| {
+                Err(Failure::transient(format!(
+                    "no complete response within {} ms (odradek.tier.request.timeout.ms)",
+                    timeout.as_millis()
+                )))
+            }),
+        };
+        sent.map_err(|it| StoreError::new(it.kind, format!("{name} {key}: {it}")))?
     }
 
     /// The inner error is that of a download's check.

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use StoreErrorKind::{Denied, NoBucket, NotFound, Other, Transient};
+use StoreErrorKind::{Archived, Denied, NoBucket, NotFound, Other, Transient};
 use async_trait::async_trait;
 use hyper::header::{HeaderValue, LOCATION};
 use object_store::client::{HttpError, HttpRequest, HttpRequestBody, HttpResponse, HttpService};
@@ -14,6 +14,8 @@ use super::*;
 struct Mock {
     status: u16,
     body: String,
+    /// Whether the client is set to send checksums, and the mock demands them.
+    is_locked: bool,
     urls: Arc<Mutex<Vec<String>>>,
 }
 
@@ -21,6 +23,7 @@ struct Mock {
 impl HttpService for Mock {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         self.urls.lock().expect("no panic").push(request.uri().to_string());
+        assert!(!self.is_locked || request.headers().contains_key("x-amz-checksum-sha256"));
         if self.status == 0 {
             std::future::pending::<()>().await;
         }
@@ -34,7 +37,7 @@ impl HttpService for Mock {
 impl Mock {
     fn new(status: u16, code: &str) -> Self {
         let body = format!("<Error><Code>{code}</Code><Token-0>hush</Token-0></Error>");
-        Self { status, body, urls: Arc::default() }
+        Self { status, body, is_locked: false, urls: Arc::default() }
     }
 
     fn urls(&self) -> Vec<String> {
@@ -50,9 +53,10 @@ impl Mock {
             credentials,
             ca_file: None,
             storage_class: None,
+            sends_checksums: self.is_locked,
             request_timeout_ms: if self.status == 0 { 1 } else { 60_000 },
         };
-        let s3 = S3::with_transport(&config, |_, _| Ok(HttpClient::new(self.clone())));
+        let s3 = S3::with_transport(&config, |_, _, _| Ok(HttpClient::new(self.clone())));
         let request = Request { key: "t/a".to_owned(), action, pace: None };
         s3.expect("a client").call(request).await.expect_err("a failure")
     }
@@ -72,6 +76,7 @@ async fn a_failure_has_its_kind_and_no_secret_and_is_neither_retried_nor_redirec
         (307, "TemporaryRedirect", NoBucket),
         (403, "SignatureDoesNotMatch", Denied),
         (400, "ExpiredToken", Denied),
+        (403, "InvalidObjectState", Archived),
         (400, "RequestTimeout", Transient),
         (429, "", Transient),
         (503, "SlowDown", Transient),
@@ -103,6 +108,17 @@ async fn every_kind_of_request_reports_a_missing_bucket() {
         let error = Mock::new(404, "NoSuchBucket").fail(keys(), action).await;
         assert_eq!(error.kind, NoBucket, "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_denial_names_the_permission_to_list_and_object_lock_gets_checksums() {
+    let denied = Mock::new(403, "AccessDenied").fail(keys(), Action::Head).await;
+    assert!(denied.message.contains("s3:ListBucket"), "{denied}");
+    let put = || Action::Put { body: vec![Slice::from_vec(vec![1])] };
+    let rejected = Mock::new(400, "required with Object Lock").fail(keys(), put()).await;
+    assert!(rejected.message.contains("checksum.check.enabled=true"), "{rejected}");
+    let locked = Mock { is_locked: true, ..Mock::new(503, "SlowDown") };
+    assert_eq!(locked.fail(keys(), put()).await.kind, Transient);
 }
 
 #[tokio::test]

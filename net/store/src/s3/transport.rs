@@ -11,21 +11,23 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use object_store::client::{
-    HttpError, HttpRequest, HttpRequestBody, HttpResponse, HttpResponseBody, HttpService,
-};
+use object_store::client::{HttpError, HttpRequest, HttpResponse, HttpResponseBody, HttpService};
 use rustls::{ClientConfig, RootCertStore};
 use security::client::ClientOptions;
 
 use super::failure::Failure;
 use super::guard::origin;
+use super::link::{Link, Sending};
 
 #[derive(Debug)]
-pub(super) struct Transport(Client<HttpsConnector<HttpConnector>, HttpRequestBody>);
+pub(super) struct Transport {
+    client: Client<HttpsConnector<HttpConnector>, Sending>,
+    link: Arc<Link>,
+}
 
 impl Transport {
     /// A client for the server at `url`, which trusts the authorities in `ca_file` or else the system's.
-    pub(super) fn new(url: &str, ca_file: Option<&Path>) -> Result<Self, String> {
+    pub(super) fn new(url: &str, ca_file: Option<&Path>, link: Arc<Link>) -> Result<Self, String> {
         let tls = if url.starts_with("https:") { trusting(ca_file)? } else { trusting_none()? };
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
@@ -41,7 +43,7 @@ impl Transport {
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
             .build(connector);
-        Ok(Self(client))
+        Ok(Self { client, link })
     }
 }
 
@@ -50,12 +52,15 @@ impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         // The rest of the URL may hold a token.
         let server = origin(request.uri()).unwrap_or_default();
-        let response = self.0.request(request).await;
+        let (head, body) = request.into_parts();
+        let (body, progress) = self.link.send(body);
+        let response = self.client.request(hyper::Request::from_parts(head, body));
+        let response = self.link.unless_stalled(&progress, response).await?;
         let response = response.map_err(|error| Failure::of_connection(&server, &error))?;
         let broken = move |error: hyper::Error| -> HttpError {
             Failure::of_connection(&server, &error).into()
         };
-        Ok(response.map(|body| HttpResponseBody::new(body.map_err(broken))))
+        Ok(response.map(|body| HttpResponseBody::new(self.link.receive(body.map_err(broken)))))
     }
 }
 

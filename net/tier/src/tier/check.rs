@@ -25,13 +25,14 @@ use super::inventory::{self, Inventory, Sizes, StoredTopic};
 use super::ledger::{Ledger, Segment};
 use super::manage::Job;
 use super::{backup, folder};
+use crate::peer::offsets::EARLIEST;
 
 /// The ledgers of all partitions of the metadata topic.
 #[derive(Default)]
-struct Ledgers(BTreeMap<PartitionKey, Ledger>);
+pub(super) struct Ledgers(BTreeMap<PartitionKey, Ledger>);
 
 impl Ledgers {
-    async fn read(&mut self, Job { core, report, .. }: Job<'_>) -> Result<(), String> {
+    pub(super) async fn read(&mut self, Job { core, report, .. }: Job<'_>) -> Result<(), String> {
         report.progress(format!("reading {METADATA_TOPIC}"));
         let image = core.image();
         let Some(topic) = image.topics().named(METADATA_TOPIC) else { return Ok(()) };
@@ -42,7 +43,7 @@ impl Ledgers {
         Ok(())
     }
 
-    fn catalog(&self, topic: TopicId, partition: i32) -> Option<&Catalog> {
+    pub(super) fn catalog(&self, topic: TopicId, partition: i32) -> Option<&Catalog> {
         let key = PartitionKey { topic, partition: PartitionId(partition) };
         self.0.values().find_map(|it| Some(&it.partitions.get(&key)?.1))
     }
@@ -51,7 +52,7 @@ impl Ledgers {
         Some(self.catalog(id.topic_id, id.partition)?.get(id.id)?.state)
     }
 
-    fn partitions(&self) -> impl Iterator<Item = (&PartitionKey, &(String, Catalog))> {
+    pub(super) fn partitions(&self) -> impl Iterator<Item = (&PartitionKey, &(String, Catalog))> {
         self.0.values().flat_map(|it| &it.partitions)
     }
 }
@@ -65,7 +66,7 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     let mut ledgers = Ledgers::default();
     ledgers.read(job).await?;
     // Read after the records: a leader raises the log start offset before it deletes a segment.
-    let log_starts = backup::log_starts(core, &core.image(), TIMEOUT).await;
+    let log_starts = backup::offsets(core, &core.image(), EARLIEST, TIMEOUT).await;
     for (key, (name, catalog)) in ledgers.partitions() {
         let gaps = log_starts.get(key).map(|start| gaps(catalog, *start));
         for gap in gaps.into_iter().flatten() {
@@ -78,6 +79,7 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     }
     find_undeleted(job, &ledgers);
     find_missing(job, &inventory, &mut ledgers).await?;
+    find_unreadable(job, &ledgers).await?;
     find_unknown(job, &inventory, &ledgers, &log_starts).await?;
     if let Some((count, key)) = &inventory.strangers {
         report.note(
@@ -181,6 +183,28 @@ async fn find_missing(
     Ok(())
 }
 
+/// Reads a byte of each partition's oldest segment. A listing does not show that an object is archived, and
+/// the rules of a bucket archive the oldest first.
+async fn find_unreadable(job: Job<'_>, ledgers: &Ledgers) -> Result<(), String> {
+    let Job { tier, report, .. } = job;
+    let oldest = ledgers.partitions().filter_map(|(key, (name, catalog))| {
+        let segment = catalog.iter().find(|it| it.state == SegmentState::CopyFinished)?;
+        Some(ObjectNames::of(&tier.config.prefix, name, key.topic, key.partition.0, &segment).log)
+    });
+    let read = async |key: String| {
+        let Err(error) = tier.retry(ATTEMPTS, async |store| store.head(&key).await).await else {
+            return Ok(());
+        };
+        match error.kind {
+            StoreErrorKind::NotFound => {}
+            StoreErrorKind::Transient => return Err(folder::failed("read", &key, &error)),
+            _ => report.problem("unreadable_object", folder::failed("read", &key, &error)),
+        }
+        Ok(())
+    };
+    stream::iter(oldest).map(read).buffer_unordered(REQUESTS_MAX).try_collect().await
+}
+
 /// Reports the objects of segments that are not in `__remote_log_metadata`. With `--delete-unknown`, it also
 /// deletes those of this cluster's topics, unless they may be the only copy of their records.
 async fn find_unknown(
@@ -273,7 +297,7 @@ async fn handle_unknown(
         if is_kept {
             let text = format!(
                 "no record names {key}; its segment may be the only copy of its records, so only the \
-                 store's own tools delete it"
+                 store's own tools delete it. If its record was lost, run `odradek tier rebuild`"
             );
             report.problem("unknown_object", text);
         } else if request.deletes_unknown {

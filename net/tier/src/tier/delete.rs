@@ -10,6 +10,7 @@ use futures_util::future::try_join;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use wire::plant::Plant;
 
+use super::kept::Fate;
 use super::{TierCore, metadata_log};
 
 /// The record with which this broker puts a segment into `state` now.
@@ -79,9 +80,12 @@ pub(super) async fn delete_all(
     deletions.try_fold(0, async |last: i64, offset| Ok(last.max(offset))).await
 }
 
-/// Deletes the segments of a deleted topic's partition. What it leaves, the sweeper deletes.
+/// Deletes the segments of a deleted topic's partition, unless they are kept. What it leaves is the sweeper's.
 pub(super) async fn delete_partition(core: &Rc<TierCore>, deleted: DeletedPartition) {
     let DeletedPartition { topic, topic_id, partition, catalog } = deleted;
+    if Fate::of(&core.image(), &core.config(), topic_id, core.rt.wall_ms()) != Fate::Released {
+        return;
+    }
     let partition = partition.0;
     let id_of =
         |it: &RemoteSegment| SegmentId { topic: topic.clone(), topic_id, partition, id: it.id };

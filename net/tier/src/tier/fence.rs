@@ -14,9 +14,10 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use engine::buf::Slice;
 use engine::ids::CoreId;
 use engine::rt::Instant;
-use engine::rt::store::{Store, StoreError};
+use engine::rt::store::{Store, StoreError, StoreErrorKind};
 use engine::tier::Tier;
 use futures_util::lock::Mutex;
 use replication::controller::restore::Restore;
@@ -25,7 +26,7 @@ use wire::record::backup::phase;
 
 use super::TierCore;
 use super::delete::ATTEMPTS;
-use super::folder::{self, ALIVE, Folder, RESTORED};
+use super::folder::{self, ALIVE, Folder, PROBE, RESTORED};
 use crate::calls::tier::{CheckFence, FenceChecked};
 use crate::core::deadlines::millis;
 use crate::core::{Floor, Serve};
@@ -39,6 +40,8 @@ pub(crate) struct Fence {
     closed: RefCell<Option<(Instant, String)>>,
     is_marked: Cell<bool>,
     looking: Mutex<()>,
+    /// Ends the name of the object with which this core tries a write.
+    probe: Cell<u64>,
 }
 
 impl TierCore {
@@ -69,7 +72,20 @@ impl TierCore {
     /// Fails if the store rejects a small write. The caller has checked the fence.
     pub(super) async fn try_write(&self, tier: &Tier) -> Result<(), String> {
         let Some(name) = &folder::own_name(self) else { return Ok(()) };
-        Folder { tier, name }.write_within(1, ALIVE, alive_text(tier).into()).await
+        let key = &Folder { tier, name }.key(&format!("{PROBE}{:x}", self.fence.probe.get()));
+        let body = vec![Slice::from_vec(vec![0])];
+        let Err(error) = tier.retry(1, async |store| store.put(key, body.clone()).await).await
+        else {
+            // One that stays does no harm, and the next attempt replaces it.
+            drop(tier.store.delete(key).await);
+            return Ok(());
+        };
+        if error.kind == StoreErrorKind::Other {
+            // A versioned bucket may limit how often one key is written. After other failures the write may
+            // still land, so a new key each time would leave many objects.
+            self.fence.probe.set(self.rt.random_u64());
+        }
+        Err(folder::failed("write", key, &error))
     }
 }
 

@@ -8,6 +8,7 @@
 //! | `restored` | the folder of a cluster that was restored from this one, which must now [stop](super::fence) |
 //! | `confirmed` | the same, once that is final |
 //! | `clock` | nothing; a restore writes it for a moment, to learn the store's time |
+//! | `probe-<number>` | a byte; after a failed upload, a broker writes it for a moment to try the store |
 
 use cold::BTreeMap;
 use engine::buf::Slice;
@@ -22,6 +23,7 @@ use super::{TierCore, metadata_log};
 pub(super) const ALIVE: &str = "alive";
 pub(super) const RESTORED: &str = "restored";
 pub(super) const CONFIRMED: &str = "confirmed";
+pub(super) const PROBE: &str = "probe-";
 /// The folder that stands for Apache Kafka, which has none.
 pub(super) const KAFKA: &str = "kafka";
 /// The folder of all folders.
@@ -137,18 +139,8 @@ impl Folder<'_> {
     }
 
     pub(super) async fn write(self, file: &str, body: impl Into<Vec<u8>>) -> Result<(), String> {
-        self.write_within(ATTEMPTS, file, body.into()).await
-    }
-
-    /// Like [`Folder::write`], but gives up after `attempts`.
-    pub(super) async fn write_within(
-        self,
-        attempts: u32,
-        file: &str,
-        body: Vec<u8>,
-    ) -> Result<(), String> {
-        let (key, body) = (&self.key(file), vec![Slice::from_vec(body)]);
-        let put = self.tier.retry(attempts, async |store| store.put(key, body.clone()).await);
+        let (key, body) = (&self.key(file), vec![Slice::from_vec(body.into())]);
+        let put = self.tier.retry(ATTEMPTS, async |store| store.put(key, body.clone()).await);
         put.await.map_err(|error| failed("write", key, &error))
     }
 

@@ -16,6 +16,7 @@ use replication::cores::PartitionKey;
 use wire::plant::Plant;
 
 use super::delete::{ATTEMPTS, delete_all, delete_partition, update};
+use super::kept::LOST_TIERING;
 use super::upload::{read_back, segment_id, upload};
 use super::{TierCore, backup, fence, metadata_log, sweep};
 use crate::calls::tier::SubscribeCatalog;
@@ -27,6 +28,7 @@ pub(super) struct Jobs {
     running: RefCell<BTreeMap<PartitionKey, flume::Sender<()>>>,
     uploads: Turns,
     deletions: Turns,
+    lookups: Turns,
     /// Whether this core's latest upload could not write its objects. The store's health does not show that:
     /// it may accept reads and deletions.
     pub(super) has_upload_failed: Cell<bool>,
@@ -37,18 +39,24 @@ struct Turns(flume::Sender<()>, flume::Receiver<()>);
 
 struct Turn<'a>(&'a Turns);
 
-/// When a job looks at its partition again.
+/// When a job looks at its partition again, the earliest first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Next {
-    WhenQueued,
     Now,
     /// After a short pause, in which the partition may move to another core.
     Soon,
+    WhenQueued,
 }
 
 impl Default for Jobs {
     fn default() -> Self {
-        let (uploads, deletions) = (Turns::new(UPLOADS_MAX), Turns::new(DELETING_MAX));
-        Self { running: RefCell::default(), uploads, deletions, has_upload_failed: Cell::default() }
+        Self {
+            running: RefCell::default(),
+            uploads: Turns::new(UPLOADS_MAX),
+            deletions: Turns::new(DELETING_MAX),
+            lookups: Turns::new(LOOKUPS_MAX),
+            has_upload_failed: Cell::default(),
+        }
     }
 }
 
@@ -194,16 +202,48 @@ impl Job<'_> {
         }
         self.subscribe().await?;
         dropped.map_err(|error| format!("cannot drop local segments: {error}"))?;
+        let found = match partition.has_lost_tiering() {
+            true => Err(LOST_TIERING.to_owned()),
+            false => self.find_uploaded().await,
+        };
         if !partition.is_leader() || !partition.catalog_is_current() {
-            return Ok(Next::WhenQueued);
+            return found;
         }
-        // A store that rejects one of the two must not stop the other.
+        // A store that rejects one of these must not stop the others.
         let deleted = self.delete().await;
-        let uploaded = self.upload(matches!(deleted, Ok(Next::WhenQueued))).await;
-        match (uploaded?, deleted?) {
-            (Next::Now, _) | (_, Next::Now) => Ok(Next::Now),
-            (Next::Soon, _) | (_, Next::Soon) => Ok(Next::Soon),
-            _ => Ok(Next::WhenQueued),
+        let may_wait = matches!((&found, &deleted), (Ok(Next::WhenQueued), Ok(Next::WhenQueued)));
+        let uploaded = self.upload(may_wait).await;
+        Ok(uploaded?.min(deleted?).min(found?))
+    }
+
+    /// Checks that this broker's store has what other brokers have uploaded. Two brokers may have different
+    /// directories behind one URL, and local retention would then leave a single copy.
+    async fn find_uploaded(&self) -> Result<Next, String> {
+        let (core, partition, mut next) = (self.core, self.partition, Next::WhenQueued);
+        while let Some(segment) = partition.segment_to_find().filter(|_| partition.is_tiered()) {
+            if segment.broker != core.node.id.0 && core.config().tier_settings().checks_store {
+                self.find(&segment).await?;
+            }
+            partition.note_found(&segment);
+            next = Next::Now;
+        }
+        Ok(next)
+    }
+
+    async fn find(&self, segment: &RemoteSegment) -> Result<(), String> {
+        let tier = self.core.tier()?;
+        let key = &self.partition.object_names(segment).ok_or("this node has no store")?.log;
+        let _busy = self.partition.occupy();
+        let _turn = self.core.jobs.lookups.take().await;
+        match tier.retry(ATTEMPTS, async |store| store.head(key).await).await {
+            Ok(_) => Ok(()),
+            Err(error) if error.kind == StoreErrorKind::NotFound => Err(format!(
+                "{} lacks {key}, which broker {} has uploaded; give all brokers the same store and \
+                 folder, on a shared file system if it is a directory, or put the object back",
+                tier.config.place(),
+                segment.broker
+            )),
+            Err(error) => Err(format!("cannot read {key}: {error}")),
         }
     }
 
@@ -269,6 +309,7 @@ impl Job<'_> {
             for key in ObjectKind::ALL.map(|kind| names.key(kind)) {
                 match tier.retry(ATTEMPTS, async |store| store.head(key).await).await {
                     Ok(_) => return Ok(()),
+                    Err(error) if error.kind == StoreErrorKind::Archived => return Ok(()),
                     Err(error) if error.kind == StoreErrorKind::NotFound => {}
                     Err(error) => return Err(format!("cannot read {key}: {error}")),
                 }
@@ -323,6 +364,7 @@ const UPLOADS_MAX: usize = 8;
 /// The leader looks for this many of the latest segments in the store, so one lost segment stops no upload.
 const LATEST_MAX: usize = 3;
 const DELETING_MAX: usize = 2;
+const LOOKUPS_MAX: usize = 16;
 /// Keeps a long deletion from delaying the partition's uploads.
 const DELETIONS_PER_STEP: usize = 64;
 const PAUSE_MIN: Duration = Duration::from_millis(100);

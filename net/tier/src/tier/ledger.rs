@@ -36,7 +36,7 @@ pub(super) struct Ledger {
     insisted: BTreeMap<Uuid, Insisted>,
     /// For each hour, the first offset whose record or an earlier one has a time in that hour.
     hours: VecDeque<(i64, i64)>,
-    /// Topics that are deleted or no longer tiered: when that was first seen, and `next` at that time.
+    /// Topics whose segments are released: when that was first seen, and `next` at that time.
     untiered: BTreeMap<TopicId, (i64, i64)>,
 }
 
@@ -152,11 +152,11 @@ impl Ledger {
     /// Up to `count` segments that the sweeper should delete. It leaves the others to the partitions'
     /// leaders, which have `grace_ms` for their work.
     ///
-    /// `is_tiered` must come from metadata that the controller has confirmed since the records were read.
-    /// As a deposed controller may have done that, a topic must be missing from it twice.
+    /// `is_released` tells the topics whose segments may all go. It must come from metadata that the controller
+    /// has confirmed since the records were read. As a deposed controller may have done that, it must hold twice.
     pub(super) fn doomed(
         &mut self,
-        is_tiered: impl Fn(TopicId) -> bool,
+        is_released: impl Fn(TopicId) -> bool,
         now_ms: i64,
         grace_ms: i64,
         count: usize,
@@ -165,7 +165,7 @@ impl Ledger {
         let mut doomed = Vec::new();
         for (key, (name, catalog)) in &self.partitions {
             let since = before.get(&key.topic).copied().unwrap_or((now_ms, self.next));
-            let is_untiered = !is_tiered(key.topic);
+            let is_untiered = is_released(key.topic);
             let is_old = |it: &RemoteSegment| {
                 is_untiered && self.first_offsets.get(&it.id).is_some_and(|first| *first < since.1)
             };

@@ -16,7 +16,7 @@ use wire::primitives::Uuid;
 
 use super::folder::{self, Folder, RESTORED};
 use super::report::Report;
-use super::{TierCore, backup, check, fence, restore};
+use super::{TierCore, backup, check, fence, purge, restore};
 use crate::calls::Failure;
 use crate::calls::tier::{ManageTier, TierManaged};
 use crate::core::Serve;
@@ -116,6 +116,8 @@ fn start(core: &Rc<TierCore>, tier: Rc<Tier>, request: Box<ManageTierRequest>) -
             action::RESTORE => restore::run(job).await,
             action::CONFIRM => restore::confirm(job).await,
             action::RESUME => restore::resume(job).await,
+            action::PURGE => purge::run(job).await,
+            action::REBUILD => restore::rebuild(job).await,
             other => Err(format!("action {other} is unknown")),
         };
         // The command may have ended, and would then never show this.

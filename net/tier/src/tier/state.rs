@@ -1,16 +1,20 @@
 //! The state of tiered storage on one core.
 
+use std::cell::{Cell, RefCell};
 use std::ops::Deref;
 use std::rc::Rc;
 use std::time::Duration;
 
 use engine::ids::BrokerId;
 use engine::tier::Tier;
+use engine::tier::record::METADATA_TOPIC;
+use wire::msg::describe_facts::KeptFacts;
 use wire::schema::Message;
 
 use super::feed::Feeds;
 use super::fence::Fence;
 use super::job::Jobs;
+use super::kept::Kept;
 use super::manage::Latest;
 use crate::broker::BrokerCore;
 use crate::calls::Failure;
@@ -28,6 +32,10 @@ pub struct TierCore {
     pub(super) fence: Fence,
     /// The latest job of `odradek tier`, on core 0.
     pub(super) managed: Latest,
+    /// What the sweeper keeps, on core 0.
+    pub(super) kept: RefCell<Kept>,
+    /// Set to make it sweep before its interval has ended.
+    pub(super) is_sweep_due: Cell<bool>,
     pub(super) log_limit: LogLimit,
 }
 
@@ -40,6 +48,8 @@ impl TierCore {
             feeds: Feeds::default(),
             fence: Fence::default(),
             managed: Latest::default(),
+            kept: RefCell::default(),
+            is_sweep_due: Cell::default(),
             log_limit: LogLimit::default(),
         })
     }
@@ -48,6 +58,24 @@ impl TierCore {
     pub fn tier(&self) -> Result<Rc<Tier>, String> {
         let missing = || "this node has no store; set odradek.tier.url".to_owned();
         self.engine.tier().ok_or_else(missing)
+    }
+
+    /// The remote segments that this core's sweeper keeps, although their topics are not tiered.
+    pub fn kept(&self) -> Vec<KeptFacts> {
+        self.kept.borrow().topics().cloned().collect()
+    }
+
+    /// The config by which a broker of Kafka or of an older release would lose the list of remote segments.
+    pub fn metadata_expiry(&self) -> Option<String> {
+        let image = self.image();
+        image.topics().named(METADATA_TOPIC)?;
+        let config = image.configs().of_topic(&self.config(), METADATA_TOPIC);
+        let expiry = [
+            config.retention_ms.map(|it| format!("retention.ms={it}")),
+            config.retention_bytes.map(|it| format!("retention.bytes={it}")),
+            config.cleanup_policy.compact.then(|| "cleanup.policy=compact".to_owned()),
+        ];
+        expiry.into_iter().flatten().next().filter(|_| image.tiered_topics().next().is_some())
     }
 
     /// Sends a request to a broker, which may be this one.

@@ -1,7 +1,7 @@
 //! The sweeper: deletes the remote segments that no partition's leader will, and trims the metadata topic.
 //!
 //! It runs on core 0 of the leader of each partition of that topic, so it also sees segments whose replicas
-//! are gone. The [`Ledger`] decides. An object that no record names is never deleted.
+//! are gone. The [`Ledger`] and each topic's [`Fate`] decide. An object that no record names is never deleted.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -14,12 +14,14 @@ use engine::tier::Tier;
 use engine::tier::record::{METADATA_TOPIC, RemoteSegment, SegmentState};
 use futures_util::future::{Either, select};
 use futures_util::{StreamExt, stream};
+use replication::controller::tiering::deletions;
 use replication::cores::PartitionKey;
 use replication::image::Image;
 use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 
 use super::delete::{DELETIONS_MAX, delete_objects, delete_segment, update};
+use super::kept::{Fate, Kept};
 use super::ledger::{Ledger, Segment};
 use super::{TierCore, fence, metadata_log};
 use crate::broker::leadership::{self, Access};
@@ -32,6 +34,7 @@ use crate::core::{Floor, Serve};
 #[derive(Default)]
 struct Sweeper {
     ledger: Ledger,
+    kept: Kept,
     trimmed_to: i64,
     /// The sweeps that have failed in a row.
     failures: u32,
@@ -40,10 +43,20 @@ struct Sweeper {
 /// Sweeps the partitions that this broker leads, forever.
 pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
     let mut sweepers = BTreeMap::<(PartitionKey, LeaderEpoch), Sweeper>::new();
+    let interval = millis(tier.config.sweep_interval_ms);
+    let (mut swept_at, mut known_deletions) = (core.rt.now(), None);
     while !core.is_draining() {
-        core.rt.sleep(millis(tier.config.sweep_interval_ms)).await;
-        let led = core.with_image(|image| led_by(&core, image));
+        core.rt.sleep(interval.min(POLL)).await;
+        let (led, deleted) = core.with_image(|it| (led_by(&core, it), deletions(it).cloned()));
         sweepers.retain(|it, _| led.contains(it));
+        // The operator should soon see what is kept, and no longer see what is gone.
+        let is_urgent = sweepers.len() < led.len() || !core.kept.borrow().is_empty();
+        let pause = if is_urgent { interval.min(SOON) } else { interval };
+        let is_due = core.is_sweep_due.take() || deleted != known_deletions;
+        if !is_due && core.rt.now().since(swept_at) < pause {
+            continue;
+        }
+        known_deletions = deleted;
         for (key, epoch) in led {
             // The fence tells the operator by itself.
             if core.is_draining() || core.check_fence().await.is_err() {
@@ -64,6 +77,11 @@ pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
                 );
             }
         }
+        let mut kept = Kept::default();
+        sweepers.values().flat_map(|it| it.kept.topics()).for_each(|it| kept.add(it));
+        kept.log_news(&core.kept.borrow(), core.rt.wall_ms());
+        core.kept.replace(kept);
+        swept_at = core.rt.now();
     }
 }
 
@@ -97,9 +115,11 @@ impl Sweeper {
             }
             self.ledger
                 .forget_deposed(|it| image.topics().partition(it.topic, it.partition)?.leader);
-            let now_ms = core.rt.wall_ms();
-            let count = BATCH_MAX + failed.len();
-            let mut doomed = self.ledger.doomed(|it| image.is_tiered(it), now_ms, grace_ms, count);
+            let (now_ms, config) = (core.rt.wall_ms(), core.config());
+            let fate = |topic| Fate::of(&image, &config, topic, now_ms);
+            self.kept = Kept::of(&self.ledger, fate);
+            let (is_released, count) = (|it| fate(it) == Fate::Released, BATCH_MAX + failed.len());
+            let mut doomed = self.ledger.doomed(is_released, now_ms, grace_ms, count);
             doomed.retain(|(id, _)| !failed.contains_key(&id.id));
             doomed.truncate(BATCH_MAX);
             if doomed.is_empty() || core.is_draining() {
@@ -208,6 +228,10 @@ impl Serve<TierCore> for TrimRemoteMetadata {
     }
 }
 
+/// How soon the deletion of a topic is noticed.
+const POLL: Duration = Duration::from_secs(1);
+/// The longest pause after a change of leader, and while segments are kept.
+const SOON: Duration = Duration::from_secs(30);
 /// The segments whose DELETE_STARTED records share a batch.
 const BATCH_MAX: usize = 500;
 /// The batches of one sweep, including those that lost against another writer.

@@ -49,6 +49,18 @@ struct Part {
     _memory: Reservation,
 }
 
+/// How far the parts have been read.
+#[derive(Default)]
+struct Progress {
+    parts: usize,
+    /// The bytes of the segment that were read.
+    read: u64,
+    /// The bytes in those parts.
+    position: u64,
+    /// The end of a compressed chunk that did not fit into the last part.
+    rest: Option<Slice>,
+}
+
 /// Uploads `local`. Returns the offset after its COPY_FINISHED record.
 pub(super) async fn upload(
     core: &Rc<TierCore>,
@@ -200,15 +212,17 @@ impl Upload<'_> {
     /// Writes the records. Returns the index of their chunks, and their stored size.
     async fn write_log(&self) -> Result<(Chunks, u64), String> {
         let (key, size) = (&self.names.log, self.local.size());
-        let next_part = async |(index, read, position): (usize, u64, u64)| {
-            if read == size && index > 0 {
+        let next_part = async |mut progress: Progress| {
+            if progress.read == size && progress.rest.is_none() && progress.parts > 0 {
                 return Ok(None);
             }
-            let (part, read) = self.read_part(index, read, position).await?;
-            let position = position + bytes_of(&part.body);
-            Ok(Some((part, (index + 1, read, position))))
+            let part = self.read_part(&mut progress).await?;
+            progress.parts += 1;
+            progress.position += bytes_of(&part.body);
+            Ok(Some((part, progress)))
         };
-        let sending = stream::try_unfold((0, 0, 0), next_part).map_ok(|part| self.send(part));
+        let parts = stream::try_unfold(Progress::default(), next_part);
+        let sending = parts.map_ok(|part| self.send(part));
         let sent: Vec<_> = sending.try_buffered(PARTS_MAX).try_collect().await?;
         let stored_bytes = sent.iter().map(|(_, _, bytes)| bytes).sum();
         if let Some(upload) = &self.remote.upload {
@@ -232,24 +246,21 @@ impl Upload<'_> {
         })
     }
 
-    /// Reads the part that begins at byte `from` of the segment. Also returns where the next one begins.
-    async fn read_part(
-        &self,
-        index: usize,
-        from: u64,
-        position: u64,
-    ) -> Result<(Part, u64), String> {
+    /// Reads the next part. All but the last have one size, which some stores demand.
+    async fn read_part(&self, progress: &mut Progress) -> Result<Part, String> {
+        let Progress { parts: index, read: from, position, .. } = *progress;
+        let body = Vec::from_iter(progress.rest.take());
         let (config, size) = (&self.tier.config, self.local.size());
         let (part_bytes, chunk_bytes) = (config.part_bytes as u64, config.chunk_bytes as u64);
         let most = part_bytes + if self.is_compressed() { 3 * chunk_bytes } else { 0 };
-        let wanted = crate::core::size(most.min(3 * (size - from)).max(1));
+        let wanted = crate::core::size(most.min(3 * (size - from) + bytes_of(&body)).max(1));
         let _memory = self.tier.memory.reserve(Purpose::Upload, wanted).await;
         self.check()?;
-        let mut part = Part { index, position, body: Vec::new(), chunk_sizes: Vec::new(), _memory };
+        let mut part = Part { index, position, body, chunk_sizes: Vec::new(), _memory };
         if !self.is_compressed() {
-            let until = size.min(from + part_bytes);
-            part.body = self.read(from..until).await?;
-            return Ok((part, until));
+            progress.read = size.min(from + part_bytes);
+            part.body = self.read(from..progress.read).await?;
+            return Ok(part);
         }
         let mut at = from;
         while at < size && (bytes_of(&part.body) < part_bytes || self.remote.upload.is_none()) {
@@ -264,7 +275,16 @@ impl Upload<'_> {
             part.body.push(Slice::from_vec(packed));
             at = until;
         }
-        Ok((part, at))
+        progress.read = at;
+        let surplus = crate::core::size(bytes_of(&part.body).saturating_sub(part_bytes));
+        if let Some(last) =
+            part.body.last_mut().filter(|_| surplus > 0 && self.remote.upload.is_some())
+        {
+            let fitting = last.len() - surplus;
+            progress.rest = Some(last.slice(fitting..));
+            *last = last.slice(..fitting);
+        }
+        Ok(part)
     }
 
     /// Reads within `remote.log.manager.copy.max.bytes.per.second`, which all cores share.

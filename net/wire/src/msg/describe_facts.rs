@@ -54,6 +54,16 @@ pub mod cause {
     pub const AWAITS_CONTROLLER: i8 = 4;
 }
 
+/// The values of [`KeptFacts::cause`].
+pub mod kept {
+    /// The topic was deleted, and its grace period has not ended.
+    pub const DELETED: i8 = 0;
+    /// The metadata has neither the topic nor a record of its deletion.
+    pub const MISSING: i8 = 1;
+    /// The topic is not tiered, and lacks `remote.log.delete.on.disable=true`.
+    pub const UNTIERED: i8 = 2;
+}
+
 /// The values of [`TierFacts::hold`].
 pub mod hold {
     /// Nothing holds the segments back, unless there is a `problem`.
@@ -126,6 +136,23 @@ wire! {
         store_failure: Option<String> [0.., tag 7] = None,
         /// Why the backup in that store is not up to date, if this node writes it.
         backup_failure: Option<String> [0.., tag 8] = None,
+        /// What this broker's sweeper keeps. It comes with `replicas`.
+        kept: Vec<KeptFacts> [0.., tag 9],
+        /// The config by which `__remote_log_metadata` would lose records while a topic is tiered, as
+        /// `KEY=VALUE`. A node that reports it does not apply it. It comes with `store`.
+        remote_metadata_expiry: Option<String> [0.., tag 10] = None,
+    }
+
+    /// Remote segments that belong to no tiered topic.
+    struct KeptFacts {
+        topic: String,
+        topic_id: Uuid,
+        /// A value of [`kept`].
+        cause: i8,
+        segments: i64,
+        bytes: i64,
+        /// When their grace period ends, in Unix milliseconds; −1 if they wait for an operator.
+        due_ms: i64 = -1,
     }
 
     /// Something that happened in the cluster.

@@ -20,6 +20,10 @@ pub mod action {
     pub const CONFIRM: i8 = 4;
     /// Lets the original cluster go on after a restore that was not confirmed.
     pub const RESUME: i8 = 5;
+    /// Deletes the remote segments of a topic that no longer exists.
+    pub const PURGE: i8 = 6;
+    /// Writes the records that the metadata topic has lost again, from the segments' manifests.
+    pub const REBUILD: i8 = 7;
 }
 
 wire! {
@@ -33,7 +37,7 @@ wire! {
         deletes_unknown: bool,
         /// Restore: the lost cluster's id or folder; empty if the store has only one.
         source: String,
-        /// Restore: changes nothing.
+        /// Restore, purge and rebuild: changes nothing.
         is_dry_run: bool,
         /// Restore: leaves the store as it is, so the original cluster may be running.
         is_drill: bool,
@@ -45,6 +49,8 @@ wire! {
         keeps_everything: bool,
         /// Restore: the replication factor of all topics; -1 for the one that each had.
         replication_factor: i16 = -1,
+        /// Purge: the topic's name or id.
+        topic: Option<String> [0.., tag 0] = None,
     }
 
     /// The job's report so far.

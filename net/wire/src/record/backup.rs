@@ -69,6 +69,10 @@ wire! {
         leader_epoch: i32,
         /// 0 unless the topic is tiered.
         log_start_offset: i64,
+        /// The offset after the last uploaded record; −1 if there is none, or in an older backup.
+        uploaded_end: i64 [0.., tag 0] = -1,
+        /// −1 unless the topic is tiered, and in an older backup.
+        high_watermark: i64 [0.., tag 1] = -1,
     }
 
     /// A group that has offsets.

@@ -57,7 +57,7 @@ fn a_topic_comes_back_with_its_id_its_epoch_and_its_start_and_only_once() {
     assert_eq!((world.topic_id("t"), world.partition("t", 0).leader_epoch.0), (ID, 40));
     assert_eq!(world.controller.image().next_producer_id().map(|it| it.0), Some(9_000));
     assert!(start_of(world.controller.image(), ID, PartitionId(0)) == Some(start));
-    drop(world.controller.delete_topics(&[TopicRef { name: None, id: Some(ID) }]));
+    drop(world.controller.delete_topics(&[TopicRef { name: None, id: Some(ID) }], 0));
     assert_eq!(start_of(world.controller.image(), ID, PartitionId(0)), None);
 }
 

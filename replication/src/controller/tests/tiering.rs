@@ -1,4 +1,5 @@
 use super::*;
+use crate::controller::tiering::{DELETIONS_MAX, deleted_at, deletions};
 use crate::features::{SERVES_ALL_GROUPS, SERVES_TIERS};
 
 const ON: &str = "remote.storage.enable";
@@ -75,5 +76,29 @@ fn the_metadata_topic_keeps_its_records_while_a_topic_is_tiered() {
     {
         let outcome = change(&mut world, topic, &[(key, 0, Some(value))]);
         assert!(outcome.is_err_and(|it| it.contains("records of t would be lost")), "{key}");
+    }
+}
+
+#[test]
+fn the_deletion_of_a_tiered_topic_is_recorded_in_place_of_the_oldest_one() {
+    let mut world = World::with_config(1, &["odradek.tier.url=file:///tier"]);
+    for nth in 1..DELETIONS_MAX {
+        let old = wire::record::metadata::ConfigRecord {
+            resource_type: crate::image::ResourceKind::Broker.code(),
+            resource_name: "-3".to_owned(),
+            name: format!("old.{nth}"),
+            value: Some(nth.to_string()),
+        };
+        world.controller.image.replay(&old.into()).expect("any config fits");
+    }
+    for (name, is_tiered, has_oldest) in [("a", true, true), ("b", false, true), ("c", true, false)]
+    {
+        assert_eq!(create(&mut world, name, is_tiered), Ok(()));
+        let id = world.controller.image.topics().named(name).expect("it exists").id;
+        drop(world.controller.delete_topics(&[TopicRef { name: None, id: Some(id) }], 99_999));
+        let image = &world.controller.image;
+        assert_eq!(deleted_at(image, id), is_tiered.then_some(99_999));
+        let all = deletions(image).expect("there are some");
+        assert_eq!((all.len(), all.contains_key("old.1")), (DELETIONS_MAX, has_oldest));
     }
 }

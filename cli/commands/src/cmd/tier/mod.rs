@@ -28,6 +28,13 @@ pub(crate) fn run(command: TierCommand) -> Result<()> {
         TierCommand::Restore(args) => carry_out(&args.job, restore(&args)),
         TierCommand::Confirm(job) => carry_out(&job, plain(action::CONFIRM)),
         TierCommand::Resume(job) => carry_out(&job, plain(action::RESUME)),
+        TierCommand::Purge { topic, job, dry_run: is_dry_run } => carry_out(
+            &job,
+            ManageTierRequest { topic: Some(topic), is_dry_run, ..plain(action::PURGE) },
+        ),
+        TierCommand::Rebuild { job, dry_run: is_dry_run } => {
+            carry_out(&job, ManageTierRequest { is_dry_run, ..plain(action::REBUILD) })
+        }
     }
 }
 

@@ -4,11 +4,13 @@ use anyhow::Result;
 use client::facts;
 use client::times::now_ms;
 use cold::BTreeMap;
-use operations::status::tier::{Tiered, Totals, backup_failure, led, why_waiting};
+use operations::status::tier::{
+    Tiered, Totals, backup_failure, kept_segments, led, why_kept, why_waiting,
+};
 use operations::survey::Survey;
 use operations::words::{printable, size, span};
 use serde_json::{Value, json};
-use wire::msg::describe_facts::section;
+use wire::msg::describe_facts::{kept, section};
 use wire::msg::manage_tier::{ManageTierRequest, ManageTierResponse, TierFinding};
 
 use super::{fail_for, figure, findings_json, send, show_findings};
@@ -35,6 +37,11 @@ pub(super) fn run(nodes: &Nodes, is_json: bool) -> Result<()> {
     if !findings.iter().any(|it| ["unconfirmed_restore", "restored_elsewhere"].contains(&&*it.kind))
     {
         findings.extend(backup_failure(&survey).map(|text| finding("backup_failure", true, text)));
+    }
+    for it in kept_segments(&survey) {
+        let (why, remedy) = why_kept(&it, now_ms());
+        let kind = if it.cause == kept::DELETED { "deleted_topic" } else { "segments_kept" };
+        findings.push(finding(kind, false, format!("{why}; {remedy}")));
     }
     let (topics, backup_ms) = (topics(&survey), figure(&store, "backup_time_ms"));
     if is_json {

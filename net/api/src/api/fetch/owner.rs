@@ -211,6 +211,9 @@ fn locate_remote(
             Ok(Found { available, source: Source::Downloaded, ..found })
         }
         Ok(Readiness::Downloading(_)) => Ok(Found { source: Source::Downloading, ..found }),
+        Err(error @ ReadError::Remote(_)) => {
+            Ok(Found { source: Source::Failed(error.code()), ..found })
+        }
         Err(error) => Err(failed(core, &error)),
     }
 }

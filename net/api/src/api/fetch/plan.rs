@@ -13,6 +13,7 @@ use wire::msg::fetch::{DEBUGGING_REPLICA, FetchRequest, FetchTopic, ForgottenTop
 use wire::primitives::Uuid;
 
 use super::owner::{granted_bytes, grants, has_enough};
+use super::remote::is_only_failures;
 use crate::api::Cx;
 use crate::api::authz::{CLUSTER, Operation, ResourceKind};
 use crate::api::fetch::session;
@@ -271,6 +272,11 @@ impl Plan {
         let max_bytes = charge.as_ref().map_or(PRESSED_BYTES.min(self.max_bytes), Ticket::bytes);
         let grants = grants(seen(), max_bytes);
         if !grants.iter().any(|grant| grant.is_some()) {
+            if is_only_failures(&found) {
+                drop(charge);
+                self.hold_failures(cx, &found).await;
+                return (found, None);
+            }
             return (found, charge);
         }
         let charge = match charge {

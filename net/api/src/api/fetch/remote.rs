@@ -2,9 +2,11 @@
 //!
 //! Checking such a partition starts its download, and it counts as empty until that has arrived. So
 //! the object store never delays the other partitions of a fetch, and a fetch that ends before its
-//! download leaves it for the next one.
+//! download leaves it for the next one. A fetch that has nothing but a failure of such a partition is held
+//! back, because Kafka's Java consumer repeats it at once.
 
 use engine::rt::Instant;
+use futures_util::future::LocalBoxFuture;
 use wire::error_code::ErrorCode;
 
 use super::plan::{MAX_WAIT, Plan};
@@ -12,7 +14,26 @@ use crate::api::Cx;
 use crate::calls::fetch::{Found, Source};
 use crate::core::deadlines::millis;
 
+/// Whether remote records cannot be read, and no other result is worth a response.
+#[inline]
+pub(super) fn is_only_failures(found: &[Result<Found, ErrorCode>]) -> bool {
+    let has_failed = |found: &Found| matches!(found.source, Source::Failed(_));
+    let is_idle = |found: &Found| has_failed(found) || found.is_readable() && found.available == 0;
+    found.iter().flatten().any(has_failed) && found.iter().all(|it| it.as_ref().is_ok_and(is_idle))
+}
+
 impl Plan {
+    /// Waits for `remote.fetch.max.wait.ms`, or until another partition has something for the next fetch.
+    #[cold]
+    pub(super) fn hold_failures<'a>(
+        &'a self,
+        cx: &'a Cx,
+        found: &'a [Result<Found, ErrorCode>],
+    ) -> LocalBoxFuture<'a, ()> {
+        let wait = millis(cx.core.config().tier_settings().fetch_max_wait_ms).min(MAX_WAIT);
+        Box::pin(self.wait(cx, found, None, cx.core.rt.now() + wait))
+    }
+
     /// Until when to wait before the next check; `None` to respond now. `deadline` is the end of the
     /// request's own wait, and `over` says whether that has ended.
     #[inline]

@@ -134,6 +134,13 @@ impl Plan {
 
 fn status_of(found: &Result<Found, ErrorCode>) -> PartitionStatus {
     match found {
+        Ok(Found { source: Source::Failed(_), .. }) | Err(_) => PartitionStatus {
+            high_watermark: -1,
+            log_start: -1,
+            records: false,
+            urgent: true,
+            failed: true,
+        },
         Ok(found) => {
             // A follower that has to truncate ignores the high watermark and log start offset in
             // this response, so the session must send them again in the next one.
@@ -146,13 +153,6 @@ fn status_of(found: &Result<Found, ErrorCode>) -> PartitionStatus {
                 failed: found.source == Source::Moved,
             }
         }
-        Err(_) => PartitionStatus {
-            high_watermark: -1,
-            log_start: -1,
-            records: false,
-            urgent: true,
-            failed: true,
-        },
     }
 }
 
@@ -192,12 +192,12 @@ impl<'a> Assembly<'a> {
                 error_code: ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE.into(),
                 ..self.records(blank, found)
             },
-            Ok(found) => self.records(blank, found),
-            Err(code) => {
+            Ok(Found { source: Source::Failed(code), .. }) | Err(code) => {
                 let code = fetch_error_code(code, self.cx.version);
                 let current_leader = self.current_leader(slot, code);
                 PartitionData { error_code: code.into(), current_leader, ..blank }
             }
+            Ok(found) => self.records(blank, found),
         }
     }
 

@@ -61,6 +61,9 @@ impl Plan {
         let mut cores: Vec<(CoreId, Vec<WaitPart>)> = Vec::new();
         for (slot, core, requested) in self.parts().filter(|(_, core, _)| !is_watched(*core)) {
             let Ok(found) = &found[slot] else { continue };
+            if matches!(found.source, Source::Failed(_)) {
+                continue;
+            }
             let seen = found.available.min(requested.want.max_bytes);
             have += seen;
             let is_downloading = found.source == Source::Downloading;

@@ -103,6 +103,7 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
     }
     if wants(section::DIRS | section::REPLICAS) {
         response.store = cx.core.engine.tier().map(|tier| tier.config.place());
+        response.remote_metadata_expiry = cx.core.tier.metadata_expiry();
     }
     cx.core.rt.yield_now().await;
     response.throttle_time_ms = cx.throttle_ms();
@@ -236,6 +237,7 @@ fn add_core(viewer: &Viewer<'_>, core: CoreFacts, response: &mut DescribeFactsRe
     response.is_partial |= core.is_partial;
     response.store_failure = response.store_failure.take().or(core.store_failure);
     response.backup_failure = response.backup_failure.take().or(core.backup_failure);
+    response.kept.extend(core.kept.into_iter().filter(|it| sees_topic(&it.topic)));
     for (dir, part) in response.dirs.iter_mut().zip(core.dirs) {
         dir.error = dir.error.take().or(part.error);
         dir.replica_bytes += part.replica_bytes;
@@ -298,6 +300,7 @@ impl Serve<ApiCore, ColdApis> for GatherFacts {
                 let mut room = Room::new(REPLICA_BYTES_MAX / core.cores());
                 facts.replicas = replicas::describe(&core, &topics, &mut room).await;
                 facts.is_partial |= room.is_exceeded;
+                facts.kept = core.tier.kept();
             }
             if sections & (section::DIRS | section::REPLICAS) != 0
                 && let Some(tier) = core.engine.tier()

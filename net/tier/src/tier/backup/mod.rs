@@ -23,7 +23,7 @@ use super::folder::{self, Contents, Folder, backup_name};
 use super::manage::Job;
 use super::{TierCore, fence};
 use crate::core::deadlines::millis;
-use crate::peer::offsets::Leaders;
+use crate::peer::offsets::{EARLIEST, LATEST, LATEST_TIERED, Leaders};
 
 /// The outcome of one round.
 struct Written {
@@ -166,18 +166,10 @@ async fn gather(
     // A broker that is cut off must not replace a newer backup by its old metadata.
     let image = core.broker.controller.current_image().await.map_err(|error| error.to_string())?;
     let (image, config) = (Arc::new(image), core.config());
-    let mut starts = BTreeMap::new();
-    for topic in before.iter().flat_map(|it| &it.topics) {
-        let key =
-            |index| PartitionKey { topic: TopicId(topic.topic_id), partition: PartitionId(index) };
-        starts.extend(
-            (0..).zip(&topic.partitions).map(|(index, it)| (key(index), it.log_start_offset)),
-        );
-    }
-    starts.extend(log_starts(core, &image, TIMEOUT).await);
+    let logs = logs(core, &image, before).await;
     let mut topics = Vec::new();
     for topic in image.topics().iter().filter(|it| TopicConfig::can_be_tiered(&it.name)) {
-        topics.push(backup_topic(&image, &config, topic, &starts));
+        topics.push(backup_topic(&image, &config, topic, &logs));
         core.rt.yield_now().await;
     }
     let (mut groups, failure) = groups::gather(core, &image).await;
@@ -200,24 +192,52 @@ fn tiered(image: &Image) -> impl Iterator<Item = &Arc<Topic>> {
     image.topics().by_id().filter(|topic| image.is_tiered(topic.id))
 }
 
-/// The log start offsets of the tiered partitions whose leaders respond.
-pub(super) async fn log_starts(
+/// The offsets of the tiered partitions. One whose leader does not respond keeps those of the backup `before`.
+async fn logs(
     core: &TierCore,
     image: &Image,
+    before: Option<&Backup>,
+) -> BTreeMap<PartitionKey, BackupPartition> {
+    let mut logs = BTreeMap::new();
+    for topic in before.iter().flat_map(|it| &it.topics) {
+        let key =
+            |index| PartitionKey { topic: TopicId(topic.topic_id), partition: PartitionId(index) };
+        logs.extend((0..).zip(&topic.partitions).map(|(index, it)| (key(index), it.clone())));
+    }
+    let listed = [EARLIEST, LATEST_TIERED, LATEST].map(|it| offsets(core, image, it, TIMEOUT));
+    let listed = cold::join_all(listed).await;
+    let [starts, uploaded, ends] = &listed[..] else { unreachable!("a result for each request") };
+    for (key, start) in starts {
+        let log = BackupPartition {
+            log_start_offset: *start,
+            uploaded_end: uploaded.get(key).map_or(-1, |last| last.saturating_add(1)),
+            high_watermark: ends.get(key).copied().unwrap_or(-1),
+            ..BackupPartition::default()
+        };
+        logs.insert(*key, log);
+    }
+    logs
+}
+
+/// The offsets for a special `timestamp` of ListOffsets, of the tiered partitions whose leaders respond.
+pub(super) async fn offsets(
+    core: &TierCore,
+    image: &Image,
+    timestamp: i64,
     timeout: Duration,
 ) -> BTreeMap<PartitionKey, i64> {
     let keys = tiered(image).flat_map(|topic| {
         topic.partitions().map(|(partition, _)| PartitionKey { topic: topic.id, partition })
     });
     let peers = &core.broker.peers;
-    Leaders { core: peers, image, peers: &peers.brokers, timeout }.log_starts(keys).await
+    Leaders { core: peers, image, peers: &peers.brokers, timeout }.offsets(keys, timestamp).await
 }
 
 fn backup_topic(
     image: &Image,
     node: &Config,
     topic: &Topic,
-    starts: &BTreeMap<PartitionKey, i64>,
+    logs: &BTreeMap<PartitionKey, BackupPartition>,
 ) -> BackupTopic {
     let effective = image.configs().of_topic(node, &topic.name);
     let overrides = image.configs().get(&ConfigResource::topic(&topic.name));
@@ -227,10 +247,9 @@ fn backup_topic(
         .flat_map(|it| it.iter())
         .filter(|(key, _)| !key.ends_with("throttled.replicas"));
     let partitions = topic.partitions().map(|(partition, it)| {
-        let start = starts.get(&PartitionKey { topic: topic.id, partition });
-        let log_start_offset =
-            start.copied().filter(|_| effective.remote_storage_enable).unwrap_or(0);
-        BackupPartition { leader_epoch: it.leader_epoch.0, log_start_offset }
+        let log = logs.get(&PartitionKey { topic: topic.id, partition });
+        let log = log.filter(|_| effective.remote_storage_enable).cloned().unwrap_or_default();
+        BackupPartition { leader_epoch: it.leader_epoch.0, ..log }
     });
     let replicas =
         topic.partitions().map(|(_, it)| it.replicas.len().saturating_sub(it.removing.len()));

@@ -50,12 +50,12 @@ impl Ledger {
     }
 
     fn doomed_ids(&mut self, is_tiered: bool, now_ms: i64) -> Vec<u8> {
-        self.doomed(|_| is_tiered, now_ms, GRACE_MS, 10).iter().map(|(id, _)| id.id.0[0]).collect()
+        self.doomed(|_| !is_tiered, now_ms, GRACE_MS, 10).iter().map(|(id, _)| id.id.0[0]).collect()
     }
 }
 
 #[test]
-fn the_segments_of_a_topic_go_once_it_was_missing_twice_after_their_records() {
+fn the_segments_of_a_topic_go_once_they_were_released_twice_after_their_records() {
     let (mut ledger, first) = (Ledger::default(), segment(1, 0..10, &[(0, 0)]));
     ledger.append(finished(&first, 0));
     assert_eq!(ledger.doomed_ids(true, DAY_MS), [0; 0]);

@@ -205,20 +205,28 @@ pub(super) async fn finish(job: Job<'_>, restore: &Restore, plan: &Plan) -> Resu
 }
 
 async fn write_records(job: Job<'_>, (topic, partition, log): Part<'_>) -> Result<(), String> {
+    let (topic, topic_id) = (topic.name.clone(), TopicId(topic.topic_id));
+    let of = SegmentId { topic, topic_id, partition, id: Uuid::ZERO };
+    record_segments(job, &of, &log.segments, |_| false).await
+}
+
+/// Records that `segments` are uploaded. `of` names their partition. One that `is_announced` is not announced
+/// again, which would bring it back if it has been deleted meanwhile.
+pub(super) async fn record_segments(
+    job: Job<'_>,
+    of: &SegmentId,
+    segments: &[RemoteSegment],
+    is_announced: impl Fn(&RemoteSegment) -> bool,
+) -> Result<(), String> {
     let core = job.core;
-    for segments in log.segments.chunks(SEGMENTS_PER_BATCH) {
+    for segments in segments.chunks(SEGMENTS_PER_BATCH) {
         let records = segments.iter().flat_map(|segment| {
-            let id = SegmentId {
-                topic: topic.name.clone(),
-                topic_id: TopicId(topic.topic_id),
-                partition,
-                id: segment.id,
-            };
+            let (id, skipped) = (SegmentId { id: segment.id, ..of.clone() }, is_announced(segment));
             let finished =
                 segment.update(&id, SegmentState::CopyFinished, core.node.id.0, core.rt.wall_ms());
             let segment =
                 RemoteSegment { custom: None, event_ms: core.rt.wall_ms(), ..segment.clone() };
-            [MetadataRecord::Segment { id, segment }, finished]
+            [MetadataRecord::Segment { id, segment }, finished].into_iter().skip(skipped.into())
         });
         let records: Vec<_> = records.collect();
         let appended = persist(job, async || {

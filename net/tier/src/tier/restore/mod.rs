@@ -10,8 +10,10 @@
 
 mod apply;
 mod groups;
+mod losses;
 mod partition;
 mod plan;
+mod rebuild;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -21,6 +23,7 @@ use wire::msg::manage_tier::TierTopic;
 use wire::record::backup::phase;
 
 use self::plan::Plan;
+pub(super) use self::rebuild::rebuild;
 use self::source::Source;
 pub(super) use self::source::{confirm, resume};
 use super::folder::KAFKA;
@@ -44,7 +47,11 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     let plan = Plan::make(job, &source, inventory).await?;
     describe(job, &plan);
     let (topics, name) = (plan.topics.len(), &source.name);
-    let what = format!("{topics} topics with {} segments from {name}", report.count("segments", 0));
+    let mut what =
+        format!("{topics} topics with {} segments from {name}", report.count("segments", 0));
+    if let lost @ 1.. = report.count("lost_records", 0) {
+        what += &format!(", without {lost} records that it had at its last backup");
+    }
     match apply::validate_topics(job, &restore, &plan).await {
         Err(reason) if !request.is_dry_run => return Err(reason),
         Err(reason) if report.count("rejected", 0) == 0 => report.problem("rejected", reason),

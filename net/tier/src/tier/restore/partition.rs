@@ -167,7 +167,7 @@ async fn read_end(
 }
 
 /// `None` if the segment cannot be used.
-async fn read_manifest(
+pub(super) async fn read_manifest(
     job: Job<'_>,
     name: ParsedName,
     sizes: Sizes,
@@ -218,4 +218,4 @@ pub(super) fn segment_in(
 }
 
 /// The manifests of one partition that are read at a time.
-const MANIFESTS_MAX: usize = 16;
+pub(super) const MANIFESTS_MAX: usize = 16;

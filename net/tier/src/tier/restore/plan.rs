@@ -1,8 +1,11 @@
 //! Decides what a restore creates. It changes nothing, and reports what will be missing.
 
-use cold::BTreeMap;
+use cold::{BTreeMap, BTreeSet};
 use config::{Config, TopicConfig};
 use engine::ids::TopicId;
+use engine::rt::store::StoreErrorKind;
+use engine::tier::manifest::Manifest;
+use engine::tier::names::{ObjectKind, ParsedName};
 use engine::tier::record::SegmentId;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use wire::msg::manage_tier::ManageTierRequest;
@@ -11,9 +14,11 @@ use wire::record::backup::{BackupGroup, BackupTopic};
 use wire::record::backup::{RestoredConfig, RestoredPartition, RestoredSetting, RestoredTopic};
 use wire::record::metadata::MetadataRecord;
 
-use super::partition::Log;
+use super::losses;
+use super::partition::{Log, MANIFESTS_MAX};
 use super::source::Source;
-use crate::tier::folder::KAFKA;
+use crate::tier::delete::ATTEMPTS;
+use crate::tier::folder::{KAFKA, failed};
 use crate::tier::inventory::Inventory;
 use crate::tier::manage::Job;
 use crate::tier::report::Report;
@@ -38,12 +43,15 @@ impl Plan {
     pub(super) async fn make(
         job: Job<'_>,
         source: &Source,
-        inventory: Inventory,
+        mut inventory: Inventory,
     ) -> Result<Self, String> {
         let Job { core, request, report, .. } = job;
         let backup = source.backup.as_ref().map(|it| it.backup.clone()).unwrap_or_default();
         let written_ms = source.backup.as_ref().map_or(0, |it| it.written_ms);
         let with_unlisted = request.with_unlisted || source.name == KAFKA;
+        if with_unlisted {
+            date_namesakes(job, &backup.topics, &mut inventory).await?;
+        }
         let is_claimed = |id| source.claims.contains_key(&id);
         let mut chosen =
             choose_topics(backup.topics, written_ms, &inventory, is_claimed, with_unlisted, report);
@@ -69,6 +77,46 @@ impl Plan {
         let groups = cut_offsets(backup.groups, &topics, report);
         Ok(Self { topics, groups, settings: backup.settings, next_producer_id })
     }
+}
+
+/// Dates the topics that share a name by what their manifests state. A copy of the bucket gives all objects
+/// later times, in any order.
+async fn date_namesakes(
+    Job { tier, .. }: Job<'_>,
+    listed: &[BackupTopic],
+    inventory: &mut Inventory,
+) -> Result<(), String> {
+    let mut ids = BTreeMap::<String, BTreeSet<TopicId>>::new();
+    let stored = inventory.topics.iter().map(|(id, it)| (&it.name, *id));
+    for (name, id) in stored.chain(listed.iter().map(|it| (&it.name, TopicId(it.topic_id)))) {
+        ids.entry(name.clone()).or_default().insert(id);
+    }
+    let uploaded_ms = async |name: ParsedName| {
+        let key = &name.key(&tier.config.prefix, name.kind);
+        let get = tier.retry(ATTEMPTS, async |store| store.get(key, 0..Manifest::BYTES_MAX).await);
+        match get.await {
+            Ok(bytes) => {
+                Ok(Manifest::decode(&bytes).ok().and_then(|it| Some(it.segment?.1.event_ms)))
+            }
+            Err(error) if error.kind == StoreErrorKind::NotFound => Ok(None),
+            Err(error) => Err(failed("read", key, &error)),
+        }
+    };
+    for (&topic_id, topic) in inventory.topics.iter_mut().filter(|(_, it)| ids[&it.name].len() > 1)
+    {
+        let latest = topic.partitions.iter().filter_map(|(&partition, segments)| {
+            let finished = segments.iter().filter(|(_, it)| it.of(ObjectKind::Manifest).is_some());
+            let (start, id) = finished.map(|(key, _)| *key).max()?;
+            let id = SegmentId { topic: topic.name.clone(), topic_id, partition, id };
+            Some(ParsedName { id, start, kind: ObjectKind::Manifest })
+        });
+        let reads = stream::iter(latest).map(&uploaded_ms).buffer_unordered(MANIFESTS_MAX);
+        let times: Vec<Option<i64>> = reads.try_collect().await?;
+        // The uploader's clock may have been ahead.
+        let stated_ms = times.into_iter().flatten().max().unwrap_or(i64::MAX);
+        topic.manifest_ms = topic.manifest_ms.min(stated_ms);
+    }
+    Ok(())
 }
 
 /// The topics of the backup that was written at `written_ms`, corrected by what the store shows since.
@@ -231,15 +279,8 @@ pub(super) fn plan_topic(
             let log =
                 logs.entry(index).or_insert_with(|| Log::empty(saved.log_start_offset.max(0)));
             describe_losses(&format!("{name}-{index}"), log, report);
-            let (before, now) = (saved.log_start_offset, log.start.offsets().start);
-            let is_unlimited = (old.retention_ms, old.retention_bytes) == (-1, -1);
-            if is_unlimited && before < now && log.gaps.is_empty() && !old.partitions.is_empty() {
-                let text = format!(
-                    "{name}-{index}: offsets {before} to {} have no segment; unless they were deleted \
-                     after the backup, their objects are lost",
-                    now - 1
-                );
-                report.note("later_start", text);
+            if !old.partitions.is_empty() {
+                losses::compare(&format!("{name}-{index}"), (old, &saved), log, report);
             }
             epoch = log.start.epochs().last().map_or(epoch, |(last, _)| epoch.max(*last));
             start = if log.start.offsets().end > 0 { log.start.to_text() } else { start };

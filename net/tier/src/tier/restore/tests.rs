@@ -7,6 +7,7 @@ use config::Config;
 use engine::ids::TopicId;
 use engine::log::RemoteStart;
 use engine::rt::store::Object;
+use engine::tier::catalog::Catalog;
 use engine::tier::manifest::{Chunks, Indexes, Manifest};
 use engine::tier::names::{ObjectKind, ParsedName};
 use engine::tier::record::RemoteSegment;
@@ -15,12 +16,14 @@ use wire::primitives::Uuid;
 use wire::record::backup::RestoredConfig;
 use wire::record::backup::{BackupGroup, BackupOffset, BackupPartition, BackupTopic};
 
+use super::losses::compare;
 use super::partition::{Log, segment_in};
 use super::plan::{Topic, choose_topics, cut_offsets, plan_topic};
+use super::rebuild::is_lost;
 use super::source::choose;
 use crate::tier::folder::Contents;
 use crate::tier::inventory::{Inventory, Sizes};
-use crate::tier::ledger::tests::segment;
+use crate::tier::ledger::tests::{finished, segment};
 use crate::tier::report::Report;
 
 /// A log that ends at `end`, with epochs in the form `0:0,2:20`.
@@ -109,7 +112,11 @@ fn listed(name: &str, id: u8, configs: &[(&str, &str)]) -> BackupTopic {
         topic_id: Uuid([id; 16]),
         replication_factor: 3,
         configs: configs.collect(),
-        partitions: vec![BackupPartition { leader_epoch: 5, log_start_offset: 7 }],
+        partitions: vec![BackupPartition {
+            leader_epoch: 5,
+            log_start_offset: 7,
+            ..Default::default()
+        }],
         ..BackupTopic::default()
     }
 }
@@ -226,4 +233,41 @@ fn epochs_begin_above_the_old_ones_and_offsets_end_with_the_logs() {
         [group(&[(1, 0, 7), (1, 2, 20)]), group(&[(1, 2, 30), (2, 0, 0)])]
     );
     assert_eq!(kinds(&report), ["offsets_cut"; 2]);
+}
+
+#[test]
+fn missing_records_are_counted_and_are_a_problem_if_retention_would_have_kept_them() {
+    let saved = BackupPartition { uploaded_end: 40, high_watermark: 45, ..Default::default() };
+    let losses = |retention_ms, log: Log| {
+        let (topic, report) =
+            (BackupTopic { retention_ms, ..Default::default() }, Report::default());
+        compare("t-0", (&topic, &saved), &log, &report);
+        (report.count("lost_records", 0), report.has_problems(), kinds(&report).join(" "))
+    };
+    let log = |it: Range<i64>| Log::of(end(it.end, "0:0"), segments(&[(it, 0)]), 0, false);
+    for (retention_ms, log, lost, is_problem, kinds) in [
+        (-1, log(0..40), 5, false, "never_uploaded"),
+        (-1, log(0..50), 0, false, ""),
+        (-1, log(10..40), 15, true, "later_start never_uploaded"),
+        (9, log(10..40), 15, false, "later_start never_uploaded"),
+        (9, log(0..30), 15, true, "earlier_end never_uploaded"),
+        (-1, Log::empty(0), 45, true, "earlier_end never_uploaded"),
+        (9, Log::empty(0), 45, false, "earlier_end never_uploaded"),
+    ] {
+        assert_eq!(losses(retention_ms, log), (lost, is_problem, kinds.to_owned()));
+    }
+}
+
+#[test]
+fn a_rebuild_finishes_an_announced_copy_only_if_its_records_are_nowhere_else() {
+    let (copy, mut catalog) = (segment(1, 10..20, &[(0, 10)]), Catalog::default());
+    let id = copy.0.id;
+    assert!(is_lost(id, &catalog, &(0..0)), "no record names it");
+    catalog.apply(&finished(&copy, 0)[0]);
+    assert!(!is_lost(id, &catalog, &(0..10)), "the leader has the records, and may be uploading");
+    assert!(is_lost(id, &catalog, &(0..20)));
+    for record in finished(&segment(2, 5..25, &[(0, 5)]), 0) {
+        catalog.apply(&record);
+    }
+    assert!(!is_lost(id, &catalog, &(0..20)), "the sweeper may be deleting it");
 }

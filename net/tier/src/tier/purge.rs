@@ -1,0 +1,93 @@
+//! `odradek tier purge`: deletes the remote segments of a topic that no longer exists, without a grace period.
+
+use cold::BTreeMap;
+use engine::ids::TopicId;
+use engine::tier::record::{RemoteSegment, SegmentId};
+use replication::image::Image;
+
+use super::check::Ledgers;
+use super::delete::delete_all;
+use super::manage::Job;
+
+pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
+    let Job { core, request, report, .. } = job;
+    let wanted = request.topic.as_deref().ok_or("the request names no topic")?;
+    core.check_fence().await?;
+    let mut ledgers = Ledgers::default();
+    ledgers.read(job).await?;
+    // After the records, so that it has every topic that they name and that still exists.
+    let image = core.broker.controller.current_image().await.map_err(|error| error.to_string())?;
+    let stored = ledgers.partitions().map(|(key, (name, _))| (key.topic, name.as_str())).collect();
+    let (topic_id, topic) = choose(&stored, &image, wanted)?;
+    for (key, (_, catalog)) in ledgers.partitions().filter(|(key, _)| key.topic == topic_id) {
+        let partition = key.partition.0;
+        report.count("segments", catalog.len());
+        if !request.is_dry_run {
+            report.progress(format!("deleting the remote segments of {topic}-{partition}"));
+            let id_of = |it: &RemoteSegment| SegmentId {
+                topic: topic.to_owned(),
+                topic_id,
+                partition,
+                id: it.id,
+            };
+            delete_all(core, id_of, catalog.iter()).await?;
+        }
+    }
+    let segments = report.count("segments", 0);
+    let what = format!("{segments} remote segments of topic {topic} with id {topic_id}");
+    if request.is_dry_run {
+        return Ok(format!("Would delete {what}. Nothing was changed."));
+    }
+    logging::info!("purged {what}");
+    core.is_sweep_due.set(true);
+    Ok(format!("Deleted {what}."))
+}
+
+/// The one among the `stored` topics that has this name or id, and no longer exists.
+fn choose<'a>(
+    stored: &BTreeMap<TopicId, &'a str>,
+    image: &Image,
+    wanted: &str,
+) -> Result<(TopicId, &'a str), String> {
+    let named = stored.iter().filter(|(id, name)| **name == wanted || id.to_string() == wanted);
+    let (gone, existing): (Vec<_>, Vec<_>) =
+        named.map(|(id, name)| (*id, *name)).partition(|(id, _)| image.topics().get(*id).is_none());
+    match (&gone[..], existing.is_empty()) {
+        ([only], _) => Ok(*only),
+        ([], true) => Err(format!(
+            "no deleted topic {wanted} has remote segments; `odradek tier status` lists those that have"
+        )),
+        ([], false) => Err(format!(
+            "topic {wanted} exists; delete it first, or set remote.storage.enable=false and \
+             remote.log.delete.on.disable=true"
+        )),
+        _ => {
+            let ids: Vec<_> = gone.iter().map(|(id, _)| id.to_string()).collect();
+            Err(format!("several topics had the name {wanted}; give one id: {}", ids.join(", ")))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::primitives::Uuid;
+    use wire::record::metadata::TopicRecord;
+
+    use super::*;
+
+    #[test]
+    fn a_purge_takes_one_topic_that_is_gone_and_never_its_successor() {
+        let [first, second, third] = [1, 2, 3].map(|nth| TopicId(Uuid([nth; 16])));
+        let mut image = Image::default();
+        let successor = TopicRecord { name: "t".to_owned(), topic_id: third.0 };
+        image.replay(&successor.into()).expect("it is new");
+        let mut stored = BTreeMap::from([(third, "t")]);
+        assert!(choose(&stored, &image, "t").is_err_and(|it| it.contains("exists")));
+        assert!(choose(&stored, &image, "u").is_err_and(|it| it.contains("no deleted topic")));
+        stored.insert(first, "t");
+        assert_eq!(choose(&stored, &image, "t"), Ok((first, "t")));
+        stored.insert(second, "t");
+        assert!(choose(&stored, &image, "t").is_err_and(|it| it.contains("several")));
+        assert_eq!(choose(&stored, &image, &second.to_string()), Ok((second, "t")));
+    }
+}

@@ -1,0 +1,109 @@
+//! `odradek tier rebuild`: writes the records that `__remote_log_metadata` has lost again, from the manifests,
+//! while the cluster works.
+//!
+//! ```text
+//! list the store ─ read the topic ─ read the manifests that it lacks ─ write their records
+//! ```
+//!
+//! An upload is recorded before its objects exist, and a deletion begins with the manifest. So in this order,
+//! work that is under way is never taken for a loss.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use engine::ids::PartitionId;
+use engine::tier::catalog::Catalog;
+use engine::tier::names::{ObjectKind, ParsedName};
+use engine::tier::record::{SegmentId, SegmentState};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use replication::cores::PartitionKey;
+use wire::primitives::Uuid;
+
+use super::apply::record_segments;
+use super::partition::{MANIFESTS_MAX, read_manifest};
+use crate::peer::offsets::{EARLIEST, EARLIEST_LOCAL};
+use crate::tier::backup;
+use crate::tier::check::Ledgers;
+use crate::tier::inventory::{Inventory, StoredSegments};
+use crate::tier::manage::Job;
+
+pub(in crate::tier) async fn rebuild(job: Job<'_>) -> Result<String, String> {
+    let Job { core, request, report, .. } = job;
+    core.check_fence().await?;
+    let (inventory, mut ledgers) = (Inventory::take(job).await?, Ledgers::default());
+    let image = core.image();
+    // Before the records, which then have every upload for which a leader has dropped its segment.
+    let local_starts = backup::offsets(core, &image, EARLIEST_LOCAL, TIMEOUT).await;
+    ledgers.read(job).await?;
+    let log_starts = backup::offsets(core, &image, EARLIEST, TIMEOUT).await;
+    let empty = Catalog::default();
+    for topic in image.tiered_topics() {
+        let stored = inventory.topics.get(&topic.id).filter(|it| *it.name == *topic.name);
+        for (&partition, segments) in stored.iter().flat_map(|it| &it.partitions) {
+            let key = PartitionKey { topic: topic.id, partition: PartitionId(partition) };
+            let (topic, topic_id) = (topic.name.to_string(), topic.id);
+            let Some((start, local_start)) = log_starts.get(&key).zip(local_starts.get(&key))
+            else {
+                let text = format!("{topic}-{partition} is left out, because no leader responds");
+                report.problem("no_leader", text);
+                continue;
+            };
+            let of = SegmentId { topic, topic_id, partition, id: Uuid::ZERO };
+            let catalog = ledgers.catalog(topic_id, partition).unwrap_or(&empty);
+            rebuild_partition(job, &of, segments, catalog, *start..*local_start).await?;
+        }
+    }
+    let segments = report.count("segments", 0);
+    if request.is_dry_run {
+        return Ok(format!(
+            "Would write the records of {segments} remote segments. Nothing was changed."
+        ));
+    }
+    report.log();
+    Ok(format!("Wrote the records of {segments} remote segments. Now run `odradek tier check`."))
+}
+
+/// `remote` are the offsets of the log that its leader's disk lacks.
+async fn rebuild_partition(
+    job: Job<'_>,
+    of: &SegmentId,
+    stored: &StoredSegments,
+    catalog: &Catalog,
+    remote: Range<i64>,
+) -> Result<(), String> {
+    let lost = stored
+        .iter()
+        .filter(|((_, id), sizes)| sizes.total().is_some() && is_lost(*id, catalog, &remote));
+    let reads = lost.map(|(&(start, id), sizes)| {
+        let id = SegmentId { id, ..of.clone() };
+        read_manifest(job, ParsedName { id, start, kind: ObjectKind::Manifest }, *sizes)
+    });
+    let read: Vec<_> = stream::iter(reads).buffered(MANIFESTS_MAX).try_collect().await?;
+    let segments: Vec<_> = read.into_iter().flatten().filter(|it| it.end >= remote.start).collect();
+    let Some((first, last)) = segments.first().zip(segments.last()) else { return Ok(()) };
+    if !job.request.is_dry_run {
+        record_segments(job, of, &segments, |it| catalog.get(it.id).is_some()).await?;
+    }
+    let (name, count) = (format!("{}-{}", of.topic, of.partition), segments.len());
+    job.report.count("segments", count);
+    let text = format!(
+        "{name}: {count} segments with offsets {} to {} had no record",
+        first.start, last.end
+    );
+    job.report.note("unrecorded_segments", text);
+    Ok(())
+}
+
+/// Whether a segment that has all its objects lacks its COPY_FINISHED for good.
+pub(super) fn is_lost(id: Uuid, catalog: &Catalog, remote: &Range<i64>) -> bool {
+    catalog.get(id).is_none_or(|it| {
+        // Otherwise its uploader or the sweeper may still delete it, after replicas have relied on it.
+        let needed = it.start.max(remote.start)..remote.end.min(it.end + 1);
+        let is_only_copy = |offset: i64| catalog.holding(offset).next().is_none();
+        it.state == SegmentState::CopyStarted
+            && !needed.is_empty()
+            && (is_only_copy(needed.start) || is_only_copy(needed.end - 1))
+    })
+}
+
+const TIMEOUT: Duration = Duration::from_secs(10);
