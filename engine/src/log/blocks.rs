@@ -64,8 +64,8 @@ impl Segment {
         }
     }
 
-    /// Closes the checksums that recovery has computed, unless those that were `stored` contradict them. Only the
-    /// stored ones can show a damaged offset between the gaps of a compacted segment.
+    /// Finishes the block checksums that recovery has computed. If the `stored` checksums differ, they are kept instead,
+    /// because only they can show a damaged offset between the gaps of a compacted segment.
     pub(crate) fn close_sidecar_beside(&self, mut stored: Sidecar) {
         self.close_sidecar();
         if self.sidecar.borrow().as_ref().is_some_and(|computed| computed.contradicts(&stored)) {

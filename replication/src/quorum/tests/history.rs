@@ -56,7 +56,7 @@ fn committed_records_are_set_aside_only_for_a_recovery() {
 }
 
 #[test]
-fn only_the_records_tell_two_histories_apart() {
+fn a_leader_with_another_history_is_detected_by_its_batches() {
     let batch = |timestamp_ms| {
         let place = BatchPlace { base: Offset(7), epoch: LeaderEpoch(2), timestamp_ms };
         let record = ControlRecord::KRaftVersion(KRaftVersionRecord { k_raft_version: 1 });

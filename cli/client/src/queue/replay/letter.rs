@@ -62,8 +62,8 @@ impl Letter {
         Some(Self { offset: record.offset, origin: (at, offset), copy, written_in, timestamp_ms })
     }
 
-    /// Whether this is the letter's record, and not one that got its offset after the topic was created anew
-    /// or the partition was truncated.
+    /// Whether `found` is the record that this dead letter names. Another record can have the same offset, if the
+    /// topic was created again or the partition was truncated.
     pub(super) fn is_about(&self, found: &Found) -> bool {
         let Record { key, value, .. } = &found.record;
         match (self.written_in, &self.copy) {

@@ -32,7 +32,8 @@ impl<'a> Room<'a> {
         self.rt
     }
 
-    /// Writes and syncs the patches. Returns those that have an obstacle or a second copy.
+    /// Writes and syncs the patches. Returns those that could not be written, and those of a partition that is also in
+    /// another log directory.
     pub(super) fn write_all(&self, patches: Vec<Patch>) -> LocalBoxFuture<'_, Vec<Patch>> {
         Box::pin(async move {
             let writes = patches.into_iter().map(async |mut patch| {
