@@ -32,13 +32,19 @@ fn two_brokers_never_serve_under_one_id() {
     assert!(told.contains("give this broker a node.id of its own"), "{told}");
     assert!(second.is_running());
 
-    // A cloned machine has the same directory ids, so the controller sees it as a restart.
     let cloned = home();
     second.kill();
     copy(&second.data(), &data_of(&cloned));
     second.restart();
+    let error = refusal(&cloned, &controller, &[]);
+    assert!(error.contains(&format!("node 2 already runs at {}", second.address())), "{error}");
+    assert!(second.is_running());
+
+    // While the original hangs, the controller takes the same directory ids for a restart.
+    second.signal(libc::SIGSTOP);
     let servers = format!("controller.quorum.bootstrap.servers={controller}");
     let clone = Broker::on(cloned, &["node.id=2", "process.roles=broker", &servers]);
+    second.signal(libc::SIGCONT);
     assert_eq!(second.ended().code(), Some(1));
     let expected = format!("another process has registered as broker 2, at {}", clone.address());
     assert!(second.log().contains(&expected), "{}", second.log());

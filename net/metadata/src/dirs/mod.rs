@@ -186,7 +186,7 @@ impl Found {
     }
 
     /// The id of the metadata log's directory; zero if it has none yet.
-    pub(crate) fn metadata_directory(&self) -> Uuid {
+    pub fn metadata_directory(&self) -> Uuid {
         self.roots[self.metadata].id().unwrap_or(Uuid::ZERO)
     }
 

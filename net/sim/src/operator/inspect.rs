@@ -64,12 +64,11 @@ impl Run {
         }
     }
 
-    /// Looks for members whose ids strangers have. The manual lets a clone take the place of its original.
+    /// Looks for members whose ids strangers have.
     pub(super) fn inspect_ids(&mut self) {
         let image = self.truth.borrow().image.clone();
-        let absent = self.members_that(|it, node| {
-            it.standing == Standing::Member && !it.is_cloned && !node.is_ready()
-        });
+        let absent =
+            self.members_that(|it, node| it.standing == Standing::Member && !node.is_ready());
         for machine in absent {
             let Some(id) = self.machines[machine].id else { continue };
             let registered = image.brokers().iter().filter(|it| it.id.0 == id);

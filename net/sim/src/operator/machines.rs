@@ -19,8 +19,6 @@ pub(super) struct Machine {
     pub(super) id: Option<i32>,
     /// Copies of its disk, the oldest first.
     pub(super) backups: Vec<(Duration, FileTree)>,
-    /// Whether a copy of its disk runs, or has run, on another machine.
-    pub(super) is_cloned: bool,
     /// The number of records that were sent before it got its [`Oddity`].
     pub(super) odd_since: usize,
 }

@@ -242,7 +242,6 @@ impl Run {
         }
         for machine in self.members() {
             self.set_standing(machine, Standing::Member);
-            self.machines[machine].is_cloned = false;
         }
         let known_topics = self.history.operator.topics.clone();
         self.inspect_topics(&known_topics);

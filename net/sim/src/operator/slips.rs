@@ -45,12 +45,6 @@ impl Run {
     pub(super) fn clone_node(&mut self) -> Option<()> {
         let (machine, spare) = (self.draw_victim()?, self.spare_for_stranger()?);
         let (made, files) = self.draw_backup(machine)?;
-        let id = self.machines[machine].id?;
-        // The clone of a voter can vote in its place, but that of the only voter has nobody to mislead.
-        let is_only_voter = matches!(self.truth.borrow().voters[..], [only] if only.0 == id);
-        (is_only_voter || self.keeps_majority_without(machine)).then_some(())?;
-        self.allow_loss_of(machine)?;
-        self.machines[machine].is_cloned = true;
         self.slip(format!(
             "machine {} gets the image of machine {} from {made:.1?}",
             spare + 1,
@@ -174,7 +168,7 @@ impl Run {
 
     /// The ids of the members that count as having lost their disks, if this machine does too.
     fn lost_with(&self, machine: usize) -> Vec<i32> {
-        let lost = self.members_that(|it, _| it.standing == Standing::Replaced || it.is_cloned);
+        let lost = self.members_that(|it, _| it.standing == Standing::Replaced);
         lost.into_iter().chain([machine]).filter_map(|it| self.machines[it].id).collect()
     }
 

@@ -14,10 +14,12 @@ use super::listeners::{listening, outgoing};
 use super::{BootError, Purpose, arrive, cluster_id};
 use crate::api;
 use crate::controller::check;
+use crate::controller::duplicate::Starting;
 use crate::core::busyness::Busyness;
 use crate::core::certificates::Outgoing;
 use crate::core::node::{Listening, Node, OtherDirs};
 use crate::dirs::{Dirs, Found, Workers, controllers, metadata};
+use crate::peer::Peers;
 use crate::quorum::replay::{Checked, Replayed};
 
 /// Locks the log directories, and builds the state that all cores share.
@@ -94,6 +96,14 @@ async fn take_directories(
         cluster_id::reject_running_cluster(rt, config, to_controllers, found.cluster_id()).await?;
     } else if checked.is_alone {
         cluster_id::reject_second_leader(rt, config, to_controllers, found.cluster_id()).await?;
+    }
+    if config.roles().controller
+        && !config.is_only_controller()
+        && let Some(cluster_id) = found.cluster_id().filter(|_| !found.is_new())
+    {
+        let peers = &Peers::new(rt, config.node_id.to_string(), to_controllers);
+        let directory = found.metadata_directory();
+        Starting { config, cluster_id, directory, peers }.check_controllers().await?;
     }
     // All checks have passed, and nothing on disk has been changed yet.
     let dirs = found.take(rt, config, workers).await?;

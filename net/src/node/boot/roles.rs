@@ -9,8 +9,10 @@ use super::BootError;
 use crate::api::ApiCore;
 use crate::broker::Broker;
 use crate::controller::ActiveController;
+use crate::controller::duplicate::Starting;
 use crate::controller::term::Terms;
 use crate::dirs::{Dirs, random_id};
+use crate::peer::Endpoint;
 use crate::quorum::MetadataReplica;
 use crate::quorum::replay::Checked;
 
@@ -62,6 +64,9 @@ impl Roles {
         if first.is_none() {
             replica.catch_up().await?;
         }
+        if !roles.controller {
+            reject_duplicate(core, dirs, &replica).await?;
+        }
         let starting = Broker::start(&core.broker, &replica, dirs, &removed, wanted, incarnation);
         let broker = match select(pin!(starting), pin!(replica.failed())).await {
             Either::Left((broker, _)) => broker?,
@@ -73,4 +78,25 @@ impl Roles {
         }
         Ok(Self { replica, broker })
     }
+}
+
+/// Fails if this broker already runs at its registered address. A node that is a controller too has made
+/// that check before it could vote.
+async fn reject_duplicate(
+    core: &ApiCore,
+    dirs: &Dirs,
+    replica: &MetadataReplica,
+) -> Result<(), BootError> {
+    let (config, image) = (&core.node.config, replica.image());
+    let mut endpoints = image.brokers().get(core.node.id).into_iter().flat_map(|it| &it.endpoints);
+    let Some(known) = endpoints.find(|it| *it.name == *config.inter_broker_listener()) else {
+        return Ok(());
+    };
+    let starting = Starting {
+        config,
+        cluster_id: &core.node.cluster_id,
+        directory: dirs.metadata_dir().meta.directory_id.unwrap_or_default(),
+        peers: &core.peers.brokers,
+    };
+    starting.check_address(&Endpoint { host: known.host.to_string(), port: known.port }).await
 }

@@ -107,6 +107,21 @@ fn the_majority_keeps_its_metadata_when_the_first_node_returns_empty_with_the_cl
 }
 
 #[test]
+fn the_majority_keeps_its_metadata_when_the_other_history_offers_only_a_snapshot() {
+    let mut machines = Machines::new(1);
+    machines.boot(0, &[CLUSTER, ID]);
+    (1..3).for_each(|machine| machines.boot(machine, &[&machines.join(0)]));
+    machines.until_voters(&[1, 2, 3]);
+    machines.create(0, "orders");
+    (1..3).for_each(|machine| machines.kill(machine));
+    let often = "metadata.log.max.record.bytes.between.snapshots=1000";
+    machines.replace_disk(0, &[CLUSTER, ID, often, "metadata.max.retention.bytes=1"]);
+    machines.until("the second cluster serves", || id(0).is_some());
+    machines.world.run_for(3 * ALONE[1]);
+    machines.assert_the_majority_prevails("a snapshot");
+}
+
+#[test]
 fn the_majority_keeps_its_metadata_when_the_first_node_returns_on_a_backup() {
     // Each restart is an epoch, so that of the backup is behind the majority's, equal, or ahead.
     for (seed, (restarts, alone)) in (1..).zip([(0, ALONE[0]), (1, ALONE[1]), (3, ALONE[0])]) {
@@ -177,6 +192,30 @@ fn a_copy_of_the_only_voter_does_not_start_while_that_runs() {
         let active = format!("has an active controller at {}", machines.controller(0));
         assert!(code == ExitCode::Data && why.contains(&active), "{why}");
     }
+}
+
+#[test]
+fn a_copy_of_a_voter_starts_only_in_place_of_a_stopped_original() {
+    let machines = Machines::cluster(1, 3);
+    machines.until_voters(&[1, 2, 3]);
+    machines.create(0, "orders");
+    let (own, image) = (id(1), machines.back_up(1));
+    machines.boot(1, &[&machines.join(0)]);
+    machines.until("the original serves", || id(1).is_some());
+    let assert_exits = |machine: usize, runs: usize| {
+        let (code, why) = machines.rejection(machine, &[&machines.join(0)]);
+        let place = format!("already runs at {}", machines.controller(runs));
+        assert!(code == ExitCode::Data && why.contains(&place), "{why}");
+    };
+    machines.restore(3, &image);
+    assert_exits(3, 1);
+
+    machines.kill(1);
+    machines.restore(3, &image);
+    machines.boot(3, &[&machines.join(0)]);
+    machines.until("the moved disk serves", || id(3) == own);
+    machines.pass(Duration::from_secs(3));
+    assert_exits(1, 3);
 }
 
 #[test]
