@@ -160,6 +160,14 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
+    /// Reads a header that may be spread over several pieces.
+    ///
+    /// # Errors
+    /// As [`BatchHeader::decode`].
+    pub fn decode_spread<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> Result<Self, BatchError> {
+        Self::decode(&pieces.flatten().copied().take(HEADER_BYTES).collect::<Vec<_>>())
+    }
+
     /// Reads a header from the start of `bytes`, which may hold less than the whole batch.
     ///
     /// # Errors

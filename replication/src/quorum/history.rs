@@ -8,13 +8,17 @@
 //! | who | does what |
 //! |---|---|
 //! | a follower | compares its last committed batch with the leader's, and truncates nothing committed. It treats a leader that fails either test as gone |
+//! | a voter | loads no snapshot that has no trace of it |
 //! | the only voter | grants no vote, and stops when it learns of another leader |
 //! | `odradek quorum recover` | raises the epoch further than elections do. That tells the followers that an operator has accepted the loss |
 
 use engine::batch::header::BatchHeader;
 use engine::ids::Offset;
 
+use super::snapshot::Snapshot;
 use super::{ElectionState, Quorum, Request, State};
+use crate::controller::notes::Note;
+use crate::record::ControlRecord;
 
 /// What a follower does when the leader's log ends, or diverges, at an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,6 +92,22 @@ impl Quorum {
             true => Truncation::Deletes,
             false => Truncation::Rejects,
         }
+    }
+
+    /// Whether a leader's snapshot cannot be a later state of this voter's log. Such a state still has this
+    /// node as a voter, or its registration, or the note of its removal.
+    #[must_use]
+    pub fn is_contradicted_by(&self, snapshot: &Snapshot) -> bool {
+        let (id, image) = (self.config.node, &snapshot.image);
+        let lacks_vote = snapshot.voters.iter().any(|record| match record {
+            ControlRecord::KRaftVoters(set) => set.voters.iter().all(|it| it.voter_id != id.0),
+            _ => false,
+        });
+        let is_known = image.controllers().get(id).is_some()
+            || image.brokers().get(id).is_some()
+            || Note::Removed(id).is_set(image);
+        let has_voted = self.is_voter() && self.committed() > Offset::ZERO;
+        has_voted && lacks_vote && !is_known && !self.was_recovered()
     }
 
     /// Whether a committed voter set has only this node. No other node can then be elected in the

@@ -62,8 +62,10 @@ pub(crate) fn run(root: &Path) -> Result<Recovered> {
     let snapshot = metadata.snapshot(BrokerId(meta.node_id), directory, now_ms);
     let (id, bytes) = snapshot.map_err(Error::msg)?;
     let state = fs::read_to_string(dir.join(QUORUM_STATE)).unwrap_or_default();
-    replace(&dir, QUORUM_STATE, metadata.election_state(&state).map_err(Error::msg)?.as_bytes())?;
+    let state = metadata.election_state(&state).map_err(Error::msg)?;
+    // The epoch permits other nodes to give up metadata, so it must not outlive a crash without the snapshot.
     let file = replace(&dir, &id.to_string(), &bytes)?;
+    replace(&dir, QUORUM_STATE, state.as_bytes())?;
     let set_aside = cut(&dir, &metadata.unread, now_ms)?;
     forget_other_voters(root)?;
     Ok(Recovered { node: meta.node_id, end: end.0, file, set_aside })

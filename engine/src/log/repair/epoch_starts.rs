@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use super::{Fetched, OtherReplicas, Repairer};
 use crate::batch::ReadRange;
-use crate::batch::header::{BatchHeader, HEADER_BYTES};
+use crate::batch::header::BatchHeader;
 use crate::error::LogError;
 use crate::ids::LeaderEpoch;
 use crate::log::Log;
@@ -100,8 +100,7 @@ impl Repairer<'_> {
         let below = self.log.high_watermark.get();
         let range = ReadRange { from: offset, below, max_bytes: 1, at_least_one: true };
         let read = self.log.read(range).await?;
-        let bytes = read.slices.iter().flat_map(|slice| slice.iter().copied());
-        Ok(BatchHeader::decode(&bytes.take(HEADER_BYTES).collect::<Vec<_>>()).ok())
+        Ok(BatchHeader::decode_spread(read.slices.iter().map(|slice| &slice[..])).ok())
     }
 
     /// Rewrites the segment of the batch `own`, which was read after so many `truncations`.

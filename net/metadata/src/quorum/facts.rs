@@ -17,7 +17,7 @@ impl Serve<QuorumCore> for GetQuorumFacts {
 }
 
 impl MetadataReplica {
-    fn facts(&self) -> QuorumFacts {
+    pub fn facts(&self) -> QuorumFacts {
         let (quorum, now_ms) = (self.quorum.borrow(), self.core.rt.wall_ms());
         let address = |id: BrokerId| self.address_of(id).map(|it| it.to_string());
         let mut facts = QuorumFacts {
@@ -25,6 +25,7 @@ impl MetadataReplica {
             epoch: quorum.epoch().0,
             directory: quorum.directory(),
             is_barred: quorum.is_blank(),
+            disputed_by: self.disputed_by().map_or(-1, |id| id.0),
             log_failure: self.log_failure(),
             ..QuorumFacts::default()
         };

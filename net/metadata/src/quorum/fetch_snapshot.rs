@@ -31,7 +31,7 @@ impl MetadataReplica {
         epoch: LeaderEpoch,
         id: SnapshotId,
     ) -> Result<(), FollowError> {
-        self.check_truncation(channel.endpoint(), id.end)?;
+        let sets_aside = self.check_truncation(channel.endpoint(), id.end)?;
         let bytes = self.download(channel, leader, epoch, id).await?;
         let _turn = self.turn.lock().await;
         if !self.follows(leader, epoch) {
@@ -41,8 +41,20 @@ impl MetadataReplica {
             true => FollowError::Damaged(error.to_string()),
             false => defect(error),
         })?;
+        if self.quorum.borrow().is_contradicted_by(&snapshot) {
+            return Err(self.other_history(channel.endpoint()));
+        }
         self.log.prepare_cut(id.end).await.map_err(FollowError::Defect)?;
         self.log.write_fetched_snapshot(id, &bytes).await.map_err(defect)?;
+        let (log, start) = (self.log.partition(), self.log.partition().offsets().log_start);
+        if sets_aside && start < self.log.end() {
+            logging::warn!(
+                "after `odradek quorum recover`, the leader's snapshot may lack some of this node's \
+                 metadata, so that is set aside as {}/*.aside.odradek",
+                self.log.files.dir.display()
+            );
+            log.truncate_damaged(epoch, start).await.map_err(defect)?;
+        }
         self.log.restart_at(epoch, id).await.map_err(defect)?;
         {
             let mut quorum = self.quorum.borrow_mut();

@@ -29,6 +29,7 @@ use wire::msg::fetch::{
 use wire::primitives::Uuid;
 
 use super::foreign::Foreign;
+use super::history::Dispute;
 use super::leader_address::{LeaderAddress, LeaderAddresses};
 use super::{MetadataReplica, monotonic};
 use crate::boot_error::BootError;
@@ -55,6 +56,7 @@ pub(super) struct FollowerState {
     pub(super) foreign: Foreign,
     /// Whether this node is stopping, because its cluster has an active controller with another history.
     pub(super) has_yielded: Cell<bool>,
+    pub(super) dispute: Cell<Option<Dispute>>,
     /// The voters that were found at other addresses than the stored ones: the stored address, and the
     /// present one.
     pub(super) moved: RefCell<BTreeMap<BrokerId, (Endpoint, Endpoint)>>,
@@ -97,6 +99,11 @@ pub(super) enum FollowError {
         "the leader sent damaged metadata: {0}; restart that controller, and it repairs its copy"
     )]
     Damaged(String),
+    #[error(
+        "this node cannot read its metadata log to compare it with the leader's: {0}; if that \
+         lasts, restart this node, and it repairs its copy"
+    )]
+    Unreadable(String),
     /// A fatal error: this node cannot continue.
     #[error("{0}")]
     Defect(String),
@@ -366,7 +373,7 @@ impl Follower {
         let channel = channel?;
         let own = match self.compared == Some(known.epoch) {
             true => None,
-            false => replica.last_committed_batch().await,
+            false => replica.batch_to_compare().await?,
         };
         let (epoch, wanted) = {
             // Take the `turn` lock, because a leader that has just resigned holds it while it updates its log
@@ -548,11 +555,12 @@ impl Follower {
             code => return Err(rejected(code)),
         }
         self.doubts = false;
-        own.map_or(Ok(()), |own| replica.compare(endpoint, &own, &part))?;
-        self.compared = Some(epoch);
-        if own.is_some() {
+        if let Some(own) = own {
+            self.compared = replica.compare(endpoint, epoch, &own, &part).await?.then_some(epoch);
             return Ok(Round::News);
         }
+        // After a truncation the log ends with another batch.
+        self.compared = (part.diverging_epoch.epoch < 0).then_some(epoch);
         self.follow(follows.expect("checked"), epoch, channel, &frame, &part).await?;
         Ok(Round::Followed)
     }

@@ -2,8 +2,9 @@
 //! [`Probed`] decide.
 
 use std::rc::Rc;
+use std::time::Duration;
 
-use engine::batch::header::{BatchHeader, BatchView, HEADER_BYTES};
+use engine::batch::header::{BatchHeader, BatchView};
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::log::EpochEnd;
 use engine::partition::{ReadBound, ReadSpec};
@@ -11,35 +12,45 @@ use replication::quorum::{Event, Probed, Request, Truncation};
 use wire::error_code::ErrorCode;
 use wire::msg::fetch::PartitionData;
 
-use super::MetadataReplica;
 use super::follow::{FollowError, defect};
+use super::{MetadataReplica, monotonic};
 use crate::boot_error::BootError;
 use crate::peer::Endpoint;
 
+/// A series of Vote requests to the only voter.
+#[derive(Clone, Copy)]
+pub(super) struct Dispute {
+    /// The last candidate.
+    id: BrokerId,
+    since: Duration,
+    last: Duration,
+}
+
 impl MetadataReplica {
-    /// The last batch that this node knows to be committed, which a leader must show before it is followed.
-    /// `None` if the log does not have it, or if the leader need not.
-    pub(super) async fn last_committed_batch(&self) -> Option<BatchHeader> {
-        let (log, committed) = (self.log.partition(), self.committed_end());
-        let was_recovered = self.quorum.borrow().was_recovered();
-        if was_recovered || committed <= log.offsets().log_start.max(self.log.intact_from) {
-            return None;
+    /// The batch that a leader must show before it is followed: the last that this node knows to be committed,
+    /// or after a recovery the last of all. `None` if the log does not have it.
+    pub(super) async fn batch_to_compare(&self) -> Result<Option<BatchHeader>, FollowError> {
+        let (log, was_recovered) = (self.log.partition(), self.quorum.borrow().was_recovered());
+        let end = if was_recovered { self.log.end() } else { self.committed_end() };
+        if end <= log.offsets().log_start.max(self.log.intact_from) || end > self.log.end() {
+            return Ok(None);
         }
-        let from = Offset(committed.0 - 1);
+        let from = Offset(end.0 - 1);
         let spec = ReadSpec { from, max_bytes: 1, at_least_one: true, up_to: ReadBound::LogEnd };
-        let read = log.read(spec).await.ok()?;
-        let bytes = read.slices.iter().flat_map(|slice| slice.iter().copied());
-        let header = BatchHeader::decode(&bytes.take(HEADER_BYTES).collect::<Vec<_>>()).ok()?;
-        (header.base_offset <= from).then_some(header)
+        let read = log.read(spec).await.map_err(|it| FollowError::Unreadable(it.to_string()))?;
+        let header = BatchHeader::decode_spread(read.slices.iter().map(|slice| &slice[..]));
+        Ok(header.ok().filter(|it| it.base_offset <= from))
     }
 
-    /// Compares this node's last committed batch with the leader's response to a Fetch of it.
-    pub(super) fn compare(
-        &self,
+    /// Compares this node's batch with the response of the leader of `epoch` to a Fetch of it. Returns false if
+    /// the log was truncated therefore, and must be compared again.
+    pub(super) async fn compare(
+        self: &Rc<Self>,
         endpoint: &Endpoint,
+        epoch: LeaderEpoch,
         own: &BatchHeader,
         part: &PartitionData<'_>,
-    ) -> Result<(), FollowError> {
+    ) -> Result<bool, FollowError> {
         let records = part.records.and_then(|records| records.inline()).unwrap_or_default();
         let probed = match BatchView::decode(records) {
             _ if part.snapshot_id.end_offset >= 0 => Probed::Snapshot,
@@ -58,7 +69,23 @@ impl MetadataReplica {
                 return Err(FollowError::Damaged(format!("the batch at offset {at} is invalid")));
             }
         };
-        if probed.contradicts(own) { Err(self.other_history(endpoint)) } else { Ok(()) }
+        if !probed.contradicts(own) {
+            return Ok(true);
+        }
+        if !self.quorum.borrow().was_recovered() {
+            return Err(self.other_history(endpoint));
+        }
+        // A Fetch finds every divergence but that within an epoch which both histories have used.
+        if !matches!(probed, Probed::Batch(it) if it.leader_epoch == own.leader_epoch) {
+            return Ok(true);
+        }
+        let _turn = self.turn.lock().await;
+        if self.epoch() == epoch {
+            let before = LeaderEpoch(own.leader_epoch.0 - 1);
+            self.truncate(endpoint, epoch, EpochEnd { epoch: before, end: own.base_offset })
+                .await?;
+        }
+        Ok(false)
     }
 
     /// Decides about a leader that has none of this node's records from `end` on. Returns whether they must
@@ -113,7 +140,7 @@ impl MetadataReplica {
         Ok(())
     }
 
-    fn other_history(&self, endpoint: &Endpoint) -> FollowError {
+    pub(super) fn other_history(&self, endpoint: &Endpoint) -> FollowError {
         FollowError::OtherHistory { endpoint: endpoint.clone(), committed: self.committed_end() }
     }
 
@@ -138,7 +165,36 @@ impl MetadataReplica {
         {
             self.yield_to(*leader);
         }
+        if let Request::Vote(vote) = request
+            && vote.receiver.is_some_and(|it| !it.directory.is_zero())
+            && self.quorum.borrow().decides_alone()
+        {
+            self.note_candidate(vote.candidate.id);
+        }
         self.follower_state.has_yielded.get()
+    }
+
+    /// One candidate is no majority, so this node goes on, and only reports it.
+    fn note_candidate(&self, id: BrokerId) {
+        let (was_reported, now) = (self.disputed_by().is_some(), monotonic(&self.core));
+        let since = self.dispute().map_or(now, |it| it.since);
+        self.follower_state.dispute.set(Some(Dispute { id, since, last: now }));
+        if !was_reported && self.disputed_by().is_some() {
+            logging::warn!(
+                "this node is the only voter by its own metadata, but controller {id} keeps \
+                 requesting its vote, so the two have different metadata; start the other voters. \
+                 If this node's disk was emptied or restored, what clients write to it will be lost"
+            );
+        }
+    }
+
+    /// A controller that keeps standing for election although this node is the only voter.
+    pub(super) fn disputed_by(&self) -> Option<BrokerId> {
+        self.dispute().filter(|it| it.last >= it.since + DISPUTE_MIN).map(|it| it.id)
+    }
+
+    fn dispute(&self) -> Option<Dispute> {
+        self.follower_state.dispute.get().filter(|it| monotonic(&self.core) < it.last + DISPUTE_GAP)
     }
 
     fn yield_to(&self, leader: BrokerId) {
@@ -154,3 +210,7 @@ impl MetadataReplica {
 /// The cause and the remedy for a node that would be a second active controller of its cluster.
 pub const SECOND_HISTORY: &str = "so this node's disk is a copy or a backup, or has been emptied. Empty \
     its log directories, which deletes what clients wrote to it since, and start it with --join";
+/// A voter that has missed its own removal stands for election too, but follows this node within this time.
+const DISPUTE_MIN: Duration = Duration::from_secs(3);
+/// Longer than the pause between two elections.
+const DISPUTE_GAP: Duration = Duration::from_secs(6);

@@ -350,6 +350,7 @@ pub(super) fn problems(survey: &Survey, nodes: &[Node], quorum: &Quorum) -> Vec<
     }
     for (node, registered) in nodes.iter().zip(&survey.cluster.nodes) {
         problems.extend(failed_log(survey, quorum, node.id));
+        problems.extend(other_history(survey, node.id));
         problems.extend(node_problem(survey, node, registered));
     }
     let (voters, is_whole) = (quorum.voters.len(), quorum.voting.len() == quorum.voters.len());
@@ -410,6 +411,18 @@ fn no_controller(quorum: &Quorum) -> Problem {
         ),
     };
     Level::Failing.problem("no-controller", text, fix)
+}
+
+fn other_history(survey: &Survey, id: i32) -> Option<Problem> {
+    let other = Some(survey.facts(id)?.quorum.disputed_by).filter(|it| *it >= 0)?;
+    Some(Level::Failing.problem(
+        "other-history",
+        format!("node {id} is the only voter by its own metadata, but not by that of node {other}"),
+        format!(
+            "if the disk of node {id} was emptied or restored, stop it and start the other voters; \
+             otherwise stop node {other}"
+        ),
+    ))
 }
 
 fn failed_log(survey: &Survey, quorum: &Quorum, id: i32) -> Option<Problem> {

@@ -419,6 +419,14 @@ fn a_partition_whose_only_replica_cannot_serve_is_offline() {
 }
 
 #[test]
+fn an_only_voter_that_another_controller_disputes_is_not_well() {
+    let mut survey = cluster(1);
+    facts_of(&mut survey, 1).quorum.disputed_by = 2;
+    let status = judge(&survey);
+    assert_eq!((status.verdict(), kinds(&status)), ("failing", vec!["other-history"]));
+}
+
+#[test]
 fn a_failed_metadata_log_is_never_well() {
     for (nodes, id, verdict) in [(1, 1, "failing"), (3, 1, "failing"), (3, 2, "at risk")] {
         let mut survey = cluster(nodes);

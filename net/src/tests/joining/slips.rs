@@ -49,6 +49,14 @@ impl Machines {
         self.world.restart(self.nodes[machine]);
     }
 
+    /// What `odradek quorum recover` adds for a stopped node that is the only voter already.
+    fn recover_quorum(&self, machine: usize) {
+        let (rt, state) =
+            (self.on_disk(machine), ElectionState::after_recovery(2).expect("an epoch"));
+        let (path, text) = (Path::new(LOG).join("quorum-state"), state.encode(DataVersion::V1));
+        self.run(async move { rt.replace_file(&path, text.as_bytes()).await }).expect("written");
+    }
+
     /// Kafka's settings for a machine, with the first `count` machines as static voters.
     fn static_voter(&self, machine: usize, count: usize) -> [String; 5] {
         let voters: Vec<_> =
@@ -162,11 +170,8 @@ fn a_broker_gives_up_committed_metadata_only_after_a_recovery_and_sets_it_aside(
     let (_, why) = machines.rejection(1, &[&join, role, brief]);
     assert!(why.contains("lacks metadata that this node has committed"), "{why}");
 
-    // What `odradek quorum recover` adds for a node that is the only voter already.
     machines.restore(0, &backup);
-    let (rt, state) = (machines.on_disk(0), ElectionState::after_recovery(1).expect("an epoch"));
-    let (path, text) = (Path::new(LOG).join("quorum-state"), state.encode(DataVersion::V1));
-    machines.run(async move { rt.replace_file(&path, text.as_bytes()).await }).expect("written");
+    machines.recover_quorum(0);
     machines.boot(0, &[CLUSTER]);
     machines.boot(1, &[&join, role]);
     machines.until("both serve", || serving().len() == 2);
@@ -174,6 +179,53 @@ fn a_broker_gives_up_committed_metadata_only_after_a_recovery_and_sets_it_aside(
     let files = machines.run(async move { rt.list_dir(Path::new(LOG)).await }).expect("listed");
     assert!(files.iter().any(|it| it.name.to_string_lossy().ends_with(".aside.odradek")));
     assert!(!has_topic(1, "orders"));
+}
+
+#[test]
+fn a_recovery_does_not_splice_two_histories_that_have_used_the_same_epoch() {
+    for alone in ALONE {
+        let machines = Machines::cluster(1, 1);
+        let broker = [&machines.join(0), "process.roles=broker"];
+        machines.boot(1, &broker);
+        machines.until("the broker serves", || id(1).is_some());
+        let backup = machines.back_up(0);
+        for topic in ["lost", "kept"] {
+            machines.restore(0, &backup);
+            machines.boot(0, &[CLUSTER]);
+            machines.until("the voter serves", || id(0).is_some());
+            machines.create(0, topic);
+            machines.kill(1);
+        }
+        machines.world.run_for(alone);
+        machines.restore(0, &machines.back_up(0));
+        machines.recover_quorum(0);
+        machines.boot(0, &[CLUSTER]);
+        machines.boot(1, &broker);
+        machines.until("both serve", || serving().len() == 2);
+        assert_eq!(["lost", "kept"].map(|topic| has_topic(1, topic)), [false, true]);
+    }
+}
+
+#[test]
+fn a_node_that_leads_another_history_reports_a_single_voter_that_returns() {
+    let mut machines = Machines::new(1);
+    machines.boot(0, &[CLUSTER, ID]);
+    (1..3).for_each(|machine| machines.boot(machine, &[&machines.join(0)]));
+    machines.until_voters(&[1, 2, 3]);
+    machines.create(0, "orders");
+    let other = id(1).expect("it serves");
+    (1..3).for_each(|machine| machines.kill(machine));
+    machines.replace_disk(0, &[CLUSTER, ID]);
+    machines.until("the second cluster serves", || id(0).is_some());
+    let disputed_by = || {
+        machines.world.run_for(Duration::from_secs(15));
+        serving()[0].quorum.replica.get().expect("it runs").facts().disputed_by
+    };
+    assert_eq!(disputed_by(), -1);
+    machines.boot(1, &[&machines.join(0)]);
+    assert_eq!([disputed_by(), disputed_by()], [other; 2]);
+    machines.kill(1);
+    assert_eq!(disputed_by(), -1);
 }
 
 #[test]

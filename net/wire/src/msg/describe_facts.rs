@@ -282,6 +282,8 @@ wire! {
         observers: Vec<QuorumMember>,
         /// Why this node cannot append to its metadata log until it is restarted.
         log_failure: Option<String> [0.., tag 0] = None,
+        /// A controller that keeps standing for election, although this node is the only voter.
+        disputed_by: i32 [0.., tag 1] = -1,
     }
 
     /// A replica of the metadata log. Only the leader knows its progress.
