@@ -6,6 +6,7 @@
 
 mod circles;
 mod coverage;
+mod destruction;
 mod docs;
 mod fences;
 mod fields;
@@ -96,6 +97,21 @@ fn kafka_error_codes_stay_at_the_edge() {
 #[test]
 fn maps_are_seeded_by_the_runtime() {
     assert_kept(fences::random_state);
+}
+
+#[test]
+fn only_the_listed_modules_destroy() {
+    assert_kept(destruction::table);
+}
+
+#[test]
+fn every_operation_of_the_runtime_is_destructive_or_harmless() {
+    assert_kept(destruction::interface::unclassified);
+}
+
+#[test]
+fn the_listed_destructive_functions_exist() {
+    assert_kept(destruction::interface::renamed);
 }
 
 #[test]
