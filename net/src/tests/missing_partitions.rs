@@ -344,7 +344,13 @@ fn a_shutdown_is_clean_although_a_closed_partition_leaves_the_node() {
         let published = core.published();
         let topic = Arc::clone(published.image.topics().named("t").expect("it was created"));
         let left = vec![(topic, PartitionId(0))];
-        let change = Change { published, delta: Delta::default(), placed: Vec::new(), left };
+        let change = Change {
+            published,
+            delta: Delta::default(),
+            has_new_defaults: false,
+            placed: Vec::new(),
+            left,
+        };
         assert_eq!(core.call(CoreId(0), ClosePartitions).await, Ok(Vec::new()));
         assert_eq!(core.broker.call(CoreId(0), DeletePartitions(Arc::new(change))).await, Ok(()));
         checkpoint_files::seal(&core.broker, 0).await

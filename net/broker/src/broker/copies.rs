@@ -92,9 +92,7 @@ impl Copies<'_> {
                 false => self.replay(other, home).await,
             };
         }
-        // No checksum covers the id, so the checkpoint has to agree.
-        let is_namesake = !other.contents().knows(*id, number)
-            && other.topic_of(name, number).await.is_some_and(|found| found != *id)
+        let is_namesake = has_namesake(other, self.topic, number).await
             && (!self.is_in(home).await || home.topic_of(name, number).await == Some(*id));
         let (kept, second) = (home.path().display(), other.path().display());
         if !is_namesake && !self.can_refill() {
@@ -152,4 +150,11 @@ impl Copies<'_> {
     fn was_in(&self, dir: &LogDir) -> bool {
         dir.contents().holds(&self.topic.name, self.partition.0)
     }
+}
+
+/// Whether the partition's directory in `dir` is that of a deleted topic with the same name.
+pub(super) async fn has_namesake(dir: &LogDir, topic: &Topic, partition: i32) -> bool {
+    // No checksum covers the id, so the checkpoint has to agree.
+    !dir.contents().knows(topic.id, partition)
+        && dir.topic_of(&topic.name, partition).await.is_some_and(|id| id != topic.id)
 }

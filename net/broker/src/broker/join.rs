@@ -19,7 +19,7 @@ use replication::features::{SERVES_ALL_GROUPS, SERVES_TIERS};
 use replication::image::{self, Image, directory};
 use wire::plant::Plant;
 
-use super::{Broker, directories, epoch_file, publish, unsupported};
+use super::{Broker, copies, directories, epoch_file, publish, unsupported};
 use crate::boot_error::BootError;
 use crate::calls::broker::Published;
 use crate::core::node::{endpoints, supported_features};
@@ -239,11 +239,7 @@ impl Broker {
                 (id == directory::LOST || !directory::is_reserved(id))
                     && Some(id) != log_dir.contents().meta.directory_id
             });
-            // No checksum covers the id, so the checkpoint has to agree.
-            if is_elsewhere
-                && !log_dir.contents().knows(topic.id, partition)
-                && log_dir.topic_of(&name, partition).await.is_some_and(|id| id != topic.id)
-            {
+            if is_elsewhere && copies::has_namesake(log_dir, topic, partition).await {
                 self.homes.borrow_mut().lose(&name, partition);
                 self.set_aside(dir, &name, partition).await;
             }

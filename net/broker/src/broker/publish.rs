@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use cold::{BTreeMap, join_all};
 use config::tier::METADATA_TOPIC;
-use config::{Config, Durability, TopicConfig};
+use config::{Durability, TopicConfig};
 use engine::error::{LogError, OpenError};
 use engine::ids::{BrokerId, PartitionId, TopicId};
 use engine::log::RemoteStart;
@@ -81,8 +81,6 @@ impl Serve<BrokerCore> for ApplyChange {
                     _ => {}
                 }
             }
-            let defaults = |config: &Config| TopicConfig::effective(config, &BTreeMap::new());
-            let has_new_defaults = defaults(&core.config()) != defaults(&change.published.config);
             core.publish(change.published.clone());
             if restore::is_changed_by(&change.delta) {
                 // The ids that this core holds may be those of the lost cluster's producers.
@@ -97,7 +95,7 @@ impl Serve<BrokerCore> for ApplyChange {
                 // Leaders should stop waiting for a fenced follower at once.
                 core.isr.tick(&core);
             }
-            reconfigure(&core, image, &change.delta, has_new_defaults);
+            reconfigure(&core, image, &change.delta, change.has_new_defaults);
         })
     }
 }

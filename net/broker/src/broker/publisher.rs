@@ -85,7 +85,8 @@ impl Broker {
         respond: impl FnOnce(),
     ) {
         let delta = image::delta(&self.core.image(), &image);
-        let config = if !self.hold_back(&image) && delta.configs_changed.is_empty() {
+        let has_new_defaults = self.hold_back(&image);
+        let config = if !has_new_defaults && delta.configs_changed.is_empty() {
             self.core.published().config
         } else {
             self.dynamic_config(&image)
@@ -95,7 +96,7 @@ impl Broker {
         let removes = !delta.topics_deleted.is_empty() || !left.is_empty();
         let moved = removes || !placed.is_empty();
         let published = Published { image: Arc::new(image), config };
-        let change = Arc::new(Change { published, delta, placed, left });
+        let change = Arc::new(Change { published, delta, has_new_defaults, placed, left });
         if !change.placed.is_empty() {
             pending.during(self.prepare(&change)).await;
         }
@@ -280,7 +281,7 @@ impl<'a> Pending<'a> {
             // the pending image deletes must not rejoin the ISR.
             let image = broker.core.image().with_leaders_of(&self.image.with_leaders_of(&newest));
             let published = Published { image: Arc::new(image), ..broker.core.published() };
-            broker.apply(&self.change_to(published)).await;
+            broker.apply(&self.change_to(published, false)).await;
         }
     }
 
@@ -291,12 +292,19 @@ impl<'a> Pending<'a> {
             return Arc::clone(change);
         }
         let image = Arc::new(change.published.image.with_leaders_of(&self.broker.core.image()));
-        self.change_to(Published { image, config: change.published.config.clone() })
+        let published = Published { image, config: change.published.config.clone() };
+        self.change_to(published, change.has_new_defaults)
     }
 
-    fn change_to(&self, published: Published) -> Arc<Change> {
+    fn change_to(&self, published: Published, has_new_defaults: bool) -> Arc<Change> {
         let delta = image::delta(&self.broker.core.image(), &published.image);
-        Arc::new(Change { published, delta, placed: Vec::new(), left: Vec::new() })
+        Arc::new(Change {
+            published,
+            delta,
+            has_new_defaults,
+            placed: Vec::new(),
+            left: Vec::new(),
+        })
     }
 }
 

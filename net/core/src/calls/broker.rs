@@ -42,6 +42,9 @@ pub enum Holder {
 pub struct Change {
     pub published: Published,
     pub delta: Delta,
+    /// Whether the defaults for topics have changed with the brokers' registrations, which no config in `delta`
+    /// shows.
+    pub has_new_defaults: bool,
     /// Partitions that are new on this node, with their owner core and log directory.
     pub placed: Vec<(PartitionKey, Home)>,
     /// Partitions that still exist but no longer have a replica on this node.
