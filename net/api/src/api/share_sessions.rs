@@ -59,6 +59,7 @@ pub(crate) fn open(cx: &Cx, (group, id): (&str, &str)) -> Result<ShareSession, F
         partitions: BTreeSet::new(),
         forgotten: BTreeSet::new(),
         response_bytes: 0,
+        withheld_until: None,
         lock_timeout: None,
         _slot: slot,
     })

@@ -4,12 +4,13 @@
 //! The bytes of a Produce are charged when it starts. Otherwise a client could send many more requests while
 //! the first waits for its sync.
 //!
-//! A share consumer is never throttled for its bytes, because its locks would run while it cannot acknowledge.
-//! Instead its fetches acquire nothing while it is over its quota.
+//! A share consumer cannot acknowledge while it is throttled, and its locks run. So over its byte quota its
+//! fetches acquire nothing, and only those empty responses have a throttle time, which is short.
 
 use std::rc::Rc;
 use std::time::Duration;
 
+use engine::rt::Instant;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 
@@ -99,16 +100,22 @@ impl Cx {
     /// The most bytes that a ShareFetch may acquire now, or else how long the client is over its quota.
     /// Consumers that share a quota may all acquire before the first is charged, so each gets only one
     /// second's worth.
-    pub(crate) fn share_bytes_max(&self) -> Result<usize, Duration> {
+    ///
+    /// A member waits only for the debt that it found first, whose end is kept in `until`. Other consumers of the
+    /// same quota may never let the debt end.
+    pub(crate) fn share_bytes_max(&self, until: &mut Option<Instant>) -> Result<usize, Duration> {
         if !self.core.quotas.is_on() {
             return Ok(usize::MAX);
         }
         let limits = self.limits();
         let Some(limit) = limits.of(Quota::Fetch) else { return Ok(usize::MAX) };
-        match limit.account.owed(self.core.rt.now()).saturating_sub(self.burst()) {
+        let now = self.core.rt.now();
+        let late = limit.account.owed(now).saturating_sub(self.burst());
+        *until = (!late.is_zero()).then(|| until.unwrap_or(now + late));
+        match until.filter(|it| now < *it) {
             // The cast to `usize` saturates.
-            Duration::ZERO => Ok((limit.per_second as usize).max(1)),
-            late => Err(late),
+            None => Ok((limit.per_second as usize).max(1)),
+            Some(until) => Err(until.since(now).min(late)),
         }
     }
 
@@ -174,6 +181,9 @@ impl Cx {
             // Its bytes are charged already.
             ApiKey::Produce => late(Quota::Produce, 0.0),
             ApiKey::Fetch => late(Quota::Fetch, response_bytes as f64),
+            ApiKey::ShareFetch if response_bytes == 0 => {
+                late(Quota::Fetch, 0.0).min(SHARE_WAIT_MAX)
+            }
             ApiKey::ShareFetch => {
                 if !late(Quota::Fetch, response_bytes as f64).is_zero() {
                     self.core.metrics.requests_throttled.inc();
@@ -239,3 +249,6 @@ fn secs(windows: u32, each: u32) -> Duration {
 /// Upper limit on a throttle time, because clients close a connection that is silent for longer.
 /// Usage that is still over the quota afterwards throttles the next requests.
 const WAIT_MAX: Duration = Duration::from_secs(20);
+/// The same for the bytes of a share consumer, which may still hold earlier records. It delays an
+/// acknowledgement no longer than a long poll does by default.
+const SHARE_WAIT_MAX: Duration = Duration::from_millis(500);

@@ -9,6 +9,7 @@ use coordinator::share_partition::{
 };
 use engine::buf::Slice;
 use engine::ids::LeaderEpoch;
+use engine::rt::Instant;
 use replication::cores::PartitionKey;
 
 use super::Failure;
@@ -33,6 +34,8 @@ pub struct ShareSession {
     pub forgotten: BTreeSet<PartitionKey>,
     /// The record bytes of the last response that had any.
     pub response_bytes: usize,
+    /// When the member gets its next records, if it has found its byte quota exceeded since the last ones.
+    pub withheld_until: Option<Instant>,
     /// The group's lock duration in milliseconds, and the metadata offset at which it was looked up.
     pub lock_timeout: Option<(i32, i64)>,
     pub _slot: SessionSlot,

@@ -7,7 +7,7 @@ use wire::error_code::ErrorCode;
 
 use super::member::{ACCEPT, Member, REJECT, RELEASE, RENEW, accepting, configure, initialize};
 use super::{SECOND, metric, queue, run};
-use crate::tests::{batch, produce_batch, quotas, replicas, transactions};
+use crate::tests::{batch, fetch, produce_batch, quotas, replicas, transactions};
 
 #[test]
 fn the_limits_on_records_hold_over_all_cores() {
@@ -225,6 +225,8 @@ fn a_member_over_its_quota_gets_the_records_that_it_locks_and_can_acknowledge_th
         assert_eq!((fetched.held, fetched.throttle_time_ms), (vec![(0, 0, 0, 1)], 0));
         assert_eq!(member.poll(&[(0, 0, 0, ACCEPT)]).await, []);
         assert!(site.rt.now().since(began) < SECOND);
+        let fetched = member.fetch(&[]).await;
+        assert_eq!((fetched.held, fetched.throttle_time_ms), (vec![], 500));
         // The first batch takes 25 s of the quota, of which 10 s are a burst.
         member.limits.max_wait_ms = 60_000;
         assert_eq!(member.poll(&[]).await, [(0, 1, 1, 1)]);
@@ -253,5 +255,36 @@ fn members_that_share_a_quota_keep_it_and_get_no_record_twice() {
         join_all(["a", "b", "c", "d", "e", "f"].map(work)).await;
         // The quota allows 80 records in these 30 s and the burst.
         assert!((75..=92).contains(&records.get()), "{records:?}");
+    });
+}
+
+#[test]
+fn a_member_gets_records_while_other_consumers_keep_its_quota_exceeded() {
+    run(&queue(1, 1, &[], &[]), async |site| {
+        let mut client = site.client().await;
+        for _ in 0..10 {
+            produce_batch(&mut client, "t", 0, &batch(&[&"x".repeat(5_000)])).await;
+        }
+        let mut member = site.member("a").await;
+        quotas::limit(&mut client, &[("client-id", Some("test"))], "consumer_byte_rate", 10_000.0)
+            .await;
+        let until = site.rt.now() + 60 * SECOND;
+        let read = async |()| {
+            let mut client = site.client().await;
+            while site.rt.now() < until {
+                fetch(&mut client, "t", 0, 0, 0).await;
+            }
+        };
+        let work = async {
+            site.rt.sleep(5 * SECOND).await;
+            let (mut held, mut deliveries) = (Vec::new(), 0);
+            while site.rt.now() < until {
+                held = member.poll(&accepting(&held)).await;
+                deliveries += held.len();
+            }
+            deliveries
+        };
+        let (_, deliveries) = join(join_all([(); 2].map(read)), work).await;
+        assert!(deliveries >= 3, "{deliveries}");
     });
 }

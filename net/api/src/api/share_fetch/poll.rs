@@ -41,7 +41,7 @@ impl Fetch {
             if is_over {
                 self.limits.min_bytes = 0;
             }
-            let allowed = cx.share_bytes_max();
+            let allowed = cx.share_bytes_max(&mut self.session.withheld_until);
             let pinned = self.round(cx, only, allowed.ok()).await;
             if is_over || self.is_done() {
                 return pinned;
@@ -97,6 +97,7 @@ impl Fetch {
         let bytes = self.slots().flat_map(|slot| &slot.outcome.slices).map(|it| it.len()).sum();
         if bytes > 0 {
             self.session.response_bytes = bytes;
+            self.session.withheld_until = None;
         }
         pinned
     }
