@@ -28,7 +28,7 @@ pub struct Agreement {
 /// A setting in which a broker differs from another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// A broker key, or [`LISTENERS`].
+    /// A broker key, [`LISTENERS`] or [`LOST_LISTENER`].
     pub key: &'static str,
     /// The broker's own value; empty for a listener that it lacks.
     pub value: String,
@@ -41,6 +41,7 @@ pub struct Difference {
 struct Settings {
     broker: Arc<Broker>,
     is_newcomer: bool,
+    lost_listeners: Vec<String>,
     /// One for each of [`KEYS`]; `None` if it is not known.
     values: Vec<Option<Value>>,
 }
@@ -109,12 +110,21 @@ pub fn why_barred(image: &Image, id: BrokerId) -> Option<String> {
 #[must_use]
 pub fn in_words(key: &str, value: &str, other: i32, other_value: &str) -> String {
     match (key, value) {
+        (LOST_LISTENER, _) => {
+            format!("no longer has the listener {other_value}, which broker {other} has")
+        }
         (LISTENERS, "") => format!("lacks the listener {other_value}, which broker {other} has"),
         (LISTENERS, _) => {
             format!("has the listener {value}, where broker {other} has {other_value}")
         }
         _ => format!("has {key}={value}, where broker {other} has {other_value}"),
     }
+}
+
+/// Whether `other` would delete records that `value` keeps.
+#[must_use]
+pub fn keeps_more(key: &str, value: &str, other: &str) -> bool {
+    KEYS.iter().any(|(name, _, keeps)| *name == key && keeps.more(other.to_owned(), value) != other)
 }
 
 impl Agreement {
@@ -135,13 +145,21 @@ impl Agreement {
         let Some(own) = self.get(id) else { return Vec::new() };
         let of_keys = (0..KEYS.len()).filter_map(|at| self.difference(own, at));
         let mut differences: Vec<_> = of_keys.collect();
+        differences.extend(own.lost_listeners.iter().filter_map(|name| {
+            let mut all = self.brokers.iter().map(|it| &it.broker);
+            let (other, listener) = all.find_map(|it| Some((it.id, named(it, name)?)))?;
+            let other_value = with_protocol(listener);
+            Some(Difference { key: LOST_LISTENER, value: String::new(), other, other_value })
+        }));
         let Some(first) = self.others(id).next() else { return differences };
         for listener in &first.broker.endpoints {
-            if !own.has(listener) && self.others(id).all(|it| it.has(listener)) {
-                let named = own.broker.endpoints.iter().find(|it| it.name == listener.name);
+            let is_lost = own.lost_listeners.iter().any(|it| **it == *listener.name);
+            if !is_lost && !own.has(listener) && self.others(id).all(|it| it.has(listener)) {
                 differences.push(Difference {
                     key: LISTENERS,
-                    value: named.map(with_protocol).unwrap_or_default(),
+                    value: named(&own.broker, &listener.name)
+                        .map(with_protocol)
+                        .unwrap_or_default(),
                     other: first.broker.id,
                     other_value: with_protocol(listener),
                 });
@@ -205,7 +223,10 @@ impl Settings {
             Some(Value { text: normalized(dynamic.or_else(fixed)?), is_dynamic: dynamic.is_some() })
         });
         let is_newcomer = Note::AwaitsShare(broker.id).is_set(image);
-        Self { broker: Arc::clone(broker), is_newcomer, values: values.collect() }
+        // A controller of Kafka or of an earlier release leaves the note when a listener returns.
+        let lost = noted_listeners(image, broker.id).filter(|name| named(broker, name).is_none());
+        let lost_listeners = lost.map(str::to_owned).collect();
+        Self { broker: Arc::clone(broker), is_newcomer, lost_listeners, values: values.collect() }
     }
 
     /// The static value of a key, if that is in effect.
@@ -236,6 +257,24 @@ impl Keeps {
 }
 
 impl Controller {
+    /// Updates every [`Note::LostListeners`] after a registration has replaced `before`. The registrations alone
+    /// do not tell a lost listener from a new one that a rolling restart has yet to bring.
+    pub(super) fn note_lost_listeners(&mut self, before: Option<&Broker>) -> Decision<()> {
+        let image = &self.image;
+        let records = image.brokers().iter().filter_map(|broker| {
+            let had = before.iter().filter(|it| it.id == broker.id).flat_map(|it| &it.endpoints);
+            let had = had.map(|it| &*it.name).chain(noted_listeners(image, broker.id));
+            let lost = had.filter(|name| {
+                named(broker, name).is_none()
+                    && image.brokers().iter().any(|it| named(it, name).is_some())
+            });
+            let lost = Vec::from_iter(lost.collect::<BTreeSet<_>>()).join(",");
+            Note::LostListeners(broker.id).record(image, (!lost.is_empty()).then_some(&*lost))
+        });
+        let records = records.collect();
+        self.decide(records, ())
+    }
+
     /// Warns of a broker that has just registered and is barred. A member that `has_new_disks` is a new
     /// machine under an old id, so it counts as a newcomer if it differs.
     pub(super) fn compare_settings(&mut self, id: BrokerId, has_new_disks: bool) -> Decision<()> {
@@ -267,6 +306,14 @@ fn normalized(text: &str) -> String {
     }
 }
 
+fn noted_listeners(image: &Image, id: BrokerId) -> impl Iterator<Item = &str> {
+    Note::LostListeners(id).value(image).into_iter().flat_map(|names| names.split(','))
+}
+
+fn named<'a>(broker: &'a Broker, name: &str) -> Option<&'a Endpoint> {
+    broker.endpoints.iter().find(|it| *it.name == *name)
+}
+
 fn with_protocol(listener: &Endpoint) -> String {
     let names = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
     let protocol = usize::try_from(listener.security_protocol).ok().and_then(|id| names.get(id));
@@ -275,6 +322,8 @@ fn with_protocol(listener: &Endpoint) -> String {
 
 /// The key of a [`Difference`] in the listeners.
 pub const LISTENERS: &str = "listeners";
+/// The same for a listener that the broker has advertised before, so that clients may depend on it.
+pub const LOST_LISTENER: &str = "advertised.listeners";
 
 /// The broker keys that decide which records are accepted and how long they stay, each with its topic key.
 const KEYS: [(&str, Option<&str>, Keeps); 12] = [

@@ -86,8 +86,10 @@ impl Controller {
         records.extend(Note::Removed(id).record(&self.image, None));
         let is_known =
             |known: &Broker| request.directories.iter().any(|it| known.directories.contains(it));
-        let has_new_disks = existing.is_some_and(|it| !it.directories.is_empty() && !is_known(&it));
+        let has_new_disks =
+            existing.as_ref().is_some_and(|it| !it.directories.is_empty() && !is_known(it));
         let registered = self.decide(records, Ok(epoch)).divisible();
+        let registered = registered.then(self.note_lost_listeners(existing.as_deref()));
         registered.then(self.compare_settings(id, has_new_disks))
     }
 

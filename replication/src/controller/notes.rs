@@ -31,6 +31,9 @@ pub enum Note {
     /// The node's vote is passing to a node in another rack. The value is the number of voters before
     /// that, by which the next controller finishes if this one fails between the addition and the removal.
     YieldsVote(BrokerId),
+    /// The broker has registered without listeners that it had, and that another broker still has. The value
+    /// is their names, separated by commas.
+    LostListeners(BrokerId),
     /// An operator removed the node from the voters, so it does not become one again by itself.
     NoVote(BrokerId),
     /// The node was removed from the cluster. No joining node gets its id.
@@ -65,6 +68,7 @@ impl Note {
             | Self::AwaitsShare(id)
             | Self::AwaitsVote(id)
             | Self::YieldsVote(id)
+            | Self::LostListeners(id)
             | Self::NoVote(id)
             | Self::Removed(id) => Some(id),
         }
@@ -91,6 +95,7 @@ impl Note {
             Self::AwaitsShare(id) => format!("odradek.awaits.share.{id}"),
             Self::AwaitsVote(id) => format!("odradek.awaits.vote.{id}"),
             Self::YieldsVote(id) => format!("odradek.yields.vote.{id}"),
+            Self::LostListeners(id) => format!("odradek.lost.listeners.{id}"),
             Self::NoVote(id) => format!("odradek.no.vote.{id}"),
             Self::Removed(id) => format!("odradek.removed.{id}"),
         }
@@ -103,6 +108,7 @@ impl Note {
             Self::AwaitsShare,
             Self::AwaitsVote,
             Self::YieldsVote,
+            Self::LostListeners,
             Self::NoVote,
             Self::Removed,
         ];
@@ -132,6 +138,7 @@ pub fn removal(image: &Image, id: BrokerId) -> Vec<MetadataRecord> {
         Note::AwaitsShare(id),
         Note::AwaitsVote(id),
         Note::YieldsVote(id),
+        Note::LostListeners(id),
         Note::NoVote(id),
     ];
     let deleted = outdated.into_iter().filter_map(|note| note.record(image, None));

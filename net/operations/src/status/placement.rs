@@ -2,7 +2,7 @@
 //! and topics with too few replicas.
 
 use cold::BTreeSet;
-use replication::controller::agreement::{LISTENERS, in_words};
+use replication::controller::agreement::{LISTENERS, LOST_LISTENER, in_words, keeps_more};
 use replication::controller::names::is_internal;
 use wire::msg::describe_facts::{DifferenceFacts, RegisteredNode};
 
@@ -74,8 +74,8 @@ fn crowded_rack(survey: &Survey) -> Option<Problem> {
     Some(Level::AtRisk.problem("voters-in-one-rack", text, fix))
 }
 
-/// Only a barred broker is a risk. The others differ during a rolling change of a setting, in which an
-/// operator waits for the cluster to be well after each restart.
+/// Only a barred broker or a lost listener is a risk. Brokers also differ during a rolling change of a setting,
+/// in which an operator waits for the cluster to be well after each restart.
 fn differing(node: &RegisteredNode) -> Option<Problem> {
     let (id, all) = (node.id, &node.differences);
     if all.is_empty() {
@@ -83,28 +83,55 @@ fn differing(node: &RegisteredNode) -> Option<Problem> {
     }
     let each = all.iter().map(|it| in_words(&it.key, &it.value, it.other_broker, &it.other_value));
     let what = printable(&each.collect::<Vec<_>>().join("; and it "));
-    let setting = |it: &DifferenceFacts| match it.key.as_str() {
-        LISTENERS => format!("a listener {}", it.other_value),
-        key => format!("{key}={}", it.other_value),
+    let fix = printable(&remedy(node));
+    if node.is_barred {
+        let text = format!("broker {id} gets no replicas, because it {what}");
+        return Some(Level::AtRisk.problem("broker-barred", text, fix));
+    }
+    let fix = format!("finish the change on all brokers, or {fix}");
+    Some(match all.iter().any(|it| it.key == LOST_LISTENER) {
+        true => {
+            let text = format!("some clients cannot reach broker {id}, because it {what}");
+            Level::AtRisk.problem("listener-lost", text, fix)
+        }
+        false => Level::Warning.problem("settings-differ", format!("broker {id} {what}"), fix),
+    })
+}
+
+/// How to make a broker agree with the others. If it keeps more records, they may be the ones that were started
+/// without their settings, so the advice is never to shorten its retention.
+fn remedy(node: &RegisteredNode) -> String {
+    let is_listener = |it: &DifferenceFacts| [LISTENERS, LOST_LISTENER].contains(&it.key.as_str());
+    // Of `compact` and `delete`, each removes records that the other keeps.
+    let is_safer = |it: &DifferenceFacts| {
+        keeps_more(&it.key, &it.value, &it.other_value)
+            && !keeps_more(&it.key, &it.other_value, &it.value)
     };
-    let settings: Vec<_> = all.iter().map(setting).collect();
-    let mut fix = format!("restart broker {id} with {}", settings.join(" and "));
+    let (mut own, mut others) = (Vec::new(), Vec::new());
+    for it in &node.differences {
+        if is_listener(it) {
+            own.push(format!("a listener {}", it.other_value));
+        } else if !node.is_barred && is_safer(it) {
+            others.push(format!("{}={}", it.key, it.value));
+        } else {
+            own.push(format!("{}={}", it.key, it.other_value));
+        }
+    }
+    let restarts =
+        [(format!("broker {}", node.id), &own), ("the other brokers".to_owned(), &others)];
+    let restarts = restarts.iter().filter(|(_, settings)| !settings.is_empty());
+    let restarts = restarts.map(|(who, settings)| format!("{who} with {}", settings.join(" and ")));
+    let mut fix = format!("restart {}", restarts.collect::<Vec<_>>().join(", and "));
     let is_dynamic = |it: &DifferenceFacts| {
         config::keys::broker_key(&it.key).is_some_and(|key| !key.read_only())
     };
-    if all.iter().all(|it| it.key != LISTENERS && is_dynamic(it)) {
-        let sets = settings.join(" --set ");
+    if node.differences.iter().all(|it| !is_listener(it) && is_dynamic(it)) {
+        let sets = [own, others].concat().join(" --set ");
         fix += &format!("; or for all brokers: odradek config alter --broker-default --set {sets}");
     }
-    let fix = printable(&fix);
-    Some(match node.is_barred {
-        true => {
-            let text = format!("broker {id} gets no replicas, because it {what}");
-            Level::AtRisk.problem("broker-barred", text, fix)
-        }
-        false => {
-            let fix = format!("finish the change on all brokers, or {fix}");
-            Level::Warning.problem("settings-differ", format!("broker {id} {what}"), fix)
-        }
-    })
+    let deletes = |it: &&DifferenceFacts| keeps_more(&it.key, &it.value, &it.other_value);
+    if let Some(it) = node.differences.iter().find(deletes).filter(|_| !node.is_barred) {
+        fix = format!("{fix} ({}={} deletes records that are kept now)", it.key, it.other_value);
+    }
+    fix
 }

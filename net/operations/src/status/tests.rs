@@ -134,6 +134,32 @@ fn a_broker_that_differs_is_named_with_its_settings() {
     assert_eq!(status.problems[0].fix, fix);
 }
 
+/// The status of a cluster whose broker 2 differs from broker 1.
+fn differing(key: &str, value: &str, other_value: &str) -> Status {
+    let mut survey = healthy();
+    let (key, value, other_value) = (key.into(), value.into(), other_value.into());
+    let difference = DifferenceFacts { key, value, other_broker: 1, other_value };
+    survey.cluster.nodes[1].differences.push(difference);
+    judge(&survey)
+}
+
+#[test]
+fn a_lost_listener_is_a_risk_and_one_that_is_being_added_is_not() {
+    let status = differing("advertised.listeners", "", "CLIENTS:SSL");
+    assert_eq!((status.verdict(), kinds(&status)), ("at risk", vec!["listener-lost"]));
+    assert!(status.problems[0].fix.ends_with("restart broker 2 with a listener CLIENTS:SSL"));
+    assert!(differing("listeners", "", "CLIENTS:SSL").is_well());
+}
+
+#[test]
+fn the_remedy_for_different_defaults_deletes_nothing_without_a_warning() {
+    let fix = differing("log.retention.ms", "-1", "5").problems.remove(0).fix;
+    assert!(fix.contains("restart the other brokers with log.retention.ms=-1;"), "{fix}");
+    assert!(fix.contains("--set log.retention.ms=-1 "), "{fix}");
+    let fix = differing("log.cleanup.policy", "compact", "delete").problems.remove(0).fix;
+    assert!(fix.ends_with("policy=delete deletes records that are kept now)"), "{fix}");
+}
+
 #[test]
 fn a_rack_that_the_quorum_cannot_lose_is_a_risk_if_the_voters_could_be_spread() {
     let judged = |racks: &str, is_controller| {

@@ -1,7 +1,9 @@
 //! Brokers whose defaults or listeners differ from those of the others.
 
 use super::*;
-use crate::controller::agreement::{Agreement, is_barred, listed_defaults, why_barred};
+use crate::controller::agreement::{
+    Agreement, LOST_LISTENER, is_barred, listed_defaults, why_barred,
+};
 use crate::controller::balancing::Driver;
 use crate::controller::notes::Note;
 use crate::controller::preferred::Returns;
@@ -152,5 +154,33 @@ fn a_member_that_returns_with_new_disks_and_other_settings_does_not_lead_again()
         let (mut returns, image) = (Returns::default(), world.controller.image());
         returns.due(world.now, image, 1);
         assert_eq!(returns.due(world.now + SESSION_TIMEOUT, image, 1).is_empty(), is_unfit);
+    }
+}
+
+#[test]
+fn a_lost_listener_is_told_from_one_that_is_being_added() {
+    let (one, both) = (&[("IN", 0)][..], &[("IN", 0), ("OUT", 0)][..]);
+    let mut world = World::of_brokers(&[1, 2, 3].map(|id| listening(id, one)));
+    for (step, (id, listeners, expected)) in [
+        (1, both, &[][..]),
+        (2, both, &[]),
+        (3, both, &[]),
+        (1, one, &[1]),
+        (1, one, &[1]),
+        (2, one, &[1, 2]),
+        (2, both, &[1]),
+        (2, one, &[1, 2]),
+        (3, one, &[]),
+        (3, both, &[]),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        world.serve(&listening(id, listeners));
+        let agreement = Agreement::of(world.controller.image());
+        let has_lost = |id: &i32| {
+            agreement.differences(BrokerId(*id)).iter().any(|it| it.key == LOST_LISTENER)
+        };
+        assert_eq!((1..=3).filter(has_lost).collect::<Vec<_>>(), expected, "step {step}");
     }
 }
