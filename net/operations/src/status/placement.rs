@@ -18,17 +18,18 @@ pub(super) fn problems(survey: &Survey) -> Vec<Problem> {
 }
 
 /// Topics that lack the defaults of a cluster with three brokers, as those created during a drain. A topic
-/// with its own `min.insync.replicas` is as an operator wants it.
+/// with its own `min.insync.replicas` is as an operator wants it. A cluster that nodes join repairs its
+/// internal topics itself, and in any other only those get fewer replicas unasked.
 fn two_replicas(survey: &Survey) -> Option<Problem> {
     let brokers = survey.cluster.nodes.iter().filter(|it| accepts_replicas(it)).count();
     let topics = survey.cluster.topics.iter().filter(|it| {
         it.has_default_min_isr
             && it.min_isr == 1
-            && !is_internal(&it.name)
+            && is_internal(&it.name) != survey.cluster.is_joinable
             && it.partitions.iter().any(|it| it.replicas.len() == 2 && it.adding.is_empty())
     });
     let names: Vec<_> = topics.map(|it| &it.name).collect();
-    if !survey.cluster.is_joinable || brokers < 3 || names.is_empty() {
+    if brokers < 3 || names.is_empty() {
         return None;
     }
     let text = format!(

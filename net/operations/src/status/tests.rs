@@ -193,6 +193,16 @@ fn a_topic_that_was_created_during_a_drain_gets_a_warning_afterwards() {
 }
 
 #[test]
+fn an_internal_topic_that_will_not_gain_its_third_replica_gets_a_warning() {
+    let mut survey = healthy();
+    add_topic(&mut survey, "__consumer_offsets", 1, &[&[1, 2]]);
+    survey.cluster.topics[0].has_default_min_isr = true;
+    assert_eq!(kinds(&judge(&survey)), ["two-replicas"]);
+    survey.cluster.is_joinable = true;
+    assert_eq!(kinds(&judge(&survey)), [""; 0]);
+}
+
+#[test]
 fn a_healthy_cluster_is_well_and_any_node_may_stop() {
     let status = judge(&healthy());
     assert_eq!((status.verdict(), kinds(&status)), ("well", vec![]));
