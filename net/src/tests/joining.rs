@@ -12,6 +12,9 @@ use engine::ids::CoreId;
 use engine::rt::sim::{Crash, NodeId, SimOptions, World};
 use replication::quorum::{QuorumDescription, ReplicaKey};
 use wire::api_key::ApiKey;
+use wire::msg::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
+};
 use wire::msg::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 
 use crate::api::ApiCore;
@@ -199,6 +202,32 @@ fn a_node_in_a_third_rack_gets_a_vote() {
         machines.until("it serves", || id(machine).is_some());
     }
     machines.until_voters(&[1, 3, 4]);
+}
+
+#[test]
+fn another_brokers_retention_is_not_described_as_a_default_of_the_cluster() {
+    let machines = Machines::new(1);
+    machines.boot(0, &[CLUSTER, "log.retention.ms=-1"]);
+    machines.boot(1, &[&machines.join(0)]);
+    machines.until("both serve", || serving().len() == 2);
+    let (rt, addr) = (machines.world.client_rt(), machines.addr(1));
+    let is_listed = machines.world.block_on(Duration::from_secs(60), async move {
+        let cluster = DescribeConfigsResource {
+            resource_type: 4,
+            configuration_keys: None,
+            ..Default::default()
+        };
+        let request =
+            DescribeConfigsRequest { resources: vec![cluster].into(), ..Default::default() };
+        let is_listed = |cur: &mut wire::cursor::Cursor<'_>| {
+            let response = DescribeConfigsResponse::decode(cur, 4).expect("a response");
+            let found = response.results.first().expect("one resource");
+            ["min.insync.replicas", "log.retention.ms"]
+                .map(|key| found.configs.iter().any(|it| it.name == key))
+        };
+        Client::connect(&rt, addr).await.ask(ApiKey::DescribeConfigs, 4, &request, is_listed).await
+    });
+    assert_eq!(is_listed, Some(Some([true, false])));
 }
 
 /// The records are years old, so only the first node's default keeps them.

@@ -83,7 +83,11 @@ fn find(cx: &Cx, image: &Image, requested: &DescribeConfigsResource<'_>) -> Resu
             }
             Ok(Found::Keys(cx.core.config().describe_topic(set)))
         }
-        BROKER if name.is_empty() => Ok(Found::Keys(cx.core.config().describe_cluster())),
+        BROKER if name.is_empty() => {
+            // The core's config also has the retention of other brokers in this layer, which nobody has set.
+            let (config, _) = cx.core.node.config.with_dynamic(set, &none);
+            Ok(Found::Keys(config.describe_cluster()))
+        }
         BROKER => {
             own_id(cx, name, "expected {} or empty string, but received")?;
             Ok(Found::Keys(cx.core.config().describe_broker()))
