@@ -81,7 +81,7 @@ pub use drive::{Drive, Work};
 use epochs::EpochCache;
 pub use epochs::EpochEnd;
 pub(crate) use names::FileKind;
-pub(crate) use names::deleted_dir_name;
+pub(crate) use names::{deleted_dir_name, stray_dir};
 pub(crate) use open::LogSpec;
 pub(crate) use reader::Bytes;
 use recovery::Leftover;

@@ -166,6 +166,28 @@ impl Log {
     /// Renames the log's directory so that it no longer counts as a partition, and schedules its
     /// deletion.
     pub(crate) async fn delete(self: &Rc<Self>, deleted_name: &str) -> Result<(), LogError> {
+        let to = self.rename_closed(deleted_name, true).await?;
+        let delay = u64::try_from(self.config().file_delete_delay_ms).unwrap_or(0);
+        self.site.dir().delete_later(vec![to], Duration::from_millis(delay));
+        Ok(())
+    }
+
+    /// Like [`Log::delete`], but the renamed directory stays. Returns its path.
+    pub(crate) async fn set_aside(self: &Rc<Self>, stray_name: &str) -> Result<PathBuf, LogError> {
+        let appends = self.append_lock.lock().await;
+        if let Err(error) = self.appender().drain().await {
+            tracing::warn!(log = &*self.site.name, %error, "failed to write the last records of a log that is set aside");
+        }
+        drop(appends);
+        self.rename_closed(stray_name, false).await
+    }
+
+    /// With `may_remove`, files are removed at once if the disk has no room for the rename.
+    async fn rename_closed(
+        self: &Rc<Self>,
+        name: &str,
+        may_remove: bool,
+    ) -> Result<PathBuf, LogError> {
         self.abandon();
         let _segments = self.segments.lock.lock().await;
         let _appends = self.append_lock.lock().await;
@@ -184,16 +206,18 @@ impl Log {
         let rt = &self.site.cx.rt;
         // Read the path only now: the log may have moved while we waited for the locks.
         let (from, dir) = (self.site.path(), self.site.dir());
-        let to: PathBuf = dir.path().join(deleted_name);
-        dir.rename_or_remove(&from, &to).await.map_err(|e| LogError::io("rename", &from, &e))?;
+        let to: PathBuf = dir.path().join(name);
+        let renamed = match may_remove {
+            true => dir.rename_or_remove(&from, &to).await,
+            false => rt.rename(&from, &to).await,
+        };
+        renamed.map_err(|e| LogError::io("rename", &from, &e))?;
         self.site.place().moved_to(to.clone());
         rt.sync_dir(dir.path()).await.map_err(|e| LogError::io("sync", dir.path(), &e))?;
         for segment in self.segments.all() {
             self.forget(&segment);
             segment.close_file();
         }
-        let delay = u64::try_from(self.config().file_delete_delay_ms).unwrap_or(0);
-        dir.delete_later(vec![to], Duration::from_millis(delay));
-        Ok(())
+        Ok(to)
     }
 }

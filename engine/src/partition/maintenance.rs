@@ -1,6 +1,7 @@
 //! A partition's background work (retention, compaction, producer expiry), DeleteRecords, and its
 //! deletion.
 
+use std::path::PathBuf;
 use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
@@ -10,7 +11,7 @@ use super::remote::Retention;
 use super::{Partition, moving};
 use crate::error::{AppendError, LogError, ReadError};
 use crate::ids::{LeaderEpoch, Offset};
-use crate::log::{Cleaned, Cleaner, DirtyLog, deleted_dir_name};
+use crate::log::{Cleaned, Cleaner, DirtyLog, deleted_dir_name, stray_dir};
 
 impl Partition {
     /// Expires producers that have been idle for longer than the current limit, and returns how
@@ -164,6 +165,25 @@ impl Partition {
             self.check_order();
         }
         true
+    }
+
+    /// Like [`Partition::delete`], but the directory stays as a stray one. Returns its path.
+    ///
+    /// # Errors
+    /// When the directory could not be renamed.
+    pub fn set_aside(self: &Rc<Self>) -> LocalBoxFuture<'_, Result<PathBuf, LogError>> {
+        Box::pin(async move {
+            let mut unique = [0; 16];
+            self.cx.rt.fill_random(&mut unique);
+            let name = stray_dir(&self.spec.topic, self.spec.partition.0, Uuid(unique));
+            let copy = self.log.moving.cancel();
+            self.end_role();
+            let kept = self.log.set_aside(&name).await?;
+            if let Some(to) = copy {
+                moving::discard(&to).await;
+            }
+            Ok(kept)
+        })
     }
 
     /// Deletes the partition: it stops serving, its directory is renamed so that a restart does not

@@ -21,7 +21,7 @@ use wire::primitives::Uuid;
 
 use super::produce;
 use crate::broker::checkpoint_files;
-use crate::calls::broker::{Change, DeletePartitions};
+use crate::calls::broker::{Change, DeletePartitions, Removal};
 use crate::calls::node::ClosePartitions;
 use crate::core::Floor;
 use crate::testing::{Client, Lines, Whole};
@@ -352,7 +352,10 @@ fn a_shutdown_is_clean_although_a_closed_partition_leaves_the_node() {
             left,
         };
         assert_eq!(core.call(CoreId(0), ClosePartitions).await, Ok(Vec::new()));
-        assert_eq!(core.broker.call(CoreId(0), DeletePartitions(Arc::new(change))).await, Ok(()));
+        assert_eq!(
+            core.broker.call(CoreId(0), DeletePartitions(Arc::new(change), Removal::Delete)).await,
+            Ok(())
+        );
         checkpoint_files::seal(&core.broker, 0).await
     });
     node.boot();

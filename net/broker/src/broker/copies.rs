@@ -11,7 +11,7 @@ use engine::log::dir::LogDir;
 use replication::image::Topic;
 use wire::primitives::Uuid;
 
-use crate::calls::broker::Holder;
+use crate::calls::broker::{Holder, Removal};
 use crate::core::Core;
 
 /// One replica of this broker, in whichever directories it is.
@@ -59,11 +59,11 @@ impl Copies<'_> {
         )
     }
 
-    /// Deletes the copies of a replica that is not open. `home` may have an unfinished one.
+    /// Removes the copies of a replica that is not open. `home` may have an unfinished one.
     ///
     /// # Errors
     /// Fails if one cannot be renamed.
-    pub(super) async fn discard(&self, home: Holder) -> Result<(), LogError> {
+    pub(super) async fn discard(&self, home: Holder, removal: Removal) -> Result<(), LogError> {
         let (Topic { name, id, .. }, number) = (self.topic, self.partition.0);
         for (index, dir) in self.core.dirs.iter().enumerate() {
             let is_home = home == Holder::Dir(index);
@@ -75,7 +75,12 @@ impl Copies<'_> {
                 None => is_home && dir.is_bare(name, number).await,
             };
             if is_its_own {
-                dir.discard(name, number).await?;
+                match removal {
+                    Removal::Delete => dir.discard(name, number).await?,
+                    Removal::SetAside => {
+                        drop(dir.set_aside_because(name, number, NOT_IN_SNAPSHOT).await?)
+                    }
+                }
                 dir.forget(*id, self.partition);
             }
         }
@@ -158,3 +163,7 @@ pub(super) async fn has_namesake(dir: &LogDir, topic: &Topic, partition: i32) ->
     !dir.contents().knows(topic.id, partition)
         && dir.topic_of(&topic.name, partition).await.is_some_and(|id| id != topic.id)
 }
+
+/// The reason for [`Removal::SetAside`].
+pub(super) const NOT_IN_SNAPSHOT: &str = "the controller's metadata snapshot does not assign it to \
+    this broker; remove it if the topic was deleted or moved";

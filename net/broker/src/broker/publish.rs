@@ -26,10 +26,10 @@ use replication::fact::Fact;
 use replication::image::{self, ConfigResource, Delta, Image, ResourceKind, Topic, directory};
 
 use super::BrokerCore;
-use super::copies::Copies;
+use super::copies::{Copies, NOT_IN_SNAPSHOT};
 use super::{availability, integrity, reopen, repair};
 use crate::calls::broker::{
-    ApplyChange, DeletePartitions, Holder, Home, OpenPartitions, Opened, Published,
+    ApplyChange, DeletePartitions, Holder, Home, OpenPartitions, Opened, Published, Removal,
 };
 use crate::core::partitions::{Owned, Reopen};
 use crate::core::{Core, Serve};
@@ -101,7 +101,10 @@ impl Serve<BrokerCore> for ApplyChange {
 }
 
 impl Serve<BrokerCore> for DeletePartitions {
-    fn serve(core: Rc<BrokerCore>, Self(change): Self) -> impl Future<Output = ()> + 'static {
+    fn serve(
+        core: Rc<BrokerCore>,
+        Self(change, removal): Self,
+    ) -> impl Future<Output = ()> + 'static {
         cold::boxed(async move {
             let _turn = core.partitions.change_lock.lock().await;
             // Shutdown has yet to write the closed logs' last files, so their directories must stay. The next
@@ -112,16 +115,17 @@ impl Serve<BrokerCore> for DeletePartitions {
             for topic in &change.delta.topics_deleted {
                 core.notify_coordinators(|it| it.topic_deleted(topic));
                 for (partition, _) in topic.partitions() {
-                    if let Ok(open) =
-                        core.partitions.open(PartitionKey { topic: topic.id, partition })
+                    if removal == Removal::Delete
+                        && let Ok(open) =
+                            core.partitions.open(PartitionKey { topic: topic.id, partition })
                     {
                         open.release_remote_segments();
                     }
-                    delete(&core, topic, partition).await;
+                    delete(&core, topic, partition, removal).await;
                 }
             }
             for (topic, partition) in &change.left {
-                delete(&core, topic, *partition).await;
+                delete(&core, topic, *partition, removal).await;
             }
         })
     }
@@ -463,7 +467,7 @@ fn reconfigure(core: &Rc<BrokerCore>, image: &Arc<Image>, delta: &Delta, has_new
     }
 }
 
-async fn delete(core: &Rc<BrokerCore>, topic: &Topic, partition: PartitionId) {
+async fn delete(core: &Rc<BrokerCore>, topic: &Topic, partition: PartitionId, removal: Removal) {
     let key = PartitionKey { topic: topic.id, partition };
     let home = core.partitions.home(key);
     core.partitions.unsettle(key);
@@ -475,9 +479,12 @@ async fn delete(core: &Rc<BrokerCore>, topic: &Topic, partition: PartitionId) {
         core.rt.report(|| Fact::Removed { topic: topic.name.to_string(), partition: partition.0 });
     }
     let deleted = match (owned, home) {
-        (Some(Owned::Open(open)), _) => open.delete().await,
+        (Some(Owned::Open(open)), _) if removal == Removal::Delete => open.delete().await,
+        (Some(Owned::Open(open)), _) => open.set_aside().await.map(|to| {
+            logging::warn!(to = %to.display(), "partition directory was set aside: {NOT_IN_SNAPSHOT}");
+        }),
         (Some(Owned::Offline { .. }), Some(home)) => {
-            Copies { core, topic, partition }.discard(home.holder).await
+            Copies { core, topic, partition }.discard(home.holder, removal).await
         }
         _ => Ok(()),
     };

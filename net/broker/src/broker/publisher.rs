@@ -23,7 +23,9 @@ use wire::record::metadata::RemoveTopicRecord;
 use super::home::Settled;
 use super::{Broker, checkpoint_files, events};
 use crate::boot_error::BootError;
-use crate::calls::broker::{ApplyChange, Change, DeletePartitions, OpenPartitions, Published};
+use crate::calls::broker::{
+    ApplyChange, Change, DeletePartitions, OpenPartitions, Published, Removal,
+};
 use crate::core::Floor;
 use crate::quorum::MetadataReplica;
 
@@ -85,6 +87,8 @@ impl Broker {
         respond: impl FnOnce(),
     ) {
         let delta = image::delta(&self.core.image(), &image);
+        let has_skipped = self.replica.has_skipped_records(self.core.image().provenance().end);
+        let removal = if has_skipped { Removal::SetAside } else { Removal::Delete };
         let has_new_defaults = self.hold_back(&image);
         let config = if !has_new_defaults && delta.configs_changed.is_empty() {
             self.core.published().config
@@ -103,7 +107,7 @@ impl Broker {
         self.apply(&pending.rebased(&change)).await;
         respond();
         if removes {
-            pending.during(self.remove(&change)).await;
+            pending.during(self.remove(&change, removal)).await;
         }
         if moved {
             pending.during(self.save_homes()).await;
@@ -137,9 +141,9 @@ impl Broker {
     }
 
     /// Deletes the partitions that this node no longer has.
-    async fn remove(&self, change: &Arc<Change>) {
+    async fn remove(&self, change: &Arc<Change>, removal: Removal) {
         let _turn = self.deleting.lock().await;
-        let delete = |core| self.core.call(core, DeletePartitions(Arc::clone(change)));
+        let delete = |core| self.core.call(core, DeletePartitions(Arc::clone(change), removal));
         // A stopped core cannot delete directories; the next start does it.
         drop(join_all(self.core.mesh.cores().map(delete).collect::<Vec<_>>()).await);
         checkpoint_files::forget_deleted(&self.core).await;

@@ -95,7 +95,16 @@ pub struct ApplyChange(pub Arc<Change>);
 
 /// Deletes from disk the partitions that a change removes from this node. Sent once every core has
 /// applied the change.
-pub struct DeletePartitions(pub Arc<Change>);
+pub struct DeletePartitions(pub Arc<Change>, pub Removal);
+
+/// What becomes of the files of a replica that the metadata no longer gives to this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Removal {
+    /// This node has applied the record that removes it.
+    Delete,
+    /// A snapshot only lacks it, and may be that of a recovered or restored controller.
+    SetAside,
+}
 
 /// Takes a failed log directory offline.
 #[derive(Clone, Debug)]

@@ -67,10 +67,16 @@ impl MetadataReplica {
         // A snapshot holds only what is committed.
         *self.loader.borrow_mut() = Loader::new(snapshot.image);
         self.applied.set(id.end);
+        self.follower_state.snapshot_end.set(Some(id.end));
         self.snapshots.borrow_mut().begin_at(id.end);
         self.waiting.want(Vec::new());
         logging::info!(%id, bytes = bytes.len(), "fetched and loaded a metadata snapshot from the leader");
         Ok(())
+    }
+
+    /// Whether a snapshot has taken the place of records from this offset on.
+    pub fn has_skipped_records(&self, from: Offset) -> bool {
+        self.follower_state.snapshot_end.get().is_some_and(|end| from < end)
     }
 
     async fn download(

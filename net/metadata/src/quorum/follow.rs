@@ -56,6 +56,8 @@ pub(super) struct FollowerState {
     pub(super) foreign: Foreign,
     /// Whether this node is stopping, because its cluster has an active controller with another history.
     pub(super) has_yielded: Cell<bool>,
+    /// The end offset of the last snapshot that was fetched.
+    pub(super) snapshot_end: Cell<Option<Offset>>,
     pub(super) dispute: Cell<Option<Dispute>>,
     /// The voters that were found at other addresses than the stored ones: the stored address, and the
     /// present one.

@@ -12,6 +12,9 @@ use wire::msg::begin_quorum_epoch::{BeginQuorumEpochRequest, LeaderEndpoint};
 use super::*;
 
 const ID: &str = "cluster.id=MkU3OEVBNTcwNTJENDM2Qg";
+/// With these, the metadata log soon starts behind what other nodes have.
+const SNAPSHOTS: [&str; 2] =
+    ["metadata.log.max.record.bytes.between.snapshots=1000", "metadata.max.retention.bytes=1"];
 const LOG: &str = "/disk0/__cluster_metadata-0";
 
 impl Machines {
@@ -122,8 +125,7 @@ fn the_majority_keeps_its_metadata_when_the_other_history_offers_only_a_snapshot
     machines.until_voters(&[1, 2, 3]);
     machines.create(0, "orders");
     (1..3).for_each(|machine| machines.kill(machine));
-    let often = "metadata.log.max.record.bytes.between.snapshots=1000";
-    machines.replace_disk(0, &[CLUSTER, ID, often, "metadata.max.retention.bytes=1"]);
+    machines.replace_disk(0, &[CLUSTER, ID, SNAPSHOTS[0], SNAPSHOTS[1]]);
     machines.until("the second cluster serves", || id(0).is_some());
     machines.world.run_for(3 * ALONE[1]);
     machines.assert_the_majority_prevails("a snapshot");
@@ -179,6 +181,35 @@ fn a_broker_gives_up_committed_metadata_only_after_a_recovery_and_sets_it_aside(
     let files = machines.run(async move { rt.list_dir(Path::new(LOG)).await }).expect("listed");
     assert!(files.iter().any(|it| it.name.to_string_lossy().ends_with(".aside.odradek")));
     assert!(!has_topic(1, "orders"));
+}
+
+#[test]
+fn a_running_broker_sets_aside_the_replicas_that_a_snapshot_lacks() {
+    let machines = Machines::cluster(1, 1);
+    machines.boot(1, &[&machines.join(0), "process.roles=broker"]);
+    machines.until("the broker serves", || id(1).is_some());
+    let backup = machines.back_up(0);
+    machines.boot(0, &[CLUSTER]);
+    machines.until("the voter serves", || id(0).is_some());
+    let (rt, addr) = (machines.world.client_rt(), machines.addr(0));
+    machines.run(async move { Client::connect(&rt, addr).await.create("orders", 2, &[]).await });
+    machines.pass(Duration::from_secs(6));
+    machines.restore(0, &backup);
+    machines.recover_quorum(0);
+    machines.world.cut(machines.nodes[0], machines.nodes[1]);
+    machines.boot(0, &[CLUSTER, SNAPSHOTS[0], SNAPSHOTS[1]]);
+    machines.world.run_for(3 * ALONE[1]);
+    machines.world.heal_all();
+    machines.until("the broker follows", || !has_topic(1, "orders"));
+    machines.pass(Duration::from_secs(2));
+    let has_file = |dir: &'static str, start: &str, end: &str| {
+        let rt = machines.on_disk(1);
+        let files = machines.run(async move { rt.list_dir(Path::new(dir)).await }).expect("listed");
+        let mut names = files.iter().map(|it| it.name.to_string_lossy());
+        names.any(|it| it.starts_with(start) && it.ends_with(end))
+    };
+    assert!(has_file("/disk0", "orders-", "-stray"));
+    assert!(has_file(LOG, "", ".aside.odradek"));
 }
 
 #[test]
