@@ -34,8 +34,10 @@ impl Gaps {
         }
         let files = fs::read_dir(dir)?.map(|entry| Ok(entry?.path()));
         let files = files.collect::<Result<Vec<_>>>()?;
-        // An operator may have discarded damaged records.
-        let has_aside = files.iter().any(|it| it.to_string_lossy().ends_with(".aside.odradek"));
+        // An operator may have discarded damaged records. A truncation leaves no gap.
+        let mut names = files.iter().map(|it| it.to_string_lossy());
+        let has_aside =
+            names.any(|it| it.ends_with(".aside.odradek") && !it.contains(".log.truncated"));
         let cleaned = cleaned_through(dir).filter(|_| !has_aside);
         for (gap, lacks_key) in &self.found {
             let has_index = files.iter().any(|file| {

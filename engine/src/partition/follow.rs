@@ -199,6 +199,7 @@ impl Partition {
     /// Adopts the high watermark and log start offset of a leader whose log matches this one.
     fn learn(self: &Rc<Self>, leader: LeaderLog) -> Result<(), FollowError> {
         self.check_following(leader.epoch)?;
+        self.unconfirmed_end.set(0);
         *self.role.borrow_mut() = Role::Follower(Following {
             epoch: leader.epoch,
             high_watermark: leader.high_watermark.0,
@@ -364,7 +365,7 @@ impl Partition {
         let mut truncated = match keep {
             Keep::Nothing => self.log.truncate_to(end).await,
             Keep::All => self.log.truncate_aside(end).await,
-            Keep::Committed => self.log.truncate_keeping(end, self.known_committed()).await,
+            Keep::Committed => self.truncate_keeping_committed(end).await,
         };
         if truncated.is_ok() && end.max(log_start) < self.log.local_start() {
             // The logs diverge in the remote part, for which no producer state is at hand. Begin again.
@@ -384,6 +385,19 @@ impl Partition {
         self.changed();
         self.check_order();
         Ok(Offset(self.log.log_end()))
+    }
+
+    /// Also sets aside what may have been committed before a crash. That is seldom so, and therefore raises no
+    /// alarm, and does not keep a replica on a full disk from following.
+    async fn truncate_keeping_committed(&self, end: i64) -> Result<(), LogError> {
+        let committed = self.known_committed();
+        if (committed..self.unconfirmed_end.get()).contains(&end) {
+            match self.log.truncate_aside(end).await {
+                Err(error) if error.lacks_room() => {}
+                outcome => return outcome,
+            }
+        }
+        self.log.truncate_keeping(end, committed).await
     }
 
     /// The offset below which everything is known to be committed. After a start it comes from the checkpoint.

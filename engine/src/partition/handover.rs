@@ -26,6 +26,7 @@ pub struct PartitionHandover {
     start: LogStart,
     owes_checkpoint: bool,
     acked_unsynced: i64,
+    unconfirmed_end: i64,
     /// The counters of [`Traffic`](super::Traffic), which must not go back.
     traffic: [u64; 4],
     remote: Box<RemoteState>,
@@ -91,6 +92,7 @@ impl Partition {
             start: self.start.hand_over(),
             owes_checkpoint: self.owes_checkpoint.get(),
             acked_unsynced: self.acked_unsynced.get(),
+            unconfirmed_end: self.unconfirmed_end.get(),
             traffic: self.traffic.totals(),
             remote: Box::new(self.remote.hand_over()),
         })
@@ -113,6 +115,7 @@ impl Partition {
             start: from.start,
             owes_checkpoint: Cell::new(from.owes_checkpoint),
             acked_unsynced: Cell::new(from.acked_unsynced),
+            unconfirmed_end: Cell::new(from.unconfirmed_end),
             remote: Remote::take_over(*from.remote),
             ..Self::without_role(cx, &log, RecoveryReport::default(), spec)
         });

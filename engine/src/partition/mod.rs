@@ -120,6 +120,9 @@ pub struct Partition {
     owes_checkpoint: Cell<bool>,
     /// The high watermark reached under `odradek.durability=write-cache`. Records below it may not be synced.
     acked_unsynced: Cell<i64>,
+    /// The log end offset after a crash, until a leader confirms the log. The high watermark may have been
+    /// anywhere up to there.
+    unconfirmed_end: Cell<i64>,
     remote: Remote,
 }
 
@@ -233,6 +236,9 @@ impl Partition {
         // Transactions whose markers are replicated no longer hold back the last stable offset.
         log.producers_mut(|producers| producers.on_high_watermark(Offset(high_watermark)));
         let partition = Rc::new(Self::without_role(cx, &log, recovery, spec));
+        if !log_spec.had_clean_shutdown {
+            partition.unconfirmed_end.set(log.log_end());
+        }
         partition.listen();
         if note.is_some_and(|note| !partition.log_dir().contents().may_have_old_copy(&note)) {
             moving::keep(&partition).await;
@@ -266,6 +272,7 @@ impl Partition {
             owes_checkpoint: Cell::new(false),
             durable: Waiters::default(),
             acked_unsynced: Cell::new(0),
+            unconfirmed_end: Cell::new(0),
             remote: Remote::default(),
             traffic: Traffic::default(),
             changes: Cell::new(0),

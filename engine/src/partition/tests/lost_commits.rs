@@ -103,6 +103,34 @@ fn a_follower_knows_what_was_committed_after_a_crash() {
 }
 
 #[test]
+fn records_are_kept_whose_high_watermark_a_crash_has_erased() {
+    for is_confirmed in [false, true] {
+        let (world, node) = world(4);
+        let _running = on(&world, node, async |rt| {
+            let kit = Kit::start(&rt).await;
+            (follower(&kit).await, kit)
+        });
+        crash(&world, node, Crash::PowerLoss);
+        on(&world, node, async move |rt| {
+            let kit = Kit::start(&rt).await;
+            let partition = kit.open(config()).await.expect("opens");
+            partition.become_follower(FollowerSpec { epoch: EPOCH });
+            if is_confirmed {
+                let leader =
+                    LeaderLog { epoch: EPOCH, high_watermark: Offset(9), log_start: Offset(0) };
+                partition
+                    .append_as_follower(Slice::from_vec(Vec::new()), leader)
+                    .await
+                    .expect("follows");
+            }
+            assert_eq!(partition.truncate_to(EPOCH, Offset(9)).await.ok(), Some(Offset(9)));
+            assert_eq!(kept(&rt).await, Vec::from_iter((!is_confirmed).then_some(9)));
+            assert_eq!(kit.cx.metrics.committed_truncations.get(), 0);
+        });
+    }
+}
+
+#[test]
 fn without_room_for_the_copy_nothing_is_truncated() {
     let (world, node) = world(5);
     let (_kit, partition) = on(&world, node, async |rt| {
