@@ -31,6 +31,9 @@ impl Plan {
         found: &'a [Result<Found, ErrorCode>],
     ) -> LocalBoxFuture<'a, ()> {
         let wait = millis(cx.core.config().tier_settings().fetch_max_wait_ms).min(MAX_WAIT);
+        // After a start, the list of remote segments is usually loaded within moments.
+        let is_loading = |it: &Found| it.source == Source::Failed(ErrorCode::REPLICA_NOT_AVAILABLE);
+        let wait = if found.iter().flatten().any(is_loading) { wait / 10 } else { wait };
         Box::pin(self.wait(cx, found, None, cx.core.rt.now() + wait))
     }
 
