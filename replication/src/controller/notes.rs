@@ -18,6 +18,8 @@ pub enum Note {
     /// An operator has set the cluster's default `min.insync.replicas`. The value alone does not
     /// show that, because every cluster begins with one.
     MinIsrChosen,
+    /// The number of recoveries of the quorum that a controller has [handled](Controller::note_recoveries).
+    Recoveries,
     /// The node was started with `--cluster` or `--join`. The value is its controller
     /// address, or its inter-broker address if it is no controller.
     Member(BrokerId),
@@ -60,7 +62,7 @@ impl Note {
     #[must_use]
     pub fn node(self) -> Option<BrokerId> {
         match self {
-            Self::Joinable | Self::MinIsrChosen => None,
+            Self::Joinable | Self::MinIsrChosen | Self::Recoveries => None,
             Self::Member(id)
             | Self::AwaitsShare(id)
             | Self::AwaitsVote(id)
@@ -87,6 +89,7 @@ impl Note {
         match self {
             Self::Joinable => "odradek.joinable".to_owned(),
             Self::MinIsrChosen => "odradek.min.isr.chosen".to_owned(),
+            Self::Recoveries => "odradek.recoveries".to_owned(),
             Self::Member(id) => format!("odradek.member.{id}"),
             Self::AwaitsShare(id) => format!("odradek.awaits.share.{id}"),
             Self::AwaitsVote(id) => format!("odradek.awaits.vote.{id}"),
@@ -107,7 +110,9 @@ impl Note {
             Self::Removed,
         ];
         let of_node = of_node.into_iter().filter_map(|note| id.map(note));
-        of_node.chain([Self::Joinable, Self::MinIsrChosen]).find(|note| note.key() == key)
+        of_node
+            .chain([Self::Joinable, Self::MinIsrChosen, Self::Recoveries])
+            .find(|note| note.key() == key)
     }
 }
 

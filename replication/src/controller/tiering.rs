@@ -15,7 +15,8 @@ use config::tier::METADATA_TOPIC;
 use engine::ids::{BrokerId, TopicId};
 use wire::record::metadata::{ConfigRecord, MetadataRecord};
 
-use super::{Controller, ErrorKind, Refusal};
+use super::notes::Note;
+use super::{Controller, Decision, ErrorKind, Refusal};
 use crate::features::{SERVES_ALL_GROUPS, SERVES_TIERS};
 use crate::image::{ConfigMap, ConfigResource, Image};
 
@@ -32,6 +33,24 @@ pub fn deletions(image: &Image) -> Option<&Arc<ConfigMap>> {
 }
 
 impl Controller {
+    /// Removes `remote.log.delete.on.disable` from the topics that are not tiered, once after each recovery of
+    /// the quorum. The lost metadata may have switched their tiering on, and the key would then give up
+    /// records that were uploaded after it was set. Call it before any broker registers.
+    pub fn note_recoveries(&mut self, count: i32) -> Decision<()> {
+        let image = &self.image;
+        let Some(note) = Note::Recoveries.record(image, Some(&count.to_string())) else {
+            return Decision::unchanged(());
+        };
+        let untiered = image.topics().iter().filter(|it| !image.is_tiered(it.id));
+        let removals = untiered
+            .map(|it| ConfigResource::topic(&it.name))
+            .filter(|it| image.configs().value(it, DELETE_ON_DISABLE).is_some())
+            .map(|it| config_record(&it, DELETE_ON_DISABLE.to_owned(), None));
+        // The note comes last, so that the next controller finishes after a crash.
+        let records = removals.chain([note]).collect();
+        self.decide(records, ()).divisible()
+    }
+
     /// The records of the deletion of those `topics` that may have remote segments. They replace the oldest
     /// ones beyond the limit, whose segments then wait for an operator if they are still there.
     pub(super) fn record_deletions(
@@ -113,7 +132,8 @@ impl Controller {
         };
         let why = format!(
             "{METADATA_TOPIC} cannot {change}, because the remote records of {} would be lost. \
-             Delete the tiered topics first, or switch their tiering off.",
+             Delete the tiered topics first, or switch their tiering off. If it has lost records or a \
+             partition, run `odradek tier rebuild`.",
             tiered.name
         );
         Err(Refusal::new(ErrorKind::PolicyViolation, why))
@@ -147,11 +167,16 @@ fn resource() -> ConfigResource {
 }
 
 fn record(name: String, value: Option<String>) -> MetadataRecord {
-    let ConfigResource { kind, name: resource } = resource();
+    config_record(&resource(), name, value)
+}
+
+fn config_record(of: &ConfigResource, name: String, value: Option<String>) -> MetadataRecord {
+    let ConfigResource { kind, name: resource } = of;
     ConfigRecord { resource_type: kind.code(), resource_name: resource.to_string(), name, value }
         .into()
 }
 
+const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 /// The key of a deletion, before the topic's id.
 const DELETED: &str = "odradek.deleted.";
 /// About a megabyte of metadata.

@@ -64,6 +64,12 @@ impl ElectionState {
             epoch.checked_add(RECOVERY_EPOCHS).filter(|it| *it < i32::MAX - RECOVERY_EPOCHS)?;
         Some(Self { epoch, leader: None, voted: None, voters: Vec::new() })
     }
+
+    /// How often a quorum with this epoch has been recovered.
+    #[must_use]
+    pub fn recoveries(epoch: i32) -> i32 {
+        epoch / RECOVERY_EPOCHS
+    }
 }
 
 impl Quorum {

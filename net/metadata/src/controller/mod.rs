@@ -44,6 +44,7 @@ use engine::ids::LeaderEpoch;
 use futures_util::lock::Mutex;
 use replication::controller::{Controller, ControllerOptions, Decision, Random, Turn};
 use replication::features::FeatureError;
+use replication::quorum::ElectionState;
 use replication::record::MetadataRecord;
 
 use self::fast_fencing::FastFencing;
@@ -99,6 +100,10 @@ impl ActiveController {
         let core = &active.core;
         let first = active.activate(bootstrap)?;
         active.write(first).await.map_err(not_written)?;
+        if let count @ 1.. = ElectionState::recoveries(epoch.0) {
+            let noted = active.decide(|controller, _| controller.note_recoveries(count));
+            active.write(noted.expect("the controller is active")).await.map_err(not_written)?;
+        }
         let request = terms.registration();
         // Ignore a rejection: older metadata versions have no controller registration.
         let registered =
