@@ -7,6 +7,7 @@
 //! A record is committed before its objects are written or deleted. So in this order, work that is under way
 //! never shows as a fault.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use cold::BTreeMap;
@@ -25,7 +26,7 @@ use super::inventory::{self, Inventory, Sizes, StoredTopic};
 use super::ledger::{Ledger, Segment};
 use super::manage::Job;
 use super::{backup, folder};
-use crate::peer::offsets::EARLIEST;
+use crate::peer::offsets::{EARLIEST, EARLIEST_LOCAL};
 
 /// The ledgers of all partitions of the metadata topic.
 #[derive(Default)]
@@ -63,13 +64,18 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
         core.check_fence().await?;
     }
     let inventory = Inventory::take(job).await?;
+    // Before the records, which then have every upload for which a leader has dropped its segment.
+    let local_starts = backup::offsets(core, &core.image(), EARLIEST_LOCAL, TIMEOUT).await;
     let mut ledgers = Ledgers::default();
     ledgers.read(job).await?;
     // Read after the records: a leader raises the log start offset before it deletes a segment.
     let log_starts = backup::offsets(core, &core.image(), EARLIEST, TIMEOUT).await;
-    for (key, (name, catalog)) in ledgers.partitions() {
-        let gaps = log_starts.get(key).map(|start| gaps(catalog, *start));
-        for gap in gaps.into_iter().flatten() {
+    let (image, empty) = (core.image(), Catalog::default());
+    for (key, log_start) in &log_starts {
+        let Some(name) = image.topics().get(key.topic).map(|it| &it.name) else { continue };
+        let catalog = ledgers.catalog(key.topic, key.partition.0).unwrap_or(&empty);
+        let last = local_starts.get(key).and_then(|it| last_gap(catalog, *log_start..*it));
+        for gap in gaps(catalog, *log_start).into_iter().chain(last) {
             let (partition, first, last) = (key.partition.0, gap.start, gap.end - 1);
             report.problem(
                 "gap",
@@ -100,13 +106,20 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
 }
 
 /// The offsets from `log_start` on that no finished segment has, although a later one exists.
-fn gaps(catalog: &Catalog, log_start: i64) -> Vec<std::ops::Range<i64>> {
+fn gaps(catalog: &Catalog, log_start: i64) -> Vec<Range<i64>> {
     let (mut gaps, mut next) = (Vec::new(), log_start);
     for segment in catalog.iter().filter(|it| it.state == SegmentState::CopyFinished) {
         gaps.extend((segment.start > next).then_some(next..segment.start));
         next = next.max(segment.end + 1);
     }
     gaps
+}
+
+/// Those of the `remote` offsets, which the leader's disk lacks, that follow all finished segments.
+fn last_gap(catalog: &Catalog, remote: Range<i64>) -> Option<Range<i64>> {
+    let finished = catalog.iter().filter(|it| it.state == SegmentState::CopyFinished);
+    let next = finished.fold(remote.start, |next, it| next.max(it.end + 1));
+    (next < remote.end).then_some(next..remote.end)
 }
 
 /// Reports the deletions that the sweeper should have finished by now.

@@ -3,6 +3,7 @@
 use cold::BTreeMap;
 use engine::ids::TopicId;
 use engine::tier::record::{RemoteSegment, SegmentId};
+use replication::controller::tiering::deleted_at;
 use replication::image::Image;
 
 use super::check::Ledgers;
@@ -19,6 +20,12 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     let image = core.broker.controller.current_image().await.map_err(|error| error.to_string())?;
     let stored = ledgers.partitions().map(|(key, (name, _))| (key.topic, name.as_str())).collect();
     let (topic_id, topic) = choose(&stored, &image, wanted)?;
+    if !core.config().delete_topic_enable && deleted_at(&image, topic_id).is_none() {
+        return Err(format!(
+            "no deletion of topic {topic} is recorded, and this broker has delete.topic.enable=false; \
+             set it to true to delete the topic's remote segments"
+        ));
+    }
     for (key, (_, catalog)) in ledgers.partitions().filter(|(key, _)| key.topic == topic_id) {
         let partition = key.partition.0;
         report.count("segments", catalog.len());
