@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use client::cluster::{Cluster, Partition};
+use client::configs::{self, Resource};
 use client::executor::note;
 use client::gaps::Gaps;
 use client::groups::{self, Groups};
@@ -10,6 +11,8 @@ use client::offsets;
 use client::partitions::TopicPartition;
 use client::share::inspect;
 use cold::BTreeMap;
+use engine::ids::TopicId;
+use engine::tier::record::{METADATA_TOPIC, metadata_partition};
 use operations::plan::without;
 use operations::words::{ids, printable};
 use wire::error_code::ErrorCode;
@@ -26,6 +29,11 @@ pub(super) fn run(args: &ElectArgs) -> Result<()> {
     let leaderless = || chosen.iter().filter_map(|(at, it)| Some((at, it.as_ref()?)));
     let leaderless = || leaderless().filter(|(_, it)| unclean && it.leader < 0);
     leaderless().for_each(|(at, partition)| note(&warning(at, partition)));
+    let of_metadata = leaderless().filter(|(at, _)| at.topic == METADATA_TOPIC);
+    warn_of_tiered_topics(
+        &mut cluster,
+        &of_metadata.map(|(at, _)| at.partition).collect::<Vec<_>>(),
+    )?;
     let all: Vec<_> = chosen.keys().cloned().collect();
     let mut rejected = moves::elect(&mut cluster, &all, unclean)?;
     let has_no_candidate = |rejected: &Rejected, at| {
@@ -47,6 +55,9 @@ pub(super) fn run(args: &ElectArgs) -> Result<()> {
             "warning: not all share groups could be checked, so a backlog may read too low until the \
              group's next consumer starts: {error:#}"
         ));
+    }
+    if args.replicas_are_lost && rejected.keys().any(|at| at.topic == METADATA_TOPIC) {
+        note("If a leader has lost the only replica, run `odradek tier rebuild` on that broker.");
     }
     rejected.retain(|_, why| why.code != ErrorCode::ELECTION_NOT_NEEDED);
     let failures: Vec<_> = rejected.iter().map(|(at, why)| format!("{at}: {why}")).collect();
@@ -103,6 +114,34 @@ fn warning(at: &TopicPartition, partition: &Partition) -> String {
          records that the new leader lacks, even if those brokers return.",
         ids(last)
     )
+}
+
+/// Names the topics whose remote segments these `partitions` of the metadata topic list.
+fn warn_of_tiered_topics(cluster: &mut Cluster, partitions: &[i32]) -> Result<()> {
+    if partitions.is_empty() {
+        return Ok(());
+    }
+    let mut topics = cluster.topics()?;
+    let metadata = topics.iter().find(|it| it.name == METADATA_TOPIC);
+    let count = i32::try_from(metadata.map_or(1, |it| it.partitions.len()))?;
+    topics.retain(|topic| {
+        let list_of = |it: &Partition| metadata_partition(TopicId(topic.id), it.index, count);
+        let is_on = |it: &configs::Entry| {
+            it.name == "remote.storage.enable" && it.value.as_deref() == Some("true")
+        };
+        // A topic whose configs cannot be read may be tiered.
+        topic.partitions.iter().any(|it| partitions.contains(&list_of(it)))
+            && configs::describe(cluster, &Resource::Topic(topic.name.clone()))
+                .map_or(true, |entries| entries.iter().any(is_on))
+    });
+    let names: Vec<_> = topics.iter().map(|it| it.name.as_str()).collect();
+    let names =
+        if names.is_empty() { "none that you can see".to_owned() } else { names.join(", ") };
+    note(&format!(
+        "warning: remote segments cannot be read if {METADATA_TOPIC} loses their records, although \
+         their objects stay. Run `odradek tier rebuild` after the election. Tiered topics at stake: {names}."
+    ));
+    Ok(())
 }
 
 fn report(cluster: &mut Cluster, all: &[TopicPartition], rejected: &Rejected, unclean: bool) {

@@ -260,7 +260,7 @@ impl Homes {
     }
 
     /// Chooses a new directory for a partition whose directory is gone and whose records another
-    /// broker has.
+    /// broker has, or an operator has given up.
     pub(crate) fn replace(&mut self, key: PartitionKey) -> Option<usize> {
         let dir = Some(self.choose(key)).filter(|_| self.failed.is_empty())?;
         self.moved(key, dir).map(|_| dir)

@@ -1,4 +1,5 @@
-//! Retries logs that failed to open, and recreates missing logs once their records can be fetched.
+//! Retries logs that failed to open, and recreates missing logs once their records can be fetched, or an
+//! operator has given them up.
 
 use std::rc::Rc;
 
@@ -7,9 +8,9 @@ use replication::cores::PartitionKey;
 
 use super::BrokerCore;
 use super::publish;
-use crate::calls::broker::{ChooseNewDirectories, Holder, Home};
-use crate::core::Floor;
+use crate::calls::broker::{ChooseNewDirectories, Holder, Home, RecreateLog};
 use crate::core::partitions::{Owned, Reopen};
+use crate::core::{Floor, Serve};
 
 /// Retries the offline partitions of this core that are due.
 pub(crate) async fn retry(core: &Rc<BrokerCore>) {
@@ -20,7 +21,31 @@ pub(crate) async fn retry(core: &Rc<BrokerCore>) {
     if core.is_draining() {
         return;
     }
-    let keys = due(core);
+    open(core, due(core)).await;
+}
+
+impl Serve<BrokerCore> for RecreateLog {
+    fn serve(
+        core: Rc<BrokerCore>,
+        Self { key, is_dry_run }: Self,
+    ) -> impl Future<Output = bool> + 'static {
+        cold::boxed(async move {
+            let _turn = core.partitions.change_lock.lock().await;
+            let owned = core.partitions.owned(key);
+            // An offline directory may still have it.
+            let is_missing = core.dirs.iter().all(|dir| dir.failure().is_none())
+                && matches!(owned, Some(Owned::Offline { reopen: Reopen::Empty, .. }));
+            if is_missing && !is_dry_run && !core.is_draining() {
+                core.dirs.iter().for_each(|dir| dir.contents().forget(key.topic, key.partition));
+                open(&core, vec![key]).await;
+            }
+            is_missing
+        })
+    }
+}
+
+/// The caller holds the change lock.
+async fn open(core: &Rc<BrokerCore>, keys: Vec<PartitionKey>) {
     let is_homeless = |key: &PartitionKey| {
         core.partitions.home(*key).is_some_and(|home| matches!(home.holder, Holder::Missing(_)))
     };

@@ -87,6 +87,13 @@ pub struct ChooseNewDirectories(pub Vec<PartitionKey>);
 /// The index of the new log directory for each partition of a [`ChooseNewDirectories`].
 pub type Placed = Vec<(PartitionKey, usize)>;
 
+/// To a replica's core: an operator has given up its log if that is missing, so it begins again as an empty
+/// one. The response is whether it was missing.
+pub struct RecreateLog {
+    pub key: PartitionKey,
+    pub is_dry_run: bool,
+}
+
 /// Applies a metadata change on one core.
 pub struct ApplyChange(pub Arc<Change>);
 

@@ -51,7 +51,7 @@ use self::append::AppendBatch;
 use self::broker::{
     ApplyChange, ChooseNewDirectories, DeletePartitions, FailDirectory, GatherLogEnds,
     GatherPositions, MeasureLoads, MovePartitions, OpenPartitions, PartitionMoved,
-    PreferDirectories, ReportImpaired,
+    PreferDirectories, RecreateLog, ReportImpaired,
 };
 use self::core_moves::{
     AdoptPartition, DropCheckpointEntry, PausePartition, ReleasePartition, ResumePartition,
@@ -150,6 +150,7 @@ macro_rules! every_call {
                 GatherLogEnds -> Vec<replication::controller::recovery::LogEnd>;
                 ChooseNewDirectories -> broker::Placed;
                 PreferDirectories -> ();
+                RecreateLog -> bool;
                 GatherPositions -> broker::PositionsByDir;
                 MeasureLoads -> broker::Loads;
                 DrainConnections -> usize;

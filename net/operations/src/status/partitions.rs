@@ -2,6 +2,7 @@
 
 use cold::{BTreeMap, Sort as _};
 use engine::rt::Space;
+use engine::tier::record::METADATA_TOPIC;
 use wire::msg::describe_facts::{FollowerFacts, PartitionFacts, TopicFacts, cause};
 
 use super::nodes::{Affected, Node, Remedy, find, is_led, live_isr, min_isr, unless_joining};
@@ -114,7 +115,7 @@ pub(super) fn assess(survey: &Survey, nodes: &[Node]) -> (Counts, Vec<Problem>) 
     }
     let problems = causes.iter().map(|(cause, affected)| {
         let mut problem = problem(survey, cause, affected, nodes, brokers);
-        if cause.kind == Kind::SingleCopy && cause.internal.is_some() {
+        if cause.kind == Kind::SingleCopy && cause.internal.is_some_and(|it| it != METADATA_TOPIC) {
             problem.fix = unless_joining(survey, problem.fix);
         }
         problem
@@ -216,7 +217,7 @@ fn problem(
                 Some(id) if find(nodes, id).is_some_and(|it| it.remedy == Remedy::Rejoin) => fix,
                 Some(id) => format!("start broker {id}"),
             };
-            let fix = match successor {
+            let mut fix = match successor {
                 Successor::None => first,
                 Successor::OutOfSync => format!(
                     "{first}; or, if records may be lost: odradek topic elect {topic} --unclean"
@@ -225,6 +226,9 @@ fn problem(
                     "an active controller elects another replica: odradek status --wait".into()
                 }
             };
+            if cause.internal == Some(METADATA_TOPIC) && successor != Successor::InSync {
+                fix += "; if its records are lost: odradek tier rebuild";
+            }
             Level::Failing.problem("offline", text, fix)
         }
         Kind::UnderMinIsr => {
@@ -375,7 +379,8 @@ const UNUSABLE: i8 = i8::MIN + 1;
 const IMPAIRED: i8 = i8::MIN + 2;
 
 /// The internal topics, and whose state they hold.
-const INTERNAL: [(&str, &str); 3] = [
+const INTERNAL: [(&str, &str); 4] = [
+    (METADATA_TOPIC, "tiered topics"),
     ("__consumer_offsets", "groups"),
     ("__transaction_state", "transactions"),
     ("__share_group_state", "share groups"),

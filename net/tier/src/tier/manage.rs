@@ -6,10 +6,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::tier::Tier;
+use engine::tier::record::METADATA_TOPIC;
 use futures_channel::oneshot;
 use futures_util::FutureExt;
 use futures_util::future::{Either, Shared, select};
 use replication::controller::restore::Restore;
+use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
 use wire::msg::manage_tier::{ManageTierRequest, action};
 use wire::primitives::Uuid;
@@ -18,8 +20,9 @@ use super::folder::{self, Folder, RESTORED};
 use super::report::Report;
 use super::{TierCore, backup, check, fence, purge, restore};
 use crate::calls::Failure;
+use crate::calls::broker::RecreateLog;
 use crate::calls::tier::{ManageTier, TierManaged};
-use crate::core::Serve;
+use crate::core::{Floor, Serve};
 
 /// The job that runs, or that ran last.
 #[derive(Default)]
@@ -117,7 +120,7 @@ fn start(core: &Rc<TierCore>, tier: Rc<Tier>, request: Box<ManageTierRequest>) -
             action::CONFIRM => restore::confirm(job).await,
             action::RESUME => restore::resume(job).await,
             action::PURGE => purge::run(job).await,
-            action::REBUILD => restore::rebuild(job).await,
+            action::REBUILD => rebuild(job).await,
             other => Err(format!("action {other} is unknown")),
         };
         // The command may have ended, and would then never show this.
@@ -129,6 +132,33 @@ fn start(core: &Rc<TierCore>, tier: Rc<Tier>, request: Box<ManageTierRequest>) -
     core.rt.spawn("job of tiered storage", working).detach();
     core.managed.0.replace(Some(running.clone()));
     running
+}
+
+/// First starts the partitions of the metadata topic again whose only replica this broker has lost. No election
+/// can do that without another broker.
+async fn rebuild(job: Job<'_>) -> Result<String, String> {
+    let Job { core, request, report, .. } = job;
+    core.check_fence().await?;
+    let (image, is_dry_run, mut has_lost) = (core.image(), request.is_dry_run, false);
+    if let Some(topic) = image.topics().named(METADATA_TOPIC) {
+        for (partition, _) in topic.partitions().filter(|(_, it)| it.replicas == [core.node.id]) {
+            let key = PartitionKey { topic: topic.id, partition };
+            let Some(home) = core.partitions.home(key) else { continue };
+            let recreated = core.broker.call(home.core, RecreateLog { key, is_dry_run }).await;
+            if recreated.map_err(|error| error.to_string())? {
+                let text = format!("the only replica of {METADATA_TOPIC}-{} is lost", partition.0);
+                report.note("lost_partition", text + ", so it begins again as an empty log");
+                has_lost = true;
+                if !is_dry_run {
+                    core.feeds.restart(key);
+                }
+            }
+        }
+    }
+    if has_lost && is_dry_run {
+        return Ok("Would write the records of those partitions. Nothing was changed.".to_owned());
+    }
+    restore::rebuild(job).await
 }
 
 /// Reports what keeps the cluster from changing the store, its newest backup, and other clusters there.

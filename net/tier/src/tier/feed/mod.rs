@@ -38,6 +38,16 @@ struct Feed {
     joined: (flume::Sender<()>, flume::Receiver<()>),
 }
 
+impl Feeds {
+    /// Has this node's replicas read a partition anew that has begun again at offset 0. It may soon have their
+    /// old positions again, with other records before them.
+    pub(super) fn restart(&self, key: PartitionKey) {
+        if let Some(feed) = self.running.borrow().get(&key) {
+            feed.subscribers.borrow_mut().restart(1, 0);
+        }
+    }
+}
+
 impl Serve<TierCore> for SubscribeCatalog {
     fn serve(
         core: Rc<TierCore>,
