@@ -224,6 +224,25 @@ fn uploads_go_on_although_the_bucket_limits_the_versions_of_a_key() {
 }
 
 #[test]
+fn a_running_cluster_shows_itself_with_few_writes_even_if_the_bucket_rejects_the_usual_key() {
+    for rejection in [None, Some(StoreErrorKind::Other)] {
+        let (node, writes) = (start(&[]), Rc::new(RefCell::new(0)));
+        create(&node, "t", NO_LOCAL);
+        wait(&node, 60);
+        let counted = Rc::clone(&writes);
+        fail(&node, move |request| {
+            let Action::Put { .. } = request.action else { return None };
+            let failure = rejection.filter(|_| request.key.ends_with("/alive"));
+            *counted.borrow_mut() += u32::from(request.key.contains("/alive") && failure.is_none());
+            failure
+        });
+        wait(&node, 400);
+        // One in two periods of 20 s.
+        assert!((9..=12).contains(&*writes.borrow()), "{rejection:?}: {writes:?}");
+    }
+}
+
+#[test]
 fn the_parts_of_a_compressed_segment_have_one_size() {
     for chunk in ["rsm.config.chunk.size=3000", "rsm.config.chunk.size=15000"] {
         let parts = "rsm.config.storage.s3.multipart.upload.part.size=4096";

@@ -6,7 +6,7 @@ use cold::BTreeMap;
 use engine::ids::BrokerId;
 use wire::primitives::Uuid;
 
-use crate::features::SERVES_TIERS;
+use crate::features::{MARKS_ITS_STORE, SERVES_TIERS};
 
 /// The registered brokers by id. There are few, so a plain map of `Arc`s is enough.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -98,6 +98,12 @@ impl Broker {
     #[must_use]
     pub fn serves_tiers(&self) -> bool {
         self.features.get(SERVES_TIERS).is_some_and(|levels| levels.contains(1))
+    }
+
+    /// Whether it writes an object with its id to that store.
+    #[must_use]
+    pub fn marks_its_store(&self) -> bool {
+        self.features.get(SERVES_TIERS).is_some_and(|levels| levels.contains(MARKS_ITS_STORE))
     }
 
     /// Whether the broker is neither fenced nor shutting down.

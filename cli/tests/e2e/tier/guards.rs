@@ -29,7 +29,7 @@ pub(super) fn on_a_directory_with(settings: &[&str]) -> (Broker, TempDir) {
     (Broker::own(&[&PROMPT[..], &[&*url], settings].concat()), bucket)
 }
 
-fn folder_of_history(bucket: &TempDir) -> PathBuf {
+pub(super) fn folder_of_history(bucket: &TempDir) -> PathBuf {
     let entries = fs::read_dir(bucket.path()).expect("it is there").flatten();
     let mut paths = entries.filter(|it| it.file_name().to_string_lossy().starts_with("history-"));
     paths.next().expect("the topic's folder").path()

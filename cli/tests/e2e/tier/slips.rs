@@ -1,21 +1,26 @@
 //! A recovery that loses cluster metadata, and brokers that do not share their store, cost no record.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
-use super::guards::on_a_directory_with;
+use engine::tier::record::METADATA_TOPIC;
+
+use super::guards::{folder_of_history, on_a_directory_with};
+use super::restore::{BACKUPS, kinds, tier};
 use super::{
-    PROMPT, TIERED, assert_records, await_offload, fill, local_segments, odradek, watermarks,
+    PROMPT, TIERED, assert_records, await_offload, fill, local_segments, metric, odradek,
+    watermarks,
 };
 use crate::support::broker::{Broker, binary, free_port, home};
 use crate::support::client::{LIMIT, create_topic};
 use crate::support::{eventually, process};
 
 /// Makes the topic `history` tiered, calls `later`, and then loses the cluster metadata from that change on.
-fn lose_tiering(broker: &mut Broker, later: impl FnOnce(&Broker)) {
+fn lose_tiering(broker: &mut Broker, more: &[(&str, &str)], later: impl FnOnce(&Broker)) {
     const MARK: &str = "7654321";
-    create_topic(broker.address(), "history", 1, &TIERED[1..]);
+    create_topic(broker.address(), "history", 1, &[&TIERED[1..], more].concat());
     fill(broker.address(), "history", 0..250);
     let configs = format!("--config remote.storage.enable=true --config max.message.bytes={MARK}");
     odradek(broker.address(), &format!("topic alter history {configs}")).expect_success();
@@ -40,13 +45,29 @@ fn await_status(address: &str, texts: &[&str]) {
     });
 }
 
-const SETTINGS: [&str; 2] = ["odradek.tier.sweep.interval.ms=200", "odradek.journal.bytes=0"];
+const SETTINGS: [&str; 3] =
+    ["odradek.tier.sweep.interval.ms=200", "odradek.journal.bytes=0", "delete.topic.enable=false"];
+
+#[test]
+fn only_a_switch_off_after_a_recovery_gives_remote_records_up() {
+    const KEY: &str = "remote.log.delete.on.disable";
+    let (mut broker, _bucket) = on_a_directory_with(&SETTINGS);
+    let address = &broker.address().to_owned();
+    create_topic(address, METADATA_TOPIC, 1, &TIERED[3..]);
+    lose_tiering(&mut broker, &[(KEY, "true")], |_| ());
+    await_status(address, &["2 segments of topic history, which is not tiered"]);
+    assert_records(address, "history", 0..250);
+    odradek(address, &format!("topic alter history --config {KEY}=true")).expect_success();
+    broker.kill();
+    broker.restart();
+    assert!(odradek(address, "topic describe history").expect_success().contains(KEY));
+}
 
 #[test]
 fn a_topic_that_has_lost_its_tiering_is_served_until_the_operator_gives_its_records_up() {
     let (mut broker, _bucket) = on_a_directory_with(&SETTINGS);
     create_topic(broker.address(), "__remote_log_metadata", 1, &[("retention.ms", "-1")]);
-    lose_tiering(&mut broker, |broker| {
+    lose_tiering(&mut broker, &[], |broker| {
         create_topic(broker.address(), "later", 1, &TIERED);
         fill(broker.address(), "later", 0..150);
         await_offload(broker, "later");
@@ -54,6 +75,7 @@ fn a_topic_that_has_lost_its_tiering_is_served_until_the_operator_gives_its_reco
     let address = broker.address();
     await_status(address, &["lacks remote.storage.enable=true", "lists 1 more"]);
     assert!(broker.log().contains("keeping the remote segments of topic later"));
+    assert!(odradek(address, "tier purge later").expect_failure().contains("delete.topic.enable"));
     assert_records(address, "history", 0..250);
     odradek(address, "topic alter history --config remote.log.delete.on.disable=true")
         .expect_success();
@@ -67,10 +89,11 @@ fn a_topic_that_has_lost_its_tiering_is_served_until_the_operator_gives_its_reco
 #[test]
 fn lost_remote_metadata_is_rebuilt_from_the_store() {
     let (mut broker, _bucket) = on_a_directory_with(&SETTINGS);
-    lose_tiering(&mut broker, |_| ());
+    lose_tiering(&mut broker, &[], |_| ());
     let address = broker.address();
     odradek(address, "topic alter history --config remote.storage.enable=true").expect_success();
     await_status(address, &["odradek tier rebuild"]);
+    assert!(kinds(&tier(address, "check").1).contains(&"gap"));
     for (line, said) in [
         ("tier rebuild --dry-run", "Would write the records of 2 "),
         ("tier rebuild", "Wrote the records of 2 "),
@@ -82,25 +105,119 @@ fn lost_remote_metadata_is_rebuilt_from_the_store() {
     assert_records(address, "history", 0..250);
 }
 
-#[test]
-fn a_follower_keeps_the_segments_that_its_own_store_lacks() {
-    let stores = [home(), home()];
-    let url = |store: &Path| format!("odradek.tier.url=file://{}", store.display());
+/// A controller and broker 1 with `more` settings, and broker 2, each on its store.
+fn two_brokers(stores: [&Path; 2], more: &[&str]) -> (Broker, Broker) {
+    let [first, second] = stores.map(|it| format!("odradek.tier.url=file://{}", it.display()));
     let single = "rlmm.config.remote.log.metadata.topic.replication.factor=1";
-    let first = url(stores[0].path());
-    let (leader, controller) = Broker::with_controller(&[PROMPT[0], PROMPT[1], single, &first]);
+    let both = [PROMPT[0], PROMPT[1], single, BACKUPS];
+    let (leader, controller) = Broker::with_controller(&[&both[..], &[&*first], more].concat());
     let own = [
         format!("controller.quorum.voters=1@{controller}"),
         format!("cluster.id={}", leader.cluster_id()),
         format!("listeners=PLAINTEXT://127.0.0.1:{}", free_port()),
-        url(stores[1].path()),
+        second,
     ];
     let role = ["process.roles=broker", "node.id=2", "controller.listener.names=CONTROLLER"];
-    let follower = Broker::own(&[&PROMPT[..], &role, &[single], &super::borrowed(&own)].concat());
-    let address = leader.address();
-    let configs = TIERED.map(|(key, value)| format!("--config {key}={value}")).join(" ");
-    let line = format!("kafka-topics --create --topic history --replica-assignment 1:2 {configs}");
+    (leader, Broker::own(&[&both[..], &role, &super::borrowed(&own)].concat()))
+}
+
+fn create_on(address: &str, topic: &str, replicas: &str, configs: &[(&str, &str)]) {
+    let mut line = format!("kafka-topics --create --topic {topic} --replica-assignment {replicas}");
+    line.extend(configs.iter().map(|(key, value)| format!(" --config {key}={value}")));
     odradek(address, &line).expect_success();
+}
+
+#[test]
+fn a_broker_uploads_nothing_until_it_shares_its_store_with_another() {
+    let (stores, mounts) = ([home(), home()], home());
+    let mount = mounts.path().join("store");
+    symlink(stores[1].path(), &mount).expect("writable");
+    let (first, second) = two_brokers([stores[0].path(), &mount], &[]);
+    let address = first.address();
+    create_on(address, "history", "2", &TIERED);
+    fill(address, "history", 0..250);
+    await_status(address, &["has no object of another broker"]);
+    assert_eq!(metric(&second, "odradek_tier_uploaded_segments_total"), 0);
+    fs::remove_file(&mount).and_then(|()| symlink(stores[0].path(), &mount)).expect("writable");
+    await_offload(&second, "history");
+    assert!(odradek(address, "tier check").expect_success().contains("Compared 2 remote"));
+}
+
+#[test]
+fn an_unclean_election_of_remote_metadata_names_the_tiered_topics_and_the_remedy() {
+    let store = home();
+    let (first, mut second) = two_brokers([store.path(); 2], &[]);
+    let address = first.address();
+    create_on(address, METADATA_TOPIC, "2", &TIERED[3..]);
+    create_on(address, "plain", "1", &[]);
+    create_on(address, "history", "1", &TIERED);
+    fill(address, "history", 0..250);
+    await_offload(&first, "history");
+    assert!(second.stop().success());
+    await_status(address, &["if its records are lost: odradek tier rebuild"]);
+    let run =
+        odradek(address, &format!("topic elect {METADATA_TOPIC} --unclean --replicas-are-lost"));
+    let warning = "`odradek tier rebuild` after the election. Tiered topics at stake: history.";
+    assert!(run.status.success() && run.err.contains(warning), "{}", run.err);
+    odradek(address, "tier rebuild").expect_success();
+    assert_records(address, "history", 0..250);
+}
+
+#[test]
+fn a_single_node_rebuilds_a_partition_of_remote_metadata_that_it_has_lost() {
+    let (mut broker, _bucket) = on_a_directory_with(&[]);
+    let address = &broker.address().to_owned();
+    create_topic(address, METADATA_TOPIC, 1, &TIERED[3..]);
+    create_topic(address, "history", 1, &TIERED);
+    fill(address, "history", 0..250);
+    let local_start = await_offload(&broker, "history");
+    assert!(broker.stop().success());
+    let lost = broker.data().join(format!("{METADATA_TOPIC}-0"));
+    fs::remove_dir_all(&lost).expect("it is there");
+    broker.restart();
+    await_status(address, &["if its records are lost: odradek tier rebuild"]);
+    odradek(address, "tier rebuild --dry-run").expect_success();
+    assert!(!lost.exists());
+    assert!(odradek(address, "tier rebuild").expect_success().contains("the records of 2 "));
+    broker.kill();
+    broker.restart();
+    fill(address, "history", 250..400);
+    assert!(await_offload(&broker, "history") > local_start);
+    assert_records(address, "history", 0..400);
+}
+
+#[test]
+fn a_restarted_broker_keeps_an_older_segment_that_the_store_has_lost() {
+    let (mut broker, bucket) = on_a_directory_with(&[]);
+    let address = &broker.address().to_owned();
+    create_topic(address, "history", 1, &[TIERED[0], TIERED[1], TIERED[3]]);
+    fill(address, "history", 0..350);
+    await_status(address, &["3 segments uploaded"]);
+    assert!(broker.stop().success());
+    let second = local_segments(&broker.data(), "history")[1];
+    let objects =
+        fs::read_dir(folder_of_history(&bucket).join("0")).expect("it is there").flatten();
+    let name = format!("{second:020}-");
+    for object in objects.filter(|it| it.file_name().to_string_lossy().starts_with(&name)) {
+        fs::remove_file(object.path()).expect("it is there");
+    }
+    broker.restart();
+    odradek(address, "topic alter history --config local.retention.bytes=1").expect_success();
+    await_status(address, &["only the brokers' disks have these records"]);
+    eventually("only the first segment is dropped", LIMIT, || {
+        (local_segments(&broker.data(), "history")[0] == second).then_some(())
+    });
+    assert_records(address, "history", 0..350);
+}
+
+#[test]
+fn a_follower_keeps_the_segments_that_its_own_store_lacks() {
+    let stores = [home(), home()];
+    // Like a leader of Kafka, this one uploads without a look at the other brokers.
+    let (leader, follower) =
+        two_brokers([stores[0].path(), stores[1].path()], &["odradek.tier.store.check=false"]);
+    let address = leader.address();
+    create_on(address, "history", "1:2", &TIERED);
     fill(address, "history", 0..250);
     let local_start = await_offload(&leader, "history");
     await_status(address, &["which broker 1 has uploaded"]);

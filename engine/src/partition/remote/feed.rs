@@ -152,7 +152,8 @@ impl RemoteState {
             return false;
         }
         if update.is_from_start {
-            (self.catalog, self.stage) = (Catalog::default(), Stage::Behind);
+            (self.catalog, self.stage, self.found_until) =
+                (Catalog::default(), Stage::Behind, None);
         }
         for record in &update.records {
             if let MetadataRecord::Update { id, state: SegmentState::DeleteStarted, .. } = record {

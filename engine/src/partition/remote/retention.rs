@@ -178,12 +178,12 @@ impl Partition {
     }
 
     /// The next remote segment that this node must find in its own store, before it drops those records from
-    /// its disk. The first one is the latest: its uploader has found the ones before.
+    /// its disk.
     #[must_use]
     pub fn segment_to_find(&self) -> Option<RemoteSegment> {
         let uploaded = self.log.local_start()..self.first_to_upload();
         let found_until = self.remote.state.borrow().found_until;
-        let offset = found_until.map_or(uploaded.end - 1, |it| it.max(uploaded.start));
+        let offset = found_until.unwrap_or(0).max(uploaded.start);
         let is_due = self.catalog_is_current() && uploaded.contains(&offset);
         is_due.then(|| self.catalog(|catalog, history, end| catalog.find(offset, history, end)))?
     }

@@ -104,13 +104,23 @@ pub(super) fn check_confirmed(image: &Image) -> Result<(), String> {
     Err(format!("this cluster neither uploads nor deletes remote segments, because {reason}"))
 }
 
-/// How often a broker writes `alive`.
+/// A running cluster writes `alive` at least once in two of these.
 pub(super) fn period(tier: &Tier) -> Duration {
     millis(tier.config.backup_interval_ms).clamp(PERIOD_MIN, PERIOD_MAX)
 }
 
-fn alive_text(tier: &Tier) -> String {
-    period(tier).as_millis().to_string()
+/// Returns whether the store has accepted the sign of life.
+async fn write_alive(folder: Folder<'_>) -> bool {
+    let (tier, key) = (folder.tier, &folder.key(ALIVE));
+    let body = vec![Slice::from_vec(period(tier).as_millis().to_string().into_bytes())];
+    let put = tier.retry(ATTEMPTS, async |store| match store.put(key, body.clone()).await {
+        // A versioned bucket may limit how often one key is written. Older releases know only the first.
+        Err(error) if error.kind == StoreErrorKind::Other => {
+            store.put(&format!("{key}-{}", tier.rt.wall_ms() / DAY_MS), body.clone()).await
+        }
+        written => written,
+    });
+    put.await.is_ok()
 }
 
 /// How old `alive` must be before its cluster counts as stopped. Stores give times in whole seconds.
@@ -138,7 +148,7 @@ async fn look(core: &TierCore) -> FenceChecked {
     let name = &folder::own_name(core).ok_or("the cluster has no tiered topic yet")?;
     let folder = Folder { tier, name };
     let mut open_until = began + period(tier) * 2;
-    if !fence.is_marked.get() && folder.write(ALIVE, alive_text(tier)).await.is_err() {
+    if !fence.is_marked.get() && !write_alive(folder).await {
         // A full store rejects this, but deletions must go on to make room. A restore then takes this
         // cluster for stopped and does not wait, so its marker has to be noticed at once.
         open_until = core.rt.now() + SHARED_FOR;
@@ -177,18 +187,14 @@ pub(super) fn marked(successor: &str) -> String {
     )
 }
 
-/// Shows that this broker is alive even while it has nothing to upload. Runs on core 0, forever.
-pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
-    while !core.is_draining() {
-        if core.broker.uptime() > Duration::ZERO && core.with_image(check_confirmed).is_ok() {
-            let _turn = core.fence.looking.lock().await;
-            // Those who need the store are told of a failure when they check.
-            drop(look(&core).await);
-        }
-        core.rt.sleep(period(&tier)).await;
-    }
+/// Shows that the cluster runs, even while it has nothing to upload. Call it on core 0.
+pub(super) async fn renew(core: &TierCore) {
+    let _turn = core.fence.looking.lock().await;
+    // Those who need the store are told of a failure when they check.
+    drop(look(core).await);
 }
 
+const DAY_MS: i64 = 86_400_000;
 const PERIOD_MIN: Duration = Duration::from_millis(500);
 const PERIOD_MAX: Duration = Duration::from_secs(20);
 /// Lets the partitions that wait share one look.

@@ -3,7 +3,9 @@
 //!
 //! | object | content |
 //! |---|---|
-//! | `alive` | the milliseconds after which a running broker writes it again |
+//! | `alive` | the [period](super::fence::period) in milliseconds; a running cluster keeps writing it |
+//! | `alive-<day>` | the same, while the store rejects further versions of `alive` |
+//! | `broker-<id>` | a byte, by which the other brokers [see](super::presence) that they share the store |
 //! | `backup-<time>` | a [backup](super::backup) |
 //! | `restored` | the folder of a cluster that was restored from this one, which must now [stop](super::fence) |
 //! | `confirmed` | the same, once that is final |
@@ -99,7 +101,9 @@ pub(super) async fn survey(tier: &Tier) -> Result<BTreeMap<String, Contents>, St
         let Some((name, file)) = path else { return Ok(()) };
         let contents = folders.entry(name.to_owned()).or_default();
         match file {
-            ALIVE => contents.alive_ms = Some(object.modified_ms),
+            _ if file.starts_with(ALIVE) => {
+                contents.alive_ms = contents.alive_ms.max(Some(object.modified_ms));
+            }
             RESTORED => contents.is_restored = true,
             CONFIRMED => contents.is_confirmed = true,
             _ => contents

@@ -18,7 +18,7 @@ use wire::plant::Plant;
 use super::delete::{ATTEMPTS, delete_all, delete_partition, update};
 use super::kept::LOST_TIERING;
 use super::upload::{read_back, segment_id, upload};
-use super::{TierCore, backup, fence, metadata_log, sweep};
+use super::{TierCore, backup, metadata_log, presence, sweep};
 use crate::calls::tier::SubscribeCatalog;
 use crate::core::Floor;
 
@@ -81,7 +81,7 @@ impl Drop for Turn<'_> {
 /// Starts the jobs of a core, forever.
 pub async fn run(core: Rc<TierCore>) {
     if let Some(tier) = core.engine.tier().filter(|_| core.id() == CoreId(0)) {
-        core.rt.spawn("fence", fence::run(Rc::clone(&core), Rc::clone(&tier))).detach();
+        core.rt.spawn("presence", presence::run(Rc::clone(&core), Rc::clone(&tier))).detach();
         core.rt.spawn("backups", backup::run(Rc::clone(&core), Rc::clone(&tier))).detach();
         core.rt.spawn("sweeper", sweep::run(Rc::clone(&core), tier)).detach();
     }
@@ -216,12 +216,13 @@ impl Job<'_> {
         Ok(uploaded?.min(deleted?).min(found?))
     }
 
-    /// Checks that this broker's store has what other brokers have uploaded. Two brokers may have different
-    /// directories behind one URL, and local retention would then leave a single copy.
+    /// Checks that this broker's store has the uploaded segments. Two brokers may have different directories
+    /// behind one URL, and this one may have had another before its restart.
     async fn find_uploaded(&self) -> Result<Next, String> {
         let (core, partition, mut next) = (self.core, self.partition, Next::WhenQueued);
-        while let Some(segment) = partition.segment_to_find().filter(|_| partition.is_tiered()) {
-            if segment.broker != core.node.id.0 && core.config().tier_settings().checks_store {
+        let due = || partition.segment_to_find().filter(|_| partition.is_tiered());
+        for segment in std::iter::from_fn(due).take(LOOKUPS_PER_STEP) {
+            if core.config().tier_settings().checks_store {
                 self.find(&segment).await?;
             }
             partition.note_found(&segment);
@@ -239,7 +240,8 @@ impl Job<'_> {
             Ok(_) => Ok(()),
             Err(error) if error.kind == StoreErrorKind::NotFound => Err(format!(
                 "{} lacks {key}, which broker {} has uploaded; give all brokers the same store and \
-                 folder, on a shared file system if it is a directory, or put the object back",
+                 folder, on a shared file system if it is a directory, or put the object back. If it is lost, \
+                 only the brokers' disks have these records",
                 tier.config.place(),
                 segment.broker
             )),
@@ -272,6 +274,7 @@ impl Job<'_> {
             NextUpload::Segment(_) => {}
         }
         core.check_fence().await?;
+        presence::check_shared(core).await?;
         let _busy = partition.occupy();
         let _turn = core.jobs.uploads.take().await;
         // The turn may have taken long to come.
@@ -280,6 +283,10 @@ impl Job<'_> {
         self.check_same_store(partition.offsets().log_start.0).await?;
         read_back(core, partition, upload(core, partition, &segment).await?).await?;
         let last = segment.offsets().end - 1;
+        let is_this = |it: &RemoteSegment| (it.broker, it.end) == (core.node.id.0, last);
+        if let Some(written) = partition.segment_to_find().filter(is_this) {
+            partition.note_found(&written);
+        }
         let is_listed = partition.catalog(|it, history, end| it.find(last, history, end).is_some());
         match is_listed || partition.offsets().log_start.0 > last {
             true => Ok(Next::Now),
@@ -365,7 +372,8 @@ const UPLOADS_MAX: usize = 8;
 const LATEST_MAX: usize = 3;
 const DELETING_MAX: usize = 2;
 const LOOKUPS_MAX: usize = 16;
-/// Keeps a long deletion from delaying the partition's uploads.
+/// These keep long work from delaying the partition's uploads.
+const LOOKUPS_PER_STEP: usize = 64;
 const DELETIONS_PER_STEP: usize = 64;
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(15);

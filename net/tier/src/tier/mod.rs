@@ -10,8 +10,8 @@
 //! A replica trusts only what it has read back from the metadata topic, even for its own uploads. A new
 //! replica's [join](crate::broker::replicas) is a part of following.
 //!
-//! Core 0 also runs what concerns no single replica: the [sweeper](sweep), the [backup], the [fence], and
-//! the [jobs](manage) of `odradek tier`.
+//! Core 0 also runs what concerns no single replica: the [sweeper](sweep), the [backup], the [fence], the
+//! broker's [presence], and the [jobs](manage) of `odradek tier`.
 
 mod backup;
 mod check;
@@ -25,6 +25,7 @@ mod kept;
 mod ledger;
 mod manage;
 mod metadata_log;
+mod presence;
 mod purge;
 mod report;
 mod restore;

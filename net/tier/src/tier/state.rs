@@ -16,6 +16,7 @@ use super::fence::Fence;
 use super::job::Jobs;
 use super::kept::Kept;
 use super::manage::Latest;
+use super::presence::Sharing;
 use crate::broker::BrokerCore;
 use crate::calls::Failure;
 use crate::core::log_limit::LogLimit;
@@ -30,6 +31,7 @@ pub struct TierCore {
     /// Only core 0 has any.
     pub(super) feeds: Feeds,
     pub(super) fence: Fence,
+    pub(super) sharing: Sharing,
     /// The latest job of `odradek tier`, on core 0.
     pub(super) managed: Latest,
     /// What the sweeper keeps, on core 0.
@@ -47,6 +49,7 @@ impl TierCore {
             jobs: Jobs::default(),
             feeds: Feeds::default(),
             fence: Fence::default(),
+            sharing: Sharing::default(),
             managed: Latest::default(),
             kept: RefCell::default(),
             is_sweep_due: Cell::default(),

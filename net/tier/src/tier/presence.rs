@@ -1,0 +1,121 @@
+//! What a running broker shows in the cluster's [folder], and what the other brokers conclude from it.
+//!
+//! A mistyped folder, or a directory that is not shared, accepts uploads too. So each broker writes an object
+//! with its id, and uploads only to a store that has another broker's.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use cold::Sort as _;
+use engine::ids::BrokerId;
+use engine::rt::Instant;
+use engine::rt::store::StoreErrorKind;
+use engine::tier::Tier;
+use futures_util::lock::Mutex;
+
+use super::delete::ATTEMPTS;
+use super::folder::{self, ALIVE, Folder};
+use super::{TierCore, fence};
+
+/// The outcome of this core's last search for another broker's object, and until when it holds.
+#[derive(Default)]
+pub(super) struct Sharing(Mutex<Option<(Result<(), String>, Instant)>>);
+
+/// Keeps this broker's object in the store, and `alive` recent. Runs on core 0, forever.
+pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
+    let (own, period) = (&file_of(core.node.id), fence::period(&tier));
+    let (mut due, mut known_ms, mut present_in) = (Instant::default(), None, None);
+    while !core.is_draining() {
+        core.rt.sleep(period.min(POLL)).await;
+        let may_write = core.broker.uptime() > Duration::ZERO
+            && core.with_image(fence::check_confirmed).is_ok();
+        let Some(name) = &folder::own_name(&core).filter(|_| may_write) else { continue };
+        let (folder, is_due) = (Folder { tier: &tier, name }, core.rt.now() >= due);
+        // Other brokers' uploads may wait for the first one. A mount can hide it later.
+        if (is_due || present_in.as_ref() != Some(name))
+            && let Ok(exists) = exists(folder, own).await
+            && (exists || folder.write(own, [0]).await.is_ok())
+        {
+            present_in = Some(name.clone());
+        }
+        if is_due {
+            // A versioned bucket keeps each write, and that of any broker shows that the cluster runs.
+            let alive_ms = last_alive_ms(folder).await;
+            if known_ms.is_none() || alive_ms <= known_ms {
+                fence::renew(&core).await;
+            }
+            (known_ms, due) = (alive_ms, core.rt.now() + period);
+        }
+    }
+}
+
+/// `None` also if the listing fails. That only costs a write, so it is neither retried nor reported.
+async fn last_alive_ms(folder: Folder<'_>) -> Option<i64> {
+    let listing = folder.tier.store.list(&folder.key(ALIVE), None).await.ok()?;
+    listing.objects.iter().map(|it| it.modified_ms).max()
+}
+
+/// Fails if other brokers run, and this broker's store has the object of none.
+pub(super) async fn check_shared(core: &TierCore) -> Result<(), String> {
+    if !core.config().tier_settings().checks_store {
+        return Ok(());
+    }
+    let (tier, mut last) = (core.tier()?, core.sharing.0.lock().await);
+    if let Some((outcome, _)) = last.as_ref().filter(|(_, until)| core.rt.now() < *until) {
+        return outcome.clone();
+    }
+    let outcome = find_other(core, &tier).await;
+    let holds_for = if outcome.is_ok() { fence::period(&tier) } else { FAILURE_HOLDS };
+    *last = Some((outcome.clone(), core.rt.now() + holds_for));
+    outcome
+}
+
+async fn find_other(core: &TierCore, tier: &Tier) -> Result<(), String> {
+    let Some(name) = &folder::own_name(core) else { return Ok(()) };
+    let (folder, give_up) = (Folder { tier, name }, core.rt.now() + FIRST_WRITE_TIMEOUT);
+    loop {
+        let mut others: Vec<_> = core.with_image(|image| {
+            let brokers = image.brokers().iter();
+            let others = brokers.filter(|it| it.id != core.node.id && it.marks_its_store());
+            others.map(|it| (it.fenced, it.id)).collect()
+        });
+        others.cold_sort();
+        // A broker that is down may never have written its object.
+        let Some(&(false, running)) = others.first() else { return Ok(()) };
+        for (_, id) in others.into_iter().take(OTHERS_MAX) {
+            if exists(folder, &file_of(id)).await? {
+                return Ok(());
+            }
+        }
+        if core.rt.now() >= give_up || core.is_draining() {
+            return Err(format!(
+                "{} has no object of another broker, such as {}; give all brokers the same store and \
+                 folder, on a shared file system if it is a directory, and let broker {running} write there",
+                tier.config.place(),
+                folder.key(&file_of(running))
+            ));
+        }
+        core.rt.sleep(POLL / 4).await;
+    }
+}
+
+async fn exists(folder: Folder<'_>, file: &str) -> Result<bool, String> {
+    let key = &folder.key(file);
+    match folder.tier.retry(ATTEMPTS, async |store| store.head(key).await).await {
+        Ok(_) => Ok(true),
+        Err(error) if error.kind.is_of_object() => Ok(error.kind != StoreErrorKind::NotFound),
+        Err(error) => Err(folder::failed("read", key, &error)),
+    }
+}
+
+fn file_of(broker: BrokerId) -> String {
+    format!("broker-{broker}")
+}
+
+/// How soon a broker notices the cluster's first tiered topic.
+const POLL: Duration = Duration::from_secs(1);
+/// How long the other brokers then get for their objects.
+const FIRST_WRITE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Lets the partitions that wait share one search.
+const FAILURE_HOLDS: Duration = Duration::from_secs(2);
+const OTHERS_MAX: usize = 8;
