@@ -102,9 +102,12 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// and streams groups. It is never finalized, so Kafka's controllers only store it.
 pub const SERVES_ALL_GROUPS: &str = "odradek.groups";
 
-/// A name like [`SERVES_ALL_GROUPS`], of the releases that serve tiered topics. Its highest level is 1 if the
-/// broker has an object store, and 0 if not.
+/// A name like [`SERVES_ALL_GROUPS`], of the releases that serve tiered topics. Its highest level is 0 if the
+/// broker has no object store, and otherwise 1 or [`TIERS_WITH_UNDELETE`].
 pub const SERVES_TIERS: &str = "odradek.tier";
+
+/// The level of [`SERVES_TIERS`] from which a broker keeps the segments of an undelete.
+pub const TIERS_WITH_UNDELETE: i16 = 2;
 
 /// The beginning of a name like [`SERVES_ALL_GROUPS`], which goes on with the broker's static defaults as
 /// `key=value;…`.

@@ -57,6 +57,11 @@ keys! {
              they have changed.";
         "odradek.tier.backup.credentials" backup_credentials: Bool = false, fixed,
             "Whether those backups include passwords and SCRAM credentials.";
+        "odradek.tier.backup.topics" backup_topics: List = "", dynamic,
+            "Compacted topics whose records those backups include. They may hold passwords.";
+        "odradek.tier.backup.records.max.bytes" backup_records_max_bytes: IntBytes = 33_554_432,
+            range(1, 134_217_728), dynamic,
+            "Size of those records in all, before compression. A topic that does not fit is reported.";
         "remote.fetch.max.wait.ms" fetch_max_wait_ms: IntMillis = 500, min(1), dynamic,
             "How long a fetch waits for remote records. The download goes on for the next fetch.";
         "remote.list.offsets.request.timeout.ms" list_offsets_timeout_ms: Millis = 30_000, min(1), dynamic,

@@ -15,11 +15,17 @@ use super::{Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, Refusal, STRING
 use crate::image::{ConfigMap, ConfigResource, Delta, Image, partition_record};
 
 mod settings;
+mod undelete;
+
+pub use self::undelete::Undelete;
+
+/// The rejection of a step, also by a release that does not know its phase.
+pub const MALFORMED: &str = "the step of the restore is malformed";
 
 /// One step of a restore. Repeating it changes nothing.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RestoreStep {
-    /// The lost cluster's folder in the store.
+    /// The lost cluster's folder in the store, or the id of the topic that is undeleted.
     pub source: String,
     pub is_drill: bool,
     pub with_unlisted: bool,
@@ -82,11 +88,12 @@ pub fn is_changed_by(delta: &Delta) -> bool {
     delta.configs_changed.iter().any(|change| change.resource == resource())
 }
 
-/// The records that delete the starts of a topic's partitions.
+/// The records that delete the starts of a topic's partitions, and end the undelete that made it.
 pub(super) fn removal_of_starts(image: &Image, topic: TopicId) -> Vec<MetadataRecord> {
     let (notes, prefix) = (image.configs().get(&resource()), format!("{topic}."));
     let keys = notes.into_iter().flat_map(|it| it.range(prefix.clone()..).map(|(key, _)| key));
-    keys.take_while(|key| key.starts_with(&prefix)).map(|key| note(key.clone(), None)).collect()
+    let starts = keys.take_while(|key| key.starts_with(&prefix)).map(|key| note(key.clone(), None));
+    starts.chain(Undelete::of(image, topic).map(|it| it.removal())).collect()
 }
 
 impl Controller {
@@ -111,6 +118,9 @@ impl Controller {
         turn: &mut Turn<'_>,
         request: &RestoreStep,
     ) -> Result<Decision<Vec<String>>, Refusal> {
+        if (phase::UNDELETE_BEGUN..=phase::UNDELETE_ENDED).contains(&request.phase) {
+            return self.undelete_step(turn, request);
+        }
         let mut records = Vec::from_iter(self.enter_phase(request)?);
         if self.image.next_producer_id().map_or(0, |next| next.0) < request.next_producer_id {
             let next_producer_id = request.next_producer_id;
@@ -142,7 +152,7 @@ impl Controller {
         let next = Restore { source: request.source.clone(), is_drill, with_unlisted, phase };
         let adds = !request.topics.is_empty() || !request.settings.is_empty();
         if next.source.len() > SOURCE_LEN_MAX || adds && phase != phase::RUNNING {
-            return reject("the step of the restore is malformed");
+            return reject(MALFORMED);
         }
         match Restore::of(&self.image) {
             None if phase == phase::RUNNING => self.check_restorable()?,

@@ -42,7 +42,7 @@ pub use self::scrub::ScrubArgs;
 pub(crate) use self::security::AclAction;
 pub use self::security::{AclCommand, QuotaCommand, Rule, SecureCommand, UserCommand};
 pub use self::status::{Nodes, ReportArgs, StatusArgs};
-pub use self::tier::{RestoreArgs, TierCommand, TierJob};
+pub use self::tier::{RestoreArgs, TierCommand, TierJob, UndeleteArgs};
 pub use self::txn::TxnCommand;
 
 // The commands that `run` runs. A doc comment here would become the help of `odradek`.

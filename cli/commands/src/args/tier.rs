@@ -39,6 +39,10 @@ Repeat the command to finish a restore that was interrupted."
     Confirm(TierJob),
     /// Let the original cluster upload and delete again, after a restore that was not confirmed.
     Resume(TierJob),
+    /// Bring a deleted tiered topic back from the object store, during its grace period.
+    #[command(after_help = "Exits with 1 if it failed, or if it reports a problem such as a gap.
+Repeat the command if it was interrupted.")]
+    Undelete(UndeleteArgs),
     /// Delete the remote segments of a deleted topic now, instead of after the grace period.
     Purge {
         /// The topic's name, or its id as `odradek tier status` shows it.
@@ -68,6 +72,30 @@ pub struct TierJob {
     /// Print one line of JSON.
     #[arg(long)]
     pub json: bool,
+}
+
+/// `odradek tier undelete`.
+#[derive(Debug, Args)]
+pub struct UndeleteArgs {
+    /// The name that the topic had.
+    pub topic: String,
+    #[command(flatten)]
+    pub(crate) job: TierJob,
+    /// Its id as `odradek tier status` shows it, if several deleted topics had that name.
+    #[arg(long, allow_hyphen_values = true)]
+    pub id: Option<String>,
+    /// The name of the new topic, which must be free [default: the old name].
+    #[arg(long = "as", value_name = "NAME")]
+    pub new_name: Option<String>,
+    /// Report what would come back, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// If a segment is missing, bring back the older ones too. Consumers stop at the gap.
+    #[arg(long)]
+    pub(crate) keep_gaps: bool,
+    /// Give the topic this number of replicas [default: the one that it had].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    pub replication_factor: Option<i16>,
 }
 
 /// `odradek tier restore`.

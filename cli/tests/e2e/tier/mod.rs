@@ -1,5 +1,6 @@
 //! Tiered storage against MinIO, and beside Apache Kafka on a shared directory.
 
+mod compacted;
 mod failing_store;
 mod figures;
 mod full_disk;
@@ -12,6 +13,7 @@ mod restore;
 mod seen;
 mod slips;
 mod sweeper;
+mod undelete;
 
 use std::fs;
 use std::ops::Range;

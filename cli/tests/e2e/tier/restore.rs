@@ -22,6 +22,12 @@ use crate::support::minio::Minio;
 /// With this a cluster counts as stopped after two and a half seconds.
 pub(super) const BACKUPS: &str = "odradek.tier.backup.interval.ms=500";
 
+/// With these, the first ACL of a resource denies it to all others.
+pub(super) const ACLS: [&str; 2] = [
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "allow.everyone.if.no.acl.found=true",
+];
+
 /// Runs `odradek tier LINE --json`. Returns whether it succeeded, and its report.
 pub(super) fn tier(address: &str, line: &str) -> (bool, Value) {
     let run = odradek(address, &format!("tier {line} --json"));
@@ -38,19 +44,25 @@ pub(super) fn kinds(report: &Value) -> Vec<&str> {
     kinds
 }
 
-fn assert_rejected(address: &str, line: &str, reason: &str) {
+/// Sets a config for all brokers.
+pub(super) fn set_default(address: &str, config: &str) {
+    let line = "kafka-configs --entity-type brokers --entity-default --alter --add-config";
+    odradek(address, &format!("{line} {config}")).expect_success();
+}
+
+pub(super) fn assert_rejected(address: &str, line: &str, reason: &str) {
     let said = odradek(address, line).expect_failure();
     assert!(said.contains(reason), "{line}: {said}");
 }
 
-fn position(offset: Offset) -> TopicPartitionList {
+pub(super) fn position(offset: Offset) -> TopicPartitionList {
     let mut list = TopicPartitionList::new();
     list.add_partition_offset("history", 0, offset).expect("an offset");
     list
 }
 
 /// Commits 20 records, and then a transaction whose marker stays in the active segment.
-fn write_transactions(address: &str, topic: &str) {
+pub(super) fn write_transactions(address: &str, topic: &str) {
     let config = client::config(address, &[("transactional.id", "t"), ("batch.size", "100000")]);
     let producer: BaseProducer = config.create().expect("a producer");
     producer.init_transactions(client::timeout()).expect("a coordinator");
@@ -277,4 +289,23 @@ fn users_and_acls_come_back_and_damaged_segments_are_named_and_kept() {
     // The manifest stays too, because the operator may find the records again.
     fs::remove_file(store.path().join(last)).expect("it is there");
     assert_eq!(kinds(&tier(address, "check --delete-unknown").1), ["unknown_object"]);
+}
+
+#[test]
+fn a_restore_fails_for_missing_records_that_a_limited_retention_would_have_kept() {
+    let store = home();
+    let [old, new] = [(); 2].map(|()| node_on(store.path()));
+    let limits = [("retention.ms", "86400000"), ("retention.bytes", "100000000")];
+    create_topic(old.address(), "history", 1, &[&TIERED[..3], &limits].concat());
+    fill(old.address(), "history", 0..250);
+    await_offload(&old, "history");
+    odradek(old.address(), "tier backup").expect_success();
+    drop(old);
+    let keys: Vec<_> =
+        contents(store.path()).into_keys().filter(|it| it.starts_with("history-")).collect();
+    for (lost, kind) in [(&keys[..3], "later_start"), (&keys[3..], "earlier_end")] {
+        lost.iter().for_each(|key| fs::remove_file(store.path().join(key)).expect("it is there"));
+        let (is_ok, report) = tier(new.address(), "restore --drill --dry-run");
+        assert!(!is_ok && kinds(&report).contains(&kind), "{report}");
+    }
 }

@@ -147,7 +147,7 @@ fn a_check_finds_missing_and_unknown_objects() {
 
     odradek(address, "acl allow ANONYMOUS describe cluster").expect_success();
     odradek(address, "tier status").expect_success();
-    for line in ["check", "backup", "restore --dry-run", "confirm", "resume"] {
+    for line in ["check", "backup", "restore --dry-run", "confirm", "resume", "undelete history"] {
         let said = odradek(address, &format!("tier {line}")).expect_failure();
         assert!(said.contains("CLUSTER_AUTHORIZATION_FAILED"), "{line}: {said}");
     }

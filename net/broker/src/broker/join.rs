@@ -15,7 +15,7 @@ use engine::ids::PartitionId;
 use replication::controller::agreement;
 use replication::controller::brokers::RegisterBroker;
 use replication::fact::Fact;
-use replication::features::{SERVES_ALL_GROUPS, SERVES_TIERS};
+use replication::features::{SERVES_ALL_GROUPS, SERVES_TIERS, TIERS_WITH_UNDELETE};
 use replication::image::{self, Image, directory};
 use wire::plant::Plant;
 
@@ -162,7 +162,8 @@ impl Broker {
 
     fn registration(&self, dirs: &Dirs, previous_epoch: i64) -> RegisterBroker {
         let node = &self.core.node;
-        let own = [(SERVES_ALL_GROUPS, 1), (SERVES_TIERS, node.config.tier().is_some().into())];
+        let tiers = if node.config.tier().is_some() { TIERS_WITH_UNDELETE } else { 0 };
+        let own = [(SERVES_ALL_GROUPS, 1), (SERVES_TIERS, tiers)];
         let own = own.map(|(name, max)| (name.to_owned(), image::LevelRange { min: 0, max }));
         let own = own.into_iter().chain([agreement::listed_defaults(&node.config)]);
         RegisterBroker {

@@ -31,12 +31,24 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     cx.reply(&response)
 }
 
+fn may_undelete(cx: &Cx, request: &ManageTierRequest) -> bool {
+    let old = request.topic.as_deref().unwrap_or_default();
+    let new = request.new_name.as_deref().unwrap_or(old);
+    cx.allows(Operation::Read, ResourceKind::Topic, old)
+        && (cx.may(Operation::Create, ResourceKind::Cluster, CLUSTER)
+            || cx.allows(Operation::Create, ResourceKind::Topic, new))
+}
+
 async fn manage(cx: &Cx, request: ManageTierRequest) -> TierManaged {
     // The jobs name all topics and groups, and a restore creates ACLs.
     if request.action != action::DESCRIBE
         && !cx.allows(Operation::Alter, ResourceKind::Cluster, CLUSTER)
     {
         return Err(Failure::bare(ErrorCode::CLUSTER_AUTHORIZATION_FAILED));
+    }
+    if request.action == action::UNDELETE && !may_undelete(cx, &request) {
+        let text = "an undelete needs READ on the deleted topic's name, and CREATE on the new one";
+        return Err(Failure::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, text));
     }
     let call = ManageTier(Box::new(request));
     cx.call(CoreId(0), call).await.map_err(|error| Failure::from_error(&error))?

@@ -201,7 +201,16 @@ pub fn why_kept(it: &KeptFacts, now_ms: i64) -> (String, String) {
                 "{stays} the deleted topic {topic} for another {}",
                 span(it.due_ms.saturating_sub(now_ms).max(0))
             ),
-            format!("odradek tier purge {id} deletes them now"),
+            format!(
+                "odradek tier undelete {topic} --id {id} brings it back, and odradek tier purge {id} \
+                 deletes them now"
+            ),
+        ),
+        kept::UNDELETING => (
+            format!("{stays} topic {topic} for an undelete that has not finished"),
+            format!(
+                "if odradek tier undelete has ended, repeat it, or delete them with odradek tier purge {id}"
+            ),
         ),
         kept::UNTIERED => (
             format!("{stays} topic {topic}, which is not tiered"),
@@ -214,7 +223,7 @@ pub fn why_kept(it: &KeptFacts, now_ms: i64) -> (String, String) {
                 "{stays} topic {topic}, which the metadata lacks although no deletion is recorded"
             ),
             format!(
-                "read them with odradek tier restore --drill --unlisted in a spare cluster, or delete \
+                "bring it back with odradek tier undelete {topic} --id {id}, or delete \
                  them with odradek tier purge {id}"
             ),
         ),

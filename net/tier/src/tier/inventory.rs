@@ -49,7 +49,15 @@ impl Sizes {
 }
 
 impl Inventory {
-    pub(super) async fn take(Job { tier, report, .. }: Job<'_>) -> Result<Self, String> {
+    pub(super) async fn take(job: Job<'_>) -> Result<Self, String> {
+        Self::of_folder(job, "").await
+    }
+
+    /// Lists only that folder of the prefix.
+    pub(super) async fn of_folder(
+        Job { tier, report, .. }: Job<'_>,
+        name: &str,
+    ) -> Result<Self, String> {
         let (mut inventory, prefix) = (Self::default(), &tier.config.prefix);
         report.progress("listing the store");
         let visit = |object| {
@@ -64,7 +72,7 @@ impl Inventory {
                 }
             }
         };
-        folder::list(tier, prefix, visit).await?;
+        folder::list(tier, &format!("{prefix}{name}"), visit).await?;
         Ok(inventory)
     }
 

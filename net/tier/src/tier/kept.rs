@@ -7,6 +7,7 @@ use cold::BTreeMap;
 use config::Config;
 use engine::ids::TopicId;
 use engine::tier::record::SegmentState;
+use replication::controller::restore::Undelete;
 use replication::controller::tiering::deleted_at;
 use replication::image::Image;
 use wire::msg::describe_facts::{KeptFacts, kept};
@@ -37,6 +38,9 @@ impl Fate {
                 true => Self::Released,
                 false => Self::Undecided(kept::UNTIERED),
             };
+        }
+        if Undelete::of(image, topic).is_some() {
+            return Self::Undecided(kept::UNDELETING);
         }
         let Some(deleted_ms) = deleted_at(image, topic) else {
             return Self::Undecided(kept::MISSING);
@@ -101,14 +105,17 @@ impl Kept {
                         due_ms.saturating_sub(now_ms).max(0).cast_unsigned().div_ceil(60_000);
                     logging::info!(
                         "the remote segments of the deleted topic {topic} are deleted in {} h {} min \
-                         (odradek.tier.delete.grace.ms); `odradek tier purge {id}` deletes them now",
+                         (odradek.tier.delete.grace.ms); `odradek tier undelete {topic} --id {id}` \
+                         brings it back, and `odradek tier purge {id}` deletes them now",
                         minutes / 60,
                         minutes % 60
                     );
                 }
+                kept::UNDELETING => {}
                 kept::MISSING => logging::warn!(
                     "keeping the remote segments of topic {topic}, because the metadata has neither \
-                     that topic nor a record of its deletion; `odradek tier purge {id}` deletes them"
+                     that topic nor a record of its deletion; `odradek tier undelete {topic} --id {id}` \
+                     brings it back, and `odradek tier purge {id}` deletes them"
                 ),
                 _ => logging::warn!("keeping the remote segments of topic {topic}: {LOST_TIERING}"),
             }

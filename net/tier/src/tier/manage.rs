@@ -118,6 +118,7 @@ fn start(core: &Rc<TierCore>, tier: Rc<Tier>, request: Box<ManageTierRequest>) -
             action::RESUME => restore::resume(job).await,
             action::PURGE => purge::run(job).await,
             action::REBUILD => restore::rebuild(job).await,
+            action::UNDELETE => restore::undelete(job).await,
             other => Err(format!("action {other} is unknown")),
         };
         // The command may have ended, and would then never show this.

@@ -19,6 +19,7 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     let image = core.broker.controller.current_image().await.map_err(|error| error.to_string())?;
     let stored = ledgers.partitions().map(|(key, (name, _))| (key.topic, name.as_str())).collect();
     let (topic_id, topic) = choose(&stored, &image, wanted)?;
+    super::restore::abandon_undelete(job, &image, topic_id).await?;
     for (key, (_, catalog)) in ledgers.partitions().filter(|(key, _)| key.topic == topic_id) {
         let partition = key.partition.0;
         report.count("segments", catalog.len());

@@ -36,7 +36,8 @@ impl Report {
     }
 
     pub(super) fn add(&self, kind: &str, is_problem: bool, mut message: String) {
-        if self.count(kind, 1) <= FINDINGS_MAX {
+        // The exit code follows the listed findings, so notes must not crowd out the only problem.
+        if self.count(kind, 1) <= FINDINGS_MAX || is_problem && !self.has_problems() {
             message.truncate(message.floor_char_boundary(MESSAGE_LEN_MAX));
             let finding = TierFinding { kind: kind.to_owned(), is_problem, message };
             self.0.borrow_mut().findings.push(finding);

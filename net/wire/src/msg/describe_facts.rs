@@ -62,6 +62,8 @@ pub mod kept {
     pub const MISSING: i8 = 1;
     /// The topic is not tiered, and lacks `remote.log.delete.on.disable=true`.
     pub const UNTIERED: i8 = 2;
+    /// They are the source or the copies of an `odradek tier undelete` that has not finished.
+    pub const UNDELETING: i8 = 3;
 }
 
 /// The values of [`TierFacts::hold`].

@@ -24,6 +24,8 @@ pub mod action {
     pub const PURGE: i8 = 6;
     /// Writes the records that the metadata topic has lost again, from the segments' manifests.
     pub const REBUILD: i8 = 7;
+    /// Copies the remote segments of a deleted topic into a new one.
+    pub const UNDELETE: i8 = 8;
 }
 
 wire! {
@@ -36,21 +38,24 @@ wire! {
         /// Check: deletes the objects of this cluster's topics that no record names.
         deletes_unknown: bool,
         /// Restore: the lost cluster's id or folder; empty if the store has only one.
+        /// Undelete: the topic's id; empty if only one deleted topic had its name.
         source: String,
-        /// Restore, purge and rebuild: changes nothing.
+        /// Restore, undelete, purge and rebuild: changes nothing.
         is_dry_run: bool,
         /// Restore: leaves the store as it is, so the original cluster may be running.
         is_drill: bool,
         /// Restore: also the topics that have segments but are in no backup.
         with_unlisted: bool,
-        /// Restore: also the segments before a missing one.
+        /// Restore and undelete: also the segments before a missing one.
         keeps_gaps: bool,
         /// Restore: gives the tiered topics unlimited retention.
         keeps_everything: bool,
-        /// Restore: the replication factor of all topics; -1 for the one that each had.
+        /// Restore and undelete: the replication factor of all topics; -1 for the one that each had.
         replication_factor: i16 = -1,
-        /// Purge: the topic's name or id.
+        /// Purge: the topic's name or id. Undelete: its name.
         topic: Option<String> [0.., tag 0] = None,
+        /// Undelete: the name of the new topic, if it is not the old one.
+        new_name: Option<String> [0.., tag 1] = None,
     }
 
     /// The job's report so far.

@@ -7,7 +7,7 @@ use crate::schema::wire;
 wire! {
     /// One step of a restore. Repeating it changes nothing.
     request RestoreMetadataRequest 21004, 0..=0, flexible 0 {
-        /// The lost cluster's folder in the store.
+        /// The lost cluster's folder in the store, or the id of the topic that is undeleted.
         source: String,
         is_drill: bool,
         with_unlisted: bool,

@@ -4,7 +4,7 @@
 use crate::primitives::Uuid;
 use crate::schema::wire;
 
-/// How far a restore is.
+/// How far a restore is, or the undelete of one topic.
 pub mod phase {
     /// Topics and settings may be added.
     pub const RUNNING: i8 = 0;
@@ -12,6 +12,12 @@ pub mod phase {
     pub const DONE: i8 = 1;
     /// The operator has given this cluster the store.
     pub const CONFIRMED: i8 = 2;
+    /// The segments of a deleted topic and their copies are kept.
+    pub const UNDELETE_BEGUN: i8 = 3;
+    /// The new topic exists.
+    pub const UNDELETE_CREATED: i8 = 4;
+    /// The undelete is finished or abandoned.
+    pub const UNDELETE_ENDED: i8 = 5;
 }
 
 wire! {
@@ -21,6 +27,8 @@ wire! {
         settings: Vec<RestoredSetting>,
         topics: Vec<BackupTopic>,
         groups: Vec<BackupGroup>,
+        /// The tiered topics that are gone but may still be undeleted, as their last backup had them.
+        deleted_topics: Vec<BackupTopic> [0.., tag 0],
     }
 
     /// A record of the metadata log.
@@ -62,6 +70,22 @@ wire! {
         retention_bytes: i64 = -1,
         /// All partitions, in order.
         partitions: Vec<BackupPartition>,
+        /// The records of each partition, if `odradek.tier.backup.topics` names the topic.
+        logs: Vec<BackupLog> [0.., tag 0],
+        /// Why `logs` is empty or older than the backup, although that key names the topic.
+        unsaved: Option<String> [0.., tag 1] = None,
+        /// The time of the backup that such older `logs` come from.
+        logs_ms: i64 [0.., tag 2] = -1,
+    }
+
+    /// The committed records of a partition of a compacted topic.
+    struct BackupLog {
+        /// Uncompressed record batches without a producer, with offsets from 0 on.
+        batches: Vec<u8>,
+        /// The offset that each record had.
+        offsets: Vec<i64>,
+        /// The number of later offsets, which an open transaction hid.
+        unstable: i64,
     }
 
     /// A partition.
@@ -73,6 +97,16 @@ wire! {
         uploaded_end: i64 [0.., tag 0] = -1,
         /// −1 unless the topic is tiered, and in an older backup.
         high_watermark: i64 [0.., tag 1] = -1,
+        /// Some of the remote segments, with the first and the last, if the topic has a retention.
+        samples: Vec<BackupSample> [0.., tag 2],
+    }
+
+    /// What decides when a remote segment expires.
+    struct BackupSample {
+        base_offset: i64,
+        max_timestamp_ms: i64,
+        /// The size of the log after the segment. The part that is not uploaded is estimated.
+        bytes_after: i64,
     }
 
     /// A group that has offsets.

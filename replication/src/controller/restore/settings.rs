@@ -47,7 +47,8 @@ impl Controller {
         let kind = ResourceKind::from_code(config.resource_type);
         let what = format!("the config {} of {kind:?} '{}'", config.name, config.resource_name);
         let resource = ConfigResource::new(kind, &config.resource_name);
-        let change = ConfigsChange::Incremental(vec![(config.name, SET, config.value)]);
+        let operation = if config.value.is_some() { SET } else { DELETE };
+        let change = ConfigsChange::Incremental(vec![(config.name, operation, config.value)]);
         let resources = vec![AlterResource { resource, change }];
         let altered = self.alter_configs(&AlterConfigs {
             resources,
@@ -77,5 +78,6 @@ fn outcome(what: &str, all: impl IntoIterator<Item = Result<(), Refusal>>) -> Re
     all.into_iter().collect::<Result<(), _>>().map_err(|why| format!("{what} is rejected: {why}"))
 }
 
-/// Kafka's code of the operation that sets a config.
+/// Kafka's codes of the operations on a config.
 const SET: i8 = 0;
+const DELETE: i8 = 1;

@@ -1,15 +1,19 @@
 use wire::record::backup::{RestoredConfig, RestoredPartition, RestoredTopic, phase};
 
 use super::*;
-use crate::controller::restore::{Restore, RestoreStep, start_of};
-use crate::features::SERVES_TIERS;
+use crate::controller::restore::{Restore, RestoreStep, Undelete, start_of};
+use crate::features::{SERVES_TIERS, TIERS_WITH_UNDELETE};
 
 const ID: TopicId = TopicId(Uuid([7; 16]));
 
 /// A cluster of one broker that has a store.
 fn with_store() -> World {
+    with_level(1)
+}
+
+fn with_level(max: i16) -> World {
     let (mut world, mut broker) = (World::new(0), World::registration(1, 1, -1));
-    broker.features.extend([(SERVES_TIERS.to_owned(), LevelRange { min: 0, max: 1 })]);
+    broker.features.extend([(SERVES_TIERS.to_owned(), LevelRange { min: 0, max })]);
     assert!(world.turn(|it, turn| it.register_broker(turn, &broker)).outcome.is_ok());
     let beat = world.beat(1);
     assert!(world.turn(|it, turn| it.heartbeat(turn, &beat)).outcome.is_ok());
@@ -83,4 +87,26 @@ fn a_restore_takes_its_steps_in_order_in_a_cluster_that_can_bear_it() {
     assert_eq!(take(&mut world, &step(phase::DONE)), Ok((1, 0)));
     assert_rejected(&mut world, step(phase::RUNNING), "restored already");
     assert_eq!(take(&mut world, &step(phase::CONFIRMED)), Ok((1, 0)));
+}
+
+#[test]
+fn an_undelete_creates_its_topic_only_while_it_is_recorded_and_no_broker_is_older() {
+    let undelete = Undelete { source: TopicId(Uuid([6; 16])), copy: ID, name: "t".to_owned() };
+    let [begin, create, end] =
+        [phase::UNDELETE_BEGUN, phase::UNDELETE_CREATED, phase::UNDELETE_ENDED]
+            .map(|phase| undelete.step(phase, with_topic("x").topics.remove(0)));
+    assert!(take(&mut with_store(), &begin).is_err_and(|it| it.contains("an older Odradek")));
+    let mut world = with_level(TIERS_WITH_UNDELETE);
+    for (step, records) in [(&begin, 1), (&begin, 0), (&end, 1), (&end, 0)] {
+        assert_eq!(take(&mut world, step), Ok((records, 0)));
+    }
+    assert!(take(&mut world, &create).is_err_and(|it| it.contains("a purge")));
+    for (step, outcome) in [(&begin, (1, 0)), (&create, (4, 1)), (&create, (0, 0))] {
+        assert_eq!(take(&mut world, step), Ok(outcome));
+    }
+    assert_eq!(Restore::of(world.controller.image()), None);
+    assert_eq!(Undelete::of(world.controller.image(), ID), Some(undelete));
+    // Otherwise a repetition would create the deleted id again.
+    drop(world.controller.delete_topics(&[TopicRef { name: None, id: Some(ID) }], 0));
+    assert_eq!(Undelete::of(world.controller.image(), ID), None);
 }

@@ -14,7 +14,7 @@ use wire::msg::manage_tier::{ManageTierRequest, ManageTierResponse, TierFinding,
 use wire::primitives::Uuid;
 
 use super::table::print;
-use crate::args::{RestoreArgs, TierCommand, TierJob};
+use crate::args::{RestoreArgs, TierCommand, TierJob, UndeleteArgs};
 
 pub(crate) fn run(command: TierCommand) -> Result<()> {
     let plain = |action| ManageTierRequest { action, ..ManageTierRequest::default() };
@@ -28,6 +28,7 @@ pub(crate) fn run(command: TierCommand) -> Result<()> {
         TierCommand::Restore(args) => carry_out(&args.job, restore(&args)),
         TierCommand::Confirm(job) => carry_out(&job, plain(action::CONFIRM)),
         TierCommand::Resume(job) => carry_out(&job, plain(action::RESUME)),
+        TierCommand::Undelete(args) => carry_out(&args.job, undelete(&args)),
         TierCommand::Purge { topic, job, dry_run: is_dry_run } => carry_out(
             &job,
             ManageTierRequest { topic: Some(topic), is_dry_run, ..plain(action::PURGE) },
@@ -47,6 +48,19 @@ fn restore(args: &RestoreArgs) -> ManageTierRequest {
         with_unlisted: args.unlisted,
         keeps_gaps: args.keep_gaps,
         keeps_everything: args.keep_everything,
+        replication_factor: args.replication_factor.unwrap_or(-1),
+        ..ManageTierRequest::default()
+    }
+}
+
+fn undelete(args: &UndeleteArgs) -> ManageTierRequest {
+    ManageTierRequest {
+        action: action::UNDELETE,
+        topic: Some(args.topic.clone()),
+        source: args.id.clone().unwrap_or_default(),
+        new_name: args.new_name.clone(),
+        is_dry_run: args.dry_run,
+        keeps_gaps: args.keep_gaps,
         replication_factor: args.replication_factor.unwrap_or(-1),
         ..ManageTierRequest::default()
     }
@@ -81,6 +95,9 @@ fn send(conn: &mut Conn, request: &ManageTierRequest) -> Result<ManageTierRespon
         .context("this is Apache Kafka, a controller or an older Odradek; connect to a broker of this release")?;
     let report: ManageTierResponse = conn.call(request)?;
     match report.error_message.as_deref() {
+        Some(why) if why == format!("action {} is unknown", request.action) => {
+            bail!("this broker runs an older Odradek, which lacks the command; upgrade it")
+        }
         // The broker has no more specific code for a job that fails.
         Some(why) if report.error_code == wire::error_code::ErrorCode::INVALID_REQUEST.0 => {
             bail!("{}", printable(why))

@@ -1,7 +1,10 @@
-//! Writes what a restore needs besides the segments: topics, configs, ACLs, quotas and the groups' offsets.
-//! One broker does that, if something has changed.
+//! Writes what a restore needs besides the segments: topics, configs, ACLs, quotas, the groups' offsets,
+//! and the records of some compacted topics. One broker does that, if something has changed.
 
+mod compacted;
 mod groups;
+pub(super) mod records;
+mod samples;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -19,34 +22,39 @@ use wire::record::backup::{Backup, BackupPartition, BackupTopic};
 use wire::record::backup::{RestoredConfig, RestoredSetting};
 use wire::record::metadata::MetadataRecord;
 
-use super::folder::{self, Contents, Folder, backup_name};
+use self::samples::Sampler;
+use super::folder::{self, Contents, Folder, Loaded, backup_name};
+use super::kept::Fate;
 use super::manage::Job;
 use super::{TierCore, fence};
 use crate::core::deadlines::millis;
 use crate::peer::offsets::{EARLIEST, LATEST, LATEST_TIERED, Leaders};
 
+/// Why parts of a backup are missing, or are those of the backup before. Each has the kind of its finding.
+type Stale = Vec<(&'static str, String)>;
+
 /// The outcome of one round.
 struct Written {
     /// The key of the backup that is the newest now.
     key: String,
-    /// Why some groups have the offsets of the backup before.
-    stale_groups: Option<String>,
+    stale: Stale,
     /// The folders of other clusters that use the prefix now.
     neighbours: Vec<String>,
 }
 
 /// Writes backups while it is this broker's turn, forever.
 pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
-    let (mut due, mut saved_topics) = (Instant::default(), Vec::new());
+    let (mut due, mut saved_topics) = (Instant::default(), None);
     let (mut failures, mut failed_checks, mut neighbours) = (0u32, 0u32, Vec::new());
-    let mut stale_backups = 0u32;
+    let (mut stale_backups, mut sampler) = (0u32, Sampler::default());
     while !core.is_draining() {
         core.rt
             .sleep(if failures > 0 { fence::period(&tier) } else { fence::period(&tier).min(POLL) })
             .await;
         if core.with_image(writer) != Some(core.node.id) {
             (failures, failed_checks) = (0, 0);
-            tier.set_backup_failure(None);
+            (saved_topics, sampler) = (None, Sampler::default());
+            tier.set_backup_failure(compacted::create_folder(&core).await.err());
             continue;
         }
         // This is how `odradek status` learns of a restore that holds the cluster back.
@@ -64,10 +72,11 @@ pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
         }
         // A restore leaves out a topic that is in no backup, so a new one does not wait for the interval.
         let topics: Vec<_> = core.with_image(|image| tiered(image).map(|it| it.id).collect());
+        let topics = Some((topics, compacted::Selection::of(&core.config(), &core.image())));
         if core.rt.now() < due && topics == saved_topics {
             continue;
         }
-        let failure = match write(&core, &tier).await {
+        let failure = match write(&core, &tier, &mut sampler).await {
             Ok(written) => {
                 for name in written.neighbours.iter().filter(|it| !neighbours.contains(*it)) {
                     logging::warn!("{}", shared_with(name));
@@ -75,11 +84,11 @@ pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
                 (saved_topics, neighbours) = (topics, written.neighbours);
                 // Only a few early retries, because each backup replaces an older one.
                 stale_backups =
-                    written.stale_groups.as_ref().map_or(0, |_| stale_backups.saturating_add(1));
+                    written.stale.first().map_or(0, |_| stale_backups.saturating_add(1));
                 let is_retried = (1..=2).contains(&stale_backups);
                 let pause_ms = if is_retried { 0 } else { tier.config.backup_interval_ms };
                 due = core.rt.now() + millis(pause_ms);
-                written.stale_groups
+                summary(&written.stale)
             }
             Err(reason) => Some(reason),
         };
@@ -96,6 +105,16 @@ pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
     }
 }
 
+/// The reasons as one text. A status shows only its beginning.
+fn summary(stale: &Stale) -> Option<String> {
+    let reasons = stale.iter().map(|(_, why)| why.as_str()).collect::<Vec<_>>().join(". Also, ");
+    match stale.len() {
+        0 => None,
+        1 => Some(reasons),
+        count => Some(format!("`odradek tier backup` lists {count} problems: {reasons}")),
+    }
+}
+
 /// The leader of the metadata topic's first partition. If there is none, or it cannot write backups, the
 /// first live broker that can.
 fn writer(image: &Image) -> Option<BrokerId> {
@@ -108,12 +127,12 @@ fn writer(image: &Image) -> Option<BrokerId> {
 /// `odradek tier backup`.
 pub(super) async fn on_request(Job { core, tier, report, .. }: Job<'_>) -> Result<String, String> {
     report.progress("writing a backup");
+    compacted::create_folder(core).await?;
     core.check_fence().await?;
-    let written = write(core, tier).await?;
-    if let Some(reason) = written.stale_groups {
-        report.problem("stale_groups", reason);
-    }
-    Ok(format!("The backup {} is up to date.", written.key))
+    let written = write(core, tier, &mut Sampler::default()).await?;
+    let but = if written.stale.is_empty() { "" } else { ", apart from these problems" };
+    written.stale.into_iter().for_each(|(kind, reason)| report.problem(kind, reason));
+    Ok(format!("The backup {} is up to date{but}.", written.key))
 }
 
 /// Whether a cluster has written to its folder in the last minutes.
@@ -130,16 +149,16 @@ pub(super) fn shared_with(name: &str) -> String {
     )
 }
 
-async fn write(core: &Rc<TierCore>, tier: &Tier) -> Result<Written, String> {
+async fn write(core: &Rc<TierCore>, tier: &Tier, sampler: &mut Sampler) -> Result<Written, String> {
     let name = &folder::own_name(core).ok_or("the cluster has no tiered topic yet")?;
     let (folder, mut folders) = (Folder { tier, name }, folder::survey(tier).await?);
     let mut times = folders.remove(name).unwrap_or_default().backups;
     let mut is_newest = true;
-    let before = folder.load(&times, |_| is_newest = false).await?.map(|it| it.backup);
+    let before = folder.load(&times, |_| is_newest = false).await?;
     // A restore takes objects that are newer than this time as a sign that the backup is behind.
     let began_ms = core.rt.wall_ms();
-    let (new, stale_groups) = gather(core, tier, before.as_ref()).await?;
-    if !is_newest || before.as_ref() != Some(&new) {
+    let (new, stale) = gather(core, tier, before.as_ref(), sampler).await?;
+    if !is_newest || before.is_none_or(|it| it.backup != new) {
         let encoded = core.rt.blocking(move || backup::encode(&new)).await;
         let object = encoded
             .map_err(|it| it.to_string())?
@@ -154,15 +173,17 @@ async fn write(core: &Rc<TierCore>, tier: &Tier) -> Result<Written, String> {
     }
     let key = folder.key(&backup_name(times.last().copied().unwrap_or_default()));
     folders.retain(|_, contents| is_running(contents, core.rt.wall_ms()));
-    Ok(Written { key, stale_groups, neighbours: folders.into_keys().collect() })
+    Ok(Written { key, stale, neighbours: folders.into_keys().collect() })
 }
 
-/// What cannot be learned now is taken from the backup `before`. If groups are among that, says why.
+/// What cannot be learned now is taken from the `last` backup.
 async fn gather(
     core: &Rc<TierCore>,
     tier: &Tier,
-    before: Option<&Backup>,
-) -> Result<(Backup, Option<String>), String> {
+    last: Option<&Loaded>,
+    sampler: &mut Sampler,
+) -> Result<(Backup, Stale), String> {
+    let before = last.map(|it| &it.backup);
     // A broker that is cut off must not replace a newer backup by its old metadata.
     let image = core.broker.controller.current_image().await.map_err(|error| error.to_string())?;
     let (image, config) = (Arc::new(image), core.config());
@@ -172,20 +193,43 @@ async fn gather(
         topics.push(backup_topic(&image, &config, topic, &logs));
         core.rt.yield_now().await;
     }
+    sampler.add_samples(core, &image, &mut topics).await;
+    let deleted_topics = deleted_topics(core, &image, before);
     let (mut groups, failure) = groups::gather(core, &image).await;
     for group in before.iter().flat_map(|it| &it.groups).filter(|_| failure.is_some()) {
         groups.entry(group.group_id.clone()).or_insert_with(|| group.clone());
     }
+    let failure =
+        failure.map(|why| format!("some groups keep the offsets of the last backup: {why}"));
+    let mut stale = Stale::from_iter(failure.map(|why| ("stale_groups", why)));
+    // After the groups, so that the backup has the records that they have consumed.
+    let unsaved = compacted::add_records(core, &image, last, &mut topics).await;
+    stale.extend(unsaved.into_iter().map(|why| ("unsaved_topic", why)));
     let next_producer_id = image.next_producer_id().map_or(0, |id| id.0);
     let with_secrets = tier.config.backup_credentials;
     let settings = core.rt.blocking(move || settings(&image, with_secrets)).await;
     let settings = settings.map_err(|error| error.to_string())??;
-    let backup =
-        Backup { next_producer_id, settings, topics, groups: groups.into_values().collect() };
-    Ok((
-        backup,
-        failure.map(|why| format!("some groups keep the offsets of the last backup: {why}")),
-    ))
+    let groups = groups.into_values().collect();
+    Ok((Backup { next_producer_id, settings, topics, groups, deleted_topics }, stale))
+}
+
+/// The topics of the backup `before` whose configs an undelete may need, the latest deletions first.
+fn deleted_topics(core: &TierCore, image: &Image, before: Option<&Backup>) -> Vec<BackupTopic> {
+    let (config, now_ms) = (core.config(), core.rt.wall_ms());
+    let is_kept = |id| {
+        image.topics().get(id).is_none() && Fate::of(image, &config, id, now_ms) != Fate::Released
+    };
+    let known = before.into_iter().flat_map(|it| it.topics.iter().chain(&it.deleted_topics));
+    let kept = known.filter(|it| is_kept(TopicId(it.topic_id)) && is_tiered(it));
+    kept.take(DELETED_MAX).cloned().collect()
+}
+
+pub(super) fn configs_of(topic: &BackupTopic) -> BTreeMap<String, String> {
+    topic.configs.iter().map(|it| (it.name.clone(), it.value.clone())).collect()
+}
+
+pub(super) fn is_tiered(topic: &BackupTopic) -> bool {
+    TopicConfig::enables_tiering(&configs_of(topic))
 }
 
 fn tiered(image: &Image) -> impl Iterator<Item = &Arc<Topic>> {
@@ -265,6 +309,7 @@ fn backup_topic(
             .retention_bytes
             .map_or(-1, |it| i64::try_from(it).unwrap_or(i64::MAX)),
         partitions: partitions.collect(),
+        ..BackupTopic::default()
     }
 }
 
@@ -292,6 +337,8 @@ fn is_saved(record: &MetadataRecord, with_secrets: bool) -> bool {
 
 /// The number of backups that stay, in case the newest is damaged.
 const KEPT: usize = 3;
+/// As many as the controller remembers.
+const DELETED_MAX: usize = 10_000;
 /// How soon a new topic or a confirmed restore is noticed.
 const POLL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(5);

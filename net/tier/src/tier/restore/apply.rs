@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use cold::BTreeMap;
-use engine::ids::{BrokerId, PartitionId, TopicId};
+use engine::ids::{BrokerId, PartitionId, ProducerId, TopicId};
+use engine::producer::ProducerEntry;
 use engine::tier::record::{MetadataRecord, RemoteSegment, SegmentId, SegmentState};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use replication::controller::restore::{Restore, RestoreStep};
@@ -17,9 +18,9 @@ use wire::primitives::Uuid;
 use wire::record::backup::{RestoredSetting, RestoredTopic, phase};
 use wire::record::metadata;
 
-use super::groups;
 use super::partition::Log;
 use super::plan::Plan;
+use super::{compacted, groups};
 use crate::calls::Failure;
 use crate::calls::metadata::RestoreMetadata;
 use crate::controller::link::ControllerLink;
@@ -190,10 +191,11 @@ pub(super) async fn finish(job: Job<'_>, restore: &Restore, plan: &Plan) -> Resu
     until_published(job, has_all).await?;
     job.report.progress("aborting open transactions");
     parts()
-        .map(|part| abort_transactions(job, part))
+        .map(|(topic, index, log)| abort_transactions(job, topic, index, log.start.producers()))
         .buffer_unordered(PARTITIONS_AT_ONCE)
         .try_collect::<()>()
         .await?;
+    compacted::restore(job, restore, plan).await?;
     groups::restore(job, &plan.groups).await?;
     job.report.progress("restoring configs, ACLs and quotas");
     for settings in job.core.with_image(|image| setting_steps(job, image, &plan.settings)) {
@@ -239,8 +241,13 @@ pub(super) async fn record_segments(
 
 /// Their markers were in segments that never reached the store. Without one, `read_committed` consumers
 /// would wait for ever.
-async fn abort_transactions(job: Job<'_>, (topic, partition, log): Part<'_>) -> Result<(), String> {
-    let markers = log.start.producers().into_iter().map(|(id, producer)| WritableTxnMarker {
+pub(super) async fn abort_transactions(
+    job: Job<'_>,
+    topic: &RestoredTopic,
+    partition: i32,
+    producers: Vec<(ProducerId, ProducerEntry)>,
+) -> Result<(), String> {
+    let markers = producers.into_iter().map(|(id, producer)| WritableTxnMarker {
         producer_id: id.0,
         producer_epoch: producer.epoch.0,
         transaction_result: false,

@@ -3,12 +3,13 @@
 //! ```text
 //! choose the source ─ wait until it is silent ─ plan ─┬─ a dry run ends here
 //!   ┌─────────────────────────────────────────────────┘
-//!   └─ stop this cluster's deletions ─ marker ─ records ─ topics ─ aborts ─ offsets ─ settings ─ done
+//!   └─ stop this cluster's deletions ─ marker ─ records ─ topics ─ aborts ─ compacted ─ offsets ─ settings ─ done
 //! ```
 //!
 //! Every step may be repeated, so the same command finishes a restore that was interrupted.
 
 mod apply;
+mod compacted;
 mod groups;
 mod losses;
 mod partition;
@@ -17,18 +18,21 @@ mod rebuild;
 mod source;
 #[cfg(test)]
 mod tests;
+mod undelete;
 
 use replication::controller::restore::Restore;
 use wire::msg::manage_tier::TierTopic;
 use wire::record::backup::phase;
 
-use self::plan::Plan;
+use self::plan::{Plan, Topic};
 pub(super) use self::rebuild::rebuild;
 use self::source::Source;
 pub(super) use self::source::{confirm, resume};
+pub(super) use self::undelete::{abandon_undelete, undelete};
 use super::folder::KAFKA;
 use super::inventory::Inventory;
 use super::manage::Job;
+use super::report::Report;
 
 pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     let Job { request, report, .. } = job;
@@ -45,12 +49,17 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     }
     let inventory = source.inventory_at_rest(job).await?;
     let plan = Plan::make(job, &source, inventory).await?;
-    describe(job, &plan);
+    plan.topics.iter().for_each(|topic| describe(topic, report));
+    report.count("groups", plan.groups.len());
+    report.count("settings", plan.settings.len());
     let (topics, name) = (plan.topics.len(), &source.name);
     let mut what =
         format!("{topics} topics with {} segments from {name}", report.count("segments", 0));
     if let lost @ 1.. = report.count("lost_records", 0) {
         what += &format!(", without {lost} records that it had at its last backup");
+    }
+    if let unsaved @ 1.. = report.count("unsaved_topic", 0) {
+        what += &format!(", and with older or no records in {unsaved} compacted topics");
     }
     match apply::validate_topics(job, &restore, &plan).await {
         Err(reason) if !request.is_dry_run => return Err(reason),
@@ -79,23 +88,21 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     })
 }
 
-fn describe(Job { report, .. }: Job<'_>, plan: &Plan) {
-    for topic in &plan.topics {
-        let segments = || topic.logs.values().flat_map(|log| &log.segments);
-        let offsets = topic.logs.values().map(|log| log.start.offsets());
-        let described = TierTopic {
-            name: topic.new.name.clone(),
-            partitions: i32::try_from(topic.new.partitions.len()).unwrap_or(i32::MAX),
-            replication_factor: topic.new.replication_factor,
-            segments: segments().count() as i64,
-            bytes: segments().map(|it| i64::from(it.size)).sum(),
-            offsets: offsets.map(|it| it.end - it.start).fold(0, i64::saturating_add),
-        };
-        report.count("segments", described.segments);
-        report.topic(described);
-    }
-    report.count("groups", plan.groups.len());
-    report.count("settings", plan.settings.len());
+fn describe(topic: &Topic, report: &Report) {
+    let saved_bytes = topic.saved.iter().map(|it| it.batches.len() as i64);
+    let saved_records = topic.saved.iter().map(|it| it.offsets.len() as i64).sum();
+    let segments = || topic.logs.values().flat_map(|log| &log.segments);
+    let offsets = topic.logs.values().map(|log| log.start.offsets());
+    let described = TierTopic {
+        name: topic.new.name.clone(),
+        partitions: i32::try_from(topic.new.partitions.len()).unwrap_or(i32::MAX),
+        replication_factor: topic.new.replication_factor,
+        segments: segments().count() as i64,
+        bytes: segments().map(|it| i64::from(it.size)).chain(saved_bytes).sum(),
+        offsets: offsets.map(|it| it.end - it.start).fold(saved_records, i64::saturating_add),
+    };
+    report.count("segments", described.segments);
+    report.topic(described);
 }
 
 impl Inventory {

@@ -10,13 +10,15 @@ use engine::tier::record::SegmentId;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use wire::msg::manage_tier::ManageTierRequest;
 use wire::primitives::Uuid;
-use wire::record::backup::{BackupGroup, BackupTopic};
+use wire::record::backup::{BackupGroup, BackupLog, BackupTopic};
 use wire::record::backup::{RestoredConfig, RestoredPartition, RestoredSetting, RestoredTopic};
 use wire::record::metadata::MetadataRecord;
 
-use super::losses;
+use super::compacted;
+use super::losses::{self, Times};
 use super::partition::{Log, MANIFESTS_MAX};
 use super::source::Source;
+use crate::tier::backup::{configs_of, is_tiered};
 use crate::tier::delete::ATTEMPTS;
 use crate::tier::folder::{KAFKA, failed};
 use crate::tier::inventory::Inventory;
@@ -35,6 +37,10 @@ pub(super) struct Plan {
 pub(super) struct Topic {
     pub(super) new: RestoredTopic,
     pub(super) logs: BTreeMap<i32, Log>,
+    /// The records of its partitions, if it is compacted and the backup has them.
+    pub(super) saved: Vec<BackupLog>,
+    /// The changes of its configs that follow once those are written.
+    pub(super) later: Vec<RestoredSetting>,
 }
 
 type Configs = BTreeMap<String, String>;
@@ -66,11 +72,14 @@ impl Plan {
         }
         let mut logs = read_logs(job, &chosen, &inventory).await?;
         let node = core.config();
-        let plan = |old: &BackupTopic| {
+        let times = Times { backup_ms: written_ms, now_ms: core.rt.wall_ms() };
+        let plan = |old: BackupTopic| {
             let logs = logs.remove(&old.topic_id).unwrap_or_default();
-            plan_topic(old, logs, &node, request, report)
+            let topic = plan_topic(&old, logs, &node, request, report)?;
+            losses::compare_topic(&old, &topic, times, report);
+            compacted::plan(old, topic, times, report)
         };
-        let topics = chosen.iter().map(plan).collect::<Result<Vec<_>, _>>()?;
+        let topics = chosen.into_iter().map(plan).collect::<Result<Vec<_>, _>>()?;
         let seen = topics.iter().flat_map(|it| it.logs.values()).map(|log| log.highest_producer_id);
         let next_producer_id =
             seen.fold(backup.next_producer_id, i64::max).saturating_add(PRODUCER_ID_STEP);
@@ -155,17 +164,7 @@ pub(super) fn choose_topics(
             report.note("unlisted_topic", text);
             continue;
         }
-        let new = BackupTopic {
-            name: name.clone(),
-            topic_id: id.0,
-            replication_factor: -1,
-            configs: vec![
-                config("remote.storage.enable", "true"),
-                config("cleanup.policy", "delete"),
-                config("local.retention.ms", LOCAL_RETENTION_MS),
-            ],
-            ..BackupTopic::default()
-        };
+        let new = unlisted(name, *id);
         let is_newest = chosen.get(name).is_none_or(|(other_ms, _)| *other_ms < topic.manifest_ms);
         let older = if is_newest {
             chosen.insert(name.clone(), (topic.manifest_ms, new)).map(|it| it.1)
@@ -181,6 +180,21 @@ pub(super) fn choose_topics(
         }
     }
     chosen.into_values().map(|(_, topic)| topic).collect()
+}
+
+/// A tiered topic whose configs are unknown.
+pub(super) fn unlisted(name: &str, id: TopicId) -> BackupTopic {
+    BackupTopic {
+        name: name.to_owned(),
+        topic_id: id.0,
+        replication_factor: -1,
+        configs: vec![
+            config("remote.storage.enable", "true"),
+            config("cleanup.policy", "delete"),
+            config("local.retention.ms", LOCAL_RETENTION_MS),
+        ],
+        ..BackupTopic::default()
+    }
 }
 
 /// Gives the tiered topics the local retention that was the brokers' default. That default is restored
@@ -199,20 +213,12 @@ fn adopt_local_retention(topics: &mut [BackupTopic], settings: &[RestoredSetting
     }
 }
 
-fn config(name: &str, value: &str) -> RestoredConfig {
+pub(super) fn config(name: &str, value: &str) -> RestoredConfig {
     RestoredConfig { name: name.to_owned(), value: value.to_owned() }
 }
 
-fn configs_of(topic: &BackupTopic) -> Configs {
-    topic.configs.iter().map(|it| (it.name.clone(), it.value.clone())).collect()
-}
-
-fn is_tiered(topic: &BackupTopic) -> bool {
-    TopicConfig::enables_tiering(&configs_of(topic))
-}
-
 /// The logs of the tiered partitions that have objects.
-async fn read_logs(
+pub(super) async fn read_logs(
     job: Job<'_>,
     topics: &[BackupTopic],
     inventory: &Inventory,
@@ -261,10 +267,10 @@ pub(super) fn plan_topic(
         let limit = replication::controller::NEW_PARTITIONS_MAX;
         return Err(format!("topic {name} has {count} partitions, and the limit is {limit}"));
     }
-    if !is_tiered {
+    if !is_tiered && old.logs.is_empty() && old.unsaved.is_none() {
         report
             .note("untiered_topic", format!("topic {name} was not tiered, so it comes back empty"));
-    } else if logs.values().all(|log| log.segments.is_empty()) {
+    } else if is_tiered && logs.values().all(|log| log.segments.is_empty()) {
         let text = format!(
             "topic {name} has no segment in this store, so it comes back empty; if it had uploaded some, \
              check the folder in odradek.tier.url"
@@ -279,9 +285,6 @@ pub(super) fn plan_topic(
             let log =
                 logs.entry(index).or_insert_with(|| Log::empty(saved.log_start_offset.max(0)));
             describe_losses(&format!("{name}-{index}"), log, report);
-            if !old.partitions.is_empty() {
-                losses::compare(&format!("{name}-{index}"), (old, &saved), log, report);
-            }
             epoch = log.start.epochs().last().map_or(epoch, |(last, _)| epoch.max(*last));
             start = if log.start.offsets().end > 0 { log.start.to_text() } else { start };
         }
@@ -297,7 +300,7 @@ pub(super) fn plan_topic(
         configs: configs.into_iter().map(|(name, value)| RestoredConfig { name, value }).collect(),
         partitions,
     };
-    Ok(Topic { new, logs })
+    Ok(Topic { new, logs, saved: Vec::new(), later: Vec::new() })
 }
 
 fn describe_losses(partition: &str, log: &Log, report: &Report) {
@@ -371,6 +374,11 @@ pub(super) fn cut_offsets(
                 usize::try_from(it.partition).is_ok_and(|it| it < topic.new.partitions.len())
             };
             let Some(topic) = topics.get(&it.topic_id).filter(has_it) else { return false };
+            if let Some(saved) = topic.saved.get(it.partition as usize) {
+                // Those records are numbered anew, and the group goes on at the same one.
+                it.offset = saved.offsets.partition_point(|old| *old < it.offset) as i64;
+                return true;
+            }
             let log = topic.logs.get(&it.partition).map_or(0..0, |log| log.start.offsets());
             let inside = it.offset.max(log.start).min(log.end);
             if inside != it.offset {

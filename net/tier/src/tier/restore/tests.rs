@@ -11,12 +11,13 @@ use engine::tier::catalog::Catalog;
 use engine::tier::manifest::{Chunks, Indexes, Manifest};
 use engine::tier::names::{ObjectKind, ParsedName};
 use engine::tier::record::RemoteSegment;
+use wire::cursor::Cursor;
 use wire::msg::manage_tier::ManageTierRequest;
 use wire::primitives::Uuid;
-use wire::record::backup::RestoredConfig;
+use wire::record::backup::{Backup, BackupSample, RestoredConfig};
 use wire::record::backup::{BackupGroup, BackupOffset, BackupPartition, BackupTopic};
 
-use super::losses::compare;
+use super::losses::{Times, compare};
 use super::partition::{Log, segment_in};
 use super::plan::{Topic, choose_topics, cut_offsets, plan_topic};
 use super::rebuild::is_lost;
@@ -121,6 +122,7 @@ fn listed(name: &str, id: u8, configs: &[(&str, &str)]) -> BackupTopic {
     }
 }
 
+const TIMES: Times = Times { backup_ms: 950, now_ms: 1_000 };
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 
 /// Adds an object of the first segment of a topic.
@@ -241,7 +243,7 @@ fn missing_records_are_counted_and_are_a_problem_if_retention_would_have_kept_th
     let losses = |retention_ms, log: Log| {
         let (topic, report) =
             (BackupTopic { retention_ms, ..Default::default() }, Report::default());
-        compare("t-0", (&topic, &saved), &log, &report);
+        compare("t-0", (&topic, &saved), &log, TIMES, &report);
         (report.count("lost_records", 0), report.has_problems(), kinds(&report).join(" "))
     };
     let log = |it: Range<i64>| Log::of(end(it.end, "0:0"), segments(&[(it, 0)]), 0, false);
@@ -270,4 +272,46 @@ fn a_rebuild_finishes_an_announced_copy_only_if_its_records_are_nowhere_else() {
         catalog.apply(&record);
     }
     assert!(!is_lost(id, &catalog, &(0..20)), "the sweeper may be deleting it");
+}
+
+#[test]
+fn the_samples_of_the_backup_tell_expired_records_from_lost_ones() {
+    let samples =
+        [(0, 100, 300), (30, 900, 50)].map(|(base_offset, max_timestamp_ms, bytes_after)| {
+            BackupSample { base_offset, max_timestamp_ms, bytes_after }
+        });
+    // Whether it is a problem that the first segment is missing, and that all are.
+    for (samples, retention_ms, retention_bytes, expected) in [
+        (&samples[..], 900, -1, [true, true]),
+        (&samples[..], 899, -1, [false, true]),
+        (&samples[..], 99, -1, [false, false]),
+        (&samples[..], -1, 301, [true, true]),
+        (&samples[..], 900, 300, [false, true]),
+        (&samples[..], -1, 50, [false, false]),
+        (&[][..], 50, -1, [false, true]),
+        (&[][..], 49, -1, [false, false]),
+    ] {
+        let topic = BackupTopic { retention_ms, retention_bytes, ..Default::default() };
+        let saved =
+            BackupPartition { uploaded_end: 40, samples: samples.to_vec(), ..Default::default() };
+        let logs = [Log::of(end(40, "0:0"), segments(&[(10..40, 0)]), 0, false), Log::empty(0)];
+        let problems = logs.map(|log| {
+            let report = Report::default();
+            // Many partitions whose records have expired must not hide this one.
+            (0..1_000).for_each(|_| report.note("earlier_end", String::new()));
+            compare("t-0", (&topic, &saved), &log, TIMES, &report);
+            report.has_problems()
+        });
+        assert_eq!(problems, expected, "{retention_ms} ms, {retention_bytes} bytes");
+    }
+}
+
+#[test]
+fn a_backup_without_the_tagged_fields_is_read() {
+    // One topic `t` with one partition, as the first release with backups encoded it.
+    let topic = [&[2, b't'][..], &[1; 16], &[0, 3, 1], &[0xff; 16], &[2]].concat();
+    let partition = [0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 7, 0];
+    let record = [&[0; 8][..], &[1, 2], &topic, &partition, &[0, 1, 0]].concat();
+    let read: Backup = wire::schema::decode(&mut Cursor::new(&record), 0).expect("it is valid");
+    assert_eq!(read, Backup { topics: vec![listed("t", 1, &[])], ..Backup::default() });
 }

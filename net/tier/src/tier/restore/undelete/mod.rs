@@ -1,0 +1,278 @@
+//! `odradek tier undelete`: copies the remote segments of a deleted topic into a new one, while the cluster works.
+//!
+//! ```text
+//! choose ─ plan ─┬─ a dry run ends here
+//!                └─ begin: no sweeper deletes ─ copy ─ create the topic ─ aborts ─ end
+//! ```
+//!
+//! The topic gets a new id, because a broker that was down may still have a replica with the old one, and the
+//! decision to delete that id stands. The keys of objects contain the id, so they are copied.
+
+mod copy;
+mod readers;
+
+use cold::BTreeSet;
+use engine::ids::{PartitionId, TopicId};
+use engine::log::RemoteStart;
+use engine::tier::names::ObjectKind;
+use engine::tier::record::SegmentState;
+use replication::controller::restore::{MALFORMED, Undelete, start_of};
+use replication::image::Image;
+use wire::msg::describe_producers::{
+    DescribeProducersRequest, DescribeProducersResponse, ProducerState, TopicRequest,
+};
+use wire::msg::manage_tier::ManageTierRequest;
+use wire::primitives::Uuid;
+use wire::record::backup::{BackupTopic, RestoredTopic, phase};
+
+use super::apply::{abort_transactions, commit, leader, persist, until_published, validate};
+use super::losses::{self, Times};
+use super::plan::{Topic, plan_topic, read_logs, unlisted};
+use crate::calls::Failure;
+use crate::tier::backup::is_tiered;
+use crate::tier::check::Ledgers;
+use crate::tier::folder::{self, Folder};
+use crate::tier::inventory::Inventory;
+use crate::tier::kept::Fate;
+use crate::tier::manage::Job;
+
+pub(in crate::tier) async fn undelete(job: Job<'_>) -> Result<String, String> {
+    let Job { core, request, report, .. } = job;
+    let old = request.topic.as_deref().ok_or("the request names no topic")?;
+    core.check_fence().await?;
+    let mut ledgers = Ledgers::default();
+    read_records(job, &mut ledgers).await?;
+    // After the records, so that it has every topic that they name and that still exists.
+    let image = core.broker.controller.current_image().await.map_err(|error| error.to_string())?;
+    let source = choose(job, &ledgers, &image, old)?;
+    let undelete = destination(job, &image, source, request.new_name.as_deref().unwrap_or(old))?;
+    readers::check(core, old, &undelete.name)?;
+    let mut topic = plan(job, &ledgers, old, source).await?;
+    (topic.new.name, topic.new.topic_id) = (undelete.name.clone(), undelete.copy.0);
+    super::describe(&topic, report);
+    let step = |phase| undelete.step(phase, topic.new.clone());
+    let is_created = image.topics().get(undelete.copy).is_some();
+    if !is_created {
+        let older = "the active controller runs an older Odradek; upgrade the controllers first";
+        let validated = validate(job, step(phase::UNDELETE_BEGUN)).await;
+        validated.map_err(|why| why.replace(MALFORMED, older))?;
+    }
+    let (name, segments) = (&undelete.name, report.count("segments", 0));
+    let what = format!("{segments} segments of the deleted topic {old} as topic {name}");
+    if request.is_dry_run {
+        return Ok(format!("Would bring back {what}. Nothing was changed."));
+    }
+    let steps = async {
+        if !is_created {
+            commit(job, step(phase::UNDELETE_BEGUN)).await?;
+            until_published(job, |it| Undelete::of(it, undelete.copy).is_some()).await?;
+            copy::run(job, &undelete, old, &topic, &mut ledgers).await?;
+            // The copy may have taken hours.
+            readers::check(core, old, name)?;
+            commit(job, step(phase::UNDELETE_CREATED)).await?;
+        }
+        until_published(job, |it| it.topics().get(undelete.copy).is_some()).await?;
+        job.report.progress("aborting open transactions");
+        for partition in topic.logs.keys() {
+            abort_old_transactions(job, &topic.new, *partition).await?;
+        }
+        end(job, &undelete).await
+    };
+    let outcome = steps.await;
+    core.is_sweep_due.set(true);
+    outcome.map_err(|why| format!("the undelete is not finished, so repeat it: {why}"))?;
+    report.log();
+    logging::info!("brought back {what}");
+    Ok(format!("Brought back {what}. Records that were not uploaded before the deletion are lost."))
+}
+
+/// Before a purge of `topic`: ends the undelete that needs its segments, which then creates no topic.
+pub(in crate::tier) async fn abandon_undelete(
+    job: Job<'_>,
+    image: &Image,
+    topic: TopicId,
+) -> Result<(), String> {
+    let undelete = Undelete::of(image, topic).filter(|_| !job.request.is_dry_run);
+    let Some(undelete) = undelete else { return Ok(()) };
+    let check = |image: &Image| match image.topics().get(undelete.copy) {
+        Some(it) => {
+            Err(format!("`odradek tier undelete` has created topic {}; finish it first", it.name))
+        }
+        None => Ok(()),
+    };
+    check(image)?;
+    end(job, &undelete).await?;
+    check(&job.core.broker.controller.current_image().await.map_err(|error| error.to_string())?)
+}
+
+async fn read_records(job: Job<'_>, ledgers: &mut Ledgers) -> Result<(), String> {
+    let read = persist(job, async || ledgers.read(job).await.map_err(Failure::network));
+    read.await.map_err(|failure| failure.to_string())
+}
+
+async fn end(job: Job<'_>, undelete: &Undelete) -> Result<(), String> {
+    commit(job, undelete.step(phase::UNDELETE_ENDED, RestoredTopic::default())).await?;
+    until_published(job, |it| Undelete::of(it, undelete.copy).is_none()).await
+}
+
+/// The deleted topic. Only this cluster's records count, because the store may have other clusters' topics.
+fn choose(job: Job<'_>, ledgers: &Ledgers, image: &Image, name: &str) -> Result<TopicId, String> {
+    let (core, wanted) = (job.core, &job.request.source);
+    let named = ledgers.partitions().filter(|(_, (it, _))| it == name).map(|(key, _)| key.topic);
+    let mut ids = Vec::from_iter(named.collect::<BTreeSet<_>>());
+    ids.retain(|id| {
+        image.topics().get(*id).is_none()
+            && Undelete::of(image, *id).is_none_or(|it| it.source == *id)
+            && (wanted.is_empty() || id.to_string() == *wanted)
+    });
+    match ids[..] {
+        [id] if Fate::of(image, &core.config(), id, core.rt.wall_ms()) == Fate::Released => {
+            Err(format!(
+                "the grace period of topic {name} has ended, and its segments are being deleted; to save \
+             those that are left, raise odradek.tier.delete.grace.ms from {} and repeat the command",
+                core.config().tier_settings().delete_grace_ms
+            ))
+        }
+        [id] => Ok(id),
+        [] => Err(format!(
+            "no deleted topic {name}{} has remote segments; `odradek tier status` lists those that have",
+            if wanted.is_empty() { "" } else { " with that id" }
+        )),
+        _ => Err(format!(
+            "several deleted topics had the name {name}, and `odradek tier status` describes them; \
+             choose with --id: {}",
+            ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+        )),
+    }
+}
+
+/// The unfinished undelete of `source` if it has this `name`, or else a new one.
+fn destination(
+    job: Job<'_>,
+    image: &Image,
+    source: TopicId,
+    name: &str,
+) -> Result<Undelete, String> {
+    match Undelete::of(image, source) {
+        Some(begun) if begun.name == name => return Ok(begun),
+        Some(Undelete { copy, name, .. }) if image.topics().get(copy).is_some() => {
+            return Err(format!(
+                "an earlier undelete has created topic {name}; finish it with --as {name}"
+            ));
+        }
+        Some(Undelete { copy, name, .. }) => {
+            let text = format!(
+                "this replaces the unfinished undelete as topic {name}; afterwards `odradek tier purge \
+                 {copy}` deletes what that has copied"
+            );
+            job.report.note("earlier_undelete", text);
+        }
+        None => {}
+    }
+    if image.topics().named(name).is_some() {
+        return Err(format!("topic {name} exists; choose a free name with --as"));
+    }
+    let mut id = Uuid::ZERO;
+    // As in Kafka, whose tools would take such an id for an option.
+    while id.is_zero() || id.to_string().starts_with('-') {
+        job.core.rt.fill_random(&mut id.0);
+    }
+    Ok(Undelete { source, copy: TopicId(id), name: name.to_owned() })
+}
+
+/// The topic as it comes back, but with its old name and id.
+async fn plan(job: Job<'_>, ledgers: &Ledgers, name: &str, id: TopicId) -> Result<Topic, String> {
+    let Job { core, request, report, .. } = job;
+    let (old, backup_ms) = last_backup(job, name, id).await?;
+    let mut inventory = Inventory::of_folder(job, &format!("{name}-{id}/")).await?;
+    let stored = &mut inventory.topics.entry(id).or_default().partitions;
+    for (key, (_, catalog)) in ledgers.partitions().filter(|(key, _)| key.topic == id) {
+        let (index, stored) = (key.partition, stored.entry(key.partition.0).or_default());
+        for it in catalog.iter() {
+            let manifest =
+                stored.get(&(it.start, it.id)).and_then(|it| it.of(ObjectKind::Manifest));
+            if it.state == SegmentState::DeleteStarted {
+                stored.remove(&(it.start, it.id));
+            } else if it.state == SegmentState::CopyFinished && manifest.is_none() {
+                let text = format!(
+                    "{name}-{index}: the segment with offsets {} to {} is left out for lack of a manifest",
+                    it.start, it.end
+                );
+                report.problem("damaged_segment", text);
+            }
+        }
+    }
+    let logs = read_logs(job, std::slice::from_ref(&old), &inventory).await?.remove(&id.0);
+    let logs = logs.filter(|it| it.values().any(|log| !log.segments.is_empty()));
+    let place = job.tier.config.place();
+    let logs = logs.ok_or_else(|| format!("{place} has no intact segment of topic {name}"))?;
+    let request = ManageTierRequest { keeps_everything: true, ..request.clone() };
+    let topic = plan_topic(&old, logs, &core.config(), &request, report)?;
+    losses::compare_topic(&old, &topic, Times { backup_ms, now_ms: core.rt.wall_ms() }, report);
+    if (old.retention_ms, old.retention_bytes) != (-1, -1) {
+        let text = format!(
+            "the topic gets unlimited retention, so that its records do not expire at once; it had \
+             retention.ms={} and retention.bytes={}",
+            old.retention_ms, old.retention_bytes
+        );
+        report.note("unlimited_retention", text);
+    }
+    Ok(topic)
+}
+
+/// What the newest backup knows of the topic, and the time of that backup.
+async fn last_backup(job: Job<'_>, name: &str, id: TopicId) -> Result<(BackupTopic, i64), String> {
+    let Job { core, tier, report, .. } = job;
+    let own = &folder::own_name(core).unwrap_or_default();
+    let times = folder::survey(tier).await?.remove(own).unwrap_or_default().backups;
+    let skipped = |why| report.note("damaged_backup", why);
+    let found = Folder { tier, name: own }.load(&times, skipped).await?.and_then(|it| {
+        let mut topics = it.backup.topics.into_iter().chain(it.backup.deleted_topics);
+        Some((topics.find(|it| it.topic_id == id.0 && is_tiered(it))?, it.written_ms))
+    });
+    Ok(found.unwrap_or_else(|| {
+        let text = "the backup lacks the topic, so it gets default configs with unlimited retention, and \
+                    only the partitions up to the last that has segments";
+        report.note("no_backup", text.to_owned());
+        (unlisted(name, id), 0)
+    }))
+}
+
+/// Aborts the transactions that the copied segments leave open. Their producers may still run, so a repetition
+/// must not abort the ones that they have begun since.
+async fn abort_old_transactions(
+    job: Job<'_>,
+    topic: &RestoredTopic,
+    index: i32,
+) -> Result<(), String> {
+    let start = job.core.with_image(|it| start_of(it, TopicId(topic.topic_id), PartitionId(index)));
+    let Some(start) = start.as_deref().and_then(RemoteStart::from_text) else { return Ok(()) };
+    let mut open = start.producers();
+    if open.is_empty() {
+        return Ok(());
+    }
+    let now = persist(job, async || producers(job, topic, index).await).await;
+    let now =
+        now.map_err(|it| format!("cannot list the producers of {}-{index}: {it}", topic.name))?;
+    open.retain(|(id, old)| {
+        now.iter().any(|it| {
+            (it.producer_id, it.producer_epoch) == (id.0, i32::from(old.epoch.0))
+                && (0..start.offsets().end).contains(&it.current_txn_start_offset)
+        })
+    });
+    abort_transactions(job, topic, index, open).await
+}
+
+async fn producers(
+    job: Job<'_>,
+    topic: &RestoredTopic,
+    index: i32,
+) -> Result<Vec<ProducerState>, Failure> {
+    let wanted = TopicRequest { name: &topic.name, partition_indexes: vec![index].into() };
+    let request = DescribeProducersRequest { topics: vec![wanted].into() };
+    let frame = job.core.send(leader(job, TopicId(topic.topic_id), index)?, &request).await?;
+    let response: DescribeProducersResponse<'_> = frame.read().map_err(Failure::network)?;
+    let partition = response.topics.first().and_then(|it| it.partitions.first());
+    let partition = partition.ok_or_else(|| Failure::network("the response leaves it out"))?;
+    Failure::check(partition.error_code).map(|()| partition.active_producers.to_vec())
+}
