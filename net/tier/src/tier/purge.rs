@@ -26,6 +26,7 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
              set it to true to delete the topic's remote segments"
         ));
     }
+    super::restore::abandon_undelete(job, &image, topic_id).await?;
     for (key, (_, catalog)) in ledgers.partitions().filter(|(key, _)| key.topic == topic_id) {
         let partition = key.partition.0;
         report.count("segments", catalog.len());
