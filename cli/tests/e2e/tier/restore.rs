@@ -301,8 +301,8 @@ fn a_restore_fails_for_missing_records_that_a_limited_retention_would_have_kept(
     await_offload(&old, "history");
     odradek(old.address(), "tier backup").expect_success();
     drop(old);
-    let keys: Vec<_> =
-        contents(store.path()).into_keys().filter(|it| it.starts_with("history-")).collect();
+    let is_object = |key: &String| key.starts_with("history-") && key.contains('.');
+    let keys: Vec<_> = contents(store.path()).into_keys().filter(is_object).collect();
     for (lost, kind) in [(&keys[..3], "later_start"), (&keys[3..], "earlier_end")] {
         lost.iter().for_each(|key| fs::remove_file(store.path().join(key)).expect("it is there"));
         let (is_ok, report) = tier(new.address(), "restore --drill --dry-run");
