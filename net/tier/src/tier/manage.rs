@@ -1,4 +1,4 @@
-//! Runs the jobs of `odradek tier` on core 0, one at a time. A job outlives the request that began it.
+//! The state of a job of `odradek tier`, and what `odradek tier status` reports about the store.
 
 use std::cell::RefCell;
 use std::pin::pin;
@@ -10,38 +10,34 @@ use futures_channel::oneshot;
 use futures_util::FutureExt;
 use futures_util::future::{Either, Shared, select};
 use replication::controller::restore::Restore;
-use wire::error_code::ErrorCode;
 use wire::msg::manage_tier::{ManageTierRequest, action};
 use wire::primitives::Uuid;
 
 use super::folder::{self, Folder, RESTORED};
 use super::report::Report;
-use super::{TierCore, backup, check, fence, purge, restore};
-use crate::calls::Failure;
-use crate::calls::tier::{ManageTier, TierManaged};
-use crate::core::Serve;
+use super::{TierCore, backup, fence};
 
 /// The job that runs, or that ran last.
 #[derive(Default)]
-pub(super) struct Latest(RefCell<Option<Running>>);
+pub(super) struct Latest(pub(super) RefCell<Option<Running>>);
 
 #[derive(Clone)]
-struct Running {
-    request: Rc<ManageTierRequest>,
+pub(super) struct Running {
+    pub(super) request: Rc<ManageTierRequest>,
     /// The ids of later commands with the same options, which wait for this job instead of failing.
-    repeated_by: Vec<Uuid>,
-    report: Rc<Report>,
-    ended: Shared<oneshot::Receiver<Result<(), String>>>,
+    pub(super) repeated_by: Vec<Uuid>,
+    pub(super) report: Rc<Report>,
+    pub(super) ended: Shared<oneshot::Receiver<Result<(), String>>>,
 }
 
 impl Running {
-    fn is_running(&self) -> bool {
+    pub(super) fn is_running(&self) -> bool {
         self.ended.clone().now_or_never().is_none()
     }
 
     /// Whether `other` can get this job's result. A backup request cannot, because the running backup may
     /// miss changes that were made after it started.
-    fn can_serve(&self, other: &ManageTierRequest) -> bool {
+    pub(super) fn can_serve(&self, other: &ManageTierRequest) -> bool {
         other.action != action::BACKUP
             && self.repeated_by.len() < REPEATS_MAX
             && *self.request == ManageTierRequest { job_id: self.request.job_id, ..other.clone() }
@@ -57,83 +53,8 @@ pub(super) struct Job<'a> {
     pub(super) report: &'a Report,
 }
 
-impl Serve<TierCore> for ManageTier {
-    fn serve(
-        core: Rc<TierCore>,
-        Self(request): Self,
-    ) -> impl Future<Output = TierManaged> + 'static {
-        cold::boxed(async move {
-            let failed = |reason: String| Failure::new(ErrorCode::INVALID_REQUEST, reason);
-            let tier = core.tier().map_err(failed)?;
-            if request.action == action::DESCRIBE {
-                let report = &Report::default();
-                describe(Job { core: &core, tier: &tier, request: &request, report }).await;
-                return Ok(Box::new(report.response()));
-            }
-            let latest = core.managed.0.borrow().clone();
-            let running = match latest {
-                Some(it) if it.request.job_id == request.job_id => it,
-                Some(it) if it.repeated_by.contains(&request.job_id) => it,
-                Some(mut it) if it.is_running() && it.can_serve(&request) => {
-                    it.repeated_by.push(request.job_id);
-                    core.managed.0.replace(Some(it.clone()));
-                    it
-                }
-                Some(it) if it.is_running() => {
-                    let doing = it.report.response().summary;
-                    return Err(failed(format!(
-                        "this broker is busy with an earlier command: {doing}"
-                    )));
-                }
-                _ => start(&core, tier, request),
-            };
-            match select(running.ended, core.rt.sleep(POLL_WAIT)).await {
-                Either::Left((Ok(Err(reason)), _)) => Err(failed(reason)),
-                Either::Left((Err(_), _)) => {
-                    Err(failed("the job has failed; see the log".to_owned()))
-                }
-                _ => Ok(Box::new(running.report.response())),
-            }
-        })
-    }
-}
-
-fn start(core: &Rc<TierCore>, tier: Rc<Tier>, request: Box<ManageTierRequest>) -> Running {
-    let (end, ended) = oneshot::channel();
-    let (request, ended) = (Rc::<ManageTierRequest>::from(request), ended.shared());
-    let running = Running {
-        request: Rc::clone(&request),
-        repeated_by: Vec::new(),
-        report: Rc::default(),
-        ended,
-    };
-    let (own, report) = (Rc::clone(core), Rc::clone(&running.report));
-    let working = async move {
-        let job = Job { core: &own, tier: &tier, request: &request, report: &report };
-        let summary = match request.action {
-            action::CHECK => check::run(job).await,
-            action::BACKUP => backup::on_request(job).await,
-            action::RESTORE => restore::run(job).await,
-            action::CONFIRM => restore::confirm(job).await,
-            action::RESUME => restore::resume(job).await,
-            action::PURGE => purge::run(job).await,
-            action::REBUILD => restore::rebuild(job).await,
-            action::UNDELETE => restore::undelete(job).await,
-            other => Err(format!("action {other} is unknown")),
-        };
-        // The command may have ended, and would then never show this.
-        if let Err(reason) = &summary {
-            logging::warn!("a job of `odradek tier` has failed: {reason}");
-        }
-        drop(end.send(summary.map(|summary| report.finish(summary))));
-    };
-    core.rt.spawn("job of tiered storage", working).detach();
-    core.managed.0.replace(Some(running.clone()));
-    running
-}
-
 /// Reports what keeps the cluster from changing the store, its newest backup, and other clusters there.
-async fn describe(job: Job<'_>) {
+pub(super) async fn describe(job: Job<'_>) {
     let Job { core, tier, report, .. } = job;
     if let Err(reason) = core.with_image(fence::check_confirmed) {
         let is_drill = core.with_image(Restore::of).is_some_and(|it| it.is_drill);
@@ -175,7 +96,5 @@ async fn describe_folders(Job { core, tier, report, .. }: Job<'_>) -> Result<(),
     Ok(())
 }
 
-/// How long a request waits for its job.
-const POLL_WAIT: Duration = Duration::from_secs(1);
 const REPEATS_MAX: usize = 64;
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -11,11 +11,12 @@
 //! replica's [join](crate::broker::replicas) is a part of following.
 //!
 //! Core 0 also runs what concerns no single replica: the [sweeper](sweep), the [backup], the [fence], and
-//! the [jobs](manage) of `odradek tier`.
+//! the [jobs](dispatch) of `odradek tier`.
 
 mod backup;
 mod check;
 mod delete;
+mod dispatch;
 mod feed;
 mod fence;
 mod folder;

@@ -1,0 +1,96 @@
+//! Runs the jobs of `odradek tier` on core 0, one at a time. A job outlives the request that began it.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::tier::Tier;
+use futures_channel::oneshot;
+use futures_util::FutureExt;
+use futures_util::future::{Either, select};
+use wire::error_code::ErrorCode;
+use wire::msg::manage_tier::{ManageTierRequest, action};
+
+use super::manage::{Job, Running, describe};
+use super::report::Report;
+use super::{TierCore, backup, check, purge, restore};
+use crate::calls::Failure;
+use crate::calls::tier::{ManageTier, TierManaged};
+use crate::core::Serve;
+
+impl Serve<TierCore> for ManageTier {
+    fn serve(
+        core: Rc<TierCore>,
+        Self(request): Self,
+    ) -> impl Future<Output = TierManaged> + 'static {
+        cold::boxed(async move {
+            let failed = |reason: String| Failure::new(ErrorCode::INVALID_REQUEST, reason);
+            let tier = core.tier().map_err(failed)?;
+            if request.action == action::DESCRIBE {
+                let report = &Report::default();
+                describe(Job { core: &core, tier: &tier, request: &request, report }).await;
+                return Ok(Box::new(report.response()));
+            }
+            let latest = core.managed.0.borrow().clone();
+            let running = match latest {
+                Some(it) if it.request.job_id == request.job_id => it,
+                Some(it) if it.repeated_by.contains(&request.job_id) => it,
+                Some(mut it) if it.is_running() && it.can_serve(&request) => {
+                    it.repeated_by.push(request.job_id);
+                    core.managed.0.replace(Some(it.clone()));
+                    it
+                }
+                Some(it) if it.is_running() => {
+                    let doing = it.report.response().summary;
+                    return Err(failed(format!(
+                        "this broker is busy with an earlier command: {doing}"
+                    )));
+                }
+                _ => start(&core, tier, request),
+            };
+            match select(running.ended, core.rt.sleep(POLL_WAIT)).await {
+                Either::Left((Ok(Err(reason)), _)) => Err(failed(reason)),
+                Either::Left((Err(_), _)) => {
+                    Err(failed("the job has failed; see the log".to_owned()))
+                }
+                _ => Ok(Box::new(running.report.response())),
+            }
+        })
+    }
+}
+
+fn start(core: &Rc<TierCore>, tier: Rc<Tier>, request: Box<ManageTierRequest>) -> Running {
+    let (end, ended) = oneshot::channel();
+    let (request, ended) = (Rc::<ManageTierRequest>::from(request), ended.shared());
+    let running = Running {
+        request: Rc::clone(&request),
+        repeated_by: Vec::new(),
+        report: Rc::default(),
+        ended,
+    };
+    let (own, report) = (Rc::clone(core), Rc::clone(&running.report));
+    let working = async move {
+        let job = Job { core: &own, tier: &tier, request: &request, report: &report };
+        let summary = match request.action {
+            action::CHECK => check::run(job).await,
+            action::BACKUP => backup::on_request(job).await,
+            action::RESTORE => restore::run(job).await,
+            action::CONFIRM => restore::confirm(job).await,
+            action::RESUME => restore::resume(job).await,
+            action::PURGE => purge::run(job).await,
+            action::REBUILD => restore::rebuild(job).await,
+            action::UNDELETE => restore::undelete(job).await,
+            other => Err(format!("action {other} is unknown")),
+        };
+        // The command may have ended, and would then never show this.
+        if let Err(reason) = &summary {
+            logging::warn!("a job of `odradek tier` has failed: {reason}");
+        }
+        drop(end.send(summary.map(|summary| report.finish(summary))));
+    };
+    core.rt.spawn("job of tiered storage", working).detach();
+    core.managed.0.replace(Some(running.clone()));
+    running
+}
+
+/// How long a request waits for its job.
+const POLL_WAIT: Duration = Duration::from_secs(1);
