@@ -79,6 +79,15 @@ impl MetadataReplica {
         if !matches!(probed, Probed::Batch(it) if it.leader_epoch == own.leader_epoch) {
             return Ok(true);
         }
+        // The whole epoch differs, and no truncation reaches into a snapshot.
+        if self.log.base_epoch() == own.leader_epoch {
+            return Err(FollowError::Defect(format!(
+                "this node's snapshot has metadata of epoch {} that `odradek quorum recover` has \
+                 not kept; move {} out of the log directory, and start the node again",
+                own.leader_epoch,
+                self.log.files.dir.display()
+            )));
+        }
         let _turn = self.turn.lock().await;
         if self.epoch() == epoch {
             let before = LeaderEpoch(own.leader_epoch.0 - 1);

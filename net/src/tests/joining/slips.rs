@@ -238,6 +238,27 @@ fn a_recovery_does_not_splice_two_histories_that_have_used_the_same_epoch() {
 }
 
 #[test]
+fn a_recovered_history_is_not_appended_to_a_snapshot_of_the_lost_one() {
+    let machines = Machines::cluster(1, 1);
+    let broker = [&machines.join(0), "process.roles=broker"];
+    let backup = machines.back_up(0);
+    machines.restore(0, &backup);
+    machines.boot(0, &[CLUSTER, SNAPSHOTS[0], SNAPSHOTS[1]]);
+    machines.world.run_for(3 * ALONE[1]);
+    machines.boot(1, &broker);
+    machines.until("the broker serves", || id(1).is_some());
+    machines.kill(1);
+    machines.restore(0, &backup);
+    machines.boot(0, &[CLUSTER]);
+    machines.world.run_for(5 * ALONE[1]);
+    machines.restore(0, &machines.back_up(0));
+    machines.recover_quorum(0);
+    machines.boot(0, &[CLUSTER]);
+    let (_, why) = machines.rejection(1, &broker);
+    assert!(why.contains("snapshot has metadata of epoch"), "{why}");
+}
+
+#[test]
 fn a_node_that_leads_another_history_reports_a_single_voter_that_returns() {
     let mut machines = Machines::new(1);
     machines.boot(0, &[CLUSTER, ID]);
