@@ -38,6 +38,7 @@ mod elr;
 pub mod heartbeat;
 pub mod isr;
 pub mod leave;
+mod lost_epochs;
 pub mod notes;
 pub mod place;
 pub mod preferred;

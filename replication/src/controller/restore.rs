@@ -300,4 +300,4 @@ fn note(name: String, value: Option<String>) -> MetadataRecord {
 const STATE: &str = "odradek.restore";
 const SOURCE_LEN_MAX: usize = 1024;
 /// Leaves room for the elections to come.
-const EPOCH_MAX: i32 = i32::MAX / 2;
+pub(super) const EPOCH_MAX: i32 = i32::MAX / 2;

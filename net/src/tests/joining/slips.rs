@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use engine::ids::PartitionId;
 use engine::rt::Rt;
 use engine::rt::sim::Backup;
 use replication::quorum::{DataVersion, ElectionState};
@@ -256,6 +257,27 @@ fn a_recovered_history_is_not_appended_to_a_snapshot_of_the_lost_one() {
     machines.boot(0, &[CLUSTER]);
     let (_, why) = machines.rejection(1, &broker);
     assert!(why.contains("snapshot has metadata of epoch"), "{why}");
+}
+
+#[test]
+fn leader_epochs_pass_the_lost_ones_once_after_a_recovery() {
+    let machines = Machines::cluster(1, 1);
+    machines.create(0, "orders");
+    let backup = machines.back_up(0);
+    let epoch_after_restart = || {
+        machines.kill(0);
+        machines.boot(0, &[CLUSTER]);
+        machines.until("it serves", || id(0).is_some());
+        let image = serving()[0].image();
+        let topic = image.topics().named("orders").expect("it exists");
+        topic.partition(PartitionId(0)).expect("it exists").leader_epoch.0
+    };
+    let (first, second) = (epoch_after_restart(), epoch_after_restart());
+    machines.restore(0, &backup);
+    machines.recover_quorum(0);
+    let recovered = epoch_after_restart();
+    assert!(recovered > second, "{recovered} after {second}");
+    assert_eq!(epoch_after_restart() - recovered, second - first);
 }
 
 #[test]
