@@ -103,8 +103,9 @@ pub struct UndeleteArgs {
 pub struct RestoreArgs {
     #[command(flatten)]
     pub(crate) job: TierJob,
-    /// The lost cluster's id or folder, or `kafka` for the segments that are in no backup [default:
-    /// the only cluster in the store].
+    /// The lost cluster's id or folder, or `kafka` for the segments that are in no backup. In a
+    /// drill, `@MS` after it or alone chooses the backup as of that Unix time in milliseconds
+    /// [default: the only cluster in the store].
     #[arg(long, value_name = "CLUSTER")]
     pub from: Option<String>,
     /// Report what would be restored, and change nothing.

@@ -126,3 +126,26 @@ fn a_topic_that_cannot_be_saved_is_reported_and_keeps_its_earlier_records() {
     let ends = ["grown", "small", "unnamed"].map(|it| watermarks(new.address(), it, 0).1);
     assert_eq!(ends, [2, 2, 0]);
 }
+
+#[test]
+fn a_drill_reads_a_deleted_topic_from_a_backup_that_newer_ones_have_replaced() {
+    let store = home();
+    let [old, new] = [(); 2].map(|()| node_on(store.path()));
+    let (from, to) = (old.address(), new.address());
+    create_topic(from, "history", 1, &[COMPACT]);
+    write(from, "history", 0, 2);
+    set_default(from, "odradek.tier.backup.topics=history");
+    let newest = || tier(from, "status").1["backup_time_ms"].as_i64();
+    eventually("the cluster writes a backup", LIMIT, newest);
+    odradek(from, "tier backup").expect_success();
+    let line = format!("tier restore --from @{}", newest().expect("a backup"));
+    odradek(from, "topic delete history").expect_success();
+    for topic in ["a", "b", "c"] {
+        create_topic(from, topic, 1, &[]);
+        tier(from, "backup");
+    }
+    assert_rejected(to, &line, "needs --drill");
+    assert_rejected(to, "tier restore --drill --from @1", "its oldest is");
+    odradek(to, &format!("{line} --drill")).expect_success();
+    assert_eq!(watermarks(to, "history", 0), (0, 2));
+}

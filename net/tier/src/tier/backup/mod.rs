@@ -168,12 +168,21 @@ async fn write(core: &Rc<TierCore>, tier: &Tier, sampler: &mut Sampler) -> Resul
         folder.write(&backup_name(time), object).await?;
         times.push(time);
     }
-    for old in &times[..times.len().saturating_sub(KEPT)] {
+    let grace_ms = core.config().tier_settings().delete_grace_ms;
+    for old in expired(&times, grace_ms, core.rt.wall_ms()) {
         folder.delete(&backup_name(*old)).await?;
     }
     let key = folder.key(&backup_name(times.last().copied().unwrap_or_default()));
     folders.retain(|_, contents| is_running(contents, core.rt.wall_ms()));
     Ok(Written { key, stale, neighbours: folders.into_keys().collect() })
+}
+
+/// The backups that may go. A backup that is replaced gets the grace period, because the newer ones may lack
+/// what the cluster has lost or an operator has deleted by mistake.
+fn expired(times: &[i64], grace_ms: i64, now_ms: i64) -> &[i64] {
+    let is_past = |replaced_ms: i64| now_ms.saturating_sub(replaced_ms).max(0) >= grace_ms;
+    let count = times.iter().skip(1).take_while(|it| is_past(**it)).count();
+    &times[..count.clamp(times.len().saturating_sub(KEPT_MAX), times.len().saturating_sub(KEPT))]
 }
 
 /// What cannot be learned now is taken from the `last` backup.
@@ -337,6 +346,8 @@ fn is_saved(record: &MetadataRecord, with_secrets: bool) -> bool {
 
 /// The number of backups that stay, in case the newest is damaged.
 const KEPT: usize = 3;
+/// More than a day's backups at the default interval.
+const KEPT_MAX: usize = 300;
 /// As many as the controller remembers.
 const DELETED_MAX: usize = 10_000;
 /// How soon a new topic or a confirmed restore is noticed.
@@ -348,6 +359,13 @@ mod tests {
     use wire::record::metadata::{ConfigRecord, UserScramCredentialRecord};
 
     use super::*;
+
+    #[test]
+    fn the_grace_period_of_a_backup_begins_when_it_is_replaced() {
+        let count = |(grace_ms, now_ms)| expired(&[1, 100, 101, 102, 103], grace_ms, now_ms).len();
+        assert_eq!([(50, 149), (50, 150), (50, 999), (0, 0)].map(count), [0, 1, 2, 2]);
+        assert_eq!(expired(&[0; KEPT_MAX + 1], 50, 0).len(), 1);
+    }
 
     #[test]
     fn secrets_are_saved_only_on_request() {

@@ -35,7 +35,8 @@ impl Source {
         let (mut folders, own) = (folder::survey(tier).await?, folder::own_name(core));
         folders.retain(|name, _| Some(name) != own.as_ref());
         let begun = core.with_image(Restore::of).map(|it| it.source);
-        let wanted = Some(&*request.source).filter(|it| !it.is_empty()).or(begun.as_deref());
+        let (wanted, until_ms) = split_time(&request.source, request.is_drill)?;
+        let wanted = Some(wanted).filter(|it| !it.is_empty()).or(begun.as_deref());
         let name = match choose(&folders, wanted) {
             Ok(name) => name.to_owned(),
             Err(why) => return Err(why + &describe_backups(job, &folders).await?),
@@ -47,8 +48,13 @@ impl Source {
                 "the segments of {name} belong to cluster {successor} now; restore that one"
             ));
         }
-        let backup =
-            folder.load(&contents.backups, |why| report.note("damaged_backup", why)).await?;
+        let times = &contents.backups[..contents.backups.partition_point(|it| *it <= until_ms)];
+        if let Some(oldest) = contents.backups.first().filter(|_| times.is_empty()) {
+            return Err(format!(
+                "{name} has no backup as old as @{until_ms}; its oldest is @{oldest}"
+            ));
+        }
+        let backup = folder.load(times, |why| report.note("damaged_backup", why)).await?;
         match &backup {
             Some(loaded) => drop(report.count("backup_time_ms", loaded.written_ms)),
             None if name == KAFKA => {}
@@ -156,6 +162,18 @@ impl Source {
             (Err(_), None) => folder.delete(RESTORED).await?,
         }
         silent
+    }
+}
+
+/// Splits `CLUSTER@TIME` into the cluster and the time of the latest backup that may be used.
+fn split_time(source: &str, is_drill: bool) -> Result<(&str, i64), String> {
+    let Some((cluster, time)) = source.split_once('@') else { return Ok((source, i64::MAX)) };
+    match time.parse::<i64>() {
+        Ok(until_ms) if is_drill => Ok((cluster, until_ms)),
+        Ok(_) => Err("an earlier backup needs --drill, because its retention settings could \
+                      delete records that the cluster has kept since"
+            .to_owned()),
+        Err(_) => Err(format!("@{time} is not a time in milliseconds since 1970")),
     }
 }
 
