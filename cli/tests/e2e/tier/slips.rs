@@ -187,6 +187,29 @@ fn a_single_node_rebuilds_a_partition_of_remote_metadata_that_it_has_lost() {
 }
 
 #[test]
+fn a_rebuild_covers_a_deleted_topic_and_fails_for_a_partition_that_the_store_lacks() {
+    let (mut broker, bucket) = on_a_directory_with(&[]);
+    let address = &broker.address().to_owned();
+    create_topic(address, METADATA_TOPIC, 1, &TIERED[3..]);
+    let [end, _] = ["deleted", "history"].map(|topic| {
+        create_topic(address, topic, 1, &TIERED);
+        fill(address, topic, 0..150);
+        await_offload(&broker, topic)
+    });
+    odradek(address, "topic delete deleted").expect_success();
+    assert!(broker.stop().success());
+    for lost in [broker.data().join(format!("{METADATA_TOPIC}-0")), folder_of_history(&bucket)] {
+        fs::remove_dir_all(lost).expect("it is there");
+    }
+    broker.restart();
+    await_status(address, &["if its records are lost: odradek tier rebuild"]);
+    let (is_ok, report) = tier(address, "rebuild");
+    assert!(!is_ok && kinds(&report).contains(&"gap"), "{report}");
+    odradek(address, "tier undelete deleted").expect_success();
+    assert_records(address, "deleted", 0..end);
+}
+
+#[test]
 fn a_restarted_broker_keeps_an_older_segment_that_the_store_has_lost() {
     let (mut broker, bucket) = on_a_directory_with(&[]);
     let address = &broker.address().to_owned();

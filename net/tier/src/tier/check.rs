@@ -68,21 +68,7 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     let local_starts = backup::offsets(core, &core.image(), EARLIEST_LOCAL, TIMEOUT).await;
     let mut ledgers = Ledgers::default();
     ledgers.read(job).await?;
-    // Read after the records: a leader raises the log start offset before it deletes a segment.
-    let log_starts = backup::offsets(core, &core.image(), EARLIEST, TIMEOUT).await;
-    let (image, empty) = (core.image(), Catalog::default());
-    for (key, log_start) in &log_starts {
-        let Some(name) = image.topics().get(key.topic).map(|it| &it.name) else { continue };
-        let catalog = ledgers.catalog(key.topic, key.partition.0).unwrap_or(&empty);
-        let last = local_starts.get(key).and_then(|it| last_gap(catalog, *log_start..*it));
-        for gap in gaps(catalog, *log_start).into_iter().chain(last) {
-            let (partition, first, last) = (key.partition.0, gap.start, gap.end - 1);
-            report.problem(
-                "gap",
-                format!("{name}-{partition}: no remote segment has offsets {first} to {last}"),
-            );
-        }
-    }
+    let log_starts = find_gaps(job, &ledgers, &local_starts).await;
     find_undeleted(job, &ledgers);
     find_missing(job, &inventory, &mut ledgers).await?;
     find_unreadable(job, &ledgers).await?;
@@ -103,6 +89,31 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
         true => "",
     };
     Ok(format!("Compared {segments} remote segments with {objects} objects.{verdict}"))
+}
+
+/// Reports the remote offsets that no recorded segment has, and returns the log start offsets. The
+/// `local_starts` must be older than the `ledgers`.
+pub(super) async fn find_gaps(
+    Job { core, report, .. }: Job<'_>,
+    ledgers: &Ledgers,
+    local_starts: &BTreeMap<PartitionKey, i64>,
+) -> BTreeMap<PartitionKey, i64> {
+    // Read after the records: a leader raises the log start offset before it deletes a segment.
+    let log_starts = backup::offsets(core, &core.image(), EARLIEST, TIMEOUT).await;
+    let (image, empty) = (core.image(), Catalog::default());
+    for (key, log_start) in &log_starts {
+        let Some(name) = image.topics().get(key.topic).map(|it| &it.name) else { continue };
+        let catalog = ledgers.catalog(key.topic, key.partition.0).unwrap_or(&empty);
+        let last = local_starts.get(key).and_then(|it| last_gap(catalog, *log_start..*it));
+        for gap in gaps(catalog, *log_start).into_iter().chain(last) {
+            let (partition, first, last) = (key.partition.0, gap.start, gap.end - 1);
+            report.problem(
+                "gap",
+                format!("{name}-{partition}: no remote segment has offsets {first} to {last}"),
+            );
+        }
+    }
+    log_starts
 }
 
 /// The offsets from `log_start` on that no finished segment has, although a later one exists.

@@ -6,7 +6,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::tier::Tier;
-use engine::tier::record::METADATA_TOPIC;
 use futures_channel::oneshot;
 use futures_util::FutureExt;
 use futures_util::future::{Either, Shared, select};

@@ -17,14 +17,16 @@ use engine::tier::names::{ObjectKind, ParsedName};
 use engine::tier::record::{SegmentId, SegmentState};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use replication::cores::PartitionKey;
+use wire::msg::describe_facts::kept;
 use wire::primitives::Uuid;
 
 use super::apply::record_segments;
 use super::partition::{MANIFESTS_MAX, read_manifest};
 use crate::peer::offsets::{EARLIEST, EARLIEST_LOCAL};
 use crate::tier::backup;
-use crate::tier::check::Ledgers;
+use crate::tier::check::{Ledgers, find_gaps};
 use crate::tier::inventory::{Inventory, StoredSegments};
+use crate::tier::kept::Fate;
 use crate::tier::manage::Job;
 
 pub(in crate::tier) async fn rebuild(job: Job<'_>) -> Result<String, String> {
@@ -39,7 +41,7 @@ pub(in crate::tier) async fn rebuild(job: Job<'_>) -> Result<String, String> {
     let empty = Catalog::default();
     for topic in image.tiered_topics() {
         let stored = inventory.topics.get(&topic.id).filter(|it| *it.name == *topic.name);
-        for (&partition, segments) in stored.iter().flat_map(|it| &it.partitions) {
+        for (PartitionId(partition), _) in topic.partitions() {
             let key = PartitionKey { topic: topic.id, partition: PartitionId(partition) };
             let (topic, topic_id) = (topic.name.to_string(), topic.id);
             let Some((start, local_start)) = log_starts.get(&key).zip(local_starts.get(&key))
@@ -48,19 +50,47 @@ pub(in crate::tier) async fn rebuild(job: Job<'_>) -> Result<String, String> {
                 report.problem("no_leader", text);
                 continue;
             };
+            let Some(segments) = stored.and_then(|it| it.partitions.get(&partition)) else {
+                continue;
+            };
             let of = SegmentId { topic, topic_id, partition, id: Uuid::ZERO };
             let catalog = ledgers.catalog(topic_id, partition).unwrap_or(&empty);
             rebuild_partition(job, &of, segments, catalog, *start..*local_start).await?;
         }
     }
+    rebuild_deleted(job, &inventory, &ledgers).await?;
     let segments = report.count("segments", 0);
     if request.is_dry_run {
         return Ok(format!(
             "Would write the records of {segments} remote segments. Nothing was changed."
         ));
     }
+    ledgers.read(job).await?;
+    find_gaps(job, &ledgers, &local_starts).await;
     report.log();
     Ok(format!("Wrote the records of {segments} remote segments. Now run `odradek tier check`."))
+}
+
+/// Without records, a deleted topic could not be brought back, and its objects would stay forever.
+async fn rebuild_deleted(
+    job: Job<'_>,
+    inventory: &Inventory,
+    ledgers: &Ledgers,
+) -> Result<(), String> {
+    let (core, empty) = (job.core, Catalog::default());
+    for (&topic_id, stored) in &inventory.topics {
+        let fate = Fate::of(&core.image(), &core.config(), topic_id, core.rt.wall_ms());
+        // A topic that the metadata only lacks may be another cluster's.
+        if !matches!(fate, Fate::Grace(_) | Fate::Undecided(kept::UNDELETING)) {
+            continue;
+        }
+        for (&partition, segments) in &stored.partitions {
+            let of = SegmentId { topic: stored.name.clone(), topic_id, partition, id: Uuid::ZERO };
+            let catalog = ledgers.catalog(topic_id, partition).unwrap_or(&empty);
+            rebuild_partition(job, &of, segments, catalog, 0..0).await?;
+        }
+    }
+    Ok(())
 }
 
 /// `remote` are the offsets of the log that its leader's disk lacks.
