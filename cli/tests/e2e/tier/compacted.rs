@@ -149,3 +149,16 @@ fn a_drill_reads_a_deleted_topic_from_a_backup_that_newer_ones_have_replaced() {
     odradek(to, &format!("{line} --drill")).expect_success();
     assert_eq!(watermarks(to, "history", 0), (0, 2));
 }
+
+#[test]
+fn adding_a_topic_to_the_backup_needs_alter_on_the_cluster() {
+    let store = home();
+    let node = node_on(store.path());
+    let address = node.address();
+    set_default(address, "odradek.tier.backup.topics=[a,b]");
+    odradek(address, "acl allow ANONYMOUS all cluster").expect_success();
+    odradek(address, "acl deny ANONYMOUS alter cluster").expect_success();
+    let line = "kafka-configs --entity-type brokers --entity-default --alter --add-config";
+    assert_rejected(address, &format!("{line} odradek.tier.backup.topics=[a,c]"), "needs ALTER");
+    set_default(address, "odradek.tier.backup.topics=a");
+}

@@ -86,9 +86,9 @@ pub(super) async fn alter(
 async fn alter_here(cx: &Cx, resources: Vec<AlterResource>, validate_only: bool) -> Vec<Altered> {
     let (mut altered, mut allowed) = (Vec::new(), Vec::new());
     for requested in resources {
-        match cx.permits_config(Operation::AlterConfigs, &requested.resource) {
+        match authorize(cx, &requested) {
             Ok(()) => allowed.push(requested),
-            Err(code) => altered.push(Altered::not(requested.resource, Failure::bare(code))),
+            Err(failure) => altered.push(Altered::not(requested.resource, failure)),
         }
     }
     let requested: Vec<_> = allowed.iter().map(|requested| requested.resource.clone()).collect();
@@ -110,6 +110,37 @@ async fn alter_here(cx: &Cx, resources: Vec<AlterResource>, validate_only: bool)
             .extend(requested.into_iter().map(|resource| Altered::not(resource, failure.clone()))),
     }
     altered
+}
+
+/// The brokers copy the topics of the backup to the object store whatever their ACLs say. So only a
+/// principal that may change ACLs can add one.
+fn authorize(cx: &Cx, AlterResource { resource, change }: &AlterResource) -> Result<(), Failure> {
+    const KEY: &str = "odradek.tier.backup.topics";
+    cx.permits_config(Operation::AlterConfigs, resource).map_err(Failure::bare)?;
+    let Some(topics) = added(change, KEY) else { return Ok(()) };
+    let image = cx.image();
+    let before = image.configs().value(resource, KEY).unwrap_or_default();
+    let adds_topic = entries(topics).any(|topic| !entries(before).any(|known| known == topic));
+    if adds_topic && !cx.allows(Operation::Alter, authz::ResourceKind::Cluster, CLUSTER) {
+        let why = format!("Adding a topic to {KEY} needs ALTER on the cluster.");
+        return Err(Failure::new(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, why));
+    }
+    Ok(())
+}
+
+/// The value that the change sets or appends for the config `name`.
+fn added<'a>(change: &'a ConfigsChange, name: &str) -> Option<&'a str> {
+    let adds = |op: i8| matches!(Op::from_id(op), Some(Op::Set | Op::Append));
+    match change {
+        ConfigsChange::Replace(all) => all.iter().find(|(key, _)| key == name)?.1.as_deref(),
+        ConfigsChange::Incremental(all) => {
+            all.iter().find(|(key, op, _)| key == name && adds(*op))?.2.as_deref()
+        }
+    }
+}
+
+fn entries(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
 
 /// Rejects new key stores and trust stores that this broker cannot use. The controller cannot check

@@ -1,11 +1,11 @@
 //! Checks a new `cordoned.log.dirs`. Only the broker itself knows the paths of its directories.
 
-use config::alter::Op;
 use config::cordon::{ALL, KEY};
-use replication::controller::configs::{AlterResource, ConfigsChange};
+use replication::controller::configs::AlterResource;
 use replication::image::ResourceKind;
 use wire::error_code::ErrorCode;
 
+use super::{added, entries};
 use crate::api::Cx;
 use crate::api::authz::Operation;
 use crate::calls::connections::Origin;
@@ -21,7 +21,7 @@ pub(super) fn check(cx: &Cx, requested: &AlterResource) -> Result<(), Failure> {
     let image = cx.image();
     let before = image.configs().value(resource, KEY).unwrap_or_default();
     let is_new = |entry: &&str| *entry != ALL && !entries(before).any(|known| known == *entry);
-    let new: Vec<_> = entries(added(change).unwrap_or_default()).filter(is_new).collect();
+    let new: Vec<_> = entries(added(change, KEY).unwrap_or_default()).filter(is_new).collect();
     if new.is_empty() {
         return Ok(());
     }
@@ -36,19 +36,4 @@ pub(super) fn check(cx: &Cx, requested: &AlterResource) -> Result<(), Failure> {
          subset of the current configuration value."
     );
     Err(Failure::new(ErrorCode::INVALID_CONFIG, why))
-}
-
-/// The value that the change sets or appends.
-fn added(change: &ConfigsChange) -> Option<&str> {
-    let adds = |op: i8| matches!(Op::from_id(op), Some(Op::Set | Op::Append));
-    match change {
-        ConfigsChange::Replace(all) => all.iter().find(|(key, _)| key == KEY)?.1.as_deref(),
-        ConfigsChange::Incremental(all) => {
-            all.iter().find(|(key, op, _)| key == KEY && adds(*op))?.2.as_deref()
-        }
-    }
-}
-
-fn entries(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
