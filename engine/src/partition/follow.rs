@@ -387,7 +387,7 @@ impl Partition {
         Ok(Offset(self.log.log_end()))
     }
 
-    /// Also sets aside what may have been committed before a crash. That is seldom so, and therefore raises no
+    /// Also sets aside what may have been committed before the start. That is seldom so, and therefore raises no
     /// alarm, and does not keep a replica on a full disk from following.
     async fn truncate_keeping_committed(&self, end: i64) -> Result<(), LogError> {
         let committed = self.known_committed();

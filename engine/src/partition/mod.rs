@@ -120,8 +120,8 @@ pub struct Partition {
     owes_checkpoint: Cell<bool>,
     /// The high watermark reached under `odradek.durability=write-cache`. Records below it may not be synced.
     acked_unsynced: Cell<i64>,
-    /// The log end offset after a crash, until a leader confirms the log. The high watermark may have been
-    /// anywhere up to there.
+    /// The log end offset at the start, until a leader confirms the log. The high watermark may have been
+    /// anywhere up to there before a crash, even if a clean shutdown has followed that.
     unconfirmed_end: Cell<i64>,
     remote: Remote,
 }
@@ -236,9 +236,7 @@ impl Partition {
         // Transactions whose markers are replicated no longer hold back the last stable offset.
         log.producers_mut(|producers| producers.on_high_watermark(Offset(high_watermark)));
         let partition = Rc::new(Self::without_role(cx, &log, recovery, spec));
-        if !log_spec.had_clean_shutdown {
-            partition.unconfirmed_end.set(log.log_end());
-        }
+        partition.unconfirmed_end.set(log.log_end());
         partition.listen();
         if note.is_some_and(|note| !partition.log_dir().contents().may_have_old_copy(&note)) {
             moving::keep(&partition).await;
