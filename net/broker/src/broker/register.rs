@@ -61,6 +61,12 @@ impl Broker {
             if own < 0 || other.incarnation == self.incarnation.get() {
                 return None;
             }
+            if other.epoch < own {
+                return Some(format!(
+                    "the metadata has lost the registration of broker {id}, as after `odradek quorum \
+                     recover`; start the broker again"
+                ));
+            }
             let addresses = other.endpoints.iter().map(|it| format!("{}:{}", it.host, it.port));
             Some(format!(
                 "another process has registered as broker {id}, at {}; give each broker a node.id and log \

@@ -3,12 +3,15 @@
 
 use std::path::Path;
 
-use engine::ids::PartitionId;
+use engine::ids::{LeaderEpoch, PartitionId};
+use engine::partition::FollowerSpec;
 use engine::rt::Rt;
 use engine::rt::sim::Backup;
 use replication::quorum::{DataVersion, ElectionState};
 use wire::error_code::ErrorCode;
 use wire::msg::begin_quorum_epoch::{BeginQuorumEpochRequest, LeaderEndpoint};
+use wire::msg::describe_facts::{DescribeFactsRequest, DescribeFactsResponse, section};
+use wire::schema::Message;
 
 use super::*;
 
@@ -278,6 +281,27 @@ fn leader_epochs_pass_the_lost_ones_once_after_a_recovery() {
     let recovered = epoch_after_restart();
     assert!(recovered > second, "{recovered} after {second}");
     assert_eq!(epoch_after_restart() - recovered, second - first);
+}
+
+#[test]
+fn a_leader_whose_log_is_past_its_epoch_reports_that() {
+    let machines = Machines::cluster(1, 1);
+    machines.create(0, "orders");
+    let error = || {
+        let (rt, addr) = (machines.world.client_rt(), machines.addr(0));
+        let request = DescribeFactsRequest { sections: section::REPLICAS, ..Default::default() };
+        machines.run(async move {
+            let mut client = Client::connect(&rt, addr).await;
+            let facts = client
+                .ask(ApiKey::DescribeFacts, 0, &request, |it| DescribeFactsResponse::decode(it, 0));
+            facts.await.expect("a response").expect("valid").replicas.remove(0).error
+        })
+    };
+    assert_eq!(error(), None);
+    for (_, partition) in serving()[0].partitions.all_open() {
+        partition.become_follower(FollowerSpec { epoch: LeaderEpoch(9) });
+    }
+    assert!(error().is_some_and(|it| it.contains("cannot lead in epoch")));
 }
 
 #[test]

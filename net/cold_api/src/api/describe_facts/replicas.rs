@@ -98,9 +98,19 @@ fn open(core: &ApiCore, image: &Image, key: PartitionKey, partition: &Partition)
         let rejects = is_unwritable(&core.broker, key);
         rejects.then(|| "it rejects writes for lack of space, inodes or file descriptors".into())
     };
+    // By the newest image, with which the roles change.
+    let unled = || {
+        let epoch = core.with_image(|image| {
+            let registered = image.topics().partition(key.topic, key.partition)?;
+            (registered.leader == Some(core.node.id)).then_some(registered.leader_epoch)
+        })?;
+        let is_used = partition.last_epoch().max(Some(partition.leader_epoch())) >= Some(epoch);
+        (is_used && partition.is_settled() && !partition.is_leader() && !core.is_draining())
+            .then(|| format!("it cannot lead in epoch {epoch}, which its log has reached already"))
+    };
     ReplicaFacts {
         dir: index(&partition.log_dir()).unwrap_or(-1),
-        error: partition.failure().map(short).or_else(damaged).or_else(unwritable),
+        error: partition.failure().map(short).or_else(damaged).or_else(unwritable).or_else(unled),
         is_leader: partition.is_leader() && partition.failure().is_none(),
         size_bytes: number(partition.size_bytes()),
         log_start: offsets.log_start.0,
