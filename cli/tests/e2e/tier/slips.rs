@@ -8,7 +8,7 @@ use std::process::Command;
 use engine::tier::record::METADATA_TOPIC;
 
 use super::guards::{folder_of_history, on_a_directory_with};
-use super::restore::{BACKUPS, kinds, tier};
+use super::restore::{BACKUPS, assert_rejected, kinds, tier};
 use super::{
     PROMPT, TIERED, assert_records, await_offload, fill, local_segments, metric, odradek,
     watermarks,
@@ -141,6 +141,56 @@ fn a_broker_uploads_nothing_until_it_shares_its_store_with_another() {
     fs::remove_file(&mount).and_then(|()| symlink(stores[0].path(), &mount)).expect("writable");
     await_offload(&second, "history");
     assert!(odradek(address, "tier check").expect_success().contains("Compared 2 remote"));
+}
+
+#[test]
+fn a_broker_with_another_store_neither_backs_up_nor_purges() {
+    let (stores, mounts) = ([home(), home()], home());
+    let mount = mounts.path().join("store");
+    symlink(stores[0].path(), &mount).expect("writable");
+    let (first, mut second) = two_brokers([stores[0].path(), &mount], &[]);
+    let address = first.address();
+    create_on(address, METADATA_TOPIC, "2", &TIERED[3..]);
+    create_on(address, "history", "1", &TIERED);
+    fill(address, "history", 0..250);
+    await_offload(&first, "history");
+    odradek(address, "topic delete history").expect_success();
+    assert!(second.stop().success());
+    fs::remove_file(&mount).and_then(|()| symlink(stores[1].path(), &mount)).expect("writable");
+    second.restart();
+    await_status(address, &["broker 2 cannot bring the backup"]);
+    for line in ["tier backup", "tier purge history"] {
+        assert_rejected(second.address(), line, "has no object of another broker");
+    }
+    assert!(odradek(address, "tier purge history").expect_success().contains("Deleted 2 remote"));
+}
+
+#[test]
+fn a_topic_that_only_the_store_has_comes_back_by_its_id_and_keeps_its_objects() {
+    let (mut broker, bucket) = on_a_directory_with(&SETTINGS);
+    let (address, mut end) = (&broker.address().to_owned(), 0);
+    create_topic(address, METADATA_TOPIC, 1, &TIERED[3..]);
+    lose_tiering(&mut broker, &[], |broker| {
+        create_topic(address, "later", 1, &TIERED);
+        fill(address, "later", 0..150);
+        end = await_offload(broker, "later");
+    });
+    await_status(address, &["lists 1 more"]);
+    assert!(broker.stop().success());
+    fs::remove_dir_all(broker.data().join(format!("{METADATA_TOPIC}-0"))).expect("it is there");
+    broker.restart();
+    await_status(address, &["if its records are lost: odradek tier rebuild"]);
+    assert!(!broker.log().contains("or delete the topic"));
+    assert_rejected(address, "tier check", "odradek tier rebuild");
+    odradek(address, "tier rebuild").expect_success();
+    assert_rejected(address, "tier undelete later", "gives the --id");
+    let report = tier(address, "check").1.to_string();
+    let id = &report.split_once("tier undelete later --id ").expect("the remedy").1[..22];
+    odradek(address, &format!("tier undelete later --id {id}")).expect_success();
+    assert_records(address, "later", 0..end);
+    assert_rejected(address, &format!("tier purge {id}"), "no deleted topic");
+    let objects = fs::read_dir(bucket.path().join(format!("later-{id}/0")));
+    assert_eq!(objects.expect("it is there").count(), 3);
 }
 
 #[test]

@@ -301,6 +301,14 @@ async fn open_log(
             }
             Ok(OpenedLog { topic, partition, new_in: is_new.then_some(dir) })
         }
+        Err(OpenError::Missing { path, end }) if &*topic.name == METADATA_TOPIC => {
+            let reason = format!(
+                "{} is gone or has no segments, although its log had reached at least offset {end}; put \
+                 it back and restart the node, or run `odradek tier rebuild`",
+                path.display()
+            );
+            Err(reject(core, key, &topic, &reason, Reopen::Empty))
+        }
         Err(error) => Err(reject(core, key, &topic, &error.to_string(), reopen_after(&error))),
     }
 }

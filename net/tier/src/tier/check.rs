@@ -67,7 +67,8 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     // Before the records, which then have every upload for which a leader has dropped its segment.
     let local_starts = backup::offsets(core, &core.image(), EARLIEST_LOCAL, TIMEOUT).await;
     let mut ledgers = Ledgers::default();
-    ledgers.read(job).await?;
+    let remedy = "if that partition's records are lost, run `odradek tier rebuild`";
+    ledgers.read(job).await.map_err(|why| format!("{why}; {remedy}"))?;
     let log_starts = find_gaps(job, &ledgers, &local_starts).await;
     find_undeleted(job, &ledgers);
     find_missing(job, &inventory, &mut ledgers).await?;
@@ -248,18 +249,28 @@ async fn find_unknown(
         let is_here = core.with_image(|it| it.topics().get(*id).is_some());
         // The operator must see what a restore has left out before confirming it.
         let claim = claims.get(id).filter(|name| !is_here || source.as_deref() != Some(**name));
+        let undelete =
+            format!("`odradek tier undelete {} --id {id}` brings the topic back", topic.name);
+        let is_running = |name: &str| {
+            folders.get(name).is_some_and(|it| backup::is_running(it, core.rt.wall_ms()))
+        };
         match (is_here, claim) {
             _ if unknown.is_empty() => {}
             (true, None) => {
                 let handle = |it| handle_unknown(job, it, ledgers, log_starts);
                 stream::iter(unknown).map(handle).buffer_unordered(REQUESTS_MAX).try_collect::<()>().await?;
             }
+            // That is also this cluster's former folder, after it has lost the whole metadata topic.
+            (false, Some(name)) if !is_running(name) => report.note(
+                "other_cluster",
+                format!("{objects} belong to cluster {name}, which does not run; {undelete}"),
+            ),
             (_, Some(name)) => report.note("other_cluster", format!("{objects} belong to cluster {name}")),
             // The listing may show a deleted topic whose segments have gone since.
             (false, None) if !exists(job, &unknown[unknown.len() - 1]).await? => {}
             (false, None) => report.note(
                 "unknown_topic",
-                format!("{objects} belong to no topic of this cluster; if no other cluster has it, delete them with the store's tools"),
+                format!("{objects} belong to no topic of this cluster; {undelete}. If no cluster needs them, delete them with the store's tools"),
             ),
         }
     }

@@ -24,9 +24,9 @@ use replication::controller::restore::Restore;
 use replication::image::Image;
 use wire::record::backup::phase;
 
-use super::TierCore;
 use super::delete::ATTEMPTS;
 use super::folder::{self, ALIVE, Folder, PROBE, RESTORED};
+use super::{TierCore, presence};
 use crate::calls::tier::{CheckFence, FenceChecked};
 use crate::core::deadlines::millis;
 use crate::core::{Floor, Serve};
@@ -47,6 +47,14 @@ pub(crate) struct Fence {
 impl TierCore {
     /// Fails with the reason unless objects may be written and deleted now.
     pub(crate) async fn check_fence(self: &Rc<Self>) -> Result<(), String> {
+        self.check_restores().await?;
+        Box::pin(presence::check_shared(self)).await?;
+        // That may have taken longer than a restore waits.
+        self.check_restores().await
+    }
+
+    /// Fails if a restore holds this cluster back.
+    pub(super) async fn check_restores(self: &Rc<Self>) -> Result<(), String> {
         self.with_image(check_confirmed)?;
         if self.rt.now() >= self.fence.open_until.get() {
             let checked = self.call(CoreId(0), CheckFence).await;

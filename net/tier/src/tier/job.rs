@@ -274,7 +274,6 @@ impl Job<'_> {
             NextUpload::Segment(_) => {}
         }
         core.check_fence().await?;
-        presence::check_shared(core).await?;
         let _busy = partition.occupy();
         let _turn = core.jobs.uploads.take().await;
         // The turn may have taken long to come.

@@ -1,7 +1,7 @@
 //! What a running broker shows in the cluster's [folder], and what the other brokers conclude from it.
 //!
-//! A mistyped folder, or a directory that is not shared, accepts uploads too. So each broker writes an object
-//! with its id, and uploads only to a store that has another broker's.
+//! A mistyped folder, or a directory that is not shared, accepts changes too. So each broker writes an object
+//! with its id, and changes only a store that has another broker's.
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -45,6 +45,7 @@ pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
     let mut sweepers = BTreeMap::<(PartitionKey, LeaderEpoch), Sweeper>::new();
     let interval = millis(tier.config.sweep_interval_ms);
     let (mut swept_at, mut known_deletions) = (core.rt.now(), None);
+    let mut known_grace_ms = core.config().tier_settings().delete_grace_ms;
     while !core.is_draining() {
         core.rt.sleep(interval.min(POLL)).await;
         let (led, deleted) = core.with_image(|it| (led_by(&core, it), deletions(it).cloned()));
@@ -52,14 +53,16 @@ pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
         // The operator should soon see what is kept, and no longer see what is gone.
         let is_urgent = sweepers.len() < led.len() || !core.kept.borrow().is_empty();
         let pause = if is_urgent { interval.min(SOON) } else { interval };
-        let is_due = core.is_sweep_due.take() || deleted != known_deletions;
+        let grace_ms = core.config().tier_settings().delete_grace_ms;
+        let is_due =
+            core.is_sweep_due.take() || deleted != known_deletions || grace_ms != known_grace_ms;
         if !is_due && core.rt.now().since(swept_at) < pause {
             continue;
         }
-        known_deletions = deleted;
+        (known_deletions, known_grace_ms) = (deleted, grace_ms);
         for (key, epoch) in led {
             // The fence tells the operator by itself.
-            if core.is_draining() || core.check_fence().await.is_err() {
+            if core.is_draining() || core.check_restores().await.is_err() {
                 break;
             }
             let sweeper = sweepers.entry((key, epoch)).or_default();

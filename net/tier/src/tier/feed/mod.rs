@@ -100,12 +100,13 @@ impl Feed {
                 break;
             };
             match self.step(&core, &mut reader, from, waits).await {
-                Ok(true) => {
+                Ok(has_advanced) => {
                     failures.end();
                     backoff.reset();
-                    continue;
+                    if has_advanced {
+                        continue;
+                    }
                 }
-                Ok(false) => backoff.reset(),
                 Err(reason) => {
                     if failures.fail(core.rt.now())
                         && let Some(suppressed) = core.log_limit.pass(core.rt.now())

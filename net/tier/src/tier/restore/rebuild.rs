@@ -16,6 +16,8 @@ use engine::tier::catalog::Catalog;
 use engine::tier::names::{ObjectKind, ParsedName};
 use engine::tier::record::{SegmentId, SegmentState};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use replication::controller::restore::Undelete;
+use replication::controller::tiering::deleted_at;
 use replication::cores::PartitionKey;
 use wire::msg::describe_facts::kept;
 use wire::primitives::Uuid;
@@ -80,8 +82,12 @@ async fn rebuild_deleted(
     let (core, empty) = (job.core, Catalog::default());
     for (&topic_id, stored) in &inventory.topics {
         let fate = Fate::of(&core.image(), &core.config(), topic_id, core.rt.wall_ms());
-        // A topic that the metadata only lacks may be another cluster's.
-        if !matches!(fate, Fate::Grace(_) | Fate::Undecided(kept::UNDELETING)) {
+        // A topic that the metadata only lacks may be another cluster's, even while it is copied.
+        let is_own = core.with_image(|image| {
+            deleted_at(image, topic_id).is_some()
+                || Undelete::of(image, topic_id).is_some_and(|it| it.copy == topic_id)
+        });
+        if !is_own || !matches!(fate, Fate::Grace(_) | Fate::Undecided(kept::UNDELETING)) {
             continue;
         }
         for (&partition, segments) in &stored.partitions {

@@ -17,6 +17,7 @@ use engine::log::RemoteStart;
 use engine::tier::names::ObjectKind;
 use engine::tier::record::SegmentState;
 use replication::controller::restore::{MALFORMED, Undelete, start_of};
+use replication::cores::PartitionKey;
 use replication::image::Image;
 use wire::msg::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, ProducerState, TopicRequest,
@@ -29,22 +30,26 @@ use super::apply::{abort_transactions, commit, leader, persist, until_published,
 use super::losses::{self, Times};
 use super::plan::{Topic, plan_topic, read_logs, unlisted};
 use crate::calls::Failure;
-use crate::tier::backup::is_tiered;
+use crate::tier::backup::{is_running, is_tiered};
 use crate::tier::check::Ledgers;
 use crate::tier::folder::{self, Folder};
-use crate::tier::inventory::Inventory;
+use crate::tier::inventory::{Inventory, claims};
 use crate::tier::kept::Fate;
 use crate::tier::manage::Job;
+use crate::tier::metadata_log;
 
 pub(in crate::tier) async fn undelete(job: Job<'_>) -> Result<String, String> {
     let Job { core, request, report, .. } = job;
     let old = request.topic.as_deref().ok_or("the request names no topic")?;
-    core.check_fence().await?;
+    // The fence needs the metadata topic, which may be lost too.
+    if metadata_log::topic_id(core).is_some() {
+        core.check_fence().await?;
+    }
     let mut ledgers = Ledgers::default();
     read_records(job, &mut ledgers).await?;
     // After the records, so that it has every topic that they name and that still exists.
     let image = core.broker.controller.current_image().await.map_err(|error| error.to_string())?;
-    let source = choose(job, &ledgers, &image, old)?;
+    let source = choose(job, &ledgers, &image, old).await?;
     let undelete = destination(job, &image, source, request.new_name.as_deref().unwrap_or(old))?;
     readers::check(core, old, &undelete.name)?;
     let mut topic = plan(job, &ledgers, old, source).await?;
@@ -64,6 +69,9 @@ pub(in crate::tier) async fn undelete(job: Job<'_>) -> Result<String, String> {
     }
     let steps = async {
         if !is_created {
+            let first = PartitionKey { topic: undelete.copy, partition: PartitionId(0) };
+            metadata_log::partition_for(core, first).await?;
+            core.check_fence().await?;
             commit(job, step(phase::UNDELETE_BEGUN)).await?;
             until_published(job, |it| Undelete::of(it, undelete.copy).is_some()).await?;
             copy::run(job, &undelete, old, &topic, &mut ledgers).await?;
@@ -115,11 +123,48 @@ async fn end(job: Job<'_>, undelete: &Undelete) -> Result<(), String> {
     until_published(job, |it| Undelete::of(it, undelete.copy).is_none()).await
 }
 
-/// The deleted topic. Only this cluster's records count, because the store may have other clusters' topics.
-fn choose(job: Job<'_>, ledgers: &Ledgers, image: &Image, name: &str) -> Result<TopicId, String> {
+/// The topic with the requested id, if the store has it. It gets no records, so nothing deletes its objects.
+async fn find_in_store(job: Job<'_>, name: &str) -> Result<Option<TopicId>, String> {
+    let Job { core, tier, request, report } = job;
+    // A slash would lead to another folder.
+    let id = request.source.parse::<Uuid>().ok().filter(|_| !name.contains('/'));
+    let Some(id) = id.map(TopicId) else { return Ok(None) };
+    let objects = format!("{name}-{id}/");
+    if !Inventory::of_folder(job, &objects).await?.topics.contains_key(&id) {
+        return Ok(None);
+    }
+    let (mut folders, own) = (folder::survey(tier).await?, folder::own_name(core));
+    folders.retain(|_, contents| is_running(contents, core.rt.wall_ms()));
+    let owners = claims(job, &folders, own.as_deref()).await?;
+    if let Some(owner) = owners.get(&id) {
+        return Err(format!(
+            "topic {name} with id {id} belongs to cluster {owner}, which ran within the last minute; \
+             read it there, or repeat the command a minute after that cluster has stopped"
+        ));
+    }
+    let text = format!(
+        "no record names the objects under {}{objects}, so they stay. Check the topic's ACLs, which \
+         may be lost too",
+        tier.config.prefix
+    );
+    report.note("unknown_topic", text);
+    Ok(Some(id))
+}
+
+/// The deleted topic. Without an id only this cluster's records count, because the store may have other
+/// clusters' topics.
+async fn choose(
+    job: Job<'_>,
+    ledgers: &Ledgers,
+    image: &Image,
+    name: &str,
+) -> Result<TopicId, String> {
     let (core, wanted) = (job.core, &job.request.source);
     let named = ledgers.partitions().filter(|(_, (it, _))| it == name).map(|(key, _)| key.topic);
     let mut ids = Vec::from_iter(named.collect::<BTreeSet<_>>());
+    if !ids.iter().any(|id| id.to_string() == *wanted) {
+        ids.extend(find_in_store(job, name).await?);
+    }
     ids.retain(|id| {
         image.topics().get(*id).is_none()
             && Undelete::of(image, *id).is_none_or(|it| it.source == *id)
@@ -135,7 +180,8 @@ fn choose(job: Job<'_>, ledgers: &Ledgers, image: &Image, name: &str) -> Result<
         }
         [id] => Ok(id),
         [] => Err(format!(
-            "no deleted topic {name}{} has remote segments; `odradek tier status` lists those that have",
+            "no deleted topic {name}{} has remote segments; `odradek tier status` lists those that have, \
+             and `odradek tier check` gives the --id of those that only the store has",
             if wanted.is_empty() { "" } else { " with that id" }
         )),
         _ => Err(format!(
