@@ -63,7 +63,9 @@ pub(super) async fn alter(
 ) -> Result<Vec<Altered>, RequestError> {
     let (mut altered, mut rest) = (Vec::new(), Vec::new());
     for requested in resources {
-        match check_stores(cx, &requested).await.and_then(|()| cordon::check(cx, &requested)) {
+        let checked = check_stores(cx, &requested).await;
+        let checked = checked.and_then(|()| cordon::check(cx, &requested));
+        match checked.and_then(|()| check_backup_topics(cx, &requested)) {
             Ok(()) => rest.push(requested),
             Err(failure) => altered.push(Altered::not(requested.resource, failure)),
         }
@@ -86,9 +88,9 @@ pub(super) async fn alter(
 async fn alter_here(cx: &Cx, resources: Vec<AlterResource>, validate_only: bool) -> Vec<Altered> {
     let (mut altered, mut allowed) = (Vec::new(), Vec::new());
     for requested in resources {
-        match authorize(cx, &requested) {
+        match cx.permits_config(Operation::AlterConfigs, &requested.resource) {
             Ok(()) => allowed.push(requested),
-            Err(failure) => altered.push(Altered::not(requested.resource, failure)),
+            Err(code) => altered.push(Altered::not(requested.resource, Failure::bare(code))),
         }
     }
     let requested: Vec<_> = allowed.iter().map(|requested| requested.resource.clone()).collect();
@@ -113,11 +115,13 @@ async fn alter_here(cx: &Cx, resources: Vec<AlterResource>, validate_only: bool)
 }
 
 /// The brokers copy the topics of the backup to the object store whatever their ACLs say. So only a
-/// principal that may change ACLs can add one.
-fn authorize(cx: &Cx, AlterResource { resource, change }: &AlterResource) -> Result<(), Failure> {
+/// principal that may change ACLs can add one. A broker checks that before it forwards the request,
+/// because Kafka's controller does not.
+fn check_backup_topics(cx: &Cx, requested: &AlterResource) -> Result<(), Failure> {
     const KEY: &str = "odradek.tier.backup.topics";
-    cx.permits_config(Operation::AlterConfigs, resource).map_err(Failure::bare)?;
+    let AlterResource { resource, change } = requested;
     let Some(topics) = added(change, KEY) else { return Ok(()) };
+    cx.permits_config(Operation::AlterConfigs, resource).map_err(Failure::bare)?;
     let image = cx.image();
     let before = image.configs().value(resource, KEY).unwrap_or_default();
     let adds_topic = entries(topics).any(|topic| !entries(before).any(|known| known == topic));
