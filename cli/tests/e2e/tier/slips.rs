@@ -166,6 +166,24 @@ fn a_broker_with_another_store_neither_backs_up_nor_purges() {
 }
 
 #[test]
+fn retention_makes_room_in_a_store_that_lacks_the_other_brokers_objects() {
+    let stores = [home(), home()];
+    let (first, mut second) = two_brokers([stores[0].path(), stores[1].path()], &[]);
+    let address = first.address();
+    assert!(second.stop().success());
+    create_on(address, METADATA_TOPIC, "1", &TIERED[3..]);
+    create_on(address, "history", "1", &TIERED);
+    fill(address, "history", 0..250);
+    await_offload(&first, "history");
+    second.restart();
+    await_status(address, &["broker 1 cannot bring the backup"]);
+    odradek(address, "topic alter history --config retention.bytes=1").expect_success();
+    eventually("the segments are deleted", LIMIT, || {
+        (metric(&first, "odradek_tier_deleted_segments_total") == 2).then_some(())
+    });
+}
+
+#[test]
 fn a_topic_that_only_the_store_has_comes_back_by_its_id_and_keeps_its_objects() {
     let (mut broker, bucket) = on_a_directory_with(&SETTINGS);
     let (address, mut end) = (&broker.address().to_owned(), 0);

@@ -24,13 +24,14 @@ pub(super) fn update(
 }
 
 /// Deletes a segment's objects, between the two records that say so. Returns the offset after the second.
+/// The caller has checked that this is the cluster's store.
 pub(crate) async fn delete_segment(
     core: &Rc<TierCore>,
     id: &SegmentId,
     segment: &RemoteSegment,
 ) -> Result<i64, String> {
     let tier = core.tier()?;
-    core.check_fence().await?;
+    core.check_restores().await?;
     if segment.state != SegmentState::DeleteStarted && !core.rt.planted(Plant::UnannouncedDeletions)
     {
         metadata_log::append(core, &[update(core, id, segment, SegmentState::DeleteStarted)])
@@ -89,7 +90,12 @@ pub(super) async fn delete_partition(core: &Rc<TierCore>, deleted: DeletedPartit
     let partition = partition.0;
     let id_of =
         |it: &RemoteSegment| SegmentId { topic: topic.clone(), topic_id, partition, id: it.id };
-    if let Err(reason) = delete_all(core, id_of, catalog.iter()).await
+    let deletion = async {
+        core.check_fence().await?;
+        delete_all(core, id_of, catalog.iter()).await
+    };
+    if catalog.iter().next().is_some()
+        && let Err(reason) = deletion.await
         && let Some(suppressed) = core.log_limit.pass(core.rt.now())
     {
         logging::warn!(

@@ -69,10 +69,10 @@ impl TierCore {
         self: &Rc<Self>,
         request: impl AsyncFnMut(&Store) -> Result<(), StoreError>,
     ) -> Result<(), String> {
-        self.check_fence().await?;
+        self.check_restores().await?;
         let (tier, fenced) = (self.tier()?, Cell::new(None));
         let is_open =
-            async || self.check_fence().await.map_err(|why| fenced.set(Some(why))).is_ok();
+            async || self.check_restores().await.map_err(|why| fenced.set(Some(why))).is_ok();
         let changed = tier.retry_while(ATTEMPTS, is_open, request).await;
         changed.map_err(|error| fenced.take().unwrap_or_else(|| error.to_string()))
     }

@@ -342,7 +342,8 @@ impl Job<'_> {
         if doomed().await?.0.is_empty() {
             return Ok(Next::WhenQueued);
         }
-        core.check_fence().await?;
+        // A full store may lack the other brokers' objects until this makes room. The segments identify it.
+        core.check_restores().await?;
         let _busy = partition.occupy();
         let _turn = core.jobs.deletions.take().await;
         self.check_same_store(0).await?;
