@@ -35,8 +35,8 @@ pub fn deletions(image: &Image) -> Option<&Arc<ConfigMap>> {
 impl Controller {
     /// Removes `remote.log.delete.on.disable` from the topics that are not tiered, once after each recovery of
     /// the quorum. The lost metadata may have switched their tiering on, and the key would then give up
-    /// records that were uploaded after it was set. Also raises the leader epochs past the lost ones. Call it
-    /// before any broker registers.
+    /// records that were uploaded after it was set. Also raises the leader epochs and producer ids past the
+    /// lost ones. Call it before any broker registers.
     pub fn note_recoveries(&mut self, count: i32) -> Decision<()> {
         let image = &self.image;
         let Some(note) = Note::Recoveries.record(image, Some(&count.to_string())) else {
@@ -48,7 +48,11 @@ impl Controller {
             .filter(|it| image.configs().value(it, DELETE_ON_DISABLE).is_some())
             .map(|it| config_record(&it, DELETE_ON_DISABLE.to_owned(), None));
         // The note comes last, so that the next controller finishes after a crash.
-        let records = removals.chain(self.skip_lost_epochs(count)).chain([note]).collect();
+        let records = removals
+            .chain(self.skip_lost_epochs(count))
+            .chain(self.skip_lost_producer_ids(count))
+            .chain([note])
+            .collect();
         self.decide(records, ()).divisible()
     }
 

@@ -281,6 +281,8 @@ fn leader_epochs_pass_the_lost_ones_once_after_a_recovery() {
     let recovered = epoch_after_restart();
     assert!(recovered > second, "{recovered} after {second}");
     assert_eq!(epoch_after_restart() - recovered, second - first);
+    let next_producer_id = serving()[0].image().next_producer_id();
+    assert_eq!(next_producer_id.map(|it| it.0 / 1_000_000_000), Some(1), "so do producer ids");
 }
 
 #[test]
