@@ -11,7 +11,6 @@ use replication::quorum::{DataVersion, ElectionState};
 use wire::error_code::ErrorCode;
 use wire::msg::begin_quorum_epoch::{BeginQuorumEpochRequest, LeaderEndpoint};
 use wire::msg::describe_facts::{DescribeFactsRequest, DescribeFactsResponse, section};
-use wire::schema::Message;
 
 use super::*;
 
