@@ -82,14 +82,17 @@ impl Peers {
         match &response {
             Ok(_) => lent.give_back(),
             // The peer's process may have exited, so drop its idle connections too.
-            Err(PeerError::Closed { .. }) => {
-                if let Some(known) = self.known.borrow_mut().get_mut(endpoint) {
-                    known.idle.clear();
-                }
-            }
+            Err(PeerError::Closed { .. }) => self.close_idle(endpoint),
             Err(_) => {}
         }
         response
+    }
+
+    /// Closes the idle connections to a node that may have restarted. The next request would fail on one.
+    pub fn close_idle(&self, endpoint: &Endpoint) {
+        if let Some(known) = self.known.borrow_mut().get_mut(endpoint) {
+            known.idle.clear();
+        }
     }
 
     /// Opens a connection outside the pool, for large or long-running requests.
