@@ -157,7 +157,7 @@ impl Copies<'_> {
     }
 }
 
-/// Whether the partition's directory in `dir` is that of a deleted topic with the same name.
+/// Whether the partition's directory in `dir` belongs to a deleted topic with the same name.
 pub(super) async fn has_namesake(dir: &LogDir, topic: &Topic, partition: i32) -> bool {
     // No checksum covers the id, so the checkpoint has to agree.
     !dir.contents().knows(topic.id, partition)

@@ -109,7 +109,7 @@ pub struct DeletePartitions(pub Arc<Change>, pub Removal);
 pub enum Removal {
     /// This node has applied the record that removes it.
     Delete,
-    /// A snapshot only lacks it, and may be that of a recovered or restored controller.
+    /// A fetched snapshot lacks the replica, but may come from a recovered or restored controller.
     SetAside,
 }
 

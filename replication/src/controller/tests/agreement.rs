@@ -158,7 +158,7 @@ fn a_member_that_returns_with_new_disks_and_other_settings_does_not_lead_again()
 }
 
 #[test]
-fn a_lost_listener_is_told_from_one_that_is_being_added() {
+fn a_lost_listener_differs_from_a_listener_that_is_being_added() {
     let (one, both) = (&[("IN", 0)][..], &[("IN", 0), ("OUT", 0)][..]);
     let mut world = World::of_brokers(&[1, 2, 3].map(|id| listening(id, one)));
     for (step, (id, listeners, expected)) in [

@@ -275,7 +275,7 @@ fn a_rebuild_finishes_an_announced_copy_only_if_its_records_are_nowhere_else() {
 }
 
 #[test]
-fn the_samples_of_the_backup_tell_expired_records_from_lost_ones() {
+fn the_samples_of_the_backup_distinguish_expired_from_lost_records() {
     let samples =
         [(0, 100, 300), (30, 900, 50)].map(|(base_offset, max_timestamp_ms, bytes_after)| {
             BackupSample { base_offset, max_timestamp_ms, bytes_after }
