@@ -22,6 +22,7 @@ use crate::desk::Desk;
 use crate::history::History;
 
 const BROKERS: u16 = 3;
+const PRODUCERS: u32 = 4;
 
 /// The settings that a seed chooses at random.
 #[derive(Clone, Copy, Debug)]
@@ -42,8 +43,10 @@ pub(crate) struct Cluster {
     pub(crate) brokers: RefCell<BTreeMap<BrokerId, Rc<Broker>>>,
     pub(crate) history: RefCell<History>,
     next: Cell<u64>,
-    /// Clients have stopped.
+    /// Producers begin no more requests.
     quiet: Cell<bool>,
+    /// The producers whose last request may still be in flight.
+    producers: Cell<u32>,
 }
 
 impl Cluster {
@@ -108,6 +111,7 @@ async fn produce(cluster: Rc<Cluster>, rt: Rt) {
             cluster.history.borrow_mut().acked(offset, number);
         }
     }
+    cluster.producers.update(|running| running - 1);
 }
 
 /// Runs one history: faults while clients are busy, then a calm phase in which all replicas must
@@ -130,6 +134,7 @@ pub(crate) fn run(seed: u64, plant: Option<Plant>) -> usize {
         history: RefCell::default(),
         next: Cell::new(1),
         quiet: Cell::new(false),
+        producers: Cell::new(PRODUCERS),
     });
     let nodes: Vec<NodeId> = (0..BROKERS).map(|_| world.add_node(1)).collect();
     let start = |at: usize| {
@@ -149,7 +154,7 @@ pub(crate) fn run(seed: u64, plant: Option<Plant>) -> usize {
     };
     watched(Duration::from_millis(500));
     cluster.desk.borrow_mut().create_topic(now(), settings.min_insync);
-    for _ in 0..4 {
+    for _ in 0..PRODUCERS {
         let client = world.client_rt();
         client.spawn("produce", produce(Rc::clone(&cluster), client.clone())).detach();
     }
@@ -204,7 +209,8 @@ fn agree(world: &World, cluster: &Rc<Cluster>, watched: &impl Fn(Duration), seed
         let brokers = cluster.brokers.borrow();
         let mut ends = brokers.values().map(|broker| broker.partition.offsets());
         let first = ends.next().expect("brokers");
-        registered.isr.len() == brokers.len()
+        cluster.producers.get() == 0
+            && registered.isr.len() == brokers.len()
             && first.high_watermark == first.log_end
             && ends.all(|other| other == first)
     };
