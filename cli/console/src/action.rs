@@ -11,7 +11,7 @@ use maud::html;
 use serde_json::Value;
 
 use crate::failure::{forbidden, status_of};
-use crate::request::Request;
+use crate::request::{Request, table_of};
 use crate::response::Response;
 use crate::url::Url;
 use crate::view::{Form, Page};
@@ -104,7 +104,7 @@ pub(super) fn run<'a>(
         return Ok(preview(request, page, back, form.label(), plan).into());
     }
     if !request.may_change() {
-        return failed(page, forbidden(request.console.settings.read_only_remedy()));
+        return failed(page, forbidden(request.why_no_change()));
     }
     let applied = (plan.apply)();
     // A change that has failed may have been made in part.
@@ -124,14 +124,16 @@ pub(super) fn run<'a>(
 
 fn preview(request: &Request<'_>, page: Page, back: &Url, label: &str, plan: Plan<'_>) -> Page {
     let is_own = |key: &str| {
-        matches!(key, "preview" | "confirm") || plan.pinned.iter().any(|it| it.0 == key)
+        matches!(key, "preview" | "confirm" | "done")
+            || table_of(key).is_some()
+            || plan.pinned.iter().any(|it| it.0 == key)
     };
     let kept = request.params.iter().filter(|(key, _)| !is_own(key));
     let pinned = plan.pinned.iter().map(|(key, value)| (*key, &**value));
     let buttons = html! {
         form.confirm method="post" action=(request.path_url()) {
             @if let Some(danger) = &plan.danger { p.notice.bad role="alert" { (danger) } }
-            @if !request.may_change() { p.notice { (request.console.settings.read_only_remedy()) } }
+            @if !request.may_change() { p.notice { (request.why_no_change()) } }
             @for (key, value) in kept.chain(pinned.clone()) {
                 input type="hidden" name=(key) value=(value);
             }

@@ -8,14 +8,15 @@ use hyper::{Method, StatusCode, header};
 use maud::html;
 use wire::error_code::ErrorCode;
 
-use crate::failure::{Failure, status_of};
+use crate::failure::{Failure, not_found, status_of};
 use crate::http::{HttpRequest, HttpResponse, header_text, wants_json};
 use crate::request::{Params, Request};
 use crate::response::finish;
+use crate::rights::Right;
+use crate::snapshot::Snapshot;
 use crate::state::Console;
-use crate::url::{self, Url};
 use crate::view::Page;
-use crate::{login, pages};
+use crate::{login, pages, url};
 
 /// Responds to a request that the guard has passed. Blocks while it waits for the cluster.
 pub(crate) fn respond(
@@ -35,7 +36,7 @@ pub(crate) fn respond(
     let outcome = read(http, &mut request).and_then(|()| {
         match login::admit(http.headers(), peer, &mut request)? {
             Some(response) => Ok(response),
-            None => Ok(finish(&request, pages::respond(&request)?)),
+            None => serve(&mut request),
         }
     });
     outcome.unwrap_or_else(|error| match status_of(&error) {
@@ -44,10 +45,23 @@ pub(crate) fn respond(
     })
 }
 
-fn read(http: &HttpRequest, request: &mut Request<'_>) -> Result<()> {
-    for segment in http.uri().path().split('/').filter(|it| !it.is_empty()) {
-        request.path.push(Url::name_in(&url::decode(segment)?).to_owned());
+/// Runs the request's route, within the rules of its row.
+fn serve(request: &mut Request<'_>) -> Result<HttpResponse> {
+    let (route, names) =
+        pages::find(&request.path).ok_or_else(|| not_found("There is no page at this address"))?;
+    ensure!(
+        route.is_change || !request.is_post,
+        Failure(StatusCode::METHOD_NOT_ALLOWED, "This address takes only GET".to_owned())
+    );
+    route.admit(&mut request.params, request.is_post)?;
+    if route.right == Right::Status {
+        request.viewer.cached::<Snapshot>()?.value.status()?;
     }
+    Ok(finish(request, (route.handler)(request, &names)?))
+}
+
+fn read(http: &HttpRequest, request: &mut Request<'_>) -> Result<()> {
+    request.path = url::segments(http.uri().path())?;
     request.params.add_encoded(http.uri().query().unwrap_or_default())?;
     if http.body().is_empty() {
         return Ok(());

@@ -24,6 +24,8 @@ mod pages;
 mod readers;
 mod request;
 mod response;
+mod rights;
+mod route;
 mod server;
 mod sessions;
 mod settings;
@@ -35,5 +37,6 @@ mod viewer;
 
 pub use self::claim::Claim;
 pub use self::node::{NodeConsole, Unusable};
+pub use self::pages::routes;
 pub use self::server::Listener;
 pub use self::settings::{Alone, DEFAULT_ADDRESS, Settings};

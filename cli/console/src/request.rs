@@ -8,6 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail, ensure};
 use client::cluster::Cluster;
 use client::conn::Access;
+use cold::BTreeSet;
 use operations::words::{printable, quoted, span};
 use serde_json::Value;
 
@@ -96,6 +97,11 @@ impl Request<'_> {
         self.console.settings.allows_changes || self.viewer.user().is_some()
     }
 
+    /// What a form says unless [`Request::may_change`].
+    pub(super) fn why_no_change(&self) -> String {
+        self.console.settings.read_only_remedy()
+    }
+
     /// This request's path, without parameters.
     pub(super) fn path_url(&self) -> Url {
         Url::of(&self.path.iter().map(String::as_str).collect::<Vec<_>>())
@@ -151,7 +157,11 @@ pub(super) fn shell_word(word: &str) -> String {
 
 /// Parameters by name. A name may repeat.
 #[derive(Debug, Default, Clone)]
-pub(super) struct Params(Vec<(String, String)>);
+pub(super) struct Params {
+    pairs: Vec<(String, String)>,
+    /// The names of empty arrays and objects. No topics must not be taken for all topics.
+    empty: Vec<String>,
+}
 
 impl Params {
     /// Adds those of a query, or of a form's body.
@@ -167,16 +177,18 @@ impl Params {
     /// Adds the members of a JSON object. An array repeats its name, and so does an object, with
     /// `KEY=VALUE` for each of its members.
     pub(super) fn add_json(&mut self, body: &[u8]) -> Result<()> {
-        // A parsed value takes a hundred times the memory of its text, and this precedes the login.
+        // A parsed value takes a hundred times the memory of its text.
+        let Counts { elements, members } = Counts::of(body);
         ensure!(
-            elements(body) <= 2 * PARAMS_MAX,
+            elements <= 2 * PARAMS_MAX,
             "the body has too many values: a request may have {PARAMS_MAX} parameters"
         );
         let object: serde_json::Map<String, Value> =
             serde_json::from_slice(body).context("the body is not a JSON object")?;
+        ensure!(members == object.len(), "the body has the same name twice; give each name once");
         for (key, value) in object {
             let values = match value {
-                Value::Null => Vec::new(),
+                Value::Null => continue,
                 // A record would get only the last item of an array.
                 value if key == "value" || key == "key" => vec![scalar(&key, value)],
                 Value::Array(items) => items.into_iter().map(|it| scalar(&key, it)).collect(),
@@ -185,24 +197,42 @@ impl Params {
                 }
                 value => vec![scalar(&key, value)],
             };
+            if values.is_empty() {
+                self.empty.push(key.clone());
+            }
             values.into_iter().try_for_each(|value| self.add(key.clone(), value?))?;
         }
         Ok(())
     }
 
     fn add(&mut self, key: String, value: String) -> Result<()> {
-        if self.0.len() >= PARAMS_MAX || key.len() > NAME_BYTES_MAX {
+        if self.pairs.len() >= PARAMS_MAX || key.len() > NAME_BYTES_MAX {
             bail!(
                 "a request may have {PARAMS_MAX} parameters, with names of up to \
                  {NAME_BYTES_MAX} bytes"
             );
         }
-        self.0.push((key, value));
+        self.pairs.push((key, value));
         Ok(())
     }
 
+    pub(super) fn remove(&mut self, name: &str) {
+        self.pairs.retain(|(key, _)| key != name);
+    }
+
+    /// Replaces all values of a name.
+    pub(super) fn set(&mut self, name: &str, value: &str) {
+        self.remove(name);
+        self.pairs.push((name.to_owned(), value.to_owned()));
+    }
+
+    /// Each name once, also one without values.
+    pub(super) fn names(&self) -> BTreeSet<&str> {
+        self.pairs.iter().map(|(key, _)| key).chain(&self.empty).map(String::as_str).collect()
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(key, value)| (&**key, &**value))
+        self.pairs.iter().map(|(key, value)| (&**key, &**value))
     }
 
     /// Every value of a name, also empty ones.
@@ -212,7 +242,7 @@ impl Params {
 
     /// The last value of a name, even if it is empty.
     pub(super) fn raw(&self, name: &str) -> Option<&str> {
-        self.0.iter().rfind(|(key, _)| key == name).map(|(_, value)| &**value)
+        self.pairs.iter().rfind(|(key, _)| key == name).map(|(_, value)| &**value)
     }
 
     /// The last value of a name. An empty one counts as none, because forms send their empty fields.
@@ -251,19 +281,43 @@ fn boolean(text: &str) -> Option<bool> {
     (is_true || is_among(["false", "off", "0"])).then_some(is_true)
 }
 
-/// At least the number of members and items in a JSON text.
-fn elements(json: &[u8]) -> usize {
-    let (mut count, mut is_in_string, mut is_escaped) = (0, false, false);
-    for byte in json {
-        match *byte {
-            _ if is_escaped => is_escaped = false,
-            b'\\' => is_escaped = is_in_string,
-            b'"' => is_in_string = !is_in_string,
-            b',' | b'[' | b'{' if !is_in_string => count += 1,
-            _ => {}
+/// The key of a table, if `name` is a parameter that selects which of its rows are shown.
+pub(super) fn table_of(name: &str) -> Option<&str> {
+    let (table, part) = name.split_once('.')?;
+    matches!(part, "filter" | "sort" | "page" | "limit").then_some(table)
+}
+
+/// What a JSON text has, counted without parsing it.
+#[derive(Default)]
+struct Counts {
+    /// At least the number of all members and items.
+    elements: usize,
+    /// Those of the outermost object. The parser would keep only the last of a name.
+    members: usize,
+}
+
+impl Counts {
+    fn of(json: &[u8]) -> Self {
+        let (mut counts, mut depth) = (Self::default(), 0_i64);
+        let (mut is_in_string, mut is_escaped) = (false, false);
+        for byte in json {
+            match *byte {
+                _ if is_escaped => is_escaped = false,
+                b'\\' => is_escaped = is_in_string,
+                b'"' => is_in_string = !is_in_string,
+                _ if is_in_string => {}
+                b',' => counts.elements += 1,
+                b'[' | b'{' => {
+                    counts.elements += 1;
+                    depth += 1;
+                }
+                b']' | b'}' => depth -= 1,
+                b':' if depth == 1 => counts.members += 1,
+                _ => {}
+            }
         }
+        counts
     }
-    count
 }
 
 /// A member of the object `key`, as `NAME=VALUE`.
@@ -296,7 +350,7 @@ mod tests {
         form.add_encoded("a=x+%2B%C3%BC&b=9007199254740993&c=k%3Dv&d=1&d=2").expect("a form");
         let body = r#"{"a": "x +ü", "b": 9007199254740993, "c": {"k": "v"}, "d": [1, "2"]}"#;
         json.add_json(body.as_bytes()).expect("an object");
-        assert_eq!(form.0, json.0);
+        assert_eq!(form.pairs, json.pairs);
         assert_eq!(form.number("b").expect("a number"), Some(9_007_199_254_740_993_i64));
     }
 

@@ -65,6 +65,12 @@ impl Display for Url {
     }
 }
 
+/// The decoded names of a path's segments.
+pub(crate) fn segments(path: &str) -> Result<Vec<String>> {
+    let encoded = path.split('/').filter(|it| !it.is_empty());
+    encoded.map(|it| Ok(Url::name_in(&decode(it)?).to_owned())).collect()
+}
+
 pub(super) fn decode(text: &str) -> Result<String> {
     let decoded = percent_decode_str(text).decode_utf8();
     Ok(decoded.context("a name or parameter is not UTF-8")?.into_owned())

@@ -1,5 +1,8 @@
-//! The routes. Those of the first table only read, and take GET. Those of the second are
-//! [changes](crate::action), and take GET and POST.
+//! The table of routes, which `dispatch` enforces. [`Route`] explains a row.
+//!
+//! A page writes its links from the root, as if there were no path prefix. `links` adds the prefix to
+//! each `href`, `src`, `action` and `formaction`, and removes each `a.button` that leads to a change
+//! which the viewer may not make. So the script takes URLs only from these attributes and `location`.
 
 mod clients;
 mod events;
@@ -11,68 +14,140 @@ mod security;
 mod tier;
 mod topics;
 
-use anyhow::Result;
-use hyper::StatusCode;
+use crate::rights::Operation::{
+    Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write,
+};
+use crate::rights::Right::{Cluster, Group, Login, Status, Topic};
+use crate::route::{LARGE_BODY_BYTES, Route};
 
-use crate::failure::{Failure, not_found};
-use crate::request::Request;
-use crate::response::Response;
-
-pub(super) fn respond(request: &Request<'_>) -> Result<Response> {
-    let path: Vec<_> = request.path.iter().map(String::as_str).collect();
-    if let Some(response) = change(request, &path) {
-        return response;
-    }
-    if request.is_post {
-        let text = "This address takes only GET".to_owned();
-        return Err(Failure(StatusCode::METHOD_NOT_ALLOWED, text).into());
-    }
-    match path[..] {
-        [] => overview::show(request),
-        ["events"] => events::list(request),
-        ["nodes"] => nodes::list(request),
-        ["nodes", id] => nodes::show(request, id),
-        ["map"] => nodes::map(request),
-        ["moves"] => nodes::moves(request),
-        ["topics"] => topics::list(request),
-        ["topics", topic] => topics::show(request, topic),
-        ["topics", topic, "settings"] => topics::settings(request, topic),
-        ["topics", topic, "producers"] => topics::producers(request, topic),
-        ["topics", topic, "records"] => records::list(request, topic),
-        ["topics", topic, "records", partition, offset] => {
-            records::show(request, topic, partition, offset)
-        }
-        ["groups"] => groups::list(request),
-        ["groups", group] => groups::show(request, group),
-        ["groups", group, "stuck"] => groups::stuck(request, group),
-        ["groups", group, "dead-letters"] => groups::dead_letters(request, group),
-        ["clients"] => clients::list(request),
-        ["transactions"] => clients::transactions(request),
-        ["security"] => security::denials(request),
-        ["security", "users"] => security::users(request),
-        ["security", "acls"] => security::acls(request),
-        ["security", "quotas"] => security::quotas(request),
-        _ => Err(not_found("There is no page at this address")),
-    }
+/// The route of a path, and the names in the path.
+pub(crate) fn find(path: &[String]) -> Option<(&'static Route, Vec<&str>)> {
+    ROUTES.iter().find_map(|route| Some((route, route.names_in(path)?)))
 }
 
-fn change(request: &Request<'_>, path: &[&str]) -> Option<Result<Response>> {
-    Some(match *path {
-        ["nodes", id, "drain"] => nodes::drain(request, id),
-        ["nodes", id, "uncordon"] => nodes::uncordon(request, id),
-        ["moves", "balance"] => nodes::balance(request),
-        ["moves", "cancel"] => nodes::cancel(request),
-        ["create-topic"] => topics::create(request),
-        ["topics", topic, "alter"] => topics::alter(request, topic),
-        ["topics", topic, "delete"] => topics::delete(request, topic),
-        ["topics", topic, "send"] => records::send(request, topic),
-        ["topics", topic, "records", partition, offset, "resend"] => {
-            records::resend(request, topic, partition, offset)
-        }
-        ["groups", group, "reset"] => groups::reset(request, group),
-        ["groups", group, "delete"] => groups::delete(request, group),
-        ["groups", group, "release"] => groups::release(request, group),
-        ["groups", group, "replay"] => groups::replay(request, group),
-        _ => return None,
+/// Each route's path, such as `/topics/TOPIC`, with its parameters.
+pub fn routes() -> Vec<(&'static str, Vec<&'static str>)> {
+    ROUTES.iter().map(|route| (route.path, route.parameters())).collect()
+}
+
+const ROUTES: &[Route] = &[
+    Route::page("/", Login, |it, _| overview::show(it)),
+    Route::page("/events", Status, |it, _| events::list(it)).values(&["kind", "topic", "group"]),
+    // Nodes and moves.
+    Route::page("/nodes", Login, |it, _| nodes::list(it)),
+    Route::page("/nodes/ID", Status, |it, at| nodes::show(it, at[0])),
+    Route::page("/map", Status, |it, _| nodes::map(it)).values(&["topic", "area"]),
+    Route::page("/moves", Status, |it, _| nodes::moves(it)),
+    Route::change("/nodes/ID/drain", Cluster(&[Alter]), |it, at| nodes::drain(it, at[0]))
+        .values(&["throttle"])
+        .flags(&["allow_fewer_racks"])
+        .tables(&["moves", "brokers"]),
+    Route::change("/nodes/ID/uncordon", Cluster(&[Alter]), |it, at| nodes::uncordon(it, at[0])),
+    Route::change("/moves/balance", Cluster(&[Alter]), |it, _| nodes::balance(it))
+        .values(&["throttle"])
+        .tables(&["moves", "brokers"]),
+    Route::change("/moves/cancel", Cluster(&[Alter]), |it, _| nodes::cancel(it)).destroys(),
+    // Topics.
+    Route::page("/topics", Login, |it, _| topics::list(it)),
+    Route::page("/topics/TOPIC", Topic(&[Describe]), |it, at| topics::show(it, at[0])),
+    Route::page("/topics/TOPIC/settings", Topic(&[DescribeConfigs]), |it, at| {
+        topics::settings(it, at[0])
+    }),
+    Route::page("/topics/TOPIC/producers", Topic(&[Read]), |it, at| topics::producers(it, at[0]))
+        .values(&["first_partition"]),
+    Route::change("/create-topic", Login, |it, _| topics::create(it))
+        .values(&["name", "partitions", "replication_factor"])
+        .lists(&["configs"])
+        .body(LARGE_BODY_BYTES),
+    Route::change("/topics/TOPIC/alter", Topic(&[AlterConfigs, Alter]), |it, at| {
+        topics::alter(it, at[0])
     })
+    .values(&["partitions"])
+    .lists(&["configs", "delete_configs"])
+    .tables(&["changes"])
+    .body(LARGE_BODY_BYTES),
+    Route::change("/topics/TOPIC/delete", Topic(&[Delete]), |it, at| topics::delete(it, at[0]))
+        .values(&["topic_id"])
+        .destroys(),
+    // Records.
+    Route::page("/topics/TOPIC/records", Topic(&[Read]), |it, at| records::list(it, at[0]))
+        .values(&[
+            "partition",
+            "first_partition",
+            "offset",
+            "time",
+            "before",
+            "after",
+            "limit",
+            "key",
+            "key_encoding",
+            "search",
+            "download",
+        ])
+        .flags(&["regex", "tail"]),
+    Route::page("/topics/TOPIC/records/PARTITION/OFFSET", Topic(&[Read]), |it, at| {
+        records::show(it, at[0], at[1], at[2])
+    })
+    .values(&["download", "view"]),
+    Route::change("/topics/TOPIC/send", Topic(&[Write]), |it, at| records::send(it, at[0]))
+        .values(&[
+            "key",
+            "value",
+            "partition",
+            "key_encoding",
+            "value_encoding",
+            "header_encoding",
+            "line_ends",
+        ])
+        .lists(&["headers", "header_lines"])
+        .flags(&["tombstone", "empty_key_is_null"])
+        .body(LARGE_BODY_BYTES),
+    Route::change("/topics/TOPIC/records/PARTITION/OFFSET/resend", Topic(&[Read]), |it, at| {
+        records::resend(it, at[0], at[1], at[2])
+    })
+    .values(&["to", "partition"]),
+    // Groups and queues.
+    Route::page("/groups", Login, |it, _| groups::list(it)),
+    Route::page("/groups/GROUP", Group(&[Describe]), |it, at| groups::show(it, at[0])),
+    Route::page("/groups/GROUP/stuck", Group(&[Describe]), |it, at| groups::stuck(it, at[0]))
+        .values(&["topic", "partition"]),
+    Route::page("/groups/GROUP/dead-letters", Group(&[Describe]), |it, at| {
+        groups::dead_letters(it, at[0])
+    })
+    .values(&["from"]),
+    Route::change("/groups/GROUP/reset", Group(&[Read]), |it, at| groups::reset(it, at[0]))
+        .values(&["to", "value", "topic", "plan"])
+        .tables(&["offsets"])
+        .body(LARGE_BODY_BYTES)
+        .destroys(),
+    Route::change("/groups/GROUP/delete", Group(&[Delete]), |it, at| groups::delete(it, at[0]))
+        .destroys(),
+    Route::change("/groups/GROUP/release", Group(&[Read]), |it, at| groups::release(it, at[0]))
+        .values(&["topic", "partition", "offset", "last_offset", "member"])
+        .flags(&["all", "reject"])
+        .destroys(),
+    Route::change("/groups/GROUP/replay", Group(&[Describe]), |it, at| groups::replay(it, at[0]))
+        .values(&["from", "to", "max_records"])
+        .flags(&["skip_missing"])
+        .destroys(),
+    // Clients and security.
+    Route::page("/clients", Login, |it, _| clients::list(it)),
+    Route::page("/transactions", Login, |it, _| clients::transactions(it)),
+    Route::page("/security", Login, |it, _| security::denials(it)),
+    Route::page("/security/users", Cluster(&[Describe]), |it, _| security::users(it)),
+    Route::page("/security/acls", Cluster(&[Describe]), |it, _| security::acls(it)),
+    Route::page("/security/quotas", Cluster(&[DescribeConfigs]), |it, _| security::quotas(it)),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_route_hides_another() {
+        for route in ROUTES {
+            let path = crate::url::segments(route.path).expect("a path");
+            assert_eq!(find(&path).map(|(found, _)| found.path), Some(route.path));
+        }
+    }
 }

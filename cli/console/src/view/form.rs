@@ -119,7 +119,7 @@ impl<'a> Form<'a> {
         let may_change = self.request.may_change();
         html! {
             form.card.change method="post" action=(self.request.path_url()) {
-                @if !may_change { p.notice { (self.request.console.settings.read_only_remedy()) } }
+                @if !may_change { p.notice { (self.request.why_no_change()) } }
                 (self.fields())
                 .buttons {
                     @if self.label == "Preview" {

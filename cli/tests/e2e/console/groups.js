@@ -52,8 +52,8 @@ async function activeGroup({ page, open, api, shot, cli, assert, until }) {
   await open(path);
   await page.locator("#members").getByRole("link", { name: "groups-orders" }).waitFor();
   await shot("group");
-  for (const change of ["reset", "delete"]) {
-    const { status, body } = await api("POST", `${path}/${change}`, { to: "earliest", confirm: true });
+  for (const [change, own] of [["reset", { to: "earliest" }], ["delete", {}]]) {
+    const { status, body } = await api("POST", `${path}/${change}`, { ...own, confirm: true });
     assert.equal(status, 409);
     assert.match(body.error, /stop its consumers/);
   }
