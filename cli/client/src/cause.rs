@@ -70,3 +70,37 @@ impl Cause {
         Caused(self, message.into()).into()
     }
 }
+
+/// Of the errors of two servers, the one to report. A broker's rejection holds for the whole cluster, so
+/// a server that is down must not hide it. Among equals the earlier one counts.
+pub(crate) fn decisive(earlier: Option<Error>, later: Error) -> Error {
+    let rank = |error: &Error| match Cause::of(error) {
+        Cause::Login => 3,
+        Cause::Denied => 2,
+        _ => u8::from(code_of(error) != ErrorCode::NONE),
+    };
+    match earlier {
+        Some(earlier) if rank(&earlier) >= rank(&later) => earlier,
+        _ => later,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use super::*;
+    use crate::conn::check;
+
+    #[test]
+    fn a_rejection_outranks_a_failed_connection_in_either_order() {
+        let down = |text: &str| Error::from(io::Error::other(text.to_owned()));
+        for code in [ErrorCode::SASL_AUTHENTICATION_FAILED, ErrorCode::CLUSTER_AUTHORIZATION_FAILED]
+        {
+            let rejected = || check(code.0, "a request").expect_err("rejected");
+            assert_eq!(code_of(&decisive(Some(down("a")), rejected())), code);
+            assert_eq!(code_of(&decisive(Some(rejected()), down("b"))), code);
+        }
+        assert_eq!(decisive(Some(down("a")), down("b")).to_string(), "a");
+    }
+}

@@ -13,6 +13,7 @@ use wire::msg::describe_topic_partitions::{
 use wire::msg::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use wire::primitives::Uuid;
 
+use crate::cause::decisive;
 use crate::conn::{ANSWER_TIMEOUT, Access, Conn, check, is_broken, is_timeout};
 use crate::partitions::TopicPartition;
 
@@ -368,7 +369,7 @@ impl Cluster {
     }
 }
 
-/// Connects to the first address that responds. If none does, returns the first error.
+/// Connects to the first address that responds. If none does, returns the [`decisive`] error.
 fn open_any<'a>(
     addrs: impl Iterator<Item = &'a str>,
     access: &Access,
@@ -378,8 +379,8 @@ fn open_any<'a>(
     for addr in addrs.map(str::trim).filter(|addr| !addr.is_empty()) {
         match Conn::open_within(addr, access, timeout) {
             Ok(conn) => return Ok(conn),
-            Err(error) => failure.get_or_insert(error),
-        };
+            Err(error) => failure = Some(decisive(failure, error)),
+        }
     }
     Err(failure.unwrap_or_else(|| anyhow!("no bootstrap server was given")))
 }

@@ -7,6 +7,7 @@ use anyhow::{Error, Result, anyhow};
 use operations::status::{Status, groups};
 use operations::survey::{Missing, Survey};
 
+use crate::cause::decisive;
 use crate::conn::Access;
 use crate::facts;
 use crate::times::now_ms;
@@ -32,7 +33,8 @@ impl Observer {
         let (started, limit) = (Instant::now(), self.timeout.mul_f64(0.8));
         let mut survey = facts::survey(&self.access, sections, limit).or_else(|error| {
             let access = Access { servers: self.others.clone(), ..self.access.clone() };
-            facts::survey(&access, sections, limit).map_err(|_| with_hint(error))
+            facts::survey(&access, sections, limit)
+                .map_err(|later| with_hint(decisive(Some(error), later)))
         })?;
         let up = survey.cluster.nodes.iter().filter(|it| survey.facts(it.id).is_some());
         self.others = up.take(3).map(|it| &*it.address).collect::<Vec<_>>().join(",");

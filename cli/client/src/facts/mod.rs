@@ -19,6 +19,7 @@ use operations::survey::{Ages, FRESH_MS, Facts, Missing, Survey, heard_within};
 use wire::msg::describe_facts::{DescribeFactsRequest, POSITIONS_MAX, Position, section};
 
 pub(crate) use self::queues::add_share_groups;
+use crate::cause::decisive;
 use crate::cluster::Cluster;
 use crate::conn::{Access, Conn, check};
 use crate::times::now_ms;
@@ -193,7 +194,7 @@ fn first_response(
         match outcome {
             Ok(facts) => return Ok((address, facts)),
             Err(error) if why_missing(&error) == Missing::Silent && Instant::now() >= until => {}
-            Err(error) => drop(failure.get_or_insert(error)),
+            Err(error) => failure = Some(decisive(failure, error)),
         }
     }
     Err(failure.unwrap_or_else(|| {
