@@ -277,7 +277,9 @@ impl Refusal {
     /// Uses the broker's error message if it sent one.
     pub fn new(code: i16, message: Option<&str>) -> Self {
         let code = ErrorCode(code);
-        Self { code, message: message.unwrap_or_else(|| code.message()).to_owned() }
+        let standard =
+            if code == ErrorCode::LEADER_NOT_AVAILABLE { OFFLINE } else { code.message() };
+        Self { code, message: message.unwrap_or(standard).to_owned() }
     }
 }
 
@@ -321,6 +323,10 @@ pub fn refused(code: i16, message: Option<&str>) -> Result<(), Refusal> {
 const LOGIN_INTERVAL_MIN: Duration = Duration::from_millis(1100);
 
 const CLOSED: &str = "the broker closed the connection";
+
+/// Kafka's text promises an election, but there is none while all in-sync replicas are down.
+const OFFLINE: &str = "There is no leader for this topic-partition, so it is offline until one of \
+    its replicas can lead; see odradek status.";
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -379,5 +385,11 @@ mod tests {
         assert!(is_broken(&error) && !format!("{error:#}").contains("buffer"), "{error:#}");
         assert!(!closed_after(Duration::from_secs(1)).contains("controller"));
         assert!(closed_after(Duration::from_secs(25)).contains("no active controller"));
+    }
+
+    #[test]
+    fn a_partition_without_a_leader_is_called_offline() {
+        let text = Refusal::new(ErrorCode::LEADER_NOT_AVAILABLE.0, None).to_string();
+        assert!(text.contains("offline") && !text.contains("election"), "{text}");
     }
 }
