@@ -35,14 +35,15 @@ impl Source for Snapshot {
         if lock(&denied.0).is_some_and(|at| at.elapsed() < DENIAL_KEPT) {
             return limited();
         }
-        let (survey, status) = match Observer::of(access.clone(), TIMEOUT).observe(section::STATE) {
-            Ok((survey, status)) => (survey, Some(status)),
-            Err(error) if code_of(&error) == ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
-                *lock(&denied.0) = Some(Instant::now());
-                return limited();
-            }
-            Err(error) => return Err(error),
-        };
+        let (mut survey, status) =
+            match Observer::of(access.clone(), TIMEOUT).observe(section::STATE) {
+                Ok((survey, status)) => (survey, Some(status)),
+                Err(error) if code_of(&error) == ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
+                    *lock(&denied.0) = Some(Instant::now());
+                    return limited();
+                }
+                Err(error) => return Err(error),
+            };
         let brokers = survey.cluster.nodes.iter().filter(|it| it.is_broker);
         let responding = brokers.filter(|it| survey.facts(it.id).is_some());
         let mut responding: Vec<_> = responding.filter_map(|it| survey.address(it.id)).collect();
@@ -50,6 +51,7 @@ impl Source for Snapshot {
         responding.insert(0, survey.first.1.clone());
         responding.truncate(SERVERS_MAX);
         viewer.learn(responding);
+        drop_hidden_replicas(&mut survey);
         Ok(Self { survey, status })
     }
 
@@ -126,8 +128,39 @@ impl Snapshot {
     }
 }
 
+/// Kafka's brokers list the replicas of all topics in DescribeLogDirs, whatever the topics' ACLs.
+fn drop_hidden_replicas(survey: &mut Survey) {
+    if survey.cluster.hidden_topics == 0 {
+        return;
+    }
+    let topics = &survey.cluster.topics;
+    for facts in survey.nodes.values_mut().flatten() {
+        facts.replicas.retain(|own| topics.binary_search_by(|it| it.name.cmp(&own.topic)).is_ok());
+    }
+}
+
 const DENIAL_KEPT: Duration = Duration::from_secs(60);
 const TIMEOUT: Duration = Duration::from_secs(3);
 const NODE_TIMEOUT_MS: i32 = 2_000;
 /// A survey requests the metadata from all of them at once.
 const SERVERS_MAX: usize = 2;
+
+#[cfg(test)]
+mod tests {
+    use wire::msg::describe_facts::TopicFacts;
+
+    use super::*;
+
+    #[test]
+    fn replicas_of_topics_that_the_metadata_hides_are_dropped() {
+        let replica = |topic: &str| ReplicaFacts { topic: topic.into(), ..Default::default() };
+        let replicas = vec![replica("hers"), replica("secret")];
+        let mut survey = Survey::default();
+        survey.nodes.insert(1, Ok(Facts { replicas, ..Default::default() }));
+        survey.cluster.topics.push(TopicFacts { name: "hers".into(), ..Default::default() });
+        survey.cluster.hidden_topics = -1;
+        drop_hidden_replicas(&mut survey);
+        let left = &survey.facts(1).expect("it has responded").replicas;
+        assert_eq!((left.len(), &*left[0].topic), (1, "hers"));
+    }
+}

@@ -184,6 +184,8 @@ fn acls_hide_events_lags_and_clients() {
     let node = Whole::start(76, 2, &OPEN_UNLESS_RESTRICTED);
     create_lag(&node);
     node.sample();
+    let before = all_facts(&node);
+    assert_eq!((texts(&before, "topic t was created").len(), before.lag_samples.len()), (1, 1));
     allow_only(&node, "User:other", (TOPIC, "t"), DESCRIBE);
     allow_only(&node, "User:other", (GROUP, "g"), DESCRIBE);
     node.run(|rt, addr| async move {
@@ -197,8 +199,8 @@ fn acls_hide_events_lags_and_clients() {
     let open = all_facts(&node);
     let [denial] = &open.denials[..] else { panic!("{:?}", open.denials) };
     assert_eq!((&*denial.operation, &*denial.resource, denial.count), ("ALTER_CONFIGS", "t", 3));
-    assert_eq!((texts(&open, "ACLs changed").len(), open.lag_samples.len()), (2, 1));
-    assert_eq!(texts(&open, "topic t was created").len(), 1);
+    assert_eq!((texts(&open, "ACLs changed").len(), open.lag_samples.len()), (2, 0));
+    assert_eq!(texts(&open, "topic t was created").len(), 0);
 
     // With ACLs on the cluster, the client is neither an administrator nor a node.
     allow_only(&node, "User:ANONYMOUS", (CLUSTER, "kafka-cluster"), DESCRIBE);
@@ -209,4 +211,22 @@ fn acls_hide_events_lags_and_clients() {
         assert_eq!(texts(&closed, hidden), [""; 0]);
     }
     assert_eq!(texts(&closed, "topic __consumer_offsets was created").len(), 1);
+}
+
+#[test]
+fn an_open_cluster_hides_what_has_acls_from_all_but_the_balancer() {
+    let node = Whole::start(78, 2, &OPEN_UNLESS_RESTRICTED);
+    create_lag(&node);
+    allow_only(&node, "User:other", (TOPIC, "t"), DESCRIBE);
+    allow_only(&node, "User:other", (GROUP, "g"), DESCRIBE);
+    node.run(|rt, _| async move { rt.sleep(Duration::from_secs(1)).await });
+    let seen = all_facts(&node);
+    assert_eq!((seen.cluster.hidden_topics, seen.groups.len()), (1, 0));
+    assert!(seen.replica("t", 0).is_none());
+    let for_plan = node.run(|rt, addr| async move {
+        let sections = section::DIRS | section::REPLICAS;
+        let request = DescribeFactsRequest { sections, ..Default::default() };
+        facts(&mut Client::connect(&rt, addr).await, &request).await
+    });
+    assert!(for_plan.replica("t", 0).is_some());
 }

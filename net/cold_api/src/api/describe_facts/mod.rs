@@ -22,8 +22,8 @@ use engine::rt::Instant;
 use futures_util::future::{Either, join, join3, select};
 use replication::image::Image;
 use wire::msg::describe_facts::{
-    CertificateFacts, DescribeFactsRequest, DescribeFactsResponse, DirFacts, IgnoredSettings,
-    NodeFacts, POSITIONS_MAX, QuorumFacts, section,
+    CertificateFacts, DenialFacts, DescribeFactsRequest, DescribeFactsResponse, DirFacts,
+    IgnoredSettings, NodeFacts, POSITIONS_MAX, QuorumFacts, section,
 };
 
 use super::authz::{CLUSTER, Operation, ResourceKind};
@@ -54,7 +54,11 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
     cx.claim(elements + expected).await;
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let until = cx.core.rt.now() + timeout.clamp(TIMEOUT_MIN, TIMEOUT_MAX);
-    let viewer = Viewer { cx, is_node: cx.is_node(), may_alter };
+    let is_balancer = sections == (section::DIRS | section::REPLICAS)
+        && request.positions.is_empty()
+        && request.lag_of_group.is_none()
+        && cx.is_node();
+    let viewer = Viewer { cx, is_balancer, may_alter };
     let positions = &request.positions[..request.positions.len().min(POSITIONS_MAX)];
     let cores = cx.core.between_moves(until, async || gather(cx, sections, &topics, until).await);
     let ((cores, mut dirs), quorum, ages_ms) = join3(
@@ -138,17 +142,33 @@ fn gathered_elements(response: &DescribeFactsResponse) -> usize {
     groups.sum::<usize>() + past + response.clients.len() + response.denials.len()
 }
 
-/// Decides which topics and groups the caller may see. Other nodes see all, as in the metadata log.
+/// Decides which topics and groups the caller may see, by their own ACLs. No right on the cluster
+/// replaces those, because with `allow.everyone.if.no.acl.found` every user may have it.
 struct Viewer<'a> {
     cx: &'a Cx,
-    is_node: bool,
+    /// It has CLUSTER_ACTION, and requests only the directories and replicas, as the controller does for
+    /// a plan. It gets all replicas, as it would from DescribeLogDirs.
+    is_balancer: bool,
     /// It has ALTER on the cluster, so it may see principals, users and ACLs.
     may_alter: bool,
 }
 
 impl Viewer<'_> {
     fn sees(&self, kind: ResourceKind, name: &str) -> bool {
-        self.is_node || self.cx.may(Operation::Describe, kind, name)
+        self.is_balancer || self.cx.may(Operation::Describe, kind, name)
+    }
+
+    /// Its own denials have only names that it has sent itself.
+    fn sees_denial(&self, denial: &DenialFacts) -> bool {
+        let kind = match &*denial.resource_type {
+            "TOPIC" => ResourceKind::Topic,
+            "GROUP" => ResourceKind::Group,
+            "TRANSACTIONAL_ID" => ResourceKind::TransactionalId,
+            _ => return true,
+        };
+        let user = denial.principal.strip_prefix("User:");
+        let is_own = user == Some(self.cx.conn.identity.borrow().principal.name.as_str());
+        is_own || self.sees(kind, &denial.resource)
     }
 }
 
@@ -246,7 +266,7 @@ fn add_core(viewer: &Viewer<'_>, core: CoreFacts, response: &mut DescribeFactsRe
     }
     response.replicas.extend(core.replicas.into_iter().filter(|it| sees_topic(&it.topic)));
     response.clients.extend(core.clients);
-    response.denials.extend(core.denials);
+    response.denials.extend(core.denials.into_iter().filter(|it| viewer.sees_denial(it)));
     for mut group in core.groups {
         if viewer.sees(ResourceKind::Group, &group.name) {
             group.commits.retain(|commit| sees_topic(&commit.topic));
