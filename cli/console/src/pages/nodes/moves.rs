@@ -17,6 +17,16 @@ use crate::response::Response;
 use crate::url::Url;
 use crate::view::{Cell, Page, Table, Tone, cell, command_line};
 
+/// How much of a job a viewer sees.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Detail {
+    Numbers,
+    /// Also who began it, and the command line.
+    User,
+    /// Also its progress line, notes and error, which can name any topic.
+    All,
+}
+
 pub(crate) fn moves(request: &Request<'_>) -> Result<Response> {
     let snapshot = request.snapshot()?;
     let (survey, copies) = (&snapshot.survey, snapshot.status()?.copies());
@@ -31,11 +41,17 @@ pub(crate) fn moves(request: &Request<'_>) -> Result<Response> {
     let is_newer = |undo: &Job| plan.as_ref().is_none_or(|it| it.began_ms <= undo.began_ms);
     let undo = jobs.undo.last().filter(|it| may_see && is_newer(it));
     // As with events, only a user who may alter the cluster learns the names of others.
-    let mut jobs_shown = plan.iter().chain(&undo);
-    let names_users = jobs_shown.all(|it| it.task.user.as_deref() == request.viewer.user())
-        || check_rights(request).is_ok();
-    page = with_job(page, "cancellation", undo.as_deref(), names_users);
-    page = with_job(page, "job", plan.as_deref(), names_users);
+    let is_own = |job: &Job| job.task.user.as_deref() == request.viewer.user();
+    let may_alter = plan.iter().chain(&undo).any(|it| !is_own(it)) && check_rights(request).is_ok();
+    for (key, job) in [("cancellation", undo.as_deref()), ("job", plan.as_deref())] {
+        let detail = match may_alter {
+            _ if job.is_some_and(is_own) => Detail::All,
+            true if survey.cluster.hidden_topics == 0 => Detail::All,
+            true => Detail::User,
+            false => Detail::Numbers,
+        };
+        page = with_job(page, key, job, detail);
+    }
     let (left, rate) = (
         copies.iter().filter_map(|it| it.bytes_left),
         copies.iter().filter_map(|it| it.bytes_per_s),
@@ -83,9 +99,10 @@ fn bar(percent: usize) -> Markup {
     html! { progress max="100" value=(percent) aria-label="Copied" { (percent) " %" } }
 }
 
-fn with_job(page: Page, key: &str, job: Option<&Job>, names_user: bool) -> Page {
+fn with_job(page: Page, key: &str, job: Option<&Job>, detail: Detail) -> Page {
     let Some(job) = job else { return page.json(key, Value::Null) };
     let (state, task) = (job.state(), &job.task);
+    let names_user = detail != Detail::Numbers;
     let user = task.user.as_deref().filter(|_| names_user);
     let command = names_user.then_some(task.command.as_str());
     let (name, tone) = match (&state.outcome, job.has_cancelled()) {
@@ -100,6 +117,11 @@ fn with_job(page: Page, key: &str, job: Option<&Job>, names_user: bool) -> Page 
         (None, Some(step)) => (Some(step.percent), step.line.as_str()),
         (None, None) => (None, "Preparing…"),
     };
+    let (text, notes) = match (detail, percent) {
+        (Detail::All, _) => (text.to_owned(), state.notes.clone()),
+        (_, Some(percent)) => (format!("{percent} % copied."), Vec::new()),
+        (_, None) => ("The user who began this job sees its details.".to_owned(), Vec::new()),
+    };
     let html = html! {
         .job {
             p {
@@ -110,15 +132,15 @@ fn with_job(page: Page, key: &str, job: Option<&Job>, names_user: bool) -> Page 
                 }
             }
             @if let Some(percent) = percent { (bar(percent)) }
-            p { (cell::shown(text)) }
-            @for note in &state.notes { p.faint { (cell::shown(note)) } }
+            p { (cell::shown(&text)) }
+            @for note in &notes { p.faint { (cell::shown(note)) } }
             @if percent.is_some() { p.faint { (IF_STOPPED) } }
             @if let Some(command) = command { (command_line(command)) }
         }
     };
     let json = json!({
         "title": task.title, "state": name, "user": user, "began_ms": job.began_ms,
-        "percent": percent, "text": text, "notes": state.notes, "command": command,
+        "percent": percent, "text": text, "notes": notes, "command": command,
     });
     page.card(key, &task.title, Cell::new(json, html))
 }
@@ -126,3 +148,29 @@ fn with_job(page: Page, key: &str, job: Option<&Job>, names_user: bool) -> Page 
 const IF_STOPPED: &str = "You may close this page. If the console's process stops, the moves under \
     way finish, but no others start, and the cordon and the throttle stay. Then start the job again \
     to go on, or cancel the moves and uncordon the node.";
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::super::job::{Slot, Task};
+    use super::*;
+
+    #[test]
+    fn the_texts_of_a_job_are_only_for_a_viewer_of_all_topics() {
+        let (title, user) = ("Drain node 2".to_owned(), Some("admin".to_owned()));
+        let task = Task { title, command: String::new(), user, drains: None };
+        let job = Slot::default().start(task, |job| {
+            job.note("salaries-0 waits");
+            anyhow::bail!("salaries-1 has no leader")
+        });
+        let job = job.expect("started");
+        job.wait(Duration::from_secs(60), |_| false);
+        let named = [Detail::Numbers, Detail::User, Detail::All].map(|detail| {
+            let page = with_job(Page::new("Moves"), "job", Some(&*job), detail);
+            let text = page.json["job"].to_string();
+            (text.matches("admin").count(), text.matches("salaries").count())
+        });
+        assert_eq!(named, [(0, 0), (1, 0), (1, 2)]);
+    }
+}
