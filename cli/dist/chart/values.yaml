@@ -16,6 +16,8 @@ config: {}
 securityProtocol: PLAINTEXT
 # An existing Secret, whose files appear in /etc/kafka/secrets.
 secretName: ""
+# An existing Secret whose key `token` guards the metrics on port 9644. The probes need no token.
+adminTokenSecret: ""
 env: []
 envFrom: []
 

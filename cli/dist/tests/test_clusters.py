@@ -91,6 +91,12 @@ class Chart(Case):
         until("the pods are ready", lambda: all(self.passes(pod, probe) for pod in pods for probe in probes))
         return list(pods)
 
+    def test_the_admin_token_comes_from_a_secret(self):
+        self.render("token", adminTokenSecret="metrics")
+        variable = self.specs["StatefulSet"]["template"]["spec"]["containers"][0]["env"][-1]
+        self.assertEqual(variable["name"], "KAFKA_ODRADEK_ADMIN_TOKEN")
+        self.assertEqual(variable["valueFrom"], {"secretKeyRef": {"name": "metrics", "key": "token"}})
+
     def test_helm_accepts_it_and_rejects_wrong_values(self):
         run("helm", "lint", "--strict", self.chart)
         for value, error in [

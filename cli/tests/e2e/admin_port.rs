@@ -155,6 +155,17 @@ fn only_get_and_head_are_served() {
 }
 
 #[test]
+fn a_foreign_host_name_gets_only_the_status_of_health_checks() {
+    let broker = Broker::own(&[]);
+    let admin = broker.admin();
+    let [metrics, health] = ["/metrics", "/healthz"].map(|path| {
+        let request = format!("GET {path} HTTP/1.1\r\nHost: other.example\r\n\r\n");
+        exchange(admin, request.as_bytes()).expect("a response")
+    });
+    assert_eq!((metrics.status, health.status, &*health.body), (421, 200, ""));
+}
+
+#[test]
 fn health_follows_the_node() {
     let mut broker = Broker::own(&["odradek.drain.timeout.ms=600000"]);
     let admin = broker.admin();

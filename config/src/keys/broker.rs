@@ -625,6 +625,10 @@ keys! {
              `ssl.keystore.location`. Use keys that begin with \
              `listener.name.odradek_admin.ssl.` to set a different certificate or to require \
              client certificates.";
+        "odradek.admin.hosts" odradek_admin_hosts: List = "", fixed,
+            "Host names by which the admin port is reached, besides those without a dot and those \
+             of its listener and of `advertised.listeners`. On a loopback address without TLS and \
+             a token, requests for other names are rejected.";
         "odradek.metrics.topics.max" odradek_metrics_topics_max: Count = 500, range(0, 100_000), fixed,
             "Maximum number of topics with their own metrics. The remaining topics are summed up \
              as `topic=\"other\"`.";

@@ -117,6 +117,7 @@ impl Port {
     }
 
     async fn serve(self, node: NodeChannel) {
+        let hosts = self.address().and_then(|bound| guard::own_hosts(&self.config, bound));
         let listener = match tokio::net::TcpListener::from_std(self.listener) {
             Ok(listener) => listener,
             Err(error) => {
@@ -128,7 +129,7 @@ impl Port {
         };
         let reporter = Reporter::new(node, &self.config, self.tls.clone());
         let token = self.config.admin_token().cloned();
-        let routes = Arc::new(Routes { reporter, token });
+        let routes = Arc::new(Routes { reporter, token, hosts });
         if let (Some(tls), Some(settings)) =
             (&self.tls, self.config.tls(config::tls::ADMIN_LISTENER))
         {

@@ -16,6 +16,8 @@ use super::text::Form;
 pub(super) struct Routes {
     pub(super) reporter: Reporter,
     pub(super) token: Option<Secret>,
+    /// The names that the `Host` header may have, if it is checked.
+    pub(super) hosts: Option<Vec<String>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -45,15 +47,21 @@ impl Route {
 }
 
 impl Routes {
-    /// Rejects requests without the token. Load balancers and orchestrators can seldom keep a secret,
-    /// so health checks return their status code without a token, but no details.
+    /// Rejects requests without the token, or for a foreign host name. Load balancers and orchestrators
+    /// can seldom keep a secret, so health checks still return their status code, but no details.
     pub(super) async fn respond(&self, request: &Parts) -> Response<Full<Bytes>> {
         let route = Route::of(request.uri.path());
         let is_read = matches!(request.method, Method::GET | Method::HEAD);
-        let is_admitted =
-            self.token.as_ref().is_none_or(|token| guard::has_token(&request.headers, token));
+        let is_foreign =
+            self.hosts.as_ref().is_some_and(|own| guard::is_foreign(&request.headers, own));
+        let is_check = route.is_some_and(Route::is_health_check);
+        let is_admitted = !is_foreign
+            && self.token.as_ref().is_none_or(|token| guard::has_token(&request.headers, token));
         let mut response = match route {
-            _ if !is_admitted && !route.is_some_and(Route::is_health_check) => unauthorized(),
+            _ if is_foreign && !is_check => {
+                typed(StatusCode::MISDIRECTED_REQUEST, TEXT, FOREIGN.into())
+            }
+            _ if !is_admitted && !is_check => unauthorized(),
             None => bare(StatusCode::NOT_FOUND),
             Some(_) if !is_read => bare(StatusCode::METHOD_NOT_ALLOWED),
             Some(route) => {
@@ -122,6 +130,9 @@ fn typed(status: StatusCode, content_type: &'static str, body: Bytes) -> Respons
 }
 
 const TEXT: &str = "text/plain; charset=utf-8";
+
+const FOREIGN: &str = "the admin port does not know the name in the Host header; use its IP \
+    address, or add the name to odradek.admin.hosts\n";
 
 const LINKS: &str = "<!doctype html>
 <html lang=\"en\"><meta charset=\"utf-8\"><title>Odradek</title>

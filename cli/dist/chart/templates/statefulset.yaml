@@ -63,6 +63,11 @@ spec:
             - name: POD_CPUS
               valueFrom:
                 resourceFieldRef: {resource: requests.cpu, divisor: "1"}
+            {{- with .Values.adminTokenSecret }}
+            - name: KAFKA_ODRADEK_ADMIN_TOKEN
+              valueFrom:
+                secretKeyRef: {name: {{ quote . }}, key: token}
+            {{- end }}
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
