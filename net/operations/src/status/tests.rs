@@ -419,6 +419,24 @@ fn a_disk_that_fills_within_an_hour_is_a_risk_once_that_is_measured() {
 }
 
 #[test]
+fn a_disk_that_fills_before_the_measurement_is_complete_is_a_risk() {
+    for (seconds, expected) in
+        [(76_i64, ("at risk", 1)), (1_000, ("well", 1)), (9_000, ("well", 0))]
+    {
+        let mut survey = healthy();
+        facts_of(&mut survey, 1).dirs.push(DirFacts {
+            total_bytes: seconds << 27,
+            free_bytes: seconds << 26,
+            growth_bytes_per_s: 1 << 26,
+            growth_window_ms: 30_000,
+            ..Default::default()
+        });
+        let status = judge(&survey);
+        assert_eq!((status.verdict(), status.problems.len()), expected, "{seconds}");
+    }
+}
+
+#[test]
 fn a_follower_on_a_full_disk_is_not_catching_up() {
     let mut survey = cluster(3);
     add_topic(&mut survey, "orders", 2, &[&[1, 2, 3]]);

@@ -78,19 +78,23 @@ fn disk(node: i32, dir: &DirFacts, fix: &str) -> Option<Problem> {
         ));
     }
     let used = percent_used(dir)?;
-    // Retention deletes whole segments, so a short measurement shows only growth.
-    let full_in = ms_until_full(dir).filter(|_| dir.growth_window_ms >= 10 * MINUTE);
+    // Retention deletes whole segments, so a short measurement shows only growth. It counts for a
+    // shorter time ahead, but must report a disk that would be full before the measurement is complete.
+    let is_measured = dir.growth_window_ms >= MEASURED_MS;
+    let full_in = ms_until_full(dir).filter(|ms| is_measured || *ms < HOUR);
     let is_full = used >= 95 && dir.free_bytes < 1 << 30;
     let level = match full_in {
         _ if is_full => Level::AtRisk,
-        Some(..HOUR) => Level::AtRisk,
+        Some(..MEASURED_MS) => Level::AtRisk,
+        Some(..HOUR) if is_measured => Level::AtRisk,
         Some(..DAY) => Level::Warning,
         _ if used >= 90 => Level::Warning,
         _ => return None,
     };
     let when = match full_in {
         _ if is_full && dir.free_bytes < 1 << 20 => ", so writes to it are rejected".to_owned(),
-        Some(ms) => format!(", and is full in {}", span(ms)),
+        Some(ms) if is_measured => format!(", and is full in {}", span(ms)),
+        Some(ms) => format!(", and is full in {} unless retention frees space", span(ms)),
         None => String::new(),
     };
     let text = format!("{name} has {} free ({used}% used){when}", size(dir.free_bytes));
@@ -265,3 +269,5 @@ fn imbalance(survey: &Survey, nodes: &[Node]) -> Option<Problem> {
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
+/// After this time, a directory's growth includes what retention deletes.
+const MEASURED_MS: i64 = 10 * MINUTE;
