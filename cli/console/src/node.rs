@@ -5,9 +5,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use std::{io, thread};
 
-use anyhow::{Context, Error, Result, anyhow, bail};
+use anyhow::{Context, Error, Result, bail, ensure};
 use client::conn::Access;
-use cold::Sort as _;
 use config::Config;
 use config::client::ClientTls;
 use config::listener::{self, host_port, parse_host_port};
@@ -181,30 +180,53 @@ fn listen(address: &str) -> io::Result<Listener> {
     Listener::bind(address)
 }
 
-/// The listener that the console connects to, and its mechanisms. If any listener identifies its
-/// clients, an open one beside it is meant for the brokers, and would bypass the logins.
+/// The listener that the console connects to, and its mechanisms. It must admit nobody whom the clients'
+/// listeners keep out. So if one of those identifies its clients, neither an open listener nor the one
+/// between the brokers stands in for it.
 fn choose_listener(config: &Config) -> Result<(&listener::Listener, Vec<MechanismKind>)> {
     let client_auth = |name: &str| config.tls(name).map_or("none", |tls| &tls.client_auth);
-    let mut all: Vec<_> = config.listeners().iter().collect();
-    all.cold_sort_by_key(|it| it.name == config.inter_broker_listener());
-    let Some(guarded) =
-        all.iter().find(|it| it.security.is_sasl() || client_auth(&it.name) != "none")
-    else {
-        // Docker's users advertise an address for outside, which may not be reachable from inside.
-        let between = all.last().context("the node has no listener for clients")?;
-        return Ok((between, Vec::new()));
+    let mechanisms = |name: &str| {
+        let offered = config.logins(name).map_or(&[][..], |logins| &logins.mechanisms);
+        with_passwords(|kind| offered.iter().any(|it| it.kind == kind))
     };
-    let mut usable = all.iter().filter(|it| client_auth(&it.name) != "required").map(|it| {
-        let offered = config.logins(&it.name).map_or(&[][..], |logins| &logins.mechanisms);
-        (*it, with_passwords(|kind| offered.iter().any(|it| it.kind == kind)))
-    });
-    usable.find(|(_, mechanisms)| !mechanisms.is_empty()).ok_or_else(|| {
-        anyhow!(
-            "clients of the listener {} need certificates or tokens, which it cannot pass on; add \
-             a listener with SCRAM or PLAIN",
-            guarded.name
-        )
-    })
+    let (all, between) = (config.listeners(), config.inter_broker_listener());
+    let find = |name: &str| all.iter().find(|it| it.name.eq_ignore_ascii_case(name));
+    let named = match config.odradek_console_broker_listener_name.as_str() {
+        "" => None,
+        name => Some(find(name).with_context(|| {
+            format!("{TARGET_KEY} = {name}: the broker has no such listener; see listeners")
+        })?),
+    };
+    let mut guarded: Vec<_> =
+        all.iter().filter(|it| it.security.is_sasl() || client_auth(&it.name) != "none").collect();
+    if guarded.is_empty() {
+        // Docker's users advertise an address for outside, which may not be reachable from inside.
+        let open = named.or(find(between)).or(all.last());
+        return Ok((open.context("the node has no listener for clients")?, Vec::new()));
+    }
+    let takes_passwords = |name: &str| !mechanisms(name).is_empty();
+    let is_usable = |name: &str| takes_passwords(name) && client_auth(name) != "required";
+    if let Some(named) = named {
+        ensure!(
+            is_usable(&named.name),
+            "{TARGET_KEY} = {}: name a listener with SCRAM or PLAIN that requires no certificate",
+            named.name
+        );
+        return Ok((named, mechanisms(&named.name)));
+    }
+    if guarded.len() > 1 {
+        guarded.retain(|it| it.name != between);
+    }
+    // A password that needs a certificate on one listener must not be enough through another.
+    let stricter = guarded.iter().find(|it| takes_passwords(&it.name) && !is_usable(&it.name));
+    match (stricter, guarded.iter().find(|it| is_usable(&it.name))) {
+        (None, Some(usable)) => Ok((*usable, mechanisms(&usable.name))),
+        _ => bail!(
+            "clients of the listener {} need certificates or tokens, which it cannot pass on; if a \
+             password is to be enough, name a listener with SCRAM or PLAIN in {TARGET_KEY}",
+            stricter.unwrap_or(&guarded[0]).name
+        ),
+    }
 }
 
 /// Trusts what the node trusts, and its own certificates, but takes no key.
@@ -224,6 +246,7 @@ fn trust(config: &Config, name: &str) -> Result<Option<Arc<security::tls::rustls
 }
 
 const KEY: &str = "odradek.console.listener";
+const TARGET_KEY: &str = "odradek.console.broker.listener.name";
 const BIND_TRIES: u32 = 200;
 const BIND_RETRY: Duration = Duration::from_millis(10);
 
@@ -259,5 +282,30 @@ mod tests {
         let certificates = [stores[0], stores[1], "ssl.client.auth=required"];
         let why = chosen("IN:PLAINTEXT,OUT:SSL", &certificates).expect_err("it stays off");
         assert!(why.to_string().contains("OUT need certificates"), "{why}");
+    }
+
+    #[test]
+    fn the_listener_between_brokers_replaces_no_certificate_unless_it_is_named() {
+        let jaas = "listener.name.in.plain.sasl.jaas.config=\
+            org.apache.kafka.common.security.plain.PlainLoginModule required \
+            username=\"a\" password=\"b\" user_a=\"b\";";
+        let with = |protocols: &str, name: &str| {
+            let named = format!("{TARGET_KEY}={name}");
+            let settings = [
+                "sasl.enabled.mechanisms=PLAIN",
+                "sasl.mechanism.inter.broker.protocol=PLAIN",
+                jaas,
+                "listener.name.out.sasl.enabled.mechanisms=SCRAM-SHA-512",
+                "listener.name.out.ssl.client.auth=required",
+                "ssl.keystore.location=k.pem",
+                "ssl.truststore.location=t.pem",
+                &named,
+            ];
+            chosen(protocols, &settings).ok().map(|it| it.0)
+        };
+        let found = ["", "in", "OUT", "NONE"].map(|it| with("IN:SASL_PLAINTEXT,OUT:SASL_SSL", it));
+        assert_eq!(found, [None, Some("IN".to_owned()), None, None]);
+        let open = ["sasl.enabled.mechanisms=SCRAM-SHA-256", &format!("{TARGET_KEY}=IN")];
+        assert!(chosen("IN:PLAINTEXT,OUT:SASL_PLAINTEXT", &open).is_err());
     }
 }

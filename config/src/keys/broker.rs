@@ -597,6 +597,9 @@ keys! {
              value switches it off. If the address is in use, the broker does not start. If the \
              default address is in use, the broker starts without the console. On an address \
              other than loopback it needs `odradek.console.tls` and a listener with logins.";
+        "odradek.console.broker.listener.name" odradek_console_broker_listener_name: Text = "", fixed,
+            "Name of the listener through which the console reaches the brokers. If it is empty, \
+             the console chooses one that is as strict as those of the clients, or stays off.";
         "odradek.console.tls" odradek_console_tls: Bool = false, fixed,
             "Whether the console uses HTTPS, with the certificate in `ssl.keystore.location`. \
              Use keys that begin with `listener.name.odradek_console.ssl.` to set a different \
