@@ -4,13 +4,14 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
+use admin::NodeChannel;
 use commands::args::ServeArgs;
 use commands::output::tell;
 use commands::settings::{Settings, configure};
 use config::Config;
-use console::{NodeConsole, Unusable};
+use console::{NodeConsole, StartedConsole, Unusable};
 use net::boot::{CONTROLLERS_FILE, Ready, decode_controllers};
 
 use crate::loggers::Levels;
@@ -38,8 +39,17 @@ pub(crate) fn run(args: &ServeArgs) -> ExitCode {
             return ExitCode::from(code as u8);
         }
     };
-    let ready = |ready: Ready| announce(&ready, console.and_then(|it| it.serve(&ready.listeners)));
-    match net::serve::serve(&config, levels, ready) {
+    let (sender, started) = mpsc::channel::<StartedConsole>();
+    let starting = |node: NodeChannel| {
+        if let Some(console) = console {
+            let why = Box::new(move |with_details: bool| node.why_starting(with_details));
+            drop(sender.send(console.start(&config, why)));
+        }
+    };
+    let ready = move |ready: Ready| {
+        announce(&ready, started.try_recv().ok().and_then(|it| serve_console(it, &ready)));
+    };
+    match net::serve::serve(&config, levels, starting, ready) {
         Ok(()) => ExitCode::from(net::boot::ExitCode::Stopped as u8),
         Err(error) => {
             tell(&error);
@@ -94,6 +104,15 @@ fn configure_joined_broker(
 
 /// An option, with the key and the value that it stands for.
 type Flag = (&'static str, &'static str, String);
+
+/// Returns the console's URL.
+fn serve_console(console: StartedConsole, ready: &Ready) -> Option<String> {
+    let all = ready.certificates.clone();
+    let certificates_of = move |listener: &str| {
+        all.iter().find(|it| it.0 == listener).map(|it| it.1.public()).unwrap_or_default()
+    };
+    console.serve(&ready.listeners, Box::new(certificates_of))
+}
 
 /// Prints the line that scripts wait for. It goes to standard output, the log to standard error.
 fn announce(ready: &Ready, console: Option<String>) {

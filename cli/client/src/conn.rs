@@ -2,12 +2,14 @@
 
 use std::fmt;
 use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, bail};
 use config::client::ClientLogin;
 use security::client::{ClientStream, Exchange, Security};
+use security::tls::rustls::ClientConfig;
 use wire::client::{Client, response_length};
 use wire::error_code::ErrorCode;
 use wire::msg::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
@@ -21,6 +23,30 @@ pub struct Access {
     pub servers: String,
     pub client_id: String,
     pub security: Security,
+    /// The broker in whose process this client runs.
+    pub local: Option<Arc<dyn LocalBroker>>,
+}
+
+/// What a client inside a broker's process knows better than its settings and the metadata do.
+pub trait LocalBroker: fmt::Debug + Send + Sync {
+    /// Fails with the reason while the broker is starting. May block for a moment.
+    fn check_ready(&self) -> Result<()>;
+
+    /// Its `HOST:PORT`, once it is ready.
+    fn server(&self) -> Option<&str>;
+
+    /// Where it listens, if it advertises this address. That may exist only outside a container.
+    fn bound_address(&self, host: &str, port: u16) -> Option<SocketAddr>;
+
+    /// The TLS settings for the certificates that it has now.
+    fn tls(&self) -> Option<Arc<ClientConfig>>;
+}
+
+impl Access {
+    /// The local broker's address, or else [`Self::servers`].
+    pub fn bootstrap(&self) -> &str {
+        self.local.as_ref().and_then(|it| it.server()).unwrap_or(&self.servers)
+    }
 }
 
 /// A connection to one broker.
@@ -42,9 +68,13 @@ impl Conn {
     /// No read or write on the connection waits longer than `timeout`.
     pub fn open_within(host_port: &str, access: &Access, timeout: Duration) -> Result<Self> {
         let server = config::listener::parse_server(host_port).map_err(Error::msg)?;
-        let addrs = server
-            .to_socket_addrs()
-            .with_context(|| format!("the host name {} cannot be resolved here", server.0))?;
+        let bound = access.local.as_ref().and_then(|it| it.bound_address(&server.0, server.1));
+        let addrs = match bound {
+            Some(bound) => vec![bound].into_iter(),
+            None => server
+                .to_socket_addrs()
+                .with_context(|| format!("the host name {} cannot be resolved here", server.0))?,
+        };
         let mut failure = None;
         for addr in addrs {
             match TcpStream::connect_timeout(&addr, CONNECT_TIMEOUT.min(timeout)) {
@@ -71,7 +101,8 @@ impl Conn {
         stream.set_read_timeout(Some(timeout))?;
         stream.set_write_timeout(Some(timeout))?;
         let Security { tls, login } = &access.security;
-        let stream = ClientStream::open(stream, host, tls.as_ref())
+        let current = access.local.as_ref().and_then(|it| it.tls());
+        let stream = ClientStream::open(stream, host, current.as_ref().or(tls.as_ref()))
             .with_context(|| format!("TLS handshake with {host_port} failed"))?;
         let client = Client::new(&*access.client_id);
         let is_admitted = login.is_some();

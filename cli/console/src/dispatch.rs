@@ -34,6 +34,9 @@ pub(crate) fn respond(
         freshness: <_>::default(),
     };
     let outcome = read(http, &mut request).and_then(|()| {
+        if let Some(broker) = &console.settings.access.local {
+            broker.check_ready()?;
+        }
         match login::admit(http.headers(), peer, &mut request)? {
             Some(response) => Ok(response),
             None => serve(&mut request),

@@ -20,6 +20,7 @@ mod http;
 mod login;
 mod mechanisms;
 mod node;
+mod own_broker;
 mod pages;
 mod readers;
 mod request;
@@ -36,7 +37,7 @@ mod view;
 mod viewer;
 
 pub use self::claim::Claim;
-pub use self::node::{NodeConsole, Unusable};
+pub use self::node::{NodeConsole, StartedConsole, Unusable};
 pub use self::pages::routes;
 pub use self::server::Listener;
 pub use self::settings::{Alone, DEFAULT_ADDRESS, Settings};

@@ -1,27 +1,35 @@
 //! The console inside `odradek serve`.
 
-use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, mpsc};
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{io, thread};
 
 use anyhow::{Context, Error, Result, bail, ensure};
 use client::conn::Access;
 use config::Config;
-use config::client::ClientTls;
-use config::listener::{self, host_port, parse_host_port};
+use config::listener::{self, Advertised, parse_host_port};
 use config::logins::MechanismKind;
 use config::tls::CONSOLE_LISTENER;
 use security::client::{ClientOptions, Security, load_identity};
 
 use crate::claim::Claim;
+use crate::own_broker::{CertificatesOf, OwnBroker, WhyStarting};
 use crate::server::Listener;
 use crate::settings::{CLIENT_ID, DEFAULT_ADDRESS, Https, Settings, with_passwords};
 
-/// A node's console, from the binding of its port until the node serves.
+/// A node's console, from the binding of its port until the node starts.
 pub struct NodeConsole {
-    /// Why it stays off is logged only then, so that a failed start prints nothing but its own cause.
+    /// Why it stays off is logged only when the node is ready, so that a failed start prints nothing but
+    /// its own cause.
     state: Result<Waiting, String>,
+    is_configured: bool,
+}
+
+/// A node's console that responds with status 503 until the node is ready.
+pub struct StartedConsole {
+    /// With its URL. The broker is gone if the console has given up its port meanwhile.
+    state: Result<(Weak<OwnBroker>, String), String>,
     is_configured: bool,
 }
 
@@ -33,14 +41,12 @@ pub enum Unusable {
 }
 
 struct Waiting {
-    /// The name of the listener that it connects to, and the host that is advertised for it.
-    target: (String, Option<String>),
-    /// `None` for the default address, which is bound only when the node serves. Until then the console
-    /// could not give it up to another node, which this one may be waiting for.
+    /// Of the listener that it connects to.
+    advertised: Advertised,
+    /// `None` for the default address, which is bound only when the console runs. Until then it could not
+    /// give it up to another node.
     port: Option<Listener>,
-    /// Takes the port and the bootstrap server to the console's thread.
-    begin: mpsc::Sender<(Listener, String)>,
-    url: String,
+    settings: Settings,
 }
 
 impl NodeConsole {
@@ -75,8 +81,7 @@ impl NodeConsole {
                 (Unusable::Address, format!("cannot listen: {KEY} = {address}: {error}"))
             })
             .and_then(|listener| {
-                let started = Self::start(config, listener, target, mechanisms);
-                started
+                Self::prepare(config, listener, target, mechanisms)
                     .map_err(|error| (Unusable::Settings, format!("{KEY} = {address}: {error:#}")))
             });
         match outcome {
@@ -87,7 +92,7 @@ impl NodeConsole {
         }
     }
 
-    fn start(
+    fn prepare(
         config: &Config,
         port: Option<Listener>,
         target: &listener::Listener,
@@ -98,8 +103,8 @@ impl NodeConsole {
         hosts.extend(config.advertised().iter().map(|it| it.host.clone()));
         let security = Security { tls: trust(config, &target.name)?, login: None };
         let plain_users = config.logins(&target.name).into_iter().flat_map(|it| it.users.keys());
-        let mut settings = Settings {
-            access: Access { servers: String::new(), client_id: CLIENT_ID.to_owned(), security },
+        let settings = Settings {
+            access: Access { client_id: CLIENT_ID.to_owned(), security, ..Access::default() },
             mechanisms,
             plain_users: plain_users.cloned().collect(),
             allows_changes: config.odradek_console_allow_changes,
@@ -116,35 +121,39 @@ impl NodeConsole {
                  odradek.console.allow.insecure=true"
             );
         }
-        // The node's certificate is valid for the name that it advertises.
         let advertised = config.advertised().iter().find(|it| it.name == target.name);
-        let host = advertised.filter(|_| target.security.is_tls()).map(|it| it.host.clone());
-        let (url, (begin, ready)) = (settings.url(address), mpsc::channel::<(Listener, String)>());
-        // Threads that a pinned core starts would share its CPU, so this one starts the console's.
-        thread::Builder::new().name("console".to_owned()).spawn(move || {
-            let Ok((listener, servers)) = ready.recv() else { return };
-            settings.access.servers = servers;
-            match listener.serve(settings) {
-                Ok(url) => tracing::info!(target: "console", url, "the console serves"),
-                Err(error) => tracing::error!(target: "console", "the console stays off: {error}"),
-            }
-        })?;
-        Ok(Waiting { target: (target.name.clone(), host), port, begin, url })
+        let advertised = advertised.context("its listener is not in advertised.listeners")?.clone();
+        Ok(Waiting { advertised, port, settings })
     }
 
-    /// Begins to serve, now that the node's `listeners` do. Returns the console's URL.
-    pub fn serve(self, listeners: &[(String, SocketAddr)]) -> Option<String> {
-        let bound =
-            self.state.and_then(|mut it| Ok((it.port.take().map_or_else(bind_default, Ok)?, it)));
-        let bound = bound.inspect_err(|why| match self.is_configured {
+    /// Begins to respond. No core may call this: threads that a pinned core starts would share its CPU.
+    pub fn start(self, config: &Config, why_starting: WhyStarting) -> StartedConsole {
+        let state = self.state.and_then(|Waiting { advertised, port, mut settings }| {
+            let broker = Arc::new(OwnBroker::new(config.clone(), advertised, why_starting));
+            let weak = Arc::downgrade(&broker);
+            settings.access.local = Some(broker);
+            let url = port.map_or_else(bind_default, Ok)?.serve(settings);
+            Ok((weak, url.map_err(|error| error.to_string())?))
+        });
+        StartedConsole { state, is_configured: self.is_configured }
+    }
+}
+
+impl StartedConsole {
+    /// Begins to serve pages, now that the node's `listeners` serve. Returns the console's URL.
+    pub fn serve(
+        self,
+        listeners: &[(String, SocketAddr)],
+        certificates_of: CertificatesOf,
+    ) -> Option<String> {
+        let state = self.state.inspect_err(|why| match self.is_configured {
             true => tracing::warn!(target: "console", "the console stays off: {why}"),
             false => tracing::info!(target: "console", "the console stays off: {why}"),
         });
-        let (port, Waiting { target, begin, url, .. }) = bound.ok()?;
-        let (_, bound) = listeners.iter().find(|(name, _)| *name == target.0)?;
-        let ip = if bound.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { bound.ip() };
-        let host = target.1.unwrap_or_else(|| ip.to_string());
-        begin.send((port, host_port(&host, bound.port()))).ok().map(|()| url)
+        let (broker, url) = state.ok()?;
+        broker.upgrade()?.set_ready(listeners, certificates_of);
+        tracing::info!(target: "console", url = url.as_str(), "the console serves");
+        Some(url)
     }
 }
 
@@ -229,20 +238,12 @@ fn choose_listener(config: &Config) -> Result<(&listener::Listener, Vec<Mechanis
     }
 }
 
-/// Trusts what the node trusts, and its own certificates, but takes no key.
+/// Trusts only the node's own certificates. Once the node is ready, [`OwnBroker`] follows its stores.
 fn trust(config: &Config, name: &str) -> Result<Option<Arc<security::tls::rustls::ClientConfig>>> {
     let Some(tls) = config.tls(name) else { return Ok(None) };
-    let between = config.to_brokers().tls.as_ref();
-    let checks_names = between.is_none_or(|it| it.checks_names);
     let password = tls.key_password.as_ref().map(|it| it.reveal());
-    let mut trusted = load_identity(&tls.identity, password).map_err(Error::msg)?.chain;
-    // Without a trust store, the system's CAs count. They need not exist.
-    for store in [tls.trusted.clone(), between.and_then(|it| it.trusted.clone())] {
-        let settings =
-            ClientTls { trusted: store, identity: None, key_password: None, checks_names };
-        trusted.extend(ClientOptions::load(&settings).into_iter().flat_map(|it| it.trusted));
-    }
-    Ok(Some(Arc::new(ClientOptions { trusted, identity: None, checks_names }.build()?)))
+    let trusted = load_identity(&tls.identity, password).map_err(Error::msg)?.chain;
+    Ok(Some(Arc::new(ClientOptions { trusted, identity: None, checks_names: true }.build()?)))
 }
 
 const KEY: &str = "odradek.console.listener";

@@ -116,7 +116,7 @@ impl Request<'_> {
     /// The command line `odradek WORDS`, with the options that reach this cluster.
     pub(super) fn command<W: AsRef<str>>(&self, words: impl IntoIterator<Item = W>) -> String {
         let words: Vec<_> = words.into_iter().map(|word| shell_word(word.as_ref())).collect();
-        let servers = &self.console.settings.access.servers;
+        let servers = self.console.settings.access.bootstrap();
         let user = self.viewer.login().map(|login| {
             let user = shell_word(&login.user);
             match login.mechanism.name() {

@@ -55,7 +55,7 @@ impl Viewer {
         let others = lock(&self.others);
         let mut servers: Vec<_> = others.iter().map(String::as_str).collect();
         // Those that responded last come first, so that a hung bootstrap server costs no timeout.
-        let bootstrap = self.access.servers.split(',');
+        let bootstrap = self.access.bootstrap().split(',');
         servers.extend(bootstrap.filter(|it| !others.iter().any(|other| other == it)));
         Access { servers: servers.join(","), ..self.access.clone() }
     }

@@ -116,7 +116,7 @@ impl Properties {
         // `--bootstrap-server` overrides this property, as in Kafka.
         self.take("bootstrap.servers");
         let client_id = self.text("client.id").unwrap_or_else(|| client_id.to_owned());
-        Ok(Access { servers: servers.to_owned(), client_id, security })
+        Ok(Access { servers: servers.to_owned(), client_id, security, local: None })
     }
 
     /// All remaining properties, unchanged.

@@ -17,7 +17,7 @@ use crate::support::{eventually, process};
 
 /// Writes a self-signed certificate that expires in `year`, with its own key or a wrong one, and
 /// returns the path.
-fn write(dir: &Path, year: i32, has_own_key: bool) -> String {
+pub(crate) fn write(dir: &Path, year: i32, has_own_key: bool) -> String {
     let [own, other] = [(); 2].map(|()| KeyPair::generate().expect("a key"));
     let mut params = CertificateParams::new(["localhost".to_owned()]).expect("a name");
     params.not_after = date_time_ymd(year, 1, 1);

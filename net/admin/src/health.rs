@@ -26,10 +26,7 @@ pub fn missing_for_life(report: &Report) -> Vec<String> {
 pub fn missing(report: &Report) -> Vec<String> {
     let mut missing = missing_for_life(report);
     match report.phase {
-        Phase::Starting if report.standing.lacks_controller => {
-            missing.push(format!("it is starting, and waits: {}", no_controller(report)));
-        }
-        Phase::Starting => missing.push("it is starting: its logs are being recovered".to_owned()),
+        Phase::Starting => missing.push(starting(report)),
         Phase::Stopping => missing.push("it is stopping".to_owned()),
         // A majority is no condition: a supervisor may start the next voter only when this one is ready.
         Phase::Serving if report.standing.is_controller_only => {}
@@ -98,6 +95,14 @@ pub fn missing_to_catch_up(report: &Report) -> Vec<String> {
 pub fn warning(report: &Report) -> Option<String> {
     let problem = report.cores.iter().flatten().find_map(|shot| shot.tier_problem.as_deref())?;
     Some(format!("warning: tiered storage {}\n", problem.replace(char::is_control, " ")))
+}
+
+/// What a node that is starting does. It names no topic.
+pub(super) fn starting(report: &Report) -> String {
+    match report.standing.lacks_controller {
+        true => format!("it is starting, and waits: {}", no_controller(report)),
+        false => "it is starting: its logs are being recovered".to_owned(),
+    }
 }
 
 fn no_controller(report: &Report) -> String {

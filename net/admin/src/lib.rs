@@ -75,6 +75,18 @@ impl NodeChannel {
         self.0.try_send(NodeRequest::Report { counts, answer }).ok().map(|()| report)
     }
 
+    /// What a node that is not ready yet waits for. Only the details name other nodes. Blocks for up to
+    /// a second.
+    #[must_use]
+    pub fn why_starting(&self, with_details: bool) -> String {
+        let report = self.ask(false).and_then(|it| it.recv_timeout(Duration::from_secs(1)).ok());
+        let Some(mut report) = report else { return reporter::EARLY.to_owned() };
+        if !with_details {
+            report.standing.reach = None;
+        }
+        health::starting(&report)
+    }
+
     /// Requests a sample for the node's history. The returned channel closes when the node has taken
     /// or skipped it. `None` as for [`Self::ask`].
     #[must_use]

@@ -166,7 +166,7 @@ fn describe(what: &str, missing: &[String]) -> String {
     format!("{what}:\n{}\n", missing.join("\n"))
 }
 
-const EARLY: &str =
+pub(super) const EARLY: &str =
     "it is starting: its directories are being checked, or it asks a controller for the cluster id";
 const SILENT: &str = "core 0 does not answer";
 /// How long a metrics page is cached. The cost of gathering it grows with the number of partitions.

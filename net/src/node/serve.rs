@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use admin::Port;
+use admin::{NodeChannel, Port};
 use config::Config;
 use engine::rt::real::{CoreSpec, Executors, SmallPages, StartError};
 
@@ -64,14 +64,15 @@ impl ServeError {
     }
 }
 
-/// Runs a node until a signal stops it. Core 0 calls `ready` once, when the node serves.
-/// Administrators can change log levels through `loggers`.
+/// Runs a node until a signal stops it. This thread calls `starting` before the cores run, and core 0
+/// calls `ready` once, when the node serves. Administrators can change log levels through `loggers`.
 ///
 /// # Errors
 /// If the node cannot start or stop cleanly. The error names the remedy.
 pub fn serve(
     config: &Config,
     loggers: Arc<dyn Loggers>,
+    starting: impl FnOnce(NodeChannel),
     ready: impl FnOnce(Ready) + Send + 'static,
 ) -> Result<(), ServeError> {
     volume::check(config)?;
@@ -88,7 +89,6 @@ pub fn serve(
     let (notifier, stages) = Notifier::new();
     let on_ready = notifier.clone();
     let ready = move |node| {
-        // The caller may start threads here, such as the console's.
         ready(Ready { admin: address, ..node });
         drop(small_pages);
         on_ready.enter(Stage::Ready);
@@ -96,6 +96,8 @@ pub fn serve(
     let (starts, handle) = boot::core_starts_with(config.clone(), cores, Some(loggers), ready);
     let reports = handle.admin.clone();
     side::start(handle, admin, notifier.clone()).map_err(ServeError::Side)?;
+    // The caller may start threads here, such as the console's.
+    starting(reports.clone());
     let notifying = notify::start(stages, reports);
     let outcome = run_cores(config, starts, &cpus);
     notifier.enter(Stage::Ended);

@@ -46,7 +46,7 @@ impl Bootstrap {
     pub fn access(&self) -> Result<Access> {
         let servers = self.servers.bootstrap_server.clone();
         let security = self.security.load(password::of)?;
-        Ok(Access { servers, client_id: CLIENT_ID.to_owned(), security })
+        Ok(Access { servers, client_id: CLIENT_ID.to_owned(), security, local: None })
     }
 }
 

@@ -1,4 +1,4 @@
-//! The console's certificate, which is read again when its file changes.
+//! The console's certificate and trust store, which are read again when their files change.
 
 use std::fs;
 use std::path::Path;
@@ -15,9 +15,11 @@ use crate::cache::lock;
 
 pub(crate) struct Https {
     settings: Tls,
-    /// With the time at which its file was written.
-    current: Mutex<(Arc<ServerConfig>, Option<SystemTime>)>,
+    /// With the times at which the two files were written.
+    current: Mutex<(Arc<ServerConfig>, Modified)>,
 }
+
+type Modified = [Option<SystemTime>; 2];
 
 impl Https {
     pub(crate) fn new(settings: Tls) -> Result<Self> {
@@ -57,9 +59,11 @@ impl Https {
     }
 }
 
-fn modified(settings: &Tls) -> Option<SystemTime> {
-    let StoreAt::File { path, .. } = &settings.identity else { return None };
-    fs::metadata(path).and_then(|it| it.modified()).ok()
+fn modified(settings: &Tls) -> Modified {
+    [Some(&settings.identity), settings.trusted.as_ref()].map(|store| {
+        let StoreAt::File { path, .. } = store? else { return None };
+        fs::metadata(path).and_then(|it| it.modified()).ok()
+    })
 }
 
 fn load(settings: &Tls) -> Result<Arc<ServerConfig>> {

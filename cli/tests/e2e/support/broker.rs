@@ -337,7 +337,7 @@ pub(crate) fn serve(data: &Path, address: &str) -> Command {
 }
 
 /// Like `serve`, for callers that set the listeners themselves.
-fn serve_as_set(data: &Path) -> Command {
+pub(crate) fn serve_as_set(data: &Path) -> Command {
     let mut command = Command::new(binary());
     command.arg("serve").arg("--data").arg(data).stdin(Stdio::null());
     // Many brokers run at once, so they must not compete for the default admin port.

@@ -9,6 +9,7 @@ use config::client::ClientSecurity;
 use config::tls::{StoreAt, Tls};
 use security::client::{ClientOptions, Security, load_identity, load_trusted, trust_warnings};
 use security::tls::rustls::ServerConfig;
+use security::tls::rustls::pki_types::CertificateDer;
 use security::tls::{Certificate, ClientAuth, PrincipalRules, ServerOptions, describe};
 
 use super::expiry::{Expiry, unix_seconds};
@@ -20,9 +21,16 @@ pub struct Certificates {
     /// The rules that map client certificates to principals.
     pub rules: PrincipalRules,
     /// The TLS configuration for new connections. The lock is held only briefly.
-    current: Mutex<Arc<ServerConfig>>,
+    current: Mutex<Loaded>,
     pub expiry: Expiry,
     seen: Seen,
+}
+
+#[derive(Debug)]
+struct Loaded {
+    config: Arc<ServerConfig>,
+    /// The certificates of both stores.
+    public: Vec<CertificateDer<'static>>,
 }
 
 impl Certificates {
@@ -31,18 +39,23 @@ impl Certificates {
         let rules = PrincipalRules::read(&settings.mapping_rules)
             .map_err(|error| format!("ssl.principal.mapping.rules: {error}"))?;
         let seen = Seen::of(stores(settings));
-        let (config, certificate) = read(settings)?;
+        let (loaded, certificate) = read(settings)?;
         let expiry = Expiry::default();
         expiry.set(certificate);
         expiry.log(listener);
         warn_of_trust(listener, settings);
         let listener = listener.to_owned();
-        Ok(Self { listener, rules, current: Mutex::new(Arc::new(config)), expiry, seen })
+        Ok(Self { listener, rules, current: Mutex::new(loaded), expiry, seen })
     }
 
     /// The TLS configuration for a new connection.
     pub fn current(&self) -> Arc<ServerConfig> {
-        Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner).config)
+    }
+
+    /// The certificates that the listener presents now, and those that it trusts.
+    pub fn public(&self) -> Vec<CertificateDer<'static>> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner).public.clone()
     }
 
     /// Reloads the keystore and truststore if they have changed, and warns if the certificate
@@ -57,10 +70,10 @@ impl Certificates {
     fn reload(&self, settings: &Tls) {
         let listener = &self.listener;
         match read(settings) {
-            Ok((config, certificate)) => {
+            Ok((loaded, certificate)) => {
                 warn_of_trust(listener, settings);
                 self.expiry.set(certificate);
-                *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
+                *self.current.lock().unwrap_or_else(PoisonError::into_inner) = loaded;
             }
             Err(error) => logging::error!(
                 listener,
@@ -150,7 +163,7 @@ pub fn check(settings: &Tls) -> Result<(), String> {
 }
 
 /// Reads the stores. An expired certificate is rejected: no client would accept it.
-fn read(settings: &Tls) -> Result<(ServerConfig, Option<Certificate>), String> {
+fn read(settings: &Tls) -> Result<(Loaded, Option<Certificate>), String> {
     let key_password = settings.key_password.as_ref().map(|it| it.reveal());
     let identity = load_identity(&settings.identity, key_password)?;
     let trusted = settings.trusted.as_ref().map(load_trusted).transpose()?.unwrap_or_default();
@@ -158,6 +171,7 @@ fn read(settings: &Tls) -> Result<(ServerConfig, Option<Certificate>), String> {
     if let Some(expired) = certificate.as_ref().filter(|it| it.until <= unix_seconds()) {
         return Err(format!("the certificate of {} has expired; renew it", expired.subject));
     }
+    let public = identity.chain.iter().chain(&trusted).cloned().collect();
     let options = ServerOptions {
         identity,
         trusted,
@@ -169,7 +183,8 @@ fn read(settings: &Tls) -> Result<(ServerConfig, Option<Certificate>), String> {
         protocols: &settings.protocols,
         cipher_suites: &settings.cipher_suites,
     };
-    Ok((options.build().map_err(|error| error.to_string())?, certificate))
+    let config = Arc::new(options.build().map_err(|error| error.to_string())?);
+    Ok((Loaded { config, public }, certificate))
 }
 
 /// The client certificate that this node presents to other nodes. Blocks.

@@ -14,6 +14,7 @@ use engine::rt::{DirWatch, Inbox, InboxSender, MeshPort, inbox, mesh};
 #[cfg(test)]
 use crate::api::ApiCore;
 use crate::core::Core;
+use crate::core::certificates::Certificates;
 use crate::core::deadlines::millis;
 use crate::dirs::{Worker, Workers, metadata};
 use crate::mesh::Msg;
@@ -29,12 +30,14 @@ pub enum Control {
 }
 
 /// Reported once a node serves: its addresses, and how long startup took.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Ready {
     /// The cluster's id.
     pub cluster_id: String,
     /// Names of the clients' listeners with the addresses that they are bound to.
     pub listeners: Vec<(String, SocketAddr)>,
+    /// Those of them that have TLS, with their certificates, which follow every renewal.
+    pub certificates: Vec<(String, Arc<Certificates>)>,
     /// The address of the admin port, if there is one.
     pub admin: Option<SocketAddr>,
     /// Partitions served, and partitions that could not be opened.

@@ -237,6 +237,10 @@ fn readiness(core: &Core, roles: &Roles, listeners: &[Listener], took: Duration)
     Ready {
         cluster_id: core.node.cluster_id.clone(),
         listeners: own.iter().zip(listeners).map(bound).collect(),
+        certificates: own
+            .iter()
+            .filter_map(|it| Some((it.name.clone(), it.tls.clone()?)))
+            .collect(),
         // The admin port runs outside the cores; `serve` fills in its address.
         admin: None,
         partitions: roles.broker.partitions(),

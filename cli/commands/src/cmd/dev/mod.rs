@@ -118,8 +118,7 @@ impl Dev<'_> {
     /// Whether every node knows three voters, if there are so many nodes.
     fn has_voters(&self) -> bool {
         let servers = self.servers();
-        let access =
-            Access { servers, client_id: "odradek-dev".to_owned(), security: <_>::default() };
+        let access = Access { servers, client_id: "odradek-dev".to_owned(), ..Access::default() };
         let knows_three = |facts: &Result<survey::Facts, _>| {
             facts.as_ref().is_ok_and(|facts| facts.quorum.voters.len() >= 3)
         };

@@ -42,7 +42,7 @@ const CONTROLLER: &str = "CONTROLLER_SSL";
 /// Reads the nodes' settings, and chooses their new ports from `port` on.
 pub(super) fn inspect(server: &str, port: u16) -> Result<Vec<Node>> {
     let (servers, client_id) = (server.to_owned(), "odradek-cli".to_owned());
-    let access = Access { servers, client_id, security: <_>::default() };
+    let access = Access { servers, client_id, ..Access::default() };
     let survey = facts::survey(&access, 0, Duration::from_secs(10))?;
     let mut cluster = Cluster::connect(access)?;
     let mut nodes = Vec::new();
