@@ -27,6 +27,7 @@ mod request;
 mod response;
 mod rights;
 mod route;
+mod samples;
 mod server;
 mod sessions;
 mod settings;

@@ -28,7 +28,7 @@ pub fn count(number: usize, one: &str, many: &str) -> String {
 /// The first few items, and how many more there are.
 pub fn some(items: impl IntoIterator<Item = impl Display>) -> String {
     let mut items = items.into_iter();
-    let first: Vec<_> = items.by_ref().take(5).map(|item| item.to_string()).collect();
+    let first: Vec<_> = items.by_ref().take(NAMED_MAX).map(|item| item.to_string()).collect();
     match items.count() {
         0 => first.join(", "),
         more => format!("{} and {more} more", first.join(", ")),
@@ -61,3 +61,6 @@ pub fn quoted(name: &str) -> String {
 pub fn ids(ids: &[i32]) -> String {
     ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
 }
+
+/// How many items [`some`] names.
+pub(crate) const NAMED_MAX: usize = 5;

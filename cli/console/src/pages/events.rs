@@ -1,24 +1,30 @@
 //! The timeline, merged from what each node has seen.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use anyhow::Result;
+use client::times::now_ms;
 use cold::{BTreeMap, BTreeSet, Sort as _};
 use maud::html;
-use wire::msg::describe_facts::{DescribeFactsRequest, EventFacts, Sample, section};
+use wire::msg::describe_facts::{DescribeFactsRequest, EventFacts, section};
 
+use crate::cache::lock;
 use crate::request::Request;
 use crate::response::Response;
+use crate::samples::Samples;
 use crate::snapshot::Snapshot;
 use crate::view::{Form, Page, Table, Tone, cell};
 use crate::viewer::{Source, Viewer};
 
 /// What the nodes remember.
+#[derive(Default)]
 pub(super) struct Past {
     /// The newest first, each with the node that reported it.
     events: Vec<(i32, EventFacts)>,
     /// Of all brokers.
-    pub(super) samples: Vec<Sample>,
+    pub(super) samples: Samples,
+    /// The brokers whose samples are lost, each with the time up to which they are.
+    pub(super) lost: Vec<(i32, i64)>,
     /// Nodes of Kafka and of older releases report neither.
     pub(super) is_reported: bool,
     gaps: Vec<String>,
@@ -27,16 +33,16 @@ pub(super) struct Past {
 impl Source for Past {
     fn collect(viewer: &Arc<Viewer>) -> Result<Self> {
         let snapshot = viewer.cached::<Snapshot>()?.value;
-        snapshot.status()?;
+        let status = snapshot.status()?;
         let sections = section::EVENTS | section::HISTORY;
         let request = DescribeFactsRequest { sections, ..DescribeFactsRequest::default() };
-        let mut past = Self { events: vec![], samples: vec![], is_reported: false, gaps: vec![] };
+        let (mut past, kept) = (Self::default(), viewer.kept.get::<Mutex<Samples>>());
         for (node, facts) in snapshot.describe_all(&viewer.access(), request) {
             match facts {
                 Ok(facts) => {
                     past.is_reported |= facts.has(section::EVENTS);
                     past.events.extend(facts.events.into_iter().map(|event| (node, event)));
-                    past.samples.extend(facts.samples);
+                    lock(&kept).add(node, facts.samples);
                 }
                 Err(why) => {
                     past.gaps.push(format!("The history of node {node} is missing: it {why}."))
@@ -44,6 +50,13 @@ impl Source for Past {
             }
         }
         merge(&mut past.events);
+        lock(&kept).expire(now_ms());
+        past.samples = lock(&kept).clone();
+        let nodes = status.nodes.iter().zip(&snapshot.survey.cluster.nodes);
+        for (node, _) in nodes.filter(|(_, it)| it.is_broker) {
+            let alive_ms = now_ms() - node.silent_ms.unwrap_or(0);
+            past.lost.extend(past.samples.lost_until(node.id, alive_ms).map(|ms| (node.id, ms)));
+        }
         Ok(past)
     }
 

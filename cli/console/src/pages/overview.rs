@@ -1,5 +1,7 @@
 //! The first page: the status with its verdict, the last hour, and the latest events.
 
+mod problems;
+
 use anyhow::Result;
 use cold::BTreeMap;
 use maud::{Markup, html};
@@ -32,8 +34,10 @@ pub(super) fn show(request: &Request<'_>) -> Result<Response> {
     // The same document as that of `odradek status --json`, so that the two cannot disagree.
     let judged = json::of(survey, status);
     let is_old = request.freshness.borrow().is_old;
-    let mut page =
-        page.html(verdict(&judged, is_old)).html(problems(&judged)).figures(figures(&snapshot));
+    let mut page = page
+        .html(verdict(&judged, is_old))
+        .html(problems::card(request, &judged))
+        .figures(figures(&snapshot));
     if survey.cluster.topics.is_empty() {
         page = page.notice(Tone::Plain, html! {
             "The cluster has no topics yet. " a href="/create-topic" { "Create the first one" } "."
@@ -95,25 +99,6 @@ fn verdict(status: &Value, is_old: bool) -> Markup {
     }
 }
 
-fn problems(status: &Value) -> Markup {
-    let problems = items(&status["problems"]);
-    html! {
-        section.card #problems hidden[problems.is_empty()] {
-            header { h2 { "Problems" } }
-            .body { ul.problems { @for problem in problems.iter().take(PROBLEMS_SHOWN) {
-                li {
-                    span.badge.(tone(&problem["level"]).class()) { (text(&problem["level"])) }
-                    span { (sentence(text(&problem["text"]))) }
-                    span.faint { "Fix: " (shown(text(&problem["fix"]))) }
-                }
-            } } }
-            @if problems.len() > PROBLEMS_SHOWN {
-                p.empty { code { "odradek status" } " lists all " (problems.len()) "." }
-            }
-        }
-    }
-}
-
 fn sentence(text: &str) -> String {
     let mut text = shown(text) + ".";
     if let Some(first) = text.get_mut(..1) {
@@ -125,8 +110,10 @@ fn sentence(text: &str) -> String {
 fn figures(snapshot: &Snapshot) -> Vec<(&'static str, &'static str, Cell)> {
     let survey = &snapshot.survey;
     let brokers = survey.cluster.nodes.iter().filter(|it| it.is_broker).count();
+    let judged = snapshot.status.iter().flat_map(|it| &it.nodes).zip(&survey.cluster.nodes);
+    let absent = judged.filter(|(node, it)| it.is_broker && !node.state.serves()).count();
     let mut figures = vec![
-        ("broker_count", "Brokers", cell::len(brokers)),
+        ("broker_count", "Brokers", broker_count(brokers, absent)),
         ("topic_count", "Topics", cell::len(survey.cluster.topics.len())),
         ("partition_count", "Partitions", cell::len(survey.partitions().count())),
     ];
@@ -151,6 +138,13 @@ fn figures(snapshot: &Snapshot) -> Vec<(&'static str, &'static str, Cell)> {
     figures
 }
 
+fn broker_count(all: usize, absent: usize) -> Cell {
+    match absent {
+        0 => cell::len(all),
+        _ => Cell::new(all, html! { (all - absent) " of " (all) }).note("serve"),
+    }
+}
+
 fn charts(request: &Request<'_>, past: Option<&Past>) -> Vec<Chart> {
     let Some(past) = past.filter(|it| it.is_reported) else {
         // Kafka's brokers report no history, so the console keeps that of the lag.
@@ -162,14 +156,14 @@ fn charts(request: &Request<'_>, past: Option<&Past>) -> Vec<Chart> {
     };
     let line = |value: fn(&Sample) -> i64, join: fn(i64, i64) -> i64| {
         let mut points = BTreeMap::new();
-        for sample in past.samples.iter().filter(|it| value(it) >= 0) {
+        for sample in past.samples.all().filter(|it| value(it) >= 0) {
             let point = points.entry(sample.time_ms).or_default();
             *point = join(*point, value(sample));
         }
         points
     };
     let sum = i64::saturating_add;
-    vec![
+    let charts = [
         Chart::new("traffic", "Traffic", cell::bytes_per_s)
             .line("bytes_in_per_s", "in", line(|it| it.bytes_in_per_s, sum))
             .line("bytes_out_per_s", "out", line(|it| it.bytes_out_per_s, sum)),
@@ -181,7 +175,8 @@ fn charts(request: &Request<'_>, past: Option<&Past>) -> Vec<Chart> {
             "records",
             line(|it| it.lag_records, sum),
         ),
-    ]
+    ];
+    charts.into_iter().map(|it| it.lacking(&past.lost)).collect()
 }
 
 fn micros(us: i64) -> Cell {
@@ -203,7 +198,6 @@ fn behind(status: &Value) -> Table<'_, &Value> {
 }
 
 const EVENTS_SHOWN: usize = 8;
-const PROBLEMS_SHOWN: usize = 8;
 
 #[cfg(test)]
 mod tests {
@@ -214,5 +208,11 @@ mod tests {
         let status = serde_json::json!({"verdict": "well"});
         let says_well = |is_old| verdict(&status, is_old).into_string().contains("is well");
         assert_eq!((says_well(false), says_well(true)), (true, false));
+    }
+
+    #[test]
+    fn a_dead_broker_shows_in_the_figure() {
+        let Cell { json, html } = broker_count(3, 1);
+        assert!(json == 3 && html.into_string().starts_with("2 of 3"));
     }
 }

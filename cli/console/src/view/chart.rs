@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use client::times::now_ms;
 use maud::{Markup, html};
+use operations::words::some;
 use serde_json::{Map, Value, json};
 
 use super::cell::{self, Cell, utc};
@@ -14,6 +15,8 @@ pub(crate) struct Chart {
     /// Writes a value with its unit.
     unit: fn(i64) -> Cell,
     series: Vec<Series>,
+    /// The nodes that the points leave out, each with the time up to which they do.
+    lacking: Vec<(i32, i64)>,
     now_ms: i64,
 }
 
@@ -25,7 +28,7 @@ struct Series {
 
 impl Chart {
     pub(crate) fn new(key: &'static str, title: &'static str, unit: fn(i64) -> Cell) -> Self {
-        Self { key, title, unit, series: Vec::new(), now_ms: now_ms() }
+        Self { key, title, unit, series: Vec::new(), lacking: Vec::new(), now_ms: now_ms() }
     }
 
     /// `points` are Unix milliseconds with values, the oldest first. A negative value is not known.
@@ -39,6 +42,19 @@ impl Chart {
         let points = points.into_iter().filter(|it| it.0 >= since && it.1 >= 0).collect();
         self.series.push(Series { key, label, points });
         self
+    }
+
+    /// Sets the points that leave out some nodes apart, so that no step in a line comes from that.
+    pub(crate) fn lacking(self, nodes_until_ms: &[(i32, i64)]) -> Self {
+        Self { lacking: nodes_until_ms.to_vec(), ..self }
+    }
+
+    fn lacking_at(&self, time_ms: i64) -> usize {
+        self.lacking.iter().filter(|it| time_ms <= it.1).count()
+    }
+
+    fn joins(&self, earlier_ms: i64, later_ms: i64) -> bool {
+        later_ms - earlier_ms <= GAP_MS && self.lacking_at(earlier_ms) == self.lacking_at(later_ms)
     }
 
     pub(super) fn json(&self) -> Value {
@@ -78,6 +94,9 @@ impl Chart {
                         (self.svg(&place))
                         .x { span { (minutes) " min ago" } span { "now" } }
                     }
+                    @if self.points().any(|it| self.lacking_at(it.0) > 0) {
+                        p.faint { "Dashed: without the samples of node " (some(self.lacking.iter().map(|it| it.0))) "." }
+                    }
                 }
             }
         }
@@ -90,7 +109,7 @@ impl Chart {
                 path.grid d={ "M0 0H" (WIDTH) "M0 " (HEIGHT / 2.0) "H" (WIDTH) "M0 " (HEIGHT) "H" (WIDTH) } {}
                 @for (nth, series) in self.series.iter().enumerate() {
                     g.{ "line" (nth) } {
-                        @for run in series.points.chunk_by(|a, b| b.0 - a.0 <= GAP_MS) {
+                        @for run in series.points.chunk_by(|a, b| self.joins(a.0, b.0)) {
                             @let line = run.iter().fold(String::new(), |mut line, point| {
                                 let (x, y) = place(*point);
                                 let _ = write!(line, "{x:.1} {y:.1} ");
@@ -98,7 +117,8 @@ impl Chart {
                             });
                             @let ends = (place(run[0]).0, place(run[run.len() - 1]).0);
                             path.area d=(format!("M{line}L{:.1} {HEIGHT}H{:.1}Z", ends.1, ends.0)) {}
-                            path.stroke d={ "M" (line) "h0" } {}
+                            @let dashes = (self.lacking_at(run[0].0) > 0).then_some("3 5");
+                            path.stroke d={ "M" (line) "h0" } stroke-dasharray=[dashes] {}
                         }
                     }
                 }
@@ -128,3 +148,19 @@ const HEIGHT: f64 = 120.0;
 const HOUR_MS: i64 = 3_600_000;
 /// No line joins samples that are further apart.
 const GAP_MS: i64 = 150_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn points_that_lack_a_node_are_a_dashed_line_of_their_own() {
+        let now = now_ms();
+        let points = [(now - 45_000, 1), (now - 30_000, 1), (now - 15_000, 9), (now, 9)];
+        let chart = Chart::new("lag", "Lag", cell::count).line("records", "records", points);
+        let html = chart.lacking(&[(3, now - 20_000)]).html().into_string();
+        let counts =
+            ["class=\"stroke\"", "stroke-dasharray", "node 3"].map(|it| html.matches(it).count());
+        assert_eq!(counts, [2, 1, 1]);
+    }
+}

@@ -139,7 +139,10 @@ impl GroupLag {
         let name = quoted(&self.name);
         let fix =
             format!("restart those consumers; see odradek group describe --seconds -- {name}");
-        (!self.stalled.is_empty()).then(|| Level::Warning.problem("stalled-members", text, fix))
+        (!self.stalled.is_empty()).then(|| Problem {
+            group: Some(self.name.clone()),
+            ..Level::Warning.problem("stalled-members", text, fix)
+        })
     }
 }
 

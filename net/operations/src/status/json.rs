@@ -12,9 +12,12 @@ use crate::survey::Survey;
 
 pub fn of(survey: &Survey, status: &Status) -> Value {
     let (quorum, counts) = (&status.quorum, &status.counts);
-    let problems = status.problems.iter().map(
-        |it| json!({"level": it.level.name(), "kind": it.kind, "text": it.text, "fix": it.fix}),
-    );
+    let problems = status.problems.iter().map(|it| {
+        json!({
+            "level": it.level.name(), "kind": it.kind, "text": it.text, "fix": it.fix,
+            "topics": it.topics, "group": it.group, "absent_node": it.absent_node,
+        })
+    });
     let transfers = status.transfers.iter().map(|it| {
         json!({
             "topic": it.topic, "partition": it.partition, "broker": it.broker, "kind": it.kind,

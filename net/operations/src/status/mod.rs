@@ -20,7 +20,7 @@ use self::groups::GroupLag;
 use self::nodes::{Node, Quorum};
 use self::partitions::{Counts, Transfer};
 use crate::survey::{Ages, Survey};
-use crate::words::some;
+use crate::words::{NAMED_MAX, some};
 
 /// The judgement of a cluster.
 #[derive(Debug)]
@@ -55,6 +55,18 @@ pub struct Problem {
     kind: &'static str,
     text: String,
     fix: String,
+    /// The topics and the group that its text names.
+    topics: Vec<String>,
+    group: Option<String>,
+    /// The node whose absence it reports, or follows from.
+    absent_node: Option<i32>,
+}
+
+impl Problem {
+    fn of_topics(self, names: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        let named = names.into_iter().take(NAMED_MAX).map(|it| it.as_ref().to_owned());
+        Self { topics: named.collect(), ..self }
+    }
 }
 
 /// How bad a problem is.
@@ -77,7 +89,8 @@ impl Level {
     }
 
     fn problem(self, kind: &'static str, text: String, fix: impl Into<String>) -> Problem {
-        Problem { level: self, kind, text, fix: fix.into() }
+        let (topics, group, absent_node) = Default::default();
+        Problem { level: self, kind, text, fix: fix.into(), topics, group, absent_node }
     }
 }
 

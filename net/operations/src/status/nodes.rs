@@ -60,7 +60,7 @@ impl State {
         }
     }
 
-    pub(crate) fn serves(self) -> bool {
+    pub fn serves(self) -> bool {
         matches!(self, Self::Up | Self::Unseen)
     }
 }
@@ -477,7 +477,9 @@ fn node_problem(survey: &Survey, node: &Node, registered: &RegisteredNode) -> Op
         _ => return None,
     };
     let is_needed = registered.is_broker || node.vote != Vote::Observer;
-    Some(if is_needed { Level::AtRisk } else { Level::Warning }.problem(kind, text, fix))
+    let level = if is_needed { Level::AtRisk } else { Level::Warning };
+    let absent_node = (!node.state.serves()).then_some(id);
+    Some(Problem { absent_node, ..level.problem(kind, text, fix) })
 }
 
 const SETTLING_MS: i64 = 60_000;

@@ -118,7 +118,9 @@ pub(super) fn assess(survey: &Survey, nodes: &[Node]) -> (Counts, Vec<Problem>) 
         if cause.kind == Kind::SingleCopy && cause.internal.is_some_and(|it| it != METADATA_TOPIC) {
             problem.fix = unless_joining(survey, problem.fix);
         }
-        problem
+        let missing = cause.missing.and_then(|(id, _)| find(nodes, id));
+        problem.absent_node = missing.filter(|it| !it.state.serves()).map(|it| it.id);
+        problem.of_topics(&affected.topics)
     });
     (counts, problems.collect())
 }

@@ -35,11 +35,11 @@ fn two_replicas(survey: &Survey) -> Option<Problem> {
     let text = format!(
         "after one failure, writes to {} would be acknowledged with a single copy: there are two \
          replicas among {brokers} brokers",
-        some(names)
+        some(&names)
     );
     let fix = "odradek topic alter TOPIC --replication-factor 3 --config min.insync.replicas=2; or, if \
                that is intended, set min.insync.replicas=1 on the topic";
-    Some(Level::Warning.problem("two-replicas", text, fix))
+    Some(Level::Warning.problem("two-replicas", text, fix).of_topics(names))
 }
 
 /// A rack without which the quorum has no majority. With fewer than three racks, some rack always is one.

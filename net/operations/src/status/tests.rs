@@ -89,6 +89,16 @@ fn may_stop(status: &Status) -> Vec<i32> {
 }
 
 #[test]
+fn problems_name_their_topics_and_the_node_that_causes_them() {
+    let mut survey = healthy();
+    fence(&mut survey, 3, Missing::Down);
+    let status = judge(&survey);
+    let named: Vec<_> = status.problems.iter().map(|it| (it.kind, it.absent_node)).collect();
+    assert_eq!(named, [("node-down", Some(3)), ("under-replicated", Some(3))]);
+    assert_eq!(status.problems[1].topics, ["orders"]);
+}
+
+#[test]
 fn the_verdict_claims_nothing_about_hidden_topics() {
     let mut survey = healthy();
     survey.cluster.hidden_topics = 1;

@@ -139,7 +139,7 @@ fn failed_replicas(survey: &Survey, facts: &Facts) -> Option<Problem> {
         false if first.dir < 0 => "follow the error in the log of that broker",
         false => "odradek scrub",
     };
-    Some(Level::AtRisk.problem("replica-failed", text, fix))
+    Some(Level::AtRisk.problem("replica-failed", text, fix).of_topics([&first.topic]))
 }
 
 fn certificate(facts: &Facts, now_ms: i64) -> Option<Problem> {
@@ -246,8 +246,9 @@ pub fn lowest_throttle(survey: &Survey) -> Option<i64> {
 fn throttle(survey: &Survey) -> Option<Problem> {
     let topics = survey.cluster.topics.iter().filter(|it| it.is_throttled).map(|it| &it.name);
     let rate = size(lowest_throttle(survey)?);
-    let text = format!("nothing moves, but a throttle of {rate}/s is left on {}", some(topics));
-    Some(Level::Warning.problem("throttle-left-on", text, "odradek move cancel"))
+    let text =
+        format!("nothing moves, but a throttle of {rate}/s is left on {}", some(topics.clone()));
+    Some(Level::Warning.problem("throttle-left-on", text, "odradek move cancel").of_topics(topics))
 }
 
 fn imbalance(survey: &Survey, nodes: &[Node]) -> Option<Problem> {
