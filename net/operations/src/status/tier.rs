@@ -124,7 +124,7 @@ fn unreadable(survey: &Survey) -> Option<Problem> {
         first.tier.problem.as_deref()?
     );
     let fix = if first.node.store.is_some() { REPLACE_OBJECTS } else { ADD_STORE };
-    Some(Level::Failing.problem("remote-unreadable", text, fix))
+    Some(Level::Failing.problem("remote-unreadable", text, fix).of_topics([&first.replica.topic]))
 }
 
 fn failing_store(survey: &Survey) -> Option<Problem> {
@@ -164,7 +164,7 @@ fn failing_replicas(survey: &Survey) -> Option<Problem> {
         Some(_) => "remove that cause, and the broker retries; odradek tier status shows all",
         None => ADD_STORE,
     };
-    Some(Level::AtRisk.problem("tier-failing", text, fix))
+    Some(Level::AtRisk.problem("tier-failing", text, fix).of_topics([&first.replica.topic]))
 }
 
 fn different_stores(survey: &Survey) -> Option<Problem> {
@@ -277,7 +277,7 @@ fn slow_uploads(survey: &Survey, hold: i8, fix: &str) -> Option<Problem> {
     let (totals, oldest) = (Totals::of(slow())?, slow().max_by_key(|it| it.tier.waiting_ms)?);
     let why = why_waiting(oldest.tier).unwrap_or("the uploads do not keep up");
     let text = format!("{}, such as {}: {why}", totals.waiting(), oldest.name());
-    Some(Level::Warning.problem("uploads-waiting", text, fix))
+    Some(Level::Warning.problem("uploads-waiting", text, fix).of_topics([&oldest.replica.topic]))
 }
 
 fn amount(number: i64, one: &str, many: &str) -> String {
