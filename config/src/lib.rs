@@ -27,6 +27,7 @@ pub mod listener;
 pub mod logins;
 pub mod oauth;
 pub mod properties;
+pub mod proxy;
 pub mod secret;
 pub mod subscription;
 pub mod text;

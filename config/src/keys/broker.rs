@@ -610,6 +610,16 @@ keys! {
         "odradek.console.allow.insecure" odradek_console_allow_insecure: Bool = false, fixed,
             "Whether the console may listen on an address other than loopback without TLS or \
              without logins.";
+        "odradek.console.read.only" odradek_console_read_only: Bool = false, fixed,
+            "Whether the console rejects all changes, whatever a user's ACLs and \
+             `odradek.console.allow.changes` allow.";
+        "odradek.console.path.prefix" odradek_console_path_prefix: Text = "",
+            checked(crate::proxy::check_prefix, crate::proxy::PREFIX), fixed,
+            "Path at which a reverse proxy serves the console. All of its links begin with it.";
+        "odradek.console.trusted.proxies" odradek_console_trusted_proxies: List = "",
+            checked(crate::proxy::check_networks, crate::proxy::NETWORKS), fixed,
+            "Reverse proxies whose `X-Forwarded-For` header gives the browser's address, for the \
+             limits on failed logins and for the log.";
     }
 
     "Metrics and health" {
