@@ -22,6 +22,9 @@ pub(crate) fn run(args: &ConsoleArgs) -> Result<()> {
         listen: &args.listen,
         hosts: &args.host,
         https: args.https.as_deref(),
+        path_prefix: args.path_prefix.as_deref().unwrap_or_default(),
+        trusted_proxies: &args.trusted_proxy,
+        read_only: args.read_only,
         allow_changes: args.allow_changes,
         allow_insecure: args.allow_insecure,
     };

@@ -13,6 +13,7 @@
 
 pub mod acl_words;
 pub mod acls;
+pub mod authorized;
 pub mod balance;
 pub mod batches;
 pub mod cause;

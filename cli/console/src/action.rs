@@ -5,6 +5,8 @@
 //! | GET | the form; the preview if the form has no field, or with `preview=true` |
 //! | POST | the change; the preview if it needs a confirmation, or with `preview=true` |
 //! | POST with `confirm=true` | the change |
+//!
+//! The route has checked the parameters by then, and has turned `dry_run` into `preview`.
 
 use anyhow::Result;
 use maud::html;
@@ -107,6 +109,11 @@ pub(super) fn run<'a>(
         return failed(page, forbidden(request.why_no_change()));
     }
     let applied = (plan.apply)();
+    // The parameters stay out of the log, because they may hold a record or a password.
+    let path = format!("{:.1000}", request.path_url().to_string());
+    let (peer, user) = (request.peer, request.viewer.user().unwrap_or("ANONYMOUS"));
+    let result = if applied.is_ok() { "was made" } else { "failed" };
+    tracing::info!(target: "console", %peer, ?user, %path, "a change at the console {result}");
     // A change that has failed may have been made in part.
     request.viewer.invalidate();
     let Done { message, next, fields } = match applied {
@@ -118,7 +125,8 @@ pub(super) fn run<'a>(
         return Ok(Response::Redirect(next.with("done", request.viewer.keep_outcome(outcome))));
     }
     let page = page.json("done", true).json("message", outcome.message);
-    let page = page.json("command", outcome.command).json("next", next.to_string());
+    let next = format!("{}{next}", request.console.settings.proxy.prefix);
+    let page = page.json("command", outcome.command).json("next", next);
     Ok(fields.into_iter().fold(page, |page, (key, value)| page.json(key, value)).into())
 }
 

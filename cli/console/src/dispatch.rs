@@ -1,5 +1,6 @@
 //! The way of a request from its bytes to its page.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
@@ -8,41 +9,82 @@ use hyper::{Method, StatusCode, header};
 use maud::html;
 use wire::error_code::ErrorCode;
 
-use crate::failure::{Failure, not_found, status_of};
+use crate::failure::{Failure, needing, not_found, status_of};
 use crate::http::{HttpRequest, HttpResponse, header_text, wants_json};
 use crate::request::{Params, Request};
-use crate::response::finish;
-use crate::rights::Right;
+use crate::response::{Response, finish, finish_without};
+use crate::rights::{Checker, Right};
+use crate::route::SMALL_BODY_BYTES;
 use crate::snapshot::Snapshot;
 use crate::state::Console;
 use crate::view::Page;
 use crate::{login, pages, url};
 
+/// What the table says about a path, for the checks that precede a request's body.
+pub(crate) struct Limits {
+    pub(crate) takes_post: bool,
+    pub(crate) body_bytes_max: usize,
+}
+
+impl Limits {
+    /// `path` is without the prefix.
+    pub(crate) fn of(path: &str) -> Self {
+        let path = url::segments(path).unwrap_or_default();
+        let route = pages::find(&path).map(|(route, _)| route);
+        Self {
+            takes_post: login::is_own(&path) || route.is_some_and(|it| it.is_change),
+            body_bytes_max: route.map_or(SMALL_BODY_BYTES, |it| it.body_bytes_max),
+        }
+    }
+}
+
 /// Responds to a request that the guard has passed. Blocks while it waits for the cluster.
-pub(crate) fn respond(
+pub(crate) fn respond(console: &Console, http: &HttpRequest, peer: IpAddr) -> HttpResponse {
+    let mut request = anonymous(console, http, peer);
+    let outcome = read_head(http, &mut request).and_then(|()| {
+        if login::is_own(&request.path) {
+            read_body(http, &mut request)?;
+        }
+        if let Some(response) = login::admit(http.headers(), &mut request)? {
+            return Ok(response);
+        }
+        read_body(http, &mut request)?;
+        serve(&mut request)
+    });
+    outcome.unwrap_or_else(|error| failed(http, &mut request, &error))
+}
+
+/// Checks the login in a request's head, and returns the response if it is not valid. Blocks too.
+pub(crate) fn check_login(
     console: &Console,
-    http: &HttpRequest,
-    peer: std::net::IpAddr,
-) -> HttpResponse {
-    let mut request = Request {
+    head: &HttpRequest,
+    peer: IpAddr,
+) -> Option<HttpResponse> {
+    let mut request = anonymous(console, head, peer);
+    let outcome =
+        read_head(head, &mut request).and_then(|()| login::admit(head.headers(), &mut request));
+    outcome.unwrap_or_else(|error| Some(failed(head, &mut request, &error)))
+}
+
+fn anonymous<'a>(console: &'a Console, http: &HttpRequest, peer: IpAddr) -> Request<'a> {
+    Request {
         console,
         viewer: Arc::clone(&console.anonymous),
+        peer: console.settings.proxy.client(peer, http.headers()),
         path: Vec::new(),
         params: Params::default(),
         is_post: http.method() == Method::POST,
         wants_json: wants_json(http.headers()),
+        missing_right: None,
         freshness: <_>::default(),
-    };
-    let outcome = read(http, &mut request).and_then(|()| {
-        match login::admit(http.headers(), peer, &mut request)? {
-            Some(response) => Ok(response),
-            None => serve(&mut request),
-        }
-    });
-    outcome.unwrap_or_else(|error| match status_of(&error) {
-        StatusCode::UNAUTHORIZED => login::rejected(http.headers(), &mut request, &error),
-        status => finish(&request, error_page(status, &error).into()),
-    })
+    }
+}
+
+fn failed(http: &HttpRequest, request: &mut Request<'_>, error: &anyhow::Error) -> HttpResponse {
+    match status_of(error) {
+        StatusCode::UNAUTHORIZED => login::rejected(http.headers(), request, error),
+        status => finish(request, error_page(status, error).into()),
+    }
 }
 
 /// Runs the request's route, within the rules of its row.
@@ -57,12 +99,40 @@ fn serve(request: &mut Request<'_>) -> Result<HttpResponse> {
     if route.right == Right::Status {
         request.viewer.cached::<Snapshot>()?.value.status()?;
     }
-    Ok(finish(request, (route.handler)(request, &names)?))
+    let checker = Checker::default();
+    let response = (route.handler)(request, &names).or_else(|error| {
+        // Brokers do not name the missing right, but a page may have done so.
+        let is_unexplained =
+            status_of(&error) == StatusCode::FORBIDDEN && !error.to_string().contains(" need");
+        match is_unexplained.then(|| checker.missing(request, route.right, &names)).flatten() {
+            Some(right) => needing(&right, Err(error)),
+            None => Err(error),
+        }
+    })?;
+    if route.is_change && !request.wants_json && matches!(response, Response::Page(_)) {
+        request.missing_right = checker.missing(request, route.right, &names);
+    }
+    let request = &*request;
+    Ok(finish_without(request, response, &|path| is_denied(request, &checker, path)))
 }
 
-fn read(http: &HttpRequest, request: &mut Request<'_>) -> Result<()> {
-    request.path = url::segments(http.uri().path())?;
-    request.params.add_encoded(http.uri().query().unwrap_or_default())?;
+/// Whether a link leads to another change, which the viewer may not make. A console that only lacks
+/// logins keeps its buttons, because their forms say how to allow changes.
+fn is_denied(request: &Request<'_>, checker: &Checker, path: &str) -> bool {
+    let path = url::segments(path).unwrap_or_default();
+    let change = pages::find(&path).filter(|(route, _)| route.is_change && path != request.path);
+    change.is_some_and(|(route, names)| {
+        request.console.settings.is_read_only
+            || checker.missing(request, route.right, &names).is_some()
+    })
+}
+
+fn read_head(http: &HttpRequest, request: &mut Request<'_>) -> Result<()> {
+    request.path = url::segments(request.console.settings.proxy.local_path(http.uri().path()))?;
+    request.params.add_encoded(http.uri().query().unwrap_or_default())
+}
+
+fn read_body(http: &HttpRequest, request: &mut Request<'_>) -> Result<()> {
     if http.body().is_empty() {
         return Ok(());
     }

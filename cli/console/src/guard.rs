@@ -15,6 +15,10 @@ pub(super) fn check(method: &Method, headers: &HeaderMap, hosts: &[String]) -> R
         let text = format!("The console takes GET and POST, not {:.20}", method.as_str());
         return Err(Failure(StatusCode::METHOD_NOT_ALLOWED, text));
     }
+    if headers.get_all(header::HOST).iter().count() != 1 {
+        let text = "A request must have exactly one Host header".to_owned();
+        return Err(Failure(StatusCode::BAD_REQUEST, text));
+    }
     let host = header_text(headers, header::HOST).unwrap_or_default();
     if !is_own(host, hosts) {
         let text = format!(
@@ -28,15 +32,22 @@ pub(super) fn check(method: &Method, headers: &HeaderMap, hosts: &[String]) -> R
         && header_text(headers, "sec-fetch-dest").is_none_or(|dest| dest == "document");
     let is_other_site = header_text(headers, "sec-fetch-site")
         .is_some_and(|site| !matches!(site, "same-origin" | "none"));
-    // The scheme may differ, behind a proxy that ends TLS.
+    // The scheme may differ, behind a proxy that ends TLS. A proxy may also drop the port from `Host`,
+    // and then only the browser knows whether it is the same.
+    let is_same_port = header_text(headers, "sec-fetch-site") == Some("same-origin");
+    let is_host = |authority: &str| {
+        let name = authority.rsplit_once(':').filter(|_| is_same_port).map(|(name, _)| name);
+        name.into_iter().chain([authority]).any(|it| it.eq_ignore_ascii_case(host))
+    };
     let is_other_origin = headers.get(header::ORIGIN).is_some_and(|origin| {
         let origin = origin.to_str().ok().and_then(|it| it.split_once("://"));
-        origin.is_none_or(|(_, authority)| !authority.eq_ignore_ascii_case(host))
+        origin.is_none_or(|(_, authority)| !is_host(authority))
     });
     match is_other_origin || is_other_site && !is_navigation {
         true => Err(Failure(
             StatusCode::FORBIDDEN,
-            "The request comes from another web site. A proxy must pass on the Host header".into(),
+            "The request comes from another web site. A proxy must pass on the Host header with its \
+             port; in nginx, that is $http_host".into(),
         )),
         false => Ok(()),
     }
@@ -57,6 +68,20 @@ pub(super) fn add_headers(headers: &mut HeaderMap) {
     for (name, value) in HEADERS {
         headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
     }
+}
+
+/// The header that says what a client can do about an error.
+pub(super) fn advice(status: StatusCode, takes_post: bool) -> Option<(HeaderName, HeaderValue)> {
+    let (name, value) = match status {
+        StatusCode::METHOD_NOT_ALLOWED if takes_post => (header::ALLOW, "GET, HEAD, POST"),
+        StatusCode::METHOD_NOT_ALLOWED => (header::ALLOW, "GET, HEAD"),
+        // A failed login counts for a minute.
+        StatusCode::TOO_MANY_REQUESTS => (header::RETRY_AFTER, "60"),
+        // As often as a live page refreshes.
+        StatusCode::SERVICE_UNAVAILABLE => (header::RETRY_AFTER, "5"),
+        _ => return None,
+    };
+    Some((name, HeaderValue::from_static(value)))
 }
 
 const HEADERS: [(&str, &str); 7] = [
@@ -107,5 +132,27 @@ mod tests {
         assert_eq!(status(Method::GET, &[host, site, (dest, "document")]), 200);
         assert_eq!(status(Method::GET, &[host, site, (dest, "image")]), 403);
         assert_eq!(status(Method::POST, &[host, site, (dest, "document")]), 403);
+    }
+
+    #[test]
+    fn a_request_has_exactly_one_host() {
+        assert_eq!(status(Method::GET, &[]), 400);
+        assert_eq!(status(Method::GET, &[("host", "own"), ("host", "own")]), 400);
+    }
+
+    #[test]
+    fn a_host_may_lack_its_port_if_the_browser_reports_the_same_origin() {
+        let (host, same) = (("host", "own"), ("sec-fetch-site", "same-origin"));
+        assert_eq!(status(Method::POST, &[host, ("origin", "https://own:8443"), same]), 200);
+        assert_eq!(status(Method::POST, &[host, ("origin", "https://own:8443")]), 403);
+        assert_eq!(status(Method::POST, &[host, ("origin", "https://other:8443"), same]), 403);
+    }
+
+    #[test]
+    fn a_temporary_error_says_when_to_retry() {
+        for status in [StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE] {
+            assert_eq!(advice(status, false).map(|it| it.0), Some(header::RETRY_AFTER));
+        }
+        assert_eq!(advice(StatusCode::FORBIDDEN, false), None);
     }
 }

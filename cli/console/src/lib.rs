@@ -2,8 +2,8 @@
 //! its own.
 //!
 //! ```text
-//! server ─▶ guard ─▶ dispatch ─▶ login ─▶ pages ─▶ view ─▶ HTML or JSON
-//!                                           └─▶ viewer: cache ─▶ client ─▶ the cluster
+//! server ─▶ guard ─▶ dispatch ─▶ login ─▶ route ─▶ pages ─▶ view ─▶ HTML or JSON
+//!                                                    └─▶ viewer: cache ─▶ client ─▶ the cluster
 //! ```
 //!
 //! `server` does the I/O on one thread, and runs each request on one of a few others. It shares
@@ -17,10 +17,12 @@ mod dispatch;
 mod failure;
 mod guard;
 mod http;
+mod links;
 mod login;
 mod mechanisms;
 mod node;
 mod pages;
+mod proxy;
 mod readers;
 mod request;
 mod response;

@@ -21,24 +21,28 @@ use crate::url::Url;
 use crate::view::Page;
 use crate::viewer::Viewer;
 
+/// Whether this is the path of logging in or out.
+pub(crate) fn is_own(path: &[String]) -> bool {
+    path.first().is_some_and(|it| matches!(it.as_str(), "login" | "logout"))
+}
+
 /// Gives the request its viewer. Returns a response instead if it is one of logging in or out.
 pub(crate) fn admit(
     headers: &HeaderMap,
-    peer: IpAddr,
     request: &mut Request<'_>,
 ) -> Result<Option<HttpResponse>> {
-    let console = request.console;
+    let (console, peer) = (request.console, request.peer);
     if console.settings.mechanisms.is_empty() {
         return Ok(None);
     }
     let token = console.sessions.token(headers);
     match (request.path.first().map(String::as_str), request.is_post) {
         (Some("login"), false) => return Ok(Some(finish(request, form(request, None).into()))),
-        (Some("login"), true) => return Ok(Some(submit(request, peer, token))),
+        (Some("login"), true) => return Ok(Some(submit(request, headers, token))),
         (Some("logout"), true) => {
             console.sessions.end(token);
             let response = finish(request, Response::Redirect(Url::of(&["login"])));
-            return Ok(Some(with_cookie(console, response, None)));
+            return Ok(Some(with_cookie(console, headers, response, None)));
         }
         _ => {}
     }
@@ -72,19 +76,21 @@ pub(crate) fn rejected(
         return with_header(response, header::WWW_AUTHENTICATE, "Basic realm=\"Odradek\"");
     }
     let next = if request.is_post { request.path_url() } else { request.url_without(&[]) };
+    let is_short = |url: &Url| url.to_string().len() <= BYTES_MAX;
+    let next = [next, request.path_url()].into_iter().find(is_short).unwrap_or(Url::of(&[]));
     finish(request, Response::Redirect(Url::of(&["login"]).with("next", next)))
 }
 
-fn submit(request: &Request<'_>, peer: IpAddr, old_token: Option<&str>) -> HttpResponse {
+fn submit(request: &Request<'_>, headers: &HeaderMap, old_token: Option<&str>) -> HttpResponse {
     let [user, password] =
         ["user", "password"].map(|it| request.params.get(it).unwrap_or_default());
-    match log_in(request.console, peer, user, password) {
+    match log_in(request.console, request.peer, user, password) {
         Ok(viewer) => {
             request.console.sessions.end(old_token);
             let token = request.console.sessions.begin(viewer);
             let next = request.params.get("next").and_then(Url::local);
             let response = finish(request, Response::Redirect(next.unwrap_or(Url::of(&[]))));
-            with_cookie(request.console, response, Some(&token))
+            with_cookie(request.console, headers, response, Some(&token))
         }
         Err(error) => finish(request, form(request, Some(&error)).into()),
     }
@@ -112,6 +118,8 @@ fn log_in(console: &Console, peer: IpAddr, user: &str, password: &str) -> Result
                 console.sessions.attempts.excuse(peer, user);
                 outcome?;
                 console.mechanisms.accepted(user, mechanism);
+                console.sessions.attempts.succeed(peer, user);
+                tracing::info!(target: "console", %peer, ?user, "a user logged in at the console");
                 return console.sessions.viewer(access, password);
             }
         }
@@ -129,12 +137,24 @@ fn basic(headers: &HeaderMap) -> Option<(String, String)> {
 }
 
 /// Sets the session's cookie, or removes it.
-fn with_cookie(console: &Console, response: HttpResponse, token: Option<&str>) -> HttpResponse {
-    let (name, value) = (&console.sessions.cookie, token.unwrap_or_default());
-    let secure = if console.settings.https.is_some() { "; Secure" } else { "" };
+fn with_cookie(
+    console: &Console,
+    headers: &HeaderMap,
+    response: HttpResponse,
+    token: Option<&str>,
+) -> HttpResponse {
+    let (name, value) = (console.sessions.cookie(headers), token.unwrap_or_default());
+    // A proxy may end TLS. A false header harms only its sender, so the proxy need not be trusted.
+    let says_https =
+        |name: &str| header_text(headers, name).is_some_and(|it| it.starts_with("https"));
+    let is_https =
+        console.settings.https.is_some() || says_https("origin") || says_https("x-forwarded-proto");
+    let secure = if is_https { "; Secure" } else { "" };
+    let prefix = console.settings.proxy.prefix.as_str();
+    let path = if prefix.is_empty() { "/" } else { prefix };
     let ends = if token.is_none() { "; Max-Age=0" } else { "" };
     // With `Lax`, a link in a chat or an alert opens its page. `guard` stops other sites' forms.
-    let cookie = format!("{name}={value}; Path=/; HttpOnly; SameSite=Lax{secure}{ends}");
+    let cookie = format!("{name}={value}; Path={path}; HttpOnly; SameSite=Lax{secure}{ends}");
     with_header(response, header::SET_COOKIE, &cookie)
 }
 
@@ -145,12 +165,15 @@ fn form(request: &Request<'_>, error: Option<&anyhow::Error>) -> Page {
     if let Some(error) = error {
         page = page.failed(status_of(error), error);
     }
+    // This page needs no login, so it must stay small.
+    let [next, user] =
+        ["next", "user"].map(|name| request.params.get(name).filter(|it| it.len() <= BYTES_MAX));
     page.html(html! {
         form.card.change method="post" action="/login" {
-            input type="hidden" name="next" value=[request.params.get("next")];
+            input type="hidden" name="next" value=[next];
             .field {
                 label for="user" { "User" }
-                input #user name="user" value=[request.params.get("user")] required autofocus
+                input #user name="user" value=[user] required autofocus
                     autocomplete="username" autocapitalize="none";
             }
             .field {

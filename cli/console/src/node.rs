@@ -16,6 +16,7 @@ use config::tls::CONSOLE_LISTENER;
 use security::client::{ClientOptions, Security, load_identity};
 
 use crate::claim::Claim;
+use crate::proxy::Proxy;
 use crate::server::Listener;
 use crate::settings::{CLIENT_ID, DEFAULT_ADDRESS, Https, Settings, with_passwords};
 
@@ -104,6 +105,11 @@ impl NodeConsole {
             mechanisms,
             plain_users: plain_users.cloned().collect(),
             allows_changes: config.odradek_console_allow_changes,
+            is_read_only: config.odradek_console_read_only,
+            proxy: Proxy::new(
+                &config.odradek_console_path_prefix,
+                &config.odradek_console_trusted_proxies,
+            )?,
             hosts,
             https: config.tls(CONSOLE_LISTENER).cloned().map(Https::new).transpose()?,
             is_in_node: true,

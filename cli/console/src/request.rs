@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::cell::RefCell;
+use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -20,12 +21,16 @@ use crate::viewer::{Source, Viewer};
 pub(super) struct Request<'a> {
     pub(super) console: &'a Console,
     pub(super) viewer: Arc<Viewer>,
-    /// The decoded segments of the path.
+    /// The browser's address, also behind a trusted proxy.
+    pub(super) peer: IpAddr,
+    /// The decoded segments of the path, without the prefix.
     pub(super) path: Vec<String>,
     /// Those of the query, and then those of the body.
     pub(super) params: Params,
     pub(super) is_post: bool,
     pub(super) wants_json: bool,
+    /// The right that this change needs, if the user is known to lack it.
+    pub(super) missing_right: Option<String>,
     pub(super) freshness: RefCell<Freshness>,
 }
 
@@ -94,7 +99,8 @@ impl Request<'_> {
     }
 
     pub(super) fn may_change(&self) -> bool {
-        self.console.settings.allows_changes || self.viewer.user().is_some()
+        let settings = &self.console.settings;
+        !settings.is_read_only && (settings.allows_changes || self.viewer.user().is_some())
     }
 
     /// What a form says unless [`Request::may_change`].

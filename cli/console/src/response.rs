@@ -3,6 +3,7 @@
 use hyper::{StatusCode, header};
 
 use crate::http::{HttpResponse, http_response, with_header};
+use crate::links;
 use crate::request::Request;
 use crate::url::Url;
 use crate::view::{Page, layout};
@@ -24,6 +25,16 @@ impl From<Page> for Response {
 }
 
 pub(crate) fn finish(request: &Request<'_>, response: Response) -> HttpResponse {
+    finish_without(request, response, &|_| false)
+}
+
+/// Like [`finish`], but leaves out the buttons whose path `is_denied`.
+pub(crate) fn finish_without(
+    request: &Request<'_>,
+    response: Response,
+    is_denied: &dyn Fn(&str) -> bool,
+) -> HttpResponse {
+    let prefix = &request.console.settings.proxy.prefix;
     match response {
         Response::Page(page) if request.wants_json => {
             let (mut json, freshness) = (page.json, request.freshness.borrow());
@@ -33,12 +44,14 @@ pub(crate) fn finish(request: &Request<'_>, response: Response) -> HttpResponse 
             http_response(page.status, "application/json", text.into())
         }
         Response::Page(page) => {
-            let html = layout::document(request, &page).into_string();
+            let html =
+                links::without_buttons(&layout::document(request, &page).into_string(), is_denied);
+            let html = links::with_prefix(html, prefix);
             http_response(page.status, "text/html; charset=utf-8", html.into())
         }
         Response::Redirect(url) => {
             let response = http_response(StatusCode::SEE_OTHER, "text/plain", Vec::new());
-            with_header(response, header::LOCATION, &url.to_string())
+            with_header(response, header::LOCATION, &format!("{prefix}{url}"))
         }
         Response::Download { name, bytes } => {
             let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);

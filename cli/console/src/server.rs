@@ -21,8 +21,10 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
+use crate::dispatch::Limits;
 use crate::failure::Failure;
 use crate::http::{HttpResponse, http_response, wants_json};
+use crate::route::SMALL_BODY_BYTES;
 use crate::settings::Settings;
 use crate::state::Console;
 use crate::{assets, claim, dispatch, guard};
@@ -144,9 +146,13 @@ async fn serve(stream: Box<dyn Io>, peer: IpAddr, server: Arc<Server>) {
         let server = Arc::clone(&server);
         async move {
             let is_json = wants_json(request.headers());
-            let outcome = respond(&server, request, peer).await.and_then(|it| hold(&server, it));
+            let limits = Limits::of(server.console.settings.proxy.local_path(request.uri().path()));
+            let outcome = respond(&server, request, peer, limits.body_bytes_max).await;
+            let outcome = outcome.and_then(|it| hold(&server, it));
             let mut response = outcome.unwrap_or_else(|it| rejection(&it, is_json).map(Full::from));
             guard::add_headers(response.headers_mut());
+            let advice = guard::advice(response.status(), limits.takes_post);
+            response.headers_mut().extend(advice);
             Ok::<_, Infallible>(response)
         }
     });
@@ -165,31 +171,55 @@ async fn respond(
     server: &Arc<Server>,
     request: hyper::Request<Incoming>,
     peer: IpAddr,
+    body_bytes_max: usize,
 ) -> Result<HttpResponse, Failure> {
     guard::check(request.method(), request.headers(), &server.console.settings.hosts)?;
-    if let Some(asset) = assets::respond(request.uri().path()) {
+    if let Some(asset) =
+        assets::respond(server.console.settings.proxy.local_path(request.uri().path()))
+    {
         return Ok(asset);
     }
     let (head, body) = request.into_parts();
+    let head = hyper::Request::from_parts(head, Vec::<u8>::new());
     let too_large = || {
-        let text =
-            format!("A request's body may have {BODY_BYTES_MAX} bytes, and must arrive at once");
+        let text = format!(
+            "A request's body may have {body_bytes_max} bytes here, and must arrive at once"
+        );
         Failure(StatusCode::PAYLOAD_TOO_LARGE, text)
     };
-    let length = body.size_hint().exact().map_or(BODY_BYTES_MAX, |it| it as usize);
-    if length > BODY_BYTES_MAX {
+    let length = body.size_hint().exact().map_or(body_bytes_max, |it| it as usize);
+    if length > body_bytes_max {
         return Err(too_large());
+    }
+    // Only a user who has logged in gets memory for more than a small form.
+    if length > SMALL_BODY_BYTES && !server.console.settings.mechanisms.is_empty() {
+        let head = head.clone();
+        let check = move |console: &Console| dispatch::check_login(console, &head, peer);
+        if let Some(rejection) = on_worker(server, check).await? {
+            return Ok(rejection);
+        }
     }
     let memory = claim(server, length)?;
     let body = timeout(BODY_LIMIT, Limited::new(body, length).collect()).await;
     let body = body.ok().and_then(Result::ok).ok_or_else(too_large)?.to_bytes();
+    let work = move |console: &Console| {
+        let _held = memory;
+        dispatch::respond(console, &head.map(|_| Vec::from(body)), peer)
+    };
+    on_worker(server, work).await
+}
+
+async fn on_worker<T: Send + 'static>(
+    server: &Arc<Server>,
+    work: impl FnOnce(&Console) -> T + Send + 'static,
+) -> Result<T, Failure> {
     let worker = timeout(QUEUE_LIMIT, Arc::clone(&server.workers).acquire_owned()).await;
     let worker = worker.ok().and_then(Result::ok).ok_or_else(busy)?;
     let server = Arc::clone(server);
     let work = move || {
-        // The thread keeps them, also if the connection is closed meanwhile.
-        let _held = (worker, memory);
-        dispatch::respond(&server.console, &hyper::Request::from_parts(head, body.into()), peer)
+        // The thread keeps it, also if the connection is closed meanwhile.
+        let _held = worker;
+        work(&server.console)
     };
     let bug = "The console has a bug; see its log".to_owned();
     spawn_blocking(work).await.map_err(|_| Failure(StatusCode::INTERNAL_SERVER_ERROR, bug))
@@ -236,8 +266,6 @@ const CONNECTIONS_MAX: usize = 64;
 const WORKERS: usize = 8;
 /// Browsers send the cookies of every other program on the same host.
 const HEAD_BYTES_MAX: usize = 32 << 10;
-/// Enough for a record of 1 MiB in any encoding.
-const BODY_BYTES_MAX: usize = 4 << 20;
 const BODIES_BYTES_MAX: usize = 64 << 20;
 const FREE_BYTES: usize = 256 << 10;
 const HEAD_LIMIT: Duration = Duration::from_secs(5);
@@ -249,7 +277,11 @@ const NICENESS: i32 = 10;
 
 #[cfg(test)]
 mod tests {
+    use std::io::{Read, Write};
+    use std::net::TcpStream;
     use std::time::Instant;
+
+    use config::logins::MechanismKind;
 
     use super::*;
     use crate::claim::Claim;
@@ -269,5 +301,42 @@ mod tests {
             std::thread::sleep(Duration::from_millis(10));
         }
         assert!(TcpListener::bind(configured.0).is_err());
+    }
+
+    /// The response of a console with logins to a request whose body is never sent.
+    fn response_to(line: &str, headers: &str) -> String {
+        let listener = Listener::bind("127.0.0.1:0").expect("a free port");
+        let mut stream = TcpStream::connect(listener.address).expect("it listens");
+        let mut settings = Settings::for_dev(String::new());
+        settings.mechanisms.push(MechanismKind::Plain);
+        listener.serve(settings).expect("it serves");
+        let head = format!("{line} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n");
+        stream.write_all(head.as_bytes()).expect("it reads");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).expect("it responds");
+        response
+    }
+
+    #[test]
+    fn a_request_without_a_login_costs_a_few_kib() {
+        let (long, large) = ("%22".repeat(4_000), "Content-Length: 9000\r\n");
+        for (line, headers, status) in [
+            ("POST /login", large, 413),
+            ("POST /topics/t/send", large, 303),
+            ("POST /topics/t/send", "Transfer-Encoding: chunked\r\n", 303),
+            ("POST /topics/t/delete", "Content-Length: 1000000\r\n", 413),
+            (format!("GET /login?user={long}&next=/{long}").as_str(), "", 200),
+            (format!("GET /topics/{long}?a={long}").as_str(), "", 303),
+        ] {
+            let response = response_to(line, headers);
+            assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{line:.40}: {response}");
+            assert!(response.len() < 4_096, "{line:.40}: {} bytes", response.len());
+        }
+    }
+
+    #[test]
+    fn a_wrong_method_gets_the_methods_of_its_route() {
+        assert!(response_to("PUT /topics", "").contains("allow: GET, HEAD\r\n"));
+        assert!(response_to("PUT /create-topic", "").contains("allow: GET, HEAD, POST\r\n"));
     }
 }

@@ -67,7 +67,7 @@ impl Display for Url {
 
 /// The decoded names of a path's segments.
 pub(crate) fn segments(path: &str) -> Result<Vec<String>> {
-    let encoded = path.split('/').filter(|it| !it.is_empty());
+    let encoded = path.split('/').filter(|it| !it.is_empty()).take(SEGMENTS_MAX);
     encoded.map(|it| Ok(Url::name_in(&decode(it)?).to_owned())).collect()
 }
 
@@ -76,6 +76,8 @@ pub(super) fn decode(text: &str) -> Result<String> {
     Ok(decoded.context("a name or parameter is not UTF-8")?.into_owned())
 }
 
+/// More than any route has, so a longer path is not found either way.
+const SEGMENTS_MAX: usize = 16;
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 #[cfg(test)]

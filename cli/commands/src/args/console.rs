@@ -24,6 +24,15 @@ pub struct ConsoleArgs {
     /// Allow changes in a cluster without logins.
     #[arg(long)]
     pub allow_changes: bool,
+    /// Reject all changes, whatever a user's ACLs allow.
+    #[arg(long, conflicts_with = "allow_changes")]
+    pub read_only: bool,
+    /// The path at which a reverse proxy serves the console, such as /kafka.
+    #[arg(long, value_name = "PATH")]
+    pub path_prefix: Option<String>,
+    /// A reverse proxy whose X-Forwarded-For header is trusted; may be repeated.
+    #[arg(long, value_name = "IP[/BITS]", help_heading = "Security")]
+    pub trusted_proxy: Vec<String>,
     /// Connect with TLS, and trust broker certificates signed by the CA in this file.
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     ca: Option<PathBuf>,

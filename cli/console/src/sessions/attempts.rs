@@ -10,11 +10,19 @@ use hyper::StatusCode;
 use crate::cache::lock;
 use crate::failure::Failure;
 
-/// The attempts of the last minute that have failed or not ended, the oldest first.
 #[derive(Default)]
-pub(crate) struct Attempts(Mutex<All>);
+pub(crate) struct Attempts(Mutex<State>);
 
-type All = VecDeque<(Instant, IpAddr, String)>;
+#[derive(Default)]
+struct State {
+    /// The attempts of the last minute that have failed or not ended.
+    failed: Logins,
+    /// The last login of each user at each address.
+    accepted: Logins,
+}
+
+/// The oldest first.
+type Logins = VecDeque<(Instant, IpAddr, String)>;
 
 impl Attempts {
     /// Counts an attempt before it is made, so that parallel ones count too.
@@ -23,9 +31,9 @@ impl Attempts {
     }
 
     fn begin_at(&self, now: Instant, peer: IpAddr, user: &str) -> Result<(), Failure> {
-        let mut all = lock(&self.0);
-        within_limits(&mut all, now, peer, user)?;
-        all.push_back((now, peer, user.to_owned()));
+        let mut state = lock(&self.0);
+        within_limits(&mut state, now, peer, user)?;
+        state.failed.push_back((now, peer, user.to_owned()));
         Ok(())
     }
 
@@ -36,21 +44,33 @@ impl Attempts {
 
     /// Takes back an attempt whose password was not wrong.
     pub(crate) fn excuse(&self, peer: IpAddr, user: &str) {
-        let mut all = lock(&self.0);
-        if let Some(at) = all.iter().rposition(|it| it.1 == peer && it.2 == user) {
-            all.remove(at);
+        let mut state = lock(&self.0);
+        if let Some(at) = state.failed.iter().rposition(|it| it.1 == peer && it.2 == user) {
+            state.failed.remove(at);
         }
+    }
+
+    /// Records a login that the cluster has accepted.
+    pub(crate) fn succeed(&self, peer: IpAddr, user: &str) {
+        let mut state = lock(&self.0);
+        state.accepted.retain(|it| it.1 != peer || it.2 != user);
+        if state.accepted.len() >= ACCEPTED_MAX {
+            state.accepted.pop_front();
+        }
+        state.accepted.push_back((Instant::now(), peer, user.to_owned()));
     }
 }
 
-fn within_limits(all: &mut All, now: Instant, peer: IpAddr, user: &str) -> Result<(), Failure> {
+fn within_limits(state: &mut State, now: Instant, peer: IpAddr, user: &str) -> Result<(), Failure> {
+    let State { failed: all, accepted } = state;
+    // Behind a proxy or a tunnel all users have one address, and other names must not lock them out.
+    let is_known = accepted.iter().any(|it| it.1 == peer && it.2 == user && now - it.0 < KNOWN);
     all.retain(|it| now - it.0 < WINDOW);
     let of_peer = all.iter().filter(|it| it.1 == peer);
     // One address must not be able to lock a user out from all others.
     if of_peer.clone().filter(|it| it.2 == user).count() >= OF_USER_AT_ADDRESS_MAX
-        || of_peer.count() >= OF_ADDRESS_MAX
         || all.iter().filter(|it| it.2 == user).count() >= OF_USER_MAX
-        || all.len() >= ALL_MAX
+        || !is_known && (of_peer.count() >= OF_ADDRESS_MAX || all.len() >= ALL_MAX)
     {
         let text = "Too many logins have failed; try again in a minute".to_owned();
         return Err(Failure(StatusCode::TOO_MANY_REQUESTS, text));
@@ -63,6 +83,9 @@ const OF_USER_AT_ADDRESS_MAX: usize = 10;
 const OF_ADDRESS_MAX: usize = 30;
 const OF_USER_MAX: usize = 60;
 const ALL_MAX: usize = 1_000;
+/// Longer than a weekend.
+const KNOWN: Duration = Duration::from_secs(7 * 24 * 3_600);
+const ACCEPTED_MAX: usize = 256;
 
 #[cfg(test)]
 mod tests {
@@ -80,6 +103,18 @@ mod tests {
         for _ in 0..100 {
             assert!(attempts.begin_at(now + WINDOW, here, "a").is_ok());
             attempts.excuse(here, "a");
+        }
+    }
+
+    #[test]
+    fn other_names_do_not_lock_out_a_user_who_has_logged_in() {
+        let (attempts, here) = (Attempts::default(), IpAddr::from([10, 0, 0, 1]));
+        attempts.succeed(here, "a");
+        let start = Instant::now();
+        for (now, allowed) in [(start, OF_USER_AT_ADDRESS_MAX), (start + KNOWN, 0)] {
+            let passes = |user: &str| attempts.begin_at(now, here, user).is_ok();
+            assert_eq!((0..100).filter(|it| passes(&it.to_string())).count(), OF_ADDRESS_MAX);
+            assert_eq!((0..100).filter(|_| passes("a")).count(), allowed);
         }
     }
 }

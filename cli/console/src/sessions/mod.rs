@@ -14,11 +14,12 @@ use security::plain::is_same_secret;
 use self::attempts::Attempts;
 use crate::cache::lock;
 use crate::failure::unavailable;
+use crate::http::header_text;
 use crate::viewer::Viewer;
 
 pub(crate) struct Sessions {
-    /// Browsers share cookies between the ports of a host, so the name has the port.
-    pub(crate) cookie: String,
+    /// The port that the console listens on.
+    port: u16,
     pub(crate) attempts: Attempts,
     users: Mutex<Vec<User>>,
 }
@@ -46,13 +47,22 @@ impl User {
 
 impl Sessions {
     pub(crate) fn new(port: u16) -> Self {
-        Self { cookie: format!("odradek_{port}"), attempts: <_>::default(), users: <_>::default() }
+        Self { port, attempts: <_>::default(), users: <_>::default() }
+    }
+
+    /// The cookie's name. Browsers share cookies between the ports of a host, so it has the port that the
+    /// browser uses, which behind a tunnel is not the console's.
+    pub(crate) fn cookie(&self, headers: &HeaderMap) -> String {
+        let host = header_text(headers, header::HOST).unwrap_or_default();
+        let port = host.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
+        format!("odradek_{}", port.unwrap_or(self.port))
     }
 
     pub(crate) fn token<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
         let lines = headers.get_all(header::COOKIE).iter().filter_map(|it| it.to_str().ok());
         let mut pairs = lines.flat_map(|it| it.split(';')).filter_map(|it| it.split_once('='));
-        pairs.find(|(name, _)| name.trim() == self.cookie).map(|(_, token)| token)
+        let cookie = self.cookie(headers);
+        pairs.find(|(name, _)| name.trim() == cookie).map(|(_, token)| token)
     }
 
     /// The viewer for credentials that the cluster has just accepted.

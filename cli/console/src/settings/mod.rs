@@ -14,6 +14,7 @@ use wire::error_code::ErrorCode;
 use wire::msg::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 
 pub(crate) use self::https::Https;
+use crate::proxy::Proxy;
 
 pub struct Settings {
     /// Has no credentials.
@@ -24,6 +25,9 @@ pub struct Settings {
     pub(crate) plain_users: Vec<String>,
     /// Whether anybody may make changes in a cluster without logins.
     pub(crate) allows_changes: bool,
+    /// Whether no user may make changes, with or without logins.
+    pub(crate) is_read_only: bool,
+    pub(crate) proxy: Proxy,
     /// The names that the `Host` header may have, besides IP addresses and `localhost`.
     pub(crate) hosts: Vec<String>,
     pub(crate) https: Option<Https>,
@@ -39,6 +43,9 @@ pub struct Alone<'a> {
     pub hosts: &'a [String],
     /// The PEM file with the private key and the certificates.
     pub https: Option<&'a Path>,
+    pub path_prefix: &'a str,
+    pub trusted_proxies: &'a [String],
+    pub read_only: bool,
     pub allow_changes: bool,
     pub allow_insecure: bool,
 }
@@ -48,6 +55,7 @@ impl Settings {
     pub fn alone(args: Alone<'_>, address: SocketAddr) -> Result<Self> {
         let access = Access { client_id: CLIENT_ID.to_owned(), ..args.access };
         let https = args.https.map(Https::from_pem).transpose()?;
+        let proxy = Proxy::new(args.path_prefix, args.trusted_proxies)?;
         let mut hosts = args.hosts.to_vec();
         hosts.extend(parse_host_port(args.listen).map(|(host, _)| host));
         let (mechanisms, allows_changes) = (probe(&access)?, args.allow_changes);
@@ -56,6 +64,8 @@ impl Settings {
             mechanisms,
             plain_users: Vec::new(),
             allows_changes,
+            is_read_only: args.read_only,
+            proxy,
             hosts,
             https,
             is_in_node: false,
@@ -76,6 +86,8 @@ impl Settings {
             mechanisms: Vec::new(),
             plain_users: Vec::new(),
             allows_changes: true,
+            is_read_only: false,
+            proxy: Proxy::default(),
             hosts: Vec::new(),
             https: None,
             is_in_node: false,
@@ -99,10 +111,16 @@ impl Settings {
             ip if ip.is_unspecified() => "localhost".to_owned(),
             ip => ip.to_string(),
         };
-        format!("{scheme}://{}", host_port(&host, address.port()))
+        format!("{scheme}://{}{}", host_port(&host, address.port()), self.proxy.prefix)
     }
 
     pub(crate) fn read_only_remedy(&self) -> String {
+        if self.is_read_only {
+            let cause = if self.is_in_node { "odradek.console.read.only" } else { "--read-only" };
+            return format!(
+                "This console only reads, because of {cause}. Run the command in a terminal."
+            );
+        }
         let remedy = match self.is_in_node {
             true => "set odradek.console.allow.changes=true",
             false => "start it with --allow-changes",

@@ -66,7 +66,8 @@ fn side(request: &Request<'_>, is_outside: bool) -> Markup {
                 @if let Some(user) = request.viewer.user() {
                     span.user { (shown(user)) }
                     form method="post" action="/logout" { button.small { "Log out" } }
-                } @else if !is_outside && !request.may_change() {
+                }
+                @if !is_outside && !request.may_change() {
                     span.badge.plain title=(request.console.settings.read_only_remedy()) {
                         "read only"
                     }
@@ -112,6 +113,11 @@ fn notices(request: &Request<'_>) -> Markup {
                 .notice.good role="status" {
                     p { (shown(&outcome.message)) }
                     (command_line(&outcome.command))
+                }
+            }
+            @if let Some(right) = &request.missing_right {
+                p.notice.warn #denied {
+                    "This change needs " (shown(right)) ", which the ACLs do not give you."
                 }
             }
             @if !gaps.is_empty() {

@@ -3,6 +3,7 @@
 mod browser;
 mod figures;
 mod guards;
+mod routes;
 
 use std::process::Command;
 use std::time::Duration;
