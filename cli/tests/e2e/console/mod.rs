@@ -4,6 +4,7 @@ mod browser;
 mod connecting;
 mod figures;
 mod guards;
+mod routes;
 
 use std::process::Command;
 use std::time::Duration;
