@@ -105,7 +105,7 @@ fn log_in(console: &Console, peer: IpAddr, user: &str, password: &str) -> Result
     );
     console.sessions.attempts.begin(peer, user)?;
     let mut access = console.anonymous.access();
-    for mechanism in console.mechanisms.for_user(user) {
+    for (rejections, mechanism) in console.mechanisms.for_user(user).into_iter().enumerate() {
         access.security.login = Some(ClientLogin {
             mechanism,
             user: user.to_owned(),
@@ -115,7 +115,10 @@ fn log_in(console: &Console, peer: IpAddr, user: &str, password: &str) -> Result
         match Cluster::connect_briefly(access.clone()) {
             Err(error) if status_of(&error) == StatusCode::UNAUTHORIZED => {}
             outcome => {
-                console.sessions.attempts.excuse(peer, user);
+                // A guess that one mechanism has rejected counts, even if the next cannot be tried.
+                if outcome.is_ok() || rejections == 0 {
+                    console.sessions.attempts.excuse(peer, user);
+                }
                 outcome?;
                 console.mechanisms.accepted(user, mechanism);
                 console.sessions.attempts.succeed(peer, user);
