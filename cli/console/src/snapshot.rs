@@ -44,6 +44,7 @@ impl Source for Snapshot {
                 }
                 Err(error) => return Err(error),
             };
+        drop_hidden_replicas(&mut survey);
         let brokers = survey.cluster.nodes.iter().filter(|it| it.is_broker);
         let responding = brokers.filter(|it| survey.facts(it.id).is_some());
         let mut responding: Vec<_> = responding.filter_map(|it| survey.address(it.id)).collect();
@@ -51,7 +52,6 @@ impl Source for Snapshot {
         responding.insert(0, survey.first.1.clone());
         responding.truncate(SERVERS_MAX);
         viewer.learn(responding);
-        drop_hidden_replicas(&mut survey);
         Ok(Self { survey, status })
     }
 

@@ -54,10 +54,8 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
     cx.claim(elements + expected).await;
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let until = cx.core.rt.now() + timeout.clamp(TIMEOUT_MIN, TIMEOUT_MAX);
-    let is_balancer = sections == (section::DIRS | section::REPLICAS)
-        && request.positions.is_empty()
-        && request.lag_of_group.is_none()
-        && cx.is_node();
+    let is_plain = request.positions.is_empty() && request.lag_of_group.is_none();
+    let is_balancer = is_plain && sections == (section::DIRS | section::REPLICAS) && cx.is_node();
     let viewer = Viewer { cx, is_balancer, may_alter };
     let positions = &request.positions[..request.positions.len().min(POSITIONS_MAX)];
     let cores = cx.core.between_moves(until, async || gather(cx, sections, &topics, until).await);
