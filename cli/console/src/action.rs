@@ -5,13 +5,15 @@
 //! | GET | the form; the preview if the form has no field, or with `preview=true` |
 //! | POST | the change; the preview if it needs a confirmation, or with `preview=true` |
 //! | POST with `confirm=true` | the change |
+//!
+//! The route has checked the parameters by then, and has turned `dry_run` into `preview`.
 
 use anyhow::Result;
 use maud::html;
 use serde_json::Value;
 
 use crate::failure::{forbidden, status_of};
-use crate::request::Request;
+use crate::request::{Request, table_of};
 use crate::response::Response;
 use crate::url::Url;
 use crate::view::{Form, Page};
@@ -104,9 +106,14 @@ pub(super) fn run<'a>(
         return Ok(preview(request, page, back, form.label(), plan).into());
     }
     if !request.may_change() {
-        return failed(page, forbidden(request.console.settings.read_only_remedy()));
+        return failed(page, forbidden(request.why_no_change()));
     }
     let applied = (plan.apply)();
+    // The parameters stay out of the log, because they may hold a record or a password.
+    let path = format!("{:.1000}", request.path_url().to_string());
+    let (peer, user) = (request.peer, request.viewer.user().unwrap_or("ANONYMOUS"));
+    let result = if applied.is_ok() { "was made" } else { "failed" };
+    tracing::info!(target: "console", %peer, ?user, %path, "a change at the console {result}");
     // A change that has failed may have been made in part.
     request.viewer.invalidate();
     let Done { message, next, fields } = match applied {
@@ -118,20 +125,23 @@ pub(super) fn run<'a>(
         return Ok(Response::Redirect(next.with("done", request.viewer.keep_outcome(outcome))));
     }
     let page = page.json("done", true).json("message", outcome.message);
-    let page = page.json("command", outcome.command).json("next", next.to_string());
+    let next = format!("{}{next}", request.console.settings.proxy.prefix);
+    let page = page.json("command", outcome.command).json("next", next);
     Ok(fields.into_iter().fold(page, |page, (key, value)| page.json(key, value)).into())
 }
 
 fn preview(request: &Request<'_>, page: Page, back: &Url, label: &str, plan: Plan<'_>) -> Page {
     let is_own = |key: &str| {
-        matches!(key, "preview" | "confirm") || plan.pinned.iter().any(|it| it.0 == key)
+        matches!(key, "preview" | "confirm" | "done")
+            || table_of(key).is_some()
+            || plan.pinned.iter().any(|it| it.0 == key)
     };
     let kept = request.params.iter().filter(|(key, _)| !is_own(key));
     let pinned = plan.pinned.iter().map(|(key, value)| (*key, &**value));
     let buttons = html! {
         form.confirm method="post" action=(request.path_url()) {
             @if let Some(danger) = &plan.danger { p.notice.bad role="alert" { (danger) } }
-            @if !request.may_change() { p.notice { (request.console.settings.read_only_remedy()) } }
+            @if !request.may_change() { p.notice { (request.why_no_change()) } }
             @for (key, value) in kept.chain(pinned.clone()) {
                 input type="hidden" name=(key) value=(value);
             }

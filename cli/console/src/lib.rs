@@ -2,8 +2,8 @@
 //! its own.
 //!
 //! ```text
-//! server ─▶ guard ─▶ dispatch ─▶ login ─▶ pages ─▶ view ─▶ HTML or JSON
-//!                                           └─▶ viewer: cache ─▶ client ─▶ the cluster
+//! server ─▶ guard ─▶ dispatch ─▶ login ─▶ route ─▶ pages ─▶ view ─▶ HTML or JSON
+//!                                                    └─▶ viewer: cache ─▶ client ─▶ the cluster
 //! ```
 //!
 //! `server` does the I/O on one thread, and runs each request on one of a few others. It shares
@@ -17,13 +17,19 @@ mod dispatch;
 mod failure;
 mod guard;
 mod http;
+mod links;
 mod login;
 mod mechanisms;
 mod node;
+mod own_broker;
 mod pages;
+mod proxy;
 mod readers;
 mod request;
 mod response;
+mod rights;
+mod route;
+mod samples;
 mod server;
 mod sessions;
 mod settings;
@@ -34,6 +40,7 @@ mod view;
 mod viewer;
 
 pub use self::claim::Claim;
-pub use self::node::{NodeConsole, Unusable};
+pub use self::node::{NodeConsole, StartedConsole, Unusable};
+pub use self::pages::routes;
 pub use self::server::Listener;
 pub use self::settings::{Alone, DEFAULT_ADDRESS, Settings};

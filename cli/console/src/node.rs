@@ -1,28 +1,36 @@
 //! The console inside `odradek serve`.
 
-use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, mpsc};
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{io, thread};
 
-use anyhow::{Context, Error, Result, anyhow, bail};
+use anyhow::{Context, Error, Result, bail, ensure};
 use client::conn::Access;
-use cold::Sort as _;
 use config::Config;
-use config::client::ClientTls;
-use config::listener::{self, host_port, parse_host_port};
+use config::listener::{self, Advertised, parse_host_port};
 use config::logins::MechanismKind;
 use config::tls::CONSOLE_LISTENER;
 use security::client::{ClientOptions, Security, load_identity};
 
 use crate::claim::Claim;
+use crate::own_broker::{CertificatesOf, OwnBroker, WhyStarting};
+use crate::proxy::Proxy;
 use crate::server::Listener;
 use crate::settings::{CLIENT_ID, DEFAULT_ADDRESS, Https, Settings, with_passwords};
 
-/// A node's console, from the binding of its port until the node serves.
+/// A node's console, from the binding of its port until the node starts.
 pub struct NodeConsole {
-    /// Why it stays off is logged only then, so that a failed start prints nothing but its own cause.
+    /// Why it stays off is logged only when the node is ready, so that a failed start prints nothing but
+    /// its own cause.
     state: Result<Waiting, String>,
+    is_configured: bool,
+}
+
+/// A node's console that responds with status 503 until the node is ready.
+pub struct StartedConsole {
+    /// With its URL. The broker is gone if the console has given up its port meanwhile.
+    state: Result<(Weak<OwnBroker>, String), String>,
     is_configured: bool,
 }
 
@@ -34,14 +42,12 @@ pub enum Unusable {
 }
 
 struct Waiting {
-    /// The name of the listener that it connects to, and the host that is advertised for it.
-    target: (String, Option<String>),
-    /// `None` for the default address, which is bound only when the node serves. Until then the console
-    /// could not give it up to another node, which this one may be waiting for.
+    /// Of the listener that it connects to.
+    advertised: Advertised,
+    /// `None` for the default address, which is bound only when the console runs. Until then it could not
+    /// give it up to another node.
     port: Option<Listener>,
-    /// Takes the port and the bootstrap server to the console's thread.
-    begin: mpsc::Sender<(Listener, String)>,
-    url: String,
+    settings: Settings,
 }
 
 impl NodeConsole {
@@ -76,8 +82,7 @@ impl NodeConsole {
                 (Unusable::Address, format!("cannot listen: {KEY} = {address}: {error}"))
             })
             .and_then(|listener| {
-                let started = Self::start(config, listener, target, mechanisms);
-                started
+                Self::prepare(config, listener, target, mechanisms)
                     .map_err(|error| (Unusable::Settings, format!("{KEY} = {address}: {error:#}")))
             });
         match outcome {
@@ -88,7 +93,7 @@ impl NodeConsole {
         }
     }
 
-    fn start(
+    fn prepare(
         config: &Config,
         port: Option<Listener>,
         target: &listener::Listener,
@@ -99,11 +104,16 @@ impl NodeConsole {
         hosts.extend(config.advertised().iter().map(|it| it.host.clone()));
         let security = Security { tls: trust(config, &target.name)?, login: None };
         let plain_users = config.logins(&target.name).into_iter().flat_map(|it| it.users.keys());
-        let mut settings = Settings {
-            access: Access { servers: String::new(), client_id: CLIENT_ID.to_owned(), security },
+        let settings = Settings {
+            access: Access { client_id: CLIENT_ID.to_owned(), security, ..Access::default() },
             mechanisms,
             plain_users: plain_users.cloned().collect(),
             allows_changes: config.odradek_console_allow_changes,
+            is_read_only: config.odradek_console_read_only,
+            proxy: Proxy::new(
+                &config.odradek_console_path_prefix,
+                &config.odradek_console_trusted_proxies,
+            )?,
             hosts,
             https: config.tls(CONSOLE_LISTENER).cloned().map(Https::new).transpose()?,
             is_in_node: true,
@@ -117,35 +127,39 @@ impl NodeConsole {
                  odradek.console.allow.insecure=true"
             );
         }
-        // The node's certificate is valid for the name that it advertises.
         let advertised = config.advertised().iter().find(|it| it.name == target.name);
-        let host = advertised.filter(|_| target.security.is_tls()).map(|it| it.host.clone());
-        let (url, (begin, ready)) = (settings.url(address), mpsc::channel::<(Listener, String)>());
-        // Threads that a pinned core starts would share its CPU, so this one starts the console's.
-        thread::Builder::new().name("console".to_owned()).spawn(move || {
-            let Ok((listener, servers)) = ready.recv() else { return };
-            settings.access.servers = servers;
-            match listener.serve(settings) {
-                Ok(url) => tracing::info!(target: "console", url, "the console serves"),
-                Err(error) => tracing::error!(target: "console", "the console stays off: {error}"),
-            }
-        })?;
-        Ok(Waiting { target: (target.name.clone(), host), port, begin, url })
+        let advertised = advertised.context("its listener is not in advertised.listeners")?.clone();
+        Ok(Waiting { advertised, port, settings })
     }
 
-    /// Begins to serve, now that the node's `listeners` do. Returns the console's URL.
-    pub fn serve(self, listeners: &[(String, SocketAddr)]) -> Option<String> {
-        let bound =
-            self.state.and_then(|mut it| Ok((it.port.take().map_or_else(bind_default, Ok)?, it)));
-        let bound = bound.inspect_err(|why| match self.is_configured {
+    /// Begins to respond. No core may call this: threads that a pinned core starts would share its CPU.
+    pub fn start(self, config: &Config, why_starting: WhyStarting) -> StartedConsole {
+        let state = self.state.and_then(|Waiting { advertised, port, mut settings }| {
+            let broker = Arc::new(OwnBroker::new(config.clone(), advertised, why_starting));
+            let weak = Arc::downgrade(&broker);
+            settings.access.local = Some(broker);
+            let url = port.map_or_else(bind_default, Ok)?.serve(settings);
+            Ok((weak, url.map_err(|error| error.to_string())?))
+        });
+        StartedConsole { state, is_configured: self.is_configured }
+    }
+}
+
+impl StartedConsole {
+    /// Begins to serve pages, now that the node's `listeners` serve. Returns the console's URL.
+    pub fn serve(
+        self,
+        listeners: &[(String, SocketAddr)],
+        certificates_of: CertificatesOf,
+    ) -> Option<String> {
+        let state = self.state.inspect_err(|why| match self.is_configured {
             true => tracing::warn!(target: "console", "the console stays off: {why}"),
             false => tracing::info!(target: "console", "the console stays off: {why}"),
         });
-        let (port, Waiting { target, begin, url, .. }) = bound.ok()?;
-        let (_, bound) = listeners.iter().find(|(name, _)| *name == target.0)?;
-        let ip = if bound.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { bound.ip() };
-        let host = target.1.unwrap_or_else(|| ip.to_string());
-        begin.send((port, host_port(&host, bound.port()))).ok().map(|()| url)
+        let (broker, url) = state.ok()?;
+        broker.upgrade()?.set_ready(listeners, certificates_of);
+        tracing::info!(target: "console", url = url.as_str(), "the console serves");
+        Some(url)
     }
 }
 
@@ -181,49 +195,65 @@ fn listen(address: &str) -> io::Result<Listener> {
     Listener::bind(address)
 }
 
-/// The listener that the console connects to, and its mechanisms. If any listener identifies its
-/// clients, an open one beside it is meant for the brokers, and would bypass the logins.
+/// The listener that the console connects to, and its mechanisms. It must admit nobody whom the clients'
+/// listeners keep out. So if one of those identifies its clients, neither an open listener nor the one
+/// between the brokers stands in for it.
 fn choose_listener(config: &Config) -> Result<(&listener::Listener, Vec<MechanismKind>)> {
     let client_auth = |name: &str| config.tls(name).map_or("none", |tls| &tls.client_auth);
-    let mut all: Vec<_> = config.listeners().iter().collect();
-    all.cold_sort_by_key(|it| it.name == config.inter_broker_listener());
-    let Some(guarded) =
-        all.iter().find(|it| it.security.is_sasl() || client_auth(&it.name) != "none")
-    else {
-        // Docker's users advertise an address for outside, which may not be reachable from inside.
-        let between = all.last().context("the node has no listener for clients")?;
-        return Ok((between, Vec::new()));
+    let mechanisms = |name: &str| {
+        let offered = config.logins(name).map_or(&[][..], |logins| &logins.mechanisms);
+        with_passwords(|kind| offered.iter().any(|it| it.kind == kind))
     };
-    let mut usable = all.iter().filter(|it| client_auth(&it.name) != "required").map(|it| {
-        let offered = config.logins(&it.name).map_or(&[][..], |logins| &logins.mechanisms);
-        (*it, with_passwords(|kind| offered.iter().any(|it| it.kind == kind)))
-    });
-    usable.find(|(_, mechanisms)| !mechanisms.is_empty()).ok_or_else(|| {
-        anyhow!(
-            "clients of the listener {} need certificates or tokens, which it cannot pass on; add \
-             a listener with SCRAM or PLAIN",
-            guarded.name
-        )
-    })
+    let (all, between) = (config.listeners(), config.inter_broker_listener());
+    let find = |name: &str| all.iter().find(|it| it.name.eq_ignore_ascii_case(name));
+    let named = match config.odradek_console_broker_listener_name.as_str() {
+        "" => None,
+        name => Some(find(name).with_context(|| {
+            format!("{TARGET_KEY} = {name}: the broker has no such listener; see listeners")
+        })?),
+    };
+    let mut guarded: Vec<_> =
+        all.iter().filter(|it| it.security.is_sasl() || client_auth(&it.name) != "none").collect();
+    if guarded.is_empty() {
+        // Docker's users advertise an address for outside, which may not be reachable from inside.
+        let open = named.or(find(between)).or(all.last());
+        return Ok((open.context("the node has no listener for clients")?, Vec::new()));
+    }
+    let takes_passwords = |name: &str| !mechanisms(name).is_empty();
+    let is_usable = |name: &str| takes_passwords(name) && client_auth(name) != "required";
+    if let Some(named) = named {
+        ensure!(
+            is_usable(&named.name),
+            "{TARGET_KEY} = {}: name a listener with SCRAM or PLAIN that requires no certificate",
+            named.name
+        );
+        return Ok((named, mechanisms(&named.name)));
+    }
+    if guarded.len() > 1 {
+        guarded.retain(|it| it.name != between);
+    }
+    // A password that needs a certificate on one listener must not be enough through another.
+    let stricter = guarded.iter().find(|it| takes_passwords(&it.name) && !is_usable(&it.name));
+    match (stricter, guarded.iter().find(|it| is_usable(&it.name))) {
+        (None, Some(usable)) => Ok((*usable, mechanisms(&usable.name))),
+        _ => bail!(
+            "clients of the listener {} need certificates or tokens, which it cannot pass on; if a \
+             password is to be enough, name a listener with SCRAM or PLAIN in {TARGET_KEY}",
+            stricter.unwrap_or(&guarded[0]).name
+        ),
+    }
 }
 
-/// Trusts what the node trusts, and its own certificates, but takes no key.
+/// Trusts only the node's own certificates. Once the node is ready, [`OwnBroker`] follows its stores.
 fn trust(config: &Config, name: &str) -> Result<Option<Arc<security::tls::rustls::ClientConfig>>> {
     let Some(tls) = config.tls(name) else { return Ok(None) };
-    let between = config.to_brokers().tls.as_ref();
-    let checks_names = between.is_none_or(|it| it.checks_names);
     let password = tls.key_password.as_ref().map(|it| it.reveal());
-    let mut trusted = load_identity(&tls.identity, password).map_err(Error::msg)?.chain;
-    // Without a trust store, the system's CAs count. They need not exist.
-    for store in [tls.trusted.clone(), between.and_then(|it| it.trusted.clone())] {
-        let settings =
-            ClientTls { trusted: store, identity: None, key_password: None, checks_names };
-        trusted.extend(ClientOptions::load(&settings).into_iter().flat_map(|it| it.trusted));
-    }
-    Ok(Some(Arc::new(ClientOptions { trusted, identity: None, checks_names }.build()?)))
+    let trusted = load_identity(&tls.identity, password).map_err(Error::msg)?.chain;
+    Ok(Some(Arc::new(ClientOptions { trusted, identity: None, checks_names: true }.build()?)))
 }
 
 const KEY: &str = "odradek.console.listener";
+const TARGET_KEY: &str = "odradek.console.broker.listener.name";
 const BIND_TRIES: u32 = 200;
 const BIND_RETRY: Duration = Duration::from_millis(10);
 
@@ -259,5 +289,30 @@ mod tests {
         let certificates = [stores[0], stores[1], "ssl.client.auth=required"];
         let why = chosen("IN:PLAINTEXT,OUT:SSL", &certificates).expect_err("it stays off");
         assert!(why.to_string().contains("OUT need certificates"), "{why}");
+    }
+
+    #[test]
+    fn the_listener_between_brokers_replaces_no_certificate_unless_it_is_named() {
+        let jaas = "listener.name.in.plain.sasl.jaas.config=\
+            org.apache.kafka.common.security.plain.PlainLoginModule required \
+            username=\"a\" password=\"b\" user_a=\"b\";";
+        let with = |protocols: &str, name: &str| {
+            let named = format!("{TARGET_KEY}={name}");
+            let settings = [
+                "sasl.enabled.mechanisms=PLAIN",
+                "sasl.mechanism.inter.broker.protocol=PLAIN",
+                jaas,
+                "listener.name.out.sasl.enabled.mechanisms=SCRAM-SHA-512",
+                "listener.name.out.ssl.client.auth=required",
+                "ssl.keystore.location=k.pem",
+                "ssl.truststore.location=t.pem",
+                &named,
+            ];
+            chosen(protocols, &settings).ok().map(|it| it.0)
+        };
+        let found = ["", "in", "OUT", "NONE"].map(|it| with("IN:SASL_PLAINTEXT,OUT:SASL_SSL", it));
+        assert_eq!(found, [None, Some("IN".to_owned()), None, None]);
+        let open = ["sasl.enabled.mechanisms=SCRAM-SHA-256", &format!("{TARGET_KEY}=IN")];
+        assert!(chosen("IN:PLAINTEXT,OUT:SASL_PLAINTEXT", &open).is_err());
     }
 }

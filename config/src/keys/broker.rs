@@ -597,6 +597,9 @@ keys! {
              value switches it off. If the address is in use, the broker does not start. If the \
              default address is in use, the broker starts without the console. On an address \
              other than loopback it needs `odradek.console.tls` and a listener with logins.";
+        "odradek.console.broker.listener.name" odradek_console_broker_listener_name: Text = "", fixed,
+            "Name of the listener through which the console reaches the brokers. If it is empty, \
+             the console chooses one that is as strict as those of the clients, or stays off.";
         "odradek.console.tls" odradek_console_tls: Bool = false, fixed,
             "Whether the console uses HTTPS, with the certificate in `ssl.keystore.location`. \
              Use keys that begin with `listener.name.odradek_console.ssl.` to set a different \
@@ -610,6 +613,16 @@ keys! {
         "odradek.console.allow.insecure" odradek_console_allow_insecure: Bool = false, fixed,
             "Whether the console may listen on an address other than loopback without TLS or \
              without logins.";
+        "odradek.console.read.only" odradek_console_read_only: Bool = false, fixed,
+            "Whether the console rejects all changes, whatever a user's ACLs and \
+             `odradek.console.allow.changes` allow.";
+        "odradek.console.path.prefix" odradek_console_path_prefix: Text = "",
+            checked(crate::proxy::check_prefix, crate::proxy::PREFIX), fixed,
+            "Path at which a reverse proxy serves the console. All of its links begin with it.";
+        "odradek.console.trusted.proxies" odradek_console_trusted_proxies: List = "",
+            checked(crate::proxy::check_networks, crate::proxy::NETWORKS), fixed,
+            "Reverse proxies whose `X-Forwarded-For` header gives the browser's address, for the \
+             limits on failed logins and for the log.";
     }
 
     "Metrics and health" {
@@ -625,6 +638,10 @@ keys! {
              `ssl.keystore.location`. Use keys that begin with \
              `listener.name.odradek_admin.ssl.` to set a different certificate or to require \
              client certificates.";
+        "odradek.admin.hosts" odradek_admin_hosts: List = "", fixed,
+            "Host names by which the admin port is reached, besides those without a dot and those \
+             of its listener and of `advertised.listeners`. On a loopback address without TLS and \
+             a token, requests for other names are rejected.";
         "odradek.metrics.topics.max" odradek_metrics_topics_max: Count = 500, range(0, 100_000), fixed,
             "Maximum number of topics with their own metrics. The remaining topics are summed up \
              as `topic=\"other\"`.";

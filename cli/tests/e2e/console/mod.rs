@@ -1,8 +1,10 @@
 //! The web console: its pages in Chromium, and its HTTP API and guards with curl.
 
 mod browser;
+mod connecting;
 mod figures;
 mod guards;
+mod routes;
 
 use std::process::Command;
 use std::time::Duration;

@@ -89,6 +89,16 @@ fn may_stop(status: &Status) -> Vec<i32> {
 }
 
 #[test]
+fn problems_name_their_topics_and_the_node_that_causes_them() {
+    let mut survey = healthy();
+    fence(&mut survey, 3, Missing::Down);
+    let status = judge(&survey);
+    let named: Vec<_> = status.problems.iter().map(|it| (it.kind, it.absent_node)).collect();
+    assert_eq!(named, [("node-down", Some(3)), ("under-replicated", Some(3))]);
+    assert_eq!(status.problems[1].topics, ["orders"]);
+}
+
+#[test]
 fn the_verdict_claims_nothing_about_hidden_topics() {
     let mut survey = healthy();
     survey.cluster.hidden_topics = 1;
@@ -416,6 +426,24 @@ fn a_disk_that_fills_within_an_hour_is_a_risk_once_that_is_measured() {
     assert!(judge(&survey).reason().ends_with("(50% used), and is full in 17 min"));
     facts_of(&mut survey, 1).dirs[0].free_bytes = 0;
     assert!(judge(&survey).reason().ends_with("(100% used), so writes to it are rejected"));
+}
+
+#[test]
+fn a_disk_that_fills_before_the_measurement_is_complete_is_a_risk() {
+    for (seconds, expected) in
+        [(76_i64, ("at risk", 1)), (1_000, ("well", 1)), (9_000, ("well", 0))]
+    {
+        let mut survey = healthy();
+        facts_of(&mut survey, 1).dirs.push(DirFacts {
+            total_bytes: seconds << 27,
+            free_bytes: seconds << 26,
+            growth_bytes_per_s: 1 << 26,
+            growth_window_ms: 30_000,
+            ..Default::default()
+        });
+        let status = judge(&survey);
+        assert_eq!((status.verdict(), status.problems.len()), expected, "{seconds}");
+    }
 }
 
 #[test]
