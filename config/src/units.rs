@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-/// A plain number, or one with the suffix `B`, `KB`, `MB`, `GB` (powers of 1000) or `KiB`, `MiB`,
-/// `GiB` (powers of 1024).
+/// A plain number, or one with the suffix `B`, `KB`, `MB`, `GB`, `TB` (powers of 1000) or `KiB`,
+/// `MiB`, `GiB`, `TiB` (powers of 1024).
 ///
 /// # Errors
 /// The text is no such number.
@@ -12,7 +12,7 @@ pub fn bytes(text: &str) -> Result<u64, UnitError> {
     scaled(text, BYTE_UNITS).map(|value| value.round() as u64)
 }
 
-/// A number with the suffix `ns`, `us`, `ms`, `s`, `m` or `h`.
+/// A number with the suffix `ns`, `us`, `ms`, `s`, `m` or `min`, `h`, `d` or `w`.
 ///
 /// # Errors
 /// The text is no such number.
@@ -56,10 +56,21 @@ const BYTE_UNITS: &[(&str, f64)] = &[
     ("KB", 1e3),
     ("MB", 1e6),
     ("GB", 1e9),
+    ("TB", 1e12),
     ("KiB", 1024.0),
     ("MiB", 1_048_576.0),
     ("GiB", 1_073_741_824.0),
+    ("TiB", 1_099_511_627_776.0),
 ];
 
-const TIME_UNITS: &[(&str, f64)] =
-    &[("ns", 1e-9), ("us", 1e-6), ("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
+const TIME_UNITS: &[(&str, f64)] = &[
+    ("ns", 1e-9),
+    ("us", 1e-6),
+    ("ms", 1e-3),
+    ("s", 1.0),
+    ("m", 60.0),
+    ("min", 60.0),
+    ("h", 3600.0),
+    ("d", 86_400.0),
+    ("w", 604_800.0),
+];

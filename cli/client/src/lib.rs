@@ -53,4 +53,5 @@ pub mod throttles;
 pub mod times;
 pub mod topics;
 pub mod transactions;
+pub mod units;
 pub mod users;
