@@ -1,29 +1,74 @@
-// Refreshes live pages, copies command lines, and switches the theme. Every page works without it.
-// It never parses a record: it moves only what the server has rendered.
+// Refreshes live pages, copies command lines, and switches the theme and the time zone.
+// Every page works without it. It never parses a record: it moves only what the server has rendered.
 
 const root = document.documentElement;
 root.classList.add("script");
 
 /**
- * Reads or writes the chosen theme. Browsers can forbid their storage.
- * @param {string} [theme]
+ * Reads or writes a choice of the user. Browsers can forbid their storage.
+ * @param {"theme" | "zone"} name
+ * @param {string} [value]
  */
-function rememberTheme(theme) {
+function remember(name, value) {
   try {
-    if (theme) localStorage.setItem("theme", theme);
-    root.dataset.theme = localStorage.getItem("theme") ?? "";
+    if (value) localStorage.setItem(name, value);
+    root.dataset[name] = localStorage.getItem(name) ?? "";
   } catch {
-    root.dataset.theme = theme ?? "";
+    root.dataset[name] = value ?? "";
   }
 }
-rememberTheme();
+remember("theme");
+remember("zone");
+
+/**
+ * Writes times in the chosen zone, in a form that the fields for times accept.
+ * @param {ParentNode} within
+ */
+function showTimes(within) {
+  const isLocal = root.dataset.zone === "local";
+  for (const time of within.querySelectorAll("time[datetime]")) {
+    const at = new Date(time.getAttribute("datetime") ?? "");
+    if (Number.isNaN(at.getTime())) continue;
+    const offset = isLocal ? -at.getTimezoneOffset() * 60_000 : 0;
+    const clock = new Date(at.getTime() + offset).toISOString().slice(0, -1).replace("T", " ");
+    const zone = (offset < 0 ? "-" : "+") + new Date(Math.abs(offset)).toISOString().slice(11, 16);
+    time.textContent = `${clock} ${isLocal ? zone : "UTC"}`;
+  }
+}
+
+/**
+ * Adds a button that is on or off. It is outside `main`, so refreshes leave it alone.
+ * @param {string} label
+ * @param {boolean} isOn
+ * @param {(isOn: boolean) => void} apply
+ */
+function addSwitch(label, isOn, apply) {
+  const button = document.createElement("button");
+  Object.assign(button, { type: "button", className: "small", textContent: label, ariaPressed: `${isOn}` });
+  button.addEventListener("click", () => {
+    button.ariaPressed = `${button.ariaPressed !== "true"}`;
+    apply(button.ariaPressed === "true");
+  });
+  document.getElementById("theme")?.before(button);
+}
+
+document.addEventListener("DOMContentLoaded", () => {
+  showTimes(document);
+  if (document.querySelector("main[data-refresh]")) {
+    addSwitch("Pause", false, (isOn) => root.classList.toggle("paused", isOn));
+  }
+  addSwitch("Local time", root.dataset.zone === "local", (isOn) => {
+    remember("zone", isOn ? "local" : "utc");
+    showTimes(document);
+  });
+});
 
 document.addEventListener("click", (event) => {
   const button = event.target;
   if (!(button instanceof HTMLButtonElement)) return;
   if (button.id === "theme") {
     const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
-    rememberTheme((root.dataset.theme || system) === "dark" ? "light" : "dark");
+    remember("theme", (root.dataset.theme || system) === "dark" ? "light" : "dark");
   } else if (button.classList.contains("copy") && button.previousElementSibling) {
     // Without HTTPS there is no clipboard, so the text is at least selected.
     getSelection()?.selectAllChildren(button.previousElementSibling);
@@ -66,6 +111,8 @@ async function refresh(main) {
   // The session has ended.
   if (response.redirected) return location.assign(response.url);
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  if (root.classList.contains("paused")) return;
+  showTimes(page);
   const fresh = page.querySelector("main");
   if (!fresh) throw new Error(`no page, but status ${response.status}`);
   patch(main, fresh);
@@ -77,6 +124,7 @@ document.addEventListener("DOMContentLoaded", async () => {
   const offline = document.getElementById("offline");
   while (offline && main?.dataset.refresh) {
     await new Promise((resume) => setTimeout(resume, Number(main.dataset.refresh) * 1000));
+    if (root.classList.contains("paused")) continue;
     // A hidden tab costs the cluster nothing, and text that is being copied stays as it is.
     if (document.hidden || getSelection()?.isCollapsed === false) continue;
     offline.hidden = await refresh(main).then(

@@ -46,9 +46,7 @@ pub(super) fn store_state(node: &Facts) -> Cell {
     match (&node.store, &node.store_failure) {
         (None, _) => cell::unknown(),
         (_, None) => cell::text("works").badge(Tone::Good),
-        (_, Some(why)) => {
-            Cell::new("fails", html! { span.badge.bad title=(cell::shown(why)) { "fails" } })
-        }
+        (_, Some(why)) => cell::text("fails").badge(Tone::Bad).reason(why),
     }
 }
 
@@ -78,8 +76,11 @@ fn state(it: &Tiered<'_>) -> Cell {
         _ if it.tier.waiting_segments > 0 => ("uploading", Tone::Plain),
         _ => ("idle", Tone::Good),
     };
-    let title = failure(it).map(cell::shown);
-    Cell::new(word, html! { span.badge.(tone.class()) title=[title] { (word) } })
+    let badge = cell::text(word).badge(tone);
+    match failure(it) {
+        Some(why) => badge.reason(why),
+        None => badge,
+    }
 }
 
 pub(super) fn uploads(rows: Vec<Tiered<'_>>) -> Table<'_, Tiered<'_>> {

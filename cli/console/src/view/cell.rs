@@ -55,6 +55,11 @@ impl Cell {
     pub(crate) fn note(self, note: &str) -> Self {
         Self { html: html! { (self.html) " " span.faint { (shown(note)) } }, ..self }
     }
+
+    /// Adds the reason below it. Keyboards and touch screens could not open a tooltip.
+    pub(crate) fn reason(self, reason: &str) -> Self {
+        Self { html: html! { (self.html) " " small.reason { (shown(reason)) } }, ..self }
+    }
 }
 
 pub(crate) fn unknown() -> Cell {
@@ -69,6 +74,16 @@ pub(crate) fn text(text: &str) -> Cell {
 /// An id, a path or a setting, in a fixed font.
 pub(crate) fn code(text: &str) -> Cell {
     Cell::new(text, html! { code { (shown(text)) } })
+}
+
+/// A member's host. JSON keeps Kafka's form.
+pub(crate) fn host(host: &str) -> Cell {
+    Cell::new(host, code(bare_host(host)).html)
+}
+
+/// Kafka puts a slash before an address, as Java prints it.
+pub(crate) fn bare_host(host: &str) -> &str {
+    host.strip_prefix('/').unwrap_or(host)
 }
 
 pub(crate) fn maybe<T>(value: Option<T>, cell: impl FnOnce(T) -> Cell) -> Cell {
@@ -145,17 +160,22 @@ pub(crate) fn duration(ms: impl Into<Option<i64>>) -> Cell {
     number(ms, |ms| if (1..1_000).contains(&ms) { format!("{ms} ms") } else { span(ms) })
 }
 
-/// A time in Unix milliseconds, also in JSON.
+/// A time in Unix milliseconds, also in JSON. The script can show it in the browser's zone.
 pub(crate) fn time(ms: impl Into<Option<i64>>) -> Cell {
     maybe(ms.into().filter(|it| *it >= 0), |ms| {
-        Cell::new(ms, html! { time title={ (ms) " ms" } { (utc(ms)) } })
+        let Some(seconds) = date_and_time(ms) else { return plain(ms) };
+        let exact = format!("{seconds}.{:03}", ms % 1000);
+        let iso = exact.replace(' ', "T") + "Z";
+        Cell::new(ms, html! { time datetime=(iso) title={ (ms) " ms" } { (exact) " UTC" } })
     })
 }
 
 /// How full something is. JSON gets the percentage.
 pub(crate) fn fill(part: i64, whole: i64) -> Cell {
     maybe((part >= 0 && whole > 0).then(|| (part as f64 * 100.0 / whole as f64) as i64), |it| {
-        let meter = html! { meter min="0" max="100" low="75" high="90" optimum="0" value=(it) {} };
+        let meter = html! {
+            meter min="0" max="100" low="75" high="90" optimum="0" value=(it) aria-hidden="true" {}
+        };
         Cell::new(it, html! { span.fill { (meter) (it) " %" } })
     })
 }
@@ -174,15 +194,19 @@ pub(crate) fn grouped(number: i64) -> String {
 
 /// `2026-01-31 12:00:00 UTC`, or the number if it is no date.
 pub(crate) fn utc(ms: i64) -> String {
-    let Ok(at) = OffsetDateTime::from_unix_timestamp(ms / 1000) else { return ms.to_string() };
-    let (hour, minute, second) = at.to_hms();
-    let (year, month, day) = (at.year(), u8::from(at.month()), at.day());
-    format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC")
+    date_and_time(ms).map_or_else(|| ms.to_string(), |text| text + " UTC")
 }
 
-/// Parses a time as the commands do, or as [`utc`] writes it.
+fn date_and_time(ms: i64) -> Option<String> {
+    let at = OffsetDateTime::from_unix_timestamp(ms / 1000).ok()?;
+    let (hour, minute, second) = at.to_hms();
+    let (year, month, day) = (at.year(), u8::from(at.month()), at.day());
+    Some(format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}"))
+}
+
+/// Parses a time as the commands do, or as a page shows it in any zone.
 pub(crate) fn parse_time(text: &str) -> anyhow::Result<i64> {
-    timestamp(text.trim().trim_end_matches(" UTC"))
+    timestamp(&text.trim().trim_end_matches(" UTC").replace(" +", "+").replace(" -", "-"))
 }
 
 /// Users' text for one line of a page: shortened, and without characters that reorder its neighbours.
@@ -199,6 +223,24 @@ const LISTED_MAX: usize = 8;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_has_milliseconds_and_can_be_pasted_in_any_zone() {
+        let (ms, in_utc) = (1_700_000_000_007_i64, "2023-11-14 22:13:20.007 UTC");
+        let html = time(ms).html.into_string();
+        assert!(html.contains(in_utc) && html.contains("2023-11-14T22:13:20.007Z"), "{html}");
+        for text in [in_utc, "2023-11-15 03:43:20.007 +05:30", "2023-11-14 14:13:20.007 -08:00"] {
+            assert_eq!(parse_time(text).expect(text), ms);
+        }
+        assert_eq!(time(i64::MAX).html.into_string(), i64::MAX.to_string());
+    }
+
+    #[test]
+    fn only_json_has_the_slash_before_a_host() {
+        let cell = host("/127.0.0.1");
+        assert_eq!(cell.json, "/127.0.0.1");
+        assert_eq!(cell.html.into_string(), "<code>127.0.0.1</code>");
+    }
 
     #[test]
     fn names_stay_text_and_numbers_stay_exact() {

@@ -224,8 +224,9 @@ impl Frame {
                 }
             }
         };
+        // A preview has no links in its head, by which a keyboard could scroll it.
         html! {
-            .scroll { table {
+            .scroll tabindex=[request.is_post.then_some("0")] { table {
                 thead { tr {
                     @for column in &self.columns {
                         @if !column.label.is_empty() { (heading(column)) }

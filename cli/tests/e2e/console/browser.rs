@@ -10,6 +10,7 @@ use crate::support::needs::{Need, chromium, is_left_to_slow_run};
 use crate::support::{network, process};
 
 const PLAYWRIGHT: &str = "playwright-core@1.64.1";
+const AXE: &str = "axe-core@4.14.1";
 
 /// The test with logins is its short form.
 #[test]
@@ -29,10 +30,10 @@ fn go_through(logins: bool) {
     if [Need::Chromium, Need::Npm, Need::Kcat].into_iter().any(Need::is_missing) {
         return;
     }
-    let home = fetched("playwright", |home| {
+    let home = fetched("playwright-axe", |home| {
         let mut npm = Command::new("npm");
         npm.args(["install", "--silent", "--no-audit", "--no-fund", "--prefix"]);
-        npm.arg(home).arg(PLAYWRIGHT);
+        npm.arg(home).args([PLAYWRIGHT, AXE]);
         vec![npm]
     });
     let _unchanged = network::keep_unchanged();
@@ -44,5 +45,6 @@ fn go_through(logins: bool) {
     node.env("NODE_PATH", home.join("node_modules")).env("ODRADEK_PASSWORD", "admin");
     node.env("ODRADEK_BOOTSTRAP_SERVER", nodes[0].address());
     let out = process::run(node, b"", 4 * LIMIT).expect_success();
+    println!("{out}");
     assert_eq!(out.lines().filter(|line| line.starts_with("passed: ")).count(), 6, "{out}");
 }

@@ -4,12 +4,18 @@
 const assert = require("node:assert/strict");
 const { execFileSync, spawn } = require("node:child_process");
 const { chromium } = require("playwright-core");
+const { audit, audits, checkControls } = require("./accessibility.js");
 
 const [browserName, url, binary, ...login] = process.argv.slice(2);
 const { ODRADEK_SCREENSHOTS: pictures, ODRADEK_STEPS: only } = process.env;
 // A drain needs a cluster without topics of three replicas, so the nodes come first.
 const steps = only?.split(",") ?? ["nodes", "topics", "records", "groups", "clients", "overview"];
 const [wide, narrow] = [{ width: 1360, height: 860 }, { width: 390, height: 800 }];
+// These have every kind of part. The slow run, which has no logins, audits all pages.
+const audited = [
+  "form", "overview", "map", "drain", "moves", "topic", "topic-create", "topic-settings", "topic-alter",
+  "records", "record", "group", "acl-add", "denials",
+];
 const children = [];
 
 const run = (input, args) =>
@@ -42,7 +48,7 @@ async function until(condition) {
   }
 }
 
-/** Checks that the page fits a phone, and saves its pictures if they are wanted. */
+/** Checks that the page fits a phone and is accessible, and saves its pictures if they are wanted. */
 async function shot(page, name) {
   for (const size of [narrow, wide]) {
     await page.setViewportSize(size);
@@ -54,6 +60,7 @@ async function shot(page, name) {
     const width = await page.evaluate(() => document.documentElement.scrollWidth);
     assert(width <= size.width, `${name} is ${width} pixels wide in a window of ${size.width}`);
   }
+  if (!login.length || audited.includes(name)) await audit(page, name);
 }
 
 async function logIn(page) {
@@ -76,7 +83,7 @@ async function main() {
   const executablePath = execFileSync("which", [browserName], { encoding: "utf8" }).trim();
   const browser = await chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
   try {
-    const page = await browser.newPage({ viewport: wide });
+    const page = await browser.newPage({ viewport: wide, timezoneId: "Asia/Kolkata" });
     const log = [];
     page.setDefaultTimeout(60_000);
     page.on("console", (it) => it.type() === "error" && log.push(`${it.location().url}: ${it.text()}`));
@@ -94,6 +101,9 @@ async function main() {
       assert.deepEqual(log, [], `the browser's log after ${name}`);
       console.log(`passed: ${name}`);
     }
+    if (steps.includes("overview")) await checkControls(page, url);
+    console.log(`axe-core took ${audits.ms} ms for ${audits.pages} pages`);
+    assert.deepEqual([...audits.violations, ...log], []);
     if (login.length) await logOut(page);
   } finally {
     for (const child of children) child.kill("SIGKILL");

@@ -64,7 +64,8 @@ fn slow(lags: &[Option<i64>]) -> Option<(usize, i64)> {
 pub(super) fn warning(rows: &[Row<'_>]) -> Option<String> {
     let marked = rows.iter().filter_map(|row| {
         let (mark, reason) = row.mark.as_ref()?;
-        let (client, host) = (cell::shown(&row.member.client), cell::shown(&row.member.host));
+        let (client, host) =
+            (cell::shown(&row.member.client), cell::shown(cell::bare_host(&row.member.host)));
         Some(format!("{client} at {host} is {mark} ({reason})"))
     });
     Some(some(marked)).filter(|text| !text.is_empty())
@@ -77,7 +78,7 @@ pub(super) fn table(rows: Vec<Row<'_>>, is_queue: bool) -> Table<'_, Row<'_>> {
         .column("id", "", |it| cell::code(&it.member.id))
         .column("instance_id", "", |it| cell::maybe(it.member.instance.as_deref(), cell::code))
         .column("mark", "", |it| cell::maybe(it.mark.as_ref(), |mark| cell::text(mark.0)))
-        .column("host", "Host", |it| cell::code(&it.member.host))
+        .column("host", "Host", |it| cell::host(&it.member.host))
         .column("assignment", "Partitions", |it| assignment(&it.member.has))
         .number("lag_records", unless_queue("Lag"), |it| it.lag.records_cell())
         .number("lag_ms", "", |it| cell::duration(it.lag.age_ms))

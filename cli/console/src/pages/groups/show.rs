@@ -188,7 +188,9 @@ fn partition_table<'a>(
         .number("lag_records", lag, |it| cell::count(it.0.records))
         .number("lag_ms", "Lag in time", |it| cell::duration(it.0.age_ms))
         .column("client_id", owner, |it| {
-            cell::maybe(it.1, |member| cell::text(&member.client).note(&member.host))
+            cell::maybe(it.1, |member| {
+                cell::text(&member.client).note(cell::bare_host(&member.host))
+            })
         })
         .column("member_id", "", |it| cell::maybe(it.1, |member| cell::code(&member.id)))
         .filtered_by(|it| format!("{} {}", it.0.at, it.1.map_or("", |it| it.client.as_str())))

@@ -137,10 +137,10 @@ impl Row<'_> {
     }
 
     pub(super) fn may_stop(&self) -> Cell {
-        let reasons = cell::shown(&self.node.breaks.join("; "));
+        let reasons = self.node.breaks.join("; ");
         match reasons.is_empty() {
             true => cell::yes_no(true),
-            false => Cell::new(false, html! { span.badge.warn title=(reasons) { "no" } }),
+            false => cell::yes_no(false).badge(Tone::Warn).reason(&reasons),
         }
     }
 }

@@ -87,7 +87,7 @@ fn summary(page: Page, row: &Row<'_>) -> Page {
     page.facts(
         "Process",
         [
-            ("may_stop", "May stop now", row.may_stop()),
+            ("may_stop", "May stop now", cell::yes_no(breaks.is_empty())),
             ("vote", "Vote", row.vote()),
             ("rack", "Rack", row.rack()),
             ("version", "Version", row.version()),
