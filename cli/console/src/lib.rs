@@ -31,6 +31,7 @@ mod sessions;
 mod settings;
 mod snapshot;
 mod state;
+mod traffic;
 mod url;
 mod view;
 mod viewer;

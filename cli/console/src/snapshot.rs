@@ -14,6 +14,7 @@ use wire::error_code::ErrorCode;
 use wire::msg::describe_facts::{DescribeFactsRequest, ReplicaFacts, section};
 
 use crate::cache::lock;
+use crate::traffic::Traffic;
 use crate::viewer::{Source, Viewer};
 
 pub(super) struct Snapshot {
@@ -49,6 +50,7 @@ impl Source for Snapshot {
         responding.retain(|it| *it != survey.first.1);
         responding.insert(0, survey.first.1.clone());
         responding.truncate(SERVERS_MAX);
+        viewer.kept.get::<Traffic>().record(client::times::now_ms(), &survey);
         viewer.learn(responding);
         Ok(Self { survey, status })
     }

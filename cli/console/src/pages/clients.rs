@@ -28,7 +28,7 @@ pub(super) struct Activity {
     /// The newest first.
     pub(super) denials: Vec<DenialFacts>,
     /// Why no node reports them.
-    unavailable: Option<&'static str>,
+    pub(super) unavailable: Option<&'static str>,
     gaps: Vec<String>,
 }
 

@@ -4,7 +4,9 @@
 //! each `href`, `src`, `action` and `formaction`, and removes each `a.button` that leads to a change
 //! which the viewer may not make. So the script takes URLs only from these attributes and `location`.
 
+mod acls;
 mod clients;
+mod configs;
 mod events;
 mod groups;
 mod nodes;
@@ -36,6 +38,14 @@ const ROUTES: &[Route] = &[
     // Nodes and moves.
     Route::page("/nodes", Login, |it, _| nodes::list(it)),
     Route::page("/nodes/ID", Status, |it, at| nodes::show(it, at[0])),
+    Route::page("/nodes/ID/settings", Cluster(&[DescribeConfigs]), |it, at| {
+        nodes::settings(it, at[0])
+    }),
+    Route::change("/nodes/ID/alter", Cluster(&[AlterConfigs]), |it, at| nodes::alter(it, at[0]))
+        .values(&["scope", "retention_time", "retention_size", "cleanup_policy", "key", "value"])
+        .lists(&["configs", "delete_configs"])
+        .tables(&["changes"])
+        .destroys(),
     Route::page("/map", Status, |it, _| nodes::map(it)).values(&["topic", "area"]),
     Route::page("/moves", Status, |it, _| nodes::moves(it)),
     Route::change("/nodes/ID/drain", Cluster(&[Alter]), |it, at| nodes::drain(it, at[0]))
@@ -56,16 +66,27 @@ const ROUTES: &[Route] = &[
     Route::page("/topics/TOPIC/producers", Topic(&[Read]), |it, at| topics::producers(it, at[0]))
         .values(&["first_partition"]),
     Route::change("/create-topic", Login, |it, _| topics::create(it))
-        .values(&["name", "partitions", "replication_factor"])
+        .values(&[
+            "name",
+            "partitions",
+            "replication_factor",
+            "retention_time",
+            "retention_size",
+            "cleanup_policy",
+        ])
         .lists(&["configs"])
         .body(LARGE_BODY_BYTES),
     Route::change("/topics/TOPIC/alter", Topic(&[AlterConfigs, Alter]), |it, at| {
         topics::alter(it, at[0])
     })
-    .values(&["partitions"])
+    .values(&["partitions", "retention_time", "retention_size", "cleanup_policy", "key", "value"])
     .lists(&["configs", "delete_configs"])
     .tables(&["changes"])
     .body(LARGE_BODY_BYTES),
+    Route::change("/topics/TOPIC/empty", Topic(&[Delete]), |it, at| topics::empty(it, at[0]))
+        .values(&["topic_id", "plan"])
+        .body(LARGE_BODY_BYTES)
+        .destroys(),
     Route::change("/topics/TOPIC/delete", Topic(&[Delete]), |it, at| topics::delete(it, at[0]))
         .values(&["topic_id"])
         .destroys(),
@@ -136,6 +157,11 @@ const ROUTES: &[Route] = &[
     Route::page("/security", Login, |it, _| security::denials(it)),
     Route::page("/security/users", Cluster(&[Describe]), |it, _| security::users(it)),
     Route::page("/security/acls", Cluster(&[Describe]), |it, _| security::acls(it)),
+    Route::change("/security/acls/add", Cluster(&[Alter]), |it, _| acls::add(it))
+        .values(acls::PARAMETERS),
+    Route::change("/security/acls/remove", Cluster(&[Alter]), |it, _| acls::remove(it))
+        .values(acls::PARAMETERS)
+        .destroys(),
     Route::page("/security/quotas", Cluster(&[DescribeConfigs]), |it, _| security::quotas(it)),
 ];
 

@@ -1,4 +1,4 @@
-//! Denials, users, ACLs and quotas. These pages only read, and show the commands that change them.
+//! Denials, users, ACLs and quotas. Users and quotas are changed by the commands that are shown.
 
 use std::sync::Arc;
 
@@ -34,6 +34,10 @@ pub(crate) fn denials(request: &Request<'_>) -> Result<Response> {
     let activity = request.cached::<Activity>()?;
     let (logins, denied): (Vec<&DenialFacts>, Vec<&DenialFacts>) =
         activity.denials.iter().partition(|it| it.operation == "LOGIN");
+    // Only an authorizer denies. A user who may not see denials must not cause one here.
+    let lacks_authorizer = denied.is_empty()
+        && activity.unavailable.is_none()
+        && request.cached::<Acls>().is_ok_and(|it| it.0.is_none());
     let has_denials = !denied.is_empty();
     let denied = Table::new("denials", "Denied requests", denied)
         .column("principal", "Principal", |it| named(&it.principal).note(&it.host))
@@ -53,7 +57,10 @@ pub(crate) fn denials(request: &Request<'_>) -> Result<Response> {
             })
         })
         .filtered_by(|it| format!("{} {} {} {}", it.principal, it.host, it.operation, it.resource))
-        .empty(html! { "The ACLs have denied no request since the nodes started." });
+        .empty(match lacks_authorizer {
+            true => no_authorizer(),
+            false => html! { "The ACLs have denied no request since the nodes started." },
+        });
     let logins = Table::new("failed_logins", "Failed logins", logins)
         .column("principal", "Name tried", |it| named(&it.principal))
         .column("host", "Host", |it| cell::code(&it.host))
@@ -74,6 +81,13 @@ pub(crate) fn denials(request: &Request<'_>) -> Result<Response> {
         page.table(request, logins)
     });
     Ok(page.into())
+}
+
+fn no_authorizer() -> Markup {
+    html! {
+        "This cluster has no authorizer, so every client may do everything. "
+        code { "odradek secure --help" } " shows how to set up logins and ACLs."
+    }
 }
 
 fn ago(ms: i64) -> Cell {
@@ -139,6 +153,7 @@ struct Rule {
     /// User, permission, operation, resource and host.
     words: [String; 5],
     mistake: Option<String>,
+    removal: Option<Url>,
 }
 
 impl Source for Acls {
@@ -147,9 +162,11 @@ impl Source for Acls {
             Err(error) if code_of(&error) == ErrorCode::SECURITY_DISABLED => return Ok(Self(None)),
             all => all?,
         };
-        let rules = all
-            .iter()
-            .map(|it| Rule { words: acl_words::in_words(it), mistake: acl_words::mistake(it) });
+        let rules = all.iter().map(|it| Rule {
+            words: acl_words::in_words(it),
+            mistake: acl_words::mistake(it),
+            removal: super::acls::removal(it),
+        });
         Ok(Self(Some(rules.collect())))
     }
 }
@@ -174,12 +191,14 @@ pub(crate) fn acls(request: &Request<'_>) -> Result<Response> {
         .column("host", "From", |it| {
             cell::text(if it.words[4].is_empty() { "*" } else { &it.words[4] })
         })
+        .column("", "Actions", |it| {
+            cell::maybe(it.removal.as_ref(), |url| {
+                Cell::new("", html! { a.button.small href=(url) { "Remove" } })
+            })
+        })
         .filtered_by(|it| it.words.join(" "))
         .empty(html! {
-            @if has_authorizer { "There is no ACL yet." } @else {
-                "This cluster has no authorizer, so every client may do everything. "
-                code { "odradek secure --help" } " shows how to set up logins and ACLs."
-            }
+            @if has_authorizer { "There is no ACL yet." } @else { (no_authorizer()) }
         });
     let page = tabs("ACLs").json("has_authorizer", has_authorizer).table(request, table);
     if !has_authorizer {
@@ -193,6 +212,7 @@ pub(crate) fn acls(request: &Request<'_>) -> Result<Response> {
             ("Remove such a rule", "acl remove NAME produce topic:TOPIC"),
         ],
     );
+    let page = page.live().button("Add an ACL", Url::of(&["security", "acls", "add"]));
     Ok(page.html(examples).command(request.command(["acl", "list"])).into())
 }
 

@@ -2,7 +2,7 @@
 
 use maud::{DOCTYPE, Markup, html};
 
-use super::cell::{shown, utc};
+use super::cell::{shown, time};
 use super::{Page, command_line};
 use crate::request::Request;
 
@@ -31,7 +31,7 @@ pub(crate) fn document(request: &Request<'_>, page: &Page) -> Markup {
                     @for part in &page.parts { (part) }
                     footer {
                         @if let Some(ms) = request.freshness.borrow().as_of_ms {
-                            span { "As of " (utc(ms)) }
+                            span { "As of " (time(ms).html) }
                         }
                         @if let Some(seconds) = refresh_s {
                             span.scripted.live { "Refreshes every " (seconds) " s" }

@@ -54,6 +54,22 @@ async function aclsAndDenials({ page, open, api, shot, cli, assert, until }) {
   await page.locator("#acls").getByText(HOSTILE).waitFor();
   await shot("acls");
 
+  await page.getByRole("link", { name: "Add an ACL" }).click();
+  await page.fill("#field-user", "clients-ben");
+  await page.fill("#field-resource_name", "clients-");
+  await page.selectOption("#field-pattern", "prefixed");
+  await shot("acl-add");
+  await page.getByRole("button", { name: "Preview" }).click();
+  await page.getByRole("button", { name: "Add the ACL" }).click();
+  await until(async () => /clients-ben\s+allowed\s+read\s+topic:clients-\*/.test(cli("acl", "list")));
+  await page.locator("#acls tr", { hasText: "clients-ben" }).getByRole("link", { name: "Remove" }).click();
+  await page.getByText("will be denied at once").waitFor();
+  await shot("acl-remove");
+  await page.getByRole("button", { name: "Remove the ACL" }).click();
+  await page.getByText("Removed the ACL.").waitFor();
+  await until(async () => !cli("acl", "list").includes("clients-ben"));
+  assert.match(cli("acl", "list"), /alice/);
+
   // A user without rights on the cluster neither sees nor cancels moves.
   const asAlice = async (method, path, body) => {
     const json = "application/json";
@@ -62,6 +78,8 @@ async function aclsAndDenials({ page, open, api, shot, cli, assert, until }) {
   };
   assert.equal(await asAlice("GET", "/moves"), 403);
   assert.equal(await asAlice("POST", "/moves/cancel", '{"confirm": true}'), 403);
+  const forHerself = { user: "alice", permission: "allow", operation: "all", resource_type: "cluster", confirm: true };
+  assert.equal(await asAlice("POST", "/security/acls/add", JSON.stringify(forHerself)), 403);
   await until(async () => (await api("GET", "/security?denials.filter=alice")).body.denials.total);
   await open("/security");
   await page.locator("#denials").getByText("odradek acl allow 'User:alice' describe cluster").first().waitFor();

@@ -2,6 +2,7 @@
 
 mod browser;
 mod figures;
+mod forms;
 mod guards;
 
 use std::process::Command;

@@ -1,4 +1,4 @@
-// Creates a topic, inspects it, alters it and deletes it.
+// Creates a topic, inspects it, alters, empties and deletes it. Then alters a broker.
 module.exports = async ({ page, open, api, shot, cli, assert, until }) => {
   const topic = "console-topics";
   const press = (name) => page.getByRole("button", { name, exact: true }).click();
@@ -11,7 +11,8 @@ module.exports = async ({ page, open, api, shot, cli, assert, until }) => {
   await page.fill("#field-name", topic);
   await page.fill("#field-partitions", "3");
   await page.fill("#field-replication_factor", "3");
-  await page.fill("#field-configs", "retention.ms=86400000\nsegment.ms=3600000");
+  await page.fill("#field-retention_time", "1d");
+  await page.fill("#field-configs", "segment.ms=1h\nflush.ms=60000");
   await shot("topic-create");
   await press("Create");
   await shows(`Created topic ${topic}.`);
@@ -24,6 +25,7 @@ module.exports = async ({ page, open, api, shot, cli, assert, until }) => {
   await follow(topic);
   await page.locator("#partitions").waitFor();
   assert.equal(await page.locator("#partitions tbody tr").count(), 3);
+  await page.locator("figure.chart svg").waitFor();
   await shot("topic");
 
   await follow("Producers");
@@ -35,12 +37,16 @@ module.exports = async ({ page, open, api, shot, cli, assert, until }) => {
   await page.locator("#overrides").waitFor();
   await shot("topic-settings");
   await page.locator("#overrides tr", { hasText: "86400000" }).getByRole("link", { name: "Change" }).click();
-  await page.fill("#field-configs", "retention.ms=3600000");
-  await page.fill("#field-delete_configs", "segment.ms");
+  assert.equal(await page.inputValue("#field-value"), "1d");
+  await follow("Cancel");
+  await follow("Alter");
+  await page.fill("#field-retention_time", "1h");
+  await page.fill("#field-delete_configs", "segment.ms\nflush.ms");
   await page.fill("#field-partitions", "4");
   await press("Alter");
   await shows("will be deleted for good");
   assert.match(cli("topic", "describe", topic), /PartitionCount: 3.*retention\.ms=86400000/);
+  await shows("Records to delete");
   await shot("topic-alter");
   await press("Alter the topic");
   await shows(`Altered topic ${topic}.`);
@@ -53,11 +59,34 @@ module.exports = async ({ page, open, api, shot, cli, assert, until }) => {
   assert.equal((await api("POST", `/topics/${topic}/delete`, {})).body.done, false);
   assert.equal((await api("POST", `/topics/${topic}/delete`, { confirm: true, topic_id: "other" })).status, 409);
 
+  // The new partition needs a leader that serves.
+  await until(async () => (await get("/empty")).deleted_records === 3);
   await open(`/topics/${topic}`);
+  await follow("Empty");
+  await shows("even if a group has not read them");
+  await shot("topic-empty");
+  await press("Empty the topic");
+  await shows(`Emptied topic ${topic}.`);
+  await until(async () => (await get("")).retained_offsets === 0);
+
   await follow("Delete");
   await shows("This cannot be undone");
   await shot("topic-delete");
   await press("Delete the topic");
   await shows(`Deleted topic ${topic}.`);
   await until(async () => (await api("GET", `/topics/${topic}`)).status === 404);
+
+  await open("/nodes/1");
+  await follow("Settings");
+  await page.locator("#inherited").waitFor();
+  await shot("node-settings");
+  await open("/nodes/1/settings?inherited.filter=log.cleaner.backoff.ms");
+  await page.locator("#inherited").getByRole("link", { name: "Change" }).click();
+  await page.fill("#field-value", "20s");
+  await shot("node-alter");
+  await press("Preview");
+  await press("Alter broker 1");
+  await page.locator("#overrides tr", { hasText: "20000" }).getByRole("link", { name: "Reset" }).click();
+  await press("Alter broker 1");
+  await until(async () => (await api("GET", "/nodes/1/settings?overrides.filter=backoff")).body.overrides.total === 0);
 };

@@ -10,6 +10,7 @@ mod load;
 pub(crate) mod map;
 pub(crate) mod moves;
 mod preview;
+pub(crate) mod settings;
 pub(crate) mod show;
 mod treemap;
 
@@ -19,6 +20,7 @@ pub(super) use self::changes::{balance, cancel, drain, uncordon};
 pub(super) use self::list::{list, table};
 pub(super) use self::map::map;
 pub(super) use self::moves::moves;
+pub(super) use self::settings::{alter, settings};
 pub(super) use self::show::show;
 use crate::failure::not_found;
 use crate::snapshot::Snapshot;

@@ -52,6 +52,9 @@ fn heading(row: &Row<'_>) -> Page {
         .json("address", registered.address.clone())
         .json("is_cordoned", registered.is_cordoned)
         .live();
+    if registered.is_broker {
+        page = super::settings::with_tabs(page, row.node.id);
+    }
     if registered.is_broker && (!registered.is_cordoned || row.node.replicas > 0) {
         page = page.button("Drain", Url::of(&["nodes", &id, "drain"]).with("preview", true));
     }

@@ -2,21 +2,24 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
-use client::cluster::Cluster;
-use client::configs::{self, Change, Entry, Resource};
+use anyhow::{Result, ensure};
+use client::cluster::{Cluster, Topic};
+use client::configs::{self, Resource};
 use client::topics::{self, NewTopic};
 use hyper::StatusCode;
 
-use super::settings::{inherited, value};
+use super::loss::Loss;
 use super::{below, is_internal};
 use crate::action::{self, Done, Plan};
 use crate::failure::Failure;
+use crate::pages::configs::edit::{Edit, alter_fields, set_fields};
+use crate::pages::configs::tables;
+use crate::pages::configs::values::{Difference, Values};
 use crate::pages::groups;
 use crate::request::Request;
 use crate::response::Response;
 use crate::url::Url;
-use crate::view::{Form, Page, Table, cell};
+use crate::view::{Cell, Form, Page, cell};
 
 pub(crate) fn create(request: &Request<'_>) -> Result<Response> {
     let form = Form::new(request, "Create")
@@ -26,20 +29,21 @@ pub(crate) fn create(request: &Request<'_>) -> Result<Response> {
         .number("partitions", "Partitions")
         .hint("Leave it empty for the brokers' default. It can be raised later, but not lowered.")
         .number("replication_factor", "Replication factor")
-        .hint("Leave it empty for the brokers' default.")
-        .lines("configs", "Settings")
-        .hint("One KEY=VALUE on each line, such as cleanup.policy=compact.");
+        .hint("Leave it empty for the brokers' default.");
+    let resource = Resource::Topic(String::new());
+    let form =
+        set_fields(form, Values { resource: &resource, entries: &[] }, "the brokers' default");
     let list = Url::of(&["topics"]);
     let page = Page::new("Create a topic").crumb("Topics", list.clone());
     action::run(request, page, &list, form, || {
         let name = request.params.required("name")?.trim();
         let partitions = request.params.number::<i32>("partitions")?;
         let replication_factor = request.params.number::<i16>("replication_factor")?;
-        let configs = key_values(request)?;
+        let edit = Edit::read(&request.params, &resource)?;
         let mut words = Vec::new();
         add_options(&mut words, "--partitions", partitions);
         add_options(&mut words, "--replication-factor", replication_factor);
-        add_options(&mut words, "--config", configs.iter().map(|(key, it)| format!("{key}={it}")));
+        words.extend(edit.options(OPTIONS));
         Ok(Plan::new(command(request, "create", name, &words), move || {
             let mut cluster = request.cluster()?;
             let new = NewTopic {
@@ -47,7 +51,7 @@ pub(crate) fn create(request: &Request<'_>) -> Result<Response> {
                 partitions,
                 replication_factor,
                 assignment: &[],
-                configs: &configs,
+                configs: &edit.pairs(),
             };
             topics::create(&mut cluster, &new)?;
             settle(&mut cluster, |cluster| cluster.find(name).is_ok());
@@ -56,21 +60,20 @@ pub(crate) fn create(request: &Request<'_>) -> Result<Response> {
     })
 }
 
-/// A setting before and after a change.
-struct Difference {
-    name: String,
-    before: Option<String>,
-    after: Option<String>,
-}
-
 pub(crate) fn alter(request: &Request<'_>, topic: &str) -> Result<Response> {
-    let form = Form::new(request, "Alter")
-        .lines("configs", "Settings to change")
-        .hint("One KEY=VALUE on each line, such as retention.ms=86400000. The others stay.")
-        .lines("delete_configs", "Settings to reset to their default")
-        .hint("One key on each line.")
-        .number("partitions", "New number of partitions")
-        .hint("Leave it empty to keep the number. It can only be raised.");
+    let resource = Resource::Topic(topic.to_owned());
+    // They only fill the form. A user who may not read them may still add partitions.
+    let entries = match request.wants_json {
+        true => Vec::new(),
+        false => configs::describe(&mut request.cluster()?, &resource).unwrap_or_default(),
+    };
+    let values = Values { resource: &resource, entries: &entries };
+    let mut form = alter_fields(Form::new(request, "Alter"), &request.params, values);
+    if request.params.get("key").is_none() {
+        form = form
+            .number("partitions", "New number of partitions")
+            .hint("Leave it empty to keep the number. It can only be raised.");
+    }
     let back = Url::of(&["topics", topic, "settings"]);
     action::run(request, below(topic, format!("Alter {topic}")), &back, form, || {
         plan_alter(request, topic)
@@ -78,7 +81,8 @@ pub(crate) fn alter(request: &Request<'_>, topic: &str) -> Result<Response> {
 }
 
 fn plan_alter<'a>(request: &'a Request<'_>, topic: &'a str) -> Result<Plan<'a>> {
-    let (sets, resets) = (key_values(request)?, lines(request, "delete_configs"));
+    let resource = Resource::Topic(topic.to_owned());
+    let edit = Edit::read(&request.params, &resource)?;
     let mut cluster = request.cluster()?;
     let count = i32::try_from(cluster.find(topic)?.partitions.len())?;
     let partitions = request.params.number::<i32>("partitions")?.filter(|it| *it != count);
@@ -88,89 +92,45 @@ fn plan_alter<'a>(request: &'a Request<'_>, topic: &'a str) -> Result<Plan<'a>> 
     );
     let mut words = Vec::new();
     add_options(&mut words, "--partitions", partitions);
-    add_options(&mut words, "--config", sets.iter().map(|(key, it)| format!("{key}={it}")));
-    add_options(&mut words, "--delete-config", &resets);
-    let sets = sets.into_iter().map(|(key, value)| Change::Set(key, value));
-    let changes: Vec<_> = sets.chain(resets.into_iter().map(Change::Delete)).collect();
+    words.extend(edit.options(OPTIONS));
     ensure!(
-        partitions.is_some() || !changes.is_empty(),
+        partitions.is_some() || !edit.is_empty(),
         "there is nothing to alter: give a setting, or a higher number of partitions"
     );
-    let (resource, mut differences) = (Resource::Topic(topic.to_owned()), Vec::<Difference>::new());
-    if !changes.is_empty() {
-        configs::alter(&mut cluster, &resource, &changes, true)?;
-        let entries = configs::describe(&mut cluster, &resource)?;
-        differences.extend(changes.iter().map(|change| difference(&entries, *change)));
+    let mut entries = Vec::new();
+    if !edit.is_empty() {
+        configs::alter(&mut cluster, &resource, &edit.changes(), true)?;
+        entries = configs::describe(&mut cluster, &resource)?;
     }
+    let values = Values { resource: &resource, entries: &entries };
+    let mut differences = edit.differences(values);
     differences.extend(partitions.map(|after| Difference {
         name: "partitions".to_owned(),
         before: Some(count.to_string()),
         after: Some(after.to_string()),
     }));
-    let dangers: Vec<_> = differences.iter().filter_map(danger).collect();
-    let table = Table::new("changes", "Changes", differences)
-        .limit(1_000)
-        .column("name", "Key", |it| cell::code(&it.name))
-        .column("before", "Now", |it| value(&it.name, it.before.as_deref()))
-        .column("after", "Afterwards", |it| value(&it.name, it.after.as_deref()));
+    let Loss { dangers, figures } = Loss::of(request, topic, values, &differences);
     let plan = Plan::new(command(request, "alter", topic, &words), move || {
         if let Some(wanted) = partitions {
             topics::grow(&mut cluster, topic, wanted, &[])?;
             settle(&mut cluster, |it| it.find(topic).is_ok_and(|it| it.partition(count).is_some()));
         }
-        if changes.is_empty() {
+        if edit.is_empty() {
             return Ok(Done::new(format!("Added partitions to topic {topic}."), Url::topic(topic)));
         }
-        let altered = configs::alter(&mut cluster, &resource, &changes, false);
+        let altered = configs::alter(&mut cluster, &resource, &edit.changes(), false);
         altered.map_err(|error| match partitions {
             Some(_) => error.context("the partitions were added, but the settings are unchanged"),
             None => error,
         })?;
         Ok(Done::new(format!("Altered topic {topic}."), Url::of(&["topics", topic, "settings"])))
     });
-    let plan = plan.preview(Page::new("").table(request, table));
+    let plan = plan.preview(figures.table(request, tables::changes(differences)));
     Ok(if dangers.is_empty() {
         plan
     } else {
         plan.destructive("Alter the topic", dangers.join(" "))
     })
-}
-
-fn difference(entries: &[Entry], change: Change<'_>) -> Difference {
-    let (Change::Set(name, _)
-    | Change::Delete(name)
-    | Change::Append(name, _)
-    | Change::Subtract(name, _)) = change;
-    let entry = entries.iter().find(|it| it.name == name);
-    let after = match change {
-        Change::Set(_, value) => Some(value.to_owned()),
-        _ => entry.and_then(inherited),
-    };
-    Difference { name: name.to_owned(), before: entry.and_then(|it| it.value.clone()), after }
-}
-
-/// What a change does that cannot be undone.
-fn danger(Difference { name, before, after }: &Difference) -> Option<String> {
-    let limit = |value: &Option<String>| {
-        let number = value.as_deref()?.parse::<i64>().ok()?;
-        Some(if number < 0 { i64::MAX } else { number })
-    };
-    let is_lower = limit(after).zip(limit(before)).is_none_or(|(after, before)| after < before);
-    let effect = match name.as_str() {
-        _ if before == after => return None,
-        "partitions" => {
-            "Keys will map to other partitions, and partitions cannot be removed again."
-        }
-        "retention.ms" | "retention.bytes" if is_lower => {
-            return Some(format!("Records beyond the lower {name} will be deleted for good."));
-        }
-        "cleanup.policy" => "The new cleanup.policy may delete records that the old one keeps.",
-        "unclean.leader.election.enable" if after.as_deref() != Some("false") => {
-            "An unclean leader election loses acknowledged records."
-        }
-        _ => return None,
-    };
-    Some(effect.to_owned())
 }
 
 pub(crate) fn delete(request: &Request<'_>, topic: &str) -> Result<Response> {
@@ -179,16 +139,10 @@ pub(crate) fn delete(request: &Request<'_>, topic: &str) -> Result<Response> {
         let mut cluster = request.cluster()?;
         let found = cluster.find(topic)?;
         let id = found.id;
-        if request.params.get("topic_id").is_some_and(|it| it != id.to_string()) {
-            let text = format!("Topic {topic} was created anew after the preview, and is kept");
-            return Err(Failure(StatusCode::CONFLICT, text).into());
-        }
-        let groups = request.optional("Groups", groups::by_topic(request));
-        let groups = groups.map(|mut all| all.remove(topic).unwrap_or_default());
-        let groups = cell::maybe(groups, |all| cell::list(all.iter().map(|it| cell::group(it))));
+        check_id(request, &found)?;
         let facts = [
             ("partition_count", "Partitions", cell::len(found.partitions.len())),
-            ("groups", "Groups that read it", groups),
+            ("groups", "Groups that read it", readers(request, topic)),
         ];
         let danger = match is_internal(topic) {
             true => "This topic is internal. Groups or transactions may lose their state for good.",
@@ -204,27 +158,28 @@ pub(crate) fn delete(request: &Request<'_>, topic: &str) -> Result<Response> {
     })
 }
 
+/// Fails if the preview was that of an earlier topic with this name.
+pub(super) fn check_id(request: &Request<'_>, topic: &Topic) -> Result<()> {
+    if request.params.get("topic_id").is_some_and(|it| it != topic.id.to_string()) {
+        let text = format!("Topic {} was created anew after the preview, and is kept", topic.name);
+        return Err(Failure(StatusCode::CONFLICT, text).into());
+    }
+    Ok(())
+}
+
+/// The groups that read a topic.
+pub(super) fn readers(request: &Request<'_>, topic: &str) -> Cell {
+    let groups = request.optional("Groups", groups::by_topic(request));
+    let groups = groups.map(|mut all| all.remove(topic).unwrap_or_default());
+    cell::maybe(groups, |all| cell::list(all.iter().map(|it| cell::group(it))))
+}
+
 /// Gives the broker a moment to apply a change, so that the next page shows it.
-fn settle(cluster: &mut Cluster, is_applied: impl Fn(&mut Cluster) -> bool) {
+pub(crate) fn settle(cluster: &mut Cluster, is_applied: impl Fn(&mut Cluster) -> bool) {
     let deadline = Instant::now() + Duration::from_secs(10);
     while !is_applied(cluster) && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(20));
     }
-}
-
-/// The values of a parameter that may repeat, or have one value on each line.
-fn lines<'a>(request: &'a Request<'_>, name: &'a str) -> Vec<&'a str> {
-    let lines = request.params.all(name).flat_map(str::lines).map(str::trim);
-    // More than there are keys: the broker rejects the list for a repeated or unknown one.
-    lines.filter(|line| !line.is_empty()).take(1_000).collect()
-}
-
-fn key_values<'a>(request: &'a Request<'_>) -> Result<Vec<(&'a str, &'a str)>> {
-    let pairs = lines(request, "configs").into_iter().map(|line| {
-        let pair = line.split_once('=').map(|(key, value)| (key.trim(), value.trim()));
-        pair.with_context(|| format!("the setting {line:.60} is not of the form KEY=VALUE"))
-    });
-    pairs.collect()
 }
 
 fn command(request: &Request<'_>, verb: &str, topic: &str, options: &[String]) -> String {
@@ -240,26 +195,4 @@ fn add_options<T: ToString>(
     words.extend(values.into_iter().flat_map(|value| [name.to_owned(), value.to_string()]));
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_change_that_may_delete_records_needs_a_confirmation() {
-        for (name, before, after, is_dangerous) in [
-            ("retention.ms", "1000", Some("999"), true),
-            ("retention.ms", "1000", Some("-1"), false),
-            ("retention.ms", "1000", None, true),
-            ("retention.bytes", "-1", Some("1000000"), true),
-            ("retention.bytes", "9", Some("10"), false),
-            ("cleanup.policy", "compact", Some("delete"), true),
-            ("cleanup.policy", "compact", Some("compact"), false),
-            ("partitions", "1", Some("2"), true),
-            ("segment.ms", "1000", Some("1"), false),
-        ] {
-            let (before, after) = (Some(before.to_owned()), after.map(str::to_owned));
-            let difference = Difference { name: name.to_owned(), before, after };
-            assert_eq!(danger(&difference).is_some(), is_dangerous, "{name}");
-        }
-    }
-}
+const OPTIONS: [&str; 2] = ["--config", "--delete-config"];

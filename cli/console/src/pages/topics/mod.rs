@@ -1,13 +1,16 @@
 //! Topics: their partitions, settings and producers, and changes to them.
 
 mod change;
+pub(crate) mod empty;
 mod figures;
 pub(crate) mod list;
+mod loss;
 pub(crate) mod producers;
 pub(crate) mod settings;
 pub(crate) mod show;
 
-pub(crate) use self::change::{alter, create, delete};
+pub(crate) use self::change::{alter, create, delete, settle};
+pub(crate) use self::empty::empty;
 pub(crate) use self::list::list;
 pub(crate) use self::producers::producers;
 pub(crate) use self::settings::settings;

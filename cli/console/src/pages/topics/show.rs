@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use client::offsets::{self, EARLIEST, LATEST};
+use client::times::now_ms;
 use cold::Sort as _;
 use maud::html;
 use wire::msg::describe_facts::{PartitionFacts, TopicFacts};
@@ -12,8 +13,9 @@ use crate::pages::{groups, tier};
 use crate::request::Request;
 use crate::response::Response;
 use crate::snapshot::Snapshot;
+use crate::traffic::{self, Traffic};
 use crate::url::Url;
-use crate::view::{Cell, Table, Tone, cell};
+use crate::view::{Cell, Chart, Table, Tone, cell};
 
 struct Row<'a> {
     partition: &'a PartitionFacts,
@@ -45,6 +47,7 @@ pub(crate) fn show(request: &Request<'_>, name: &str) -> Result<Response> {
         .live()
         .button("Send a record", Url::of(&["topics", name, "send"]))
         .button("Alter", Url::of(&["topics", name, "alter"]))
+        .button("Empty", Url::of(&["topics", name, "empty"]))
         .button("Delete", Url::of(&["topics", name, "delete"]))
         .json("topic_id", topic.id.to_string())
         .json("records_in_per_s", total.records_in_per_s)
@@ -58,6 +61,8 @@ pub(crate) fn show(request: &Request<'_>, name: &str) -> Result<Response> {
         ]);
     if total.bytes_in_per_s.is_none() {
         page = page.about(html! { (why_no_traffic(&snapshot)) });
+    } else {
+        page = page.charts([chart(request, &snapshot, topic)]);
     }
     let mut hot: Vec<_> = rows.iter().filter(|it| it.is_hot).collect();
     hot.cold_sort_by_key(|it| std::cmp::Reverse(it.figures.bytes_in_per_s));
@@ -75,6 +80,16 @@ pub(crate) fn show(request: &Request<'_>, name: &str) -> Result<Response> {
         page = page.table(request, tier::uploads(tiered));
     }
     Ok(page.command(request.command_on(&["topic", "describe"], name, &[])).into())
+}
+
+fn chart(request: &Request<'_>, snapshot: &Snapshot, topic: &TopicFacts) -> Chart {
+    let mut points = request.viewer.kept.get::<Traffic>().of(topic.id);
+    if !request.freshness.borrow().is_old {
+        points.extend(traffic::rates(&snapshot.survey, topic).map(|rates| (now_ms(), rates)));
+    }
+    Chart::new("traffic", "Traffic while the console was open", cell::bytes_per_s)
+        .line("bytes_in_per_s", "in", points.iter().map(|it| (it.0, it.1[0])))
+        .line("bytes_out_per_s", "out", points.iter().map(|it| (it.0, it.1[1])))
 }
 
 pub(super) fn why_no_traffic(snapshot: &Snapshot) -> &'static str {
