@@ -35,6 +35,7 @@ mod sessions;
 mod settings;
 mod snapshot;
 mod state;
+mod traffic;
 mod url;
 mod view;
 mod viewer;

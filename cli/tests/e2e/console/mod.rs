@@ -3,6 +3,7 @@
 mod browser;
 mod connecting;
 mod figures;
+mod forms;
 mod guards;
 mod routes;
 
