@@ -1,6 +1,6 @@
 //! Records as JSON and CSV.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use client::format::base64;
 use serde_json::{Value, json};
 
@@ -54,16 +54,27 @@ fn headers_json(row: &Row) -> Value {
     headers.collect()
 }
 
-pub(super) fn record_json(row: &Row) -> Result<Value> {
+fn check_size(row: &Row) -> Result<()> {
     let (partition, offset, size) = (row.partition, row.offset, json_size(row));
     ensure!(
         size <= RESPONSE_BYTES_MAX,
         "the record at offset {offset} of partition {partition} has {size} bytes as JSON, and a \
          response may have {RESPONSE_BYTES_MAX}. Read it with odradek consume"
     );
+    Ok(())
+}
+
+/// A record that no response can hold becomes an entry with an error, so that a list can go on.
+pub(super) fn listed(row: Row) -> Row {
+    let Err(error) = check_size(&row) else { return row };
+    Row { key: None, value: None, headers: Vec::new(), error: Some(error.to_string()), ..row }
+}
+
+pub(super) fn record_json(row: &Row) -> Result<Value> {
+    check_size(row)?;
     let mut json = json!({
-        "partition": partition,
-        "offset": offset,
+        "partition": row.partition,
+        "offset": row.offset,
         "timestamp_ms": row.timestamp_ms,
         "transaction": row.state.name(),
     });
@@ -78,21 +89,8 @@ pub(super) fn record_json(row: &Row) -> Result<Value> {
     Ok(json)
 }
 
-/// A file of the records without the markers. `stem` is its name without the extension.
-pub(super) fn download(stem: &str, format: &str, rows: &[Row]) -> Result<Response> {
-    let rows = rows.iter().filter(|row| !row.state.is_control());
-    let mut bytes = Vec::new();
-    match format {
-        "jsonl" => {
-            for row in rows {
-                serde_json::to_writer(&mut bytes, &record_json(row)?)?;
-                bytes.push(b'\n');
-            }
-        }
-        "csv" => write_csv(&mut bytes, rows)?,
-        other => bail!("download must be jsonl or csv, but is {other:.40}"),
-    }
-    file(format!("{stem}.{format}"), bytes)
+pub(super) fn json_line(row: &Row) -> Result<Vec<u8>> {
+    Ok((record_json(row)?.to_string() + "\n").into_bytes())
 }
 
 pub(super) fn file(name: String, bytes: Vec<u8>) -> Result<Response> {
@@ -105,28 +103,35 @@ pub(super) fn file(name: String, bytes: Vec<u8>) -> Result<Response> {
     Ok(Response::Download { name, bytes })
 }
 
-fn write_csv<'a>(out: &mut Vec<u8>, rows: impl Iterator<Item = &'a Row>) -> Result<()> {
-    // Quotes keep a cell whole in a spreadsheet that splits at semicolons or tabs.
-    let mut csv = csv::WriterBuilder::new().quote_style(csv::QuoteStyle::Always).from_writer(out);
+pub(super) fn csv_head() -> Result<Vec<u8>> {
     let columns = "partition offset timestamp_ms transaction key key_encoding value value_encoding \
                    headers error";
-    csv.write_record(columns.split(' '))?;
-    for row in rows {
-        let (key, value) = (csv_cell(row.key.as_ref()), csv_cell(row.value.as_ref()));
-        csv.write_record([
-            row.partition.to_string(),
-            row.offset.to_string(),
-            row.timestamp_ms.to_string(),
-            row.state.name().unwrap_or_default().to_owned(),
-            key.0,
-            key.1.to_owned(),
-            value.0,
-            value.1.to_owned(),
-            headers_json(row).to_string(),
-            row.error.clone().unwrap_or_default(),
-        ])?;
-    }
-    Ok(csv.flush()?)
+    csv_of(&columns.split(' ').collect::<Vec<_>>())
+}
+
+pub(super) fn csv_line(row: &Row) -> Result<Vec<u8>> {
+    let (key, value) = (csv_cell(row.key.as_ref()), csv_cell(row.value.as_ref()));
+    csv_of(&[
+        &row.partition.to_string(),
+        &row.offset.to_string(),
+        &row.timestamp_ms.to_string(),
+        row.state.name().unwrap_or_default(),
+        &key.0,
+        key.1,
+        &value.0,
+        value.1,
+        &headers_json(row).to_string(),
+        row.error.as_deref().unwrap_or_default(),
+    ])
+}
+
+fn csv_of(cells: &[&str]) -> Result<Vec<u8>> {
+    // Quotes keep a cell whole in a spreadsheet that splits at semicolons or tabs.
+    let mut csv = csv::WriterBuilder::new()
+        .quote_style(csv::QuoteStyle::Always)
+        .from_writer(Vec::<u8>::new());
+    csv.write_record(cells)?;
+    Ok(csv.into_inner().map_err(csv::IntoInnerError::into_error)?)
 }
 
 /// The cell and its encoding. What a spreadsheet would run as a formula gets a leading apostrophe, and

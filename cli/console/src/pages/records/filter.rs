@@ -1,12 +1,15 @@
-//! Selects records by their key, or by what they contain.
+//! Selects records by their key, by a JSON field, or by what they contain.
 
 use anyhow::{Context, Result, ensure};
 use engine::batch::Record;
 use regex::bytes::{Regex, RegexBuilder};
 
+use super::json_field::JsonField;
+
 #[derive(Debug, Default, Clone)]
 pub(super) struct Filter {
     pub(super) key: Option<Vec<u8>>,
+    pub(super) field: Option<JsonField>,
     /// With the number of bytes of each field that it searches.
     pattern: Option<(Regex, usize)>,
     /// The number of fields of which only the start was searched.
@@ -16,15 +19,18 @@ pub(super) struct Filter {
 impl Filter {
     pub(super) fn new(key: Option<Vec<u8>>, search: Option<&str>, is_regex: bool) -> Result<Self> {
         let pattern = search.map(|text| compile(text, is_regex)).transpose()?;
-        Ok(Self { key, pattern, fields_cut: 0 })
+        Ok(Self { key, field: None, pattern, fields_cut: 0 })
     }
 
     pub(super) fn is_set(&self) -> bool {
-        self.key.is_some() || self.pattern.is_some()
+        self.key.is_some() || self.field.is_some() || self.pattern.is_some()
     }
 
     pub(super) fn matches(&mut self, record: &Record<'_>) -> bool {
         if self.key.is_some() && self.key.as_deref() != record.key {
+            return false;
+        }
+        if self.field.as_ref().is_some_and(|it| !it.matches(record.value.unwrap_or_default())) {
             return false;
         }
         let Some((pattern, searched_max)) = &self.pattern else { return true };

@@ -77,6 +77,11 @@ impl Lane {
         (if self.is_backward { offset - self.log.start } else { self.log.end - offset }).max(0)
     }
 
+    /// Whether it has records that can still be fetched.
+    pub(super) fn has_more(&self) -> bool {
+        self.error.is_none() && self.beyond(self.position) > 0
+    }
+
     pub(super) fn fetch_offset(&self) -> i64 {
         if !self.is_backward {
             return self.position;

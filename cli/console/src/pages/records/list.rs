@@ -1,25 +1,26 @@
 //! The list of a topic's records.
 
 use anyhow::Result;
-use client::producer::partition_of_key;
 use cold::BTreeMap;
 use maud::{Markup, html};
 use operations::words::{size, some};
 use serde_json::{Value, json};
 
+use super::download::download;
+use super::export;
 use super::filter::REGEX_BYTES_MAX;
 use super::lane::Lane;
 use super::log::Log;
 use super::query::{LANES_MAX, Query, STARTS, Start};
 use super::row::Row;
 use super::scan::Scan;
-use super::{export, value};
+use super::table::table;
 use crate::failure::status_of;
 use crate::pages::topics::frame;
 use crate::request::Request;
 use crate::response::Response;
 use crate::url::Url;
-use crate::view::cell::{self, grouped};
+use crate::view::cell::grouped;
 use crate::view::{Form, Page, Tone, command_line};
 
 /// What one request has read.
@@ -35,19 +36,15 @@ struct Found {
 
 pub(crate) fn list(request: &Request<'_>, topic: &str) -> Result<Response> {
     let page = frame(topic).button("Send a record", Url::of(&["topics", topic, "send"]));
-    let format = request.params.get("download");
-    let is_exact = request.wants_json || format.is_some();
     let mut log = Log::open(request, topic)?;
-    let found = match read(request, &mut log, is_exact) {
+    if let Some(format) = request.params.get("download") {
+        return download(&request.params, &mut log, format);
+    }
+    let found = match read(request, &mut log, request.wants_json) {
         Ok(found) => found,
-        Err(error) if is_exact => return Err(error),
+        Err(error) if request.wants_json => return Err(error),
         Err(error) => return Ok(page.failed(status_of(&error), &error).html(form(request)).into()),
     };
-    if let Some(format) = format {
-        let is_partial = found.scan.is_cut || !log.missing.is_empty();
-        let stem = format!("{topic}{}", if is_partial { "-partial" } else { "" });
-        return export::download(&stem, format, &found.rows);
-    }
     let page = match request.wants_json {
         true => found.json(page)?,
         false => found.html(request, page.html(form(request)), topic),
@@ -65,7 +62,7 @@ fn read(request: &Request<'_>, log: &mut Log, is_exact: bool) -> Result<Found> {
     if is_tail(request, &query) {
         scan.bytes_max = TAIL_BYTES_MAX;
     }
-    let rows = log.read(&mut scan, &mut lanes)?;
+    let rows = log.read(&mut scan, &mut lanes)?.into_iter().map(export::listed).collect();
     log.missing.extend(lanes.iter().filter_map(|it| Some((it.partition, it.error.clone()?))));
     let mut by_cause: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (partition, why) in &log.missing {
@@ -91,7 +88,12 @@ fn form(request: &Request<'_>) -> Markup {
         }
     }
     let form = form.text("search", "Contains").checkbox("regex", "Regular expression");
-    let form = form.text("key", "Key").number("partition", "Partition");
+    let form = form.text("field", "JSON field (a.b)").text("equals", "Equals").text("key", "Key");
+    // A link with a key alone has searched all partitions.
+    let key_in = if request.params.get("key").is_some() { "all" } else { "hashed" };
+    let scopes = [("hashed", "Its partition"), ("all", "All partitions")];
+    let form = form.choice("key_in", "Search the key in", scopes).default(key_in);
+    let form = form.number("partition", "Partition");
     form.number("offset", "From offset").text("time", "From time (UTC)").for_query()
 }
 
@@ -104,6 +106,10 @@ impl Found {
     /// The number of offsets that are left in the direction of reading.
     fn offsets_left(&self) -> i64 {
         self.lanes.iter().map(|it| it.beyond(it.cursor())).fold(0, i64::saturating_add)
+    }
+
+    fn key_partitions(&self) -> Option<Vec<i32>> {
+        self.query.key_partitions(self.partition_count)
     }
 
     /// The cursors for `before` and `after`.
@@ -125,6 +131,7 @@ impl Found {
             "partly_searched_fields": self.scan.filter.fields_cut,
         });
         let page = page.json("scan", scan).json("next_partition", self.next_partition);
+        let page = page.json("key_partitions", self.key_partitions());
         let is_single = self.query.partition.is_some() || self.partition_count == 1;
         Ok(match &self.lanes[..] {
             [lane] if is_single => {
@@ -151,6 +158,7 @@ impl Found {
             true => base(request).with("before", &after),
             false => base(request).with("after", &before),
         };
+        let all = request.url_without(&["first_partition", "before", "after"]).with("all", true);
         page.html(html! {
             .buttons.records-bar {
                 @if is_live {
@@ -160,7 +168,10 @@ impl Found {
                     a.button href=(base(request).with("tail", true)) { "Start live tail" }
                     a.button href=(base(request)) { "Newest" }
                     a.button href=(base(request).with("offset", 0)) { "Oldest" }
-                    @if !self.rows.is_empty() {
+                    @if self.scan.filter.is_set() {
+                        a.button href=(all.clone().with("download", "jsonl")) { "All matches as JSON lines" }
+                        a.button href=(all.with("download", "csv")) { "All matches as CSV" }
+                    } @else if !self.rows.is_empty() {
                         a.button href=(same.clone().with("download", "jsonl")) { "Download JSON lines" }
                         a.button href=(same.with("download", "csv")) { "Download CSV" }
                     }
@@ -171,7 +182,7 @@ impl Found {
             section.card #records {
                 header { h2 {
                     "Records " span.faint {
-                        (self.rows.len()) ", "
+                        span id="record-count" { (self.rows.len()) } ", "
                         (if self.scan.is_backward { "newest first" } else { "oldest first" })
                     }
                 } }
@@ -201,17 +212,7 @@ impl Found {
                 } @else { a href=(all) { "First partitions" } }
             });
         }
-        let is_spread = self.scan.is_cut || self.next_partition.is_some();
-        if let Some(key) =
-            self.query.filter.key.as_ref().filter(|_| is_spread && self.lanes.len() > 1)
-        {
-            let partition = partition_of_key(key, self.partition_count);
-            let all = request.url_without(&["partition", "first_partition", "before", "after"]);
-            notices.push(html! {
-                "Java clients and " code { "odradek produce" } " write this key to "
-                a href=(all.with("partition", partition)) { "partition " (partition) } "."
-            });
-        }
+        notices.extend(self.key_notice(request));
         if self.scan.filter.fields_cut > 0 {
             notices.push(html! {
                 "Some records are larger than the " (size(REGEX_BYTES_MAX as i64))
@@ -221,9 +222,25 @@ impl Found {
         notices
     }
 
+    /// Where the key was searched, with a link to the other choice.
+    fn key_notice(&self, request: &Request<'_>) -> Option<Markup> {
+        let url = request.url_without(&["key_in", "first_partition", "before", "after"]);
+        if let Some(partitions) = self.key_partitions() {
+            return Some(html! {
+                "The search covers only the partitions that Java clients and librdkafka choose for this key: "
+                (some(partitions)) ". If producers choose otherwise, or partitions were added, "
+                a href=(url.with("key_in", "all")) { "search all partitions" } "."
+            });
+        }
+        let is_spread = (self.scan.is_cut || self.next_partition.is_some()) && self.lanes.len() > 1;
+        (is_spread && self.query.filter.key.is_some()).then(|| html! {
+            "It is faster to " a href=(url.with("key_in", "hashed")) { "search only the key's partition" } "."
+        })
+    }
+
     fn empty(&self, request: &Request<'_>, topic: &str) -> Markup {
         html! {
-            @if self.lanes.iter().all(|it| it.log.is_empty()) {
+            @if self.key_partitions().is_none() && self.lanes.iter().all(|it| it.log.is_empty()) {
                 p.empty {
                     "No records yet. "
                     a href=(Url::of(&["topics", topic, "send"])) { "Send the first one" } ", or run:"
@@ -246,22 +263,33 @@ impl Found {
         let (older, newer) =
             (base(request).with("before", before), base(request).with("after", after));
         let is_search = self.scan.filter.is_set();
+        // `records.js` follows the link `search-next` until the page has so many rows.
+        let goes_on = is_search && self.scan.is_cut && !is_tail(request, &self.query);
+        let wanted = goes_on.then_some(self.query.limit);
+        let next_id = |is_next: bool| is_next.then_some("search-next");
+        let read = self.scan.records_read;
         html! {
             @if has_older || has_newer || is_search {
-                nav.pager aria-label="Pages of records" {
-                    span.faint {
+                nav.pager aria-label="Pages of records" data-wanted=[wanted] {
+                    span.faint id="search-progress" {
                         @if is_search {
-                            "Searched " (grouped(self.scan.records_read)) " records ("
-                            (size(self.scan.bytes_read as i64)) "). "
+                            "Searched " span data-read=(read) { (grouped(read)) } " records. "
                             @if left > 0 { "Up to " (grouped(left)) " are left. " }
                         }
+                    }
+                    span.faint id="search-state" role="status" tabindex="-1" {
                         @if self.scan.is_cut { "Stopped at the limit of one request." }
                     }
+                    @if goes_on { button.scripted id="search-stop" type="button" { "Stop" } }
                     @if has_newer {
-                        a.button href=(newer) { (if is_search { "Search newer" } else { "Newer" }) }
+                        a.button id=[next_id(!is_backward)] href=(newer) {
+                            (if is_search { "Search newer" } else { "Newer" })
+                        }
                     }
                     @if has_older {
-                        a.button href=(older) { (if is_search { "Search older" } else { "Older" }) }
+                        a.button id=[next_id(is_backward)] href=(older) {
+                            (if is_search { "Search older" } else { "Older" })
+                        }
                     }
                 }
             }
@@ -284,52 +312,6 @@ impl Found {
         let options = format!("{} {options} --json", partition.unwrap_or_default());
         let options: Vec<_> = options.split_whitespace().collect();
         Some(request.command_on(&["consume"], topic, &options))
-    }
-}
-
-fn table(topic: &str, rows: &[Row]) -> Markup {
-    html! {
-        .scroll { table.records {
-            thead { tr {
-                th.number scope="col" { "Partition" }
-                th.number scope="col" { "Offset" }
-                @for label in ["Time", "Key", "Value"] { th scope="col" { (label) } }
-            } }
-            tbody { @for row in rows { tr {
-                td.number { (row.partition) }
-                td.number { a href=(Url::record(topic, row.partition, row.offset)) { (row.offset) } }
-                td.nowrap { (cell::time(row.timestamp_ms).html) }
-                (content(row))
-            } } }
-        } }
-    }
-}
-
-fn content(row: &Row) -> Markup {
-    html! {
-        @if let Some(error) = &row.error {
-            td colspan="2" { span.badge.bad { "unreadable" } " " (cell::shown(error)) }
-        } @else if row.state.is_control() {
-            td colspan="2" {
-                (value::state(row.state).html) span.faint { " of producer " (row.producer_id) }
-            }
-        } @else {
-            td.record-key { (value::brief(row.key.as_ref())) }
-            td.record-value {
-                @if row.state.name().is_some() { (value::state(row.state).html) " " }
-                (value::brief(row.value.as_ref()))
-                @if row.header_count > 0 {
-                    .record-headers {
-                        @for (name, content) in &row.headers {
-                            span { (value::brief(Some(name))) ": " (value::brief(content.as_ref())) }
-                        }
-                        @if row.header_count > row.headers.len() {
-                            span { "and " (row.header_count - row.headers.len()) " more" }
-                        }
-                    }
-                }
-            }
-        }
     }
 }
 

@@ -53,10 +53,8 @@ impl Log {
         Ok(found)
     }
 
-    /// The offsets of the first `count` partitions that have records, from partition `first` on.
-    pub(super) fn filled(&mut self, first: i32, count: usize) -> Result<Vec<(i32, Range<i64>)>> {
-        let all = self.topic.partitions.iter().map(|it| it.index);
-        let all: Vec<_> = all.filter(|index| *index >= first).collect();
+    /// The offsets of the first `count` of these partitions that have records.
+    pub(super) fn filled(&mut self, all: &[i32], count: usize) -> Result<Vec<(i32, Range<i64>)>> {
         let mut logs = Vec::new();
         for chunk in all.chunks(1_000) {
             let ends = self.offsets(chunk, LATEST)?;

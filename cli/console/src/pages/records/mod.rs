@@ -1,10 +1,13 @@
 //! The records of a topic: read, search, download and send.
 //!
 //! `query` reads the parameters. `log` sends the requests, `lane` reads one partition in either
-//! direction, and `scan` merges the lanes within the limits of one HTTP request.
+//! direction, and `scan` merges the lanes within the limits of one HTTP request. `download`
+//! repeats that to fill a file.
 
+mod download;
 mod export;
 mod filter;
+mod json_field;
 mod lane;
 pub(crate) mod list;
 mod log;
@@ -13,6 +16,7 @@ mod row;
 mod scan;
 pub(crate) mod send;
 pub(crate) mod show;
+mod table;
 #[cfg(test)]
 mod tests;
 mod value;

@@ -2,9 +2,11 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
+use client::producer::partition_of_key;
 use cold::BTreeMap;
 
 use super::filter::Filter;
+use super::json_field::JsonField;
 use super::lane::Lane;
 use super::log::Log;
 use crate::request::Params;
@@ -29,6 +31,8 @@ pub(super) struct Query {
     pub(super) start: Start,
     pub(super) filter: Filter,
     pub(super) limit: usize,
+    /// Whether the key is searched only where its hash puts it.
+    is_key_hashed: bool,
 }
 
 /// The parameters of [`Start`], of which a request has at most one.
@@ -51,12 +55,20 @@ impl Query {
         let limit = params.number::<usize>("limit")?.unwrap_or(LIMIT);
         ensure!((1..=LIMIT_MAX).contains(&limit), "limit must be 1 to {LIMIT_MAX}, but is {limit}");
         let key = params.get("key").map(|key| decoded(params, "key_encoding", key)).transpose()?;
+        let mut filter = Filter::new(key, params.get("search"), params.flag("regex"))?;
+        filter.field = JsonField::new(params.get("field"), params.get("equals"))?;
+        let is_key_hashed = match params.get("key_in") {
+            None | Some("all") => false,
+            Some("hashed") => true,
+            Some(other) => bail!("key_in must be all or hashed, but is {other:.40}"),
+        };
         Ok(Self {
             partition: params.number("partition")?,
             first_partition: params.number("first_partition")?.unwrap_or(0),
             start,
-            filter: Filter::new(key, params.get("search"), params.flag("regex"))?,
+            filter,
             limit,
+            is_key_hashed,
         })
     }
 
@@ -64,12 +76,33 @@ impl Query {
         matches!(self.start, Start::Newest | Start::Before(_))
     }
 
+    pub(super) fn has_cursor(&self) -> bool {
+        matches!(self.start, Start::Before(_) | Start::After(_))
+    }
+
+    /// The partitions among `count` that the search is narrowed to: those that the default
+    /// partitioners of the Java client and of librdkafka choose for the key.
+    pub(super) fn key_partitions(&self, count: usize) -> Option<Vec<i32>> {
+        let is_narrowed = self.is_key_hashed && self.partition.is_none() && count > 1;
+        let key = self.filter.key.as_deref().filter(|_| is_narrowed)?;
+        let java = partition_of_key(key, count) as i32;
+        let librdkafka = (crc32fast::hash(key) as usize % count) as i32;
+        let mut partitions = vec![java.min(librdkafka), java.max(librdkafka)];
+        partitions.dedup();
+        Some(partitions)
+    }
+
     /// The partitions to read, and the next one with records if there are too many.
     pub(super) fn lanes(&self, log: &mut Log) -> Result<(Vec<Lane>, Option<i32>)> {
         let only = self.partition.or((log.topic.partitions.len() == 1).then_some(0));
         let mut logs = match only {
             Some(partition) => vec![(partition, log.range(partition)?)],
-            None => log.filled(self.first_partition, LANES_MAX + 1)?,
+            None => {
+                let all = log.topic.partitions.iter().map(|it| it.index);
+                let mut wanted = self.key_partitions(all.len()).unwrap_or_else(|| all.collect());
+                wanted.retain(|index| *index >= self.first_partition);
+                log.filled(&wanted, LANES_MAX + 1)?
+            }
         };
         let next = logs.get(LANES_MAX).map(|it| it.0);
         logs.truncate(LANES_MAX);

@@ -100,8 +100,7 @@ impl Scan {
             (Some(reached), Some(best)) => reached < best,
             _ => true,
         };
-        let has_more = lane.error.is_none() && lane.beyond(lane.position) > 0;
-        may_precede && has_more && lane.rows.is_empty()
+        may_precede && lane.has_more() && lane.rows.is_empty()
     }
 }
 

@@ -6,6 +6,7 @@ use engine::batch::{BatchBuilder, BatchOptions, BatchView, NewRecord};
 use engine::compress::{Codec, Codecs, Compression};
 use engine::ids::{Offset, ProducerEpoch, ProducerId};
 
+use super::download::Download;
 use super::filter::Filter;
 use super::lane::{Fetched, Lane};
 use super::query::Query;
@@ -216,8 +217,70 @@ fn bad_parameters_are_rejected() {
     for query in ["offset=-1", "offset=1&time=5", "before=x", "limit=0"].iter().chain(&patterns) {
         assert!(Query::of(&params(query)).is_err(), "{query}");
     }
+    for query in ["equals=1", "field=.", "field=a[0]", "key_in=some"] {
+        assert!(Query::of(&params(query)).is_err(), "{query}");
+    }
     for query in ["", "value=a&tombstone=true", "value=*&value_encoding=base64", "value=&headers=a"]
     {
         assert!(send::content_of(&params(query)).is_err(), "{query}");
+    }
+}
+
+#[test]
+fn a_key_is_searched_where_the_common_partitioners_put_it() {
+    let of = |query: &str| Query::of(&params(query)).expect("valid").key_partitions(100);
+    // Its murmur2 is 479470107, and its CRC-32 is 891568578.
+    assert_eq!(of("key=abc&key_in=hashed"), Some(vec![7, 78]));
+    for query in ["key=abc", "key=&key_in=hashed", "key=abc&key_in=hashed&partition=1"] {
+        assert_eq!(of(query), None, "{query}");
+    }
+}
+
+/// The lines of a download of all matches, and whether it is partial.
+fn download_all(log: &Partition, query: &str, mut download: Download) -> (Vec<String>, bool) {
+    let query = Query::of(&params(query)).expect("valid");
+    let begin = if query.is_backward() { log.end } else { 0 };
+    let mut lanes = [Lane::new(0, 0..log.end, begin, query.is_backward())];
+    let added = download.add_all(&query, &mut lanes, &mut |scan, lanes| {
+        scan.run(lanes, |scan, lanes| {
+            lanes.into_iter().for_each(|lane| log.serve(scan, lane));
+            Ok(())
+        })
+    });
+    added.expect("read");
+    let text = String::from_utf8(download.bytes).expect("UTF-8");
+    (text.lines().map(str::to_owned).collect(), download.is_partial)
+}
+
+#[test]
+fn a_download_has_all_matches_or_is_partial() {
+    let mut log = Partition::default();
+    let records = [(0, &br#"{"n":1}"#[..]), (0, &br#"{"n":2}"#[..])].repeat(100);
+    (0..25).for_each(|_| log.append(BatchOptions::default(), &records));
+    let new = |format: &str| Download::new(format).expect("a format");
+    for (start, format, expected) in [("offset=0", "jsonl", 2_500), ("", "csv", 2_501)] {
+        let (lines, is_partial) =
+            download_all(&log, &format!("field=n&equals=2&{start}"), new(format));
+        assert_eq!((lines.len(), is_partial), (expected, false), "{format}");
+    }
+    let (mut brief, mut full) = (new("jsonl"), new("jsonl"));
+    brief.read_bytes_left = 1;
+    full.bytes = vec![b' '; export::RESPONSE_BYTES_MAX - 1_000];
+    for download in [brief, full] {
+        let (lines, is_partial) = download_all(&log, "offset=0", download);
+        assert!(is_partial && (2..=200).contains(&lines.len()), "{}", lines.len());
+    }
+}
+
+#[test]
+fn a_record_that_no_response_can_hold_is_an_entry_with_an_error() {
+    let (mut log, huge) = (Partition::default(), vec![0xff; export::RESPONSE_BYTES_MAX]);
+    log.append(BatchOptions::default(), &[(0, &huge[..])]);
+    log.append(BatchOptions::default(), &[(1, &b"small"[..])]);
+    for format in ["jsonl", "csv"] {
+        let (lines, is_partial) =
+            download_all(&log, "offset=0", Download::new(format).expect("a format"));
+        let [.., first, second] = &lines[..] else { panic!("{lines:?}") };
+        assert!(is_partial && first.contains("odradek consume") && second.contains("small"));
     }
 }

@@ -94,7 +94,8 @@ pub(super) fn indented(text: &str) -> Option<String> {
     (open.is_empty() && !out.is_empty()).then_some(out)
 }
 
-fn token_length(text: &str) -> Option<usize> {
+/// The length of the JSON token that `text` starts with.
+pub(super) fn token_length(text: &str) -> Option<usize> {
     let bytes = text.as_bytes();
     match *bytes.first()? {
         b'{' | b'}' | b'[' | b']' | b',' | b':' => Some(1),
