@@ -128,7 +128,7 @@ pub struct TierCounts {
 pub struct CommittedCounts {
     pub group: String,
     pub topic: String,
-    /// Partition and offset.
+    /// Partition and offset, which is −1 if the partition is assigned but has no commit.
     pub offsets: Vec<(i32, i64)>,
     /// Whether it is a share group. Its offsets are −1 here, because the share coordinators have them.
     pub is_shared: bool,
@@ -177,6 +177,6 @@ pub struct Lag {
     pub records: i64,
     /// The age of the oldest record that the group has not committed.
     pub seconds: i64,
-    /// Partitions that are left out, because their leaders did not report their high watermarks.
+    /// Partitions that are left out, because they lack a high watermark or a committed offset.
     pub unknown: i64,
 }

@@ -163,7 +163,7 @@ engine::metrics! {
     pub(crate) LagMetrics by [group, topic] {
         records: Gauge "Records between the group's committed offset and the high watermark, over all partitions, or the unfinished records of a share group; only the group's coordinator reports it",
         seconds: Gauge "Age of the oldest record that the group has not committed or finished, by the record's timestamp",
-        partitions_unknown: Gauge "Partitions that the lag leaves out, because they have no leader, or it or their share coordinator did not respond",
+        partitions_unknown: Gauge "Partitions that the lag leaves out, because their consumer has not committed yet, they have no leader, or it or their share coordinator did not respond",
     }
 }
 

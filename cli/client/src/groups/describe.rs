@@ -183,7 +183,7 @@ fn inputs_of<'a>(parts: &[Subtopology<'a>], tasks: &List<'a, TaskIds<'a>>) -> Ve
     inputs
 }
 
-fn partitions_of(assignment: &Assignment<'_>) -> Vec<TopicPartition> {
+pub(super) fn partitions_of(assignment: &Assignment<'_>) -> Vec<TopicPartition> {
     let topics = assignment.topic_partitions.iter();
     let mut partitions: Vec<_> = topics
         .flat_map(|topic| {

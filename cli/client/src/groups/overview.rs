@@ -11,23 +11,26 @@ use wire::msg::streams_group_describe::{
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
 };
 
+use super::describe::partitions_of;
 use super::{Listed, Start, list_at, offsets, starts_of};
 use crate::conn::Conn;
 use crate::partitions::TopicPartition;
+use crate::subscription::decode_assignment;
 
 /// A group, with as much as the caller may describe.
 #[derive(Debug, Clone)]
 pub struct Overview {
     pub listed: Listed,
     pub members: Option<usize>,
-    /// The committed offsets. Only those of a share group have a backlog.
+    /// The committed offsets, and the assigned partitions without one. Only a share group has backlogs.
     pub starts: Option<BTreeMap<TopicPartition, Start>>,
 }
 
 /// The groups that a broker coordinates. Without `with_details`, they are only listed.
 pub fn coordinated(conn: &mut Conn, with_details: bool) -> Result<Vec<Overview>> {
     let listed = list_at(conn, &[], &[])?;
-    let (mut members, mut starts) = (BTreeMap::new(), BTreeMap::new());
+    let mut members: BTreeMap<String, Members> = BTreeMap::new();
+    let mut starts: BTreeMap<String, BTreeMap<TopicPartition, Start>> = BTreeMap::new();
     let mut by_kind: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for it in listed.iter().filter(|_| with_details) {
         by_kind.entry(&it.kind).or_default().push(&it.group);
@@ -35,7 +38,7 @@ pub fn coordinated(conn: &mut Conn, with_details: bool) -> Result<Vec<Overview>>
     for (kind, names) in by_kind {
         let kind = kind.to_ascii_lowercase();
         for names in names.chunks(GROUPS_A_REQUEST) {
-            members.extend(count_members(conn, &kind, names)?);
+            members.extend(members_of(conn, &kind, names)?);
             if kind == "share" {
                 let found = names.iter().zip(starts_of(conn, names)?);
                 starts.extend(found.filter_map(|(name, it)| Some(((*name).to_owned(), it.ok()?))));
@@ -44,40 +47,59 @@ pub fn coordinated(conn: &mut Conn, with_details: bool) -> Result<Vec<Overview>>
             }
         }
     }
-    let all = listed.into_iter().map(|listed| Overview {
-        members: members.remove(&listed.group),
-        starts: starts.remove(&listed.group),
-        listed,
+    let all = listed.into_iter().map(|listed| {
+        let (members, mut starts) = (members.remove(&listed.group), starts.remove(&listed.group));
+        if let (Some(members), Some(starts)) = (&members, &mut starts) {
+            for at in members.iter().flatten() {
+                starts.entry(at.clone()).or_insert(Start { offset: None, backlog: None });
+            }
+        }
+        Overview { members: members.map(|it| it.len()), starts, listed }
     });
     Ok(all.collect())
 }
 
+/// The partitions of each member. Those of share and streams groups are left empty.
+type Members = Vec<Vec<TopicPartition>>;
+
 /// A group that cannot be described is left out.
-fn count_members(conn: &mut Conn, kind: &str, names: &[&str]) -> Result<Vec<(String, usize)>> {
+fn members_of(conn: &mut Conn, kind: &str, names: &[&str]) -> Result<Vec<(String, Members)>> {
     // The four responses have the same fields, but no common type.
-    macro_rules! counts {
-        ($response:ty, $request:expr) => {{
+    macro_rules! members {
+        ($response:ty, $request:expr, |$group:ident| $members:expr) => {{
             let response: $response = conn.call(&$request)?;
             let found = response.groups.iter().filter(|it| it.error_code == 0);
-            found.map(|it| (it.group_id.to_owned(), it.members.len())).collect::<Vec<_>>()
+            found
+                .map(|$group| -> (String, Members) { ($group.group_id.to_owned(), $members) })
+                .collect()
         }};
     }
     Ok(match kind {
-        "classic" => counts!(
+        "classic" => members!(
             DescribeGroupsResponse<'_>,
-            DescribeGroupsRequest { groups: names.into(), ..Default::default() }
+            DescribeGroupsRequest { groups: names.into(), ..Default::default() },
+            |group| {
+                let has = |bytes: &[u8]| match group.protocol_type {
+                    "consumer" => decode_assignment(bytes).unwrap_or_default(),
+                    _ => Vec::new(),
+                };
+                group.members.iter().map(|it| has(it.member_assignment)).collect()
+            }
         ),
-        "consumer" => counts!(
+        "consumer" => members!(
             ConsumerGroupDescribeResponse<'_>,
-            ConsumerGroupDescribeRequest { group_ids: names.into(), ..Default::default() }
+            ConsumerGroupDescribeRequest { group_ids: names.into(), ..Default::default() },
+            |group| group.members.iter().map(|it| partitions_of(&it.assignment)).collect()
         ),
-        "share" => counts!(
+        "share" => members!(
             ShareGroupDescribeResponse<'_>,
-            ShareGroupDescribeRequest { group_ids: names.into(), ..Default::default() }
+            ShareGroupDescribeRequest { group_ids: names.into(), ..Default::default() },
+            |group| vec![Vec::new(); group.members.len()]
         ),
-        "streams" => counts!(
+        "streams" => members!(
             StreamsGroupDescribeResponse<'_>,
-            StreamsGroupDescribeRequest { group_ids: names.into(), ..Default::default() }
+            StreamsGroupDescribeRequest { group_ids: names.into(), ..Default::default() },
+            |group| vec![Vec::new(); group.members.len()]
         ),
         _ => Vec::new(),
     })

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cold::BTreeSet;
+
 use super::subscription::read_assignment;
 use super::{Now, Shard};
 
@@ -52,6 +54,21 @@ impl Shard {
             }
         }
         members
+    }
+
+    /// The partitions of these members in which the group has no committed offset. A share group has
+    /// none, because it does not commit.
+    #[must_use]
+    pub fn uncommitted<'a>(
+        &self,
+        name: &str,
+        members: &'a [MemberActivity],
+    ) -> BTreeSet<(&'a str, i32)> {
+        let Some(group) = self.groups.get(name).filter(|it| it.has_offsets()) else {
+            return BTreeSet::new();
+        };
+        let assigned = members.iter().flat_map(|it| &it.partitions).map(|it| (&*it.0, it.1));
+        assigned.filter(|it| group.offsets.get(it.0, it.1).is_none()).collect()
     }
 }
 

@@ -17,7 +17,7 @@ pub(super) struct GroupLag {
     pub(super) state: String,
     pub(super) members: usize,
     pub(super) records: i64,
-    /// Partitions whose leader gave no end offset, and which `records` leaves out.
+    /// Partitions that lack an end offset or a first commit, and which `records` leaves out.
     pub(super) unknown: usize,
     /// The age of the oldest unread record, among the partitions that are furthest behind.
     pub(super) age_ms: Option<i64>,
@@ -47,7 +47,7 @@ fn behind(survey: &Survey) -> Vec<Behind<'_>> {
 
 fn measure<'a>(survey: &Survey, group: &'a GroupFacts) -> Behind<'a> {
     let mut behind = Behind { group, lagging: Vec::new(), records: 0, unknown: 0, produced: 0.0 };
-    for commit in group.commits.iter().filter(|it| it.offset >= 0) {
+    for commit in group.commits.iter().filter(|it| it.offset >= 0 || it.member >= 0) {
         let Some(partition) = survey.partition(&commit.topic, commit.partition) else { continue };
         let led = survey.facts(partition.leader);
         let led = led.and_then(|facts| facts.replica(&commit.topic, commit.partition));
@@ -55,6 +55,10 @@ fn measure<'a>(survey: &Survey, group: &'a GroupFacts) -> Behind<'a> {
             behind.unknown += 1;
             continue;
         };
+        if commit.offset < 0 {
+            behind.unknown += usize::from(led.high_watermark > led.log_start.max(0));
+            continue;
+        }
         let backlog = survey.backlogs.get(&group.name).and_then(|backlogs| {
             backlogs.get(&TopicPartition::new(&*commit.topic, commit.partition)).copied()
         });
@@ -104,7 +108,8 @@ pub(super) fn furthest_behind(survey: &Survey, ages: &Ages) -> Vec<GroupLag> {
             records: it.records,
             unknown: it.unknown,
             age_ms: oldest(None),
-            trend: trend(it.produced, it.group.records_per_s),
+            trend: trend(it.produced, it.group.records_per_s)
+                .filter(|trend| is_credible(trend, !it.group.members.is_empty())),
             stalled: stalled.collect(),
         }
     });
@@ -131,6 +136,11 @@ pub fn trend(produced: f64, consumed: f64) -> Option<&'static str> {
         _ if consumed > produced * 1.2 => Some("shrinking"),
         _ => Some("steady"),
     }
+}
+
+/// Offsets that advance without members may have been reset, which predicts nothing.
+pub fn is_credible(trend: &str, has_members: bool) -> bool {
+    has_members || trend != "shrinking"
 }
 
 impl GroupLag {

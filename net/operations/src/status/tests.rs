@@ -566,6 +566,25 @@ fn what_the_controller_is_about_to_do_is_not_proposed() {
 }
 
 #[test]
+fn neither_a_missing_commit_nor_a_reset_counts_as_progress() {
+    let listed = |log_start, offset, member| {
+        let mut survey = healthy();
+        led(&mut survey, ReplicaFacts { log_start, high_watermark: 900, ..Default::default() });
+        facts_of(&mut survey, 2).groups.push(GroupFacts {
+            records_per_s: 50.0,
+            members: if member < 0 { Vec::new() } else { vec![MemberFacts::default()] },
+            commits: vec![CommitFacts { topic: "orders".into(), partition: 0, offset, member }],
+            ..GroupFacts::default()
+        });
+        judge(&survey).groups.first().map(|it| (it.unknown, it.trend))
+    };
+    assert_eq!(listed(0, -1, 0).map(|it| it.0), Some(1));
+    assert_eq!(listed(900, -1, 0), None, "it has no records");
+    assert_eq!(listed(0, 400, 0), Some((0, Some("shrinking"))));
+    assert_eq!(listed(0, 400, -1), Some((0, None)));
+}
+
+#[test]
 fn a_stalled_group_is_found_behind_busier_ones() {
     let mut survey = healthy();
     led(&mut survey, ReplicaFacts { high_watermark: 900, ..Default::default() });

@@ -1,7 +1,9 @@
 //! Copies the committed offsets of one core's groups, so that core 0 can measure their lags.
 
 use admin::counts::CommittedCounts;
+use cold::Sort as _;
 use coordinator::group::Shard;
+use coordinator::host::Now;
 use engine::ids::TopicId;
 use replication::image::Image;
 
@@ -20,10 +22,18 @@ impl Commits {
         Self { pairs: Vec::new(), offsets: 0, omitted: 0, pairs_max }
     }
 
-    /// Adds all groups of a shard.
-    pub(super) fn add_shard(&mut self, shard: &Shard, image: &Image) {
+    /// Adds all groups of a shard. With `assigned_at`, a partition that a member has then gets
+    /// offset −1 if it has no commit.
+    pub(super) fn add_shard(&mut self, shard: &Shard, image: &Image, assigned_at: Option<Now>) {
         for (group, ..) in shard.states() {
-            self.add(group, false, shard.committed(group));
+            let members = assigned_at.map(|now| shard.activity(now, group)).unwrap_or_default();
+            let uncommitted = shard.uncommitted(group, &members);
+            let mut offsets: Vec<_> = shard.committed(group).filter(|it| it.2 >= 0).collect();
+            if !uncommitted.is_empty() {
+                offsets.extend(uncommitted.into_iter().map(|(topic, index)| (topic, index, -1)));
+                offsets.cold_sort_by(|a, b| a.0.cmp(b.0));
+            }
+            self.add(group, false, offsets.into_iter());
             for (id, partitions) in shard.share_partitions(group) {
                 let Some(topic) = image.topics().get(TopicId(id)) else { continue };
                 self.add(group, true, partitions.into_iter().map(|it| (&*topic.name, it, -1)));

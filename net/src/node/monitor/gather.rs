@@ -267,11 +267,11 @@ async fn count_groups(core: &ApiCore, lags_max: usize, counts: &mut Counts) {
         match host.check_serving() {
             Err(NoHost::Loading) => counts.unloaded.loading += 1,
             Err(NoHost::Elsewhere) => counts.unloaded.unreadable += usize::from(!host.is_gone()),
-            Ok(()) | Err(NoHost::CutOff) => host.with(|shard, _| {
+            Ok(()) | Err(NoHost::CutOff) => host.with(|shard, now| {
                 for (_, kind, state) in shard.states() {
                     *counts.groups.entry((kind, state)).or_default() += 1;
                 }
-                commits.add_shard(shard, &image);
+                commits.add_shard(shard, &image, Some(now));
             }),
         }
         core.rt.yield_now().await;

@@ -57,7 +57,7 @@ struct Progress<'a> {
 /// How far a group has come in a partition.
 struct Position {
     key: PartitionKey,
-    /// The committed offset, or a share group's start offset.
+    /// The committed offset, or a share group's start offset; −1 before the first commit.
     offset: i64,
     /// The records above the offset that a share group has finished.
     finished: i64,
@@ -87,7 +87,7 @@ pub(super) async fn measure(
     let (ends, ()) = join(ends(&leaders, &keys, led), read_starts(core, &mut all)).await;
     let mut committed: BTreeMap<PartitionKey, BTreeSet<i64>> = BTreeMap::new();
     for progress in &all {
-        for Position { key, offset, .. } in &progress.positions {
+        for Position { key, offset, .. } in progress.positions.iter().filter(|it| it.offset >= 0) {
             committed.entry(*key).or_default().insert(*offset);
         }
         core.rt.yield_now().await;
@@ -127,7 +127,7 @@ fn positions<'a>(
         let (topic, partition) = (topic?, PartitionId(partition));
         topic.partition(partition)?;
         let key = PartitionKey { topic: topic.id, partition };
-        (offset >= 0 || pair.is_shared).then_some(Position { key, offset, finished: 0 })
+        Some(Position { key, offset, finished: 0 })
     })
 }
 
@@ -163,6 +163,10 @@ fn sum(progress: &Progress<'_>, ends: &Ends, ages: &Ages, now_ms: i64) -> Lag {
     let (group, topic) = (progress.pair.group.clone(), progress.pair.topic.clone());
     let mut lag = Lag { group, topic, unknown: progress.unknown as i64, ..Lag::default() };
     for Position { key, offset, finished } in &progress.positions {
+        if *offset < 0 {
+            lag.unknown += i64::from(ends.get(key) != Some(&0));
+            continue;
+        }
         let records = ends.get(key).map(|end| (end - offset).saturating_sub(*finished).max(0));
         lag.records = lag.records.saturating_add(records.unwrap_or(0));
         lag.unknown += i64::from(records.is_none());

@@ -192,7 +192,8 @@ impl Serve<ApiCore, NodeCalls> for GatherSample {
             for host in core.coordinator.groups.all() {
                 if host.check_serving().is_ok() {
                     let before = commits.offsets;
-                    host.with(|shard, _| commits.add_shard(shard, &image));
+                    // An idle partition may never get a commit, and its group still needs a history.
+                    host.with(|shard, _| commits.add_shard(shard, &image, None));
                     if commits.offsets > before {
                         core.rt.yield_now().await;
                     }

@@ -15,7 +15,7 @@ use client::offsets::{LATEST, look_up};
 use client::partitions::TopicPartition;
 use client::times::now_ms;
 use cold::{BTreeMap, BTreeSet, Sort as _};
-use operations::status::groups::{PARTITIONS_TIMED, trend};
+use operations::status::groups::{PARTITIONS_TIMED, is_credible, trend};
 use operations::survey::Survey;
 use operations::words::count;
 use wire::msg::describe_facts::{GroupFacts, LagSample, Position, section};
@@ -37,7 +37,7 @@ pub(super) struct GroupLag {
     pub(super) kind: String,
     pub(super) state: String,
     pub(super) members: Option<usize>,
-    /// Those with an offset, sorted.
+    /// Those with an offset or a member, sorted.
     pub(super) partitions: Vec<PartitionLag>,
     pub(super) lag: Lag,
     /// `growing`, `shrinking` or `steady`, with the records per second by which the lag shrinks.
@@ -59,7 +59,7 @@ pub(super) struct PartitionLag {
 pub(super) struct Lag {
     /// `None` if it is known of no partition.
     pub(super) records: Option<i64>,
-    /// The partitions with an offset that `records` leaves out.
+    /// The partitions that `records` leaves out.
     pub(super) unknown: usize,
     /// The highest of the ages that are known.
     pub(super) age_ms: Option<i64>,
@@ -71,13 +71,13 @@ impl Lag {
         for it in partitions {
             match it.records {
                 Some(more) => lag.records = Some(lag.records.unwrap_or(0).saturating_add(more)),
-                None => lag.unknown += usize::from(it.offset.is_some()),
+                None => lag.unknown += 1,
             }
             if it.records.is_some_and(|records| records > 0) {
                 lag.age_ms = lag.age_ms.max(it.age_ms);
             }
         }
-        if lag.records == Some(0) {
+        if lag.records == Some(0) && lag.unknown == 0 {
             lag.age_ms = Some(0);
         }
         lag
@@ -99,7 +99,26 @@ impl Lag {
     }
 }
 
+impl PartitionLag {
+    /// Without a commit, the lag is known only if the partition has no records.
+    pub(super) fn settle_if_empty(&mut self, snapshot: &Snapshot) {
+        if let (None, Some(end)) = (self.records, self.end) {
+            let led = snapshot.leader_replica(&self.at.topic, self.at.partition);
+            self.records = (end <= led.map_or(0, |it| it.log_start.max(0))).then_some(0);
+        }
+    }
+
+    /// Whether the lag is unknown because the leader has not responded.
+    pub(super) fn lacks_end(&self) -> bool {
+        self.records.is_none() && self.end.is_none()
+    }
+}
+
 impl GroupLag {
+    fn lacks_ends(&self) -> bool {
+        self.partitions.iter().any(PartitionLag::lacks_end)
+    }
+
     pub(super) fn topics(&self) -> impl Iterator<Item = &str> {
         let topics = self.partitions.chunk_by(|a, b| a.at.topic == b.at.topic);
         topics.map(|partitions| partitions[0].at.topic.as_str())
@@ -124,6 +143,7 @@ impl Source for Lags {
         let ended = add_ends(snapshot, &access, &mut groups);
         gaps.keep(ended.map_err(|error| error.context("The end offsets are missing")));
         for group in &mut groups {
+            group.partitions.iter_mut().for_each(|it| it.settle_if_empty(snapshot));
             group.lag = Lag::of(&group.partitions);
         }
         groups.cold_sort_by(|a, b| {
@@ -134,19 +154,20 @@ impl Source for Lags {
         let (history, now) = (viewer.kept.get::<History>(), now_ms());
         for group in &mut groups {
             group.lag = Lag::of(&group.partitions);
-            let records = group.lag.records.filter(|_| group.lag.unknown == 0);
-            group.trend = match records {
+            let records = group.lag.records.filter(|_| !group.lacks_ends());
+            let trend = match records {
                 None => None,
-                Some(0) => Some(("steady", 0.0)),
+                Some(0) => (group.lag.unknown == 0).then_some(("steady", 0.0)),
                 Some(records) => group.trend.or_else(|| history.trend(&group.name, now, records)),
             };
+            group.trend = trend.filter(|it| is_credible(it.0, group.members != Some(0)));
         }
         // A sample that lacks some groups would look like a drop in the lag.
         if gaps.list().is_empty() {
             let lags: Vec<_> = groups.iter().map(|it| (it.name.as_str(), it.lag)).collect();
             history.record(now, &lags);
         }
-        let unknown = groups.iter().filter(|it| it.lag.unknown > 0).count();
+        let unknown = groups.iter().filter(|it| it.lacks_ends()).count();
         if unknown > 0 {
             gaps.add(format!(
                 "The lag of {} is incomplete, because a leader gave no end offset.",
@@ -219,27 +240,34 @@ fn measure(snapshot: &Snapshot, (overview, facts): Found<'_>) -> GroupLag {
     let starts: Option<Vec<_>> = match facts {
         None => starts.map(|starts| starts.into_iter().collect()),
         Some(facts) => {
-            let commits = facts.commits.iter().map(|it| {
-                let at = TopicPartition::new(&*it.topic, it.partition);
-                let backlog = backlogs.and_then(|backlogs| backlogs.get(&at).copied());
-                (at, Start { offset: Some(it.offset), backlog })
-            });
+            let commits =
+                facts.commits.iter().filter(|it| it.offset >= 0 || it.member >= 0).map(|it| {
+                    let at = TopicPartition::new(&*it.topic, it.partition);
+                    let backlog = backlogs.and_then(|backlogs| backlogs.get(&at).copied());
+                    (at, Start { offset: Some(it.offset), backlog })
+                });
             Some(commits.collect())
         }
     };
     let (mut partitions, mut produced) = (Vec::new(), Some(0.0));
     for (at, start) in starts.into_iter().flatten() {
-        let Some(offset) = start.offset.filter(|it| *it >= 0) else { continue };
+        let offset = start.offset.filter(|it| *it >= 0);
+        // A share group has no backlog in a partition until it has fetched from it.
+        if offset.is_none() && listed.kind.eq_ignore_ascii_case("share") {
+            continue;
+        }
         // The topic is deleted, or the user may not describe it.
         if survey.partition(&at.topic, at.partition).is_none() {
             continue;
         }
         let led = snapshot.leader_replica(&at.topic, at.partition);
         let led = led.filter(|it| it.high_watermark >= 0);
-        produced = produced.zip(led).map(|(sum, led)| sum + led.records_in_per_s);
+        if offset.is_some() {
+            produced = produced.zip(led).map(|(sum, led)| sum + led.records_in_per_s);
+        }
         let end = led.map(|it| it.high_watermark);
-        let records = start.backlog.or(end.map(|end| (end - offset).max(0)));
-        partitions.push(PartitionLag { at, offset: Some(offset), end, records, age_ms: None });
+        let records = start.backlog.or(end.zip(offset).map(|(end, offset)| (end - offset).max(0)));
+        partitions.push(PartitionLag { at, offset, end, records, age_ms: None });
     }
     let rates = produced.zip(facts.map(|it| it.records_per_s));
     GroupLag {
@@ -267,9 +295,9 @@ fn add_ends(snapshot: &Snapshot, access: &Access, groups: &mut [GroupLag]) -> Re
     }
     let ends = look_up(&mut Cluster::connect_briefly(access.clone())?, &wanted)?;
     for it in groups.iter_mut().flat_map(|it| &mut it.partitions) {
-        if let (Some(Ok(end)), Some(offset)) = (ends.get(&it.at), it.offset) {
+        if let Some(Ok(end)) = ends.get(&it.at) {
             it.end = Some(end.offset);
-            it.records = it.records.or(Some((end.offset - offset).max(0)));
+            it.records = it.records.or(it.offset.map(|offset| (end.offset - offset).max(0)));
         }
     }
     Ok(())
@@ -350,6 +378,11 @@ pub(super) mod tests {
         let lag = Lag::of([&done, &offline, &behind(2, Some(5), None)]);
         assert_eq!(lag, Lag { records: Some(5), unknown: 1, age_ms: None });
         assert_eq!(Lag::of([&offline]), Lag { records: None, unknown: 1, age_ms: None });
+        let uncommitted = PartitionLag { offset: None, end: Some(9), ..offline };
+        assert_eq!(
+            Lag::of([&done, &uncommitted]),
+            Lag { records: Some(0), unknown: 1, age_ms: None }
+        );
         assert_eq!(Lag::of([&done]), Lag { records: Some(0), unknown: 0, age_ms: Some(0) });
     }
 

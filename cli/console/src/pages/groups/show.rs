@@ -12,7 +12,9 @@ use client::times::now_ms;
 use cold::BTreeMap;
 use hyper::StatusCode;
 use maud::html;
+use operations::status::groups::is_credible;
 use operations::survey::Survey;
+use operations::words::some;
 use wire::msg::describe_facts::{DescribeFactsRequest, LagSample, POSITIONS_MAX, section};
 
 use super::history::History;
@@ -37,11 +39,10 @@ pub(crate) fn show(request: &Request<'_>, name: &str) -> Result<Response> {
         }
     };
     let survey = &snapshot.survey;
+    partitions.iter_mut().for_each(|it| it.settle_if_empty(&snapshot));
     add_ages(survey, &request.access(), &mut [&mut partitions[..]], POSITIONS_MAX);
     let lag = Lag::of(&partitions);
-    if lag.unknown > 0 {
-        request.gap(format!("No leader gave the end offset of {} of its partitions.", lag.unknown));
-    }
+    explain_unknown(request, &partitions);
     let kind = group.as_ref().map(|it| it.kind.name()).or(cached.map(|it| it.kind.as_str()));
     let is_queue = kind == Some("share");
     let mut page = heading(name, is_queue).live().json("type", kind);
@@ -54,12 +55,13 @@ pub(crate) fn show(request: &Request<'_>, name: &str) -> Result<Response> {
     if let Some(warning) = rows.as_deref().and_then(members::warning) {
         page = page.notice(Tone::Warn, html! { (warning) "." });
     }
-    let course = cached.and_then(|it| it.trend);
+    let has_members = group.as_ref().is_some_and(|it| !it.members.is_empty());
+    let course = cached.and_then(|it| it.trend).filter(|it| is_credible(it.0, has_members));
     page = page.figures([
         ("lag_records", if is_queue { "Backlog" } else { "Lag" }, lag.records_cell()),
         ("lag_ms", "Lag in time", cell::duration(lag.age_ms)),
         ("trend", "Trend", trend(course.map(|it| it.0))),
-        ("catch_up_ms", "Time to catch up", catch_up(lag, course)),
+        ("catch_up_ms", "Time to catch up", catch_up(lag, course.filter(|_| has_members))),
     ]);
     page = charts(page, samples(request, survey, coordinator, name), lag);
     if !survey.nodes.values().flatten().any(|it| it.has(section::GROUPS)) {
@@ -71,6 +73,22 @@ pub(crate) fn show(request: &Request<'_>, name: &str) -> Result<Response> {
     let table = partition_table(&partitions, group.as_ref(), is_queue);
     let command = command(request, ["group", "describe"], name, &["--seconds".to_owned()]);
     Ok(page.table(request, table).command(command).into())
+}
+
+/// Warns of the partitions that the lag leaves out.
+fn explain_unknown(request: &Request<'_>, partitions: &[PartitionLag]) {
+    let offline = partitions.iter().filter(|it| it.lacks_end()).count();
+    if offline > 0 {
+        request.gap(format!("No leader gave the end offset of {offline} of its partitions."));
+    }
+    let uncommitted = partitions.iter().filter(|it| it.records.is_none() && !it.lacks_end());
+    let uncommitted = some(uncommitted.map(|it| &it.at));
+    if !uncommitted.is_empty() {
+        request.gap(format!(
+            "The lag is unknown in {uncommitted}, where there are records but the group has no \
+             offset yet. If that lasts while records arrive, check the consumer."
+        ));
+    }
 }
 
 /// Whether the group does not exist or is denied, as opposed to being out of reach.
@@ -119,7 +137,8 @@ fn about(page: Page, group: &Group, name: &str) -> Page {
 /// How long the group needs for its lag at the present rates.
 fn catch_up(lag: Lag, trend: Option<(&str, f64)>) -> cell::Cell {
     match (lag.records, trend) {
-        (Some(0), _) if lag.unknown == 0 => cell::Cell::new(0, html! { "caught up" }),
+        _ if lag.unknown > 0 => cell::unknown(),
+        (Some(0), _) => cell::Cell::new(0, html! { "caught up" }),
         (Some(records), Some(("shrinking", per_s))) if per_s > 0.0 => {
             cell::duration((records as f64 / per_s * 1000.0) as i64)
         }
@@ -215,6 +234,10 @@ mod tests {
         let lag = |records| Lag { records: Some(records), ..Lag::default() };
         assert_eq!(catch_up(lag(600), Some(("shrinking", 10.0))).json, json!(60_000));
         assert_eq!(catch_up(lag(0), None).json, json!(0));
+        for records in [0, 600] {
+            let partial = Lag { unknown: 1, ..lag(records) };
+            assert_eq!(catch_up(partial, Some(("shrinking", 10.0))).json, Value::Null);
+        }
         for trend in [None, Some(("steady", 0.1)), Some(("growing", -5.0))] {
             assert_eq!(catch_up(lag(600), trend).json, Value::Null);
         }

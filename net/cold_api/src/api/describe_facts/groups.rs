@@ -1,6 +1,6 @@
 //! The section `groups`: the commits and members of the groups that one core coordinates.
 
-use cold::BTreeMap;
+use cold::{BTreeMap, Sort as _};
 use coordinator::group::Shard;
 use coordinator::host::Now;
 use wire::msg::describe_facts::{CommitFacts, GroupFacts, MemberFacts};
@@ -69,5 +69,13 @@ fn group(shard: &Shard, now: Now, name: &str, room: &mut Room) -> Option<GroupFa
             member: owner.and_then(|index| i32::try_from(index).ok()).unwrap_or(-1),
         });
     }
+    // Without these, a member that hangs before its first commit would seem to have no lag.
+    for (topic, partition) in shard.uncommitted(name, &activity) {
+        room.take(topic.len()).then_some(())?;
+        let owner = owners.get(&(topic, partition)).and_then(|index| i32::try_from(*index).ok());
+        let (topic, member) = (topic.to_owned(), owner.unwrap_or(-1));
+        facts.commits.push(CommitFacts { topic, partition, offset: -1, member });
+    }
+    facts.commits.cold_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     Some(facts)
 }
