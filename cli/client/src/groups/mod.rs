@@ -4,6 +4,7 @@ mod describe;
 mod offsets;
 mod overview;
 mod share;
+mod topic;
 
 use std::time::{Duration, Instant};
 

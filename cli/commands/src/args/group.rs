@@ -50,6 +50,16 @@ pub enum GroupCommand {
     },
     /// Reset the offsets of groups that have no members.
     Reset(ResetArgs),
+    /// Delete a group's offsets in a topic that it no longer reads.
+    DeleteOffsets {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// Name of the group.
+        group: String,
+        /// Name of the topic.
+        #[arg(long)]
+        topic: String,
+    },
     /// Delete groups that have no members, and their offsets.
     Delete {
         #[command(flatten)]

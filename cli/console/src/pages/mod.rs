@@ -81,10 +81,13 @@ const ROUTES: &[Route] = &[
             "limit",
             "key",
             "key_encoding",
+            "key_in",
             "search",
+            "field",
+            "equals",
             "download",
         ])
-        .flags(&["regex", "tail"]),
+        .flags(&["regex", "tail", "all"]),
     Route::page("/topics/TOPIC/records/PARTITION/OFFSET", Topic(&[Read]), |it, at| {
         records::show(it, at[0], at[1], at[2])
     })
@@ -116,12 +119,18 @@ const ROUTES: &[Route] = &[
     })
     .values(&["from"]),
     Route::change("/groups/GROUP/reset", Group(&[Read]), |it, at| groups::reset(it, at[0]))
-        .values(&["to", "value", "topic", "plan"])
+        .values(&["to", "value", "topic", "partition", "plan"])
         .tables(&["offsets"])
         .body(LARGE_BODY_BYTES)
         .destroys(),
     Route::change("/groups/GROUP/delete", Group(&[Delete]), |it, at| groups::delete(it, at[0]))
         .destroys(),
+    Route::change("/groups/GROUP/delete-offsets", Group(&[Delete]), |it, at| {
+        groups::delete_offsets(it, at[0])
+    })
+    .values(&["topic"])
+    .tables(&["offsets"])
+    .destroys(),
     Route::change("/groups/GROUP/release", Group(&[Read]), |it, at| groups::release(it, at[0]))
         .values(&["topic", "partition", "offset", "last_offset", "member"])
         .flags(&["all", "reject"])

@@ -30,6 +30,13 @@ pub(crate) fn run(command: GroupCommand) -> Result<()> {
             lag::run(&mut briefly(&bootstrap)?, names, lag::shows_seconds(seconds))
         }
         GroupCommand::Reset(args) => reset::run(&mut groups(&args.bootstrap)?, &args),
+        GroupCommand::DeleteOffsets { bootstrap, group, topic } => {
+            let mut groups = groups(&bootstrap)?;
+            groups.describe_any(&group)?;
+            let deleted = count(groups.delete_topic_offsets(&group, &topic)?, "offset", "offsets");
+            println!("Deleted {deleted} of group {group} in topic {topic}.");
+            Ok(())
+        }
         GroupCommand::Delete { bootstrap, groups: names } => {
             let mut groups = groups(&bootstrap)?;
             names.iter().try_for_each(|group| {

@@ -10,6 +10,7 @@ use operations::status::groups::stall;
 use operations::words::{some, span};
 use wire::msg::describe_facts::{GroupFacts, MemberFacts};
 
+use super::host;
 use super::lags::{Lag, PartitionLag};
 use crate::view::{Cell, Table, Tone, cell};
 
@@ -64,7 +65,7 @@ fn slow(lags: &[Option<i64>]) -> Option<(usize, i64)> {
 pub(super) fn warning(rows: &[Row<'_>]) -> Option<String> {
     let marked = rows.iter().filter_map(|row| {
         let (mark, reason) = row.mark.as_ref()?;
-        let (client, host) = (cell::shown(&row.member.client), cell::shown(&row.member.host));
+        let (client, host) = (cell::shown(&row.member.client), cell::shown(host(row.member)));
         Some(format!("{client} at {host} is {mark} ({reason})"))
     });
     Some(some(marked)).filter(|text| !text.is_empty())
@@ -77,7 +78,9 @@ pub(super) fn table(rows: Vec<Row<'_>>, is_queue: bool) -> Table<'_, Row<'_>> {
         .column("id", "", |it| cell::code(&it.member.id))
         .column("instance_id", "", |it| cell::maybe(it.member.instance.as_deref(), cell::code))
         .column("mark", "", |it| cell::maybe(it.mark.as_ref(), |mark| cell::text(mark.0)))
-        .column("host", "Host", |it| cell::code(&it.member.host))
+        .column("host", "Host", |it| {
+            Cell::new(it.member.host.as_str(), cell::code(host(it.member)).html)
+        })
         .column("assignment", "Partitions", |it| assignment(&it.member.has))
         .number("lag_records", unless_queue("Lag"), |it| it.lag.records_cell())
         .number("lag_ms", "", |it| cell::duration(it.lag.age_ms))
@@ -136,7 +139,7 @@ mod tests {
             id: index.to_string(),
             instance: None,
             client: format!("c{index}"),
-            host: "h".to_owned(),
+            host: "/h".to_owned(),
             has: vec![TopicPartition::new("t", index)],
             modern: None,
         };
@@ -160,6 +163,7 @@ mod tests {
             behind(2, Some(1), Some(60_000)),
         ];
         let rows = judge(&group, Some(&facts), &partitions);
+        assert!(warning(&rows).is_some_and(|it| it.starts_with("c2 at h is stalled")));
         let marks = rows.iter().map(|it| (it.member.id.as_str(), it.mark.as_ref().map(|it| it.0)));
         assert_eq!(
             marks.collect::<Vec<_>>(),

@@ -13,12 +13,12 @@ pub(crate) mod stuck;
 use std::time::Duration;
 
 use anyhow::Result;
-use client::groups::Groups;
+use client::groups::{Groups, Member};
 use cold::{BTreeMap, Sort as _};
 use maud::html;
 use wire::msg::describe_facts::LagSample;
 
-pub(super) use self::delete::delete;
+pub(super) use self::delete::{delete, delete_offsets};
 use self::history::History;
 use self::lags::{Lag, Lags};
 pub(super) use self::letters::{dead_letters, replay};
@@ -115,6 +115,11 @@ fn option(name: &str, value: Option<impl ToString>) -> Vec<String> {
         Some(value) => vec![name.to_owned(), value],
         None => Vec::new(),
     }
+}
+
+/// A member's host, without the slash that Kafka's responses put in front of an address.
+fn host(member: &Member) -> &str {
+    member.host.trim_start_matches('/')
 }
 
 fn state(state: &str) -> Cell {

@@ -5,7 +5,7 @@ use anyhow::{Context, Result, bail, ensure};
 use client::groups::{Group, Groups, Kind};
 use client::partitions::TopicPartition;
 use client::reset::{self as planner, Note, Offsets, Scope, Target, commit, is_inactive};
-use cold::BTreeMap;
+use cold::{BTreeMap, BTreeSet};
 use hyper::StatusCode;
 use maud::html;
 use operations::words::{count, some};
@@ -31,29 +31,55 @@ pub(crate) fn reset(request: &Request<'_>, name: &str) -> Result<Response> {
     if let Some(members @ 1..) = cached.and_then(|it| it.members).filter(|_| shows_form) {
         page = page.notice(Tone::Warn, html! { (why_not(members, "reset")) "." });
     }
-    let mut topics: Vec<&str> = cached.into_iter().flat_map(|it| it.topics()).collect();
-    let named = request.params.get("topic").filter(|topic| !topics.contains(topic));
-    topics.extend(named);
-    let topics = topics.into_iter().map(|topic| (topic, topic));
     let form = Form::new(request, "Preview")
         .hidden("preview", true)
-        .choice("topic", "Topic", [("", "All topics of the group")].into_iter().chain(topics))
+        .choice("topic", "Topic", topic_choices(request, name, "All topics of the group"))
+        .number("partition", "Partition")
+        .hint("Leave it empty for all partitions. To skip one record, shift its partition by 1.")
         .choice("to", "Reset to", TARGETS)
         .text("value", "Time, offset or shift")
         .hint("A time such as 2026-01-31T12:00:00 in UTC, an offset, or a shift such as -100.");
     action::run(request, page, &Url::group(name), form, || plan(request, name))
 }
 
+/// The group's topics and that of the request, after an empty choice with the label `none`.
+pub(super) fn topic_choices(
+    request: &Request<'_>,
+    name: &str,
+    none: &str,
+) -> Vec<(String, String)> {
+    let lags = request.cached::<Lags>().ok();
+    let cached = lags.as_ref().and_then(|lags| lags.find(name));
+    let mut topics: Vec<&str> = cached.into_iter().flat_map(|it| it.topics()).collect();
+    let named = request.params.get("topic").filter(|topic| !topics.contains(topic));
+    topics.extend(named);
+    let topics = topics.into_iter().map(|topic| (topic.to_owned(), topic.to_owned()));
+    [(String::new(), none.to_owned())].into_iter().chain(topics).collect()
+}
+
+/// `TOPIC` or `TOPIC:0,1`, as the command takes it; `None` for all topics.
+fn selection(params: &Params) -> Result<Option<String>> {
+    match (params.get("topic"), params.number::<i32>("partition")?) {
+        (topic, None) => Ok(topic.map(str::to_owned)),
+        (None, Some(partition)) => bail!("partition {partition} needs a topic; choose one"),
+        (Some(topic), Some(partition)) => {
+            ensure!(!topic.contains(':'), "topic names partitions already; leave out partition");
+            Ok(Some(format!("{topic}:{partition}")))
+        }
+    }
+}
+
 fn plan<'a>(request: &Request<'_>, name: &'a str) -> Result<Plan<'a>> {
     let (target, to) = target(&request.params)?;
-    let topic = request.params.get("topic");
+    let selection = selection(&request.params)?;
+    let topic = selection.as_deref();
     let mut groups = connect(request)?;
     let is_queue = inactive(&mut groups, name, "reset")?.kind == Kind::Share;
     let old = groups.offsets(name)?;
     let previewed = request.params.get("plan").map(decode).transpose()?;
     ensure!(
         previewed.as_ref().zip(topic).is_none_or(|(plan, topic)| is_of_topic(plan, topic)),
-        "plan has partitions of another topic; send it with the parameters of its preview"
+        "plan has partitions that are not selected; send it with the parameters of its preview"
     );
     let scope = topic.map_or(Scope::Committed, |topic| Scope::Topics(vec![topic.to_owned()]));
     let target = previewed.as_ref().map_or(target, |it| Target::These(new_offsets(it)));
@@ -151,8 +177,12 @@ fn preview(request: &Request<'_>, changes: &Changes, notes: &[Note]) -> Page {
 
 /// `topic` may name partitions too, as in `TOPIC:0,1`.
 fn is_of_topic(changes: &Changes, topic: &str) -> bool {
-    let name = topic.split_once(':').map_or(topic, |it| it.0);
-    changes.keys().all(|at| at.topic == name)
+    let (name, only) = topic.split_once(':').map_or((topic, None), |it| (it.0, Some(it.1)));
+    let only: Option<BTreeSet<i32>> =
+        only.map(|list| list.split(',').filter_map(|it| it.trim().parse().ok()).collect());
+    changes
+        .keys()
+        .all(|at| at.topic == name && only.as_ref().is_none_or(|it| it.contains(&at.partition)))
 }
 
 fn new_offsets(changes: &Changes) -> Offsets {
@@ -198,10 +228,24 @@ mod tests {
         let at = |partition| TopicPartition::new("a.b-1", partition);
         let changes = Changes::from([(at(0), (None, 7)), (at(1), (Some(0), i64::MAX))]);
         assert_eq!(decode(&encode(&changes)).expect("a plan"), changes);
-        let fits = ["a.b-1", "a.b-1:0,1", "a"].map(|topic| is_of_topic(&changes, topic));
-        assert_eq!(fits, [true, true, false]);
+        let fits = ["a.b-1", "a.b-1:0,1", "a", "a.b-1:1"].map(|topic| is_of_topic(&changes, topic));
+        assert_eq!(fits, [true, true, false, false]);
         for text in ["t:0:1", "t:0:1:2:3", "t:0:1:x", "t:0:1:2,"] {
             assert!(decode(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_partition_narrows_one_topic() {
+        let read = |query: &str| {
+            let mut params = Params::default();
+            params.add_encoded(query).expect("a query");
+            selection(&params).ok()
+        };
+        assert_eq!(read("topic=a&partition=0"), Some(Some("a:0".to_owned())));
+        assert_eq!(read("topic=&partition="), Some(None));
+        for query in ["partition=0", "topic=a:1&partition=0", "topic=a&partition=x"] {
+            assert_eq!(read(query), None, "{query}");
         }
     }
 

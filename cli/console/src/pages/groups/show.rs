@@ -19,7 +19,7 @@ use wire::msg::describe_facts::{DescribeFactsRequest, LagSample, POSITIONS_MAX, 
 
 use super::history::History;
 use super::lags::{Lag, Lags, PartitionLag, add_ages, facts_of};
-use super::{below, command, connect, heading, members, offset, state, trend};
+use super::{below, command, connect, heading, host, members, offset, state, trend};
 use crate::failure::{not_found, status_of};
 use crate::request::Request;
 use crate::response::Response;
@@ -131,6 +131,7 @@ fn about(page: Page, group: &Group, name: &str) -> Page {
         .json("assignor", group.assignor.as_str())
         .button("Rebalances", Url::of(&["events"]).with("group", name))
         .button("Reset offsets", below(name, "reset"))
+        .button("Delete offsets", below(name, "delete-offsets"))
         .button("Delete", below(name, "delete"))
 }
 
@@ -207,7 +208,7 @@ fn partition_table<'a>(
         .number("lag_records", lag, |it| cell::count(it.0.records))
         .number("lag_ms", "Lag in time", |it| cell::duration(it.0.age_ms))
         .column("client_id", owner, |it| {
-            cell::maybe(it.1, |member| cell::text(&member.client).note(&member.host))
+            cell::maybe(it.1, |member| cell::text(&member.client).note(host(member)))
         })
         .column("member_id", "", |it| cell::maybe(it.1, |member| cell::code(&member.id)))
         .filtered_by(|it| format!("{} {}", it.0.at, it.1.map_or("", |it| it.client.as_str())))

@@ -16,7 +16,7 @@ use maud::html;
 use operations::words::{count, some};
 use wire::msg::share_inspect::{UnfinishedRange, state};
 
-use super::{below, change_heading, command, connect, heading, option};
+use super::{below, change_heading, command, connect, heading, host, option};
 use crate::action::{self, Done, Plan};
 use crate::failure::{Failure, status_of};
 use crate::request::{Params, Request};
@@ -138,7 +138,7 @@ fn table<'a>(name: &'a str, rows: Vec<Row<'a>>) -> Table<'a, Row<'a>> {
         .number("age_ms", "Since first delivery", |it| cell::duration(it.range.age_ms))
         .number("remaining_ms", "Lock or backoff left", |it| cell::duration(it.range.remaining_ms))
         .column("client_id", "Held by", |it| {
-            cell::maybe(it.member, |member| cell::text(&member.client).note(&member.host))
+            cell::maybe(it.member, |member| cell::text(&member.client).note(host(member)))
         })
         .column("host", "", |it| cell::maybe(it.member, |member| cell::code(&member.host)))
         .column("member_id", "", |it| cell::maybe(it.range.member_id.as_deref(), cell::code))
