@@ -13,7 +13,7 @@ pub(crate) mod stuck;
 use std::time::Duration;
 
 use anyhow::Result;
-use client::groups::{Groups, Member};
+use client::groups::Groups;
 use cold::{BTreeMap, Sort as _};
 use maud::html;
 use wire::msg::describe_facts::LagSample;
@@ -115,11 +115,6 @@ fn option(name: &str, value: Option<impl ToString>) -> Vec<String> {
         Some(value) => vec![name.to_owned(), value],
         None => Vec::new(),
     }
-}
-
-/// A member's host, without the slash that Kafka's responses put in front of an address.
-fn host(member: &Member) -> &str {
-    member.host.trim_start_matches('/')
 }
 
 fn state(state: &str) -> Cell {

@@ -19,7 +19,7 @@ use wire::msg::describe_facts::{DescribeFactsRequest, LagSample, POSITIONS_MAX, 
 
 use super::history::History;
 use super::lags::{Lag, Lags, PartitionLag, add_ages, facts_of};
-use super::{below, command, connect, heading, host, members, offset, state, trend};
+use super::{below, command, connect, heading, members, offset, state, trend};
 use crate::failure::{not_found, status_of};
 use crate::request::Request;
 use crate::response::Response;
@@ -208,7 +208,9 @@ fn partition_table<'a>(
         .number("lag_records", lag, |it| cell::count(it.0.records))
         .number("lag_ms", "Lag in time", |it| cell::duration(it.0.age_ms))
         .column("client_id", owner, |it| {
-            cell::maybe(it.1, |member| cell::text(&member.client).note(host(member)))
+            cell::maybe(it.1, |member| {
+                cell::text(&member.client).note(cell::bare_host(&member.host))
+            })
         })
         .column("member_id", "", |it| cell::maybe(it.1, |member| cell::code(&member.id)))
         .filtered_by(|it| format!("{} {}", it.0.at, it.1.map_or("", |it| it.client.as_str())))
