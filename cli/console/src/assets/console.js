@@ -115,6 +115,8 @@ async function refresh(main) {
   showTimes(page);
   const fresh = page.querySelector("main");
   if (!fresh) throw new Error(`no page, but status ${response.status}`);
+  // In a live tail, the focused record would move away.
+  if (main.querySelector("table.records :focus")) return;
   patch(main, fresh);
   document.title = page.title;
 }

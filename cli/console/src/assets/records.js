@@ -51,6 +51,7 @@ async function continueSearch(records, stopped) {
     if (!page.getElementById("search-progress")) {
       return `Stopped: ${page.querySelector("main [role=alert]")?.textContent ?? `status ${response.status}`}`;
     }
+    showTimes(page);
     addMatches(records, page);
   }
 }

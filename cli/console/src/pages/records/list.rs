@@ -164,6 +164,7 @@ impl Found {
                 @if is_live {
                     a.button href=(base(request)) { "Stop live tail" }
                     span.badge.good { "live" }
+                    span.faint.tail-held { "It waits while a record has the focus." }
                 } @else {
                     a.button href=(base(request).with("tail", true)) { "Start live tail" }
                     a.button href=(base(request)) { "Newest" }
