@@ -96,6 +96,15 @@ async function queue({ page, open, api, shot, cli, assert, until }) {
   assert.equal(cli("consume", topic, "--from-beginning", "--exit-at-end"), `${HOSTILE}\n`.repeat(2));
   assert.equal((await api("POST", `${path}/replay`, { confirm: true })).body.records, 0);
   assert.equal((await api("POST", `${path}/replay`, { max_records: 10001 })).status, 400);
+
+  await until(async () => (await api("GET", path)).body.state === "Empty");
+  await open(`${path}/delete-offsets?topic=${topic}`);
+  await page.getByRole("button", { name: "Preview" }).click();
+  await page.locator("#offsets").waitFor();
+  await shot("group-delete-offsets");
+  await page.getByRole("button", { name: "Delete offsets" }).click();
+  await page.getByText(`Deleted 1 offset of group ${group}`).waitFor();
+  assert.equal((await api("POST", `${path}/delete-offsets`, { topic })).status, 404);
 }
 
 module.exports = async (tools) => {

@@ -1,6 +1,7 @@
 //! The web console: its pages in Chromium, and its HTTP API and guards with curl.
 
 mod browser;
+mod complete;
 mod figures;
 mod guards;
 

@@ -50,6 +50,22 @@ module.exports = async ({ page, open, api, shot, cli, assert, until }) => {
   await page.fill("#field-key", "order-1");
   await press("Find");
   await hasRows(2);
+  await link("search all partitions").click();
+  await page.waitForURL(/key_in=all/);
+  await hasRows(2);
+  await open(`${path}?field=state&equals=paid`);
+  await hasRows(50);
+  assert.equal((await download("All matches as JSON lines")).toString().trim().split("\n").length, 70);
+
+  // More lies between the two matches than one request reads.
+  const [long, needle] = ["console-records-long", '{"a":{"b":7}}\n'];
+  cli("topic", "create", long, "--partitions", "1");
+  cli.input(needle + `${"x".repeat(900000)}\n`.repeat(80) + needle, "produce", long, "-z", "zstd");
+  await open(`/topics/${long}/records?field=a.b&equals=7`);
+  await shows("The search has ended.");
+  await shows("Searched 82 records.");
+  assert.equal(await rows.count(), 2);
+  await shot("records-search-continued");
 
   await open(`${path}/${json.partition}/${json.offset}`);
   assert.equal(await page.locator("#value pre").textContent(), '{\n  "z": 12345678901234567890123,\n  "a": "<b>"\n}');
@@ -81,6 +97,13 @@ module.exports = async ({ page, open, api, shot, cli, assert, until }) => {
   await link("Stop live tail").waitFor();
   cli.input(`${JSON.stringify(body.records[0])}\n`, "produce", copy, "--json");
   await hasRows(4);
+  await link("3").focus();
+  cli.input("later\n", "produce", copy);
+  // Each request starts after the last response has been handled.
+  for (let nth = 0; nth < 3; nth++) await page.waitForRequest(/tail=true/);
+  assert.deepEqual([await page.locator(":focus").textContent(), await rows.count()], ["3", 4]);
+  await link("3").blur();
+  await hasRows(5);
   await link("Stop live tail").click();
   assert.deepEqual((await api("GET", `/topics/${copy}/records/0/3`)).body.record.value, body.records[0].value);
 
