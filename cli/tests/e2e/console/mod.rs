@@ -2,6 +2,7 @@
 
 mod browser;
 mod connecting;
+mod complete;
 mod figures;
 mod forms;
 mod guards;

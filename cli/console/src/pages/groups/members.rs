@@ -137,7 +137,7 @@ mod tests {
             id: index.to_string(),
             instance: None,
             client: format!("c{index}"),
-            host: "h".to_owned(),
+            host: "/h".to_owned(),
             has: vec![TopicPartition::new("t", index)],
             modern: None,
         };
@@ -161,6 +161,7 @@ mod tests {
             behind(2, Some(1), Some(60_000)),
         ];
         let rows = judge(&group, Some(&facts), &partitions);
+        assert!(warning(&rows).is_some_and(|it| it.starts_with("c2 at h is stalled")));
         let marks = rows.iter().map(|it| (it.member.id.as_str(), it.mark.as_ref().map(|it| it.0)));
         assert_eq!(
             marks.collect::<Vec<_>>(),

@@ -18,7 +18,7 @@ use cold::{BTreeMap, Sort as _};
 use maud::html;
 use wire::msg::describe_facts::LagSample;
 
-pub(super) use self::delete::delete;
+pub(super) use self::delete::{delete, delete_offsets};
 use self::history::History;
 use self::lags::{Lag, Lags};
 pub(super) use self::letters::{dead_letters, replay};
