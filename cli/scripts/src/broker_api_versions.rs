@@ -26,7 +26,8 @@ struct Options {
 pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
     let Options { server } = parse("kafka-broker-api-versions", args)?;
     server.check()?;
-    let mut cluster = server.connect()?;
+    // Kafka's script also tries each server only once.
+    let mut cluster = server.connect_within(Some(0))?;
     // As in Kafka, a broker that does not respond is no failure: inside a container, the
     // advertised address is often unreachable.
     for (name, address) in brokers(&mut cluster).map_err(short)?.into_values() {

@@ -18,7 +18,7 @@ use client::{names, times};
 
 use crate::console_format::RecordFormat;
 use crate::properties::Properties;
-use crate::{Failed, parse, refuse_unsupported, short, tell_deprecated};
+use crate::{Failed, parse, refuse_unsupported, short, tell_deprecated, wait};
 
 /// Read data from Kafka topics and output it to standard output.
 #[derive(Debug, Parser)]
@@ -95,8 +95,11 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
         idle: options.timeout_ms.map(Duration::from_millis),
         ends: None,
     };
+    // Signals are not caught yet, so that they end the wait.
+    let limit = limits.idle.unwrap_or(Duration::MAX);
+    let cluster = wait::connect(&plan.member.access, limit).map_err(short)?;
     let interrupt = Interrupt::watch();
-    let source = open(&options, plan).map_err(short)?;
+    let source = open(cluster, &options, plan).map_err(short)?;
     let done =
         read(source, limits, &interrupt, &mut |out, record| match format.write(out, record) {
             Err(error) if options.skip_message_on_error && error.kind() == UNREADABLE => {
@@ -291,8 +294,7 @@ fn start(options: &Options) -> Result<Start, Failed> {
     }
 }
 
-fn open(options: &Options, plan: Plan) -> Result<Source> {
-    let mut cluster = plan.member.connect()?;
+fn open(mut cluster: Cluster, options: &Options, plan: Plan) -> Result<Source> {
     if let Some(topic) = options.topic.as_deref().filter(|_| plan.creates) {
         // Create the topic if it is missing, as subscribing to it does in Kafka.
         cluster.topic(topic, true)?;

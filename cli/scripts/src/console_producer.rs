@@ -8,14 +8,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::{Parser, ValueEnum};
-use client::cluster::Cluster;
 use client::conn::Access;
 use client::lines::{Header, Line, Pace, send_lines, unless_null};
 use client::producer::{Producer, ProducerOptions, Turns};
 use commands::args::Codec;
 
 use crate::properties::Properties;
-use crate::{Failed, parse, refuse_unsupported, short, tell_deprecated};
+use crate::{Failed, parse, refuse_unsupported, short, tell_deprecated, wait};
 
 /// Read data from standard input and publish it to Kafka.
 #[derive(Debug, Parser)]
@@ -70,7 +69,8 @@ struct Options {
     /// Backoff before each retry.
     #[arg(long, value_name = "MS")]
     retry_backoff_ms: Option<u64>,
-    #[arg(long, hide = true)]
+    /// How long to wait for a broker at the start.
+    #[arg(long, value_name = "MS")]
     max_block_ms: Option<u64>,
     #[arg(long, hide = true)]
     max_memory_bytes: Option<u64>,
@@ -91,7 +91,6 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
     };
     refuse_unsupported(&[
         ("line-reader", options.line_reader != LINE_READER, "other readers are Java classes"),
-        ("max-block-ms", options.max_block_ms.is_some(), "the metadata timeout is always 10 s"),
         (
             "max-memory-bytes",
             options.max_memory_bytes.is_some(),
@@ -101,8 +100,8 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
         ("socket-buffer-size", options.socket_buffer_size.is_some(), "the system chooses it"),
     ])?;
     let format = line_format(&options)?;
-    let (how, linger, access) = producer(&options, bootstrap)?;
-    let cluster = Cluster::connect(access).map_err(short)?;
+    let Plan { how, linger, max_block, access } = producer(&options, bootstrap)?;
+    let cluster = wait::connect(&access, max_block).map_err(short)?;
     let mut producer = Producer::new(cluster, topic, how).map_err(short)?;
     let stdin = BufReader::new(io::stdin());
     let prompts = io::stdin().is_terminal() && io::stdout().is_terminal();
@@ -115,11 +114,16 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// The producer's settings.
+struct Plan {
+    how: ProducerOptions,
+    linger: Duration,
+    max_block: Duration,
+    access: Access,
+}
+
 /// Resolves the producer's settings. Options override properties, as in Kafka.
-fn producer(
-    options: &Options,
-    servers: &str,
-) -> Result<(ProducerOptions, Duration, Access), Failed> {
+fn producer(options: &Options, servers: &str) -> Result<Plan, Failed> {
     let (file, given) = (options.command_config.as_deref(), &options.command_property);
     let mut properties = Properties::of("--command-property", file, given)?;
     let access = properties.access(servers, "console-producer")?;
@@ -160,8 +164,15 @@ fn producer(
         )
         .unwrap_or(default.request_timeout),
     };
+    let max_block_ms = options.max_block_ms.or(properties.parse("max.block.ms")?);
+    let max_block = Duration::from_millis(max_block_ms.unwrap_or(wait::DEFAULT_MS));
     properties.warn_or_reject_rest()?;
-    Ok((how, millis(options.timeout.or(linger)).unwrap_or(LINGER), access))
+    Ok(Plan {
+        how,
+        linger: millis(options.timeout.or(linger)).unwrap_or(LINGER),
+        max_block,
+        access,
+    })
 }
 
 /// How a line is split into headers, key and value.
@@ -342,7 +353,8 @@ mod tests {
             let args: Vec<_> = args.iter().map(OsString::from).collect();
             producer(&parse("x", &args).expect("right"), "h:1")
         };
-        let (how, linger, access) = of(&[
+        let Plan { how, linger, max_block, access } = of(&[
+            "--command-property=max.block.ms=7",
             "--producer-property",
             "acks=1",
             "--request-required-acks",
@@ -353,6 +365,7 @@ mod tests {
         ])
         .expect("right");
         assert_eq!((how.acks, linger, &*access.client_id), (0, Duration::from_millis(5), "me"));
+        assert_eq!(max_block, Duration::from_millis(7));
         assert!(of(&["--command-property=nonsense=1"]).is_err());
         assert!(of(&["--command-property=acks=2"]).is_err());
     }

@@ -22,11 +22,13 @@ mod properties;
 mod server_start;
 mod storage;
 mod topics;
+mod wait;
 
 use std::ffi::OsString;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::error::ErrorKind;
 use clap::{Args, Parser};
@@ -198,14 +200,23 @@ impl Server {
     }
 
     fn connect(&self) -> Result<Cluster, Failed> {
+        self.connect_within(None)
+    }
+
+    /// Waits for a broker for `limit_ms`, or else for `default.api.timeout.ms`.
+    fn connect_within(&self, limit_ms: Option<u64>) -> Result<Cluster, Failed> {
         let mut properties = Properties::new("--command-config");
         if let Some(path) = &self.command_config {
             properties.read_file(path)?;
         }
         let servers = self.bootstrap_server.as_deref().unwrap_or_default();
         let access = properties.access(servers, ADMIN_CLIENT_ID)?;
+        let limit_ms = match limit_ms {
+            Some(limit_ms) => limit_ms,
+            None => properties.parse("default.api.timeout.ms")?.unwrap_or(wait::DEFAULT_MS),
+        };
         properties.warn_or_reject_rest()?;
-        Ok(Cluster::connect(access).map_err(short)?)
+        Ok(wait::connect(&access, Duration::from_millis(limit_ms)).map_err(short)?)
     }
 }
 

@@ -73,7 +73,7 @@ struct Options {
     /// Show additional columns.
     #[arg(long)]
     verbose: bool,
-    /// How long to wait for a group's coordinator to become available.
+    /// How long to wait for a broker, and for a group's coordinator to become available.
     #[arg(long, value_name = "MS", default_value_t = 30_000)]
     timeout: u64,
     #[command(flatten)]
@@ -94,7 +94,7 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let mut groups = Groups::of(options.server.connect()?);
+    let mut groups = Groups::of(options.server.connect_within(Some(options.timeout))?);
     groups.wait_up_to(Duration::from_millis(options.timeout));
     let done = match &options {
         Options { list: true, .. } => list(&mut groups, &options)?,
