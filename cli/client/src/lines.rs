@@ -5,7 +5,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use engine::batch::NewRecord;
 use serde_json::Value;
@@ -34,19 +34,21 @@ pub struct Content {
 impl Content {
     /// Parses a line of `produce --json`.
     pub fn from_json(line: &[u8]) -> Result<Self> {
-        let json: Value = serde_json::from_slice(line).context("it is not JSON")?;
+        let json: Value = serde_json::from_slice(line).with_context(|| why_not_json(line))?;
+        ensure!(!json.is_array(), "{ARRAY}");
         // Otherwise any other JSON would become a tombstone.
-        let value = json.get("value").context("it is not an object with the member value")?;
-        let headers = match &json["headers"] {
+        let value =
+            find_member(&json, "value")?.context("it is not an object with the member value")?;
+        let headers = match member(&json, "headers")? {
             Value::Null => &[][..],
             other => other.as_array().context("headers is not an array")?.as_slice(),
         };
         let header = |it: &Value| -> Result<_> {
-            let key = json_bytes(&it["key"])?.context("a header has no key")?;
-            Ok((key, json_bytes(&it["value"])?))
+            let key = json_bytes(member(it, "key")?)?.context("a header has no key")?;
+            Ok((key, json_bytes(member(it, "value")?)?))
         };
         Ok(Self {
-            key: json_bytes(&json["key"]).context("key")?,
+            key: json_bytes(member(&json, "key")?).context("key")?,
             value: json_bytes(value).context("value")?,
             headers: headers.iter().map(header).collect::<Result<_>>()?,
         })
@@ -64,8 +66,46 @@ impl Content {
     }
 }
 
+/// The member of an object with this name in any case, as the serializers of Go and C# write it.
+fn find_member<'a>(json: &'a Value, name: &str) -> Result<Option<&'a Value>> {
+    let members = json.as_object().into_iter().flatten();
+    let mut found = members.filter(|(key, _)| key.trim().eq_ignore_ascii_case(name));
+    match (found.next(), found.next()) {
+        (Some((one, _)), Some((other, _))) => bail!("it has both {one:?} and {other:?}; keep one"),
+        (only, _) => Ok(only.map(|(_, value)| value)),
+    }
+}
+
+/// Like [`find_member`], with null for a missing member.
+fn member<'a>(json: &'a Value, name: &str) -> Result<&'a Value> {
+    const NULL: &Value = &Value::Null;
+    Ok(find_member(json, name)?.unwrap_or(NULL))
+}
+
+/// The JSON of a line; `None` if it is blank. Any line may have a byte order mark, because files get
+/// concatenated.
+fn json_text(line: &[u8]) -> Option<&[u8]> {
+    let text = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
+    (!text.trim_ascii().is_empty()).then_some(text)
+}
+
+/// Names the way of saving a file that makes this line invalid, and the remedy.
+fn why_not_json(line: &[u8]) -> &'static str {
+    match line.trim_ascii() {
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, ..] | [_, 0, ..] => {
+            "it is UTF-16 or UTF-32; save the file as UTF-8"
+        }
+        text if std::str::from_utf8(text).is_err() => "it is not UTF-8; save the file as UTF-8",
+        text if text.contains(&b'\r') => {
+            "its lines end with CR alone; save the file with LF or CRLF"
+        }
+        [b'[', ..] => ARRAY,
+        _ => "it is not JSON with one object on each line, as `jq -c .` writes it",
+    }
+}
+
 fn json_bytes(json: &Value) -> Result<Option<Vec<u8>>> {
-    Ok(Some(match (json, json["base64"].as_str(), json["base16"].as_str()) {
+    Ok(Some(match (json, member(json, "base64")?.as_str(), member(json, "base16")?.as_str()) {
         (Value::Null, ..) => return Ok(None),
         (Value::String(text), ..) => text.as_bytes().to_vec(),
         (_, Some(digits), None) => base64::engine::general_purpose::STANDARD.decode(digits)?,
@@ -122,13 +162,14 @@ pub fn send_text(
     })
 }
 
-/// Sends lines that [`Content::from_json`] reads.
+/// Sends lines that [`Content::from_json`] reads, and skips blank ones.
 pub fn send_json(
     input: Box<dyn BufRead + Send>,
     producer: &mut Producer,
     pace: Pace<'_>,
 ) -> Result<()> {
     push_lines(input, producer, pace, &mut |producer, number, line| {
+        let Some(line) = json_text(line) else { return Ok(()) };
         let content = match Content::from_json(line) {
             Ok(content) => content,
             Err(error) => {
@@ -227,6 +268,8 @@ fn split<'a>(line: &'a [u8], separator: Option<&[u8]>) -> (Option<&'a [u8]>, &'a
     }
 }
 
+const ARRAY: &str = "it is an array; write one object on each line, as `jq -c '.[]'` does";
+
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 
 /// How many lines are read ahead: enough to fill batches while one is in flight.
@@ -234,7 +277,7 @@ const LINES_AHEAD: usize = 16 * 1024;
 
 #[cfg(test)]
 mod tests {
-    use super::{Content, split};
+    use super::{Content, json_text, split};
 
     #[test]
     fn json_lines_keep_their_bytes() {
@@ -253,5 +296,37 @@ mod tests {
         assert_eq!(split(b"a=>b", Some(b"=>")), (Some(&b"a"[..]), &b"b"[..]));
         assert_eq!(split(b"plain", Some(b":")), (None, &b"plain"[..]));
         assert_eq!(split(b"a:b", None), (None, &b"a:b"[..]));
+    }
+
+    #[test]
+    fn json_lines_are_read_as_people_save_them() {
+        let read =
+            |line: &str| json_text(line.as_bytes()).map(|it| Content::from_json(it).expect(line));
+        let plain = r#"{"key":"a","value":"1","headers":[{"key":"h","value":"2"}]}"#;
+        let cased = r#"{"Key":"a","VALUE":{"Base16":"31"},"Headers":[{"Key":"h","Value":"2"}]}"#;
+        assert!(read(plain).is_some());
+        assert_eq!(read(cased), read(plain));
+        assert_eq!(read(&format!("\u{feff}{plain} ")), read(plain));
+        for blank in ["", " \t", "\u{feff}"] {
+            assert_eq!(read(blank), None);
+        }
+    }
+
+    #[test]
+    fn other_forms_of_json_are_named() {
+        let cases: [(&[u8], &str); 8] = [
+            (b"\xff\xfe{\0}\0", "UTF-16"),
+            (b"{\0}\0", "UTF-16"),
+            (b"{\"value\":\"f\xfcr\"}", "not UTF-8"),
+            (b"{}\r{}", "CR alone"),
+            (b"[", "an array"),
+            (b"[{}]", "an array"),
+            (b"{", "one object on each line"),
+            (br#"{"key":"a","Key":"b","value":""}"#, "\"Key\""),
+        ];
+        for (line, why) in cases {
+            let error = Content::from_json(line).expect_err(why).to_string();
+            assert!(error.contains(why), "{error}");
+        }
     }
 }
