@@ -46,6 +46,7 @@ pub mod queue;
 pub mod quorum;
 pub mod quotas;
 pub mod reader;
+mod rejected;
 pub mod reset;
 pub mod share;
 mod subscription;

@@ -4,7 +4,7 @@
 //! so resending a batch after a lost response is harmless.
 //!
 //! After a retriable error, such as a broker restart, the batch is resent on a new connection until
-//! Kafka's default `delivery.timeout.ms` has passed.
+//! Kafka's default `delivery.timeout.ms` has passed. A batch that is too large for the topic is split.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -21,7 +21,9 @@ use wire::msg::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, 
 use wire::primitives::Records;
 
 use crate::cluster::{Cluster, Topic};
-use crate::conn::{check, check_with, is_broken};
+use crate::configs::{self, Resource};
+use crate::conn::{check, check_with, code_of, is_broken};
+use crate::rejected;
 
 /// The producer's settings.
 #[derive(Debug, Clone, Copy)]
@@ -121,7 +123,14 @@ impl Producer {
         Ok(producer.last_written)
     }
 
-    fn of(mut cluster: Cluster, topic: Topic, options: ProducerOptions) -> Result<Self> {
+    fn of(mut cluster: Cluster, topic: Topic, mut options: ProducerOptions) -> Result<Self> {
+        // Without responses, a batch that is too large would be lost unnoticed. Half of the limit
+        // leaves room for the framing of the last record, and for data that compression enlarges.
+        if options.acks == 0
+            && let Some(limit) = message_bytes_max(&mut cluster, &topic.name)
+        {
+            options.batch_bytes_max = options.batch_bytes_max.min(limit / 2);
+        }
         let idempotent = options.idempotent && options.acks == -1;
         let identity = idempotent.then(|| identity(&mut cluster)).transpose()?;
         Ok(Self {
@@ -149,7 +158,9 @@ impl Producer {
             ),
             None => self.choose(record.key),
         };
-        let record_bytes = record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
+        let headers = record.headers.iter().flat_map(|&(key, value)| [Some(key), value]);
+        let fields = headers.chain([record.key, record.value]);
+        let record_bytes: usize = fields.flatten().map(<[u8]>::len).sum();
         let full = self
             .open
             .get(&partition)
@@ -202,14 +213,40 @@ impl Producer {
         if self.options.turns == Turns::Batches {
             self.round_robin += 1;
         }
-        let count = batch.count();
+        self.send_or_split(partition, batch)
+    }
+
+    /// Sends a batch, or its halves in order if it is too large for the topic.
+    fn send_or_split(&mut self, partition: i32, batch: BatchBuilder) -> Result<()> {
+        let (count, size) = (batch.count(), batch.size());
         let bytes = batch.build(&mut self.codecs);
+        let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
+        let Err(error) = self.deliver(partition, &bytes) else {
+            self.sequences.insert(partition, sequence_after(sequence, count));
+            self.records_sent += u64::from(count.unsigned_abs());
+            return Ok(());
+        };
+        let Some(key) = rejected::exceeded_limit(code_of(&error)) else { return Err(error) };
+        if count == 1 {
+            return Err(error.context(format!("a single record exceeds the topic's {key}")));
+        }
+        // Otherwise every later batch would be sent twice.
+        self.options.batch_bytes_max = self.options.batch_bytes_max.min(size / 2);
+        let options = batch_options(self.options.compression, self.identity, sequence);
+        for half in rejected::halves(&mut self.codecs, &bytes, options)? {
+            self.send_or_split(partition, half)?;
+        }
+        Ok(())
+    }
+
+    /// Sends a batch, and retries until the delivery timeout.
+    fn deliver(&mut self, partition: i32, bytes: &[u8]) -> Result<()> {
         let options = self.options;
         let begun = Instant::now();
         let deadline = begun + options.delivery_timeout;
         // A caller with a brief cluster gets the error soon, and may have no terminal.
         let (mut attempts, mut told) = (0, self.cluster.is_brief());
-        while let Err(failure) = self.send_once(partition, &bytes)? {
+        while let Err(failure) = self.send_once(partition, bytes)? {
             attempts += 1;
             if Instant::now() > deadline || options.retries.is_some_and(|most| attempts > most) {
                 let limit = options.delivery_timeout.as_secs_f64();
@@ -225,9 +262,6 @@ impl Producer {
             thread::sleep(options.retry_pause);
             self.look_again(&failure);
         }
-        let next = sequence_after(self.sequences.get(&partition).copied().unwrap_or(0), count);
-        self.sequences.insert(partition, next);
-        self.records_sent += u64::from(count.unsigned_abs());
         Ok(())
     }
 
@@ -291,12 +325,19 @@ impl Producer {
         self.last_written = (partition, result.base_offset);
         let what = format!("partition {partition} of {}", self.topic.name);
         let outcome = match ErrorCode(result.error_code) {
+            ErrorCode::NONE => Ok(()),
             // An earlier attempt wrote the batch, but its response was lost.
             ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Ok(()),
-            _ => check_with(result.error_code, result.error_message, &what),
+            _ => check_with(result.error_code, Some(&rejected::message(&result)), &what),
         };
         if ErrorCode(result.error_code).is_retriable() { Ok(outcome) } else { outcome.map(Ok) }
     }
+}
+
+/// The topic's `max.message.bytes`, if this user may describe it.
+fn message_bytes_max(cluster: &mut Cluster, topic: &str) -> Option<usize> {
+    let entries = configs::describe(cluster, &Resource::Topic(topic.to_owned())).ok()?;
+    entries.into_iter().find(|it| it.name == "max.message.bytes")?.value?.parse().ok()
 }
 
 fn batch_options(
