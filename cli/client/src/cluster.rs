@@ -14,6 +14,7 @@ use wire::msg::metadata::{MetadataRequest, MetadataRequestTopic, MetadataRespons
 use wire::primitives::Uuid;
 
 use crate::conn::{ANSWER_TIMEOUT, Access, Conn, check, is_broken, is_timeout};
+use crate::missing;
 use crate::partitions::TopicPartition;
 
 /// A cluster, discovered through a bootstrap broker.
@@ -296,7 +297,8 @@ impl Cluster {
         let found = self.metadata(Some(&[name]), false)?.into_iter().next();
         let (code, topic) = found
             .with_context(|| format!("the broker's response has no entry for topic {name}"))?;
-        check(code, &format!("topic {name}"))?;
+        check(code, &format!("topic {name}"))
+            .map_err(|error| missing::explain(self, name, error))?;
         Ok(topic)
     }
 
@@ -317,6 +319,10 @@ impl Cluster {
                 check(code, &format!("topic {name}"))?;
             }
             if Instant::now() > deadline {
+                if ErrorCode(code) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+                    let why = "the broker created no topic; see its auto.create.topics.enable";
+                    return Err(missing::topic(self, name).context(why));
+                }
                 let unready = format!("topic {name} has partitions without a leader");
                 bail!("{}; see odradek status", topic.offline().unwrap_or(unready));
             }

@@ -14,6 +14,8 @@ use wire::msg::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResp
 use wire::msg::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use wire::schema::Message;
 
+use crate::missing::MissingTopic;
+
 /// The servers, client id and security settings for connecting to a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
@@ -291,7 +293,8 @@ impl std::error::Error for Refusal {}
 
 /// The broker error behind `error`, if there is one.
 pub fn refusal(error: &anyhow::Error) -> Option<&Refusal> {
-    error.downcast_ref()
+    let of_topic = error.downcast_ref::<MissingTopic>().map(|it| &it.rejection);
+    of_topic.or_else(|| error.downcast_ref::<Refusal>())
 }
 
 /// The Kafka error code behind `error`; NONE if no broker error caused it.

@@ -17,6 +17,7 @@ use crate::batches::{Aborted, OPENED_BYTES_MAX, Source, read_batches};
 use crate::cluster::{Cluster, Topic};
 use crate::conn::{check, code_of, is_broken};
 use crate::format::Visit;
+use crate::missing;
 use crate::offsets::{EARLIEST, LATEST, all_at};
 use crate::partitions::{TopicPartition, by_topic};
 use crate::times::now_ms;
@@ -196,7 +197,7 @@ impl Fetcher {
         self.topics = self.cluster.topics_of(names.iter().copied())?;
         let gone = names.into_iter().find(|name| !self.topics.contains_key(*name));
         if let Some(gone) = gone.filter(|_| !self.waits_for_topics) {
-            check(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0, &format!("topic {gone}"))?;
+            return Err(missing::topic(&mut self.cluster, gone));
         }
         self.stale = false;
         Ok(())

@@ -86,6 +86,7 @@ fn plans_and_times_are_not_guessed() {
 #[test]
 fn an_address_that_is_unknown_here_is_told_at_once() {
     let broker = Broker::own(&["advertised.listeners=PLAINTEXT://kafka.invalid:9092"]);
+    run(&broker, &["topic", "create", "t"], "").expect_success();
     let mut command = Command::new(binary());
     command.args(["produce", "t", "--bootstrap-server", broker.address()]);
     command.stdin(Stdio::piped()).stderr(Stdio::piped());

@@ -28,6 +28,7 @@ pub use self::turn::{await_idle, check_none};
 pub use self::view::{State, View};
 use crate::cause::Cause;
 use crate::cluster::Cluster;
+use crate::missing;
 use crate::persist::persist;
 
 /// Cancels moves and clears their throttles. `say` gets the lines of the result.
@@ -39,7 +40,7 @@ pub fn cancel_chosen(
 ) -> Result<()> {
     if let Some(topic) = topic {
         let Some(found) = cluster.topics_of([topic])?.remove(topic) else {
-            bail!("topic {topic:?} does not exist; see odradek topic list");
+            bail!("topic {topic:?} does not exist; {}", missing::hint(cluster, topic));
         };
         if let Some(index) = partitions.iter().find(|index| found.partition(**index).is_none()) {
             bail!("topic {topic} has {} partitions, so none is {index}", found.partitions.len());

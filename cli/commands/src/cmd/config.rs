@@ -4,6 +4,7 @@ use anyhow::{Context, Result, bail};
 use client::cluster::Cluster;
 use client::configs::{self, Change, Entry, Resource, Source, key_values};
 use client::conn::code_of;
+use client::missing;
 use client::queue::replay;
 use wire::error_code::ErrorCode;
 
@@ -17,7 +18,8 @@ pub(crate) fn run(command: &ConfigCommand) -> Result<()> {
         ConfigCommand::Reference { toml: true } => print!("{}", config::docs::example()),
         ConfigCommand::Describe { bootstrap, entity, keys, all, synonyms, documentation } => {
             let mut cluster = bootstrap.connect()?;
-            let entries = configs::describe(&mut cluster, &resource(entity)?)?;
+            let entries = configs::describe(&mut cluster, &resource(entity)?)
+                .map_err(|error| explain(&mut cluster, entity, error))?;
             let unknown = keys.iter().find(|key| entries.iter().all(|entry| entry.name != **key));
             if let Some(key) = unknown {
                 bail!("{key} is not a key of {}", resource(entity)?);
@@ -38,7 +40,8 @@ pub(crate) fn run(command: &ConfigCommand) -> Result<()> {
             let subtract = subtract?.into_iter().map(|(key, value)| Change::Subtract(key, value));
             let delete = delete.iter().map(|key| Change::Delete(key));
             let changes: Vec<_> = set.chain(append).chain(subtract).chain(delete).collect();
-            configs::alter(&mut cluster, &resource, &changes, *dry_run)?;
+            configs::alter(&mut cluster, &resource, &changes, *dry_run)
+                .map_err(|error| explain(&mut cluster, entity, error))?;
             match dry_run {
                 true => println!("{resource} could be altered so."),
                 false => println!("Altered {resource}."),
@@ -51,6 +54,13 @@ pub(crate) fn run(command: &ConfigCommand) -> Result<()> {
         }
     }
     Ok(())
+}
+
+fn explain(cluster: &mut Cluster, entity: &Entity, error: anyhow::Error) -> anyhow::Error {
+    match &entity.topic {
+        Some(topic) => missing::explain(cluster, topic, error),
+        None => error,
+    }
 }
 
 /// Brokers accept any name, and find a problem only at the first letter. What the user may not describe

@@ -91,11 +91,11 @@ fn member_options(args: &ConsumeArgs, group: &str, protocol: Protocol) -> Result
 
 /// Seeks each partition to its start offset, and returns the current end offsets.
 fn seek(args: &ConsumeArgs, fetcher: &mut Fetcher) -> Result<BTreeMap<TopicPartition, i64>> {
-    let topic = match args.partition.is_empty() {
-        true => fetcher.cluster().topic(&args.topic, false)?,
-        // Other partitions may be offline.
-        false => fetcher.cluster().find(&args.topic)?,
-    };
+    let mut topic = fetcher.cluster().find(&args.topic)?;
+    // Partitions that were not chosen may be offline.
+    if args.partition.is_empty() {
+        topic = fetcher.cluster().topic(&args.topic, false)?;
+    }
     let partitions: Vec<_> = if args.partition.is_empty() {
         topic.every().collect()
     } else {

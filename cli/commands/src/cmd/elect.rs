@@ -6,6 +6,7 @@ use client::configs::{self, Resource};
 use client::executor::note;
 use client::gaps::Gaps;
 use client::groups::{self, Groups};
+use client::missing;
 use client::moves::{self, Rejected};
 use client::offsets;
 use client::partitions::TopicPartition;
@@ -82,7 +83,11 @@ fn choose(
     let mut chosen = BTreeMap::new();
     if let Some(name) = &args.topic {
         topics.retain(|topic| topic.name == *name);
-        ensure!(!topics.is_empty(), "topic {name} does not exist");
+        ensure!(
+            !topics.is_empty(),
+            "topic {name} does not exist; {}",
+            missing::hint(cluster, name)
+        );
         chosen.extend(args.partitions.iter().map(|at| (TopicPartition::new(name, *at), None)));
     }
     if args.unclean {

@@ -5,9 +5,11 @@ use std::io::{self, BufRead, BufReader};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use client::cluster::Cluster;
 use client::configs::key_values;
 use client::escape::unescape;
 use client::lines::{Pace, send_json, send_text};
+use client::missing;
 use client::producer::{Producer, ProducerOptions};
 use engine::compress::{Codec as BatchCodec, Compression};
 
@@ -33,8 +35,6 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<()> {
         batch_bytes_max: args.batch_size,
         ..Default::default()
     };
-    let cluster = args.bootstrap.connect()?;
-    let mut producer = Producer::new(cluster, &args.topic, options)?;
     let headers = key_values(&args.headers)?;
     let headers: Vec<_> = headers.iter().map(|(k, v)| (k.as_bytes(), Some(v.as_bytes()))).collect();
     let separator = args.key_separator.as_deref().map(separator).transpose()?;
@@ -45,6 +45,9 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<()> {
         headers: &headers,
         progress: args.progress,
     };
+    let mut cluster = args.bootstrap.connect()?;
+    create_if_missing(&mut cluster, &args.topic)?;
+    let mut producer = Producer::new(cluster, &args.topic, options)?;
     if args.json {
         send_json(input, &mut producer, pace)?;
     } else {
@@ -52,6 +55,16 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<()> {
     }
     if args.progress {
         eprintln!("\r{} records sent", producer.records_sent());
+    }
+    Ok(())
+}
+
+/// Lets the broker create the topic, and reports that, because the name may be misspelt.
+fn create_if_missing(cluster: &mut Cluster, topic: &str) -> Result<()> {
+    if cluster.topics_of([topic])?.is_empty() {
+        cluster.topic(topic, true)?;
+        let hint = missing::hint(cluster, topic);
+        eprintln!("odradek: created topic {topic:?}, which did not exist; {hint}");
     }
     Ok(())
 }

@@ -118,7 +118,8 @@ fn topics(cluster: &mut Cluster, name: Option<&str>, partition: Option<i32>) -> 
     topics.retain(|topic| name.is_none_or(|name| topic.name == name));
     if topics.is_empty() {
         let what = name.map_or("no topic".to_owned(), |name| format!("no topic {name}"));
-        bail!("there is {what}, or this user lacks DESCRIBE on it");
+        let hint = name.map(|name| format!("; {}", client::missing::hint(cluster, name)));
+        bail!("there is {what}, or this user lacks DESCRIBE on it{}", hint.unwrap_or_default());
     }
     if let Some(index) = partition {
         let topic = &mut topics[0];

@@ -6,6 +6,7 @@ use client::configs::{self, Change, Resource, key_values};
 use client::conn::{check, code_of, is_broken};
 use client::facts::moving::Moving;
 use client::gaps::Gaps;
+use client::missing;
 use client::topics::{self, NewTopic};
 use wire::error_code::ErrorCode;
 use wire::msg::alter_replica_log_dirs::{
@@ -76,7 +77,7 @@ fn delete(cluster: &mut Cluster, names: &[String], if_exists: bool) -> Result<()
             Err(error) if if_exists && code_of(&error) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
             }
             outcome => {
-                outcome?;
+                outcome.map_err(|error| missing::explain(cluster, name, error))?;
                 println!("Deleted topic {name}.");
             }
         }
@@ -104,22 +105,23 @@ fn alter(args: &AlterArgs) -> Result<()> {
     }
     let mut cluster = bootstrap.connect()?;
     if let Some(count) = *partitions {
-        topics::grow(&mut cluster, topic, count, &[])?;
+        topics::grow(&mut cluster, topic, count, &[])
+            .map_err(|error| missing::explain(&mut cluster, topic, error))?;
         println!("Topic {topic} has {count} partitions now.");
     }
     if !changes.is_empty() {
-        configs::alter(&mut cluster, &Resource::Topic(topic.clone()), &changes, false)?;
+        configs::alter(&mut cluster, &Resource::Topic(topic.clone()), &changes, false)
+            .map_err(|error| missing::explain(&mut cluster, topic, error))?;
         println!("Altered topic {topic}.");
     }
     Ok(())
 }
 
-/// Fails in plain words if there is no such topic. Other errors are left to the caller's requests.
+/// Fails in plain words if there is no such topic. Other rejections are left to the caller's requests.
 pub(super) fn check_exists(cluster: &mut Cluster, topic: &str) -> Result<()> {
     match cluster.find(topic) {
-        Err(error) if code_of(&error) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
-            bail!("topic {topic:?} does not exist; see odradek topic list")
-        }
+        Err(error) if code_of(&error) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Err(error),
+        Err(error) if is_broken(&error) => Err(error),
         _ => Ok(()),
     }
 }
@@ -185,6 +187,7 @@ fn move_to(
     partitions: Vec<i32>,
     broker: Option<i32>,
 ) -> Result<()> {
+    check_exists(cluster, topic)?;
     let brokers = cluster.brokers()?;
     let ((Some(broker), _) | (None, &[broker])) = (broker, &brokers[..]) else {
         bail!("there are brokers {}: name one with --broker", ids(&brokers));
