@@ -6,17 +6,20 @@ use anyhow::{Context, Result, anyhow, bail};
 use time::{Date, Month, OffsetDateTime};
 
 /// Unix milliseconds of `YYYY-MM-DDThh:mm[:ss[.sss]]`, in UTC unless `Z`, `±h`, `±hh`, `±hhmm` or
-/// `±h:mm` follows.
+/// `±h:mm` follows. A date alone means its start in UTC.
 pub fn moment(text: &str) -> Result<i64> {
     read_moment(text).map_err(|why| {
         anyhow!(
-            "{text:?}: {why}; a time is written YYYY-MM-DDThh:mm:ss.sss, optionally followed by \
-             Z or ±hh:mm"
+            "{text:?}: {why}; a time is written YYYY-MM-DD, or YYYY-MM-DDThh:mm:ss.sss, \
+             optionally followed by Z or ±hh:mm"
         )
     })
 }
 
 fn read_moment(text: &str) -> Result<i64, String> {
+    if text.contains('-') && !text.contains(['T', ' ']) {
+        return Ok(days(text)? * DAY_MS);
+    }
     let (date, time) =
         text.split_once(['T', ' ']).ok_or("date and time are not separated by a T")?;
     let days = days(date)?;
@@ -65,6 +68,13 @@ pub fn span(text: &str) -> Result<i64> {
     let units_of_day = [('H', 3_600_000.0), ('M', 60_000.0), ('S', 1000.0)];
     let clock = units(clock, &units_of_day).with_context(refusal)?;
     Ok((sign * (days + clock)) as i64)
+}
+
+/// Milliseconds of a duration with a unit, such as `1h`, or in the form of [`span`].
+pub fn duration(text: &str) -> Result<i64> {
+    span(text).or_else(|_| crate::units::millis(text)).map_err(|error| {
+        anyhow!("{error}; write a duration as 90min or 7d, or as PnDTnHnMnS, such as PT1H30M")
+    })
 }
 
 /// The current time in Unix milliseconds.
@@ -162,6 +172,7 @@ mod tests {
             ("2000-02-29T14:34:56.789+02:00", 951_827_696_789),
             ("2000-02-29T10:34:56.789-0200", 951_827_696_789),
             ("2026-11-23T00:00", 1_795_392_000_000),
+            ("2026-11-23", 1_795_392_000_000),
             ("1969-12-31T23:59:59.999", -1),
             ("2000-02-29T18:04:56.789+5:30", 951_827_696_789),
             ("2000-02-29T07:34:56.789-5", 951_827_696_789),
@@ -176,7 +187,7 @@ mod tests {
             ("2026-11-31T00:00:00", "month 11 of 2026 has 30 days"),
             ("2100-02-29T00:00:00", "month 2 of 2100 has 28 days"),
             ("26-12-10T00:00:00", "the year has not four digits"),
-            ("2020-01-01", "not separated by a T"),
+            ("2020-02-30", "month 2 of 2020 has 29 days"),
             ("2020-01-01T24:00:00", "no time of day"),
             ("2020-01-01T00:00:1e1", "no time of day"),
             ("9223372036854775807-01-01T00:00", "the year has not four digits"),
@@ -226,5 +237,11 @@ mod tests {
         for wrong in ["", "P", "PT", "1h", "PT1", "PTS", "PT1S1H"] {
             assert!(span(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn durations_take_units_too() {
+        assert_eq!(["1h", "PT1H"].map(|it| duration(it).ok()), [Some(3_600_000); 2]);
+        assert!(duration("60").expect_err("no unit").to_string().contains("PT1H30M"));
     }
 }

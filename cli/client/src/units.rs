@@ -64,6 +64,15 @@ pub fn to_number(key: &str, typed: &str) -> Result<String> {
     Ok((amount / step).to_string())
 }
 
+/// Applies [`to_number`] to `KEY=VALUE` arguments. Other text is left to the caller's checks.
+pub fn to_numbers(settings: &[String]) -> Result<Vec<String>> {
+    let convert = |setting: &String| match setting.split_once('=') {
+        Some((key, value)) => to_number(key.trim(), value).map(|it| format!("{key}={it}")),
+        None => Ok(setting.clone()),
+    };
+    settings.iter().map(convert).collect()
+}
+
 /// A value in the largest unit that divides it: `(7, "d")` for `retention.ms` and `604800000`.
 /// `None` for other keys, and for values such as -1 and 0, which have meanings of their own.
 pub fn split(key: &str, value: &str) -> Option<(i64, &'static str)> {

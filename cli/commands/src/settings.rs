@@ -3,6 +3,7 @@
 use std::net::ToSocketAddrs;
 use std::path::Path;
 
+use client::units::to_numbers;
 use config::{Config, Origin};
 
 /// Sources of a node's configuration, except for flags that only one command has.
@@ -39,7 +40,8 @@ pub fn configure(
     for (flag, key, value) in flags {
         builder = builder.put(key, value, Origin::Flag(flag));
     }
-    let builder = settings.set.iter().fold(builder, |builder, set| builder.set(set));
+    let set = to_numbers(settings.set).map_err(|error| format!("--set: {error}"))?;
+    let builder = set.iter().fold(builder, |builder, set| builder.set(set));
     builder.build().map_err(|errors| errors.to_string())
 }
 

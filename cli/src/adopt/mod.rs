@@ -156,7 +156,7 @@ fn survey(args: &AdoptArgs) -> Result<Adoption> {
     let configs = args.topic_configs.iter().map(|pair| {
         let (key, value) =
             pair.split_once('=').with_context(|| format!("{pair}: KEY=VALUE expected"))?;
-        Ok((key.to_owned(), value.to_owned()))
+        Ok((key.to_owned(), client::units::to_number(key, value)?))
     });
     let configs = configs.collect::<Result<Vec<_>>>()?;
     let topics = topics.into_iter().map(|(name, found)| adopted(name, found, &configs));

@@ -17,6 +17,7 @@ mod security;
 mod status;
 mod tier;
 mod txn;
+mod units;
 
 use std::path::PathBuf;
 
@@ -157,7 +158,7 @@ pub enum TopicCommand {
         /// Number of replicas [default: the broker's default.replication.factor].
         #[arg(long)]
         replication_factor: Option<i16>,
-        /// A topic configuration; may be repeated.
+        /// A topic configuration, such as retention.ms=7d; may be repeated.
         #[arg(long = "config", value_name = "KEY=VALUE")]
         configs: Vec<String>,
         /// Succeed if the topic already exists.
@@ -229,7 +230,7 @@ pub struct AlterArgs {
     pub replication_factor: Option<u16>,
     #[command(flatten)]
     pub pace: Pace,
-    /// A configuration to set; may be repeated.
+    /// A configuration to set, such as retention.bytes=10GiB; may be repeated.
     #[arg(long = "config", value_name = "KEY=VALUE")]
     pub configs: Vec<String>,
     /// A configuration to reset to its default; may be repeated.
@@ -275,8 +276,9 @@ pub struct ProduceArgs {
     /// What to wait for: `all`, `1` (the leader's append) or `0` (nothing).
     #[arg(long, visible_alias = "producer-acks", default_value = "all")]
     pub acks: Acks,
-    /// Maximum size of the records in one batch, in bytes.
-    #[arg(long, default_value_t = 262_144)]
+    /// Maximum size of the records in one batch, in bytes or as in 64KiB. A batch that is too large
+    /// for the topic is split.
+    #[arg(long, default_value_t = 262_144, value_parser = units::bytes)]
     pub batch_size: usize,
     /// Show progress on standard error.
     #[arg(long)]
@@ -320,8 +322,8 @@ pub struct ConsumeArgs {
     /// Begin at this offset; a negative number counts back from the end.
     #[arg(long, short, allow_negative_numbers = true, conflicts_with = "timestamp")]
     pub offset: Option<i64>,
-    /// Begin at the first record at or after this time: Unix milliseconds, or YYYY-MM-DDThh:mm:ss
-    /// in UTC.
+    /// Begin at the first record at or after this time: Unix milliseconds, YYYY-MM-DD or
+    /// YYYY-MM-DDThh:mm:ss in UTC.
     #[arg(long, short, value_name = "TIME", value_parser = times::timestamp)]
     pub timestamp: Option<i64>,
     /// Stop after this many records.
@@ -350,9 +352,11 @@ pub struct ConsumeArgs {
     pub(crate) group_instance_id: Option<String>,
     /// A classic group removes the member if it sends no heartbeat for this long.
     #[arg(long, value_name = "MS", default_value_t = 45_000, requires = "group")]
+    #[arg(value_parser = units::millis::<u32>)]
     pub(crate) session_timeout_ms: u32,
     /// Interval between offset commits; a last commit is made on exit.
     #[arg(long, value_name = "MS", default_value_t = 5_000, requires = "group")]
+    #[arg(value_parser = units::millis::<u64>)]
     pub(crate) commit_interval_ms: u64,
     /// Consume the topic as a queue, as a member of this share group: each record goes to one
     /// member, and is acknowledged once it is printed.

@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 
-use super::{Bootstrap, DrainArgs};
+use super::{Bootstrap, DrainArgs, units};
 
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
@@ -13,7 +13,7 @@ pub enum NodeCommand {
         /// Id of the node.
         id: i32,
         /// Wait until it can, for at most this long if a time is given.
-        #[arg(long, value_name = "SECONDS")]
+        #[arg(long, value_name = "SECONDS", value_parser = units::seconds::<u32>)]
         wait: Option<Option<u32>>,
     },
     /// List the nodes, also those that are down.

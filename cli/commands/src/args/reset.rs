@@ -30,7 +30,8 @@ pub struct ResetTo {
     /// ±hh:mm follows.
     #[arg(long, value_name = "TIME")]
     pub to_datetime: Option<String>,
-    /// To the first record that is not older than this duration: PnDTnHnMnS.
+    /// To the first record that is not older than this duration: PnDTnHnMnS, such as PT1H. Odradek's
+    /// own command also takes 1h or 7d.
     #[arg(long, value_name = "DURATION")]
     pub by_duration: Option<String>,
     /// To the offsets in this CSV file, whose rows are topic,partition,offset or
@@ -66,7 +67,7 @@ impl ResetTo {
             Self { to_datetime: Some(time), .. } => Target::Time(times::moment(time)?.max(0)),
             Self { by_duration: Some(span), .. } => {
                 // ListOffsets would read a negative timestamp as "earliest" or "latest".
-                Target::Time(times::now_ms().saturating_sub(times::span(span)?).max(0))
+                Target::Time(times::now_ms().saturating_sub(times::duration(span)?).max(0))
             }
             _ => return Ok(None),
         }))

@@ -3,20 +3,19 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
 use client::observer::Observer;
 
-use super::Bootstrap;
+use super::{Bootstrap, units};
 
 /// How to reach the nodes, and how long to wait for them.
 #[derive(Debug, Clone, Args)]
 pub struct Nodes {
     #[command(flatten)]
     pub bootstrap: Bootstrap,
-    /// Time limit for asking all nodes, in milliseconds. A node that is slower counts as silent.
-    #[arg(long, value_name = "MS", default_value_t = 1800)]
-    #[arg(value_parser = clap::value_parser!(u64).range(100..=600_000))]
+    /// Time limit for asking all nodes, in milliseconds or as in 5s. A slower node counts as silent.
+    #[arg(long, value_name = "MS", default_value_t = 1800, value_parser = timeout_ms)]
     timeout: u64,
 }
 
@@ -28,6 +27,12 @@ impl Nodes {
     pub fn timeout(&self) -> Duration {
         Duration::from_millis(self.timeout)
     }
+}
+
+fn timeout_ms(text: &str) -> Result<u64> {
+    let ms: u64 = units::millis(text)?;
+    ensure!((100..=600_000).contains(&ms), "it is not between 100ms and 10min");
+    Ok(ms)
 }
 
 /// `odradek status`.
@@ -44,7 +49,7 @@ pub struct StatusArgs {
     #[arg(long)]
     pub(crate) watch: bool,
     /// Wait until the cluster is well, for at most this long if a time is given.
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "SECONDS", value_parser = units::seconds::<u32>)]
     pub wait: Option<Option<u32>>,
 }
 

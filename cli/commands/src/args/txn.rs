@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
-use super::Bootstrap;
+use super::{Bootstrap, units};
 
 #[derive(Debug, Subcommand)]
 pub enum TxnCommand {
@@ -15,7 +15,7 @@ pub enum TxnCommand {
         /// Only transactions in these states, such as Ongoing,PrepareCommit.
         #[arg(long, value_name = "STATES", value_delimiter = ',')]
         state: Vec<String>,
-        /// Only transactions that have been open for longer than this many seconds.
+        /// Only transactions that have been open for longer than this many seconds, or as in 1h.
         #[arg(long, value_name = "SECONDS", value_parser = seconds)]
         open_for: Option<Duration>,
     },
@@ -37,6 +37,6 @@ pub enum TxnCommand {
     },
 }
 
-fn seconds(text: &str) -> Result<Duration, std::num::ParseIntError> {
-    text.parse().map(Duration::from_secs)
+fn seconds(text: &str) -> anyhow::Result<Duration> {
+    units::seconds(text).map(Duration::from_secs)
 }

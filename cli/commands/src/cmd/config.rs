@@ -6,6 +6,7 @@ use client::configs::{self, Change, Entry, Resource, Source, key_values};
 use client::conn::code_of;
 use client::missing;
 use client::queue::replay;
+use client::units::to_numbers;
 use wire::error_code::ErrorCode;
 
 use super::table;
@@ -34,7 +35,8 @@ pub(crate) fn run(command: &ConfigCommand) -> Result<()> {
         ConfigCommand::Alter { bootstrap, entity, set, delete, append, subtract, dry_run } => {
             let mut cluster = bootstrap.connect()?;
             let resource = resource(entity)?;
-            let [set, append, subtract] = [set, append, subtract].map(|args| key_values(args));
+            let set = to_numbers(set)?;
+            let [set, append, subtract] = [&set, append, subtract].map(|args| key_values(args));
             let set = set?.into_iter().map(|(key, value)| Change::Set(key, value));
             let append = append?.into_iter().map(|(key, value)| Change::Append(key, value));
             let subtract = subtract?.into_iter().map(|(key, value)| Change::Subtract(key, value));

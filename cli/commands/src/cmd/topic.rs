@@ -8,6 +8,7 @@ use client::facts::moving::Moving;
 use client::gaps::Gaps;
 use client::missing;
 use client::topics::{self, NewTopic};
+use client::units::to_numbers;
 use wire::error_code::ErrorCode;
 use wire::msg::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
@@ -28,6 +29,7 @@ pub(crate) fn run(command: TopicCommand) -> Result<()> {
             if_not_exists,
         } => {
             let mut cluster = bootstrap.connect()?;
+            let configs = to_numbers(&configs)?;
             let new = NewTopic {
                 name: &topic,
                 partitions,
@@ -87,7 +89,8 @@ fn delete(cluster: &mut Cluster, names: &[String], if_exists: bool) -> Result<()
 
 fn alter(args: &AlterArgs) -> Result<()> {
     let AlterArgs { bootstrap, topic, partitions, replication_factor, pace, .. } = args;
-    let sets = key_values(&args.configs)?.into_iter().map(|(name, value)| Change::Set(name, value));
+    let sets = to_numbers(&args.configs)?;
+    let sets = key_values(&sets)?.into_iter().map(|(name, value)| Change::Set(name, value));
     let deletes = args.delete_configs.iter().map(|name| Change::Delete(name));
     let changes: Vec<_> = sets.chain(deletes).collect();
     if let Some(factor) = *replication_factor {

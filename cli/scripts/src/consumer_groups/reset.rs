@@ -162,6 +162,7 @@ fn target(to: &ResetTo) -> Result<Target> {
              to ISO8601 format"
         )),
         ResetTo { by_duration: Some(span), .. } if times::span(span).is_err() => {
+            eprintln!("A duration is written PnDTnHnMnS, such as PT1H for one hour.");
             Err(anyhow!("Text cannot be parsed to a Duration"))
         }
         to => to.target()?.context("no scenario is chosen"),
