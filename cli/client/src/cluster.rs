@@ -28,6 +28,8 @@ pub struct Cluster {
     brief: Option<Brief>,
     /// Set where there is no terminal, so that retries print nothing.
     pub is_quiet: bool,
+    /// Whether lookups of offsets end at the last stable offset, and not at the high watermark.
+    pub read_committed: bool,
 }
 
 /// The limits of a command that rather prints what it knows than waits for more.
@@ -110,6 +112,7 @@ impl Cluster {
             brokers: BTreeMap::new(),
             brief,
             is_quiet: false,
+            read_committed: false,
         })
     }
 

@@ -101,8 +101,11 @@ fn at_leaders<'t>(
             Some(leader) => by_leader.entry(leader).or_default().push((at, timestamp)),
         }
     }
+    let isolation_level = i8::from(cluster.read_committed);
     for (leader, wanted) in by_leader {
-        match cluster.on_broker(leader, |conn| ask(conn, wanted.clone(), &mut looked)) {
+        match cluster
+            .on_broker(leader, |conn| ask(conn, isolation_level, wanted.clone(), &mut looked))
+        {
             // The other leaders' offsets are still worth showing.
             Err(error) if cluster.is_brief() => {
                 let lost =
@@ -115,7 +118,12 @@ fn at_leaders<'t>(
     Ok(looked)
 }
 
-fn ask(conn: &mut Conn, wanted: Vec<(&TopicPartition, i64)>, looked: &mut Looked) -> Result<()> {
+fn ask(
+    conn: &mut Conn,
+    isolation_level: i8,
+    wanted: Vec<(&TopicPartition, i64)>,
+    looked: &mut Looked,
+) -> Result<()> {
     let partition = |(partition_index, timestamp)| ListOffsetsPartition {
         partition_index,
         timestamp,
@@ -127,9 +135,9 @@ fn ask(conn: &mut Conn, wanted: Vec<(&TopicPartition, i64)>, looked: &mut Looked
     });
     let request = ListOffsetsRequest {
         replica_id: -1,
+        isolation_level,
         topics: topics.collect::<Vec<_>>().into(),
         timeout_ms: TIMEOUT_MS,
-        ..Default::default()
     };
     let answer: ListOffsetsResponse<'_> = conn.call(&request)?;
     for topic in &answer.topics {

@@ -44,12 +44,18 @@ pub struct GroupReader {
 impl GroupReader {
     /// Joins the group.
     pub fn join(member: MemberOptions, options: ReadOptions) -> Result<Self> {
-        let mut fetcher = Fetcher::new(member.connect()?, options.reset);
+        let connect = || -> Result<Cluster> {
+            let mut cluster = member.connect()?;
+            cluster.read_committed = options.read_committed;
+            Ok(cluster)
+        };
+        let groups = Groups::of(connect()?);
+        let mut fetcher = Fetcher::new(connect()?, options.reset);
         fetcher.read_committed(options.read_committed);
         fetcher.wait_for_topics();
         Ok(Self {
             group: member.group.clone(),
-            groups: Groups::of(member.connect()?),
+            groups,
             member: Member::join(member),
             fetcher,
             options,

@@ -311,6 +311,7 @@ fn alone(mut cluster: Cluster, options: &Options, partition: i32, plan: &Plan) -
     let topic = cluster.topic(name, false)?;
     topic.partition(partition).ok_or_else(|| anyhow!("{name}-{partition} does not exist"))?;
     let at = TopicPartition::new(name, partition);
+    cluster.read_committed = plan.read.read_committed;
     let offset = match plan.start {
         Start::At(offset) => offset,
         Start::End(end) => end.find(&mut cluster, std::slice::from_ref(&at))?[&at],

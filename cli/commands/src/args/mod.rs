@@ -339,6 +339,10 @@ pub struct ConsumeArgs {
     /// Stop at the end offsets that the partitions had when the command started.
     #[arg(long, short = 'e')]
     pub(crate) exit_at_end: bool,
+    /// With read_committed, skip aborted transactions, and read only up to the first open one.
+    #[arg(long, value_name = "LEVEL", default_value = "read_uncommitted")]
+    #[arg(conflicts_with = "share_group")]
+    pub(crate) isolation_level: IsolationLevel,
     /// Consume as a member of this group: share the partitions with the other members, begin at the
     /// committed offsets, and commit offsets.
     #[arg(long, short, value_name = "GROUP")]
@@ -365,6 +369,15 @@ pub struct ConsumeArgs {
     /// How a member of a share group acknowledges the records that it prints.
     #[arg(long, value_name = "TYPE", default_value = "accept", requires = "share_group")]
     pub(crate) acknowledge: Acknowledge,
+}
+
+/// Which records of transactions a consumer reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum IsolationLevel {
+    #[value(name = "read_uncommitted", alias = "read-uncommitted")]
+    Uncommitted,
+    #[value(name = "read_committed", alias = "read-committed")]
+    Committed,
 }
 
 /// The consumer group protocols.

@@ -16,7 +16,7 @@ use client::reader::{GroupReader, ReadOptions};
 use client::share::reader::{ShareOptions, ShareReader};
 use cold::BTreeMap;
 
-use crate::args::ConsumeArgs;
+use crate::args::{ConsumeArgs, IsolationLevel};
 
 /// Prints records until the limit, the end (with `--exit-at-end`) or a signal.
 pub(crate) fn run(args: &ConsumeArgs) -> Result<ExitCode> {
@@ -37,7 +37,10 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<ExitCode> {
             Source::Group(Box::new(join(args, group, reset)?))
         }
         (None, None) => {
-            let mut fetcher = Fetcher::new(args.bootstrap.connect()?, reset);
+            let mut cluster = args.bootstrap.connect()?;
+            cluster.read_committed = reads_committed(args);
+            let mut fetcher = Fetcher::new(cluster, reset);
+            fetcher.read_committed(reads_committed(args));
             let ends = seek(args, &mut fetcher)?;
             limits.ends = args.exit_at_end.then_some(Ends { known: ends });
             Source::Alone(Box::new(fetcher))
@@ -45,6 +48,10 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<ExitCode> {
     };
     let read = read(source, limits, &interrupt, &mut |out, record| format.write(out, record))?;
     Ok(read.exit_code())
+}
+
+fn reads_committed(args: &ConsumeArgs) -> bool {
+    args.isolation_level == IsolationLevel::Committed
 }
 
 fn join(args: &ConsumeArgs, group: &str, reset: Reset) -> Result<GroupReader> {
@@ -60,7 +67,10 @@ fn join(args: &ConsumeArgs, group: &str, reset: Reset) -> Result<GroupReader> {
     // Check that the topic exists: a group member would wait silently for a misspelt topic.
     Cluster::connect(member.access.clone())?.find(&args.topic)?;
     let commit_every = Some(Duration::from_millis(args.commit_interval_ms));
-    GroupReader::join(member, ReadOptions { reset, commit_every, read_committed: false })
+    GroupReader::join(
+        member,
+        ReadOptions { reset, commit_every, read_committed: reads_committed(args) },
+    )
 }
 
 fn join_share_group(args: &ConsumeArgs, group: &str) -> Result<ShareReader> {
@@ -111,6 +121,15 @@ fn seek(args: &ConsumeArgs, fetcher: &mut Fetcher) -> Result<BTreeMap<TopicParti
     };
     let mut at = |time| all_at(fetcher.cluster(), &partitions, time);
     let ends = at(LATEST)?;
+    let end = ends.values().copied().max().unwrap_or(0);
+    // In all other cases a Fetch is sent, and the fetcher reports what is out of range.
+    if let Some(offset) = args.offset.filter(|offset| args.exit_at_end && *offset > end) {
+        let kind = if reads_committed(args) { "last stable offset" } else { "end offset" };
+        bail!(
+            "offset {offset} is beyond the end: the highest {kind} is {end}; a negative --offset \
+             counts back from the end"
+        );
+    }
     let mut starts = match (args.offset, args.timestamp) {
         (Some(offset), _) if offset >= 0 => ends.keys().map(|it| (it.clone(), offset)).collect(),
         (Some(back), _) => {
