@@ -12,6 +12,7 @@ use cold::{BTreeMap, BTreeSet, Sort as _};
 use wire::error_code::ErrorCode;
 use wire::msg::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use wire::msg::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
+use wire::msg::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity};
 use wire::msg::list_groups::{ListGroupsRequest, ListGroupsResponse};
 
 pub use self::overview::{Overview, coordinated};
@@ -241,6 +242,24 @@ impl Groups {
             Ok(refused(found.error_code, None)?)
         });
         deleted.with_context(|| format!("group {group}"))
+    }
+
+    /// Removes a static member from a classic or consumer group before its session ends (KIP-345).
+    pub fn remove_member(&mut self, group: &str, instance: &str) -> Result<()> {
+        let members = [MemberIdentity {
+            member_id: "",
+            group_instance_id: Some(instance),
+            reason: Some("an administrator removed the member"),
+        }];
+        let removed = self.ask(group, |conn, _| {
+            let request =
+                LeaveGroupRequest { group_id: group, member_id: "", members: (&members).into() };
+            let response: LeaveGroupResponse<'_> = conn.call(&request)?;
+            refused(response.error_code, None)?;
+            let found = response.members.first().context(SILENCE)?;
+            Ok(refused(found.error_code, None)?)
+        });
+        removed.with_context(|| format!("instance {instance:?} of group {group}"))
     }
 
     /// Sends a request to a group's coordinator. Retries until the timeout if the coordinator has

@@ -37,6 +37,17 @@ pub enum GroupCommand {
         /// Name of the group.
         group: String,
     },
+    /// Remove static members that have stopped, without waiting for their sessions to end.
+    RemoveMember {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// Name of a classic or consumer group.
+        group: String,
+        /// Instance ids of the members, as `group members` shows them. A member that still runs
+        /// joins again.
+        #[arg(required = true)]
+        instances: Vec<String>,
+    },
     /// Show the lag of groups in records, by topic.
     Lag {
         #[command(flatten)]

@@ -3,11 +3,13 @@
 mod lag;
 mod reset;
 
-use anyhow::Result;
+use anyhow::{Result, bail, ensure};
+use client::conn::code_of;
 use client::gaps::Gaps;
 use client::groups::{self, Group, Groups, Kind};
 use client::partitions::in_short;
 use operations::words::count;
+use wire::error_code::ErrorCode;
 
 use super::table::print;
 use crate::args::{Bootstrap, GroupCommand};
@@ -26,17 +28,16 @@ pub(crate) fn run(command: GroupCommand) -> Result<()> {
             gaps.finish()
         }
         GroupCommand::Members { bootstrap, group } => members(&mut briefly(&bootstrap)?, &group),
+        GroupCommand::RemoveMember { bootstrap, group, instances } => {
+            remove_members(&mut groups(&bootstrap)?, &group, &instances)
+        }
         GroupCommand::Lag { bootstrap, groups: names, seconds } => {
             lag::run(&mut briefly(&bootstrap)?, names, lag::shows_seconds(seconds))
         }
         GroupCommand::Reset(args) => reset::run(&mut groups(&args.bootstrap)?, &args),
         GroupCommand::Delete { bootstrap, groups: names } => {
             let mut groups = groups(&bootstrap)?;
-            names.iter().try_for_each(|group| {
-                groups.delete(group)?;
-                println!("Deleted group {group}.");
-                Ok(())
-            })
+            names.iter().try_for_each(|name| delete(&mut groups, name))
         }
     }
 }
@@ -107,6 +108,53 @@ fn members(groups: &mut Groups, name: &str) -> Result<()> {
     let rows = rows.collect();
     print(&["MEMBER", "INSTANCE", "CLIENT", "HOST", "EPOCH", "ASSIGNMENT"], rows);
     Ok(())
+}
+
+fn delete(groups: &mut Groups, name: &str) -> Result<()> {
+    match groups.delete(name) {
+        Err(error) if code_of(&error) == ErrorCode::NON_EMPTY_GROUP => {
+            let hint = groups.describe(name).map_or("", |group| removal_hint(&group));
+            bail!("{error:#}{hint}")
+        }
+        outcome => outcome?,
+    }
+    println!("Deleted group {name}.");
+    Ok(())
+}
+
+/// Removes no member if one of the ids is misspelt.
+fn remove_members(groups: &mut Groups, name: &str, instances: &[String]) -> Result<()> {
+    let group = groups.describe_any(name)?;
+    ensure!(
+        allows_removal(&group),
+        "{name} is a {} group, whose members cannot be removed; wait until their sessions end",
+        group.kind.name()
+    );
+    for instance in instances {
+        ensure!(
+            group.members.iter().any(|it| it.instance.as_ref() == Some(instance)),
+            "group {name} has no static member {instance:?}; see the column INSTANCE of odradek \
+             group members"
+        );
+    }
+    for instance in instances {
+        groups.remove_member(name, instance)?;
+        println!("Removed member {instance} from group {name}.");
+    }
+    Ok(())
+}
+
+/// LeaveGroup serves only these types.
+fn allows_removal(group: &Group) -> bool {
+    matches!(group.kind, Kind::Classic | Kind::Consumer)
+}
+
+/// The end of an error about a group that is not empty.
+fn removal_hint(group: &Group) -> &'static str {
+    match allows_removal(group) && group.members.iter().any(|it| it.instance.is_some()) {
+        true => "; if a static member has stopped, see odradek group remove-member",
+        false => "",
+    }
 }
 
 /// Prints a one-line summary of a group.

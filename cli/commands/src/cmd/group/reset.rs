@@ -11,7 +11,7 @@ use cold::BTreeMap;
 use operations::words::count;
 use wire::error_code::ErrorCode;
 
-use super::print;
+use super::{print, removal_hint};
 use crate::args::ResetArgs;
 
 /// Plans, shows and, with `--execute`, commits.
@@ -89,9 +89,10 @@ fn refuse_active(groups: &mut Groups, name: &str) -> Result<()> {
     };
     if !is_inactive(&group.state) {
         bail!(
-            "group {name} is {} with {}: only a group without members can be reset",
+            "group {name} is {} with {}: only a group without members can be reset{}",
             group.state,
-            count(group.members.len(), "member", "members")
+            count(group.members.len(), "member", "members"),
+            removal_hint(&group)
         );
     }
     Ok(())
