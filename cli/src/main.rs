@@ -10,11 +10,12 @@ mod manpages;
 mod metrics;
 mod serve;
 mod simulate;
+mod usage;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::{CommandFactory, Parser};
+use clap::CommandFactory;
 use commands::{Program, output};
 
 use self::args::{Cli, Command};
@@ -29,7 +30,7 @@ fn main() -> ExitCode {
     if let Some(code) = scripts::run(&args, serve::run) {
         return code;
     }
-    let command = Cli::parse_from(args).command;
+    let command = usage::parse(&args).unwrap_or_else(|error| error.exit()).command;
     if let Command::Serve(args) = &command {
         return serve::run(args);
     }

@@ -165,6 +165,9 @@ pub fn from_host_port(argument: &str) -> Result<String, String> {
 
 /// Parses `HOST:PORT`. The host is returned without brackets.
 pub fn parse_host_port(text: &str) -> Result<(String, u16), &'static str> {
+    if text.parse::<u16>().is_ok() {
+        return Err("the host is missing");
+    }
     let (host, port) = match text.strip_prefix('[') {
         Some(rest) => {
             let (host, rest) = rest.split_once(']').ok_or("a bracket is not closed")?;
@@ -303,7 +306,7 @@ mod tests {
             assert_eq!(parsed(text).as_deref(), Ok(text));
         }
         for (text, why) in [
-            ("9092", "the port is missing"),
+            ("9092", "the host is missing"),
             ("[::1]", "the port is missing"),
             ("[::1:9092", "a bracket is not closed"),
             ("[host]:1", "no IPv6 address in the brackets"),

@@ -78,6 +78,11 @@ pub fn run(args: &[OsString], serve: Serve) -> Option<ExitCode> {
     })
 }
 
+/// Whether [`run`] knows a script of this name.
+pub fn is_built_in(name: &str) -> bool {
+    script(Path::new(name)).is_some()
+}
+
 enum Script {
     ServerStart,
     Tool(Tool),

@@ -14,6 +14,7 @@ pub(super) struct Servers {
     /// Broker to connect to first.
     #[arg(
         long = "bootstrap-server",
+        short = 'b',
         visible_alias = "bootstrap",
         value_name = "HOST:PORT",
         env = "ODRADEK_BOOTSTRAP_SERVER",

@@ -112,7 +112,11 @@ pub enum Command {
 /// `odradek serve`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Exit codes: 0 clean shutdown, 1 failed, 2 bad options or config, 3 the data
+    after_help = "A node also opens two HTTP ports. An empty value closes each, and HOST:PORT moves it:
+  127.0.0.1:9644  metrics and health checks  --set odradek.admin.listener=
+  127.0.0.1:9645  the web console            --set odradek.console.listener=
+
+Exit codes: 0 clean shutdown, 1 failed, 2 bad options or config, 3 the data
 directory cannot be used, 4 the address cannot be listened on, 5 a system requirement is not met.
 SIGTERM, SIGINT and SIGHUP start a clean shutdown. A second signal, half a second later or more,
 exits at once with code 128 plus the signal's number."
@@ -153,10 +157,10 @@ pub enum TopicCommand {
         /// Name of the topic.
         topic: String,
         /// Number of partitions [default: the broker's num.partitions].
-        #[arg(long)]
+        #[arg(long, short)]
         partitions: Option<i32>,
         /// Number of replicas [default: the broker's default.replication.factor].
-        #[arg(long)]
+        #[arg(long, short)]
         replication_factor: Option<i16>,
         /// A topic configuration, such as retention.ms=7d; may be repeated.
         #[arg(long = "config", value_name = "KEY=VALUE")]
@@ -223,10 +227,11 @@ pub struct AlterArgs {
     /// Name of the topic.
     pub topic: String,
     /// New total number of partitions; it can only be increased.
-    #[arg(long)]
+    #[arg(long, short)]
     pub partitions: Option<i32>,
     /// New number of replicas. The command ends when they are in sync.
-    #[arg(long, conflicts_with = "partitions", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, short, conflicts_with = "partitions")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     pub replication_factor: Option<u16>,
     #[command(flatten)]
     pub pace: Pace,
@@ -244,7 +249,8 @@ pub struct AlterArgs {
 /// `odradek produce`.
 #[derive(Debug, Args)]
 #[command(after_help = "Each line is sent unchanged, with its spaces, quotes and byte order mark.
-Only the line ending, LF or CRLF, is removed.")]
+Only the line ending, LF or CRLF, is removed. With --json, blank lines and a byte order mark are
+skipped. The broker may create a missing topic, which is reported on standard error.")]
 pub struct ProduceArgs {
     #[command(flatten)]
     pub bootstrap: Bootstrap,
