@@ -25,6 +25,7 @@ mod encryption;
 mod exactly_once;
 mod exchange;
 mod figures;
+mod first_steps;
 mod group_loads;
 mod group_readers;
 mod growing;
