@@ -297,11 +297,15 @@ impl Cluster {
 
     /// Looks up one topic, whether or not its partitions have leaders.
     pub fn find(&mut self, name: &str) -> Result<Topic> {
+        self.find_without_hint(name).map_err(|error| missing::explain(self, name, error))
+    }
+
+    /// Like [`Cluster::find`], but does not list all topics for the error about a missing one.
+    pub(crate) fn find_without_hint(&mut self, name: &str) -> Result<Topic> {
         let found = self.metadata(Some(&[name]), false)?.into_iter().next();
         let (code, topic) = found
             .with_context(|| format!("the broker's response has no entry for topic {name}"))?;
-        check(code, &format!("topic {name}"))
-            .map_err(|error| missing::explain(self, name, error))?;
+        check(code, &format!("topic {name}"))?;
         Ok(topic)
     }
 

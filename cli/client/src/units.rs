@@ -51,7 +51,10 @@ impl Measure {
 /// text that does not begin with a digit, and the values of other keys are left to the broker.
 pub fn to_number(key: &str, typed: &str) -> Result<String> {
     let text = typed.trim();
-    let has_unit = text.starts_with(|c: char| c.is_ascii_digit()) && text.parse::<f64>().is_err();
+    // Errors show the text, and with `=` it may hold a further setting that is a secret.
+    let has_unit = !text.contains('=')
+        && text.starts_with(|c: char| c.is_ascii_digit())
+        && text.parse::<f64>().is_err();
     let Some(measure) = Measure::of(key).filter(|_| has_unit) else { return Ok(typed.to_owned()) };
     let amount = match measure {
         Measure::Time { .. } => millis(text),
@@ -133,6 +136,7 @@ mod tests {
             ("retention.bytes", "10GiB", "10737418240"),
             ("local.retention.bytes", "2TiB", "2199023255552"),
             ("min.insync.replicas", "1024", "1024"),
+            ("retention.ms", "1,ssl.key.password=x", "1,ssl.key.password=x"),
             ("broker.rack", "7d", "7d"),
         ] {
             assert_eq!(to_number(key, typed).expect(typed), number, "{key}");

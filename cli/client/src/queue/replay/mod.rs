@@ -236,7 +236,7 @@ impl Replay<'_> {
         let others: BTreeSet<_> = others.map(|at| at.topic.as_str()).collect();
         for topic in others.into_iter().filter(|_| self.args.to.is_none() || self.args.skip_missing)
         {
-            if let Err(error) = self.groups.cluster().find(topic)
+            if let Err(error) = self.groups.cluster().find_without_hint(topic)
                 && code_of(&error) == ErrorCode::TOPIC_AUTHORIZATION_FAILED
             {
                 return Err(error);
