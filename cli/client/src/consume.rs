@@ -97,9 +97,12 @@ pub fn read(
             break Ok(Stop::Idle);
         }
         let wait = left.map_or(WAIT, |left| left.min(WAIT)).as_millis() as i32;
+        let mut skipped: BTreeMap<TopicPartition, i64> = BTreeMap::new();
         let polled = source.poll(wait.max(1), &mut |record| {
             // Records past the end offsets noted at the start are left for the next run.
             if limits.ends.as_ref().is_some_and(|ends| ends.is_past(record)) {
+                let at = TopicPartition::new(record.topic, record.partition);
+                skipped.entry(at).or_insert(record.offset);
                 return Ok(ControlFlow::Continue(()));
             }
             write(&mut out, record).map_err(output_error)?;
@@ -107,6 +110,9 @@ pub fn read(
             let full = limits.records.is_some_and(|most| records >= most);
             Ok(if full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         });
+        if let Source::Group(reader) = &mut source {
+            skipped.into_iter().for_each(|(at, offset)| reader.leave_unread(at, offset));
+        }
         // Flush before the next poll commits the offsets of these records.
         let flushed = out.flush().map_err(output_error);
         if let Err(error) = polled.map(|_| ()).and(flushed) {

@@ -34,6 +34,8 @@ pub struct GroupReader {
     options: ReadOptions,
     /// The offsets that are known to be committed.
     committed: BTreeMap<TopicPartition, i64>,
+    /// The first offset of each partition that the caller has skipped. No commit passes it.
+    skipped: BTreeMap<TopicPartition, i64>,
     commit_at: Instant,
     /// Assigned partitions whose start offset is not known yet.
     fresh: Vec<TopicPartition>,
@@ -60,6 +62,7 @@ impl GroupReader {
             fetcher,
             options,
             committed: BTreeMap::new(),
+            skipped: BTreeMap::new(),
             commit_at: Instant::now(),
             fresh: Vec::new(),
             joined: None,
@@ -104,6 +107,11 @@ impl GroupReader {
             true => Ok(ControlFlow::Continue(())),
             false => self.fetcher.poll(wait_ms, visit),
         }
+    }
+
+    /// Leaves the records from this offset on to the group's next reader.
+    pub(crate) fn leave_unread(&mut self, at: TopicPartition, offset: i64) {
+        self.skipped.entry(at).or_insert(offset);
     }
 
     /// Commits the records that were returned.
@@ -192,6 +200,7 @@ impl GroupReader {
             }
         }
         for (at, offset) in starts {
+            self.skipped.remove(&at);
             self.fetcher.seek(at, offset);
         }
         Ok(())
@@ -214,6 +223,11 @@ impl GroupReader {
 
     /// Commits the positions that changed since the last commit.
     fn note(&mut self, mut positions: BTreeMap<TopicPartition, i64>) -> Result<()> {
+        for (at, position) in &mut positions {
+            if let Some(&skipped) = self.skipped.get(at) {
+                *position = skipped.min(*position);
+            }
+        }
         positions.retain(|at, offset| self.committed.get(at) != Some(offset));
         for _ in 0..ATTEMPTS {
             let identity = self.member.identity();

@@ -1,6 +1,7 @@
 //! The commands in the hands of a new user, and in init containers.
 
 use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
@@ -85,6 +86,7 @@ fn the_commands_help_a_new_user() {
     batches_fit_the_topic(address);
     only_committed_records_are_read(address);
     a_dead_static_member_is_removed(address);
+    a_record_after_the_end_is_left_for_the_next_run(address);
 }
 
 fn values_take_units(address: &str) {
@@ -167,4 +169,20 @@ fn a_dead_static_member_is_removed(address: &str) {
         succeeds(address, &reset);
         succeeds(address, &delete);
     }
+}
+
+fn a_record_after_the_end_is_left_for_the_next_run(address: &str) {
+    // More than one Fetch returns, and more than a pipe holds.
+    let input = format!("{}\n", "x".repeat(1000)).repeat(1500);
+    run(address, "produce exports", &input).expect_success();
+    let line = "consume exports --from-beginning -e -g nightly";
+    let mut reader = command(address, line);
+    reader.stdout(Stdio::piped());
+    let mut reader = Running::start(reader);
+    let mut lines = BufReader::new(reader.0.stdout.take().expect("piped")).lines();
+    lines.next().expect("a record").expect("text");
+    run(address, "produce exports", "late\n").expect_success();
+    assert_eq!(lines.map_while(Result::ok).count(), 1499);
+    assert!(process::wait(&mut reader.0, LIMIT).is_some_and(|it| it.success()));
+    assert_eq!(succeeds(address, line), "late\n");
 }
