@@ -165,15 +165,13 @@ pub fn from_host_port(argument: &str) -> Result<String, String> {
 
 /// Parses `HOST:PORT`. The host is returned without brackets.
 pub fn parse_host_port(text: &str) -> Result<(String, u16), &'static str> {
-    if text.parse::<u16>().is_ok() {
-        return Err("the host is missing");
-    }
     let (host, port) = match text.strip_prefix('[') {
         Some(rest) => {
             let (host, rest) = rest.split_once(']').ok_or("a bracket is not closed")?;
             host.parse::<Ipv6Addr>().map_err(|_| "no IPv6 address in the brackets")?;
             (host, rest.strip_prefix(':').ok_or("the port is missing")?)
         }
+        None if text.parse::<u16>().is_ok() => return Err("the host is missing"),
         None => text.rsplit_once(':').ok_or("the port is missing")?,
     };
     if host.contains(':') && !text.starts_with('[') {

@@ -1,5 +1,7 @@
 //! Cluster metadata, and a connection to each broker.
 
+pub mod missing;
+
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -14,7 +16,6 @@ use wire::msg::metadata::{MetadataRequest, MetadataRequestTopic, MetadataRespons
 use wire::primitives::Uuid;
 
 use crate::conn::{ANSWER_TIMEOUT, Access, Conn, check, is_broken, is_timeout};
-use crate::missing;
 use crate::partitions::TopicPartition;
 
 /// A cluster, discovered through a bootstrap broker.

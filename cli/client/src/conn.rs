@@ -14,8 +14,6 @@ use wire::msg::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResp
 use wire::msg::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use wire::schema::Message;
 
-use crate::missing::MissingTopic;
-
 /// The servers, client id and security settings for connecting to a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
@@ -290,6 +288,16 @@ impl fmt::Display for Refusal {
 }
 
 impl std::error::Error for Refusal {}
+
+/// A topic that the cluster does not have.
+#[derive(Debug, thiserror::Error)]
+#[error("topic {name:?} does not exist (UNKNOWN_TOPIC_OR_PARTITION); {hint}")]
+pub(crate) struct MissingTopic {
+    pub(crate) name: String,
+    pub(crate) hint: String,
+    /// For callers that check the code, and for Kafka's scripts, which print Kafka's text.
+    pub(crate) rejection: Refusal,
+}
 
 /// The broker error behind `error`, if there is one.
 pub fn refusal(error: &anyhow::Error) -> Option<&Refusal> {

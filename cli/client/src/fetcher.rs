@@ -14,10 +14,9 @@ use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use wire::primitives::{Records, Uuid};
 
 use crate::batches::{Aborted, OPENED_BYTES_MAX, Source, read_batches};
-use crate::cluster::{Cluster, Topic};
+use crate::cluster::{Cluster, Topic, missing};
 use crate::conn::{check, code_of, is_broken};
 use crate::format::Visit;
-use crate::missing;
 use crate::offsets::{EARLIEST, LATEST, all_at};
 use crate::partitions::{TopicPartition, by_topic};
 use crate::times::now_ms;

@@ -32,7 +32,6 @@ pub mod interrupt;
 pub mod lag;
 pub mod lines;
 pub mod member;
-pub mod missing;
 pub mod model;
 pub mod moves;
 pub mod names;

@@ -27,8 +27,7 @@ pub(crate) use self::turn::check_idle;
 pub use self::turn::{await_idle, check_none};
 pub use self::view::{State, View};
 use crate::cause::Cause;
-use crate::cluster::Cluster;
-use crate::missing;
+use crate::cluster::{Cluster, missing};
 use crate::persist::persist;
 
 /// Cancels moves and clears their throttles. `say` gets the lines of the result.

@@ -1,10 +1,9 @@
 //! `odradek config …`: shows and changes configurations, and where each value comes from.
 
 use anyhow::{Context, Result, bail};
-use client::cluster::Cluster;
+use client::cluster::{Cluster, missing};
 use client::configs::{self, Change, Entry, Resource, Source, key_values};
 use client::conn::code_of;
-use client::missing;
 use client::queue::replay;
 use client::units::to_numbers;
 use wire::error_code::ErrorCode;

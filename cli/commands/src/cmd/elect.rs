@@ -1,12 +1,11 @@
 //! `odradek topic elect`.
 
 use anyhow::{Context, Result, bail, ensure};
-use client::cluster::{Cluster, Partition};
+use client::cluster::{Cluster, Partition, missing};
 use client::configs::{self, Resource};
 use client::executor::note;
 use client::gaps::Gaps;
 use client::groups::{self, Groups};
-use client::missing;
 use client::moves::{self, Rejected};
 use client::offsets;
 use client::partitions::TopicPartition;

@@ -5,11 +5,10 @@ use std::io::{self, BufRead, BufReader};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use client::cluster::Cluster;
+use client::cluster::{Cluster, missing};
 use client::configs::key_values;
 use client::escape::unescape;
 use client::lines::{Pace, send_json, send_text};
-use client::missing;
 use client::producer::{Producer, ProducerOptions};
 use engine::compress::{Codec as BatchCodec, Compression};
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use client::cluster::{Cluster, Topic};
+use client::cluster::{Cluster, Topic, missing};
 use client::conn::check;
 use cold::BTreeMap;
 use wire::error_code::ErrorCode;
@@ -118,7 +118,7 @@ fn topics(cluster: &mut Cluster, name: Option<&str>, partition: Option<i32>) -> 
     topics.retain(|topic| name.is_none_or(|name| topic.name == name));
     if topics.is_empty() {
         let what = name.map_or("no topic".to_owned(), |name| format!("no topic {name}"));
-        let hint = name.map(|name| format!("; {}", client::missing::hint(cluster, name)));
+        let hint = name.map(|name| format!("; {}", missing::hint(cluster, name)));
         bail!("there is {what}, or this user lacks DESCRIBE on it{}", hint.unwrap_or_default());
     }
     if let Some(index) = partition {

@@ -1,12 +1,11 @@
 //! `odradek topic …`.
 
 use anyhow::{Result, bail};
-use client::cluster::{Cluster, Topic};
+use client::cluster::{Cluster, Topic, missing};
 use client::configs::{self, Change, Resource, key_values};
 use client::conn::{check, code_of, is_broken};
 use client::facts::moving::Moving;
 use client::gaps::Gaps;
-use client::missing;
 use client::topics::{self, NewTopic};
 use client::units::to_numbers;
 use wire::error_code::ErrorCode;

@@ -3,18 +3,8 @@
 use anyhow::Error;
 use wire::error_code::ErrorCode;
 
-use crate::cluster::Cluster;
-use crate::conn::{Refusal, code_of};
-
-/// A topic that the cluster does not have.
-#[derive(Debug, thiserror::Error)]
-#[error("topic {name:?} does not exist (UNKNOWN_TOPIC_OR_PARTITION); {hint}")]
-pub(crate) struct MissingTopic {
-    name: String,
-    hint: String,
-    /// For callers that check the code, and for Kafka's scripts, which print Kafka's text.
-    pub(crate) rejection: Refusal,
-}
+use super::Cluster;
+use crate::conn::{MissingTopic, Refusal, code_of};
 
 /// The error for a topic that does not exist.
 pub fn topic(cluster: &mut Cluster, name: &str) -> Error {
