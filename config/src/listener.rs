@@ -171,6 +171,7 @@ pub fn parse_host_port(text: &str) -> Result<(String, u16), &'static str> {
             host.parse::<Ipv6Addr>().map_err(|_| "no IPv6 address in the brackets")?;
             (host, rest.strip_prefix(':').ok_or("the port is missing")?)
         }
+        None if text.parse::<u16>().is_ok() => return Err("the host is missing"),
         None => text.rsplit_once(':').ok_or("the port is missing")?,
     };
     if host.contains(':') && !text.starts_with('[') {
@@ -303,7 +304,7 @@ mod tests {
             assert_eq!(parsed(text).as_deref(), Ok(text));
         }
         for (text, why) in [
-            ("9092", "the port is missing"),
+            ("9092", "the host is missing"),
             ("[::1]", "the port is missing"),
             ("[::1:9092", "a bracket is not closed"),
             ("[host]:1", "no IPv6 address in the brackets"),

@@ -1,5 +1,7 @@
 //! Cluster metadata, and a connection to each broker.
 
+pub mod missing;
+
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -28,6 +30,8 @@ pub struct Cluster {
     brief: Option<Brief>,
     /// Set where there is no terminal, so that retries print nothing.
     pub is_quiet: bool,
+    /// Whether lookups of offsets end at the last stable offset, and not at the high watermark.
+    pub read_committed: bool,
 }
 
 /// The limits of a command that rather prints what it knows than waits for more.
@@ -110,6 +114,7 @@ impl Cluster {
             brokers: BTreeMap::new(),
             brief,
             is_quiet: false,
+            read_committed: false,
         })
     }
 
@@ -294,6 +299,11 @@ impl Cluster {
 
     /// Looks up one topic, whether or not its partitions have leaders.
     pub fn find(&mut self, name: &str) -> Result<Topic> {
+        self.find_without_hint(name).map_err(|error| missing::explain(self, name, error))
+    }
+
+    /// Like [`Cluster::find`], but does not list all topics for the error about a missing one.
+    pub(crate) fn find_without_hint(&mut self, name: &str) -> Result<Topic> {
         let found = self.metadata(Some(&[name]), false)?.into_iter().next();
         let (code, topic) = found
             .with_context(|| format!("the broker's response has no entry for topic {name}"))?;
@@ -318,6 +328,10 @@ impl Cluster {
                 check(code, &format!("topic {name}"))?;
             }
             if Instant::now() > deadline {
+                if ErrorCode(code) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+                    let why = "the broker created no topic; see its auto.create.topics.enable";
+                    return Err(missing::topic(self, name).context(why));
+                }
                 let unready = format!("topic {name} has partitions without a leader");
                 bail!("{}; see odradek status", topic.offline().unwrap_or(unready));
             }

@@ -322,9 +322,20 @@ impl fmt::Display for Refusal {
 
 impl std::error::Error for Refusal {}
 
+/// A topic that the cluster does not have.
+#[derive(Debug, thiserror::Error)]
+#[error("topic {name:?} does not exist (UNKNOWN_TOPIC_OR_PARTITION); {hint}")]
+pub(crate) struct MissingTopic {
+    pub(crate) name: String,
+    pub(crate) hint: String,
+    /// For callers that check the code, and for Kafka's scripts, which print Kafka's text.
+    pub(crate) rejection: Refusal,
+}
+
 /// The broker error behind `error`, if there is one.
 pub fn refusal(error: &anyhow::Error) -> Option<&Refusal> {
-    error.downcast_ref()
+    let of_topic = error.downcast_ref::<MissingTopic>().map(|it| &it.rejection);
+    of_topic.or_else(|| error.downcast_ref::<Refusal>())
 }
 
 /// The Kafka error code behind `error`; NONE if no broker error caused it.

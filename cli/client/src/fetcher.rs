@@ -14,7 +14,7 @@ use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use wire::primitives::{Records, Uuid};
 
 use crate::batches::{Aborted, OPENED_BYTES_MAX, Source, read_batches};
-use crate::cluster::{Cluster, Topic};
+use crate::cluster::{Cluster, Topic, missing};
 use crate::conn::{check, code_of, is_broken};
 use crate::format::Visit;
 use crate::offsets::{EARLIEST, LATEST, all_at};
@@ -196,7 +196,7 @@ impl Fetcher {
         self.topics = self.cluster.topics_of(names.iter().copied())?;
         let gone = names.into_iter().find(|name| !self.topics.contains_key(*name));
         if let Some(gone) = gone.filter(|_| !self.waits_for_topics) {
-            check(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0, &format!("topic {gone}"))?;
+            return Err(missing::topic(&mut self.cluster, gone));
         }
         self.stale = false;
         Ok(())

@@ -47,6 +47,7 @@ pub mod queue;
 pub mod quorum;
 pub mod quotas;
 pub mod reader;
+mod rejected;
 pub mod reset;
 pub mod share;
 mod subscription;

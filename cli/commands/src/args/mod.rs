@@ -17,6 +17,7 @@ mod security;
 mod status;
 mod tier;
 mod txn;
+mod units;
 
 use std::path::PathBuf;
 
@@ -111,7 +112,11 @@ pub enum Command {
 /// `odradek serve`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Exit codes: 0 clean shutdown, 1 failed, 2 bad options or config, 3 the data
+    after_help = "A node also opens two HTTP ports. An empty value closes each, and HOST:PORT moves it:
+  127.0.0.1:9644  metrics and health checks  --set odradek.admin.listener=
+  127.0.0.1:9645  the web console            --set odradek.console.listener=
+
+Exit codes: 0 clean shutdown, 1 failed, 2 bad options or config, 3 the data
 directory cannot be used, 4 the address cannot be listened on, 5 a system requirement is not met.
 SIGTERM, SIGINT and SIGHUP start a clean shutdown. A second signal, half a second later or more,
 exits at once with code 128 plus the signal's number."
@@ -152,12 +157,12 @@ pub enum TopicCommand {
         /// Name of the topic.
         topic: String,
         /// Number of partitions [default: the broker's num.partitions].
-        #[arg(long)]
+        #[arg(long, short)]
         partitions: Option<i32>,
         /// Number of replicas [default: the broker's default.replication.factor].
-        #[arg(long)]
+        #[arg(long, short)]
         replication_factor: Option<i16>,
-        /// A topic configuration; may be repeated.
+        /// A topic configuration, such as retention.ms=7d; may be repeated.
         #[arg(long = "config", value_name = "KEY=VALUE")]
         configs: Vec<String>,
         /// Succeed if the topic already exists.
@@ -222,14 +227,15 @@ pub struct AlterArgs {
     /// Name of the topic.
     pub topic: String,
     /// New total number of partitions; it can only be increased.
-    #[arg(long)]
+    #[arg(long, short)]
     pub partitions: Option<i32>,
     /// New number of replicas. The command ends when they are in sync.
-    #[arg(long, conflicts_with = "partitions", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, short, conflicts_with = "partitions")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     pub replication_factor: Option<u16>,
     #[command(flatten)]
     pub pace: Pace,
-    /// A configuration to set; may be repeated.
+    /// A configuration to set, such as retention.bytes=10GiB; may be repeated.
     #[arg(long = "config", value_name = "KEY=VALUE")]
     pub configs: Vec<String>,
     /// A configuration to reset to its default; may be repeated.
@@ -243,7 +249,8 @@ pub struct AlterArgs {
 /// `odradek produce`.
 #[derive(Debug, Args)]
 #[command(after_help = "Each line is sent unchanged, with its spaces, quotes and byte order mark.
-Only the line ending, LF or CRLF, is removed.")]
+Only the line ending, LF or CRLF, is removed. With --json, blank lines and a byte order mark are
+skipped. The broker may create a missing topic, which is reported on standard error.")]
 pub struct ProduceArgs {
     #[command(flatten)]
     pub bootstrap: Bootstrap,
@@ -275,8 +282,9 @@ pub struct ProduceArgs {
     /// What to wait for: `all`, `1` (the leader's append) or `0` (nothing).
     #[arg(long, visible_alias = "producer-acks", default_value = "all")]
     pub acks: Acks,
-    /// Maximum size of the records in one batch, in bytes.
-    #[arg(long, default_value_t = 262_144)]
+    /// Maximum size of the records in one batch, in bytes or as in 64KiB. A batch that is too large
+    /// for the topic is split.
+    #[arg(long, default_value_t = 262_144, value_parser = units::bytes)]
     pub batch_size: usize,
     /// Show progress on standard error.
     #[arg(long)]
@@ -320,8 +328,8 @@ pub struct ConsumeArgs {
     /// Begin at this offset; a negative number counts back from the end.
     #[arg(long, short, allow_negative_numbers = true, conflicts_with = "timestamp")]
     pub offset: Option<i64>,
-    /// Begin at the first record at or after this time: Unix milliseconds, or YYYY-MM-DDThh:mm:ss
-    /// in UTC.
+    /// Begin at the first record at or after this time: Unix milliseconds, YYYY-MM-DD or
+    /// YYYY-MM-DDThh:mm:ss in UTC.
     #[arg(long, short, value_name = "TIME", value_parser = times::timestamp)]
     pub timestamp: Option<i64>,
     /// Stop after this many records.
@@ -337,6 +345,10 @@ pub struct ConsumeArgs {
     /// Stop at the end offsets that the partitions had when the command started.
     #[arg(long, short = 'e')]
     pub(crate) exit_at_end: bool,
+    /// With read_committed, skip aborted transactions, and read only up to the first open one.
+    #[arg(long, value_name = "LEVEL", default_value = "read_uncommitted")]
+    #[arg(conflicts_with = "share_group")]
+    pub(crate) isolation_level: IsolationLevel,
     /// Consume as a member of this group: share the partitions with the other members, begin at the
     /// committed offsets, and commit offsets.
     #[arg(long, short, value_name = "GROUP")]
@@ -350,9 +362,11 @@ pub struct ConsumeArgs {
     pub(crate) group_instance_id: Option<String>,
     /// A classic group removes the member if it sends no heartbeat for this long.
     #[arg(long, value_name = "MS", default_value_t = 45_000, requires = "group")]
+    #[arg(value_parser = units::millis::<u32>)]
     pub(crate) session_timeout_ms: u32,
     /// Interval between offset commits; a last commit is made on exit.
     #[arg(long, value_name = "MS", default_value_t = 5_000, requires = "group")]
+    #[arg(value_parser = units::millis::<u64>)]
     pub(crate) commit_interval_ms: u64,
     /// Consume the topic as a queue, as a member of this share group: each record goes to one
     /// member, and is acknowledged once it is printed.
@@ -361,6 +375,15 @@ pub struct ConsumeArgs {
     /// How a member of a share group acknowledges the records that it prints.
     #[arg(long, value_name = "TYPE", default_value = "accept", requires = "share_group")]
     pub(crate) acknowledge: Acknowledge,
+}
+
+/// Which records of transactions a consumer reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum IsolationLevel {
+    #[value(name = "read_uncommitted", alias = "read-uncommitted")]
+    Uncommitted,
+    #[value(name = "read_committed", alias = "read-committed")]
+    Committed,
 }
 
 /// The consumer group protocols.

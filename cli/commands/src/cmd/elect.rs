@@ -1,7 +1,7 @@
 //! `odradek topic elect`.
 
 use anyhow::{Context, Result, bail, ensure};
-use client::cluster::{Cluster, Partition};
+use client::cluster::{Cluster, Partition, missing};
 use client::configs::{self, Resource};
 use client::executor::note;
 use client::gaps::Gaps;
@@ -82,7 +82,11 @@ fn choose(
     let mut chosen = BTreeMap::new();
     if let Some(name) = &args.topic {
         topics.retain(|topic| topic.name == *name);
-        ensure!(!topics.is_empty(), "topic {name} does not exist");
+        ensure!(
+            !topics.is_empty(),
+            "topic {name} does not exist; {}",
+            missing::hint(cluster, name)
+        );
         chosen.extend(args.partitions.iter().map(|at| (TopicPartition::new(name, *at), None)));
     }
     if args.unclean {

@@ -1,12 +1,13 @@
 //! `odradek topic …`.
 
 use anyhow::{Result, bail};
-use client::cluster::{Cluster, Topic};
+use client::cluster::{Cluster, Topic, missing};
 use client::configs::{self, Change, Resource, key_values};
 use client::conn::{check, code_of, is_broken};
 use client::facts::moving::Moving;
 use client::gaps::Gaps;
 use client::topics::{self, NewTopic};
+use client::units::to_numbers;
 use wire::error_code::ErrorCode;
 use wire::msg::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
@@ -27,6 +28,7 @@ pub(crate) fn run(command: TopicCommand) -> Result<()> {
             if_not_exists,
         } => {
             let mut cluster = bootstrap.connect()?;
+            let configs = to_numbers(&configs)?;
             let new = NewTopic {
                 name: &topic,
                 partitions,
@@ -76,7 +78,7 @@ fn delete(cluster: &mut Cluster, names: &[String], if_exists: bool) -> Result<()
             Err(error) if if_exists && code_of(&error) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
             }
             outcome => {
-                outcome?;
+                outcome.map_err(|error| missing::explain(cluster, name, error))?;
                 println!("Deleted topic {name}.");
             }
         }
@@ -86,7 +88,8 @@ fn delete(cluster: &mut Cluster, names: &[String], if_exists: bool) -> Result<()
 
 fn alter(args: &AlterArgs) -> Result<()> {
     let AlterArgs { bootstrap, topic, partitions, replication_factor, pace, .. } = args;
-    let sets = key_values(&args.configs)?.into_iter().map(|(name, value)| Change::Set(name, value));
+    let sets = to_numbers(&args.configs)?;
+    let sets = key_values(&sets)?.into_iter().map(|(name, value)| Change::Set(name, value));
     let deletes = args.delete_configs.iter().map(|name| Change::Delete(name));
     let changes: Vec<_> = sets.chain(deletes).collect();
     if let Some(factor) = *replication_factor {
@@ -104,22 +107,23 @@ fn alter(args: &AlterArgs) -> Result<()> {
     }
     let mut cluster = bootstrap.connect()?;
     if let Some(count) = *partitions {
-        topics::grow(&mut cluster, topic, count, &[])?;
+        topics::grow(&mut cluster, topic, count, &[])
+            .map_err(|error| missing::explain(&mut cluster, topic, error))?;
         println!("Topic {topic} has {count} partitions now.");
     }
     if !changes.is_empty() {
-        configs::alter(&mut cluster, &Resource::Topic(topic.clone()), &changes, false)?;
+        configs::alter(&mut cluster, &Resource::Topic(topic.clone()), &changes, false)
+            .map_err(|error| missing::explain(&mut cluster, topic, error))?;
         println!("Altered topic {topic}.");
     }
     Ok(())
 }
 
-/// Fails in plain words if there is no such topic. Other errors are left to the caller's requests.
+/// Fails in plain words if there is no such topic. Other rejections are left to the caller's requests.
 pub(super) fn check_exists(cluster: &mut Cluster, topic: &str) -> Result<()> {
     match cluster.find(topic) {
-        Err(error) if code_of(&error) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
-            bail!("topic {topic:?} does not exist; see odradek topic list")
-        }
+        Err(error) if code_of(&error) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Err(error),
+        Err(error) if is_broken(&error) => Err(error),
         _ => Ok(()),
     }
 }
@@ -185,6 +189,7 @@ fn move_to(
     partitions: Vec<i32>,
     broker: Option<i32>,
 ) -> Result<()> {
+    check_exists(cluster, topic)?;
     let brokers = cluster.brokers()?;
     let ((Some(broker), _) | (None, &[broker])) = (broker, &brokers[..]) else {
         bail!("there are brokers {}: name one with --broker", ids(&brokers));
