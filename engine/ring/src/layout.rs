@@ -18,12 +18,18 @@ pub(super) const ENTER_GETEVENTS: c_uint = 1 << 0;
 /// `IORING_ENTER_EXT_ARG`: the argument is a [`GetEvents`].
 pub(super) const ENTER_EXT_ARG: c_uint = 1 << 3;
 
+/// `IORING_OP_WRITEV`.
+pub(super) const OP_WRITEV: u8 = 2;
+/// `IORING_OP_WRITE_FIXED`: a write of registered memory.
+pub(super) const OP_WRITE_FIXED: u8 = 5;
 /// `IORING_OP_POLL_ADD`.
 pub(super) const OP_POLL_ADD: u8 = 6;
 /// `IORING_OP_TIMEOUT`.
 pub(super) const OP_TIMEOUT: u8 = 11;
 /// `IORING_OP_ASYNC_CANCEL`.
 pub(super) const OP_ASYNC_CANCEL: u8 = 14;
+/// `IORING_OP_WRITE`.
+pub(super) const OP_WRITE: u8 = 23;
 /// `IOSQE_IO_LINK`: the next entry waits for this one.
 pub(super) const SQE_IO_LINK: u8 = 1 << 2;
 
@@ -47,7 +53,7 @@ pub(super) struct Sqe {
     pub(super) ioprio: u16,
     pub(super) fd: c_int,
     pub(super) off: u64,
-    /// Operand: a timer's time, or the user data of the operation to cancel.
+    /// Operand: the bytes to write, a timer's time, or the user data of the operation to cancel.
     pub(super) addr: u64,
     pub(super) len: u32,
     pub(super) op_flags: u32,

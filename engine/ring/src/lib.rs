@@ -16,6 +16,7 @@
 //! - **Sleep.** A core sleeps on one ring, which polls the other. This poll (the watch) is kept
 //!   across sleeps.
 //! - **Barriers.** See `barrier`.
+//! - **Copies.** See `gather`.
 //!
 //! `filter` holds the decisions and the knowledge of glommio's behaviour. This file holds the
 //! wrapped calls.
@@ -29,6 +30,7 @@
 #[cfg(target_arch = "x86_64")]
 mod barrier;
 mod filter;
+mod gather;
 mod layout;
 
 use std::cell::{RefCell, UnsafeCell};
@@ -39,6 +41,7 @@ use std::{io, mem, slice};
 use glommio as _;
 
 use self::filter::{Rings, WATCH};
+pub use self::gather::Gather;
 use self::layout::{Cqe, GetEvents, Params, Sqe, Timespec, Uring};
 
 thread_local! {
@@ -104,6 +107,7 @@ unsafe extern "C" fn __wrap_io_uring_submit(ring: *mut Uring) -> c_int {
         let (fd, sq) = ((*ring).ring_fd, &mut (*ring).sq);
         let entries = slice::from_raw_parts_mut(sq.sqes, *sq.kring_entries as usize);
         let requested = sq.sqe_head..sq.sqe_tail;
+        gather::extend_writes(entries, requested.clone());
         let time = |at: u64| *(at as *const Timespec);
         let left = RINGS.with_borrow_mut(|rings| rings.filter(fd, entries, requested, time));
         let completed = mem::replace(&mut sq.sqe_tail, left).wrapping_sub(left);

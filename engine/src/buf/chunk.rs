@@ -64,7 +64,7 @@ impl ChunkPool {
         assert!(start.is_multiple_of(BLOCK as u64), "chunk at unaligned position {start}");
         let ptr = NonNull::new(buf.as_ptr().cast_mut()).expect("a buffer is never null");
         // SAFETY: a `DmaBuf` owns its initialised bytes at a fixed address until dropped. From
-        // here on it is only read by the device, and only after the chunk was sealed.
+        // here on it is only read by the device, and only where it is filled.
         let lease = unsafe { self.leases.lease(Rc::new(buf), ptr) };
         Chunk { start, lease, sealed: Cell::new(false) }
     }
@@ -114,18 +114,15 @@ impl Chunk {
         })
     }
 
-    /// Seals the chunk against further writes. Returns the buffer and the length to write: the
-    /// contents padded with zeros to whole blocks, since recycled memory holds old data.
-    pub fn seal(&self) -> (Rc<DmaBuf>, usize) {
-        let filled = self.lease.finished();
-        let padded = filled.next_multiple_of(BLOCK);
-        if !self.sealed.replace(true) {
-            self.lease.extend(|room| {
-                room[..padded - filled].fill(0);
-                0
-            });
-        }
-        (Rc::clone(self.lease.memory()), padded)
+    /// Seals the chunk against further writes.
+    pub fn seal(&self) {
+        self.sealed.set(true);
+    }
+
+    /// The buffer, if the chunk fills it.
+    #[must_use]
+    pub fn full_buffer(&self) -> Option<&Rc<DmaBuf>> {
+        (self.lease.finished() == self.capacity()).then(|| self.lease.memory())
     }
 
     #[must_use]

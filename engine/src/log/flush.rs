@@ -147,7 +147,7 @@ async fn write_file(
     through: Option<File>,
     write: Write,
 ) -> (u64, io::Result<()>) {
-    let Write { start, buf, len, .. } = write;
+    let start = write.start;
     let file = match through {
         Some(file) => Ok(file),
         None => appender.file().await,
@@ -156,10 +156,8 @@ async fn write_file(
         Ok(file) => file,
         Err(error) => return (start, Err(error)),
     };
-    match file.write_at(Rc::clone(&buf), len, start).await {
-        Err(error) if is_full(&error) => {
-            (start, appender.write_with_room(&file, (buf, len), start).await)
-        }
+    match write.to(&file).await {
+        Err(error) if is_full(&error) => (start, appender.write_with_room(&file, &write).await),
         written => (start, written),
     }
 }

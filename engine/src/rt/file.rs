@@ -12,6 +12,7 @@ use futures_util::future::LocalBoxFuture;
 
 use super::errno::is_short;
 use super::hangs::{Operations, Watched};
+use super::slice::Slice;
 use super::{DMA_ALIGN, DmaBuf, Rt, RtForm, Wait, real, sim};
 
 /// How [`super::Rt::open`] treats an existing or a missing file.
@@ -123,7 +124,28 @@ impl File {
         self.repeated(move || async move {
             match &self.0 {
                 FileForm::Real(file) => file.write_at(Rc::clone(buf), len, pos).await,
-                FileForm::Sim(file) => file.write_at(Rc::clone(buf), len, pos).await,
+                FileForm::Sim(file) => file.write_at(buf[..len].to_vec(), pos).await,
+            }
+        })
+        .await
+    }
+
+    /// Like [`File::write_at`], for `front` and then all of `last`. `front` is not copied, so it must be
+    /// whole blocks of a [`DmaBuf`].
+    pub(crate) async fn write_gathered(
+        &self,
+        front: &Slice,
+        last: &Rc<DmaBuf>,
+        pos: u64,
+    ) -> io::Result<()> {
+        assert_aligned(front.as_ptr() as u64, front.len());
+        assert_aligned(pos, last.len());
+        self.repeated(move || async move {
+            match &self.0 {
+                FileForm::Real(file) => {
+                    file.write_gathered(front.clone(), Rc::clone(last), pos).await
+                }
+                FileForm::Sim(file) => file.write_at([&front[..], &last[..]].concat(), pos).await,
             }
         })
         .await

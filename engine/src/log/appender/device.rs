@@ -9,14 +9,17 @@ use super::{
     Appender, Growing, Growth, NO_GROWTH_AHEAD, PARTIAL_WHILE_BUSY, State, WRITES_MAX,
     WriteInFlight,
 };
-use crate::buf::BLOCK;
+use crate::buf::{BLOCK, Chunk, Slice};
 use crate::error::LogError;
-use crate::rt::{DmaBuf, Instant};
+use crate::rt::{DmaBuf, File, Instant};
 
-/// A device write of the first `len` bytes of `buf` at file position `start`.
+/// A device write of `len` bytes at file position `start`.
 pub(in crate::log) struct Write {
     pub(in crate::log) start: u64,
-    pub(in crate::log) buf: Rc<DmaBuf>,
+    /// The first blocks, if they are written from their chunk.
+    front: Option<Slice>,
+    /// The rest.
+    buf: Rc<DmaBuf>,
     pub(in crate::log) len: usize,
     /// Whether the write uses `O_DSYNC`, so that it is durable when it completes.
     pub(in crate::log) through: bool,
@@ -25,6 +28,17 @@ pub(in crate::log) struct Write {
 /// Smallest write that uses `O_DSYNC`, which costs a sync and one more open file. By default the
 /// journal accepts appends up to this size.
 const THROUGH_MIN: u64 = 48 * 1024;
+/// Fewer bytes are copied, which costs less than having the kernel pin their pages.
+const GATHERED_MIN: u64 = 16 * 1024;
+
+impl Write {
+    pub(in crate::log) async fn to(&self, file: &File) -> io::Result<()> {
+        match &self.front {
+            Some(front) => file.write_gathered(front, &self.buf, self.start).await,
+            None => file.write_at(Rc::clone(&self.buf), self.len, self.start).await,
+        }
+    }
+}
 
 impl Appender {
     /// Whether at least `THROUGH_MIN` bytes wait to be written and must be synced immediately, which makes an
@@ -70,12 +84,8 @@ impl Appender {
             state.last = state.open.take();
             chunk.seal();
         }
-        let (buf, padded) = match chunk.is_sealed() && from == chunk.start() {
-            true => chunk.seal(),
-            // Write a copy of the partly filled chunk, so that appends can continue to fill the original and
-            // it uses no more memory than its bytes need.
-            false => self.cx.rt.copied(chunk.bytes_from(from)),
-        };
+        let (front, buf) = self.blocks_of(&chunk, from);
+        let padded = front.as_ref().map_or(0, |front| front.len()) + buf.len();
         // Only large writes use `O_DSYNC`; small ones share a later sync.
         if committed - submitted >= THROUGH_MIN {
             state.through.wanted = committed;
@@ -99,7 +109,21 @@ impl Appender {
             done: false,
             through,
         });
-        Some(Write { start: from, buf, len: padded, through })
+        Some(Write { start: from, front, buf, len: padded, through })
+    }
+
+    /// The memory of a [`Write`] of `chunk` from position `from` on. Unless the chunk is full, its last block
+    /// is a padded copy, so that appends can continue to fill the original.
+    fn blocks_of(&self, chunk: &Chunk, from: u64) -> (Option<Slice>, Rc<DmaBuf>) {
+        if let Some(whole) = chunk.full_buffer().filter(|_| from == chunk.start()) {
+            return (None, Rc::clone(whole));
+        }
+        let last = chunk.end().next_multiple_of(BLOCK as u64) - BLOCK as u64;
+        let (front, rest) = match last - from >= GATHERED_MIN {
+            true => (Some(chunk.slice(from, last)), last),
+            false => (None, from),
+        };
+        (front, self.cx.rt.copied(chunk.bytes_from(rest)).0)
     }
 
     /// Handles the completion of a write.

@@ -4,8 +4,8 @@
 //! to the device, at most [`WRITES_MAX`] at a time, and syncs them. [`positions`] tracks how far the
 //! bytes have come.
 //!
-//! - A full chunk is written whole. A partly filled chunk is written when the device is idle, from
-//!   a copy padded with zeros to whole blocks. Its incomplete last block is written again with the
+//! - A full chunk is written whole. A partly filled chunk is written when the device is idle, with
+//!   a copy of its last block that is padded with zeros. That incomplete block is written again with the
 //!   following data, after the first write has completed. If the chunk is nearly full, that block
 //!   moves to the head of a new chunk.
 //! - One sync covers everything that was written when it starts, and overlaps with further writes.

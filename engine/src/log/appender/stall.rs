@@ -9,15 +9,14 @@ use std::cell::Cell;
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_util::future::{Either, LocalBoxFuture, select};
 
-use super::{Appender, REJECT_AFTER_FAILURE};
+use super::{Appender, REJECT_AFTER_FAILURE, Write};
 use crate::error::{LogError, is_full};
 use crate::log::{FileKind, Log};
-use crate::rt::{DmaBuf, File, Wait};
+use crate::rt::{File, Wait};
 
 /// What waits for space in one appender.
 #[derive(Default)]
@@ -31,19 +30,18 @@ pub(super) struct Stall {
 struct Counted<'a>(&'a Cell<u8>);
 
 impl Appender {
-    /// Repeats a write that has found the disk full, until it has space. The buffer has all bytes of its
+    /// Repeats a write that has found the disk full, until it has space. It has all bytes of its
     /// blocks, so it does not matter which of them an earlier attempt has written.
     pub(in crate::log) fn write_with_room<'a>(
         &'a self,
         file: &'a File,
-        (buf, len): (Rc<DmaBuf>, usize),
-        start: u64,
+        write: &'a Write,
     ) -> LocalBoxFuture<'a, io::Result<()>> {
         Box::pin(async move {
             let mut wait = self.cx.rt.wait_in(&self.segment.path(FileKind::Log));
             let mut counted = None;
             loop {
-                let error = match file.write_at(Rc::clone(&buf), len, start).await {
+                let error = match write.to(file).await {
                     Err(error) if is_full(&error) => error,
                     done => return done,
                 };

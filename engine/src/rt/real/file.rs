@@ -2,8 +2,8 @@
 //! [`PooledFile`], and directory operations through the [threads](super::threads) of their log directory.
 //!
 //! glommio writes only whole buffers. A full buffer with a power-of-two size is written as it is.
-//! For any other, the part to write is copied into glommio's registered memory. That is cheap,
-//! because a chunk is full under load and small otherwise.
+//! For any other, the part to write is copied into glommio's registered memory. Appends avoid that
+//! copy by a [vectored write](super::gather).
 
 use std::{
     fmt, fs,
@@ -36,6 +36,7 @@ use super::{
     threads::{Jobs, Steps},
 };
 use crate::rt::errno::is_full;
+use crate::rt::slice::Slice;
 use crate::rt::{
     DMA_ALIGN, DirEntry, DmaBuf, OpenMode, Space, file::too_large, task::panic_message,
 };
@@ -299,6 +300,37 @@ impl OpenFile {
         self.core.finish(async move { file.write_whole(&buf, len, pos).await }).await
     }
 
+    pub(in crate::rt) async fn write_gathered(
+        self: &Rc<Self>,
+        front: Slice,
+        last: Rc<DmaBuf>,
+        pos: u64,
+    ) -> io::Result<()> {
+        let file = Rc::clone(self);
+        self.core.finish(async move { file.write_both(&front, &last, pos).await }).await
+    }
+
+    async fn write_both(&self, front: &Slice, last: &Rc<DmaBuf>, pos: u64) -> io::Result<()> {
+        let len = front.len() + last.len();
+        let written = match (&self.handle, last.device(last.len())) {
+            (Handle::IoUring(dma), Some(last)) => super::gather::write(dma, front, last, pos).await,
+            (Handle::IoUring(_), None) => Ok(0),
+            (Handle::Epoll(file), _) => {
+                file.write_at(Some(front.clone()), last, 0..last.len(), pos).await
+            }
+        };
+        match written {
+            Ok(count) if count == len => return Ok(()),
+            Err(e) if !is_transient(&e) => return Err(e),
+            _ => {}
+        }
+        // A short write is rare, so all is written again, from one buffer.
+        let mut whole = self.core.alloc(len);
+        whole[..front.len()].copy_from_slice(front);
+        whole[front.len()..].copy_from_slice(last);
+        Box::pin(self.write_whole(&Rc::new(whole), len, pos)).await
+    }
+
     async fn write_whole(&self, buf: &Rc<DmaBuf>, len: usize, pos: u64) -> io::Result<()> {
         let mut done = 0;
         // A write may be short. The next attempt then reports the reason.
@@ -310,7 +342,7 @@ impl OpenFile {
                     _ => dma.write_at(copy(&buf[done..len]), at).await,
                 }
                 .map_err(cause),
-                Handle::Epoll(file) => file.write_at(buf, done..len, at).await,
+                Handle::Epoll(file) => file.write_at(None, buf, done..len, at).await,
             };
             match written {
                 Ok(0) => return Err(io::Error::from(io::ErrorKind::WriteZero)),

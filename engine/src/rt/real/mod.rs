@@ -30,6 +30,7 @@ mod devices;
 mod driver;
 pub(super) mod epoll;
 pub(super) mod file;
+mod gather;
 mod lend;
 mod many;
 pub(super) mod net;

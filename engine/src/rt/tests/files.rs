@@ -5,6 +5,7 @@ use std::{io, path::PathBuf, rc::Rc};
 use futures_util::future::join;
 
 use super::behaviours;
+use crate::buf::ChunkPool;
 use crate::rt::{DmaBuf, OpenMode, Rt};
 
 fn filled(rt: &Rt, len: usize, byte: u8) -> Rc<DmaBuf> {
@@ -168,6 +169,30 @@ behaviours! {
         buf.fill(9);
         file.write_at(Rc::new(buf), 256 << 10, 0).await.unwrap();
         assert!(file.read_at(0, 256 << 10).await.unwrap().iter().all(|b| *b == 9));
+    }
+
+    async fn a_chunk_is_written_from_where_it_lies_while_it_grows(rt: Rt, dir: PathBuf) {
+        let file = rt.open(&dir.join("f"), OpenMode::CreateNew).await.unwrap();
+        let chunk = ChunkPool::new(rt.clone()).take(1 << 20, 0);
+        let bytes: Vec<u8> = (0..1_000_000_u32).map(|n| (n % 251) as u8 + 1).collect();
+        let mut writes = Vec::new();
+        // More than glommio submits at a time.
+        for (n, piece) in (0_u64..).zip(bytes.chunks(5_000)) {
+            let from = chunk.end() / 4096 * 4096;
+            chunk.extend(piece);
+            let last = (chunk.end() - 1) / 4096 * 4096;
+            let (front, last) = (chunk.slice(from, last), rt.copied(chunk.bytes_from(last)).0);
+            let (file, pos) = (file.clone(), n * 16384);
+            let mut expected = chunk.bytes_from(from).to_vec();
+            expected.resize(front.len() + 4096, 0);
+            let write = async move { file.write_gathered(&front, &last, pos).await };
+            writes.push((rt.spawn("writes", write), pos, expected));
+        }
+        drop(chunk);
+        for (write, pos, expected) in writes {
+            write.await.unwrap().unwrap();
+            assert!(*file.read_at(pos, expected.len()).await.unwrap() == *expected, "at {pos}");
+        }
     }
 
     async fn a_buffer_for_one_write_is_cut_to_what_it_holds(rt: Rt, dir: PathBuf) {

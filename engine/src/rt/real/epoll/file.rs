@@ -17,11 +17,12 @@ use std::{
 use async_task::Task;
 use rustix::{
     fs::{FallocateFlags, OFlags, fallocate, fcntl_getfl, fcntl_setfl},
-    io::{Errno, retry_on_intr},
+    io::{Errno, pwritev, retry_on_intr},
 };
 
 use super::Executor;
 use crate::rt::real::pool::{Calls, Pool, Queue};
+use crate::rt::slice::Slice;
 use crate::rt::{DmaBuf, OpenMode};
 
 pub(in crate::rt::real) struct PooledFile {
@@ -59,9 +60,10 @@ impl PooledFile {
         Ok(Self { file: Some(Arc::new(file)), reads, writes, descriptors })
     }
 
-    /// Makes one write of a part of `buf`, which may be short.
+    /// Makes one write of `front` and then a part of `buf`, which may be short.
     pub(in crate::rt::real) async fn write_at(
         &self,
+        front: Option<Slice>,
         buf: &Rc<DmaBuf>,
         part: Range<usize>,
         pos: u64,
@@ -71,7 +73,11 @@ impl PooledFile {
         let write = self.call(&self.writes, move |file| {
             // SAFETY: `held` keeps the buffer alive and shared until the call has returned, and for ever if
             // this future is dropped before.
-            file.write_at(unsafe { bytes.into_inner().as_ref() }, pos)
+            let bytes = unsafe { bytes.into_inner().as_ref() };
+            match &front {
+                None => file.write_at(bytes, pos),
+                Some(front) => Ok(pwritev(file, &[&front[..], bytes].map(io::IoSlice::new), pos)?),
+            }
         });
         let written = write.await;
         drop(ManuallyDrop::into_inner(held));

@@ -370,13 +370,9 @@ impl Core {
 }
 
 impl OpenFile {
-    pub(in crate::rt) async fn write_at(
-        &self,
-        buf: Rc<DmaBuf>,
-        len: usize,
-        pos: u64,
-    ) -> io::Result<()> {
-        self.write(buf[..len].to_vec(), pos).await?;
+    pub(in crate::rt) async fn write_at(&self, bytes: Vec<u8>, pos: u64) -> io::Result<()> {
+        let len = bytes.len();
+        self.write(bytes, pos).await?;
         match self.mode == OpenMode::WriteThrough && !self.core.planted(Plant::JournalNotSynced) {
             true => self.sync_part(Some((pos, len))).await,
             false => Ok(()),
