@@ -93,7 +93,7 @@ fn command(request: &Request<'_>, ends: &Ends) -> String {
     format!(
         "echo {file} | odradek kafka-delete-records --offset-json-file /dev/stdin \
          --bootstrap-server {}{}",
-        access.servers,
+        access.bootstrap(),
         if is_secured { " --command-config CLIENT-PROPERTIES" } else { "" }
     )
 }
