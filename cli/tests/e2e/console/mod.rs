@@ -1,8 +1,8 @@
 //! The web console: its pages in Chromium, and its HTTP API and guards with curl.
 
 mod browser;
-mod connecting;
 mod complete;
+mod connecting;
 mod figures;
 mod forms;
 mod guards;
