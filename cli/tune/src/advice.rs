@@ -60,6 +60,7 @@ pub(super) fn advise(plan: &Plan, args: &TuneArgs, syncs: &[(&Path, Sync)]) -> A
     };
     for (dir, disk) in args.data.iter().zip(&machine.disks) {
         advice.disk(&prefix(dir), disk);
+        advice.lazytime(disk, &machine.kernel);
     }
     advice.shared_drives(machine, args);
     for (dir, sync) in syncs {
@@ -125,6 +126,20 @@ impl Advice {
         }
         for drive in &disk.drives {
             self.drive(drive);
+        }
+    }
+
+    fn lazytime(&mut self, disk: &Disk, kernel: &str) {
+        let helps = release(kernel).is_some_and(|release| release >= LAZYTIME_KERNEL_MIN);
+        if helps && disk.file_system == "xfs" && !disk.lazytime {
+            let finding = format!(
+                "{} is mounted without lazytime, so a write that changes its file's time waits for \
+                 a kernel thread: add the option, also in /etc/fstab. After a power loss, records \
+                 without timestamps may then expire up to a day early",
+                disk.mount_point
+            );
+            let command = format!("mount -o remount,lazytime {}", quote(&disk.mount_point));
+            self.remedy(finding, &[&command]);
         }
     }
 
@@ -234,3 +249,5 @@ const OPEN_FILES_WANTED: u64 = 65_536;
 /// Kernels before 5.12 count io_uring's memory against the locked memory limit.
 const LOCKED_WANTED: u64 = 512 << 10;
 const KERNEL_MIN: (u32, u32) = (5, 8);
+/// Before this release, XFS hands a write that changes a file's time to a kernel thread even with `lazytime`.
+const LAZYTIME_KERNEL_MIN: (u32, u32) = (7, 0);

@@ -12,6 +12,9 @@ use crate::sysfs::{self, number, text};
 pub(super) struct Disk {
     /// Type of file system; empty if it is unknown.
     pub(super) file_system: String,
+    pub(super) mount_point: String,
+    /// Whether it is mounted with `lazytime`, which keeps changes of files' times in memory.
+    pub(super) lazytime: bool,
     /// Name in `/sys/block` of the device that is mounted, or whose partition is.
     pub(super) device: Option<String>,
     /// The physical drives, below any partitions, md arrays and device-mapper targets.
@@ -46,6 +49,8 @@ impl Disk {
         });
         Self {
             file_system: mount.file_system.to_owned(),
+            mount_point: mount.point,
+            lazytime: mount.options.split(',').any(|option| option == "lazytime"),
             device: device.as_deref().map(name),
             drives: device.map(drives_below).unwrap_or_default(),
         }
@@ -133,6 +138,8 @@ struct Mount<'t> {
     point: String,
     file_system: &'t str,
     source: &'t str,
+    /// The options of the file system, not those of this mount of it.
+    options: &'t str,
 }
 
 /// Parses a line of `/proc/self/mountinfo` (proc(5)).
@@ -145,5 +152,6 @@ fn mount(line: &str) -> Option<Mount<'_>> {
     let (mut mounted, mut what) = (mounted.split(' ').skip(2), what.split(' '));
     let (device, point) = (mounted.next()?, mounted.nth(1)?);
     let point = ESCAPES.iter().fold(point.to_owned(), |point, (from, to)| point.replace(from, to));
-    Some(Mount { device, point, file_system: what.next()?, source: what.next().unwrap_or("") })
+    let (file_system, source) = (what.next()?, what.next().unwrap_or(""));
+    Some(Mount { device, point, file_system, source, options: what.next().unwrap_or("") })
 }

@@ -47,6 +47,8 @@ fn disk(file_system: &str, scheduler: &str, rotational: bool) -> Disk {
     let scheduler = Some(scheduler.to_owned());
     Disk {
         file_system: file_system.to_owned(),
+        mount_point: "/my data".to_owned(),
+        lazytime: false,
         device: Some(SSD.to_owned()),
         drives: vec![Drive { name: SSD.to_owned(), scheduler, rotational, node: None }],
     }
@@ -82,6 +84,21 @@ fn remedy(machine: &Machine, sync: Option<Sync>) -> Remedy {
     assert_eq!(advice.remedies.len(), 1, "{advice:?}");
     assert!(!advice.remedies[0].commands.is_empty(), "nothing to type: {advice:?}");
     advice.remedies[0].clone()
+}
+
+#[test]
+fn lazytime_is_advised_where_it_helps() {
+    let with = |kernel: &str, file_system, lazytime| Machine {
+        kernel: kernel.to_owned(),
+        disks: vec![Disk { lazytime, ..disk(file_system, "none", false) }],
+        ..machine(2)
+    };
+    let found = remedy(&with("7.0.1", "xfs", false), None);
+    assert_eq!(found.commands, ["mount -o remount,lazytime '/my data'"]);
+    for other in [with("7.0", "xfs", true), with("6.19", "xfs", false), with("7.0", "ext4", false)]
+    {
+        assert_eq!(advice(&other).remedies, []);
+    }
 }
 
 #[test]
@@ -233,7 +250,7 @@ fn a_machine_is_read_from_its_files() {
     put(
         root,
         "proc/self/mountinfo",
-        "22 1 259:1 / / rw - ext4 /dev/x rw\n23 22 259:2 / /data rw,noatime shared:1 - xfs /dev/y rw\n",
+        "22 1 259:1 / / rw - ext4 /dev/x rw\n23 22 259:2 / /data rw,noatime shared:1 - xfs /dev/y rw,lazytime\n",
     );
     put(root, "sys/dev/block/259:2/partition", "1\n");
     put(root, "sys/dev/block/queue/scheduler", "none [mq-deadline] kyber\n");
@@ -252,7 +269,8 @@ fn a_machine_is_read_from_its_files() {
     let scheduler = Some("mq-deadline".to_owned());
     let drive = Drive { name: "block".to_owned(), scheduler, rotational: true, node: None };
     let (file_system, device) = ("xfs".to_owned(), Some("block".to_owned()));
-    assert_eq!(machine.disks, [Disk { file_system, device, drives: vec![drive] }]);
+    let (mount_point, drives) = ("/data".to_owned(), vec![drive]);
+    assert_eq!(machine.disks, [Disk { file_system, mount_point, lazytime: true, device, drives }]);
     // The same limits in the format of cgroup v1.
     put(root, "proc/self/cgroup", "5:memory:/a/b\n4:cpu,cpuacct:/a\n1:name=systemd:/x\n0::/\n");
     put(root, "sys/fs/cgroup/cpu/cpu.cfs_quota_us", "-1\n");
