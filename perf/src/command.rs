@@ -114,13 +114,14 @@ pub struct CompareArgs {
 /// `odradek perf table`.
 #[derive(Debug, Args)]
 pub struct TableArgs {
-    /// Shorter measurements, one round, a smaller log to recover: minutes instead of an hour.
+    /// Shorter measurements and a smaller log to recover; one round, except with --rounds or
+    /// --markdown.
     #[arg(long)]
     quick: bool,
     /// Only workloads whose names contain this; may be repeated.
     #[arg(long, value_name = "PART")]
     only: Vec<String>,
-    /// Write the table of goals here, as a Markdown page.
+    /// Write the table of goals here, as a Markdown page. It needs at least three rounds.
     #[arg(long, value_name = "FILE")]
     markdown: Option<PathBuf>,
     #[command(flatten)]
@@ -219,9 +220,9 @@ pub struct BrokerArgs {
     /// workload].
     #[arg(long, value_name = "BROKERS")]
     nodes: Option<u32>,
-    /// Number of runs per broker.
-    #[arg(long, default_value_t = 3)]
-    rounds: usize,
+    /// Number of runs per broker [default: 3].
+    #[arg(long)]
+    rounds: Option<usize>,
     /// The binary that `--start odradek` runs [default: this one, or for odradek-perf the `odradek`
     /// next to it].
     #[arg(long, value_name = "PROGRAM")]
@@ -395,7 +396,8 @@ fn compare_all(args: &CompareArgs) -> Result<()> {
 }
 
 fn print_table(args: &TableArgs) -> Result<()> {
-    let mut options = args.side_by_side.options()?;
+    let rounds = args.rounds()?;
+    let mut options = CompareOptions { rounds, ..args.side_by_side.options()? };
     let wanted =
         |name: &&str| args.only.is_empty() || args.only.iter().any(|part| name.contains(part));
     let names: Vec<&str> = goals::workloads().into_iter().filter(wanted).collect();
@@ -412,9 +414,6 @@ fn print_table(args: &TableArgs) -> Result<()> {
         }
         args.side_by_side.measure.apply(&mut workload);
         workloads.push(workload);
-    }
-    if args.quick {
-        options.rounds = 1;
     }
     let limits = options.measure_limits(&workloads, LIMIT_SPAN);
     if !limits.found.is_empty() {
@@ -488,6 +487,20 @@ fn limits(args: &LimitArgs) -> Result<()> {
     Ok(())
 }
 
+impl TableArgs {
+    fn rounds(&self) -> Result<usize> {
+        let is_published = self.markdown.is_some();
+        let default = if self.quick && !is_published { 1 } else { ROUNDS };
+        let rounds = self.side_by_side.brokers.rounds.unwrap_or(default);
+        ensure!(
+            rounds >= ROUNDS || !is_published,
+            "--markdown needs at least {ROUNDS} rounds, and --rounds is {rounds}: raise it, or \
+             leave --markdown out"
+        );
+        Ok(rounds.max(1))
+    }
+}
+
 impl SideBySideArgs {
     fn options(&self) -> Result<CompareOptions> {
         self.brokers.options(self.measure.threads, !self.measure.quiet)
@@ -525,7 +538,7 @@ impl BrokerArgs {
         Ok(CompareOptions {
             brokers,
             nodes: self.nodes,
-            rounds: self.rounds.max(1),
+            rounds: self.rounds.unwrap_or(ROUNDS).max(1),
             threads,
             progress,
             places: Places { home, odradek, tls },
@@ -571,6 +584,8 @@ fn command_line() -> String {
     std::iter::once(name).chain(words).collect::<Vec<_>>().join(" ")
 }
 
+/// The fewest rounds whose median one disturbed round cannot decide.
+const ROUNDS: usize = 3;
 const CONNECT_SPAN: Duration = Duration::from_secs(10);
 const LIMIT_SPAN: Duration = Duration::from_secs(1);
 /// A shorter limit measurement, for comparisons that are themselves short.
@@ -581,3 +596,31 @@ const QUICK_READ_BACK: Bytes = Bytes(1 << 30);
 const QUICK_PREFILL: Bytes = Bytes(2 << 30);
 const QUICK_LOG: Bytes = Bytes(2 << 30);
 const FULL_LOG: Bytes = Bytes(16 << 30);
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::TableArgs;
+
+    #[derive(Parser)]
+    struct Cli {
+        #[command(flatten)]
+        table: TableArgs,
+    }
+
+    #[test]
+    fn a_published_table_has_three_rounds() {
+        for (line, rounds) in [
+            ("table", Some(3)),
+            ("table --rounds 1", Some(1)),
+            ("table --quick", Some(1)),
+            ("table --quick --rounds 2", Some(2)),
+            ("table --quick --markdown page", Some(3)),
+            ("table --rounds 2 --markdown page", None),
+        ] {
+            let cli = Cli::try_parse_from(line.split(' ')).expect("valid options");
+            assert_eq!(cli.table.rounds().ok(), rounds, "{line}");
+        }
+    }
+}

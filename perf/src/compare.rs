@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::Access;
 use crate::disk_idle;
-use crate::limit::{self, Ceiling, Limit, Limits};
+use crate::limit::{self, Ceiling, DiskProbe, Limit, Limits};
 use crate::machine::Machine;
 use crate::result::RunResult;
-use crate::run::{RunOptions, run};
+use crate::run::{Moment, RunOptions, run_observed};
 use crate::start::{Broker, Places, StartSpec};
 use crate::workload::{Tier, Workload};
 
@@ -47,6 +47,8 @@ pub struct Compared {
     pub about: String,
     /// The best figures that the hardware allows for this workload, if known.
     pub ceiling: Option<Ceiling>,
+    /// The disk's rate of large synced writes when the ceiling was measured.
+    pub first_disk_mb_s: Option<f64>,
     /// The results, indexed by round and then by broker.
     pub rounds: Vec<Vec<RunResult>>,
     /// The error that ended the workload early, if any.
@@ -196,6 +198,9 @@ fn rounds(workload: &Workload, options: &CompareOptions, compared: &mut Compared
             }
         });
     }
+    let probe = DiskProbe::create(&options.places.home, &options.limits)?;
+    compared.first_disk_mb_s = probe.as_ref().map(|probe| probe.first_mb_s);
+    let disk_rate = || probe.as_ref().map(DiskProbe::mb_s);
     for round in 0..options.rounds {
         let mut results = Vec::new();
         for live in &mut live {
@@ -206,7 +211,15 @@ fn rounds(workload: &Workload, options: &CompareOptions, compared: &mut Compared
                 Live::Started(..) => Some(disk_idle::wait(&options.places.home)?),
                 Live::Running(..) => None,
             };
-            results.push(RunResult { disk_rested, ..one(workload, live, round, options)? });
+            let (before, mut after) = (disk_rate().transpose()?, None);
+            let result = one(workload, live, round, options, &mut |moment| {
+                // Any later, a throttled disk might have recovered.
+                if moment == Moment::Drained {
+                    after = disk_rate();
+                }
+            })?;
+            let disk_mb_s = before.zip(after.transpose()?).map(<[f64; 2]>::from);
+            results.push(RunResult { disk_rested, disk_mb_s, ..result });
         }
         compared.rounds.push(results);
     }
@@ -218,11 +231,12 @@ fn one(
     live: &mut Live,
     round: usize,
     options: &CompareOptions,
+    observe: &mut dyn FnMut(Moment),
 ) -> Result<RunResult> {
     let mut workload = workload.clone();
     if round == 0 && workload.topic.tier == Some(Tier::Upload) {
         // A whole upload is the warm-up. It also creates the metadata topic.
-        one(&workload, live, 1, options)?;
+        one(&workload, live, 1, options, &mut |_| {})?;
     } else if round == 0 && workload.may_warm_up() {
         workload.warmup.0 += live.first_warmup();
     }
@@ -236,7 +250,7 @@ fn one(
             run_options.label = label.clone();
             run_options.bootstrap = address.clone();
             run_options.access = options.access.clone();
-            run(&workload, &run_options, &mut || Ok(Vec::new()))
+            run_observed(&workload, &run_options, &mut || Ok(Vec::new()), observe)
         }
         Live::Started(broker, spec) => {
             run_options.label = spec.label.clone();
@@ -245,10 +259,8 @@ fn one(
             run_options.pids = broker.pids();
             let topic = spec.topic_settings().map(|(k, v)| (k.to_owned(), v.to_owned()));
             workload.topic.config.extend(topic);
-            run(&workload, &run_options, &mut || {
-                broker.restart()?;
-                Ok(broker.pids())
-            })
+            let mut restart = || broker.restart().map(|()| broker.pids());
+            run_observed(&workload, &run_options, &mut restart, observe)
         }
     }
     .with_context(|| format!("{} on {}", workload.name, run_options.label))
@@ -262,6 +274,9 @@ pub(crate) fn first_warmup(started: Option<&StartSpec>) -> Duration {
     }
 }
 
+/// A disk below this share of its usual rate is throttled. Short measurements of a virtual disk vary
+/// too much for a closer bound.
+const THROTTLED_SHARE: f64 = 0.5;
 const FIRST_WARMUP: Duration = Duration::from_secs(4);
 /// The JVM warms up slowly. On a slow CPU, Apache Kafka 4.3 needed 362 µs of CPU per `produce-4k-1`
 /// request after 16 s, and 136 to 174 µs after 54 s. Whether it keeps getting faster is not known.
@@ -313,6 +328,13 @@ impl Compared {
         Spread::of(ratios)
     }
 
+    /// Whether the disk was much slower beside some run than at first, or than beside most runs.
+    pub(crate) fn is_throttled(&self) -> bool {
+        disk_rates(self.rounds.iter().flatten()).is_some_and(|rates| {
+            rates.min < THROTTLED_SHARE * rates.median.max(self.first_disk_mb_s.unwrap_or(0.0))
+        })
+    }
+
     /// All faults of all runs.
     pub(crate) fn faults(&self) -> Vec<String> {
         let runs = self.rounds.iter().flatten();
@@ -324,6 +346,11 @@ impl Compared {
         let failed = self.failed.iter().map(|why| format!("{}: {why}", self.workload));
         of_runs.chain(failed).collect()
     }
+}
+
+/// The disk's rates beside these runs.
+pub(crate) fn disk_rates<'a>(runs: impl Iterator<Item = &'a RunResult>) -> Option<Spread> {
+    Spread::of(runs.filter_map(|run| run.disk_mb_s).flatten())
 }
 
 #[cfg(test)]

@@ -141,6 +141,8 @@ pub(crate) struct Verdict {
     /// The best figure that the hardware allows, if known.
     pub(crate) limit: Option<f64>,
     pub(crate) outcome: Outcome,
+    /// Whether the disk was throttled in a workload that the figures come from.
+    pub(crate) is_throttled: bool,
 }
 
 /// Whether a goal is met.
@@ -152,6 +154,8 @@ pub(crate) enum Outcome {
     Missed,
     /// A broker failed or returned wrong data, so the figures prove nothing.
     Faulty,
+    /// The figure is a rate, and the disk was throttled.
+    NotJudged,
 }
 
 /// The verdicts of a comparison on all goals.
@@ -169,6 +173,14 @@ impl Judgement<'_> {
     pub(crate) fn met(&self) -> usize {
         self.verdicts.iter().filter(|verdict| verdict.outcome.is_met()).count()
     }
+
+    /// What follows the count of met goals if some were not judged; otherwise empty.
+    pub(crate) fn not_judged(&self) -> String {
+        match self.verdicts.iter().filter(|it| it.outcome == Outcome::NotJudged).count() {
+            0 => String::new(),
+            count => format!(", and {count} not judged because the disk was throttled"),
+        }
+    }
 }
 
 impl Verdict {
@@ -181,6 +193,11 @@ impl Verdict {
                 format!("{} against {} in {load}", figure.name(), figure.show(self.other.median))
             }
         }
+    }
+
+    /// The mark of a row whose disk was throttled; otherwise empty.
+    pub(crate) fn disk_mark(&self) -> &'static str {
+        if self.is_throttled { " (disk throttled)" } else { "" }
     }
 
     /// Kafka's figure; `None` if the goal compares Odradek with itself.
@@ -238,16 +255,19 @@ impl Goal {
         self,
         (ours, other, ratio): (Spread, Spread, Spread),
         ceiling: Option<&Ceiling>,
-        mut loads: impl Iterator<Item = &'a Compared>,
+        loads: impl Iterator<Item = &'a Compared>,
     ) -> Verdict {
         let limit = ceiling.and_then(|ceiling| ceiling.of(self.figure));
+        let loads: Vec<&Compared> = loads.collect();
+        let is_throttled = loads.iter().any(|load| load.is_throttled());
         let outcome = match self.is_met(ours, ratio, limit) {
-            _ if loads.any(|load| !load.faults().is_empty()) => Outcome::Faulty,
+            _ if loads.iter().any(|load| !load.faults().is_empty()) => Outcome::Faulty,
+            _ if is_throttled && self.figure.higher_is_better() => Outcome::NotJudged,
             true => Outcome::Met,
             false if ceiling.is_some_and(|it| self.is_at_limit(ours, it)) => Outcome::AtLimit,
             false => Outcome::Missed,
         };
-        Verdict { goal: self, ours, other, ratio, limit, outcome }
+        Verdict { goal: self, ours, other, ratio, limit, outcome, is_throttled }
     }
 
     fn is_met(self, value: Spread, ratio: Spread, limit: Option<f64>) -> bool {
@@ -326,6 +346,7 @@ impl Outcome {
             Self::AtLimit => "met at the limit",
             Self::Missed => "not met",
             Self::Faulty => "faults",
+            Self::NotJudged => "not judged",
         }
     }
 }
@@ -373,7 +394,7 @@ mod tests {
     use super::*;
     use crate::cost::Cost;
     use crate::measure::Percentiles;
-    use crate::report::table;
+    use crate::report::{html, markdown, table};
     use crate::result::{LoadResult, RunResult};
     use crate::verify::Tally;
 
@@ -436,6 +457,36 @@ mod tests {
         comparison.workloads[0].rounds[0][0].truth = Some(Tally { lost: 1, ..Tally::default() });
         assert_eq!(outcome(&comparison), Outcome::Faulty);
         assert_eq!(judge(&comparison).expect("as before").met(), 0);
+    }
+
+    #[test]
+    fn a_throttled_disk_is_marked_and_judges_no_rate() {
+        let mut comparison = compared("produce-64k", BOTH, [500, 100].map(rate));
+        for (first, last, expected) in [
+            (900.0, 500.0, Outcome::Met),
+            (2_000.0, 900.0, Outcome::NotJudged),
+            (250.0, 250.0, Outcome::NotJudged),
+        ] {
+            let load = &mut comparison.workloads[0];
+            load.first_disk_mb_s = Some(first);
+            for (run, (after, cpu_s)) in load.rounds[0].iter_mut().zip([(900.0, 1.0), (last, 2.0)])
+            {
+                run.disk_mb_s = Some([900.0, after]);
+                run.broker_cost = Some(Cost { cpu_s, ..Cost::default() });
+            }
+            assert_eq!(outcome(&comparison), expected, "{first} MB/s, then {last}");
+        }
+        let judged = judge(&comparison).expect("they are Odradek and Kafka");
+        assert_eq!(
+            (judged.verdicts[1].outcome, judged.met()),
+            (Outcome::Met, 1),
+            "CPU time counts"
+        );
+        let text = table::goals(&judged) + &table::compared(&comparison, &comparison.workloads[0]);
+        for report in [text, markdown::page(&comparison, &judged), html::page(&comparison)] {
+            assert_eq!(report.matches("(disk throttled)").count(), 2, "{report}");
+            assert!(report.contains("and 1 not judged") && report.contains("250–900"), "{report}");
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@ mod ceiling;
 mod disk;
 mod exchange;
 mod floor;
+mod probe;
 mod stream;
 
 use std::fmt;
@@ -28,6 +29,7 @@ use ceiling::Commit;
 pub(crate) use ceiling::ceiling;
 use disk::TestFile;
 pub use floor::CpuFloor;
+pub(crate) use probe::DiskProbe;
 use stream::STREAM;
 
 /// The result of one hardware measurement.
@@ -233,6 +235,9 @@ mod tests {
         for start in exchanges.iter().map(String::as_str).chain(["disk commit, 16 × "]) {
             assert!(limits.iter().any(|limit| limit.what.starts_with(start)), "{limits:?}");
         }
+        let probe = |limits: &[Limit]| DiskProbe::create(folder.path(), limits).expect("room");
+        assert!(probe(&[]).is_none());
+        assert!(probe(&limits).expect("the disk has a limit").mb_s().expect("a rate") > 0.0);
         assert_eq!(std::fs::read_dir(folder.path()).expect("a folder").count(), 0, "no file stays");
     }
 

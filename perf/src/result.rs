@@ -33,6 +33,9 @@ pub struct RunResult {
     pub stolen: Option<f64>,
     /// Whether the disk was idle before this run began; `None` if that was not checked.
     pub disk_rested: Option<bool>,
+    /// The disk's rate of large synced writes just before the run and just after its loads, if it
+    /// was measured.
+    pub disk_mb_s: Option<[f64; 2]>,
     /// The result of reading the topic back after the run and checking it for lost, duplicated, reordered or
     /// corrupted records; `None` if nothing was read back.
     pub truth: Option<Tally>,

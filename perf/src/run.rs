@@ -59,6 +59,8 @@ pub(crate) enum Moment {
     WindowStart,
     /// The measurement window ends.
     WindowEnd,
+    /// The loads have ended. The topic is read back when the caller returns.
+    Drained,
 }
 
 /// Runs a workload against a broker. If the prefilled records must be read from disk and not from a cache,
@@ -173,6 +175,7 @@ impl Session<'_> {
                 self.measure(control, &bounds, lanes_used, &pids, observe, progress)?;
             self.report(seen, outcomes, &mut result)?;
         }
+        observe(Moment::Drained);
         self.verify(control, progress, result)
     }
 

@@ -229,7 +229,7 @@ fn observe(
             readings.push(meter.read());
             // The reading at the window's start must not have to wait.
             thread::sleep(PAGE_CACHED.saturating_sub(workload.warmup.0));
-        } else {
+        } else if moment != Moment::Drained {
             readings.push(meter.read());
         }
     })?;

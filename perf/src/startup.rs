@@ -22,7 +22,7 @@ pub(crate) fn measure(options: &CompareOptions, log: Bytes) -> Compared {
         about: format!("start on nothing, idle, restart after kill -9 with a log of {log}"),
         ..Compared::default()
     };
-    for _ in 0..options.rounds.min(2) {
+    for _ in 0..options.rounds.min(3) {
         let round: Result<Vec<_>> =
             options.brokers.iter().map(|contestant| one(contestant, options, log)).collect();
         match round {

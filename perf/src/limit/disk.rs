@@ -47,7 +47,7 @@ pub(super) const CASES: &[Case] = &[
     case(1 << 20, 8, Action::Write),
     case(64 << 10, 8, Action::Write),
     case(4 << 10, 8, Action::Write),
-    case(1 << 20, 4, Action::WriteAndSync),
+    LARGE_SYNCS,
     case(64 << 10, 4, Action::WriteAndSync),
     LONE_SYNC,
     case(4 << 10, 8, Action::WriteAndSync),
@@ -57,6 +57,9 @@ pub(super) const CASES: &[Case] = &[
 
 /// One 4 KiB write and sync at a time, which is what a single small record waits for.
 pub(super) const LONE_SYNC: Case = case(4 << 10, 1, Action::WriteAndSync);
+
+/// The pattern that shows the disk's bandwidth for durable writes.
+pub(super) const LARGE_SYNCS: Case = case(1 << 20, 4, Action::WriteAndSync);
 
 const fn case(block: usize, depth: usize, action: Action) -> Case {
     Case { block, depth, action }

@@ -77,13 +77,14 @@ fn legend(comparison: &Comparison) -> String {
 /// The table of goals. It comes first, because a phone's screen has room for nothing else.
 fn goal_table(judged: &Judgement<'_>) -> String {
     let mut out = format!(
-        "<section><h2>Goals</h2><p>{0} of {1} met. Ratios are the median over rounds, with the \
+        "<section><h2>Goals</h2><p>{0} of {1} met{4}. Ratios are the median over rounds, with the \
          smallest and the largest.</p><div class=scroll><table class=goals><tr><th>load<th>figure\
          <th>ratio<th>goal<th><th>{2}<th>{3}<th>limit<th>{2} / limit</tr>",
         judged.met(),
         judged.verdicts.len(),
         escape(judged.ours),
         escape(judged.theirs),
+        judged.not_judged(),
     );
     let mut last = "";
     for v in &judged.verdicts {
@@ -92,12 +93,13 @@ fn goal_table(judged: &Judgement<'_>) -> String {
         last = v.goal.workload;
         let _ = write!(
             out,
-            "<tr><td>{load}<td>{}<td>{}<td>{}<td class={}>{}<td>{}<td>{}<td>{}<td>{}</tr>",
+            "<tr><td>{load}<td>{}<td>{}<td>{}<td class={}>{}{}<td>{}<td>{}<td>{}<td>{}</tr>",
             v.name(),
             table::goal_ratio(v),
             v.goal.bound(),
             if v.outcome.is_met() { "yes" } else { "no" },
             v.outcome.name(),
+            v.disk_mark(),
             figure.show(v.ours.median),
             v.theirs().map_or(String::new(), |theirs| figure.show(theirs)),
             v.limit.map_or(String::new(), |limit| figure.show(limit)),
@@ -129,6 +131,9 @@ fn section(comparison: &Comparison, compared: &Compared) -> String {
         for line in ceiling.to_string().lines() {
             let _ = write!(out, "<p class=soft>{}</p>", escape(line));
         }
+    }
+    if let Some(disk) = table::disk(compared) {
+        let _ = write!(out, "<p class=soft>disk in each round: {disk}</p>");
     }
     if let Some((head, rows)) = table::loads(comparison, compared) {
         out += &cells(&head, &rows);

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::html::date;
-use super::table::goal_ratio;
+use super::table::{disk, goal_ratio};
 use crate::compare::Comparison;
 use crate::goals::{Judgement, Outcome, Verdict};
 
@@ -32,15 +32,24 @@ pub(crate) fn page(comparison: &Comparison, judged: &Judgement<'_>) -> String {
     }
     let _ = write!(
         out,
-        "\n{met} of {all} goals met. Ratios are figures of {ours} to those of {theirs}. A row of `against` compares \
+        "\n{met} of {all} goals met{not_judged}. Ratios are figures of {ours} to those of {theirs}. A row of `against` compares \
          two loads\nof {ours}. The limit is what a broker that costs nothing would reach on this machine. A goal \
-         also counts as met\nwithin a tenth of it, unless it is only the rate of one connection.\nSingle ratios of one \
-         round are a hint: machines, disks and hosts differ.\n",
+         also counts as met\nwithin a tenth of it, unless it is only the rate of one connection.\nFigures are medians \
+         of the rounds, with the smallest and the largest ratio in brackets.\n",
         met = judged.met(),
+        not_judged = judged.not_judged(),
         all = judged.verdicts.len(),
         ours = judged.ours,
         theirs = judged.theirs,
     );
+    let disks = comparison.workloads.iter();
+    let disks: String = disks
+        .filter_map(|load| Some(format!("| `{}` | {} |\n", load.workload, disk(load)?)))
+        .collect();
+    if !disks.is_empty() {
+        let _ =
+            write!(out, "\n| load | the disk's synced writes in each round |\n|---|---|\n{disks}");
+    }
     // Without this, a load that could not run would just be missing from the table.
     let failed = comparison.workloads.iter().filter(|load| load.failed.is_some());
     let failed: Vec<_> = failed.map(|load| format!("`{}`", load.workload)).collect();
@@ -59,15 +68,17 @@ fn row(load: &str, verdict: &Verdict) -> String {
         Outcome::AtLimit => " ✓ at the limit",
         Outcome::Missed => "",
         Outcome::Faulty => " (faulty)",
+        Outcome::NotJudged => ": not judged",
     };
     format!(
-        "| {load} | {} | {} | {} | {} | {} | {}{mark} |",
+        "| {load} | {} | {} | {} | {} | {} | {}{mark}{} |",
         verdict.name(),
         figure.show(verdict.ours.median),
         show(verdict.theirs()),
         goal_ratio(verdict),
         show(verdict.limit),
         verdict.goal.bound(),
+        verdict.disk_mark(),
     )
 }
 

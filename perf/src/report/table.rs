@@ -3,7 +3,7 @@
 use hdrhistogram::Histogram;
 
 use crate::columns::render;
-use crate::compare::{Compared, Comparison, Spread};
+use crate::compare::{Compared, Comparison, Spread, disk_rates};
 use crate::figure::Figure;
 use crate::goals::{Judgement, Verdict};
 use crate::measure::Percentiles;
@@ -212,6 +212,17 @@ fn percent_row(name: &str, shares: &[Option<f64>]) -> Vec<String> {
     std::iter::once(name.to_owned()).chain(cells).collect()
 }
 
+/// The disk's lowest and highest rate in each round, if it was measured.
+pub(super) fn disk(compared: &Compared) -> Option<String> {
+    let first = digits(compared.first_disk_mb_s?);
+    let rounds = compared.rounds.iter().filter_map(|round| disk_rates(round.iter()));
+    let rounds: Vec<_> =
+        rounds.map(|it| format!("{}–{}", digits(it.min), digits(it.max))).collect();
+    let mark = if compared.is_throttled() { ": throttled" } else { "" };
+    (!rounds.is_empty())
+        .then(|| format!("{} MB/s, against {first} at first{mark}", rounds.join(", ")))
+}
+
 /// Steal time below this share is not reported.
 pub(super) const STOLEN_MIN: f64 = 0.01;
 
@@ -224,6 +235,9 @@ pub(crate) fn compared(comparison: &Comparison, compared: &Compared) -> String {
     out += &render(&head, &rows);
     if let Some(ceiling) = &compared.ceiling {
         out += &ceiling.to_string();
+    }
+    if let Some(disk) = disk(compared) {
+        out += &format!("disk in each round: {disk}\n");
     }
     if let Some((head, rows)) = loads(comparison, compared) {
         let head: Vec<&str> = head.iter().map(String::as_str).collect();
@@ -253,7 +267,7 @@ pub(crate) fn goals(judged: &Judgement<'_>) -> String {
                 v.limit.map_or(String::new(), |limit| v.goal.figure.show(limit)),
                 goal_share(v),
                 v.goal.bound(),
-                v.outcome.name().to_owned(),
+                v.outcome.name().to_owned() + v.disk_mark(),
             ]
         })
         .collect();
@@ -261,7 +275,12 @@ pub(crate) fn goals(judged: &Judgement<'_>) -> String {
     let head =
         ["load", "figure", judged.ours, judged.theirs, "ratio", "limit", &of_limit, "goal", ""];
     let table = render(&head, &rows);
-    format!("{table}\n{} of {} goals met\n", judged.met(), judged.verdicts.len())
+    format!(
+        "{table}\n{} of {} goals met{}\n",
+        judged.met(),
+        judged.verdicts.len(),
+        judged.not_judged()
+    )
 }
 
 /// Formats a goal's measured ratio.
