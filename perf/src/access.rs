@@ -4,9 +4,11 @@ use std::collections::HashMap;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::{Arc, Mutex};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use config::client::ClientLogin;
 use security::client::{ClientStream, Options, PASSWORD, Security};
+
+use crate::workload::Secured;
 
 /// The security settings shared by all connections to a cluster.
 #[derive(Clone, Debug, Default)]
@@ -33,6 +35,32 @@ impl Access {
     /// Disables TLS session resumption, so that each connection does a full handshake.
     pub(crate) fn without_resumption(self) -> Self {
         Self::new(self.security.without_resumption())
+    }
+
+    /// The same settings with a SASL/PLAIN login.
+    pub(crate) fn with_login(&self, user: &str, password: String) -> Self {
+        let login = ClientLogin {
+            user: user.to_owned(),
+            password: password.into(),
+            ..ClientLogin::default()
+        };
+        Self::new(Security { tls: self.security.tls.clone(), login: Some(login) })
+    }
+
+    /// Fails if a workload would be measured with less security than it names.
+    pub(crate) fn check(&self, needed: Option<Secured>) -> Result<()> {
+        let Security { tls, login } = &self.security;
+        let (is_given, what) = match needed {
+            None => return Ok(()),
+            Some(Secured::Tls) => (tls.is_some(), "TLS"),
+            Some(Secured::Full) => (tls.is_some() && login.is_some(), "TLS and a login"),
+        };
+        ensure!(
+            is_given,
+            "the workload needs {what}: give --command-config, or let `perf compare --start` \
+             start the broker"
+        );
+        Ok(())
     }
 
     pub(crate) fn login(&self) -> Option<ClientLogin> {

@@ -179,6 +179,7 @@ pub(crate) fn compare(
 }
 
 fn rounds(workload: &Workload, options: &CompareOptions, compared: &mut Compared) -> Result<()> {
+    let places = options.places.secured(workload.security)?;
     let mut live = Vec::new();
     for contestant in &options.brokers {
         live.push(match contestant {
@@ -188,10 +189,8 @@ fn rounds(workload: &Workload, options: &CompareOptions, compared: &mut Compared
                 let settings = settings.cloned().unwrap_or_default();
                 let nodes = options.nodes.unwrap_or(workload.nodes);
                 let broker = match workload.topic.tier {
-                    None => Broker::start(spec, nodes, &settings, &options.places),
-                    Some(tier) => {
-                        Broker::start_tiered(spec, nodes, &settings, &options.places, tier)
-                    }
+                    None => Broker::start(spec, nodes, &settings, &places),
+                    Some(tier) => Broker::start_tiered(spec, nodes, &settings, &places, tier),
                 };
                 let broker = broker.with_context(|| format!("starting {}", spec.label))?;
                 Live::Started(Box::new(broker), spec.clone())

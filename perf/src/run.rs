@@ -82,6 +82,7 @@ pub(crate) fn run_observed(
     observe: &mut dyn FnMut(Moment),
 ) -> Result<RunResult> {
     workload.check()?;
+    options.access.check(workload.security)?;
     open_files::check(workload.connections())?;
     let clock = Clock::new();
     let run = (clock.now() / 1000) as u32;

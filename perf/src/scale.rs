@@ -171,6 +171,7 @@ fn point(plan: &Plan, cores: u32, options: &ScaleOptions) -> Result<Point> {
     let mut workload = plan.workload_at(cores);
     workload.topic.config.extend(spec.topic_settings().map(|(k, v)| (k.to_owned(), v.to_owned())));
     let own = |index| plan.settings_of(cores, index, cpus);
+    let places = &places.secured(workload.security)?;
     let broker = Broker::start_each(spec, workload.nodes, &plan.settings(spec), places, &own)?;
     let rests = plan.pinned && options.rests_disk;
     let disk_rested = rests.then(|| disk_idle::wait(&places.home)).transpose()?;
@@ -179,6 +180,7 @@ fn point(plan: &Plan, cores: u32, options: &ScaleOptions) -> Result<Point> {
     let threads = options.threads.unwrap_or(if plan.pinned { cpus.load.len() } else { 1 });
     let running = RunOptions {
         bootstrap: broker.address.clone(),
+        access: broker.access.clone(),
         label: spec.label.clone(),
         pids: broker.pids(),
         threads,

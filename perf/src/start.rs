@@ -3,6 +3,7 @@
 mod cleanup;
 mod kafka;
 mod node;
+mod secured;
 mod store;
 mod tls;
 
@@ -60,7 +61,11 @@ impl Places {
 
     /// The security protocol of the brokers' client listeners.
     fn protocol(&self) -> &'static str {
-        if self.tls.is_some() { "SSL" } else { "PLAINTEXT" }
+        match &self.tls {
+            None => "PLAINTEXT",
+            Some(Tls { admin: None, .. }) => "SSL",
+            Some(_) => "SASL_SSL",
+        }
     }
 }
 
@@ -181,6 +186,7 @@ impl Broker {
         let addresses = broker.brokers().map(|node| node.address.clone());
         broker.address = addresses.collect::<Vec<_>>().join(",");
         broker.wait_ready(started)?;
+        broker.authorize_load()?;
         Ok(broker)
     }
 
@@ -209,7 +215,10 @@ impl Broker {
         let mut spec = spec.clone();
         spec.settings = spec.broker_settings();
         spec.settings.extend_from_slice(settings);
-        spec.settings.extend(places.tls.iter().flat_map(|tls| tls.settings.clone()));
+        if let Some(tls) = &places.tls {
+            spec.settings.push(format!("security.inter.broker.protocol={}", places.protocol()));
+            spec.settings.extend_from_slice(&tls.settings);
+        }
         let (nodes, address, access) = (Vec::new(), String::new(), places.access());
         let places = places.clone();
         Ok(Self { nodes, address, spec, home, places, access, start_s: 0.0 })

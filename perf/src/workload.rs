@@ -54,6 +54,9 @@ pub struct Workload {
     /// The number of brokers to start. More than one get a dedicated controller.
     #[serde(default = "one")]
     pub nodes: u32,
+    /// The security that brokers are started with, and that running brokers must have.
+    #[serde(default)]
+    pub security: Option<Secured>,
     /// The topic that the loads use.
     #[serde(default)]
     pub topic: Topic,
@@ -72,6 +75,16 @@ pub struct Workload {
     /// Share consumers.
     #[serde(default)]
     pub queue: Vec<Queue>,
+}
+
+/// How brokers are secured.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Secured {
+    /// TLS.
+    Tls,
+    /// TLS, SASL, ACLs, and quotas that are too high to throttle.
+    Full,
 }
 
 /// The settings of the verification after the run.

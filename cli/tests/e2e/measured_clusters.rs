@@ -1,7 +1,7 @@
 //! Small runs of the `odradek perf` measurements that stop and start nodes.
 //!
 //! Those that write through three brokers first wait for a quiet disk, however small their load.
-//! `.ci/long slow` runs them, and the other two are their short forms.
+//! `.ci/long slow` runs them, and the others are their short forms.
 
 use std::process::Command;
 use std::time::Duration;
@@ -36,6 +36,13 @@ fn catching_up_is_measured() {
     let row = perf("odradek", &["catch-up", "--backlog", "120MiB", "--duration", "1s"]);
     let ratio = row.split_whitespace().last().and_then(|cell| cell.parse::<f64>().ok());
     assert!(ratio.is_some_and(f64::is_finite), "{row}");
+}
+
+#[test]
+fn a_broker_with_logins_acls_and_quotas_is_measured() {
+    let load = ["compare", "produce-secured", "--duration", "500ms", "--warmup", "0s"];
+    let row = perf("records checked", &load);
+    assert!(row.contains("100 %"), "{row}");
 }
 
 #[test]

@@ -18,6 +18,8 @@ pub(crate) struct Tls {
     pub(crate) settings: Vec<String>,
     /// The client settings for the loads.
     pub(crate) access: Access,
+    /// The client settings of a super user, if the brokers require SASL.
+    pub(super) admin: Option<Access>,
 }
 
 impl Tls {
@@ -31,7 +33,6 @@ impl Tls {
         fs::write(&trusted, &certificate)?;
         fs::write(&identity, key.serialize_pem() + &certificate)?;
         let settings = vec![
-            "security.inter.broker.protocol=SSL".to_owned(),
             "ssl.keystore.type=PEM".to_owned(),
             format!("ssl.keystore.location={}", identity.display()),
             "ssl.truststore.type=PEM".to_owned(),
@@ -44,6 +45,6 @@ impl Tls {
             checks_names: true,
         };
         let security = Security::load(&ClientSecurity { tls: Some(tls), login: None })?;
-        Ok(Self { settings, access: Access::new(security) })
+        Ok(Self { settings, access: Access::new(security), admin: None })
     }
 }

@@ -148,3 +148,12 @@ fn a_workload_that_is_not_there_is_named() {
     execute(&["list"]).expect("a list");
     execute(&["show", "soak"]).expect("a file");
 }
+
+#[test]
+fn a_secured_workload_is_not_measured_in_plaintext() {
+    let broker = FakeBroker::start(Lie::None, |_| Duration::ZERO);
+    for (name, needs) in [("produce-tls", "TLS:"), ("produce-secured", "TLS and a login:")] {
+        let error = execute(&["run", name, "--bootstrap", &broker.address]).expect_err(name);
+        assert!(error.contains(needs), "{error}");
+    }
+}
