@@ -29,7 +29,7 @@ use crate::saturate::{Bound, search};
 use crate::start::{Places, Program, StartSpec, Tls, own_program};
 use crate::startup;
 use crate::units::{Bytes, Span, digits, nanos};
-use crate::workload::{BUILTIN, Workload};
+use crate::workload::{BUILTIN, Generator, Workload};
 
 /// `odradek perf`.
 #[derive(Debug, Subcommand)]
@@ -75,6 +75,15 @@ pub enum Command {
 pub struct RunArgs {
     /// Name of a workload (see `perf list`), or a file.
     workload: String,
+    /// For a .yaml workload of the OpenMessaging Benchmark: a file of its Kafka driver.
+    #[arg(long, value_name = "FILE")]
+    driver: Option<PathBuf>,
+    /// For a .yaml workload: run the share of one of several load generators, such as `2/3`.
+    #[arg(long, value_name = "NUMBER/COUNT", requires = "start_at")]
+    generator: Option<Generator>,
+    /// Begin the load at this time, in seconds since 1970.
+    #[arg(long, value_name = "SECONDS")]
+    start_at: Option<u64>,
     /// Broker to connect to first.
     #[arg(
         long,
@@ -107,6 +116,9 @@ pub struct CompareArgs {
     /// Names of workloads (see `perf list`), or files.
     #[arg(required = true)]
     workloads: Vec<String>,
+    /// For a .yaml workload of the OpenMessaging Benchmark: a file of its Kafka driver.
+    #[arg(long, value_name = "FILE")]
+    driver: Option<PathBuf>,
     #[command(flatten)]
     side_by_side: SideBySideArgs,
 }
@@ -144,6 +156,9 @@ struct SideBySideArgs {
 pub struct SaturateArgs {
     /// Name of a workload with a rate, or a file; the search starts at that rate.
     workload: String,
+    /// For a .yaml workload of the OpenMessaging Benchmark: a file of its Kafka driver.
+    #[arg(long, value_name = "FILE")]
+    driver: Option<PathBuf>,
     /// The latency bound that must hold, such as `p99<10ms`.
     #[arg(long, default_value = "p99<10ms")]
     bound: Bound,
@@ -336,7 +351,10 @@ fn merge(files: &[PathBuf]) -> Result<()> {
 }
 
 fn run_one(args: &RunArgs) -> Result<()> {
-    let mut workload = Workload::load(&args.workload)?;
+    let mut workload = Workload::load_with(&args.workload, args.driver.as_deref())?;
+    if let Some(generator) = args.generator {
+        generator.divide(&mut workload)?;
+    }
     args.measure.apply(&mut workload);
     let options = RunOptions {
         bootstrap: args.bootstrap.clone(),
@@ -346,6 +364,7 @@ fn run_one(args: &RunArgs) -> Result<()> {
         threads: args.measure.threads,
         keep: args.keep,
         hlog: args.hlog.clone(),
+        start_at: args.start_at,
         progress: !args.measure.quiet,
     };
     let result = run(&workload, &options, &mut || Ok(Vec::new()))?;
@@ -379,7 +398,7 @@ fn compare_all(args: &CompareArgs) -> Result<()> {
         .workloads
         .iter()
         .map(|name| {
-            let mut workload = Workload::load(name)?;
+            let mut workload = Workload::load_with(name, args.driver.as_deref())?;
             args.side_by_side.measure.apply(&mut workload);
             Ok(workload)
         })
@@ -443,7 +462,7 @@ fn print_table(args: &TableArgs) -> Result<()> {
 }
 
 fn saturate(args: &SaturateArgs) -> Result<()> {
-    let mut workload = Workload::load(&args.workload)?;
+    let mut workload = Workload::load_with(&args.workload, args.driver.as_deref())?;
     args.measure.apply(&mut workload);
     let options = RunOptions {
         bootstrap: args.bootstrap.clone(),

@@ -66,28 +66,48 @@ impl Reader {
     }
 }
 
-/// Reads about `limit` bytes of the topic, split evenly over the partitions, and compares them with
+/// Reads about `limit` bytes of the topics, split evenly over the partitions, and compares them with
 /// what was sent. `progress` receives the number of bytes read.
 pub(crate) fn read_back(
     control: &mut Control,
-    topic: &TopicView,
+    topics: &[TopicView],
     run: u32,
     lanes: &Lanes,
     limit: u64,
     mut progress: impl FnMut(u64),
 ) -> Result<Tally> {
-    let Bounds { start, end } = bounds(control, topic)?;
     let mut by_partition: HashMap<u32, Vec<(u32, u64)>> = HashMap::new();
     for &(partition, lane, count) in &lanes.sent {
         by_partition.entry(partition).or_default().push((lane, count));
     }
-    let sent = |partition| Sent {
-        lanes: by_partition.get(&partition).map_or(&[][..], Vec::as_slice),
-        failed: &lanes.failed,
-    };
+    let (limit, mut read, mut tallies) = (limit / topics.len() as u64, 0_u64, Vec::new());
+    for (index, topic) in topics.iter().enumerate() {
+        let first = (index * topic.leaders.len()) as u32;
+        let sent = |partition: u32| Sent {
+            lanes: by_partition.get(&(first + partition)).map_or(&[][..], Vec::as_slice),
+            failed: &lanes.failed,
+        };
+        tallies.push(read_topic(control, topic, run, &sent, limit, &mut |bytes| {
+            read += bytes;
+            progress(read);
+        })?);
+    }
+    Ok(sum(&tallies))
+}
+
+/// Reads one topic back. `fetched` receives the bytes of each response.
+fn read_topic<'a>(
+    control: &mut Control,
+    topic: &TopicView,
+    run: u32,
+    sent: &dyn Fn(u32) -> Sent<'a>,
+    limit: u64,
+    fetched: &mut dyn FnMut(u64),
+) -> Result<Tally> {
+    let Bounds { start, end } = bounds(control, topic)?;
     let mut tallies = Vec::new();
     let access = control.access().clone();
-    let (mut left, mut partitions_left, mut read) = (limit, topic.leaders.len() as u64, 0);
+    let (mut left, mut partitions_left) = (limit, topic.leaders.len() as u64);
     for (address, partitions) in brokers(topic) {
         let mut control = Control::open(&address.to_string(), &access)?;
         let mut open: Vec<Reader> = Vec::new();
@@ -104,8 +124,7 @@ pub(crate) fn read_back(
                 break;
             }
             if open.iter().any(|reader| reader.next < reader.end) {
-                read += fetch(&mut control, topic, &mut open)?;
-                progress(read);
+                fetched(fetch(&mut control, topic, &mut open)?);
             }
             open.iter_mut().for_each(|reader| reader.go_on(sent(reader.partition)));
             for reader in open.extract_if(.., |reader| reader.next >= reader.end) {

@@ -22,6 +22,8 @@ pub struct RunResult {
     pub started_ms: u64,
     /// The length of the measurement window in seconds.
     pub seconds: f64,
+    /// The `producerRate` of an OpenMessaging Benchmark workload, which may be out of reach.
+    pub wanted_per_s: Option<f64>,
     /// The result of each of the workload's loads.
     pub loads: Vec<LoadResult>,
     /// The broker's resource usage during the window, if it runs on this machine.
@@ -126,6 +128,19 @@ impl RunResult {
         faults
     }
 
+    /// A warning if the producers fell behind their rate.
+    pub(crate) fn shortfall(&self) -> Option<String> {
+        let wanted = self.wanted_per_s?;
+        let reached = self.sums(Direction::Produce).1 as f64 / self.seconds;
+        (reached < wanted * REACHED).then(|| {
+            format!(
+                "The producers reached {reached:.0} of {wanted:.0} records/s on {}, so latencies \
+                 show only how far they fell behind.\n",
+                self.broker
+            )
+        })
+    }
+
     /// The share of records that was verified: by reading the topic back if that was done, otherwise by the
     /// consumers.
     #[must_use]
@@ -210,3 +225,6 @@ fn lies(who: &str, tally: &Tally) -> Vec<String> {
     let found = kinds.into_iter().filter(|(_, count)| *count > 0);
     found.map(|(what, count)| format!("{who}: {count} {what}")).collect()
 }
+
+/// A run counts as having achieved its rate if it completes at least this fraction of the requested rate.
+pub(crate) const REACHED: f64 = 0.98;

@@ -5,6 +5,7 @@ mod watch;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::mpsc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use cold::Sort;
@@ -46,6 +47,8 @@ pub struct RunOptions {
     pub keep: bool,
     /// Where the histograms are written in HdrHistogram's log format.
     pub hlog: Option<PathBuf>,
+    /// When the loads begin, in Unix seconds, so that several generators begin together.
+    pub start_at: Option<u64>,
     /// Whether progress is shown.
     pub progress: bool,
 }
@@ -85,6 +88,7 @@ pub(crate) fn run_observed(
     options.access.check(workload.security)?;
     open_files::check(workload.connections())?;
     let clock = Clock::new();
+    time_until(options.start_at, clock)?;
     let run = (clock.now() / 1000) as u32;
     let open = || Control::open(&options.bootstrap, &options.access);
     let mut control = open()?;
@@ -92,13 +96,23 @@ pub(crate) fn run_observed(
         format!("perf-{}-{run:08x}", workload.name.replace(|c: char| !c.is_alphanumeric(), "-"));
     let mut progress = Progress::new(options.progress);
     progress.say(&format!("{name}: {} partitions", workload.topic.partitions));
-    let topic = control.create_topic(&name, &tier::configured(&workload.topic))?;
-    let mut session = Session { workload, options, clock, run, topic, lanes: Lanes::default() };
-    let outcome = session.go(&mut control, restart, observe, &mut progress);
+    let mut topics: Vec<TopicView> = Vec::new();
+    let created = (0..workload.topics()).try_for_each(|index| {
+        let name = if index == 0 { name.clone() } else { format!("{name}-{index}") };
+        topics.push(control.create_topic(&name, &tier::configured(&workload.topic))?);
+        anyhow::Ok(())
+    });
+    let outcome = created.and_then(|()| {
+        let (topic, lanes) = (topics[0].clone(), Lanes::default());
+        let mut session = Session { workload, options, clock, run, topic, topics: &topics, lanes };
+        session.go(&mut control, restart, observe, &mut progress)
+    });
     progress.end();
     if !options.keep {
         // Use a new connection, because a broker restart may have closed the old one.
-        let deleted = open().and_then(|mut control| control.delete_topic(&session.topic));
+        let deleted = open().and_then(|mut control| {
+            topics.iter().try_for_each(|topic| control.delete_topic(topic))
+        });
         if outcome.is_ok() {
             deleted?;
         }
@@ -111,7 +125,9 @@ struct Session<'a> {
     options: &'a RunOptions,
     clock: Clock,
     run: u32,
+    /// The first of `topics`. Only the OpenMessaging Benchmark's workloads have more.
     topic: TopicView,
+    topics: &'a [TopicView],
     lanes: Lanes,
 }
 
@@ -130,6 +146,11 @@ impl Session<'_> {
                 true => self.options.bootstrap.clone(),
                 false => self.options.label.clone(),
             },
+            wanted_per_s: self
+                .workload
+                .clients
+                .as_ref()
+                .and_then(|_| self.workload.produce[0].rate),
             seconds: self.workload.duration.0.as_secs_f64(),
             ..RunResult::default()
         };
@@ -140,7 +161,7 @@ impl Session<'_> {
         bounds(control, &self.topic)?;
         let mut pids = self.options.pids.clone();
         if pids.is_empty() {
-            pids = local_listeners(control, &self.topic);
+            pids = local_listeners(control, self.topics);
         }
         let mut fresh;
         let mut control = control;
@@ -192,7 +213,7 @@ impl Session<'_> {
         let limit = self.workload.truth.read_back.0;
         let wrote = !self.workload.produce.is_empty() || !self.workload.topic.prefill.is_empty();
         if limit > 0 && wrote {
-            let truth = read_back(control, &self.topic, self.run, &self.lanes, limit, |bytes| {
+            let truth = read_back(control, self.topics, self.run, &self.lanes, limit, |bytes| {
                 progress.read_back(bytes);
             });
             result.truth = Some(truth.context("reading back")?);
@@ -249,7 +270,14 @@ impl Session<'_> {
     ) -> Result<(Seen, Vec<Outcome>)> {
         let workload = self.workload;
         let mut setup = self.setup(control, lanes_used);
-        let parts = setup.loads(bounds)?;
+        let parts = match &workload.clients {
+            Some(clients) => setup.clients(clients, self.topics)?,
+            None => setup.loads(bounds)?,
+        };
+        if let Some(wait) = time_until(self.options.start_at, self.clock)? {
+            progress.say(&format!("starting in {} s", wait.as_secs()));
+            std::thread::sleep(wait);
+        }
         let opening = Opening::new(workload, setup.settling);
         let shared = Shared::new(workload.consume.len() + workload.queue.len());
         let producing = |part: &&Part| part.number < workload.produce.len();
@@ -347,8 +375,8 @@ impl Session<'_> {
 
 /// The process ids of the brokers, if all of them are on this machine. Otherwise it returns none, so that the
 /// resource usage of some brokers is not reported as that of the whole cluster.
-fn local_listeners(control: &Control, topic: &TopicView) -> Vec<u32> {
-    let leaders = brokers(topic).into_iter().map(|(address, _)| address);
+fn local_listeners(control: &Control, topics: &[TopicView]) -> Vec<u32> {
+    let leaders = topics.iter().flat_map(brokers).map(|(address, _)| address);
     let mut addresses: Vec<_> = leaders.chain([control.address()]).collect();
     addresses.cold_sort();
     addresses.dedup();
@@ -362,4 +390,20 @@ fn local_listeners(control: &Control, topic: &TopicView) -> Vec<u32> {
     pids
 }
 
+/// The time that is left until `start_at`.
+fn time_until(start_at: Option<u64>, clock: Clock) -> Result<Option<Duration>> {
+    let Some(at) = start_at else { return Ok(None) };
+    let now = Duration::from_nanos(clock.now());
+    match Duration::from_secs(at).checked_sub(now) {
+        Some(wait) if wait <= START_WAIT_MAX => Ok(Some(wait)),
+        _ => bail!(
+            "--start-at is {at}, and it is now {}: choose a time within the next \
+             {START_WAIT_MAX:?} that leaves enough to create the topics",
+            now.as_secs()
+        ),
+    }
+}
+
+/// The connections are open meanwhile, and brokers close idle ones after ten minutes.
+const START_WAIT_MAX: Duration = Duration::from_secs(540);
 const PREFILL_LIMIT_NS: u64 = 3_600_000_000_000;

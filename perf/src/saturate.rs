@@ -5,7 +5,7 @@ use std::str::FromStr;
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::figure::main_load;
-use crate::result::RunResult;
+use crate::result::{REACHED, RunResult};
 use crate::run::{RunOptions, run};
 use crate::units::Span;
 use crate::workload::Workload;
@@ -115,8 +115,6 @@ pub fn search(
     Ok(good)
 }
 
-/// A run counts as having achieved its rate if it completes at least this fraction of the requested rate.
-const REACHED: f64 = 0.98;
 /// The search ends when the highest passing and the lowest failing rate differ by less than this fraction.
 const CLOSE: f64 = 0.05;
 const STEPS_MAX: usize = 24;

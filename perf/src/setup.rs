@@ -1,5 +1,6 @@
 //! Turns a workload into loads with open connections, distributed over threads.
 
+mod clients;
 mod members;
 mod queue;
 mod transact;

@@ -10,7 +10,8 @@ use crate::stamp::{STAMP_BYTES, Stamp};
 /// What producers sent, by lane. A lane is one connection's stream to one partition.
 #[derive(Debug, Default)]
 pub(crate) struct Lanes {
-    /// Partition, lane, and how many sequence numbers were used.
+    /// Partition, lane, and how many sequence numbers were used. The partitions of several topics are
+    /// numbered consecutively.
     pub(crate) sent: Vec<(u32, u32, u64)>,
     /// The lane and sequence number of batches that were rejected or got no response. They may or
     /// may not be in the log.

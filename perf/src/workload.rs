@@ -1,10 +1,11 @@
-//! Workload definitions, read from TOML files.
+//! Workload definitions, read from TOML files or from those of the OpenMessaging Benchmark.
 //!
 //! A workload has one topic and any number of loads, which all run at the same time: `[[produce]]`
 //! and `[[consume]]` sets of connections, and `[[group]]`s of members. `README.md` beside this crate
 //! describes every key.
 
 mod group;
+mod omb;
 mod queue;
 mod transact;
 
@@ -15,6 +16,8 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 pub use self::group::{Group, Measured, Protocol};
+pub(crate) use self::omb::Generator;
+pub use self::omb::{Clients, Payload};
 pub use self::queue::{Acknowledge, Queue};
 pub use self::transact::Transact;
 use crate::batch::{BATCH_OVERHEAD, RECORD_OVERHEAD};
@@ -75,6 +78,10 @@ pub struct Workload {
     /// Share consumers.
     #[serde(default)]
     pub queue: Vec<Queue>,
+    /// Set for a file of the OpenMessaging Benchmark. A load's `connections` are then its clients for
+    /// each topic, and each client connects to the leaders of all its partitions.
+    #[serde(skip)]
+    pub clients: Option<Clients>,
 }
 
 /// How brokers are secured.
@@ -303,7 +310,16 @@ impl Workload {
 
     /// Loads a built-in workload by name, or a workload file.
     pub fn load(name_or_path: &str) -> Result<Self> {
+        Self::load_with(name_or_path, None)
+    }
+
+    /// Like [`Self::load`], with a driver file of the OpenMessaging Benchmark.
+    pub(crate) fn load_with(name_or_path: &str, driver: Option<&Path>) -> Result<Self> {
         let path = Path::new(name_or_path);
+        if path.extension().is_some_and(|ending| ending == "yaml" || ending == "yml") {
+            return omb::load(path, driver);
+        }
+        ensure!(driver.is_none(), "--driver is only for .yaml workloads, not for {name_or_path}");
         if let Some(text) = builtin(name_or_path) {
             return Self::parse(name_or_path, text);
         }
@@ -357,6 +373,11 @@ impl Workload {
         Ok(())
     }
 
+    /// The number of topics, which are all alike.
+    pub(crate) fn topics(&self) -> u32 {
+        self.clients.as_ref().map_or(1, |clients| clients.topics)
+    }
+
     /// The number of loads in the workload.
     pub(crate) fn loads(&self) -> usize {
         self.produce.len()
@@ -375,7 +396,8 @@ impl Workload {
             self.group.iter().map(|load| u64::from(load.groups) * u64::from(load.members));
         let transact = self.transact.iter().map(|load| u64::from(load.producers));
         let queue = self.queue.iter().map(|load| u64::from(load.consumers));
-        produce.chain(consume).chain(members).chain(transact).chain(queue).sum()
+        produce.chain(consume).chain(members).chain(transact).chain(queue).sum::<u64>()
+            * u64::from(self.topics())
     }
 }
 
@@ -417,6 +439,12 @@ impl Produce {
 }
 
 impl Default for Produce {
+    fn default() -> Self {
+        toml::from_str("").expect("every key has a default")
+    }
+}
+
+impl Default for Consume {
     fn default() -> Self {
         toml::from_str("").expect("every key has a default")
     }

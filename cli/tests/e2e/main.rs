@@ -44,6 +44,7 @@ mod measured_clusters;
 mod migration;
 mod misconfigured;
 mod older_clusters;
+mod openmessaging;
 mod other_clients;
 mod permissions;
 mod power_loss;

@@ -351,12 +351,12 @@ impl Load for Client {
     }
 }
 
-fn key_text(number: u64) -> Vec<u8> {
+pub(super) fn key_text(number: u64) -> Vec<u8> {
     format!("key-{number:08}").into_bytes()
 }
 
 /// The hash by which Kafka's clients choose a partition: 32-bit murmur2 with their seed.
-fn murmur2(data: &[u8]) -> u32 {
+pub(super) fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     let (words, rest) = data.as_chunks::<4>();
     let start = 0x9747_b28c ^ data.len() as u32;

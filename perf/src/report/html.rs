@@ -132,6 +132,9 @@ fn section(comparison: &Comparison, compared: &Compared) -> String {
             let _ = write!(out, "<p class=soft>{}</p>", escape(line));
         }
     }
+    for note in compared.rounds.iter().flatten().filter_map(RunResult::shortfall) {
+        let _ = write!(out, "<p class=note>{}</p>", escape(&note));
+    }
     if let Some(disk) = table::disk(compared) {
         let _ = write!(out, "<p class=soft>disk in each round: {disk}</p>");
     }

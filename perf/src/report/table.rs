@@ -26,6 +26,7 @@ pub(crate) fn run(result: &RunResult) -> String {
     out += &render(&head, &rows);
     out.push('\n');
     out += &costs(result);
+    out.extend(result.shortfall());
     if let Some(stolen) = result.stolen.filter(|stolen| *stolen >= STOLEN_MIN) {
         out += &format!(
             "The host took {} % of the CPUs' time away: the figures are not this machine's best.\n",
@@ -243,6 +244,7 @@ pub(crate) fn compared(comparison: &Comparison, compared: &Compared) -> String {
         let head: Vec<&str> = head.iter().map(String::as_str).collect();
         out += &format!("\n{}", render(&head, &rows));
     }
+    out.extend(compared.rounds.iter().flatten().filter_map(RunResult::shortfall));
     for fault in compared.faults() {
         out += &format!("FAULT  {fault}\n");
     }

@@ -36,7 +36,7 @@ end-to-end = true
 max-wait = "20ms"
 "#;
 
-fn execute(words: &[&str]) -> Result<(), String> {
+pub(crate) fn execute(words: &[&str]) -> Result<(), String> {
     let cli = Cli::try_parse_from([&["perf"][..], words].concat()).map_err(|e| e.to_string())?;
     perf::execute(cli.command).map_err(|e| format!("{e:#}"))
 }

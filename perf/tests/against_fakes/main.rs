@@ -4,5 +4,6 @@ mod commands;
 mod fake;
 mod groups;
 mod honesty;
+mod openmessaging;
 mod saturation;
 mod scale;

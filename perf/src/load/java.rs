@@ -1,0 +1,326 @@
+//! One producer that batches as Kafka's Java client does, for the OpenMessaging Benchmark.
+//!
+//! Unlike a `client` load, it connects to every leader, sticks to a partition for a batch's worth of
+//! records without keys, sends many partitions in one request, and waits while its buffer is full.
+
+mod outbox;
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use anyhow::{Context, Result};
+use wire::msg::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use wire::primitives::{Records, Uuid};
+
+use self::outbox::{Batch, Contents, Outbox};
+use super::arrivals::Arrivals;
+use super::client::{ClientPlan, key_text, murmur2};
+use super::produce::read_answer;
+use super::template::{FIRST_BY_ID, Noise};
+use super::{Books, Cx, Load};
+use crate::batch::{BatchBuilder, Identity};
+use crate::control::{code_name, encode_frame};
+use crate::link::Flight;
+use crate::stamp::{STAMP_BYTES, Stamp};
+use crate::verify::Lanes;
+use crate::workload::{Clients, Payload};
+
+/// What the producers of one topic share.
+pub(crate) struct JavaPlan {
+    pub(crate) client: ClientPlan,
+    pub(crate) keys_in_turn: bool,
+    pub(crate) request_bytes_max: usize,
+    pub(crate) buffer_bytes: usize,
+    pub(crate) values: Arc<[Vec<u8>]>,
+    /// For each partition, the number of the connection to its leader.
+    pub(crate) link_of: Vec<usize>,
+    /// The number of the topic's first partition in [`Lanes`].
+    pub(crate) first_partition: u32,
+}
+
+/// A producer with one connection to each leader.
+pub(crate) struct JavaProducer {
+    plan: Arc<JavaPlan>,
+    identity: Option<Identity>,
+    /// The lane of partition 0.
+    first_lane: u32,
+    arrivals: Arrivals,
+    begin_ns: u64,
+    noise: Noise,
+    /// By connection.
+    leaders: Vec<Leader>,
+    /// The next sequence number of each partition.
+    sequences: Vec<u64>,
+    /// The number of records so far.
+    added: u64,
+    /// The partition for records without a key.
+    sticky: u32,
+    /// Records that wait or are in flight.
+    buffered: usize,
+    /// Whether no more records are added.
+    is_closing: bool,
+    lanes: Lanes,
+}
+
+#[derive(Default)]
+struct Leader {
+    outbox: Outbox,
+    /// For each request in flight: its batches, with their stored bytes.
+    sent: VecDeque<Vec<(Contents, u64)>>,
+}
+
+impl JavaProducer {
+    /// Creates the topic's producer with this `number`.
+    pub(crate) fn new(
+        plan: Arc<JavaPlan>,
+        number: u32,
+        identity: Option<Identity>,
+        arrivals: Arrivals,
+    ) -> Self {
+        let links = plan.link_of.iter().max().map_or(0, |last| last + 1);
+        let first_lane = plan.client.first_lane + number * plan.link_of.len() as u32;
+        Self {
+            identity,
+            first_lane,
+            arrivals,
+            begin_ns: 0,
+            noise: Noise(SEED + u64::from(first_lane)),
+            leaders: (0..links).map(|_| Leader::default()).collect(),
+            sequences: vec![0; plan.link_of.len()],
+            added: 0,
+            sticky: 0,
+            buffered: 0,
+            is_closing: false,
+            lanes: Lanes::default(),
+            plan,
+        }
+    }
+
+    /// When the next record is due; `None` while none can be added.
+    fn record_due(&self) -> Option<u64> {
+        let has_room = self.buffered * self.plan.client.spec.record.len() < self.plan.buffer_bytes;
+        (has_room && !self.is_closing).then(|| self.begin_ns + self.arrivals.peek())
+    }
+
+    /// When a connection's next request is due; `None` while it can send none.
+    fn request_due(&self, link: usize) -> Option<u64> {
+        let Leader { outbox, sent } = &self.leaders[link];
+        let depth = self.plan.client.spec.depth.unwrap_or(1) as usize;
+        let due = outbox.due_ns().filter(|_| sent.len() < depth)?;
+        // A batch that cannot grow does not linger.
+        Some(if self.record_due().is_some() { due } else { 0 })
+    }
+
+    /// The key and the partition of the next record.
+    fn route(&mut self) -> (Option<Vec<u8>>, u32) {
+        let (spec, partitions) = (&self.plan.client.spec, self.sequences.len() as u32);
+        if spec.keys > 0 {
+            let number = if self.plan.keys_in_turn { self.added } else { self.noise.next() };
+            let key = key_text(number % spec.keys);
+            let partition = (murmur2(&key) & 0x7fff_ffff) % partitions;
+            return (Some(key), partition);
+        }
+        if self.added.is_multiple_of(spec.records_per_batch() as u64) {
+            self.sticky = (self.noise.next() >> 32) as u32 % partitions;
+        }
+        (None, self.sticky)
+    }
+
+    fn add(&mut self, intended_ns: u64, now: u64) {
+        let (key, partition) = self.route();
+        let JavaPlan { client: ClientPlan { spec, run, .. }, values, link_of, .. } = &*self.plan;
+        let (sequence, identity) = (self.sequences[partition as usize], self.identity);
+        let value = &values[self.noise.next() as usize % values.len()];
+        let bytes_max = spec.batch.len().saturating_sub(value.len() + FRAMING_BYTES_MAX);
+        let outbox = &mut self.leaders[link_of[partition as usize]].outbox;
+        let batch = outbox.open(partition, bytes_max, || Batch {
+            builder: BatchBuilder::new((now / 1_000_000) as i64, identity),
+            contents: Contents { partition, first: sequence, intended: Vec::new() },
+            due_ns: now + spec.linger.ns(),
+        });
+        let stamp = Stamp {
+            run: *run,
+            lane: self.first_lane + partition,
+            to_batch_end: false,
+            sequence,
+            sent_ns: intended_ns,
+            rest: crc_fast::crc32_iscsi(&value[STAMP_BYTES..]),
+        };
+        let at = batch.builder.push(key.as_deref(), value.len());
+        let room = &mut batch.builder.bytes_mut()[at..at + value.len()];
+        room.copy_from_slice(value);
+        room[..STAMP_BYTES].copy_from_slice(&stamp.encode());
+        batch.contents.intended.push(intended_ns);
+        self.sequences[partition as usize] += 1;
+        self.added += 1;
+        self.buffered += 1;
+    }
+
+    fn send(&mut self, cx: &mut Cx<'_>, link: usize) -> Result<()> {
+        let ClientPlan { spec, version, topic, .. } = &self.plan.client;
+        let (mut sent, mut encoded) = (Vec::new(), Vec::new());
+        for batch in self.leaders[link].outbox.next_request(self.plan.request_bytes_max) {
+            let Batch { builder, contents, .. } = batch;
+            let bytes = builder.finish(spec.compression, (contents.first & 0x7fff_ffff) as i32)?;
+            let stored = bytes.len() as u64;
+            encoded.push((contents.partition as i32, bytes));
+            sent.push((contents, stored));
+        }
+        let data: Vec<_> = encoded
+            .iter()
+            .map(|(index, bytes)| PartitionProduceData {
+                index: *index,
+                records: Some(Records::Inline(bytes)),
+            })
+            .collect();
+        let by_id = *version >= FIRST_BY_ID;
+        let topics = [TopicProduceData {
+            name: if by_id { "" } else { &topic.name },
+            topic_id: if by_id { topic.id } else { Uuid::ZERO },
+            partition_data: (&data).into(),
+        }];
+        let request = ProduceRequest {
+            transactional_id: None,
+            acks: spec.acks_code(),
+            timeout_ms: 30_000,
+            topic_data: (&topics).into(),
+        };
+        let connection = cx.link(link);
+        let correlation = connection.launch(sent[0].0.intended[0], 0, 0);
+        connection.output.push(&encode_frame(&request, *version, correlation)?.head);
+        self.leaders[link].sent.push_back(sent);
+        Ok(())
+    }
+
+    /// Records that the broker need not have a batch.
+    fn fail(&mut self, contents: &Contents) {
+        let lane = self.first_lane + contents.partition;
+        let numbers = (contents.first..).take(contents.intended.len());
+        self.lanes.failed.extend(numbers.map(|number| (lane, number)));
+        self.buffered -= contents.intended.len();
+        // Nothing is retried, so an idempotent producer's later batches would all be rejected.
+        self.is_closing = true;
+    }
+
+    fn fail_unsent(&mut self, link: usize) {
+        while self.leaders[link].outbox.due_ns().is_some() {
+            for batch in self.leaders[link].outbox.next_request(usize::MAX) {
+                self.fail(&batch.contents);
+            }
+        }
+    }
+}
+
+impl Load for JavaProducer {
+    fn begin(&mut self, cx: &mut Cx<'_>, _: u64) {
+        self.begin_ns = cx.window.begin_ns;
+    }
+
+    fn due(&self) -> Option<u64> {
+        let requests = (0..self.leaders.len()).filter_map(|link| self.request_due(link));
+        requests.chain(self.record_due()).min()
+    }
+
+    fn tick(&mut self, cx: &mut Cx<'_>, now: u64) {
+        let end_ns = cx.window.end_ns;
+        for _ in 0..TICK_BYTES.div_ceil(self.plan.client.spec.record.len()) {
+            let Some(due) = self.record_due().filter(|due| *due <= now && *due < end_ns) else {
+                break;
+            };
+            self.arrivals.advance();
+            self.add(due, now);
+        }
+        self.is_closing |=
+            self.begin_ns + self.arrivals.peek() >= end_ns || now >= end_ns + LATE_NS;
+        for link in 0..self.leaders.len() {
+            while self.request_due(link).is_some_and(|due| due <= now) {
+                if cx.links[link].buried {
+                    self.fail_unsent(link);
+                } else if let Err(error) = self.send(cx, link) {
+                    cx.errors.add(&error.to_string());
+                }
+            }
+        }
+    }
+
+    fn answered(
+        &mut self,
+        cx: &mut Cx<'_>,
+        link: usize,
+        _: Flight,
+        response: &[u8],
+        now: u64,
+    ) -> Result<()> {
+        let batches = self.leaders[link].sent.pop_front().expect("a response follows its request");
+        let mut codes = HashMap::new();
+        read_answer(response, self.plan.client.version, |partition, code| {
+            codes.insert(partition, code);
+        })?;
+        cx.recorder.count(now, 1, 0, 0);
+        for (contents, stored) in batches {
+            for intended in &contents.intended {
+                cx.recorder.latency(*intended, now, 1);
+            }
+            let code = *codes.get(&contents.partition).context("a response lacks a partition")?;
+            if code == 0 {
+                let records = contents.intended.len();
+                cx.recorder.count(now, 0, records as u64, stored);
+                cx.shared.acked.fetch_add(records as u64, Ordering::Relaxed);
+                self.buffered -= records;
+            } else {
+                cx.errors.add(code_name(code));
+                self.fail(&contents);
+            }
+        }
+        Ok(())
+    }
+
+    fn is_done(&self, cx: &Cx<'_>, now: u64) -> bool {
+        self.is_closing && self.buffered == 0 && now >= cx.window.end_ns
+    }
+
+    fn through(&mut self, cx: &Cx<'_>) {
+        cx.shared.producing.fetch_sub(1, Ordering::Release);
+    }
+
+    fn unanswered(&mut self, link: usize, _: Flight) {
+        for (contents, _) in self.leaders[link].sent.pop_front().unwrap_or_default() {
+            self.fail(&contents);
+        }
+    }
+
+    fn close(mut self: Box<Self>) -> Books {
+        for link in 0..self.leaders.len() {
+            self.fail_unsent(link);
+        }
+        let Self { plan, first_lane, sequences, mut lanes, .. } = *self;
+        for (partition, count) in (0_u32..).zip(sequences).filter(|(_, count)| *count > 0) {
+            lanes.sent.push((plan.first_partition + partition, first_lane + partition, count));
+        }
+        Books { lanes, ..Books::default() }
+    }
+}
+
+/// The values from which each record's is drawn.
+pub(crate) fn values(clients: &Clients, length: usize) -> Arc<[Vec<u8>]> {
+    match &clients.payload {
+        Payload::Fixed(value) => vec![value.clone()].into(),
+        Payload::Random { count, random_bytes } => {
+            let mut noise = Noise(SEED);
+            let mut values = vec![vec![0_u8; length]; *count as usize];
+            for value in &mut values {
+                noise.fill(&mut value[..*random_bytes]);
+            }
+            values.into()
+        }
+    }
+}
+
+const SEED: u64 = 0x0dd0_0dd0_0dd0_0dd0;
+/// The most that a record's key and framing add to its value.
+const FRAMING_BYTES_MAX: usize = 32;
+/// How much a producer that is behind adds before its thread serves the sockets again.
+const TICK_BYTES: usize = 256 << 10;
+/// How long after the window a producer that is behind still adds records. It may never catch up.
+const LATE_NS: u64 = 2_000_000_000;

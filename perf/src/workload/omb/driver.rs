@@ -1,0 +1,108 @@
+//! A file of the benchmark's Kafka driver: the settings of topics, producers and consumers.
+
+use std::time::Duration;
+
+use anyhow::Result;
+
+use super::SIZE_MAX;
+use super::keys::Keys;
+use crate::units::{Bytes, Span};
+use crate::workload::{Acks, Codec, Consume, Kind, Produce, Topic};
+
+/// The parts of a workload that a driver file decides.
+pub(super) struct Driver {
+    pub(super) topic: Topic,
+    pub(super) produce: Produce,
+    pub(super) consume: Consume,
+    pub(super) request: Bytes,
+    pub(super) buffer: Bytes,
+}
+
+impl Driver {
+    /// What the text leaves out has the default of Kafka's Java clients.
+    pub(super) fn parse(text: &str) -> Result<Self> {
+        let mut keys = Keys::parse(text)?;
+        keys.choice("driverClass", &[(KAFKA_DRIVER, ())]);
+        for block in ["commonConfig", "producerConfig", "consumerConfig"] {
+            keys.unpack(block);
+        }
+        for key in IGNORED {
+            keys.text(key);
+        }
+        let topic = Topic {
+            replication: keys.number("replicationFactor", -1..=i16::MAX, Some(-1)),
+            config: keys.properties("topicConfig").into_iter().collect(),
+            ..Topic::default()
+        };
+        let driver = Self {
+            topic,
+            produce: producer(&mut keys),
+            consume: consumer(&mut keys),
+            request: Bytes(keys.number("max.request.size", 1..=SIZE_MAX, Some(1 << 20))),
+            buffer: Bytes(keys.number("buffer.memory", 1..=BUFFER_MAX, Some(32 << 20))),
+        };
+        keys.finish().map(|()| driver)
+    }
+}
+
+fn producer(keys: &mut Keys) -> Produce {
+    let acks = [("all", Acks::All), ("-1", Acks::All), ("1", Acks::Leader)];
+    let acks = keys.choice("acks", &acks).unwrap_or_default();
+    let depth = keys.number("max.in.flight.requests.per.connection", 1..=1_000, Some(5_u32));
+    let allows_idempotence = acks == Acks::All && depth <= 5;
+    let idempotent = keys.flag("enable.idempotence").unwrap_or(allows_idempotence);
+    if idempotent && !allows_idempotence {
+        keys.reject("enable.idempotence", "needs acks=all and at most 5 requests in flight");
+    }
+    Produce {
+        kind: Kind::Client,
+        acks,
+        idempotent,
+        depth: Some(depth),
+        batch: Bytes(keys.number("batch.size", 0..=SIZE_MAX, Some(16 << 10))),
+        linger: wait(keys, "linger.ms", 5),
+        compression: keys.choice("compression.type", CODECS).unwrap_or_default(),
+        ..Produce::default()
+    }
+}
+
+fn consumer(keys: &mut Keys) -> Consume {
+    let levels = [("read_uncommitted", false), ("read_committed", true)];
+    Consume {
+        fetch: Bytes(keys.number("max.partition.fetch.bytes", 1024..=SIZE_MAX, Some(1 << 20))),
+        max_wait: wait(keys, "fetch.max.wait.ms", 500),
+        committed: keys.choice("isolation.level", &levels).unwrap_or_default(),
+        end_to_end: true,
+        session: true,
+        ..Consume::default()
+    }
+}
+
+fn wait(keys: &mut Keys, key: &str, default_ms: u64) -> Span {
+    Span(Duration::from_millis(keys.number(key, 0..=WAIT_MS_MAX, Some(default_ms))))
+}
+
+const KAFKA_DRIVER: &str = "io.openmessaging.benchmark.driver.kafka.KafkaBenchmarkDriver";
+/// The command line names the brokers, topics are new, nothing is retried, and no offset is committed.
+const IGNORED: [&str; 10] = [
+    "name",
+    "reset",
+    "bootstrap.servers",
+    "client.id",
+    "auto.offset.reset",
+    "enable.auto.commit",
+    "retries",
+    "default.api.timeout.ms",
+    "delivery.timeout.ms",
+    "request.timeout.ms",
+];
+const CODECS: &[(&str, Codec)] = &[
+    ("none", Codec::None),
+    ("gzip", Codec::Gzip),
+    ("snappy", Codec::Snappy),
+    ("lz4", Codec::Lz4),
+    ("zstd", Codec::Zstd),
+];
+const BUFFER_MAX: u64 = 4 << 30;
+/// Well within the time for which a run waits for its last responses.
+const WAIT_MS_MAX: u64 = 10_000;

@@ -1,0 +1,141 @@
+//! The keys of a flat YAML file, or of Java properties within one.
+//!
+//! Errors are collected, so that one message names every key that cannot be honoured.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+use anyhow::{Context, Result, ensure};
+
+/// The keys that have not been read yet, and the errors so far.
+#[derive(Default)]
+pub(super) struct Keys {
+    values: BTreeMap<String, String>,
+    errors: Vec<String>,
+}
+
+impl Keys {
+    /// Parses the part of YAML that the benchmark's files use: one mapping of scalars and `|` blocks.
+    pub(super) fn parse(text: &str) -> Result<Self> {
+        let mut keys = Self::default();
+        let mut lines = text.trim_start_matches('\u{feff}').lines().zip(1_u32..).peekable();
+        while let Some((line, number)) = lines.next() {
+            if is_blank(line) || line.trim_end() == "---" {
+                continue;
+            }
+            let pair = line.split_once(':').filter(|_| !line.starts_with([' ', '\t', '-']));
+            let pair = pair.and_then(|(key, value)| Some((key.trim(), scalar(value.trim())?)));
+            let (key, value) = pair.with_context(|| {
+                format!(
+                    "line {number} is not `key: value`; lists and nested keys are not supported"
+                )
+            })?;
+            let mut value = value.to_owned();
+            if matches!(value.as_str(), "|" | "|-" | "|+") {
+                value.clear();
+                while let Some((line, _)) =
+                    lines.next_if(|it| it.0.starts_with(' ') || is_blank(it.0))
+                {
+                    value.extend([line, "\n"]);
+                }
+            }
+            let is_new = keys.values.insert(key.to_owned(), value).is_none();
+            ensure!(is_new, "line {number} repeats {key}: remove one");
+        }
+        Ok(keys)
+    }
+
+    /// Reads a key's text. An empty value counts as none.
+    pub(super) fn text(&mut self, key: &str) -> Option<String> {
+        self.values.remove(key).filter(|value| !matches!(value.as_str(), "" | "~" | "null"))
+    }
+
+    /// Reads a block of `name=value` lines.
+    pub(super) fn properties(&mut self, key: &str) -> Vec<(String, String)> {
+        let (text, mut pairs) = (self.text(key).unwrap_or_default(), Vec::new());
+        for line in text.lines().filter(|line| !is_blank(line)) {
+            match line.split_once('=') {
+                Some((name, value)) => {
+                    pairs.push((name.trim().to_owned(), value.trim().to_owned()))
+                }
+                // The line is not shown, because it may hold a password.
+                None => self.reject(key, "has a line that is not name=value"),
+            }
+        }
+        pairs
+    }
+
+    /// Replaces a block by its properties, which override earlier ones.
+    pub(super) fn unpack(&mut self, key: &str) {
+        for (name, value) in self.properties(key) {
+            self.values.insert(name, value);
+        }
+    }
+
+    /// Reads a number, which is required if there is no default. After an error it returns the
+    /// range's start.
+    pub(super) fn number<T: Copy + Display + FromStr + PartialOrd>(
+        &mut self,
+        key: &str,
+        range: RangeInclusive<T>,
+        default: Option<T>,
+    ) -> T {
+        let text = self.text(key);
+        let value = text.as_ref().map_or(default, |text| text.replace('_', "").parse().ok());
+        value.filter(|value| range.contains(value)).unwrap_or_else(|| {
+            let (text, min, max) =
+                (text.as_deref().unwrap_or("missing"), range.start(), range.end());
+            self.reject(key, &format!("is {text}, but only {min} to {max} are supported"));
+            *min
+        })
+    }
+
+    /// Reads one of several words.
+    pub(super) fn choice<T: Copy>(&mut self, key: &str, choices: &[(&str, T)]) -> Option<T> {
+        let text = self.text(key)?;
+        let found = choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(&text));
+        if found.is_none() {
+            let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
+            self.reject(key, &format!("is {text}, but must be one of {}", names.join(", ")));
+        }
+        found.map(|(_, value)| *value)
+    }
+
+    pub(super) fn flag(&mut self, key: &str) -> Option<bool> {
+        self.choice(key, &[("true", true), ("false", false)])
+    }
+
+    pub(super) fn reject(&mut self, key: &str, why: &str) {
+        self.errors.push(format!("{key} {why}"));
+    }
+
+    /// Fails if a key was rejected or has not been read.
+    pub(super) fn finish(mut self) -> Result<()> {
+        for key in self.values.keys() {
+            let is_security = ["security.", "ssl.", "sasl."].iter().any(|it| key.starts_with(*it));
+            let remedy = if is_security { "move it to --command-config" } else { "remove it" };
+            self.errors.push(format!("{key} is not supported: {remedy}"));
+        }
+        ensure!(self.errors.is_empty(), "{}", self.errors.join("; "));
+        Ok(())
+    }
+}
+
+fn is_blank(line: &str) -> bool {
+    line.trim_start().chars().next().is_none_or(|first| first == '#')
+}
+
+/// A value without its quotes and its comment; `None` if it is no simple scalar.
+fn scalar(value: &str) -> Option<&str> {
+    match value.chars().next() {
+        Some(quote @ ('"' | '\'')) => {
+            let (inside, rest) = value[1..].split_once(quote)?;
+            is_blank(rest).then_some(inside)
+        }
+        Some('[' | '{' | '&' | '*' | '!' | '>') => None,
+        Some('#') => Some(""),
+        _ => value.split(" #").next().map(str::trim_end),
+    }
+}
