@@ -12,7 +12,6 @@ partitionsPerTopic: 4
 messageSize: 100
 useRandomizedPayloads: true
 randomizedPayloadPoolSize: 3
-producersPerTopic: 2
 subscriptionsPerTopic: 2
 consumerPerSubscription: 6
 testDurationMinutes: 1
@@ -22,11 +21,16 @@ testDurationMinutes: 1
 const DRIVER: &str = "producerConfig: |\n  buffer.memory=10000\n  batch.size=1000\n";
 
 /// Runs for half a second, and returns the result and the HTML report.
-fn run(broker: &FakeBroker, rate: u32, options: &[&str]) -> (RunResult, String) {
+fn run(
+    broker: &FakeBroker,
+    (producers, rate): (u32, u32),
+    options: &[&str],
+) -> (RunResult, String) {
     let folder = tempfile::tempdir().expect("a folder");
     let [workload, driver, json, html] = ["load.yaml", "driver.yaml", "json", "html"]
         .map(|name| folder.path().join(name).display().to_string());
-    fs::write(&workload, format!("{WORKLOAD}producerRate: {rate}")).expect("writable");
+    fs::write(&workload, format!("{WORKLOAD}producersPerTopic: {producers}\nproducerRate: {rate}"))
+        .expect("writable");
     fs::write(&driver, DRIVER).expect("writable");
     let files = ["run", &workload, "--driver", &driver, "--json", &json, "--html", &html];
     let short = ["-q", "--warmup", "0s", "--duration", "500ms", "--bootstrap", &broker.address];
@@ -40,7 +44,8 @@ fn run(broker: &FakeBroker, rate: u32, options: &[&str]) -> (RunResult, String) 
 fn a_generator_sends_its_share_to_each_subscription_once() {
     let broker = FakeBroker::start(Lie::None, |_| Duration::ZERO);
     let at = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs() + 4;
-    let (result, _) = run(&broker, 400, &["--generator", "2/2", "--start-at", &at.to_string()]);
+    let (result, _) =
+        run(&broker, (2, 400), &["--generator", "2/2", "--start-at", &at.to_string()]);
     assert_eq!(result.faults(), [""; 0]);
     assert!(result.started_ms >= at * 1_000);
     assert_eq!(result.loads.iter().map(|load| load.latency.count).collect::<Vec<_>>(), [100; 3]);
@@ -52,7 +57,7 @@ fn a_generator_sends_its_share_to_each_subscription_once() {
 #[test]
 fn a_rate_out_of_reach_ends_and_is_reported() {
     let broker = FakeBroker::start(Lie::None, |_| Duration::from_millis(2));
-    let (result, page) = run(&broker, 1_000_000_000, &[]);
+    let (result, page) = run(&broker, (2, 1_000_000_000), &[]);
     assert_eq!(result.faults(), [""; 0]);
     assert!(page.contains("of 1000000000 records/s"), "{page}");
 }
@@ -60,7 +65,7 @@ fn a_rate_out_of_reach_ends_and_is_reported() {
 #[test]
 fn a_failed_batch_is_an_error_and_not_a_loss() {
     for lie in [Lie::Refuse, Lie::HangUp] {
-        let (result, _) = run(&FakeBroker::start(lie, |_| Duration::ZERO), 4_000, &[]);
+        let (result, _) = run(&FakeBroker::start(lie, |_| Duration::ZERO), (1, 4_000), &[]);
         assert!(!result.loads[0].errors.is_empty(), "{lie:?}");
         assert!(result.truth.expect("read back").is_clean(), "{lie:?}");
     }
