@@ -10,7 +10,7 @@ use super::Limit;
 use super::ceiling::best;
 use super::disk::{LARGE_SYNCS, TestFile};
 
-/// A file for measuring the rate of large synced writes. It is removed on drop.
+/// An unlinked file for measuring the rate of large synced writes.
 pub(crate) struct DiskProbe {
     file: TestFile,
     /// The rate when the limits were measured.
@@ -23,6 +23,8 @@ impl DiskProbe {
         let Some(first) = best(limits, &LARGE_SYNCS.to_string()) else { return Ok(None) };
         let path = folder.join(format!("perf-probe-{}", std::process::id()));
         let file = TestFile::create(&path).with_context(|| path.display().to_string())?;
+        // Nothing is dropped after Ctrl-C.
+        std::fs::remove_file(&path)?;
         Ok(Some(Self { file, first_mb_s: first.mb_s }))
     }
 
