@@ -36,7 +36,7 @@ end-to-end = true
 max-wait = "20ms"
 "#;
 
-fn execute(words: &[&str]) -> Result<(), String> {
+pub(crate) fn execute(words: &[&str]) -> Result<(), String> {
     let cli = Cli::try_parse_from([&["perf"][..], words].concat()).map_err(|e| e.to_string())?;
     perf::execute(cli.command).map_err(|e| format!("{e:#}"))
 }
@@ -147,4 +147,13 @@ fn a_workload_that_is_not_there_is_named() {
     assert!(execute(&["run", "produce-1m", "--bootstrap", "127.0.0.1:1"]).is_err());
     execute(&["list"]).expect("a list");
     execute(&["show", "soak"]).expect("a file");
+}
+
+#[test]
+fn a_secured_workload_is_not_measured_in_plaintext() {
+    let broker = FakeBroker::start(Lie::None, |_| Duration::ZERO);
+    for (name, needs) in [("produce-tls", "TLS:"), ("produce-secured", "TLS and a login:")] {
+        let error = execute(&["run", name, "--bootstrap", &broker.address]).expect_err(name);
+        assert!(error.contains(needs), "{error}");
+    }
 }
