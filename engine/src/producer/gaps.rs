@@ -12,7 +12,7 @@
 //!
 //! | producer | result |
 //! |---|---|
-//! | known | out of order after [`GAP_TIMEOUT`] |
+//! | known | out of order when its lowest rejected batch arrives again after [`GAP_TIMEOUT`] |
 //! | unknown, above every id that this log may have forgotten | the same: it must begin at sequence 0 |
 //! | unknown, possibly forgotten | goes on at its lowest sequence after [`RETRIES_TO_RESUME`] retries |
 //!
@@ -88,9 +88,12 @@ impl ProducerStates {
         }
         let has_timed_out = now.since(gap.first_seen) >= GAP_TIMEOUT;
         let has_retried = gap.rejections > RETRIES_TO_RESUME || has_timed_out;
+        // Time alone proves nothing, because the responses may wait behind that of another partition.
+        // Clients retry their oldest batch first, so this one shows that they have no older one.
+        let is_repeated = is_lowest && gap.rejections > 1;
         match may_resume {
             true if is_lowest && has_retried => GapVerdict::Resume,
-            false if has_timed_out => GapVerdict::Reject,
+            false if is_repeated && has_timed_out => GapVerdict::Reject,
             _ => retry,
         }
     }

@@ -78,6 +78,18 @@ fn each_gap_has_its_own_timeout() {
 }
 
 #[test]
+fn a_batch_that_arrives_for_the_first_time_does_not_end_a_gap() {
+    sim::run(7, async |rt| {
+        let partition = leader(&rt).await;
+        expect(&partition, 7, &[(0, At(0)), (2, Retry)]).await;
+        expect(&partition, 100, &[(2, Retry)]).await;
+        rt.sleep(TIMEOUT).await;
+        expect(&partition, 7, &[(3, Retry), (1, At(1)), (2, At(2)), (3, At(3))]).await;
+        expect(&partition, 100, &[(3, Retry), (1, Retry), (2, Retry), (1, OutOfOrder)]).await;
+    });
+}
+
+#[test]
 fn a_gap_does_not_time_out_while_the_missing_batch_cannot_be_accepted() {
     sim::run(3, async |rt| {
         let partition = leader(&rt).await;
