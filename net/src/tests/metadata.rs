@@ -10,7 +10,11 @@ use crate::testing::{Client, Whole};
 /// Code, id and name of a topic.
 type FetchResult = (ErrorCode, Uuid, Option<String>);
 
-async fn metadata(client: &mut Client, topic_id: Uuid, name: Option<&str>) -> FetchResult {
+pub(super) async fn metadata(
+    client: &mut Client,
+    topic_id: Uuid,
+    name: Option<&str>,
+) -> FetchResult {
     let topic = MetadataRequestTopic { topic_id, name };
     let request = MetadataRequest {
         topics: Some(vec![topic].into()),

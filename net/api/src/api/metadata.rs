@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use cold::{BTreeMap, BTreeSet};
+use config::Config;
 use engine::ids::{BrokerId, TopicId};
 use replication::controller::create::{CreateTopics, NewTopic};
 use replication::controller::{ErrorKind, names};
@@ -159,18 +160,12 @@ async fn create_missing(cx: &Cx, request: &MetadataRequest<'_>) -> BTreeMap<Stri
         } else if auto && !allowed {
             rejected.insert(name, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
         } else if auto {
-            let (partitions, replication_factor) = (-1, -1);
             match coordinator::new_topic(&name, &cx.core.config(), &image, cx.core.broker.uptime())
             {
                 Some(topic) => topics.push(topic),
                 // Other internal topics are created by their coordinators, with their own configs.
                 None if names::is_internal(&name) || name == config::tier::METADATA_TOPIC => {}
-                None => topics.push(NewTopic {
-                    name,
-                    partitions,
-                    replication_factor,
-                    ..NewTopic::default()
-                }),
+                None => topics.push(automatic_topic(name, &cx.core.config())),
             }
         }
     }
@@ -194,6 +189,18 @@ async fn create_missing(cx: &Cx, request: &MetadataRequest<'_>) -> BTreeMap<Stri
         }
     }
     rejected
+}
+
+/// A topic with the defaults that this broker sets. As in Kafka, −1 leaves the others to the controller.
+fn automatic_topic(name: String, config: &Config) -> NewTopic {
+    let partitions = i32::try_from(config.num_partitions).unwrap_or(i32::MAX);
+    let replicas = i16::try_from(config.default_replication_factor).unwrap_or(i16::MAX);
+    NewTopic {
+        name,
+        partitions: config.origin("num.partitions").map_or(-1, |_| partitions),
+        replication_factor: config.origin("default.replication.factor").map_or(-1, |_| replicas),
+        ..NewTopic::default()
+    }
 }
 
 /// How a request names a topic.
