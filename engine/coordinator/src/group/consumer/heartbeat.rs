@@ -311,16 +311,20 @@ impl Consumer {
             }
             entries(&[self.member_record(cx.name, &id, &profile)], cx.settings.append_bytes_max)?;
         }
+        // Counting the votes visits every member, so it is done only if it decides.
+        let assignor_before =
+            (!anew && former.assignor != profile.assignor).then(|| self.assignor_in_use(cx));
         // All checks have passed: the request is not rejected after this point.
         self.admit(cx, &identity, &id, &former, profile, changed);
+        let reassigns = anew || assignor_before.is_some_and(|it| it != self.assignor_in_use(cx));
         if self.epoch == 0 {
             self.epoch = 1;
             self.touch(Key::Group);
         }
         let version = cx.topics.version();
         let stale = self.seen_version != Some(version);
-        if anew || (stale && self.hash_of(cx.topics) != self.metadata_hash) {
-            let cause = match (anew, &identity) {
+        if reassigns || (stale && self.hash_of(cx.topics) != self.metadata_hash) {
+            let cause = match (reassigns, &identity) {
                 (false, _) => RebalanceCause::TopicsChanged,
                 (true, MemberIdentity::New) => RebalanceCause::Joined,
                 (true, _) => RebalanceCause::MemberChanged,

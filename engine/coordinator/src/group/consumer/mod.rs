@@ -2,7 +2,7 @@
 //! the broker computes their assignments.
 //!
 //! Three epochs advance in turn. The *group epoch* rises when a new assignment is needed: a
-//! subscription changed, a member joined or left, or the topics changed. The *target epoch* follows
+//! subscription or the assignor changed, a member joined or left, or the topics changed. The *target epoch* follows
 //! when the target assignment for that group epoch is computed, at most once per
 //! `group.consumer.assignment.interval.ms`. A *member epoch* follows when the member has reconciled
 //! as far as it can towards that target ([`reconcile`]). The group is stable when all three are

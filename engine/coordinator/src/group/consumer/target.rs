@@ -17,12 +17,10 @@ impl Consumer {
     /// # Errors
     /// A member's assignment does not fit into a record. The previous target stays.
     pub(super) fn aim(&mut self, cx: &GroupCx<'_>) -> Result<(), GroupError> {
-        let settings = &cx.settings.consumer;
         if !self.is_target_assignment_due(cx) {
             return Ok(());
         }
-        let assignor = self.assignor().or(settings.assignors.first().copied());
-        let dealt = self.deal(assignor.unwrap_or(Assignor::Uniform), cx.topics);
+        let dealt = self.deal(self.assignor_in_use(cx), cx.topics);
         let max = cx.settings.append_bytes_max;
         for (id, partitions) in self.members.keys().zip(&dealt) {
             let bytes = RECORD_BYTES
@@ -53,6 +51,12 @@ impl Consumer {
         let since_ms = cx.now.wall_ms - self.target_ms;
         let rests = || (0..cx.timings().assignment_interval_ms).contains(&since_ms);
         self.epoch > self.target_epoch && !rests()
+    }
+
+    /// The assignor that most members request, or else the broker's default.
+    pub(super) fn assignor_in_use(&self, cx: &GroupCx<'_>) -> Assignor {
+        let default = cx.settings.consumer.assignors.first().copied();
+        self.assignor().or(default).unwrap_or(Assignor::Uniform)
     }
 
     fn deal(&self, assignor: Assignor, topics: &dyn TopicSource) -> Vec<Partitions> {

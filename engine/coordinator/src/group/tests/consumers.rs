@@ -168,6 +168,25 @@ fn epochs_are_checked() {
 }
 
 #[test]
+fn a_new_majority_for_an_assignor_gets_a_new_assignment() {
+    let mut world = with_topic(3);
+    let joins = |id: &str, instance: &str, assignor: &str| ConsumerHeartbeat {
+        assignor: Some(assignor.into()),
+        ..first_static(id, instance)
+    };
+    for id in ["a", "b", "c"] {
+        world.beat(joins(id, id, "uniform")).expect("it may join");
+    }
+    for (id, assignor, epoch) in [("a", "uniform", 4), ("b", "range", 5), ("c", "range", 5)] {
+        let pause = ConsumerHeartbeat { instance: Some(id.into()), ..next(id, -2) };
+        world.beat(pause).expect("a member");
+        world.beat(joins(&format!("{id}2"), id, "range")).expect("it is free");
+        let group = world.shard.describe_consumer("g").expect("there is the group");
+        assert_eq!((group.assignor, group.epoch, group.target_epoch), (assignor, epoch, epoch));
+    }
+}
+
+#[test]
 fn a_static_member_comes_back_to_what_it_had() {
     let mut world = with_topic(2);
     world.beat(first_static("a", "i")).expect("it may join");
