@@ -74,7 +74,7 @@ pub struct ConsumerMemberDescription {
     pub topics: Vec<String>,
     /// The subscribed regular expression; empty for none.
     pub pattern: String,
-    /// The current assignment.
+    /// The current assignment, with the partitions that the member has yet to revoke.
     pub assignment: Owned,
     /// The target assignment.
     pub target: Owned,

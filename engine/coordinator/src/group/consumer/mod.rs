@@ -156,6 +156,13 @@ impl Consumer {
         let owned = |partitions: &Partitions| -> Owned {
             partitions.iter().map(|(topic, ids)| (*topic, ids.iter().copied().collect())).collect()
         };
+        let held = |current: &member::CurrentAssignment| {
+            let mut all = Partitions::new();
+            for (topic, partitions) in current.assigned.iter().chain(&current.revoking) {
+                all.entry(*topic).or_default().extend(partitions.keys().copied());
+            }
+            all
+        };
         let members = self.members.iter().map(|(id, member)| ConsumerMemberDescription {
             member: id.to_string(),
             instance: member.profile.instance.as_deref().map(str::to_owned),
@@ -166,7 +173,7 @@ impl Consumer {
             client_host: member.profile.client_host.clone(),
             topics: member.profile.topics.iter().map(|topic| topic.to_string()).collect(),
             pattern: member.profile.pattern.to_string(),
-            assignment: heartbeat::owned(&member.current.assigned),
+            assignment: owned(&held(&member.current)),
             target: self.targets.get(id).map(owned).unwrap_or_default(),
         });
         ConsumerDescription {

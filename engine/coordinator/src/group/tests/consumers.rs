@@ -119,6 +119,21 @@ fn a_partition_moves_when_it_was_given_up() {
 }
 
 #[test]
+fn a_member_is_described_with_what_it_has_yet_to_revoke() {
+    let described = |world: &World| {
+        let group = world.shard.describe_consumer("g").expect("there is the group");
+        group.members.into_iter().next().map(|member| member.assignment)
+    };
+    let mut world = with_topic(2);
+    world.beat(first("a")).expect("it may join");
+    world.beat(first("b")).expect("it may join");
+    assert_eq!(world.beat(next("a", 2)).expect("a member").assignment, assigned(&[0]));
+    assert_eq!(described(&world), assigned(&[0, 1]));
+    world.beat(owning("a", 2, &[0])).expect("a member");
+    assert_eq!(described(&world), assigned(&[0]));
+}
+
+#[test]
 fn a_member_that_does_not_revoke_is_fenced() {
     let mut world = with_topic(2);
     world.beat(first("a")).expect("it may join");
