@@ -47,7 +47,7 @@ pub struct DescribedSynonym {
 }
 
 impl Config {
-    /// Every key of this broker.
+    /// Every key of this broker, except the throttles that are not set.
     #[must_use]
     pub fn describe_broker(&self) -> Vec<Described> {
         let all = keys::broker_keys().map(|key| {
@@ -58,6 +58,7 @@ impl Config {
             }
             described
         });
+        let all = all.filter(|it| it.source != Source::Default || !THROTTLES.contains(&&*it.name));
         let of_listeners = self.stores().dynamic.iter().map(|(name, (key, text))| Described {
             name: name.clone().into(),
             value: (!key.sensitive()).then(|| text.reveal().to_owned()),
@@ -207,6 +208,13 @@ fn describe_inert<'a>(set: impl Iterator<Item = &'a Inert>) -> Vec<Described> {
     }
     all.into_values().collect()
 }
+
+/// Kafka lists these only while they are set, and programs wait for them to disappear.
+const THROTTLES: [&str; 3] = [
+    "leader.replication.throttled.rate",
+    "follower.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+];
 
 #[cfg(test)]
 mod tests;

@@ -105,10 +105,23 @@ fn the_cluster_describes_what_is_set_for_it() {
 }
 
 #[test]
+fn a_throttle_is_described_only_while_it_is_set() {
+    let config = Config::default();
+    for name in THROTTLES {
+        assert!(config.describe_broker().iter().all(|it| it.name != name), "{name}");
+        let (none, rate) = (set(&[]), set(&[(name, "7")]));
+        for (throttled, _) in [config.with_dynamic(&rate, &none), config.with_dynamic(&none, &rate)]
+        {
+            assert_eq!(find(throttled.describe_broker(), name).value.as_deref(), Some("7"));
+        }
+    }
+}
+
+#[test]
 fn every_key_is_described() {
     let config = Config::default();
     assert_eq!(config.describe_topic(&set(&[])).len(), keys::topic::TOPIC.len());
-    assert_eq!(config.describe_broker().len(), keys::broker_keys().count());
+    assert_eq!(config.describe_broker().len() + THROTTLES.len(), keys::broker_keys().count());
 }
 
 /// The expected values are Kafka 4.3.1's response for the same settings.
