@@ -173,11 +173,15 @@ pub fn parse_host_port(text: &str) -> Result<(String, u16), &'static str> {
         }
         None => text.rsplit_once(':').ok_or("the port is missing")?,
     };
+    if host.contains(['$', '{']) {
+        return Err("not a host name, but a placeholder that nothing has replaced");
+    }
     if host.contains(':') && !text.starts_with('[') {
         return Err("an IPv6 address needs brackets");
     }
-    if host.contains(['/', '@', ' ', ']']) {
-        return Err("not a host name");
+    // Kafka allows the same characters.
+    if !host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._%:".contains(&b)) {
+        return Err("not a host name, which consists of letters, digits, `.`, `-` and `_`");
     }
     // Reject a sign as in "+1", which `u16` would parse.
     if !port.bytes().all(|b| b.is_ascii_digit()) {
@@ -311,7 +315,7 @@ mod tests {
             ("host:", "the port is not a number up to 65535"),
             ("host:65536", "the port is not a number up to 65535"),
             ("host:+1", "the port is not a number"),
-            ("a/b:1", "not a host name"),
+            ("a/b:1", "not a host name, which consists of letters, digits, `.`, `-` and `_`"),
         ] {
             assert_eq!(parsed(text), Err(why), "{text}");
         }
@@ -370,6 +374,22 @@ mod tests {
         }
         load(&["listeners=PLAINTEXT://0.0.0.0:1", "advertised.listeners=PLAINTEXT://h:1"])
             .expect("valid");
+    }
+
+    #[test]
+    fn placeholders_are_no_hosts() {
+        for key in [
+            "listeners=PLAINTEXT://",
+            "advertised.listeners=PLAINTEXT://",
+            "controller.quorum.voters=1@",
+            "controller.quorum.bootstrap.servers=",
+        ] {
+            for host in ["${POD_IP}", "$(POD_IP)", "{{host}}", "<host>", "'host'"] {
+                let error = load(&[&format!("{key}{host}:9092")]).expect_err(host);
+                assert!(error.contains(&format!("{host}:9092: not a host name")), "{error}");
+            }
+        }
+        load(&["advertised.listeners=PLAINTEXT://shop_broker-1.internal:9092"]).expect("valid");
     }
 
     #[test]
