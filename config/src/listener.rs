@@ -165,6 +165,9 @@ pub fn from_host_port(argument: &str) -> Result<String, String> {
 
 /// Parses `HOST:PORT`. The host is returned without brackets.
 pub fn parse_host_port(text: &str) -> Result<(String, u16), &'static str> {
+    if text.contains("://") {
+        return Err("a host has no scheme such as http://");
+    }
     let (host, port) = match text.strip_prefix('[') {
         Some(rest) => {
             let (host, rest) = rest.split_once(']').ok_or("a bracket is not closed")?;
@@ -406,6 +409,7 @@ mod tests {
             ),
             (&["listeners="], "at least one is needed"),
             (&["listeners=h:1"], "not of the form NAME://HOST:PORT"),
+            (&["listeners=PLAINTEXT://http://h:1"], "a host has no scheme such as http://"),
             (&["listeners=A://h:1,a://h:2"], "the listener name A is used twice"),
             (&["listener.security.protocol.map=PLAINTEXT:SSL"], "PLAINTEXT needs a certificate"),
             (&["listener.security.protocol.map=PLAINTEXT:FOO"], "no such security protocol"),
