@@ -35,6 +35,7 @@ pub mod streams;
 pub mod tier;
 pub mod tls;
 pub mod topic;
+mod units;
 
 pub use broker::Settings;
 pub use group::GroupConfig;
@@ -43,7 +44,7 @@ pub use streams::{StreamsBrokerConfig, StreamsGroupConfig};
 pub use tier::TierSettings;
 pub use topic::TopicConfig;
 
-use crate::table::{Key, Standing};
+use crate::table::{Key, Scope, Standing};
 
 /// Defines a table of keys and, if a struct name is given, a struct that holds their values.
 macro_rules! keys {
@@ -263,7 +264,7 @@ pub(crate) fn why_inert(name: &str, text: &str) -> Option<&'static str> {
 }
 
 /// A hint for a user who typed an unknown key: why Odradek does not have this Kafka key, or the
-/// most similar name in `keys`.
+/// key in `keys` with the same meaning, or else with the most similar name.
 pub(crate) fn hint(name: &str, keys: impl Iterator<Item = &'static Key>) -> Option<String> {
     let keys: Vec<_> = keys.collect();
     if let Some(why) = foreign::why(name) {
@@ -276,14 +277,20 @@ pub(crate) fn hint(name: &str, keys: impl Iterator<Item = &'static Key>) -> Opti
     if name.len() > HINTED_LEN_MAX {
         return None;
     }
+    if let Some(key) = keys.iter().find(|key| units::means_the_same(key, name)) {
+        return Some(units::suggest(key, name));
+    }
+    if broker_key(name).is_some() && keys.iter().all(|key| key.scope == Scope::Topic) {
+        return Some("it is set on brokers".to_owned());
+    }
     // Up to a third of the name may differ: enough for a typo or a missing word, but not for an
     // unrelated key.
     let most = name.len().div_ceil(3);
     keys.into_iter()
-        .map(|key| (distance(name, key.name), key.name))
-        .filter(|(distance, _)| *distance <= most)
-        .min()
-        .map(|(_, near)| format!("did you mean {near}?"))
+        .map(|key| (distance(name, key.name), key))
+        .filter(|(distance, key)| *distance <= most && !units::contradict(key, name))
+        .min_by_key(|(distance, key)| (*distance, key.name))
+        .map(|(_, key)| units::suggest(key, name))
 }
 
 /// The longest name for which a similar key is suggested. It is longer than any key.

@@ -174,6 +174,27 @@ fn near_misses_are_named() {
 }
 
 #[test]
+fn a_suggested_key_means_what_was_typed() {
+    for (typed, meant) in [
+        ("retention.hours", "retention.ms, in milliseconds"),
+        ("retention.huors", "retention.ms, in milliseconds"),
+        ("retension.hours", "retention.ms, in milliseconds"),
+        ("log.retention.ms", "retention.ms, in milliseconds"),
+        ("log.retention.days", "retention.ms, in milliseconds"),
+        ("log.roll.hours", "segment.ms, in milliseconds"),
+        ("retention.mb", "retention.bytes, in bytes"),
+        ("message.max.bytes", "max.message.bytes, in bytes"),
+        ("log.cleanup.policy", "cleanup.policy"),
+    ] {
+        assert_eq!(hint(typed, topic_keys()), Some(format!("did you mean {meant}?")), "{typed}");
+    }
+    let of_brokers = hint("offsets.retention.minutes", topic_keys());
+    assert_eq!(of_brokers.as_deref(), Some("it is set on brokers"));
+    let days = hint("log.retention.days", broker_keys());
+    assert_eq!(days.as_deref(), Some("did you mean log.retention.ms, in milliseconds?"));
+}
+
+#[test]
 fn distances() {
     assert_eq!(distance("", "abc"), 3);
     assert_eq!(distance("kitten", "sitting"), 3);
