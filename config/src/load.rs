@@ -214,6 +214,10 @@ fn accept(name: &str, text: &str) -> Result<Accepted, String> {
     let Some(key) = keys::broker_key(name) else {
         return accept_foreign(name, text);
     };
+    // Templates leave these empty where nodes do not use SASL, and Kafka then never reads them.
+    if name.starts_with("sasl.mechanism.") && text.trim().is_empty() {
+        return Ok(Accepted::Value(key, key.default_value()));
+    }
     let refused = |problem: Problem| {
         let allowed = key.allowed();
         let known =

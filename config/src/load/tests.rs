@@ -294,3 +294,12 @@ fn a_value_that_kafka_decodes_otherwise_gets_a_warning() {
         "{warnings:?}"
     );
 }
+
+#[test]
+fn an_empty_mechanism_between_nodes_is_the_default() {
+    for key in ["sasl.mechanism.inter.broker.protocol", "sasl.mechanism.controller.protocol"] {
+        let builder = Config::builder().set(&format!("{key}=PLAIN")).set(&format!("{key}="));
+        assert_eq!(*builder.build().expect(key), *Config::default());
+        assert!(Config::builder().set(&format!("{key}=NONE")).build().is_err());
+    }
+}
