@@ -9,6 +9,7 @@ use std::{fmt, fs};
 use cold::BTreeMap;
 
 use crate::jaas::{self, LoginModule};
+use crate::location::unescaped;
 use crate::providers::Variables;
 use crate::sasl::{MechanismKind, module_of};
 use crate::{file_kind, jvm, text};
@@ -32,7 +33,8 @@ impl JaasFile {
         let (variable, path) = jvm::property(variables, "java.security.auth.login.config")?;
         // Accept `==FILE` too: in Java, a second `=` means that no other JAAS file is read.
         let (path, _) = jvm::expand(path.trim_start_matches('='), variables);
-        Some(Self { variable, path: path.strip_prefix("file:").unwrap_or(&path).into() })
+        let path = path.strip_prefix("file:").map_or_else(|| PathBuf::from(&path), unescaped);
+        Some(Self { variable, path })
     }
 
     /// The value of `sasl.jaas.config` that the section `KafkaClient` gives.

@@ -8,6 +8,7 @@ use super::{Credentials, S3Config, StoreConfig};
 use crate::keys::{self, TierSettings};
 use crate::layer::Layers;
 use crate::listener::Fault;
+use crate::location::unescaped;
 use crate::notes::Notes;
 use crate::providers::Variables;
 use crate::secret::Secret;
@@ -32,7 +33,7 @@ pub(crate) fn locate(
     reject_unbuilt(settings, notes)?;
     let s3 = |bucket| s3(bucket, settings, layers, variables).map(Box::new).map(StoreConfig::S3);
     let (store, folder) = match place(settings)? {
-        Place::Directory(root) => (StoreConfig::Directory(PathBuf::from(root)), String::new()),
+        Place::Directory(root) => (StoreConfig::Directory(root), String::new()),
         Place::Bucket { name, folder: "" } => (s3(name)?, String::new()),
         Place::Bucket { name, folder } => (s3(name)?, format!("{folder}/")),
     };
@@ -46,7 +47,7 @@ pub(crate) fn locate(
 }
 
 enum Place<'a> {
-    Directory(&'a str),
+    Directory(PathBuf),
     Bucket { name: &'a str, folder: &'a str },
 }
 
@@ -66,7 +67,7 @@ fn place(settings: &TierSettings) -> Result<Place<'_>, Fault> {
         "filesystem.FileSystemStorage" if settings.root.is_empty() => {
             fault(BACKEND, "FileSystemStorage needs a directory in rsm.config.storage.root")
         }
-        "filesystem.FileSystemStorage" => Ok(Place::Directory(&settings.root)),
+        "filesystem.FileSystemStorage" => Ok(Place::Directory(PathBuf::from(&settings.root))),
         "s3.S3Storage" if !is_name(&settings.s3_bucket) => {
             fault(BACKEND, "S3Storage needs a bucket's name in rsm.config.storage.s3.bucket.name")
         }
@@ -85,7 +86,7 @@ fn place(settings: &TierSettings) -> Result<Place<'_>, Fault> {
 
 fn place_of_url(url: &str) -> Result<Place<'_>, Fault> {
     match url.split_once("://") {
-        Some(("file", root)) if root.starts_with('/') => Ok(Place::Directory(root)),
+        Some(("file", root)) if root.starts_with('/') => Ok(Place::Directory(unescaped(root))),
         Some(("file", _)) => fault(URL, "the path must be absolute, as in file:///srv/tier"),
         Some(("s3", rest)) => {
             let (name, folder) = rest.split_once('/').unwrap_or((rest, ""));
