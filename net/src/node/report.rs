@@ -31,17 +31,7 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
             "more cores than CPUs, so cores must share CPUs; lower cores.count"
         );
     }
-    let files = engine::rt::real::raise_open_files();
-    if files < FILES_WANTED {
-        logging::warn!(
-            limit = files,
-            wanted = FILES_WANTED,
-            "the open file limit is low: connections may use only a part of it, and \
-             partitions only a quarter, so many partitions will be slow; \
-             raise the hard limit with `ulimit -Hn`, LimitNOFILE= in the systemd unit, or \
-             --ulimit nofile="
-        );
-    }
+    open_files(engine::rt::real::raise_open_files());
     let is_public = |listener: &&Listener| {
         let is_own = |ip: IpAddr| ip.is_loopback();
         let is_local = listener.host == "localhost" || listener.host.parse().is_ok_and(is_own);
@@ -140,9 +130,39 @@ pub(crate) fn shared_addresses(id: BrokerId, image: &Image) {
     }
 }
 
+/// Warns if the limit on open files is low.
+fn open_files(files: u64) {
+    if files < FILES_WANTED {
+        logging::warn!(
+            limit = files,
+            wanted = FILES_WANTED,
+            "the open file limit is low: connections may use only a part of it, and \
+             partitions only a quarter, so many partitions will be slow; \
+             raise the hard limit with `ulimit -Hn`, LimitNOFILE= in the systemd unit, or \
+             --ulimit nofile="
+        );
+    }
+}
+
 fn kernel() -> String {
     fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim().to_owned()
 }
 
-/// Enough file descriptors for 10 000 connections and a few thousand partitions.
-const FILES_WANTED: u64 = 65_536;
+/// Enough file descriptors for several thousand connections and 4 096 partitions. A node that runs out
+/// logs that when it happens.
+const FILES_WANTED: u64 = 16_384;
+
+#[cfg(test)]
+mod tests {
+    use super::open_files;
+    use crate::testing::Lines;
+
+    #[test]
+    fn a_limit_that_serves_thousands_of_clients_is_not_low() {
+        let lines = Lines::of("the open file limit is low");
+        for (limit, warnings) in [(1_024, 1), (4_096, 1), (20_000, 0)] {
+            tracing::subscriber::with_default(lines.clone(), || open_files(limit));
+            assert_eq!(lines.take().len(), warnings, "{limit}");
+        }
+    }
+}
