@@ -36,7 +36,7 @@ impl Metadata {
         let (loader, id) = match newest {
             Some(id) => {
                 let decoded = snapshot::decode(id, &read(&dir.join(id.to_string()))?);
-                (Loader::new(decoded.map_err(|error| error.to_string())?.image), id)
+                (Loader::from_snapshot(decoded.map_err(|error| error.to_string())?.image), id)
             }
             None => (Loader::default(), SnapshotId::EMPTY_LOG),
         };

@@ -36,7 +36,7 @@ pub struct RegisterController {
 impl Controller {
     /// Creates the active controller from all committed metadata, once the quorum has elected this node.
     /// `next` is the offset of its first record. A transaction that a former leader left open is aborted. If
-    /// the log is empty, `bootstrap` (from `bootstrap.checkpoint`) initializes the cluster.
+    /// the log is empty, `bootstrap` (the records from formatting) initializes the cluster.
     ///
     /// # Errors
     /// If the cluster or the bootstrap records have a feature level that this program does not

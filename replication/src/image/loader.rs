@@ -14,6 +14,8 @@ use super::{Image, Provenance, ReplayError};
 pub struct Loader {
     published: Image,
     open: Option<Open>,
+    /// The records in the checkpoint of the empty log, until the log has begun the cluster.
+    formatted: Option<Box<Image>>,
 }
 
 /// A transaction that has begun and not ended.
@@ -65,10 +67,27 @@ pub enum LoadFault {
 }
 
 impl Loader {
-    /// Creates a loader that continues from `image`, for example one loaded from a snapshot.
+    /// Creates a loader that continues from `image`.
     #[must_use]
     pub fn new(image: Image) -> Self {
-        Self { published: image, open: None }
+        Self { published: image, open: None, formatted: None }
+    }
+
+    /// Creates a loader that continues from a snapshot file's image. In the checkpoint of the empty log, Kafka
+    /// 4.4 keeps bootstrap records (KIP-1170). These count only once a controller has appended them, because
+    /// other nodes see nothing but the log.
+    #[must_use]
+    pub fn from_snapshot(image: Image) -> Self {
+        if image.provenance.end > Offset::ZERO || image.needs_bootstrap() {
+            return Self::new(image);
+        }
+        Self { formatted: Some(Box::new(image)), ..Self::default() }
+    }
+
+    /// The bootstrap records of the empty log's checkpoint, while a controller may have to append them.
+    #[must_use]
+    pub fn bootstrap_records(&self) -> Option<Vec<MetadataRecord>> {
+        self.formatted.as_deref().map(Image::snapshot_records)
     }
 
     /// The newest image, without the changes of an open transaction.
@@ -133,6 +152,9 @@ impl Loader {
         batch: BatchInfo,
         record: &MetadataRecord,
     ) -> Result<(), LoadFault> {
+        if self.open.is_none() && !matches!(record, MetadataRecord::BeginTransaction(_)) {
+            self.end_bootstrap(record);
+        }
         match record {
             MetadataRecord::BeginTransaction(begin) => {
                 if let Some(open) = &self.open {
@@ -159,6 +181,17 @@ impl Loader {
         Ok(())
     }
 
+    /// Drops the bootstrap records at the first record outside a transaction. Earlier releases did not append
+    /// them, so their logs continue from them. To append them now would bring deleted users back.
+    fn end_bootstrap(&mut self, first: &MetadataRecord) {
+        if let Some(formatted) = self.formatted.take()
+            && self.published.needs_bootstrap()
+            && !matches!(first, MetadataRecord::FeatureLevel(_))
+        {
+            self.published = *formatted;
+        }
+    }
+
     fn end_batch(&mut self, end: Offset, batch: BatchInfo) {
         if self.open.is_none() {
             self.published.provenance = provenance(end, batch, true);
@@ -168,4 +201,42 @@ impl Loader {
 
 fn provenance(end: Offset, batch: BatchInfo, batch_aligned: bool) -> Provenance {
     Provenance { end, epoch: batch.epoch, timestamp_ms: batch.timestamp_ms, batch_aligned }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::record::metadata::{
+        AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord, FeatureLevelRecord,
+        NoOpRecord,
+    };
+
+    use super::*;
+
+    fn level(name: &str, feature_level: i16) -> MetadataRecord {
+        FeatureLevelRecord { name: name.to_owned(), feature_level }.into()
+    }
+
+    /// The level of `group.version` after this log, and whether the bootstrap records are still there.
+    fn after(log: &[MetadataRecord]) -> (i16, bool) {
+        let mut formatted = Image::default();
+        formatted.replay(&level("metadata.version", 30)).expect("a level");
+        formatted.replay(&level("group.version", 1)).expect("a level");
+        let mut loader = Loader::from_snapshot(formatted);
+        let batch = BatchInfo { base: Offset(1), epoch: 1, timestamp_ms: 0 };
+        loader.apply_records(batch, log).expect("consistent");
+        (loader.image().features().level("group.version"), loader.bootstrap_records().is_some())
+    }
+
+    #[test]
+    fn bootstrap_records_count_only_under_a_log_that_lacks_its_own() {
+        let begin = || MetadataRecord::from(BeginTransactionRecord { name: None });
+        let no_op = || MetadataRecord::from(NoOpRecord {});
+        let first = || level("metadata.version", 30);
+        assert_eq!(after(&[]), (0, true));
+        let abort = AbortTransactionRecord { reason: None };
+        assert_eq!(after(&[begin(), first(), abort.into()]), (0, true));
+        assert_eq!(after(&[begin(), first(), EndTransactionRecord {}.into(), no_op()]), (0, false));
+        assert_eq!(after(&[first(), no_op()]), (0, false));
+        assert_eq!(after(&[no_op()]), (1, false), "the log of an earlier release");
+    }
 }

@@ -168,7 +168,7 @@ async fn check_alone(
         let (quorum, _) = Quorum::start(now, config, recovered)?;
         kraft_version = quorum.kraft_version();
     }
-    let bootstrap = format::bootstrap(rt, root).await?;
+    let bootstrap = format::bootstrap(rt, root, loader.bootstrap_records()).await?;
     let id = BrokerId(config.node_id);
     let options = ControllerOptions {
         node: id,

@@ -35,7 +35,9 @@ impl Terms {
         dirs: &Dirs,
         incarnation: Uuid,
     ) -> Result<Self, BootError> {
-        let bootstrap = match format::bootstrap(&replica.core.rt, &dirs.metadata_dir().path).await {
+        let of_empty_log = replica.committed(|loader| loader.bootstrap_records());
+        let root = &dirs.metadata_dir().path;
+        let bootstrap = match format::bootstrap(&replica.core.rt, root, of_empty_log).await {
             Err(error) if replica.has_history() => {
                 logging::warn!("{error}; only a new cluster needs this file, so it may be removed");
                 bootstrap_levels()

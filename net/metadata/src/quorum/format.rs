@@ -39,8 +39,16 @@ pub(crate) async fn write(
     rt.sync_dir(root).await.map_err(|error| failed(root, &error))
 }
 
-/// The first records of a new cluster, as `bootstrap.checkpoint` below `root` has them.
-pub(crate) async fn bootstrap(rt: &Rt, root: &Path) -> Result<Vec<MetadataRecord>, BootError> {
+/// The first records of a new cluster. As in Kafka, those of the empty log's checkpoint take precedence over
+/// `bootstrap.checkpoint` below `root`.
+pub(crate) async fn bootstrap(
+    rt: &Rt,
+    root: &Path,
+    of_empty_log: Option<Vec<MetadataRecord>>,
+) -> Result<Vec<MetadataRecord>, BootError> {
+    if let Some(records) = of_empty_log {
+        return Ok(records);
+    }
     let path = root.join(BOOTSTRAP);
     let Some(bytes) = read_if_there(rt, &path, SNAPSHOT_MAX).await? else {
         return Ok(format::bootstrap_levels());

@@ -182,7 +182,7 @@ impl Replayed {
             let at =
                 if id == SnapshotId::EMPTY_LOG { format::BEFORE_LOG } else { Offset(id.end.0 - 1) };
             read.voters.iter().for_each(|voters| quorum.observe(at, voters));
-            loader = Loader::new(read.image);
+            loader = Loader::from_snapshot(read.image);
             quorum.last_epoch = id.epoch;
             quorum.log_end = id.end;
         }

@@ -1,5 +1,6 @@
 //! Tests of interrupted first starts, directories formatted by others, and rejected starts.
 
+mod first_snapshot;
 mod metadata_dir;
 mod rejected_dirs;
 
