@@ -53,7 +53,7 @@ pub fn validate_group_change(
     for key in &changed {
         let limits = LIMITS.iter().filter(|limit| limit.key == key.name);
         for limit in limits {
-            let fault = limit.fault(key.name, value(key), config.layers());
+            let fault = limit.rejection(value(key), config.layers());
             fault.map_or(Ok(()), |fault| Err(ConfigError::Conflict(fault)))?;
         }
     }
@@ -138,7 +138,7 @@ mod tests {
         }
     }
 
-    /// The expected texts are Kafka 4.3.1's responses to the same requests.
+    /// The expected texts are Kafka's, apart from the hints in parentheses. Those for limits are of 4.4.
     #[test]
     fn groups_are_refused_in_kafkas_words() {
         let session = "consumer.session.timeout.ms";
@@ -165,22 +165,22 @@ mod tests {
             (
                 session,
                 "10",
-                "consumer.session.timeout.ms must be greater than or equal to group.consumer.min.session.timeout.ms",
+                "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive. (the limit is the broker's group.consumer.min.session.timeout.ms)",
             ),
             (
                 session,
                 "70000",
-                "consumer.session.timeout.ms must be less than or equal to group.consumer.max.session.timeout.ms",
+                "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive. (the limit is the broker's group.consumer.max.session.timeout.ms)",
             ),
             (
                 heartbeat,
                 "10",
-                "consumer.heartbeat.interval.ms must be greater than or equal to group.consumer.min.heartbeat.interval.ms",
+                "consumer.heartbeat.interval.ms must be in the range 5000 to 15000 inclusive. (the limit is the broker's group.consumer.min.heartbeat.interval.ms)",
             ),
             (
                 heartbeat,
                 "16000",
-                "consumer.heartbeat.interval.ms must be less than or equal to group.consumer.max.heartbeat.interval.ms",
+                "consumer.heartbeat.interval.ms must be in the range 5000 to 15000 inclusive. (the limit is the broker's group.consumer.max.heartbeat.interval.ms)",
             ),
             ("consumer.assignment.interval.ms", "0", "OK"),
             (
@@ -191,7 +191,7 @@ mod tests {
             (
                 "consumer.assignment.interval.ms",
                 "16000",
-                "consumer.assignment.interval.ms must be less than or equal to group.consumer.max.assignment.interval.ms",
+                "consumer.assignment.interval.ms must be in the range 0 to 15000 inclusive. (the limit is the broker's group.consumer.max.assignment.interval.ms)",
             ),
             (
                 reset,
@@ -207,7 +207,7 @@ mod tests {
             (
                 "share.record.lock.duration.ms",
                 "14999",
-                "share.record.lock.duration.ms must be greater than or equal to group.share.min.record.lock.duration.ms",
+                "share.record.lock.duration.ms must be in the range 15000 to 60000 inclusive. (the limit is the broker's group.share.min.record.lock.duration.ms)",
             ),
             (
                 "share.delivery.count.limit",
@@ -217,7 +217,7 @@ mod tests {
             (
                 "share.delivery.count.limit",
                 "11",
-                "share.delivery.count.limit must be less than or equal to group.share.max.delivery.count.limit",
+                "share.delivery.count.limit must be in the range 2 to 10 inclusive. (the limit is the broker's group.share.max.delivery.count.limit)",
             ),
             (
                 "share.renew.acknowledge.enable",
@@ -227,7 +227,7 @@ mod tests {
             (
                 "streams.num.standby.replicas",
                 "3",
-                "streams.num.standby.replicas must be less than or equal to group.streams.max.standby.replicas",
+                "streams.num.standby.replicas must be less than or equal to 2 (the limit is the broker's group.streams.max.standby.replicas)",
             ),
             ("streams.initial.rebalance.delay.ms", "15001", "OK"),
         ] {

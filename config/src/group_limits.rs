@@ -39,20 +39,38 @@ impl Limit {
         Self { key, least: Some(least), most: Some(most) }
     }
 
-    /// The error message if `value` is outside the limits for `key`.
-    pub(crate) fn fault(&self, key: &str, value: i64, layers: &Layers) -> Option<String> {
-        let limit = |bound: &str, fixed| {
-            let name = self.broker_key(bound);
-            let own = keys::broker_key(&name).map(|key| layers.effective(key).number());
-            (own.unwrap_or(fixed), name)
+    /// The error message if a group's `value` is outside the limits: Kafka's text, and the key of the limit.
+    pub(crate) fn rejection(&self, value: i64, layers: &Layers) -> Option<String> {
+        let (relation, limit, name) = self.exceeded(value, layers)?;
+        let allowed = match self.bounds(layers) {
+            (Some(least), Some(most)) => format!("in the range {least} to {most} inclusive."),
+            _ => format!("{relation} than or equal to {limit}"),
         };
-        let least = self.least.map(|least| limit("min", least));
-        if let Some((_, name)) = least.filter(|(least, _)| value < *least) {
-            return Some(format!("{key} must be greater than or equal to {name}"));
+        Some(format!("{} must be {allowed} (the limit is the broker's {name})", self.key))
+    }
+
+    /// The error message if the broker's default `key` is outside the limits.
+    fn fault(&self, key: &str, value: i64, layers: &Layers) -> Option<String> {
+        let (relation, _, name) = self.exceeded(value, layers)?;
+        Some(format!("{key} must be {relation} than or equal to {name}"))
+    }
+
+    /// The limit that `value` exceeds: what the value has to be, the limit, and its broker key.
+    fn exceeded(&self, value: i64, layers: &Layers) -> Option<(&'static str, i64, String)> {
+        match self.bounds(layers) {
+            (Some(least), _) if value < least => Some(("greater", least, self.broker_key("min"))),
+            (_, Some(most)) if value > most => Some(("less", most, self.broker_key("max"))),
+            _ => None,
         }
-        let most = self.most.map(|most| limit("max", most));
-        let (_, name) = most.filter(|(most, _)| value > *most)?;
-        Some(format!("{key} must be less than or equal to {name}"))
+    }
+
+    /// The minimum and the maximum on this broker.
+    fn bounds(&self, layers: &Layers) -> (Option<i64>, Option<i64>) {
+        let limit = |bound: &str, fixed: i64| {
+            let own = keys::broker_key(&self.broker_key(bound));
+            own.map_or(fixed, |key| layers.effective(key).number())
+        };
+        (self.least.map(|least| limit("min", least)), self.most.map(|most| limit("max", most)))
     }
 
     /// The broker key for a limit. For example, `share.session.timeout.ms` and `min` give

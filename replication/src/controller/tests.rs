@@ -547,8 +547,8 @@ fn refusals_of_configs_are_kafkas() {
             0,
             Some("10"),
             InvalidConfig,
-            "consumer.session.timeout.ms must be greater than or equal to \
-             group.consumer.min.session.timeout.ms",
+            "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive. \
+             (the limit is the broker's group.consumer.min.session.timeout.ms)",
         ),
         (
             ConfigResource::new(ResourceKind::Group, "g"),

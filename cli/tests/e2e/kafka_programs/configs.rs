@@ -94,8 +94,8 @@ fn a_groups_configs_change_and_hold() {
 
     let wrong = ["--alter", "--add-config", "consumer.session.timeout.ms=10"];
     let refused = programs.refused(CONFIGS, &[&scope[..], &wrong].concat());
-    let said = "consumer.session.timeout.ms must be greater than or equal to \
-                group.consumer.min.session.timeout.ms";
+    let said = "consumer.session.timeout.ms must be in the range 45000 to 60000 inclusive. \
+                (the limit is the broker's group.consumer.min.session.timeout.ms)";
     assert!(refused.contains(said), "{refused}");
     run(&["--alter", "--delete-config", "consumer.heartbeat.interval.ms"]);
     assert!(!run(&["--describe"]).contains("heartbeat"));
