@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use coordinator::group::{CommitRequest, NewOffset};
+use coordinator::share_state::{Initialize, TopicPartition};
 use engine::ids::{LeaderEpoch, Offset};
 use engine::partition::{AckLimit, LeaderSpec, Partition, Shortage};
 use engine::rt::sim::{Crash, DiskOp, DiskOptions};
@@ -31,7 +32,7 @@ use wire::msg::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, Offse
 use wire::primitives::Uuid;
 
 use crate::api::ApiCore;
-use crate::coordinator::{CONSUMER_OFFSETS, NoHost};
+use crate::coordinator::{CONSUMER_OFFSETS, NoHost, share_state};
 use crate::testing::{Client, Lines, Whole, frame};
 
 /// Retries until there is a coordinator: the first request creates the topic.
@@ -440,4 +441,21 @@ fn unknown_groups_get_the_same_responses_as_in_kafka() {
         });
         assert_eq!(text.await.expect("answered").as_deref(), Some("NONE"));
     });
+}
+
+#[test]
+fn the_log_says_why_the_topic_of_share_states_cannot_be_created() {
+    let lines = Lines::of("__share_group_state cannot be created: ");
+    tracing::subscriber::with_default(lines.clone(), || {
+        let mut node = Whole::new(1, 1, &["share.coordinator.state.topic.num.partitions=20000"]);
+        let failed = node.probe(|core| async move {
+            let of = TopicPartition { topic: Uuid([7; 16]), partition: 0 };
+            let parts = vec![(of, Initialize { state_epoch: 1, start_offset: -1 })];
+            let outcomes = share_state::initialize(&core.coordinator, "g", parts).await;
+            outcomes.iter().filter(|it| it.is_err()).count()
+        });
+        node.boot();
+        assert_eq!(node.taken(&failed), 1);
+    });
+    assert_eq!(lines.take().len(), 1);
 }

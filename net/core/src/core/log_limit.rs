@@ -35,6 +35,8 @@ pub struct LogLimits {
     pub storage: LogLimit,
     /// Failures between leaders and followers.
     pub replicas: LogLimit,
+    /// Failures to create or delete the state of share partitions.
+    pub share_states: LogLimit,
 }
 
 impl LogLimit {

@@ -26,10 +26,10 @@ pub async fn initialize(
     parts: Vec<(TopicPartition, Initialize)>,
 ) -> Vec<Result<(), Failure>> {
     if let Err(failure) = create_topic(core).await {
-        return vec![Err(failure); parts.len()];
+        return logged(core, group, vec![Err(failure); parts.len()]);
     }
     let parts = parts.into_iter().map(|(of, request)| (of, Operation::Initialize(request)));
-    without_state(run(core, group, parts.collect()).await)
+    logged(core, group, run(core, group, parts.collect()).await)
 }
 
 /// Reads share partitions for their leader, which has this epoch, and fences older leaders.
@@ -66,7 +66,7 @@ pub async fn delete(
         return vec![Ok(()); parts.len()];
     }
     let parts = parts.into_iter().map(|of| (of, Operation::Delete));
-    without_state(run(core, group, parts.collect()).await)
+    logged(core, group, run(core, group, parts.collect()).await)
 }
 
 /// Reads share partitions without their ranges. One without state has start offset −1.
@@ -150,6 +150,20 @@ fn may_pass(core: &CoordinatorCore, of: TopicPartition, failure: &Failure) -> bo
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => route::exists(core, of),
         _ => false,
     }
+}
+
+/// Logs the first failure with its reason, because a group coordinator keeps only the error code.
+fn logged(
+    core: &CoordinatorCore,
+    group: &str,
+    outcomes: StateOutcomes,
+) -> Vec<Result<(), Failure>> {
+    if let Some(failure) = outcomes.iter().find_map(|outcome| outcome.as_ref().err())
+        && let Some(suppressed) = core.log_limits.share_states.pass(core.rt.now())
+    {
+        logging::warn!(group, suppressed, "failed to change the state of a share group: {failure}");
+    }
+    without_state(outcomes)
 }
 
 fn without_state(outcomes: StateOutcomes) -> Vec<Result<(), Failure>> {
