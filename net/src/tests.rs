@@ -46,6 +46,7 @@ mod streams_groups;
 mod sync_counts;
 mod telemetry;
 mod tier;
+mod timestamps;
 mod transactions;
 
 use std::net::SocketAddr;

@@ -339,6 +339,18 @@ fn rejection(core: &Core, partition: &Partition, error: &AppendError) -> Produce
         }
         _ => Vec::new(),
     };
+    if error.code() == ErrorCode::INVALID_TIMESTAMP
+        && let Some(first) = records.first()
+        && let Some(suppressed) = core.log_limits.timestamps.pass(core.rt.now())
+    {
+        logging::warn!(
+            partition = &*partition.name(),
+            suppressed,
+            "rejected produced records: {}; compare the producer's clock with this broker's, and see \
+             the topic's message.timestamp.before.max.ms and message.timestamp.after.max.ms",
+            first.message
+        );
+    }
     if let AppendError::Log(error) = error
         && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
     {

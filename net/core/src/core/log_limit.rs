@@ -31,6 +31,8 @@ pub struct LogLimits {
     pub changes: LogLimit,
     /// Clients that exceed a quota.
     pub throttles: LogLimit,
+    /// Records that were rejected for their timestamps.
+    pub timestamps: LogLimit,
     /// Failures to serve a partition.
     pub storage: LogLimit,
     /// Failures between leaders and followers.
