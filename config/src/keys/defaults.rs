@@ -80,6 +80,8 @@ keys! {
     "Records of topics" {
         "message.max.bytes": IntBytes = 1_048_588, min(0), dynamic,
             "Default of `max.message.bytes`.";
+        "max.decompressed.message.bytes": IntBytes = 2_147_483_639, min(1), dynamic,
+            "Default of `max.decompressed.message.bytes`.";
         "compression.type": CompressionType = "producer", one_of(CompressionType::NAMES), dynamic,
             "Default of the topic key of the same name.";
         "compression.gzip.level": Int = -1, range_or(1, 9, -1), dynamic,

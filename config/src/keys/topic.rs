@@ -84,6 +84,10 @@ keys! {
             "Largest record batch that is accepted, measured as stored. A batch that must be \
              decompressed, for a compacted topic or for recompression, may expand to eight times \
              this size or to 32 MiB, whichever is larger.";
+        "max.decompressed.message.bytes" max_decompressed_message_bytes: IntBytes = 2_147_483_639,
+            min(1), from(&[Synonym::same("max.decompressed.message.bytes")]),
+            "Largest record that is accepted in a compressed batch, measured after decompression. \
+             With less than the default, the broker decompresses every produced batch.";
         "compression.type" compression_type: CompressionType = "producer",
             one_of(CompressionType::NAMES), from(&[Synonym::same("compression.type")]),
             "Compression of stored batches: `producer` keeps the producer's codec, and any other \

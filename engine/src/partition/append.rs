@@ -305,6 +305,7 @@ impl Partition {
             leader_epoch: epoch,
             message_bytes_max: size(config.max_message_bytes),
             opened_bytes_max: opened_bytes_max(size(config.max_message_bytes)),
+            record_bytes_max: size(config.max_decompressed_message_bytes),
             segment_bytes: size(config.segment_bytes),
             timestamp_type: match config.message_timestamp_type {
                 config::TimestampType::CreateTime => TimestampType::CreateTime,

@@ -326,13 +326,14 @@ pub const LISTENERS: &str = "listeners";
 pub const LOST_LISTENER: &str = "advertised.listeners";
 
 /// The broker keys that decide which records are accepted and how long they stay, each with its topic key.
-const KEYS: [(&str, Option<&str>, Keeps); 12] = [
+const KEYS: [(&str, Option<&str>, Keeps); 13] = [
     ("log.cleanup.policy", Some("cleanup.policy"), Keeps::Common),
     ("log.retention.ms", Some("retention.ms"), Keeps::Higher),
     ("log.retention.bytes", Some("retention.bytes"), Keeps::Higher),
     ("log.cleaner.delete.retention.ms", Some("delete.retention.ms"), Keeps::Higher),
     ("log.cleaner.min.compaction.lag.ms", Some("min.compaction.lag.ms"), Keeps::Higher),
     ("message.max.bytes", Some("max.message.bytes"), Keeps::Neither),
+    ("max.decompressed.message.bytes", Some("max.decompressed.message.bytes"), Keeps::Neither),
     ("log.message.timestamp.type", Some("message.timestamp.type"), Keeps::Neither),
     (
         "log.message.timestamp.before.max.ms",

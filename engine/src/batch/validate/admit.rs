@@ -4,7 +4,7 @@ use super::append::AppendBatch;
 use super::error::{
     InvalidBatch, RECORD_ERRORS_MAX, RecordErrors, RejectedRecord, RejectionReason, ValidateError,
 };
-use super::{Origin, ValidateOptions, header_slack_ms};
+use super::{Origin, RECORD_BYTES_UNLIMITED, ValidateOptions, header_slack_ms};
 use crate::batch::builder::{BatchBuilder, BatchOptions, NewRecord};
 use crate::batch::header::{
     ATTRIBUTES, Attributes, BatchHeader, BatchView, HEADER_BYTES, LENGTH_PREFIX_BYTES,
@@ -12,6 +12,7 @@ use crate::batch::header::{
 };
 use crate::batch::records::{Record, Records};
 use crate::batch::scratch::Scratch;
+use crate::batch::varint::Reader;
 use crate::checksum::{CrcTrail, crc32c};
 use crate::compress::{Codec, Codecs, Compression, DecompressError};
 
@@ -31,6 +32,7 @@ pub(super) fn admit(
         && (target.is_some()
             || options.compacted
             || options.open_compressed
+            || limits_records(options)
             || max_timestamp_is_invalid(batch)
             || claims_too_many(batch, codec, options.opened_bytes_max));
     let trail = check_checksum(batch, options.position + start as u64)?;
@@ -40,7 +42,10 @@ pub(super) fn admit(
     let codec = known?;
     let (payload, codecs) = if open || codec != Codec::None && is_backdated(batch, options) {
         match scratch.decompress(codec, batch.payload(), options.opened_bytes_max) {
-            Ok((payload, codecs)) => (Some(payload), codecs),
+            Ok((payload, codecs)) => {
+                check_record_sizes(payload, options)?;
+                (Some(payload), codecs)
+            }
             Err(DecompressError::TooLarge { .. }) if !open => {
                 return dated_at_arrival(batch, start, trail, options);
             }
@@ -84,6 +89,25 @@ pub(super) fn check_size(
 ) -> Result<(), ValidateError> {
     let (size, limit) = (batch.size(), options.message_bytes_max);
     if size > limit { Err(ValidateError::MessageTooLarge { size, limit }) } else { Ok(()) }
+}
+
+fn limits_records(options: &ValidateOptions) -> bool {
+    options.record_bytes_max < RECORD_BYTES_UNLIMITED && options.origin == Origin::Client
+}
+
+/// Applies `max.decompressed.message.bytes` to a decompressed payload. [`walk`] reports a malformed one.
+fn check_record_sizes(payload: &[u8], options: &ValidateOptions) -> Result<(), InvalidBatch> {
+    let limit = options.record_bytes_max;
+    if !limits_records(options) || payload.len() <= limit {
+        return Ok(());
+    }
+    let mut reader = Reader::new(payload);
+    while let Some(body) = reader.nullable().flatten() {
+        if body.len() > limit {
+            return Err(InvalidBatch::RecordTooLarge { size: body.len(), limit });
+        }
+    }
+    Ok(())
 }
 
 /// Verifies the checksum of a batch that will begin at `position` of its file. Returns the

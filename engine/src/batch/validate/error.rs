@@ -168,6 +168,11 @@ pub enum InvalidBatch {
     /// The records cannot be decompressed.
     #[error("Failed to decompress record stream: {0}")]
     Compressed(DecompressError),
+    /// A record of a compressed batch exceeds `max.decompressed.message.bytes`.
+    #[error(
+        "Invalid record size: {size} bytes after decompression exceeds the configured maximum of {limit} (max.decompressed.message.bytes)"
+    )]
+    RecordTooLarge { size: usize, limit: usize },
     /// Individual records are invalid.
     #[error(transparent)]
     Records(RecordErrors),

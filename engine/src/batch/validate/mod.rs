@@ -8,7 +8,8 @@
 //!
 //! Records are stored as the producer sent them. Uncompressed records are checked one by one. A
 //! compressed batch is decompressed only for a compacted topic (every record needs a key), for
-//! recompression, if [`ValidateOptions::open_compressed`] is set, if its header is impossible
+//! recompression, for a limit on the size of records, if
+//! [`ValidateOptions::open_compressed`] is set, if its header is impossible
 //! (maximum timestamp below the first, more records than the bytes can hold), or if its maximum
 //! timestamp is not recent (`header_slack_ms`). Otherwise only the header's timestamps are checked.
 //! Kafka decompresses every batch: a documented difference.
@@ -79,6 +80,8 @@ pub struct ValidateOptions {
     pub open_compressed: bool,
     /// The maximum decompressed size of a batch.
     pub opened_bytes_max: usize,
+    /// `max.decompressed.message.bytes`: largest record in a client's compressed batch.
+    pub record_bytes_max: usize,
     /// The expected position of the first batch in its segment file. If the batch is really appended there,
     /// the segment's block checksums can be derived from the batch's checksum without another pass.
     pub position: u64,
@@ -101,6 +104,7 @@ impl Default for ValidateOptions {
             compacted: false,
             open_compressed: false,
             opened_bytes_max: OPENED_BYTES_MAX,
+            record_bytes_max: RECORD_BYTES_UNLIMITED,
             position: 0,
         }
     }
@@ -268,6 +272,8 @@ pub(crate) fn is_past_retention(newest_ms: i64, retention_ms: i64, now_ms: i64) 
     now_ms.saturating_sub(newest_ms) > retention_ms.saturating_add(header_slack_ms(retention_ms))
 }
 
+/// The default of `max.decompressed.message.bytes`: Java's largest array.
+const RECORD_BYTES_UNLIMITED: usize = 2_147_483_639;
 /// Longer than a busy producer holds a batch back.
 const HEADER_SLACK_MS_MAX: i64 = 60_000;
 /// The lowest limit for a batch's decompressed size: 32 times the default `max.message.bytes`,

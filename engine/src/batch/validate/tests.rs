@@ -91,6 +91,26 @@ fn a_valid_batch_is_stored_unchanged() {
 }
 
 #[test]
+fn the_limit_on_records_applies_to_each_record_of_a_compressed_batch() {
+    let default = config::TopicConfig::default().max_decompressed_message_bytes;
+    assert_eq!(default, RECORD_BYTES_UNLIMITED as u64, "the default decompresses nothing");
+    for codec in Codec::ALL {
+        let limited = |record_bytes_max| {
+            check(&batch(codec), &ValidateOptions { record_bytes_max, ..rules() })
+        };
+        // The largest record has six bytes of fields, two of key and five of value.
+        assert!(limited(13).is_ok(), "{codec}");
+        match limited(12) {
+            Err(ValidateError::InvalidRecord(InvalidBatch::RecordTooLarge { size, limit })) => {
+                assert!(codec != Codec::None);
+                assert_eq!((size, limit), (13, 12));
+            }
+            other => assert!(codec == Codec::None && other.is_ok(), "{codec}: {other:?}"),
+        }
+    }
+}
+
+#[test]
 fn any_damage_is_reported_as_corruption() {
     for codec in Codec::ALL {
         let bytes = batch(codec);

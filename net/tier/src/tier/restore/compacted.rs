@@ -131,11 +131,12 @@ fn sequenced(batch: &BatchView<'_>, producer_id: ProducerId) -> Vec<u8> {
 }
 
 /// The configs with which a topic accepts and keeps any record as it is. Its own follow the last record.
-const WHILE_WRITING: [(&str, &str); 6] = [
+const WHILE_WRITING: [(&str, &str); 7] = [
     ("message.timestamp.type", "CreateTime"),
     ("message.timestamp.before.max.ms", "9223372036854775807"),
     ("message.timestamp.after.max.ms", "9223372036854775807"),
     ("max.message.bytes", "1073741824"),
+    ("max.decompressed.message.bytes", "2147483639"),
     ("segment.bytes", "1073741824"),
     ("cleanup.policy", ""),
 ];
