@@ -110,7 +110,9 @@ impl Config {
     #[must_use]
     pub fn describe_group(&self, overrides: &BTreeMap<String, String>) -> Vec<Described> {
         let is_listed = |key: &&Key| {
-            !keys::streams::UNLISTED.contains(&key.name) || overrides.contains_key(key.name)
+            let is_internal = keys::streams::UNLISTED.contains(&key.name)
+                || keys::group::INERT.iter().any(|it| it.name == key.name);
+            !is_internal || overrides.contains_key(key.name)
         };
         self.describe_with(keys::group_keys().filter(is_listed), overrides, Source::DynamicGroup)
     }

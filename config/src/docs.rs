@@ -274,7 +274,7 @@ from the following sources, where later ones override earlier ones:
 6. dynamic configs for one broker (`--entity-name 1`),
 7. for a topic, its own configs (`--entity-type topics`).
 
-Names, types and values are Apache Kafka 4.3's; keys under `cores.` and `odradek.`, `log.format` and
+Names, types and values are Apache Kafka 4.4's; keys under `cores.` and `odradek.`, `log.format` and
 `log.level` are Odradek's own. In TOML a dotted key and nested tables are the same
 (`log.segment.bytes = …`, or `segment.bytes = …` under `[log]`); a key that is a prefix of another key
 is written in quotes, as `\"max.connections\" = 100`. Lists are arrays or comma-separated text.

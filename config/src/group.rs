@@ -146,11 +146,7 @@ mod tests {
         let reset = "share.auto.offset.reset";
         for (key, value, said) in [
             ("nope", "1", "Unknown group config name: nope"),
-            (
-                "consumer.assignor.offload.enable",
-                "true",
-                "Unknown group config name: consumer.assignor.offload.enable",
-            ),
+            ("consumer.assignor.offload.enable", "true", "OK"),
             (session, "50000", "OK"),
             (
                 session,

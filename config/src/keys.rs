@@ -16,6 +16,7 @@
 //! | [`tls::TLS`] | nothing | set on a broker or on one listener, read by the module `tls` |
 //! | [`inert::INERT`] | nothing | set on a broker in Kafka, without effect here |
 //! | [`group::CONSUMER`] | fields of [`GroupConfig`] | set on a group |
+//! | [`group::INERT`] | nothing | set on a group in Kafka, without effect here |
 //! | [`share`], [`streams`] | fields of a struct for the broker and of one for a group | set on a broker, or on such a group |
 //! | [`tier`] | fields of [`TierSettings`] | set on a broker, read by the module `tier` |
 //! | [`group::SUBSCRIPTION`] | nothing | set on a telemetry subscription |
@@ -216,7 +217,7 @@ pub fn topic_keys() -> impl Iterator<Item = &'static Key> {
 
 /// Every key of a group.
 pub fn group_keys() -> impl Iterator<Item = &'static Key> {
-    group::CONSUMER.iter().chain(share::GROUP).chain(streams::GROUP)
+    group::CONSUMER.iter().chain(share::GROUP).chain(streams::GROUP).chain(group::INERT)
 }
 
 /// The group key of that name.

@@ -23,6 +23,8 @@ pub struct OAuth {
     pub refresh: Duration,
     /// A token must name one of these audiences. If the list is empty, it must name no audience.
     pub audiences: Vec<String>,
+    /// Whether a token may name any audience instead, if `audiences` is empty.
+    pub allows_any_audience: bool,
     /// The issuer that a token must name.
     pub issuer: Option<String>,
     /// The allowed clock skew in seconds.
@@ -84,6 +86,10 @@ pub(crate) fn read(
         keys,
         refresh: Duration::from_millis(u64::try_from(refresh).unwrap_or_default()),
         audiences,
+        allows_any_audience: match own(ANY_AUDIENCE) {
+            Some(text) => text.eq_ignore_ascii_case("true"),
+            None => settings.sasl_oauthbearer_allow_unverified_audience,
+        },
         issuer: text(ISSUER, &settings.sasl_oauthbearer_expected_issuer),
         skew_s: number(SKEW, settings.sasl_oauthbearer_clock_skew_seconds.into()),
         user_claim: own(USER).unwrap_or_else(|| settings.sasl_oauthbearer_sub_claim_name.clone()),
@@ -105,11 +111,14 @@ const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const REFRESH: &str = "sasl.oauthbearer.jwks.endpoint.refresh.ms";
 const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
 const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
+const ANY_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
+const ANY_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer";
 const SKEW: &str = "sasl.oauthbearer.clock.skew.seconds";
 const USER: &str = "sasl.oauthbearer.sub.claim.name";
 const SCOPE: &str = "sasl.oauthbearer.scope.claim.name";
 /// Keys that can also be set for one listener.
-pub(crate) const KEYS: &[&str] = &[URL, REFRESH, AUDIENCE, ISSUER, SKEW, USER, SCOPE];
+pub(crate) const KEYS: &[&str] =
+    &[URL, REFRESH, AUDIENCE, ISSUER, ANY_AUDIENCE, ANY_ISSUER, SKEW, USER, SCOPE];
 
 #[cfg(test)]
 mod tests {
@@ -143,6 +152,19 @@ mod tests {
         assert_eq!((oauth.issuer.as_deref(), oauth.skew_s), (Some("me"), 5));
         assert_eq!((&*oauth.user_claim, &*oauth.scope_claim), ("sub", "scope"));
         assert_eq!(oauth.refresh, Duration::from_secs(3600));
+    }
+
+    #[test]
+    fn any_audience_is_allowed_only_where_that_is_set() {
+        let allows = |sets: &[&str]| {
+            let config =
+                load(&[&["sasl.oauthbearer.jwks.endpoint.url=file:/k"][..], sets].concat());
+            let logins = config.expect("valid").logins("SASL_PLAINTEXT").cloned();
+            logins.and_then(|it| it.oauth).expect("it accepts tokens").allows_any_audience
+        };
+        let on = "sasl.oauthbearer.allow.unverified.audience=true";
+        let off = "listener.name.sasl_plaintext.sasl.oauthbearer.allow.unverified.audience=false";
+        assert_eq!([allows(&[]), allows(&[on]), allows(&[on, off])], [false, true, false]);
     }
 
     #[test]

@@ -122,6 +122,8 @@ keys! {
         "sasl.oauthbearer.expected.audience" sasl_oauthbearer_expected_audience: List = "", fixed, example("odradek"),
             "Accepted audiences: a token must name one of them. If not set, tokens that name any \
              audience are rejected.";
+        "sasl.oauthbearer.allow.unverified.audience" sasl_oauthbearer_allow_unverified_audience: Bool = false, fixed,
+            "Whether tokens for any audience, so also for other services, are accepted if none is expected.";
         "sasl.oauthbearer.expected.issuer" sasl_oauthbearer_expected_issuer: OptText, fixed,
             example("https://login.example.com"),
             "Issuer that a token must name. If not set, any issuer is accepted as long as the \
@@ -395,7 +397,7 @@ keys! {
 
     "Groups" {
         "group.min.session.timeout.ms" group_min_session_timeout_ms: IntMillis = 6_000,
-            range(1, 2_147_483_647), fixed,
+            range(0, 2_147_483_647), fixed,
             "Shortest session timeout that a group member may request. A member that sends no \
              heartbeat for its session timeout is removed from the group.";
         "group.max.session.timeout.ms" group_max_session_timeout_ms: IntMillis = 1_800_000,

@@ -124,8 +124,8 @@ fn kafkas(name: &str) -> Option<(Option<Kind>, &'static str)> {
     Some((Kind::ALL.into_iter().find(|it| it.name() == kind), row.next().unwrap_or_default()))
 }
 
-/// Names, types and defaults of Kafka 4.3.1, from its own `ConfigDef`s.
-pub(crate) const BROKER: &str = include_str!("kafka-4.3/broker.tsv");
+/// Names, types and defaults of Kafka 4.4: those of 4.3.1's own `ConfigDef`s, and the keys added since.
+pub(crate) const BROKER: &str = include_str!("kafka-4.4/broker.tsv");
 
 const fn other_name(of: &'static str, why: &'static str, names: &'static [&'static str]) -> Rule {
     Rule { effect: Effect::StandsFor(of), why, names }
@@ -179,7 +179,7 @@ pub(crate) const RULES: &[Rule] = &[
     idle("all group protocols are always served", &["group.coordinator.rebalance.protocols"]),
     idle(
         "group coordinators run on the cores and have no threads or buffers of their own",
-        &["group.coordinator."],
+        &["group.consumer.assignor.offload.enable", "group.coordinator."],
     ),
     idle(
         "share coordinators run on the cores and have no threads or buffers of their own",

@@ -25,6 +25,20 @@ keys! {
 }
 
 keys! {
+    /// Keys of a group that have no effect. DescribeConfigs lists them only for a group that sets them.
+    table INERT;
+
+    "Internal keys of groups" {
+        "consumer.assignor.offload.enable": Bool = true, of_group, inert(NO_THREADS),
+            "Whether another thread computes the assignments of a consumer group.";
+        "share.assignor.offload.enable": Bool = true, of_group, inert(NO_THREADS),
+            "Whether another thread computes the assignments of a share group.";
+        "streams.assignor.offload.enable": Bool = true, of_group, inert(NO_THREADS),
+            "Whether another thread computes the assignments of a streams group.";
+    }
+}
+
+keys! {
     /// Keys of a telemetry subscription.
     table SUBSCRIPTION;
 
@@ -38,3 +52,5 @@ keys! {
              selects all clients.";
     }
 }
+
+const NO_THREADS: &str = "group coordinators run on the cores and have no threads of their own";

@@ -83,8 +83,8 @@ fn only_the_first_synonym_may_change_while_running() {
     }
 }
 
-/// Names, types and defaults of Kafka 4.3.1, from its own `ConfigDef`s.
-const KAFKA_TOPIC: &str = include_str!("kafka-4.3/topic.tsv");
+/// Names, types and defaults of Kafka 4.4: those of 4.3.1's own `ConfigDef`s, and the keys added since.
+const KAFKA_TOPIC: &str = include_str!("kafka-4.4/topic.tsv");
 const KAFKA_BROKER: &str = foreign::BROKER;
 
 /// Keys whose default differs from Kafka's, because Odradek starts without any configuration.
@@ -121,6 +121,18 @@ fn every_key_of_kafkas_is_a_row_or_a_refusal() {
     }
     for (name, ..) in kafka(KAFKA_TOPIC) {
         assert!(topic_key(name).is_some(), "{name}");
+    }
+}
+
+#[test]
+fn a_node_starts_with_what_kafka_accepts() {
+    for setting in [
+        "group.min.session.timeout.ms=0",
+        "group.consumer.assignor.offload.enable=false",
+        "max.decompressed.message.bytes=1000",
+        "sasl.oauthbearer.allow.unverified.issuer=true",
+    ] {
+        crate::Config::builder().set(setting).build().expect(setting);
     }
 }
 

@@ -31,6 +31,8 @@ pub struct Bearer<'a> {
 pub struct Claims<'a> {
     /// The token must be for one of these audiences. If the list is empty, it must name none.
     pub audiences: &'a [String],
+    /// Whether the token may name any audience instead, if `audiences` is empty.
+    pub allows_any_audience: bool,
     /// The required issuer, if any.
     pub issuer: Option<&'a str>,
     /// The allowed clock skew, in seconds.
@@ -156,7 +158,7 @@ impl Claims<'_> {
         }
         let audience = texts(token.get("aud"));
         let is_meant = match self.audiences.is_empty() {
-            true => audience.is_empty(),
+            true => audience.is_empty() || self.allows_any_audience,
             false => self.audiences.iter().any(|own| audience.contains(&own.as_str())),
         };
         if !is_meant {

@@ -66,6 +66,13 @@ impl TokenKeys {
             seen: Mutex::default(),
             refreshing: Mutex::default(),
         };
+        if settings.allows_any_audience && settings.audiences.is_empty() {
+            logging::warn!(
+                listener,
+                "tokens for any audience are accepted, also those for other services; set \
+                 sasl.oauthbearer.expected.audience"
+            );
+        }
         if settings.issuer.is_none() {
             logging::warn!(
                 listener,
@@ -185,6 +192,7 @@ mod tests {
             keys,
             refresh: Duration::from_secs(3600),
             audiences: Vec::new(),
+            allows_any_audience: false,
             issuer: None,
             skew_s: 30,
             user_claim: "sub".to_owned(),

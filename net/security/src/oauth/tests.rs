@@ -6,8 +6,14 @@ use ring::signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair};
 use super::*;
 
 const NOW: i64 = 1_000_000;
-const CLAIMS: Claims<'static> =
-    Claims { audiences: &[], issuer: None, skew_s: 30, user: "sub", scope: "scope" };
+const CLAIMS: Claims<'static> = Claims {
+    audiences: &[],
+    allows_any_audience: false,
+    issuer: None,
+    skew_s: 30,
+    user: "sub",
+    scope: "scope",
+};
 
 fn encoded(bytes: impl AsRef<[u8]>) -> String {
     BASE64.encode(bytes).trim_end_matches('=').to_owned()
@@ -96,6 +102,10 @@ fn claims_are_checked_as_kafka_does() {
         )
         .is_ok()
     );
+    let for_others = r#","exp":1000001,"aud":"x","iss":"me""#;
+    assert!(says(&CLAIMS, for_others).is_err());
+    assert!(says(&Claims { allows_any_audience: true, ..CLAIMS }, for_others).is_ok());
+    assert!(says(&Claims { allows_any_audience: true, ..strict }, for_others).is_err());
     let late = says(&CLAIMS, r#","exp":999980"#).expect("within the skew");
     assert_eq!(late.until_s, 1_000_010);
     for (claims, rest, why) in [

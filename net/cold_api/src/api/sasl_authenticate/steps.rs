@@ -60,6 +60,7 @@ fn bearer(cx: &Cx, logins: &Logins, mechanism: Mechanism, message: &[u8]) -> Res
     let bearer = Bearer::read(message).map_err(failed)?;
     let claims = Claims {
         audiences: &settings.audiences,
+        allows_any_audience: settings.allows_any_audience,
         issuer: settings.issuer.as_deref(),
         skew_s: settings.skew_s,
         user: &settings.user_claim,
