@@ -165,6 +165,9 @@ pub fn from_host_port(argument: &str) -> Result<String, String> {
 
 /// Parses `HOST:PORT`. The host is returned without brackets.
 pub fn parse_host_port(text: &str) -> Result<(String, u16), &'static str> {
+    if text.contains("://") {
+        return Err("a host has no scheme such as http://");
+    }
     let (host, port) = match text.strip_prefix('[') {
         Some(rest) => {
             let (host, rest) = rest.split_once(']').ok_or("a bracket is not closed")?;
@@ -174,11 +177,15 @@ pub fn parse_host_port(text: &str) -> Result<(String, u16), &'static str> {
         None if text.parse::<u16>().is_ok() => return Err("the host is missing"),
         None => text.rsplit_once(':').ok_or("the port is missing")?,
     };
+    if host.contains(['$', '{']) {
+        return Err("not a host name, but a placeholder that nothing has replaced");
+    }
     if host.contains(':') && !text.starts_with('[') {
         return Err("an IPv6 address needs brackets");
     }
-    if host.contains(['/', '@', ' ', ']']) {
-        return Err("not a host name");
+    // Kafka allows the same characters.
+    if !host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._%:".contains(&b)) {
+        return Err("not a host name, which consists of letters, digits, `.`, `-` and `_`");
     }
     // Reject a sign as in "+1", which `u16` would parse.
     if !port.bytes().all(|b| b.is_ascii_digit()) {
@@ -312,7 +319,7 @@ mod tests {
             ("host:", "the port is not a number up to 65535"),
             ("host:65536", "the port is not a number up to 65535"),
             ("host:+1", "the port is not a number"),
-            ("a/b:1", "not a host name"),
+            ("a/b:1", "not a host name, which consists of letters, digits, `.`, `-` and `_`"),
         ] {
             assert_eq!(parsed(text), Err(why), "{text}");
         }
@@ -374,6 +381,22 @@ mod tests {
     }
 
     #[test]
+    fn placeholders_are_no_hosts() {
+        for key in [
+            "listeners=PLAINTEXT://",
+            "advertised.listeners=PLAINTEXT://",
+            "controller.quorum.voters=1@",
+            "controller.quorum.bootstrap.servers=",
+        ] {
+            for host in ["${POD_IP}", "$(POD_IP)", "{{host}}", "<host>", "'host'"] {
+                let error = load(&[&format!("{key}{host}:9092")]).expect_err(host);
+                assert!(error.contains(&format!("{host}:9092: not a host name")), "{error}");
+            }
+        }
+        load(&["advertised.listeners=PLAINTEXT://shop_broker-1.internal:9092"]).expect("valid");
+    }
+
+    #[test]
     fn what_cannot_work_is_refused() {
         for (sets, why) in [
             (&["listeners=SSL://h:1"][..], "the listener SSL needs a certificate"),
@@ -387,6 +410,7 @@ mod tests {
             ),
             (&["listeners="], "at least one is needed"),
             (&["listeners=h:1"], "not of the form NAME://HOST:PORT"),
+            (&["listeners=PLAINTEXT://http://h:1"], "a host has no scheme such as http://"),
             (&["listeners=A://h:1,a://h:2"], "the listener name A is used twice"),
             (&["listener.security.protocol.map=PLAINTEXT:SSL"], "PLAINTEXT needs a certificate"),
             (&["listener.security.protocol.map=PLAINTEXT:FOO"], "no such security protocol"),

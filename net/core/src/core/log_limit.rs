@@ -31,10 +31,14 @@ pub struct LogLimits {
     pub changes: LogLimit,
     /// Clients that exceed a quota.
     pub throttles: LogLimit,
+    /// Records that were rejected for their timestamps.
+    pub timestamps: LogLimit,
     /// Failures to serve a partition.
     pub storage: LogLimit,
     /// Failures between leaders and followers.
     pub replicas: LogLimit,
+    /// Failures to create or delete the state of share partitions.
+    pub share_states: LogLimit,
 }
 
 impl LogLimit {

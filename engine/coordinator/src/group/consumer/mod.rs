@@ -2,7 +2,7 @@
 //! the broker computes their assignments.
 //!
 //! Three epochs advance in turn. The *group epoch* rises when a new assignment is needed: a
-//! subscription changed, a member joined or left, or the topics changed. The *target epoch* follows
+//! subscription or the assignor changed, a member joined or left, or the topics changed. The *target epoch* follows
 //! when the target assignment for that group epoch is computed, at most once per
 //! `group.consumer.assignment.interval.ms`. A *member epoch* follows when the member has reconciled
 //! as far as it can towards that target ([`reconcile`]). The group is stable when all three are
@@ -156,6 +156,13 @@ impl Consumer {
         let owned = |partitions: &Partitions| -> Owned {
             partitions.iter().map(|(topic, ids)| (*topic, ids.iter().copied().collect())).collect()
         };
+        let held = |current: &member::CurrentAssignment| {
+            let mut all = Partitions::new();
+            for (topic, partitions) in current.assigned.iter().chain(&current.revoking) {
+                all.entry(*topic).or_default().extend(partitions.keys().copied());
+            }
+            all
+        };
         let members = self.members.iter().map(|(id, member)| ConsumerMemberDescription {
             member: id.to_string(),
             instance: member.profile.instance.as_deref().map(str::to_owned),
@@ -166,7 +173,7 @@ impl Consumer {
             client_host: member.profile.client_host.clone(),
             topics: member.profile.topics.iter().map(|topic| topic.to_string()).collect(),
             pattern: member.profile.pattern.to_string(),
-            assignment: heartbeat::owned(&member.current.assigned),
+            assignment: owned(&held(&member.current)),
             target: self.targets.get(id).map(owned).unwrap_or_default(),
         });
         ConsumerDescription {

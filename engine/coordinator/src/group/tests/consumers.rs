@@ -119,6 +119,21 @@ fn a_partition_moves_when_it_was_given_up() {
 }
 
 #[test]
+fn a_member_is_described_with_what_it_has_yet_to_revoke() {
+    let described = |world: &World| {
+        let group = world.shard.describe_consumer("g").expect("there is the group");
+        group.members.into_iter().next().map(|member| member.assignment)
+    };
+    let mut world = with_topic(2);
+    world.beat(first("a")).expect("it may join");
+    world.beat(first("b")).expect("it may join");
+    assert_eq!(world.beat(next("a", 2)).expect("a member").assignment, assigned(&[0]));
+    assert_eq!(described(&world), assigned(&[0, 1]));
+    world.beat(owning("a", 2, &[0])).expect("a member");
+    assert_eq!(described(&world), assigned(&[0]));
+}
+
+#[test]
 fn a_member_that_does_not_revoke_is_fenced() {
     let mut world = with_topic(2);
     world.beat(first("a")).expect("it may join");
@@ -165,6 +180,25 @@ fn epochs_are_checked() {
     // A member may always rejoin with epoch 0, and keeps its epoch.
     let response = world.beat(first("a")).expect("it may join");
     assert_eq!((response.epoch, response.assignment), (3, assigned(&[0, 1, 2])));
+}
+
+#[test]
+fn a_new_majority_for_an_assignor_gets_a_new_assignment() {
+    let mut world = with_topic(3);
+    let joins = |id: &str, instance: &str, assignor: &str| ConsumerHeartbeat {
+        assignor: Some(assignor.into()),
+        ..first_static(id, instance)
+    };
+    for id in ["a", "b", "c"] {
+        world.beat(joins(id, id, "uniform")).expect("it may join");
+    }
+    for (id, assignor, epoch) in [("a", "uniform", 4), ("b", "range", 5), ("c", "range", 5)] {
+        let pause = ConsumerHeartbeat { instance: Some(id.into()), ..next(id, -2) };
+        world.beat(pause).expect("a member");
+        world.beat(joins(&format!("{id}2"), id, "range")).expect("it is free");
+        let group = world.shard.describe_consumer("g").expect("there is the group");
+        assert_eq!((group.assignor, group.epoch, group.target_epoch), (assignor, epoch, epoch));
+    }
 }
 
 #[test]
