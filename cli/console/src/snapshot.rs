@@ -11,7 +11,7 @@ use operations::status::Status;
 use operations::survey::{Facts, Missing, Survey};
 use operations::words::some;
 use wire::error_code::ErrorCode;
-use wire::msg::describe_facts::{DescribeFactsRequest, ReplicaFacts, section};
+use wire::msg::describe_facts::{ClusterFacts, DescribeFactsRequest, ReplicaFacts, section};
 
 use crate::cache::lock;
 use crate::traffic::Traffic;
@@ -132,13 +132,17 @@ impl Snapshot {
 
 /// Kafka's brokers list the replicas of all topics in DescribeLogDirs, whatever the topics' ACLs.
 fn drop_hidden_replicas(survey: &mut Survey) {
-    if survey.cluster.hidden_topics == 0 {
-        return;
-    }
-    let topics = &survey.cluster.topics;
+    let (cluster, is_partial) = (&survey.cluster, survey.is_partial);
     for facts in survey.nodes.values_mut().flatten() {
-        facts.replicas.retain(|own| topics.binary_search_by(|it| it.name.cmp(&own.topic)).is_ok());
+        facts.replicas.retain(|it| is_visible(cluster, is_partial, &it.topic));
     }
+}
+
+/// Whether the user is known to have DESCRIBE on a topic. `is_partial` says that the list was cut.
+/// Kafka does not count hidden topics, so a count of 0 alone proves nothing.
+pub(super) fn is_visible(cluster: &ClusterFacts, is_partial: bool, topic: &str) -> bool {
+    cluster.topics.binary_search_by(|it| it.name.as_str().cmp(topic)).is_ok()
+        || is_partial && cluster.hidden_topics == 0
 }
 
 const DENIAL_KEPT: Duration = Duration::from_secs(60);
@@ -160,9 +164,11 @@ mod tests {
         let mut survey = Survey::default();
         survey.nodes.insert(1, Ok(Facts { replicas, ..Default::default() }));
         survey.cluster.topics.push(TopicFacts { name: "hers".into(), ..Default::default() });
-        survey.cluster.hidden_topics = -1;
         drop_hidden_replicas(&mut survey);
         let left = &survey.facts(1).expect("it has responded").replicas;
         assert_eq!((left.len(), &*left[0].topic), (1, "hers"));
+        assert!(is_visible(&survey.cluster, true, "beyond the cut"));
+        survey.cluster.hidden_topics = 1;
+        assert!(!is_visible(&survey.cluster, true, "secret"));
     }
 }

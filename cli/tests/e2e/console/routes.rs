@@ -1,9 +1,13 @@
 //! What holds for every row of the table of routes, also behind a proxy.
 
+use std::time::Duration;
+
+use rdkafka::consumer::Consumer;
 use serde_json::json;
 
 use super::{AS_ADMIN, COMMON, Console, LIMIT, LOGINS, odradek};
 use crate::support::broker::{Broker, free_port};
+use crate::support::client::consumer;
 use crate::support::eventually;
 use crate::support::needs::Need;
 
@@ -23,6 +27,7 @@ fn node(more: &[&str]) -> (Broker, Console) {
         "listener.security.protocol.map=OUT:SASL_PLAINTEXT,IN:PLAINTEXT,C:PLAINTEXT",
         "inter.broker.listener.name=IN",
         "offsets.topic.replication.factor=1",
+        "group.initial.rebalance.delay.ms=0",
         &listener,
         &listeners,
         &voters,
@@ -105,7 +110,29 @@ fn check_guesses(viewer: &Console) {
     }
 }
 
-fn check_nothing_is_revealed(console: &Console, users: &[&str]) {
+/// Brokers do not hide the topics in the assignments of a classic group.
+fn check_assignments(node: &Broker, console: &Console) {
+    let settings = [
+        ("group.id", "billing"),
+        ("security.protocol", "SASL_PLAINTEXT"),
+        ("sasl.mechanism", "PLAIN"),
+        ("sasl.username", "admin"),
+        ("sasl.password", "admin"),
+    ];
+    let member = consumer(node.address(), &settings);
+    member.subscribe(&["shop", HIDDEN_TOPIC]).expect("a subscription");
+    let [admin, alice] = ["admin", "alice"].map(|it| as_user(console, it));
+    let members = |viewer: &Console| viewer.get("/groups/billing").1["members"].to_string();
+    eventually("the member has the hidden topic", LIMIT, || {
+        let _ = member.poll(Duration::from_millis(100));
+        members(&admin).contains(HIDDEN_TOPIC).then_some(())
+    });
+    assert!(members(&alice).contains("shop"));
+    let found = revealing(&alice);
+    assert!(found.is_empty(), "an assignment shows at {found:?}");
+}
+
+fn check_nothing_is_revealed(node: &Broker, console: &Console, users: &[&str]) {
     let admin = as_user(console, "admin");
     for topic in ["shop", HIDDEN_TOPIC] {
         let (status, body) = admin.post(&format!("/topics/{topic}/send"), &json!({"value": "x"}));
@@ -122,6 +149,10 @@ fn check_nothing_is_revealed(console: &Console, users: &[&str]) {
         let found = revealing(&viewer);
         assert!(found.is_empty(), "{user} sees hidden names at {found:?}");
     }
+    check_assignments(node, console);
+    eventually("the member has left", LIMIT, || {
+        (admin.get("/groups/billing").1["state"] == "Empty").then_some(())
+    });
     // Guesses come last, because the list of denials repeats them.
     for user in users {
         check_guesses(&as_user(console, user));
@@ -135,7 +166,7 @@ fn no_route_reveals_hidden_names_if_acls_deny_by_default() {
     }
     let (node, console) = node(&[]);
     run(&node, "acl allow alice describe cluster");
-    check_nothing_is_revealed(&console, &["alice", "bob"]);
+    check_nothing_is_revealed(&node, &console, &["alice", "bob"]);
     assert_eq!(["alice", "bob"].map(|it| as_user(&console, it).get("/map").0), [200, 403]);
 }
 
@@ -144,8 +175,8 @@ fn no_route_reveals_hidden_names_if_acls_allow_by_default() {
     if Need::Curl.is_missing() {
         return;
     }
-    let (_node, console) = node(&["allow.everyone.if.no.acl.found=true"]);
-    check_nothing_is_revealed(&console, &["alice"]);
+    let (node, console) = node(&["allow.everyone.if.no.acl.found=true"]);
+    check_nothing_is_revealed(&node, &console, &["alice"]);
 }
 
 #[test]

@@ -23,6 +23,7 @@ use super::{below, command, connect, heading, members, offset, state, trend};
 use crate::failure::{not_found, status_of};
 use crate::request::Request;
 use crate::response::Response;
+use crate::snapshot::is_visible;
 use crate::url::Url;
 use crate::view::{Chart, Page, Table, Tone, cell};
 
@@ -30,7 +31,7 @@ pub(crate) fn show(request: &Request<'_>, name: &str) -> Result<Response> {
     let snapshot = request.snapshot()?;
     let lags = request.optional("The trend", request.cached::<Lags>());
     let cached = lags.as_ref().and_then(|lags| lags.find(name));
-    let (group, mut partitions) = match describe(request, name) {
+    let (group, mut partitions) = match describe(request, &snapshot.survey, name) {
         Ok((group, partitions)) => (Some(group), partitions),
         Err(error) if is_final(&error) => return Err(error),
         Err(error) => {
@@ -106,9 +107,18 @@ pub(super) fn existing(groups: &mut Groups, name: &str) -> Result<Group> {
     }
 }
 
-fn describe(request: &Request<'_>, name: &str) -> Result<(Group, Vec<PartitionLag>)> {
+fn describe(
+    request: &Request<'_>,
+    survey: &Survey,
+    name: &str,
+) -> Result<(Group, Vec<PartitionLag>)> {
     let mut groups = connect(request)?;
-    let group = existing(&mut groups, name)?;
+    let mut group = existing(&mut groups, name)?;
+    // Brokers return a classic group's assignments whatever the topics' ACLs. No request may name such
+    // a topic either, because the user would find the name among its own denials.
+    for member in &mut group.members {
+        member.has.retain(|at| is_visible(&survey.cluster, survey.is_partial, &at.topic));
+    }
     let rows = request.optional("The offsets", progress(&mut groups, name, &group));
     let rows = rows.into_iter().flatten().map(|row| PartitionLag {
         offset: row.committed.map(|it| it.0),

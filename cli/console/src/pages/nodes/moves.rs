@@ -7,6 +7,7 @@ use maud::{Markup, html};
 use operations::status::screen::lowest_throttle;
 use operations::words::span;
 use serde_json::{Value, json};
+use wire::msg::describe_facts::section;
 
 use super::changes::check_rights;
 use super::job::{Job, Jobs};
@@ -43,10 +44,13 @@ pub(crate) fn moves(request: &Request<'_>) -> Result<Response> {
     // As with events, only a user who may alter the cluster learns the names of others.
     let is_own = |job: &Job| job.task.user.as_deref() == request.viewer.user();
     let may_alter = plan.iter().chain(&undo).any(|it| !is_own(it)) && check_rights(request).is_ok();
+    // Kafka's brokers do not report whether they hide a topic.
+    let sees_all_topics = survey.cluster.hidden_topics == 0
+        && survey.nodes.values().flatten().all(|it| it.has(section::NODE));
     for (key, job) in [("cancellation", undo.as_deref()), ("job", plan.as_deref())] {
         let detail = match may_alter {
             _ if job.is_some_and(is_own) => Detail::All,
-            true if survey.cluster.hidden_topics == 0 => Detail::All,
+            true if sees_all_topics => Detail::All,
             true => Detail::User,
             false => Detail::Numbers,
         };
