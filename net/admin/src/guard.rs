@@ -59,17 +59,27 @@ pub(super) fn own_hosts(config: &Config, bound: SocketAddr) -> Option<Vec<String
 }
 
 /// Whether a web site may have sent the request, by pointing its own name at this machine (DNS
-/// rebinding). Such a name has a dot, and a browser always sends it.
+/// rebinding). Such a name is in the public DNS, and a browser always sends it.
 pub(super) fn is_foreign(headers: &HeaderMap, hosts: &[String]) -> bool {
+    // Prometheus and other scrapers in Go offer only gzip. Browsers offer more, and no script can set
+    // this header.
+    if headers.get(header::ACCEPT_ENCODING).is_some_and(|it| it.as_bytes() == b"gzip") {
+        return false;
+    }
     let is_own = |authority: Authority| {
         let name = authority.host().trim_matches(['[', ']']);
-        !name.contains('.')
+        let is_private =
+            |last: &str| PRIVATE_DOMAINS.iter().any(|it| it.eq_ignore_ascii_case(last));
+        name.rsplit_once('.').is_none_or(|(_, last)| is_private(last))
             || name.parse::<IpAddr>().is_ok()
             || hosts.iter().any(|own| own.eq_ignore_ascii_case(name))
     };
     let sent = headers.get_all(header::HOST);
     sent.iter().any(|host| !Authority::try_from(host.as_bytes()).is_ok_and(is_own))
 }
+
+/// Nobody can register a name in these, such as `host.docker.internal`.
+const PRIVATE_DOMAINS: [&str; 2] = ["internal", "localhost"];
 
 #[cfg(test)]
 mod tests {
@@ -93,5 +103,19 @@ mod tests {
             [false; 4]
         );
         assert_eq!(["other.example:1", "127.0.0.1.example", "a b"].map(rejects), [true; 3]);
+        let private = ["host.docker.internal:1", "a.localhost", "internal.example", "a.example."];
+        assert_eq!(private.map(rejects), [false, false, true, true]);
+    }
+
+    #[test]
+    fn a_scraper_may_use_any_name() {
+        let rejects = |encodings: &'static str| {
+            let mut headers = HeaderMap::new();
+            headers.insert(header::HOST, header::HeaderValue::from_static("proxy.example"));
+            headers.insert(header::ACCEPT_ENCODING, header::HeaderValue::from_static(encodings));
+            is_foreign(&headers, &[])
+        };
+        // A browser sends the last with a range.
+        assert_eq!(["gzip", "gzip, deflate", "identity"].map(rejects), [false, true, true]);
     }
 }
