@@ -1,5 +1,7 @@
 //! What the ACLs allow the caller (KIP-430). This needs no right to read the ACLs.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use wire::msg::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 use wire::msg::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
@@ -40,21 +42,27 @@ pub fn operations(mut cluster: Cluster, resource: &Resource) -> Result<i32> {
             let found = response.topics.first().context(UNREPORTED)?;
             (found.error_code, found.topic_authorized_operations)
         }
-        Resource::Group(name) => Groups::of(cluster).ask(name, |conn, _| {
-            let names = [name.as_str()];
-            let request = DescribeGroupsRequest {
-                groups: (&names).into(),
-                include_authorized_operations: true,
-            };
-            // Later versions return only an error for a group that is not classic.
-            let response: DescribeGroupsResponse<'_> = conn.call_at_most(5, &request)?;
-            let found = response.groups.first().context(UNREPORTED)?;
-            Ok((found.error_code, found.authorized_operations))
-        })?,
+        Resource::Group(name) => {
+            let mut groups = Groups::of(cluster);
+            groups.wait_up_to(COORDINATOR_TIMEOUT);
+            groups.ask(name, |conn, _| {
+                let names = [name.as_str()];
+                let request = DescribeGroupsRequest {
+                    groups: (&names).into(),
+                    include_authorized_operations: true,
+                };
+                // Later versions return only an error for a group that is not classic.
+                let response: DescribeGroupsResponse<'_> = conn.call_at_most(5, &request)?;
+                let found = response.groups.first().context(UNREPORTED)?;
+                Ok((found.error_code, found.authorized_operations))
+            })?
+        }
     };
     refused(code, None)?;
     ensure!(bits != i32::MIN, UNREPORTED);
     Ok(bits)
 }
 
+/// A page waits for this lookup, and can do without it.
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(1);
 const UNREPORTED: &str = "the broker has not reported the authorized operations";

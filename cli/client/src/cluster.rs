@@ -303,7 +303,7 @@ impl Cluster {
     }
 
     /// Like [`Cluster::find`], but does not list all topics for the error about a missing one.
-    pub(crate) fn find_without_hint(&mut self, name: &str) -> Result<Topic> {
+    pub fn find_without_hint(&mut self, name: &str) -> Result<Topic> {
         let found = self.metadata(Some(&[name]), false)?.into_iter().next();
         let (code, topic) = found
             .with_context(|| format!("the broker's response has no entry for topic {name}"))?;

@@ -54,7 +54,7 @@ pub(crate) fn create(request: &Request<'_>) -> Result<Response> {
                 configs: &edit.pairs(),
             };
             topics::create(&mut cluster, &new)?;
-            settle(&mut cluster, |cluster| cluster.find(name).is_ok());
+            settle(&mut cluster, |cluster| cluster.find_without_hint(name).is_ok());
             Ok(Done::new(format!("Created topic {name}."), Url::topic(name)))
         }))
     })
@@ -113,7 +113,9 @@ fn plan_alter<'a>(request: &'a Request<'_>, topic: &'a str) -> Result<Plan<'a>> 
     let plan = Plan::new(command(request, "alter", topic, &words), move || {
         if let Some(wanted) = partitions {
             topics::grow(&mut cluster, topic, wanted, &[])?;
-            settle(&mut cluster, |it| it.find(topic).is_ok_and(|it| it.partition(count).is_some()));
+            settle(&mut cluster, |it| {
+                it.find_without_hint(topic).is_ok_and(|it| it.partition(count).is_some())
+            });
         }
         if edit.is_empty() {
             return Ok(Done::new(format!("Added partitions to topic {topic}."), Url::topic(topic)));
@@ -150,7 +152,7 @@ pub(crate) fn delete(request: &Request<'_>, topic: &str) -> Result<Response> {
         };
         let plan = Plan::new(command(request, "delete", topic, &[]), move || {
             topics::delete_exactly(&mut cluster, topic, id)?;
-            settle(&mut cluster, |it| !it.find(topic).is_ok_and(|it| it.id == id));
+            settle(&mut cluster, |it| !it.find_without_hint(topic).is_ok_and(|it| it.id == id));
             Ok(Done::new(format!("Deleted topic {topic}."), Url::of(&["topics"])))
         });
         let plan = plan.preview(Page::new("").facts(topic, facts));
