@@ -188,18 +188,19 @@ fn acls_hide_events_lags_and_clients() {
     assert_eq!((texts(&before, "topic t was created").len(), before.lag_samples.len()), (1, 1));
     allow_only(&node, "User:other", (TOPIC, "t"), DESCRIBE);
     allow_only(&node, "User:other", (GROUP, "g"), DESCRIBE);
+    allow_only(&node, "User:ANONYMOUS", (TOPIC, "seen"), DESCRIBE);
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
-        for _ in 0..3 {
+        for topic in ["t", "seen", "seen", "seen"] {
             let change = ("retention.ms", 0, Some("1"));
-            let (code, _) = alter(&mut client, (TOPIC, "t"), change, false).await;
+            let (code, _) = alter(&mut client, (TOPIC, topic), change, false).await;
             assert_eq!(code, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
         }
     });
     let open = all_facts(&node);
     let [denial] = &open.denials[..] else { panic!("{:?}", open.denials) };
-    assert_eq!((&*denial.operation, &*denial.resource, denial.count), ("ALTER_CONFIGS", "t", 3));
-    assert_eq!((texts(&open, "ACLs changed").len(), open.lag_samples.len()), (2, 0));
+    assert_eq!((&*denial.operation, &*denial.resource, denial.count), ("ALTER_CONFIGS", "seen", 3));
+    assert_eq!((texts(&open, "ACLs changed").len(), open.lag_samples.len()), (3, 0));
     assert_eq!(texts(&open, "topic t was created").len(), 0);
 
     // With ACLs on the cluster, the client is neither an administrator nor a node.

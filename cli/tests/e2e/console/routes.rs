@@ -153,7 +153,6 @@ fn check_nothing_is_revealed(node: &Broker, console: &Console, users: &[&str]) {
     eventually("the member has left", LIMIT, || {
         (admin.get("/groups/billing").1["state"] == "Empty").then_some(())
     });
-    // Guesses come last, because the list of denials repeats them.
     for user in users {
         check_guesses(&as_user(console, user));
     }

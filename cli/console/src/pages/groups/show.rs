@@ -114,8 +114,7 @@ fn describe(
 ) -> Result<(Group, Vec<PartitionLag>)> {
     let mut groups = connect(request)?;
     let mut group = existing(&mut groups, name)?;
-    // Brokers return a classic group's assignments whatever the topics' ACLs. No request may name such
-    // a topic either, because the user would find the name among its own denials.
+    // Brokers return a classic group's assignments whatever the topics' ACLs.
     for member in &mut group.members {
         member.has.retain(|at| is_visible(&survey.cluster, survey.is_partial, &at.topic));
     }

@@ -156,7 +156,7 @@ impl Viewer<'_> {
         self.is_balancer || self.cx.may(Operation::Describe, kind, name)
     }
 
-    /// Its own denials have only names that it has sent itself.
+    /// Even its own denials can have names that it never sent, such as those of a group's topics.
     fn sees_denial(&self, denial: &DenialFacts) -> bool {
         let kind = match &*denial.resource_type {
             "TOPIC" => ResourceKind::Topic,
@@ -164,9 +164,7 @@ impl Viewer<'_> {
             "TRANSACTIONAL_ID" => ResourceKind::TransactionalId,
             _ => return true,
         };
-        let user = denial.principal.strip_prefix("User:");
-        let is_own = user == Some(self.cx.conn.identity.borrow().principal.name.as_str());
-        is_own || self.sees(kind, &denial.resource)
+        self.sees(kind, &denial.resource)
     }
 }
 
