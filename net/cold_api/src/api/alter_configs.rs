@@ -120,11 +120,14 @@ async fn alter_here(cx: &Cx, resources: Vec<AlterResource>, validate_only: bool)
 fn check_backup_topics(cx: &Cx, requested: &AlterResource) -> Result<(), Failure> {
     const KEY: &str = "odradek.tier.backup.topics";
     let AlterResource { resource, change } = requested;
-    let Some(topics) = added(change, KEY) else { return Ok(()) };
+    let topics = added(change, KEY);
+    if topics.is_empty() {
+        return Ok(());
+    }
     cx.permits_config(Operation::AlterConfigs, resource).map_err(Failure::bare)?;
     let image = cx.image();
     let before = image.configs().value(resource, KEY).unwrap_or_default();
-    let adds_topic = entries(topics).any(|topic| !entries(before).any(|known| known == topic));
+    let adds_topic = topics.into_iter().any(|topic| !entries(before).any(|known| known == topic));
     if adds_topic && !cx.allows(Operation::Alter, authz::ResourceKind::Cluster, CLUSTER) {
         let why = format!("Adding a topic to {KEY} needs ALTER on the cluster.");
         return Err(Failure::new(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, why));
@@ -132,15 +135,19 @@ fn check_backup_topics(cx: &Cx, requested: &AlterResource) -> Result<(), Failure
     Ok(())
 }
 
-/// The value that the change sets or appends for the config `name`.
-fn added<'a>(change: &'a ConfigsChange, name: &str) -> Option<&'a str> {
+/// The entries that the change sets or appends in the list `name`. Every mention of the key counts, because
+/// Kafka's controller accepts a repeated key.
+fn added<'a>(change: &'a ConfigsChange, name: &str) -> Vec<&'a str> {
     let adds = |op: i8| matches!(Op::from_id(op), Some(Op::Set | Op::Append));
-    match change {
-        ConfigsChange::Replace(all) => all.iter().find(|(key, _)| key == name)?.1.as_deref(),
-        ConfigsChange::Incremental(all) => {
-            all.iter().find(|(key, op, _)| key == name && adds(*op))?.2.as_deref()
+    let values: Vec<&Option<String>> = match change {
+        ConfigsChange::Replace(all) => {
+            all.iter().filter(|it| it.0 == name).map(|it| &it.1).collect()
         }
-    }
+        ConfigsChange::Incremental(all) => {
+            all.iter().filter(|it| it.0 == name && adds(it.1)).map(|it| &it.2).collect()
+        }
+    };
+    values.into_iter().flatten().flat_map(|list| entries(list)).collect()
 }
 
 fn entries(list: &str) -> impl Iterator<Item = &str> {
@@ -215,5 +222,19 @@ impl Altered {
 
     pub(super) fn message(&self) -> Option<&str> {
         Failure::message_of(self.failure.as_ref())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ConfigsChange, added};
+
+    #[test]
+    fn a_repeated_key_hides_no_entry() {
+        let all = [("k", None), ("k", Some("a")), ("other", Some("x")), ("k", Some("b, c"))];
+        let all = all.map(|(key, value)| (key.to_owned(), value.map(str::to_owned)));
+        assert_eq!(added(&ConfigsChange::Replace(all.to_vec()), "k"), ["a", "b", "c"]);
+        let sets = all.map(|(key, value)| (key, 0, value));
+        assert_eq!(added(&ConfigsChange::Incremental(sets.into()), "k"), ["a", "b", "c"]);
     }
 }

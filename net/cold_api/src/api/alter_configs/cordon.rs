@@ -21,7 +21,7 @@ pub(super) fn check(cx: &Cx, requested: &AlterResource) -> Result<(), Failure> {
     let image = cx.image();
     let before = image.configs().value(resource, KEY).unwrap_or_default();
     let is_new = |entry: &&str| *entry != ALL && !entries(before).any(|known| known == *entry);
-    let new: Vec<_> = entries(added(change, KEY).unwrap_or_default()).filter(is_new).collect();
+    let new: Vec<_> = added(change, KEY).into_iter().filter(is_new).collect();
     if new.is_empty() {
         return Ok(());
     }
