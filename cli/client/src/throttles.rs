@@ -6,14 +6,14 @@
 //! and SUBTRACT never touch theirs, and a later command knows what a killed one has left.
 
 use anyhow::Result;
-use cold::{BTreeMap, BTreeSet};
+use cold::{BTreeMap, BTreeSet, Sort as _};
 use wire::error_code::ErrorCode;
 use wire::msg::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
 };
 
 use crate::cluster::Cluster;
-use crate::configs::{self, Change, Resource};
+use crate::configs::{self, Change, Entry, Resource, Source, Synonym};
 use crate::conn::code_of;
 use crate::partitions::TopicPartition;
 
@@ -110,6 +110,27 @@ fn change<'a>(
         }
     }
     Ok(())
+}
+
+/// Adds the rates that a broker's description leaves out while they are not set.
+pub fn add_default_rates(entries: &mut Vec<Entry>) {
+    for key in RATES.into_iter().filter_map(config::keys::broker_key) {
+        if entries.iter().any(|it| it.name == key.name) {
+            continue;
+        }
+        let (name, value, source) =
+            (key.name.to_owned(), key.default_value().text(), Source::DEFAULT);
+        entries.push(Entry {
+            synonyms: vec![Synonym { name: name.clone(), value: value.clone(), source }],
+            name,
+            value,
+            source,
+            sensitive: false,
+            read_only: false,
+            documentation: Some(key.doc.to_owned()),
+        });
+    }
+    entries.cold_sort_by(|a, b| a.name.cmp(&b.name));
 }
 
 pub(crate) const SENDERS: &str = "leader.replication.throttled.replicas";

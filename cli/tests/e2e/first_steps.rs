@@ -82,6 +82,7 @@ fn the_commands_help_a_new_user() {
     assert_eq!(succeeds(address, "consume greetings -t 2001-01-01 -e --format %k=%v"), "a=1");
     assert_eq!(succeeds(address, "consume greetings -o 1 -e"), "");
     fails(address, "consume greetings -o 500 -e", "the highest end offset is 1");
+    a_throttle_is_a_key_also_while_it_is_not_set(address);
     a_missing_topic_is_named(address);
     batches_fit_the_topic(address);
     only_committed_records_are_read(address);
@@ -98,6 +99,11 @@ fn values_take_units(address: &str) {
         assert!(described.contains(value), "{described}");
     }
     fails(address, "topic alter greetings --config retention.bytes=7d", "GiB");
+}
+
+fn a_throttle_is_a_key_also_while_it_is_not_set(address: &str) {
+    let shown = succeeds(address, "config describe --broker 1 leader.replication.throttled.rate");
+    assert_eq!(shown.matches(&i64::MAX.to_string()).count(), 1, "{shown}");
 }
 
 fn a_missing_topic_is_named(address: &str) {

@@ -5,6 +5,7 @@ use client::cluster::{Cluster, missing};
 use client::configs::{self, Change, Entry, Resource, Source, key_values};
 use client::conn::code_of;
 use client::queue::replay;
+use client::throttles::add_default_rates;
 use client::units::to_numbers;
 use wire::error_code::ErrorCode;
 
@@ -18,8 +19,11 @@ pub(crate) fn run(command: &ConfigCommand) -> Result<()> {
         ConfigCommand::Reference { toml: true } => print!("{}", config::docs::example()),
         ConfigCommand::Describe { bootstrap, entity, keys, all, synonyms, documentation } => {
             let mut cluster = bootstrap.connect()?;
-            let entries = configs::describe(&mut cluster, &resource(entity)?)
+            let mut entries = configs::describe(&mut cluster, &resource(entity)?)
                 .map_err(|error| explain(&mut cluster, entity, error))?;
+            if entity.broker.is_some() {
+                add_default_rates(&mut entries);
+            }
             let unknown = keys.iter().find(|key| entries.iter().all(|entry| entry.name != **key));
             if let Some(key) = unknown {
                 bail!("{key} is not a key of {}", resource(entity)?);
