@@ -29,7 +29,7 @@ pub(super) fn connect(access: &Access, limit: Duration) -> Result<Cluster> {
         let (sender, receiver) = mpsc::channel();
         let access = access.clone();
         let attempt = thread::spawn(move || drop(sender.send(Cluster::connect(access))));
-        let outcome = receiver.recv_timeout(ATTEMPT_MIN).or_else(|_| {
+        let outcome = receiver.recv_timeout(attempt_min(servers)).or_else(|_| {
             notify(SILENT);
             receiver.recv_timeout(left())
         });
@@ -49,6 +49,12 @@ pub(super) fn connect(access: &Access, limit: Duration) -> Result<Cluster> {
     }
 }
 
+/// The time for one attempt under any limit, so that a short limit neither interrupts a login nor ends before
+/// the last server's turn.
+fn attempt_min(servers: &str) -> Duration {
+    servers.split(',').map(|_| SERVER_MIN).sum()
+}
+
 /// Kafka's clients fail at once if a login or a certificate is rejected, or no host name resolves.
 fn is_retriable(error: &Error, servers: &str) -> bool {
     let cause = error.chain().find_map(|cause| cause.downcast_ref::<io::Error>());
@@ -63,8 +69,8 @@ fn is_retriable(error: &Error, servers: &str) -> bool {
 /// The default of Kafka's `default.api.timeout.ms` and `max.block.ms`.
 pub(super) const DEFAULT_MS: u64 = 60_000;
 
-/// The time for one attempt under any limit, so that a short limit does not interrupt a login.
-const ATTEMPT_MIN: Duration = Duration::from_secs(10);
+/// Longer than it takes to give up on a machine that is down.
+const SERVER_MIN: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(250);
 const SILENT: &str = "it does not respond";
 
@@ -74,6 +80,11 @@ mod tests {
     use wire::error_code::ErrorCode;
 
     use super::*;
+
+    #[test]
+    fn dead_servers_do_not_use_up_the_time_of_the_last() {
+        assert_eq!(["a:1", "a:1,b:1,c:1"].map(attempt_min), [SERVER_MIN, 3 * SERVER_MIN]);
+    }
 
     #[test]
     fn only_an_absent_broker_is_waited_for() {
