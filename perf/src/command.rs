@@ -133,7 +133,7 @@ pub struct TableArgs {
     /// Only workloads whose names contain this; may be repeated.
     #[arg(long, value_name = "PART")]
     only: Vec<String>,
-    /// Write the table of goals here, as a Markdown page. It needs at least three rounds.
+    /// Write the table of goals here, as a Markdown page.
     #[arg(long, value_name = "FILE")]
     markdown: Option<PathBuf>,
     #[command(flatten)]
@@ -415,7 +415,7 @@ fn compare_all(args: &CompareArgs) -> Result<()> {
 }
 
 fn print_table(args: &TableArgs) -> Result<()> {
-    let rounds = args.rounds()?;
+    let rounds = args.rounds();
     let mut options = CompareOptions { rounds, ..args.side_by_side.options()? };
     let wanted =
         |name: &&str| args.only.is_empty() || args.only.iter().any(|part| name.contains(part));
@@ -507,16 +507,9 @@ fn limits(args: &LimitArgs) -> Result<()> {
 }
 
 impl TableArgs {
-    fn rounds(&self) -> Result<usize> {
-        let is_published = self.markdown.is_some();
-        let default = if self.quick && !is_published { 1 } else { ROUNDS };
-        let rounds = self.side_by_side.brokers.rounds.unwrap_or(default);
-        ensure!(
-            rounds >= ROUNDS || !is_published,
-            "--markdown needs at least {ROUNDS} rounds, and --rounds is {rounds}: raise it, or \
-             leave --markdown out"
-        );
-        Ok(rounds.max(1))
+    fn rounds(&self) -> usize {
+        let default = if self.quick && self.markdown.is_none() { 1 } else { ROUNDS };
+        self.side_by_side.brokers.rounds.unwrap_or(default).max(1)
     }
 }
 
@@ -629,17 +622,17 @@ mod tests {
     }
 
     #[test]
-    fn a_published_table_has_three_rounds() {
+    fn a_published_table_has_three_rounds_by_default() {
         for (line, rounds) in [
-            ("table", Some(3)),
-            ("table --rounds 1", Some(1)),
-            ("table --quick", Some(1)),
-            ("table --quick --rounds 2", Some(2)),
-            ("table --quick --markdown page", Some(3)),
-            ("table --rounds 2 --markdown page", None),
+            ("table", 3),
+            ("table --rounds 1", 1),
+            ("table --quick", 1),
+            ("table --quick --rounds 2", 2),
+            ("table --quick --markdown page", 3),
+            ("table --rounds 2 --markdown page", 2),
         ] {
             let cli = Cli::try_parse_from(line.split(' ')).expect("valid options");
-            assert_eq!(cli.table.rounds().ok(), rounds, "{line}");
+            assert_eq!(cli.table.rounds(), rounds, "{line}");
         }
     }
 }

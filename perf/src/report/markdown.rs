@@ -42,6 +42,9 @@ pub(crate) fn page(comparison: &Comparison, judged: &Judgement<'_>) -> String {
         ours = judged.ours,
         theirs = judged.theirs,
     );
+    if rounds < 3 {
+        out += "With fewer than three rounds, they are only a hint.\n";
+    }
     let disks = comparison.workloads.iter();
     let disks: String = disks
         .filter_map(|load| Some(format!("| `{}` | {} |\n", load.workload, disk(load)?)))
