@@ -143,6 +143,17 @@ mod tests {
     }
 
     #[test]
+    fn perf_names_its_brokers_as_the_other_commands_do() {
+        for (command, broker) in [("run", "h:1"), ("saturate", "h:1"), ("compare", "a=h:1")] {
+            let usual = parsed(&format!("perf {command} x --bootstrap {broker}")).expect(command);
+            for option in ["-b", "--bootstrap-server"] {
+                let line = format!("{option} {broker} perf {command} x");
+                assert_eq!(parsed(&line).expect(option), usual);
+            }
+        }
+    }
+
+    #[test]
     fn slips_get_a_tip() {
         for (line, tip) in [
             ("start", "'odradek serve'"),

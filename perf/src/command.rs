@@ -87,6 +87,7 @@ pub struct RunArgs {
     /// Broker to connect to first.
     #[arg(
         long,
+        short,
         visible_alias = "bootstrap-server",
         value_name = "HOST:PORT",
         default_value = "127.0.0.1:9092"
@@ -163,7 +164,13 @@ pub struct SaturateArgs {
     #[arg(long, default_value = "p99<10ms")]
     bound: Bound,
     /// Broker to connect to first.
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9092")]
+    #[arg(
+        long,
+        short,
+        visible_alias = "bootstrap-server",
+        value_name = "HOST:PORT",
+        default_value = "127.0.0.1:9092"
+    )]
     bootstrap: String,
     #[command(flatten)]
     measure: MeasureArgs,
@@ -229,7 +236,7 @@ pub struct BrokerArgs {
     #[arg(long, value_name = "BROKER")]
     start: Vec<StartSpec>,
     /// A broker that is already running, as `NAME=HOST:PORT`; may be repeated.
-    #[arg(long, value_name = "NAME=HOST:PORT")]
+    #[arg(long, short, visible_alias = "bootstrap-server", value_name = "NAME=HOST:PORT")]
     bootstrap: Vec<String>,
     /// Start a cluster of this many brokers, plus a controller, for each --start [default: from the
     /// workload].
