@@ -13,7 +13,7 @@ use wire::msg::describe_configs::{
 };
 
 use crate::cluster::Cluster;
-use crate::configs::{self, Change, Entry, Resource, Source, Synonym};
+use crate::configs::{self, Change, Resource, Source, Synonym};
 use crate::conn::code_of;
 use crate::partitions::TopicPartition;
 
@@ -113,14 +113,14 @@ fn change<'a>(
 }
 
 /// Adds the rates that a broker's description leaves out while they are not set.
-pub fn add_default_rates(entries: &mut Vec<Entry>) {
+pub fn add_default_rates(entries: &mut Vec<configs::Entry>) {
     for key in RATES.into_iter().filter_map(config::keys::broker_key) {
         if entries.iter().any(|it| it.name == key.name) {
             continue;
         }
         let (name, value, source) =
             (key.name.to_owned(), key.default_value().text(), Source::DEFAULT);
-        entries.push(Entry {
+        entries.push(configs::Entry {
             synonyms: vec![Synonym { name: name.clone(), value: value.clone(), source }],
             name,
             value,
