@@ -1,12 +1,13 @@
 //! Calls and state for moving a connection to another core.
 
+use std::collections::VecDeque;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use engine::ids::BrokerId;
 use engine::rt::{Instant, StreamHandoff};
-use security::tls::rustls::Connection;
+use security::tls::rustls::{Connection, Error};
 
 use super::login::Login;
 use super::share_partitions::ShareSession;
@@ -25,9 +26,18 @@ pub struct Handover {
 /// The keys and buffers of a connection with TLS.
 pub struct TlsSession {
     pub tls: Connection,
-    /// The receive buffer, and the part of it that is not decrypted yet.
-    pub received: Vec<u8>,
-    pub unread: std::ops::Range<usize>,
+    pub pending: TlsPending,
+}
+
+/// What the records received so far have left for later calls.
+#[derive(Default)]
+pub struct TlsPending {
+    /// Decrypted bytes that the last receive had no room for.
+    pub plaintext: VecDeque<u8>,
+    /// Whether `close_notify` follows them.
+    pub is_closed: bool,
+    /// The error that follows them. Nothing is decrypted or encrypted after it.
+    pub failure: Option<Error>,
 }
 
 /// Who the client is and how it connected.

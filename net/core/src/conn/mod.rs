@@ -192,7 +192,7 @@ pub fn adopt<S: Service>(service: &Rc<S>, handover: Handover) {
     let task = serve(
         Rc::clone(service),
         conn,
-        Socket::resume(stream, tls),
+        Socket::resume(stream, tls, &core.tls_buffer),
         unread,
         Registered { core: Rc::clone(core), entry, open },
     );

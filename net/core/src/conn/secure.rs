@@ -11,9 +11,9 @@ use engine::rt::Stream;
 use futures_util::future::{Either, select};
 use security::tls::describe;
 
-use super::Conn;
 use super::close::CloseReason;
 use super::socket::{Secured, Socket};
+use super::{Conn, ConnCore};
 use crate::calls::connections::Principal;
 use crate::core::Core;
 use crate::core::certificates::Certificates;
@@ -21,7 +21,7 @@ use crate::core::certificates::Certificates;
 /// Performs the TLS handshake if the listener has TLS, and takes the principal from a client
 /// certificate.
 pub(super) async fn secure(
-    core: &Rc<Core>,
+    core: &ConnCore,
     conn: &Rc<Conn>,
     socket: Socket,
 ) -> Result<Socket, CloseReason> {
@@ -43,13 +43,14 @@ pub(super) async fn secure(
 }
 
 async fn shake_hands(
-    core: &Rc<Core>,
+    core: &ConnCore,
     conn: &Rc<Conn>,
     stream: Stream,
     certificates: &Certificates,
     protocol: &'static str,
 ) -> Result<Secured, CloseReason> {
-    let handshake = pin!(Secured::accept(stream, certificates.current(), protocol));
+    let buffer = core.tls_buffer.clone();
+    let handshake = pin!(Secured::accept(stream, certificates.current(), protocol, buffer));
     let mut limit = pin!(core.rt.sleep(HANDSHAKE_LIMIT));
     // Shutdown wakes every connection, so register the waker.
     let ended = pin!(poll_fn(|cx| {

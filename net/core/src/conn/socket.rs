@@ -3,20 +3,24 @@
 //! After the handshake, only responses cause writes: TLS's own messages, such as key updates, wait
 //! in its buffer for the next response. That keeps receiving cancel-safe.
 
+mod session;
+
 use std::cell::RefCell;
-use std::io::{self, ErrorKind, IoSlice, Read, Write};
+use std::future::{Future, poll_fn};
+use std::io::{self, IoSlice, Write};
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use engine::rt::{Outgoing, Stream, StreamHandoff};
 use futures_util::FutureExt;
 use security::client::server_name;
 use security::tls::rustls::pki_types::CertificateDer;
-use security::tls::rustls::{
-    AlertDescription, ClientConfig, ClientConnection, Connection, Error, ServerConfig,
-    ServerConnection,
-};
+use security::tls::rustls::{AlertDescription, ClientConfig, Error, ServerConfig};
+use smallvec::SmallVec;
 
+use self::session::{OVERHEAD_BYTES, RECORD_BYTES, front};
 use crate::calls::connections::TlsSession;
 
 /// A connected socket; clones share it.
@@ -30,15 +34,13 @@ pub enum Socket {
 pub struct Secured {
     stream: Stream,
     session: RefCell<TlsSession>,
+    buffer: TlsBuffer,
 }
 
-/// A session's receive buffer while a receive waits, because the session must not stay borrowed meanwhile.
-/// It returns on drop, so a cancelled receive keeps it too.
-struct Receiving<'a> {
-    session: &'a RefCell<TlsSession>,
-    buffer: Vec<u8>,
-    filled: usize,
-}
+/// The memory that TLS records pass through; clones share it. Nothing stays in it beyond one poll, so one
+/// buffer serves all connections of a core, and a slow connection holds none of it.
+#[derive(Clone, Default)]
+pub struct TlsBuffer(Rc<RefCell<Vec<u8>>>);
 
 /// Why a TLS handshake failed.
 #[derive(Debug, thiserror::Error)]
@@ -79,16 +81,13 @@ impl Socket {
 
     /// Whether [`Self::rest`] has memory to release.
     pub(super) fn has_spare_memory(&self) -> bool {
-        matches!(self, Self::Tls(secured) if secured.session.borrow().received.len() > CHUNK_MIN)
+        matches!(self, Self::Tls(secured) if secured.session.borrow().buffer_bytes() > IDLE_BYTES_MAX)
     }
 
-    /// Releases the receive buffer of an idle connection.
+    /// Releases the buffers of an idle connection.
     pub(super) fn rest(&self) {
-        if let Self::Tls(secured) = self
-            && let session = &mut *secured.session.borrow_mut()
-            && session.unread.is_empty()
-        {
-            (session.received, session.unread) = (Vec::new(), 0..0);
+        if let Self::Tls(secured) = self {
+            secured.session.borrow_mut().rest();
         }
     }
 
@@ -131,10 +130,10 @@ impl Socket {
     }
 
     /// Rebuilds the socket from what [`Self::into_handoff`] returned on another core.
-    pub(super) fn resume(stream: Stream, tls: Option<Box<TlsSession>>) -> Self {
+    pub(super) fn resume(stream: Stream, tls: Option<Box<TlsSession>>, buffer: &TlsBuffer) -> Self {
         match tls {
             None => Self::Plain(stream),
-            Some(session) => Self::Tls(Rc::new(Secured::with(stream, *session))),
+            Some(session) => Self::Tls(Rc::new(Secured::new(stream, *session, buffer.clone()))),
         }
     }
 }
@@ -146,15 +145,17 @@ impl Secured {
         stream: Stream,
         config: Arc<ServerConfig>,
         protocol: &'static str,
+        buffer: TlsBuffer,
     ) -> Result<Self, NoTls> {
-        let mut tls = Connection::from(ServerConnection::new(config).map_err(NoTls::Refused)?);
-        shake(&stream, &mut tls, |first| match first {
+        let secured =
+            Self::new(stream, TlsSession::server(config).map_err(NoTls::Refused)?, buffer);
+        let check = |first: &[u8]| match first {
             [0, ..] => Err(NoTls::Plaintext(protocol)),
             head if head.starts_with(b"GET ") => Err(NoTls::Http),
             _ => Ok(()),
-        })
-        .await?;
-        Ok(Self::new(stream, tls))
+        };
+        secured.shake(check).await?;
+        Ok(secured)
     }
 
     /// Performs the client side of the TLS handshake with `host`.
@@ -164,10 +165,11 @@ impl Secured {
         host: &str,
     ) -> Result<Self, String> {
         let name = server_name(host).map_err(|error| error.to_string())?;
-        let tls = ClientConnection::new(config, name).map_err(|error| error.to_string())?;
-        let mut tls = Connection::from(tls);
-        match shake(&stream, &mut tls, |_| Ok(())).await {
-            Ok(()) => Ok(Self::new(stream, tls)),
+        let session = TlsSession::client(config, name).map_err(|error| error.to_string())?;
+        let secured = Self::new(stream, session, TlsBuffer::default());
+        let outcome = secured.shake(|_| Ok(())).await;
+        match outcome {
+            Ok(()) => Ok(secured),
             Err(NoTls::Untrusted(alert)) => {
                 Err(format!("it rejects the certificate of this node ({alert:?})"))
             }
@@ -176,154 +178,116 @@ impl Secured {
         }
     }
 
-    fn new(stream: Stream, mut tls: Connection) -> Self {
-        tls.set_buffer_limit(Some(SEND_BYTES));
-        Self::with(stream, TlsSession { tls, received: Vec::new(), unread: 0..0 })
-    }
-
-    fn with(stream: Stream, session: TlsSession) -> Self {
-        Self { stream, session: RefCell::new(session) }
+    fn new(stream: Stream, session: TlsSession, buffer: TlsBuffer) -> Self {
+        Self { stream, session: RefCell::new(session), buffer }
     }
 
     /// The client's own certificate, if it has one.
     pub(super) fn certificate(&self) -> Option<CertificateDer<'static>> {
         let session = self.session.borrow();
-        session.tls.peer_certificates()?.first().map(|certificate| certificate.clone().into_owned())
+        let chain = session.state().peer_certificates()?;
+        chain.first().map(|certificate| certificate.clone().into_owned())
+    }
+
+    /// Runs the TLS handshake. `check` inspects the first bytes received.
+    async fn shake(&self, check: impl FnOnce(&[u8]) -> Result<(), NoTls>) -> Result<(), NoTls> {
+        let mut check = Some(check);
+        loop {
+            // After a failure this sends the alert, so that the peer learns the reason.
+            let output = self.session.borrow_mut().take_output();
+            self.send_records(output).await?;
+            match self.session.borrow().pending.failure.clone() {
+                Some(Error::AlertReceived(alert)) => return Err(NoTls::Untrusted(alert)),
+                Some(error) => return Err(NoTls::Refused(error)),
+                None => {}
+            }
+            if !self.session.borrow().state().is_handshaking() {
+                return Ok(());
+            }
+            let receive = poll_fn(|cx| {
+                self.poll_records(cx, 0, |session, records| -> Result<usize, NoTls> {
+                    if let Some(check) = check.take() {
+                        check(records)?;
+                    }
+                    Ok(session.decrypt(records, &mut []))
+                })
+            });
+            receive.await?.unwrap_or(Err(NoTls::Closed))?;
+        }
     }
 
     async fn recv(&self, buf: &mut [u8]) -> io::Result<usize> {
+        poll_fn(|cx| self.poll_recv(cx, buf)).await
+    }
+
+    fn poll_recv(&self, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        let room = buf.len();
         loop {
             if let Some(len) = self.session.borrow_mut().read(buf)? {
-                return Ok(len);
+                return Poll::Ready(Ok(len));
             }
-            let mut receiving = Receiving::begin(&self.session);
-            receiving.filled = self.stream.recv(&mut receiving.buffer).await?;
-            if receiving.filled == 0 {
-                return Ok(0);
+            let polled =
+                self.poll_records(cx, room, |session, records| session.decrypt(records, buf));
+            match ready!(polled)? {
+                None => return Poll::Ready(Ok(0)),
+                Some(0) => {}
+                Some(len) => return Poll::Ready(Ok(len)),
             }
         }
+    }
+
+    /// Receives once, and passes the bytes to `decrypt`. `None` means that the peer has disconnected.
+    /// It receives little more than `room` bytes, because the session must keep the surplus.
+    fn poll_records<T>(
+        &self,
+        cx: &mut Context<'_>,
+        room: usize,
+        decrypt: impl FnOnce(&mut TlsSession, &mut [u8]) -> T,
+    ) -> Poll<io::Result<Option<T>>> {
+        let (mut session, mut buffer) = (self.session.borrow_mut(), self.buffer.0.borrow_mut());
+        let size = room.clamp(RECORD_BYTES, RECEIVE_BYTES_MAX) + OVERHEAD_BYTES;
+        let records = front(&mut buffer, size);
+        // The stream keeps the waker, so the receive need not outlive this poll.
+        let polled = pin!(self.stream.recv(records)).poll(cx);
+        Poll::Ready(Ok(match ready!(polled)? {
+            0 => None,
+            len => Some(decrypt(&mut session, &mut records[..len])),
+        }))
     }
 
     async fn send(&self, pieces: &[Outgoing<'_>]) -> io::Result<()> {
-        for piece in pieces {
-            let mut rest = piece.bytes();
-            while !rest.is_empty() {
-                let taken = self.session.borrow_mut().tls.writer().write(rest)?;
-                rest = &rest[taken..];
-                if !rest.is_empty() {
-                    self.flush().await?;
-                }
-            }
+        let mut slices = SmallVec::<[IoSlice<'_>; 8]>::new();
+        slices.extend(
+            pieces.iter().map(Outgoing::bytes).filter(|it| !it.is_empty()).map(IoSlice::new),
+        );
+        let mut rest = slices.as_mut_slice();
+        while !rest.is_empty() {
+            let (taken, unsent) = self.send_at_once(rest)?;
+            IoSlice::advance_slices(&mut rest, taken);
+            self.send_records(unsent).await?;
         }
-        self.flush().await
+        Ok(())
     }
 
-    /// Sends the encrypted records from the buffers of rustls. Only bytes that the socket has no
-    /// room for are copied, because the session must not stay borrowed while this waits.
-    async fn flush(&self) -> io::Result<()> {
-        let mut left = Vec::new();
-        {
-            let tls = &mut self.session.borrow_mut().tls;
-            while tls.wants_write() && tls.write_tls(&mut AtOnce(&self.stream))? > 0 {}
-            while tls.wants_write() {
-                tls.write_tls(&mut left)?;
-            }
-        }
-        if left.is_empty() { Ok(()) } else { self.stream.send(&[&left]).await }
+    /// Encrypts the first bytes of `pieces`, and sends them without waiting. Returns their number, and a
+    /// copy of what the socket has no room for, because nothing may stay borrowed during a wait.
+    fn send_at_once(&self, pieces: &[IoSlice<'_>]) -> io::Result<(usize, Vec<u8>)> {
+        let mut session = self.session.borrow_mut();
+        let tls = &mut session.tls;
+        let taken = tls.writer().write_vectored(pieces)?;
+        while tls.wants_write() && tls.write_tls(&mut AtOnce(&self.stream))? > 0 {}
+        Ok((taken, session.take_output()))
     }
 
-    /// Sends TLS `close_notify`, if the socket accepts it without waiting.
+    async fn send_records(&self, records: Vec<u8>) -> io::Result<()> {
+        if records.is_empty() { Ok(()) } else { self.stream.send(&[&records]).await }
+    }
+
+    /// Sends `close_notify` or the alert about a failure, if the socket accepts it without waiting.
     fn say_goodbye(&self) {
-        let mut sealed = Vec::new();
         let mut session = self.session.borrow_mut();
-        session.tls.send_close_notify();
-        if session.tls.write_tls(&mut sealed).is_ok() {
-            let _ = self.stream.send(&[&sealed]).now_or_never();
-        }
-    }
-}
-
-/// Runs the TLS handshake. The callback inspects the first bytes received.
-async fn shake(
-    stream: &Stream,
-    tls: &mut Connection,
-    look: impl FnOnce(&[u8]) -> Result<(), NoTls>,
-) -> Result<(), NoTls> {
-    let mut chunk = vec![0; HANDSHAKE_CHUNK];
-    let mut look = Some(look);
-    loop {
-        send_tls_output(stream, tls).await?;
-        if !tls.is_handshaking() {
-            return Ok(());
-        }
-        let len = stream.recv(&mut chunk).await?;
-        if let Some(look) = look.take() {
-            look(&chunk[..len])?;
-        }
-        if len == 0 {
-            return Err(NoTls::Closed);
-        }
-        let mut received = &chunk[..len];
-        let mut outcome = Ok(());
-        while !received.is_empty() && outcome.is_ok() {
-            tls.read_tls(&mut received)?;
-            outcome = tls.process_new_packets().map(drop);
-        }
-        if let Err(error) = outcome {
-            // Send the alert, so that the peer learns the reason.
-            send_tls_output(stream, tls).await?;
-            return Err(match error {
-                Error::AlertReceived(alert) => NoTls::Untrusted(alert),
-                error => NoTls::Refused(error),
-            });
-        }
-    }
-}
-
-/// Sends the pending TLS messages.
-async fn send_tls_output(stream: &Stream, tls: &mut Connection) -> io::Result<()> {
-    let mut output = Vec::new();
-    while tls.wants_write() {
-        tls.write_tls(&mut output)?;
-    }
-    if output.is_empty() { Ok(()) } else { stream.send(&[&output]).await }
-}
-
-impl TlsSession {
-    /// Reads plaintext from the bytes received so far. `Some(0)` is the end of the stream; `None`
-    /// means that more bytes are needed.
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<Option<usize>> {
-        loop {
-            match self.tls.reader().read(buf) {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                outcome => return outcome.map(Some),
-            }
-            let mut rest = &self.received[self.unread.clone()];
-            if rest.is_empty() {
-                return Ok(None);
-            }
-            self.unread.start += self.tls.read_tls(&mut rest)?;
-            self.tls.process_new_packets().map_err(io::Error::other)?;
-        }
-    }
-}
-
-impl<'a> Receiving<'a> {
-    /// Takes the buffer, all of which is decrypted. It grows if the last receive has filled it.
-    fn begin(session: &'a RefCell<TlsSession>) -> Self {
-        let TlsSession { received, unread, .. } = &mut *session.borrow_mut();
-        let mut buffer = std::mem::take(received);
-        if std::mem::take(unread).end == buffer.len() && buffer.len() < CHUNK_MAX {
-            buffer = vec![0; (4 * buffer.len()).max(CHUNK_MIN)];
-        }
-        Self { session, buffer, filled: 0 }
-    }
-}
-
-impl Drop for Receiving<'_> {
-    fn drop(&mut self) {
-        let mut session = self.session.borrow_mut();
-        (session.received, session.unread) = (std::mem::take(&mut self.buffer), 0..self.filled);
+        session.close();
+        let _ = self.send_records(session.take_output()).now_or_never();
     }
 }
 
@@ -344,15 +308,10 @@ impl Write for AtOnce<'_> {
     }
 }
 
-/// The receive buffer for handshakes; a client's messages usually fit.
-const HANDSHAKE_CHUNK: usize = 4 << 10;
-/// The receive buffer of a new or idle connection.
-const CHUNK_MIN: usize = 1 << 10;
-/// The receive buffer under load: four TLS records.
-const CHUNK_MAX: usize = 64 << 10;
-/// Encrypted bytes to send at a time: few enough to be still in the processor's cache when the
-/// kernel copies them.
-const SEND_BYTES: usize = 128 << 10;
+/// An idle connection is not woken to release this little.
+const IDLE_BYTES_MAX: usize = 1 << 10;
+/// Bytes to receive at a time: few enough to be still in the processor's cache when they are decrypted.
+const RECEIVE_BYTES_MAX: usize = 256 << 10;
 
 #[cfg(test)]
 mod tests;

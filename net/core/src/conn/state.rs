@@ -12,6 +12,7 @@ use super::budget::{Budget, Pinned, Working};
 use super::fetch_watches::WatchViews;
 use super::read::Memory;
 use super::slots::ConnectionSlots;
+use super::socket::TlsBuffer;
 use super::watch::Watch;
 use super::writers::Writers;
 use crate::core::{Core, size};
@@ -32,6 +33,8 @@ pub struct ConnCore {
     pub turn: Rc<Budget>,
     /// Buffers for responses.
     pub writers: Writers,
+    /// The buffer that the TLS records of all connections pass through.
+    pub tls_buffer: TlsBuffer,
     /// The timeout state of each connection of this core, which `sweep` checks every second.
     pub watches: RefCell<Slab<Rc<Watch>>>,
     /// The connections of this core, for DescribeFacts.
@@ -63,6 +66,7 @@ impl ConnCore {
             pinned_by_replicas: Pinned::new(size(share.pinned_by_replicas), REPLICA_RESPONSE_MAX),
             turn: Budget::new(1),
             writers: Writers::default(),
+            tls_buffer: TlsBuffer::default(),
             watches: RefCell::default(),
             open: RefCell::default(),
             fetch_views: WatchViews::default(),

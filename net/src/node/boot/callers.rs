@@ -29,7 +29,7 @@ use wire::schema::{self, Message};
 use wire::writer::Writer;
 
 use super::founding::{EMPTY, Founder};
-use crate::conn::socket::{Secured, Socket};
+use crate::conn::socket::{Secured, Socket, TlsBuffer};
 use crate::core::certificates::Certificates;
 use crate::peer::Endpoint;
 
@@ -90,7 +90,8 @@ impl Port<'_> {
         let socket = match &self.certificates {
             None => Socket::Plain(stream),
             Some(own) => {
-                let secured = Secured::accept(stream, own.current(), self.security.name()).await;
+                let (protocol, buffer) = (self.security.name(), TlsBuffer::default());
+                let secured = Secured::accept(stream, own.current(), protocol, buffer).await;
                 Socket::Tls(Rc::new(secured.ok()?))
             }
         };
