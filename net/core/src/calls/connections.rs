@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use engine::ids::BrokerId;
 use engine::rt::{Instant, StreamHandoff};
-use security::tls::rustls::{Connection, Error};
+use security::tls::rustls::Error;
+use security::tls::rustls::client::UnbufferedClientConnection;
+use security::tls::rustls::server::UnbufferedServerConnection;
 
 use super::login::Login;
 use super::share_partitions::ShareSession;
@@ -25,8 +27,17 @@ pub struct Handover {
 
 /// The keys and buffers of a connection with TLS.
 pub struct TlsSession {
-    pub tls: Connection,
+    pub tls: TlsSide,
+    /// The received part of an incomplete record, after the records of an incomplete handshake message.
+    /// rustls keeps positions in these bytes, so its next input must begin with them.
+    pub partial: Vec<u8>,
     pub pending: TlsPending,
+}
+
+/// This node's end of a TLS connection.
+pub enum TlsSide {
+    Client(UnbufferedClientConnection),
+    Server(UnbufferedServerConnection),
 }
 
 /// What the records received so far have left for later calls.
@@ -38,6 +49,8 @@ pub struct TlsPending {
     pub is_closed: bool,
     /// The error that follows them. Nothing is decrypted or encrypted after it.
     pub failure: Option<Error>,
+    /// TLS's own records, which must be sent before any others.
+    pub output: Vec<u8>,
 }
 
 /// Who the client is and how it connected.

@@ -7,7 +7,7 @@ mod session;
 
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};
-use std::io::{self, IoSlice, Write};
+use std::io::{self, IoSlice};
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -245,13 +245,14 @@ impl Secured {
         decrypt: impl FnOnce(&mut TlsSession, &mut [u8]) -> T,
     ) -> Poll<io::Result<Option<T>>> {
         let (mut session, mut buffer) = (self.session.borrow_mut(), self.buffer.0.borrow_mut());
-        let size = room.clamp(RECORD_BYTES, RECEIVE_BYTES_MAX) + OVERHEAD_BYTES;
+        let gap = session.partial.len();
+        let size = room.clamp(RECORD_BYTES, RECEIVE_BYTES_MAX).max(gap) + OVERHEAD_BYTES;
         let records = front(&mut buffer, size);
         // The stream keeps the waker, so the receive need not outlive this poll.
-        let polled = pin!(self.stream.recv(records)).poll(cx);
+        let polled = pin!(self.stream.recv(&mut records[gap..])).poll(cx);
         Poll::Ready(Ok(match ready!(polled)? {
             0 => None,
-            len => Some(decrypt(&mut session, &mut records[..len])),
+            len => Some(decrypt(&mut session, &mut records[..gap + len])),
         }))
     }
 
@@ -272,11 +273,10 @@ impl Secured {
     /// Encrypts the first bytes of `pieces`, and sends them without waiting. Returns their number, and a
     /// copy of what the socket has no room for, because nothing may stay borrowed during a wait.
     fn send_at_once(&self, pieces: &[IoSlice<'_>]) -> io::Result<(usize, Vec<u8>)> {
-        let mut session = self.session.borrow_mut();
-        let tls = &mut session.tls;
-        let taken = tls.writer().write_vectored(pieces)?;
-        while tls.wants_write() && tls.write_tls(&mut AtOnce(&self.stream))? > 0 {}
-        Ok((taken, session.take_output()))
+        let mut buffer = self.buffer.0.borrow_mut();
+        let (taken, records) = self.session.borrow_mut().encrypt(pieces, &mut buffer)?;
+        let sent = self.stream.try_send(&[IoSlice::new(records)])?;
+        Ok((taken, records[sent..].to_vec()))
     }
 
     async fn send_records(&self, records: Vec<u8>) -> io::Result<()> {
@@ -288,23 +288,6 @@ impl Secured {
         let mut session = self.session.borrow_mut();
         session.close();
         let _ = self.send_records(session.take_output()).now_or_never();
-    }
-}
-
-/// A writer that writes only what the socket accepts without waiting.
-struct AtOnce<'a>(&'a Stream);
-
-impl Write for AtOnce<'_> {
-    fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
-        self.0.try_send(&[IoSlice::new(buf)])
-    }
-
-    fn write_vectored(&mut self, bufs: &[IoSlice<'_>]) -> io::Result<usize> {
-        self.0.try_send(bufs)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }
 
