@@ -309,8 +309,7 @@ async fn heartbeat(core: Rc<Core>) {
         core.driver.sleep(beat).await;
         core.note_run();
         beat = match core.driver {
-            Driver::IoUring if core.polled.take() > POLLS_OF_A_BEAT => BEAT_BUSY,
-            Driver::IoUring => BEAT_IDLE,
+            Driver::IoUring => next_beat(beat, core.polled.take()),
             Driver::Epoll(_) => TRIM_EVERY,
         };
         let now = core.now();
@@ -319,6 +318,13 @@ async fn heartbeat(core: Rc<Core>) {
             core.pool.trim();
         }
     }
+}
+
+/// The interval after one with `polls` task polls. The rate decides, not the count: otherwise the periodic
+/// tasks of an idle node would add a short interval to each long one in which they run.
+fn next_beat(last: Duration, polls: u64) -> Duration {
+    let quiet_polls_max = u128::from(POLLS_OF_A_BEAT) * last.as_millis() / BEAT_BUSY.as_millis();
+    if u128::from(polls) > quiet_polls_max { BEAT_BUSY } else { BEAT_IDLE }
 }
 
 /// Fills `bytes` from the kernel's random number generator, which is ready long before a broker
@@ -357,3 +363,16 @@ const TRIM_EVERY: Duration = Duration::from_secs(5);
 
 /// How many milliseconds a core waits for its operations in flight when it shuts down.
 const SETTLE_ROUNDS: usize = 1000;
+
+#[cfg(test)]
+mod tests {
+    use super::{BEAT_BUSY, BEAT_IDLE, next_beat};
+
+    #[test]
+    fn a_few_periodic_tasks_do_not_speed_up_the_heartbeat() {
+        assert_eq!(next_beat(BEAT_IDLE, 40), BEAT_IDLE);
+        assert_eq!(next_beat(BEAT_IDLE, 41), BEAT_BUSY);
+        assert_eq!(next_beat(BEAT_BUSY, 3), BEAT_BUSY);
+        assert_eq!(next_beat(BEAT_BUSY, 2), BEAT_IDLE);
+    }
+}
