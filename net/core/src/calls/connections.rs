@@ -1,12 +1,15 @@
 //! Calls and state for moving a connection to another core.
 
+use std::collections::VecDeque;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use engine::ids::BrokerId;
 use engine::rt::{Instant, StreamHandoff};
-use security::tls::rustls::Connection;
+use security::tls::rustls::Error;
+use security::tls::rustls::client::UnbufferedClientConnection;
+use security::tls::rustls::server::UnbufferedServerConnection;
 
 use super::login::Login;
 use super::share_partitions::ShareSession;
@@ -24,10 +27,30 @@ pub struct Handover {
 
 /// The keys and buffers of a connection with TLS.
 pub struct TlsSession {
-    pub tls: Connection,
-    /// The receive buffer, and the part of it that is not decrypted yet.
-    pub received: Vec<u8>,
-    pub unread: std::ops::Range<usize>,
+    pub tls: TlsSide,
+    /// The received part of an incomplete record, after the records of an incomplete handshake message.
+    /// rustls keeps positions in these bytes, so its next input must begin with them.
+    pub partial: Vec<u8>,
+    pub pending: TlsPending,
+}
+
+/// This node's end of a TLS connection.
+pub enum TlsSide {
+    Client(UnbufferedClientConnection),
+    Server(UnbufferedServerConnection),
+}
+
+/// What the records received so far have left for later calls.
+#[derive(Default)]
+pub struct TlsPending {
+    /// Decrypted bytes that the last receive had no room for.
+    pub plaintext: VecDeque<u8>,
+    /// Whether `close_notify` follows them.
+    pub is_closed: bool,
+    /// The error that follows them. Nothing is decrypted or encrypted after it.
+    pub failure: Option<Error>,
+    /// TLS's own records, which must be sent before any others.
+    pub output: Vec<u8>,
 }
 
 /// Who the client is and how it connected.
