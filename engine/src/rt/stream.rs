@@ -161,7 +161,7 @@ impl Stream {
     /// When the connection is broken.
     pub async fn send(&self, bufs: &[&[u8]]) -> io::Result<()> {
         match &self.0 {
-            StreamForm::Real(s) => s.send(bufs.iter().copied(), false).await,
+            StreamForm::Real(s) => s.send(bufs.iter().copied()).await,
             StreamForm::Sim(s) => s.send(bufs.iter().copied()).await,
         }
     }
@@ -186,6 +186,17 @@ impl Stream {
         match &self.0 {
             StreamForm::Real(s) => s.send_outgoing(pieces).await,
             StreamForm::Sim(s) => s.send(pieces.iter().map(Outgoing::bytes)).await,
+        }
+    }
+
+    /// As [`Stream::try_send`], but without copying lent bytes.
+    ///
+    /// # Errors
+    /// When the connection is broken.
+    pub fn try_send_outgoing(&self, pieces: &[Outgoing<'_>]) -> io::Result<usize> {
+        match &self.0 {
+            StreamForm::Real(s) => s.try_send_outgoing(pieces),
+            StreamForm::Sim(_) => Ok(0),
         }
     }
 
@@ -224,6 +235,12 @@ impl<'a> Outgoing<'a> {
             Self::Copied(bytes) => bytes,
             Self::Lent(lent) => lent.bytes(),
         }
+    }
+
+    /// Whether the bytes may be sent by reference.
+    #[must_use]
+    pub fn is_lent(&self) -> bool {
+        matches!(self, Self::Lent(_))
     }
 
     /// The first `len` bytes, and the rest.

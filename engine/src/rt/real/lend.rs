@@ -6,22 +6,26 @@
 //!
 //! This saves one copy for readers of cached records, because the network card reads the cache
 //! directly. The kernel does not report when it has finished with the pages, which is the reason
-//! for [`Lent`]'s contract.
+//! for [`Lent`](crate::rt::Lent)'s contract.
+//!
+//! The few bytes around the records go through the pipe too, so that they need no system calls of their
+//! own. Their buffer is reused at once, so they are first copied to memory that keeps the same contract.
 
 use std::{
-    cell::{Cell, OnceCell},
+    cell::{Cell, OnceCell, RefCell},
     fs::File,
-    io,
+    io, mem,
     os::fd::{BorrowedFd, OwnedFd, RawFd},
-    slice,
 };
 
 use rustix::io::Errno;
 use rustix::pipe::{
     IoSliceRaw, PipeFlags, SpliceFlags, fcntl_setpipe_size, pipe_with, splice, vmsplice,
 };
+use smallvec::SmallVec;
 
-use crate::rt::{Lent, dma::DmaPool};
+use super::unsent::{PIPE_BYTES, STAGED_BYTES_MAX};
+use crate::rt::{DmaBuf, Outgoing, dma::DmaPool};
 
 /// A core's pipe for zero-copy sends, if one is usable. It is empty between calls, so that all
 /// connections can share it.
@@ -39,6 +43,20 @@ pub(super) struct Pipe {
     /// Whether draining failed. The pipe is then unusable, because its bytes would go to another
     /// connection.
     is_clogged: Cell<bool>,
+    staging: RefCell<Staging>,
+}
+
+/// Memory for the copied pieces of zero-copy sends. Sockets refer to it, so each byte is written only once.
+struct Staging {
+    buf: DmaBuf,
+    used: usize,
+    pool: DmaPool,
+}
+
+/// The outcome of one attempt to send. The socket is full if it has taken less than it was offered.
+pub(super) struct Attempt {
+    pub(super) offered: usize,
+    pub(super) sent: usize,
 }
 
 impl Lender {
@@ -62,48 +80,70 @@ impl Lender {
 
     fn open(&self) -> io::Result<Pipe> {
         self.pool.check_lending()?;
-        Pipe::open()
+        Pipe::open(self.pool.clone())
     }
 }
 
 impl Pipe {
     /// Opens a pipe and tests that splicing works, which some sandboxes forbid.
-    fn open() -> io::Result<Self> {
+    fn open(pool: DmaPool) -> io::Result<Self> {
         let (reader, writer) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
         fcntl_setpipe_size(&writer, PIPE_BYTES)?;
         let sink = File::options().write(true).open("/dev/null")?;
-        let pipe = Self { reader, writer, sink, is_clogged: Cell::new(false) };
-        let filled = pipe.fill(b"?")?;
+        let staging = RefCell::new(Staging::new(pool));
+        let pipe = Self { reader, writer, sink, is_clogged: Cell::new(false), staging };
+        let filled = pipe.fill(std::iter::once(Outgoing::Copied(b"?")))?;
         pipe.empty(filled)?;
         Ok(pipe)
     }
 
-    /// Sends as much of `lent` as the socket has room for, or returns `None` if it is full. With
-    /// `more`, the kernel may wait for further bytes before it sends a partial TCP segment.
-    pub(super) fn send(
+    /// Sends as much of `run` as the pipe and the socket have room for. `unsent_bytes` includes what
+    /// follows the run, for which the kernel may wait before it sends a partial TCP segment.
+    ///
+    /// The run's copied pieces must not exceed [`STAGED_BYTES_MAX`] in all.
+    pub(super) fn send<'a>(
         &self,
         socket: RawFd,
-        lent: Lent<'_>,
-        more: bool,
-    ) -> io::Result<Option<usize>> {
-        let filled = self.fill(lent.taken())?;
+        run: impl Iterator<Item = Outgoing<'a>>,
+        unsent_bytes: usize,
+    ) -> io::Result<Attempt> {
+        let offered = self.fill(run)?;
         // SAFETY: the caller's stream owns the descriptor and outlives the call.
         let socket = unsafe { BorrowedFd::borrow_raw(socket) };
-        let more = if more { SpliceFlags::MORE } else { SpliceFlags::empty() };
-        let sent = splice(&self.reader, None, socket, None, filled, SpliceFlags::NONBLOCK | more);
-        self.empty(filled - sent.unwrap_or(0))?;
+        let more = if offered < unsent_bytes { SpliceFlags::MORE } else { SpliceFlags::empty() };
+        let sent = splice(&self.reader, None, socket, None, offered, SpliceFlags::NONBLOCK | more);
+        self.empty(offered - sent.unwrap_or(0))?;
         match sent {
-            Ok(sent) => Ok(Some(sent)),
-            Err(Errno::AGAIN | Errno::INTR) => Ok(None),
+            Ok(sent) => Ok(Attempt { offered, sent }),
+            Err(Errno::AGAIN | Errno::INTR) => Ok(Attempt { offered, sent: 0 }),
             Err(error) => Err(error.into()),
         }
     }
 
-    fn fill(&self, bytes: &[u8]) -> io::Result<usize> {
-        let vector = IoSliceRaw::from_slice(bytes);
+    fn fill<'a>(&self, run: impl Iterator<Item = Outgoing<'a>>) -> io::Result<usize> {
+        let mut staging = self.staging.borrow_mut();
+        if staging.used + STAGED_BYTES_MAX > STAGING_BYTES {
+            let pool = staging.pool.clone();
+            *staging = Staging::new(pool);
+        }
+        let Staging { buf, used, .. } = &mut *staging;
+        let mut room: &mut [u8] = &mut buf[*used..];
+        let mut vectors = SmallVec::<[IoSliceRaw<'_>; 64]>::new();
+        for piece in run {
+            let bytes: &[u8] = match piece {
+                Outgoing::Lent(lent) => lent.taken(),
+                Outgoing::Copied(bytes) => {
+                    let (copy, later) = mem::take(&mut room).split_at_mut(bytes.len());
+                    copy.copy_from_slice(bytes);
+                    *used += bytes.len();
+                    room = later;
+                    &*copy
+                }
+            };
+            vectors.push(IoSliceRaw::from_slice(bytes));
+        }
         // SAFETY: this is the pipe's end for writing, so the bytes are only read.
-        let filled =
-            unsafe { vmsplice(&self.writer, slice::from_ref(&vector), SpliceFlags::NONBLOCK) };
+        let filled = unsafe { vmsplice(&self.writer, &vectors, SpliceFlags::NONBLOCK) };
         Ok(filled?)
     }
 
@@ -120,5 +160,13 @@ impl Pipe {
     }
 }
 
-/// The pipe's capacity: enough for 512 KiB that start anywhere in a page.
-const PIPE_BYTES: usize = 1 << 20;
+impl Staging {
+    fn new(pool: DmaPool) -> Self {
+        let buf = pool.get(STAGING_BYTES);
+        buf.set_lent();
+        Self { buf, used: 0, pool }
+    }
+}
+
+/// The size of a staging buffer: enough for hundreds of responses before its pages are replaced.
+const STAGING_BYTES: usize = 128 << 10;

@@ -42,6 +42,7 @@ mod start;
 #[cfg(test)]
 mod tests;
 mod threads;
+mod unsent;
 
 // Links the shim between glommio and the kernel, to which the linker redirects glommio's calls.
 use odradek_ring as _;

@@ -19,11 +19,12 @@ use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
 use super::{
     Core,
-    lend::Lender,
+    lend::{Attempt, Lender},
     op::Counted,
     socket::{Bound, Connected},
+    unsent::{IOV_MAX, Unsent},
 };
-use crate::rt::{Lent, Outgoing};
+use crate::rt::Outgoing;
 
 /// A bound socket, which listens once it is open.
 pub(in crate::rt) struct Listener {
@@ -318,49 +319,58 @@ impl Stream {
     }
 
     pub(in crate::rt) async fn send_outgoing(&self, pieces: &[Outgoing<'_>]) -> io::Result<()> {
-        let mut rest = pieces;
-        while let Some(first) = rest.first() {
-            if let Outgoing::Lent(lent) = first {
-                rest = &rest[1..];
-                self.lend(*lent, !rest.is_empty()).await?;
-                continue;
-            }
-            let run = rest.iter().take_while(|piece| matches!(piece, Outgoing::Copied(_))).count();
-            let (now, later) = rest.split_at(run);
-            self.send(now.iter().map(Outgoing::bytes), !later.is_empty()).await?;
-            rest = later;
+        if !pieces.iter().any(Outgoing::is_lent) {
+            return self.send(pieces.iter().map(Outgoing::bytes)).await;
         }
-        Ok(())
+        let mut rest = Unsent::new(pieces);
+        loop {
+            self.send_until_full(&mut rest)?;
+            let Some(first) = rest.pieces().next() else { return Ok(()) };
+            let bytes = first.bytes();
+            let sent = self.send_piece(&bytes[..bytes.len().min(WAIT_BYTES)]).await?;
+            rest.advance(sent);
+        }
     }
 
-    /// Sends by reference, or copies if zero-copy sends are unavailable.
-    async fn lend(&self, mut lent: Lent<'_>, more: bool) -> io::Result<()> {
-        let Some(pipe) = self.lender.pipe() else {
-            return self.send([lent.bytes()], more).await;
-        };
-        while !lent.bytes().is_empty() {
-            let sent = match pipe.send(self.fd, lent, more)? {
-                Some(sent) => sent,
+    pub(in crate::rt) fn try_send_outgoing(&self, pieces: &[Outgoing<'_>]) -> io::Result<usize> {
+        let mut rest = Unsent::new(pieces);
+        let bytes = rest.bytes();
+        self.send_until_full(&mut rest)?;
+        Ok(bytes - rest.bytes())
+    }
+
+    /// Sends what fits into the socket now. Lent bytes are copied if zero-copy sends are unavailable.
+    fn send_until_full(&self, rest: &mut Unsent<'_>) -> io::Result<()> {
+        while rest.bytes() > 0 {
+            let run = rest.next_run();
+            let pieces = rest.pieces().take(run.pieces);
+            let pipe = if run.is_lent { self.lender.pipe() } else { None };
+            let Attempt { offered, sent } = match pipe {
+                Some(pipe) => pipe.send(self.fd, pieces, rest.bytes())?,
                 None => {
-                    self.send_piece(&lent.bytes()[..lent.bytes().len().min(WAIT_BYTES)]).await?
+                    let mut copied = vectors(pieces.map(|piece| piece.bytes()));
+                    let offered: usize = copied.iter().map(|vector| vector.iov_len).sum();
+                    let sent = self.send_now(&mut copied, offered < rest.bytes())?;
+                    Attempt { offered, sent: sent.unwrap_or(0) }
                 }
             };
-            lent = lent.split_at(sent).1;
+            rest.advance(sent);
+            if sent < offered {
+                break;
+            }
         }
         Ok(())
     }
 
-    /// Sends copies of all `bufs`. With `more`, the kernel may wait for further bytes before it
-    /// sends a partial TCP segment.
+    /// Sends copies of all `bufs`.
     pub(in crate::rt) async fn send<'a>(
         &self,
         bufs: impl IntoIterator<Item = &'a [u8]>,
-        more: bool,
     ) -> io::Result<()> {
         let mut rest = vectors(bufs);
         let mut first = 0;
         while first < rest.len() {
-            let sent = match self.send_now(&mut rest[first..], more)? {
+            let sent = match self.send_now(&mut rest[first..], false)? {
                 Some(sent) => sent,
                 None => {
                     let libc::iovec { iov_base, iov_len } = rest[first];
@@ -379,7 +389,8 @@ impl Stream {
         Ok(sent.unwrap_or(0))
     }
 
-    /// Sends what fits into the socket now. Returns `None` if nothing fits.
+    /// Sends what fits into the socket now. Returns `None` if nothing fits. With `more`, the kernel may
+    /// wait for further bytes before it sends a partial TCP segment.
     fn send_now(&self, rest: &mut [libc::iovec], more: bool) -> io::Result<Option<usize>> {
         let count = rest.len().min(IOV_MAX);
         loop {
@@ -480,9 +491,6 @@ const LOW_WATER_MAX: usize = 256 << 10;
 /// When a zero-copy send finds the socket full, this many bytes are sent by copy in order to wait
 /// for room.
 const WAIT_BYTES: usize = 4 << 10;
-
-/// The kernel's limit on vectors per call.
-const IOV_MAX: usize = 1024;
 
 /// Connections accepted ahead of their use; more wait in the kernel's backlog.
 const ACCEPTED_MAX: usize = 64;

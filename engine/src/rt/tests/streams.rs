@@ -102,6 +102,44 @@ behaviours! {
         assert!(received[1..=LEN] == data, "the next user's bytes arrived");
     }
 
+    /// The buffer of the copied pieces is rewritten while the socket still holds them, and they fill more
+    /// than one staging buffer.
+    async fn copied_and_lent_pieces_arrive_in_order_through_a_full_socket(rt: Rt, _dir: PathBuf) {
+        const LEN: usize = 64 << 10;
+        const ROUNDS: u8 = 80;
+        let head_len = |round: u8| if round % 10 == 9 { 5000 } else { 4000 };
+        let (client, server) = pair(&rt).await;
+        let chunk = ChunkPool::new(rt.clone()).take(LEN, 0);
+        let data = pattern(LEN);
+        chunk.extend(&data);
+        let reader = rt.spawn("reads", async move {
+            for round in 0..ROUNDS {
+                let expected = [vec![round; head_len(round)], data.clone(), vec![round; 3]].concat();
+                let received = recv_exact(&client, expected.len()).await.unwrap();
+                assert!(received == expected, "round {round}");
+            }
+        });
+        let slice = chunk.slice(0, LEN as u64);
+        while slice.lend().is_none() {}
+        let mut head = [0_u8; 5000];
+        for round in 0..ROUNDS {
+            head.fill(round);
+            let pieces = [
+                Outgoing::Copied(&head[..head_len(round)]),
+                Outgoing::Lent(slice.lend().unwrap()),
+                Outgoing::Copied(&head[..3]),
+            ];
+            let mut taken = server.try_send_outgoing(&pieces).unwrap();
+            let rest = pieces.map(|piece| {
+                let sent = taken.min(piece.bytes().len());
+                taken -= sent;
+                piece.split_at(sent).1
+            });
+            server.send_outgoing(&rest).await.unwrap();
+        }
+        reader.await.unwrap();
+    }
+
     async fn a_slow_reader_gets_every_byte_of_a_vectored_send(rt: Rt, _dir: PathBuf) {
         let (client, server) = pair(&rt).await;
         let sent = pattern(3 << 20);

@@ -17,8 +17,24 @@ pub(crate) async fn send(
     parked: Kinds,
 ) -> Result<(), CloseReason> {
     watch.begin_sending(responses.iter().map(Response::keeps).fold(parked, Kinds::and));
+    let mut later = responses.iter().flat_map(Response::pieces);
+    let mut offered: Vec<Outgoing<'_>> = Vec::new();
+    let mut taken = 0_usize;
+    // Only a send that waits has to show progress, so the socket first gets all that it has room for.
+    if let Socket::Plain(plain) = stream
+        && responses.iter().map(Response::len).sum::<usize>() > PIECE_BYTES
+    {
+        offered.reserve(USUAL_BUFS);
+        offered.extend(later.by_ref().take(PIECE_BUFS));
+        taken = plain.try_send_outgoing(&offered).map_err(CloseReason::Broken)?;
+    }
     let mut piece = Piece::default();
-    for mut rest in responses.iter().flat_map(Response::pieces) {
+    for mut rest in offered.into_iter().chain(&mut later) {
+        if taken > 0 {
+            let sent = taken.min(rest.bytes().len());
+            taken -= sent;
+            rest = rest.split_at(sent).1;
+        }
         while let len @ 1.. = rest.bytes().len().min(PIECE_BYTES - piece.len) {
             let (now, later) = rest.split_at(len);
             piece.bufs.push(now);
@@ -60,3 +76,5 @@ impl Piece<'_> {
 const PIECE_BYTES: usize = 256 << 10;
 /// Buffers per send: the kernel takes 1024 (`IOV_MAX`).
 const PIECE_BUFS: usize = 1024;
+/// Most large responses have no more buffers than this, so their list is allocated once.
+const USUAL_BUFS: usize = 32;
