@@ -47,7 +47,11 @@ impl Cx {
         // Release the old reservation first: a waiting request must not hold memory that others in
         // the queue wait for.
         drop(self.claimed.take());
-        let ticket = self.core.conns.working.acquire(bytes).await;
+        let working = &self.core.conns.working;
+        let ticket = match working.try_acquire(bytes) {
+            Some(ticket) => ticket,
+            None => working.acquire(bytes).await,
+        };
         self.claimed.replace(Some(ticket));
     }
 

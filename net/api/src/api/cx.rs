@@ -15,7 +15,6 @@ use wire::error_code::ErrorCode;
 use wire::header::ResponseHeader;
 use wire::primitives::Uuid;
 use wire::schema::{self, Message};
-use wire::writer::Writer;
 
 use super::ApiCore;
 use super::ServingFloor;
@@ -194,15 +193,9 @@ impl Cx {
 
     /// Relays another node's complete response, header included.
     pub fn pass_on(&self, received: &[u8]) -> Reply {
-        let mut writer = self.core.conns.writers.take();
-        let frame = writer.begin_frame();
-        writer.bytes(received);
-        match writer.end_frame(frame) {
-            Ok(_) => {
-                let response = Response::new(writer.finish(), Records::default());
-                Reply::Send(response.charged(self.claimed.take(), None))
-            }
-            Err(error) => Reply::Close(RequestError::Unencodable(error)),
+        match self.reply_bare(received) {
+            Reply::Send(response) => Reply::Send(response.charged(self.claimed.take())),
+            other => other,
         }
     }
 
@@ -236,7 +229,7 @@ impl Cx {
 
     /// Responds with `message`.
     pub fn reply<'m>(&self, message: &impl Message<'m>) -> Reply {
-        self.reply_with(message, Records::default(), None)
+        self.reply_in(self.version, message)
     }
 
     /// Responds with `message`, inserting the bytes of `records` at its `Records::Spliced` placeholders
@@ -247,39 +240,37 @@ impl Cx {
         records: Records,
         pinned: Option<Ticket>,
     ) -> Reply {
-        self.build_response(self.version, message, records, pinned)
+        let mut reply = self.reply(message);
+        if let Reply::Send(response) = &mut reply {
+            response.set_records(records, pinned);
+        }
+        reply
     }
 
-    /// Responds in a version other than the request's. Only ApiVersions does that.
+    /// Responds in `version`, which only for ApiVersions differs from the request's.
     pub fn reply_in<'m>(&self, version: i16, message: &impl Message<'m>) -> Reply {
-        self.build_response(version, message, Records::default(), None)
+        let encoded = self.core.conns.writers.frame(|writer| {
+            let header = ResponseHeader { correlation_id: self.correlation_id };
+            header.encode(writer, self.row.key, version);
+            schema::encode(message, writer, version)?;
+            self.core.requests.failed(super::row_index(self.row), writer.errors());
+            Ok(())
+        });
+        self.send(encoded, version)
     }
 
     /// Responds with a raw SASL message, without a response header.
     pub fn reply_bare(&self, bytes: &[u8]) -> Reply {
-        let mut writer = self.core.conns.writers.take();
-        let frame = writer.begin_frame();
-        writer.bytes(bytes);
-        match writer.end_frame(frame) {
-            Ok(_) => Reply::Send(Response::new(writer.finish(), Records::default())),
-            Err(error) => Reply::Close(RequestError::Unencodable(error)),
-        }
+        let encoded = self.core.conns.writers.frame(|writer| {
+            writer.bytes(bytes);
+            Ok(())
+        });
+        encoded.map_or_else(|error| Reply::Close(error.into()), Reply::Send)
     }
 
-    fn build_response<'m>(
-        &self,
-        version: i16,
-        message: &impl Message<'m>,
-        records: Records,
-        pinned: Option<Ticket>,
-    ) -> Reply {
-        let mut writer = self.core.conns.writers.take();
-        match self.encode(&mut writer, version, message) {
-            Ok(()) => {
-                self.core.requests.failed(super::row_index(self.row), writer.errors());
-                let response = Response::new(writer.finish(), records);
-                Reply::Send(response.charged(self.claimed.take(), pinned))
-            }
+    fn send(&self, encoded: Result<Response, EncodeError>, version: i16) -> Reply {
+        match encoded {
+            Ok(response) => Reply::Send(response.charged(self.claimed.take())),
             Err(error) => {
                 if let Some(suppressed) = self.core.log_limits.responses.pass(self.core.rt.now()) {
                     let api = self.row.key.name();
@@ -293,20 +284,6 @@ impl Cx {
                 Reply::Close(RequestError::Unencodable(error))
             }
         }
-    }
-
-    fn encode<'m>(
-        &self,
-        writer: &mut Writer,
-        version: i16,
-        message: &impl Message<'m>,
-    ) -> Result<(), EncodeError> {
-        let frame = writer.begin_frame();
-        let header = ResponseHeader { correlation_id: self.correlation_id };
-        header.encode(writer, self.row.key, version);
-        schema::encode(message, writer, version)?;
-        writer.end_frame(frame)?;
-        Ok(())
     }
 }
 

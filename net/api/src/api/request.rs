@@ -27,7 +27,7 @@ pub struct ApiRequest {
     cx: Cx,
     frame: Frame,
     /// Set while the request waits until its bytes fit into the core's memory budget.
-    turn: Option<BudgetWait>,
+    turn: Option<Box<BudgetWait>>,
     /// Whether the request is above 64 KiB. Memory for its full size was then reserved while it was read.
     large: bool,
 }
@@ -83,9 +83,7 @@ impl ApiRequest {
         let body = frame.bytes.subslice_of(cur.rest());
         frame.bytes = body;
         let large = frame.ticket.is_some();
-        let turn = (!large)
-            .then(|| core.conns.memory.serving.acquire(frame.bytes.len() + row.budget_bytes));
-        Ok(Self { cx, frame, turn, large })
+        Ok(Self { cx, frame, turn: None, large })
     }
 
     /// A raw SASL message without a request header, as sent after SaslHandshake v0.
@@ -101,8 +99,8 @@ impl ApiRequest {
             started: core.rt.now(),
             claimed: Cell::new(None),
         };
-        let turn = core.conns.memory.serving.acquire(frame.bytes.len() + row.budget_bytes);
-        Self { cx, frame, turn: Some(turn), large: false }
+        let large = frame.ticket.is_some();
+        Self { cx, frame, turn: None, large }
     }
 }
 
@@ -124,7 +122,15 @@ impl Request for ApiRequest {
     }
 
     fn poll_admission(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let Some(turn) = &mut self.turn else { return Poll::Ready(()) };
+        let serving = &self.cx.core.conns.memory.serving;
+        let bytes = self.frame.bytes.len() + self.cx.row.budget_bytes;
+        if self.frame.ticket.is_none() && self.turn.is_none() {
+            self.frame.ticket = serving.try_acquire(bytes);
+        }
+        if self.frame.ticket.is_some() {
+            return Poll::Ready(());
+        }
+        let turn = self.turn.get_or_insert_with(|| Box::new(serving.acquire(bytes)));
         std::pin::Pin::new(turn).poll(cx).map(|ticket| {
             self.frame.ticket = Some(ticket);
             self.turn = None;

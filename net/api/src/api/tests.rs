@@ -21,6 +21,8 @@ fn a_small_request_is_cheap_to_move() {
     }
     let len = len_of(dispatch);
     assert!(len <= 3 << 10, "{len} bytes are copied for each request");
+    // A larger value is moved by a call of `memcpy`.
+    assert!(size_of::<Reply>() <= 128 && size_of::<request::ApiRequest>() <= 128);
 }
 
 #[test]

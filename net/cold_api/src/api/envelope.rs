@@ -52,7 +52,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     };
     let mut bytes = Vec::with_capacity(response.len());
     response.pieces().for_each(|piece| bytes.extend_from_slice(piece.bytes()));
-    cx.core.conns.writers.give_back(response.into_spent());
+    cx.core.conns.writers.give_back(response);
     cx.reply(&EnvelopeResponse {
         response_data: Some(&bytes[LENGTH_PREFIX..]),
         error_code: ErrorCode::NONE.into(),

@@ -110,6 +110,7 @@ impl Budget {
     }
 
     /// Reserves `bytes` without waiting; `None` if they are not free or other tasks are queued.
+    #[inline]
     pub fn try_acquire(self: &Rc<Self>, bytes: usize) -> Option<Ticket> {
         (self.line.borrow().is_empty() && self.fits(bytes)).then(|| {
             self.take(bytes);
@@ -127,17 +128,22 @@ impl Budget {
         self.line.borrow().iter().any(|waiting| matches!(waiting.state, State::Waiting(_)))
     }
 
+    #[inline]
     fn fits(&self, bytes: usize) -> bool {
         self.used.get() == 0 || self.used.get() + bytes <= self.total
     }
 
+    #[inline]
     fn take(&self, bytes: usize) {
         self.used.set(self.used.get() + bytes);
     }
 
+    #[inline]
     fn give_back(&self, bytes: usize) {
         self.used.set(self.used.get().checked_sub(bytes).expect("a ticket is given back once"));
-        self.grant();
+        if !self.line.borrow().is_empty() {
+            self.grant();
+        }
     }
 
     /// Grants the waiting reservations, in order, for as long as enough bytes are free.
@@ -205,7 +211,18 @@ impl Working {
 
     /// Queues for the working memory of a request.
     pub fn acquire(&self, bytes: usize) -> BudgetWait {
-        if bytes <= SMALL_WORK { self.small.acquire(bytes) } else { self.large.acquire(bytes) }
+        self.budget_for(bytes).acquire(bytes)
+    }
+
+    /// As [`Budget::try_acquire`].
+    #[inline]
+    pub fn try_acquire(&self, bytes: usize) -> Option<Ticket> {
+        self.budget_for(bytes).try_acquire(bytes)
+    }
+
+    #[inline]
+    fn budget_for(&self, bytes: usize) -> &Rc<Budget> {
+        if bytes <= SMALL_WORK { &self.small } else { &self.large }
     }
 
     /// Bytes held now.
@@ -227,6 +244,7 @@ impl Ticket {
 
     /// Changes the reservation to `bytes`. Growing never waits, because the memory is already in
     /// use; later reservations wait longer instead.
+    #[inline]
     pub fn resize(&mut self, bytes: usize) {
         self.budget.take(bytes);
         self.budget.give_back(std::mem::replace(&mut self.bytes, bytes));
@@ -234,6 +252,7 @@ impl Ticket {
 }
 
 impl Drop for Ticket {
+    #[inline]
     fn drop(&mut self) {
         self.budget.give_back(self.bytes);
     }

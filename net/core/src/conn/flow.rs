@@ -36,7 +36,7 @@ pub(super) async fn run<S: Service>(
     service: &Rc<S>,
     conn: &Rc<Conn>,
     stream: Socket,
-    reader: Reader,
+    reader: Box<Reader>,
 ) -> Ending {
     let core = service.conns();
     let mut flow = Flow {
@@ -57,7 +57,7 @@ pub(super) async fn run<S: Service>(
     let reason = match (outcome, reader) {
         (Ok(to), Some(reader)) => {
             drop(stream);
-            match hand_over(conn, reader) {
+            match hand_over(conn, *reader) {
                 Ok(handover) => return Ending::Moved(to, Box::new(handover)),
                 Err(reason) => return Ending::Closed(reason),
             }
@@ -87,7 +87,7 @@ struct Flow<'a, S: Service, F> {
     conn: &'a Rc<Conn>,
     stream: Socket,
     /// `None` while a receive in progress owns the reader.
-    reader: Option<Reader>,
+    reader: Option<Box<Reader>>,
     /// A request that has arrived but may not start yet.
     next: Option<S::Request>,
     lane: Lane<F>,
@@ -120,10 +120,10 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
     async fn run<G>(
         &mut self,
         start: impl Fn(S::Request) -> F,
-        fill: impl Fn(Reader, Rc<Watch>) -> G,
+        fill: impl Fn(Box<Reader>, Rc<Watch>) -> G,
     ) -> Result<CoreId, CloseReason>
     where
-        G: Future<Output = (Reader, Result<bool, ReadEnd>)>,
+        G: Future<Output = (Box<Reader>, Result<bool, ReadEnd>)>,
     {
         let mut filling = pin!(None);
         loop {
@@ -161,10 +161,10 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         cx: &mut Context<'_>,
         mut filling: Pin<&mut Option<G>>,
         start: &impl Fn(S::Request) -> F,
-        fill: &impl Fn(Reader, Rc<Watch>) -> G,
+        fill: &impl Fn(Box<Reader>, Rc<Watch>) -> G,
     ) -> Poll<Event>
     where
-        G: Future<Output = (Reader, Result<bool, ReadEnd>)>,
+        G: Future<Output = (Box<Reader>, Result<bool, ReadEnd>)>,
     {
         let watch = &self.conn.watch;
         watch.attend(cx.waker());
@@ -277,10 +277,10 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         &mut self,
         cx: &mut Context<'_>,
         mut filling: Pin<&mut Option<G>>,
-        fill: &impl Fn(Reader, Rc<Watch>) -> G,
+        fill: &impl Fn(Box<Reader>, Rc<Watch>) -> G,
     ) -> Poll<()>
     where
-        G: Future<Output = (Reader, Result<bool, ReadEnd>)>,
+        G: Future<Output = (Box<Reader>, Result<bool, ReadEnd>)>,
     {
         let watch = &self.conn.watch;
         if let Some(receive) = filling.as_mut().as_pin_mut() {
@@ -335,12 +335,12 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
     /// Whether the connection should move and can: no receive is in progress, and few bytes are
     /// buffered.
     fn settled_to_move(&self) -> bool {
-        self.destination.is_some() && self.reader.as_ref().is_some_and(Reader::is_portable)
+        self.destination.is_some() && self.reader.as_deref().is_some_and(Reader::is_portable)
     }
 
     /// Sends every response that is ready.
     async fn send_responses(&mut self) -> Result<(), CloseReason> {
-        let mut responses = SmallVec::<[Response; 8]>::new();
+        let mut responses = SmallVec::<[Response; IN_FLIGHT_MAX]>::new();
         let mut bytes = 0;
         let mut close = None;
         while bytes < RESPONSE_BYTES && close.is_none() {
@@ -366,7 +366,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         }
         if !responses.is_empty() {
             let next = self.next.as_ref().map(Request::keeps).unwrap_or_default();
-            let parked = self.reader.as_ref().map(Reader::keeps).unwrap_or_default().and(next);
+            let parked = self.reader.as_deref().map(Reader::keeps).unwrap_or_default().and(next);
             let Self { stream, lane, conn, .. } = self;
             let mut send = pin!(write::send(stream, &responses, &conn.watch, parked));
             poll_fn(|cx| {
@@ -381,7 +381,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             .await?;
             self.core.metrics.bytes_sent.add(bytes as u64);
         }
-        responses.into_iter().for_each(|spent| self.core.writers.give_back(spent.into_spent()));
+        responses.drain(..).for_each(|spent| self.core.writers.give_back(spent));
         if let Some(reason) = close {
             return Err(reason);
         }

@@ -43,10 +43,6 @@ pub(crate) struct Lane<F> {
     limit: usize,
 }
 
-#[expect(
-    clippy::large_enum_variant,
-    reason = "a box would be allocated for each response; slots are reused"
-)]
 enum Slot<F> {
     Running(Pin<Box<Option<F>>>),
     Done(Reply),
@@ -80,13 +76,15 @@ impl<F: Future<Output = Reply>> Lane<F> {
         }
     }
 
-    /// Adds a request; it starts with the next [`Lane::poll`]. Its future has some kilobytes, so it is made
+    /// Adds a request; it starts with the next [`Lane::poll`]. Its future is large, so it is made
     /// only once its memory is there.
     #[inline]
     pub(crate) fn push(&mut self, order: Order, request: impl FnOnce() -> F) {
         assert!(self.admits(order), "the caller checked that the lane admits it");
         self.barrier = order == Order::Ordered;
         let mut future = self.spare.pop().unwrap_or_else(|| Box::pin(None));
+        // With nothing to drop first, the compiler builds the future in place.
+        assert!(future.is_none(), "a spare allocation is empty");
         future.set(Some(request()));
         self.unpolled += 1;
         self.slots.push_back((order, Slot::Running(future)));

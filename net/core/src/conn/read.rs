@@ -96,13 +96,14 @@ enum Kind {
 }
 
 impl Reader {
-    /// A reader that starts with bytes received before, on another core.
+    /// A reader that starts with bytes received before, on another core. It is boxed because each receive
+    /// takes it and returns it.
     pub fn new(
         stream: Socket,
         memory: Rc<Memory>,
         unread: &[u8],
         frame_bytes_max: Rc<Cell<usize>>,
-    ) -> Self {
+    ) -> Box<Self> {
         let mut reader = Self {
             stream,
             memory,
@@ -116,7 +117,7 @@ impl Reader {
         };
         reader.inline[..unread.len()].copy_from_slice(unread);
         reader.inline_len = unread.len();
-        reader
+        Box::new(reader)
     }
 
     /// The next whole frame, if it has arrived.
@@ -206,7 +207,7 @@ impl Reader {
 
     /// Receives at least one byte, first reserving memory if the current frame needs it. Returns
     /// the reader and whether bytes arrived; false means that `Watch::interrupt` ended the wait.
-    pub async fn fill(mut self, watch: Rc<Watch>) -> (Self, Result<bool, ReadEnd>) {
+    pub async fn fill(mut self: Box<Self>, watch: Rc<Watch>) -> (Box<Self>, Result<bool, ReadEnd>) {
         let outcome = self.fill_in_place(&watch).await;
         watch.enter(Activity::Paused);
         (self, outcome)

@@ -3,7 +3,7 @@
 use engine::buf::Slice;
 use engine::rt::Outgoing;
 use smallvec::SmallVec;
-use wire::writer::{Encoded, Piece};
+use wire::writer::Encoded;
 
 use crate::conn::budget::Ticket;
 use crate::conn::watch::Kinds;
@@ -67,15 +67,19 @@ pub enum RequestError {
     Unencodable(#[from] wire::error::EncodeError),
 }
 
-/// An encoded response, and the record bytes to insert into it when it is sent.
+/// An encoded response, and the record bytes to insert into it when it is sent. It is boxed because it passes
+/// through every future of its request; [`Writers`](super::writers::Writers) reuses the box.
 #[derive(Debug, Default)]
-pub struct Response {
+pub struct Response(Box<Body>);
+
+#[derive(Debug, Default)]
+struct Body {
     encoded: Encoded,
     records: Records,
     /// The reservation of working memory for the response, released once it is sent.
     claimed: Option<Ticket>,
     /// The reservation for the cache memory that the response's records occupy until it is sent.
-    _pinned: Option<Ticket>,
+    pinned: Option<Ticket>,
 }
 
 /// The record bytes of one response, as runs of cache slices. The encoded response has a
@@ -100,32 +104,44 @@ impl Reply {
 impl Response {
     /// A response from its encoded fields, and the `records` that their placeholders refer to.
     pub fn new(encoded: Encoded, records: Records) -> Self {
-        Self { encoded, records, claimed: None, _pinned: None }
+        Self(Box::new(Body { encoded, records, claimed: None, pinned: None }))
     }
 
-    /// Keeps these memory reservations until the response is sent. `claimed` is resized to what the
-    /// response uses.
-    pub fn charged(mut self, claimed: Option<Ticket>, pinned: Option<Ticket>) -> Self {
-        self.claimed = claimed.map(|mut ticket| {
-            ticket.resize(self.encoded.head.capacity());
-            ticket
-        });
-        self._pinned = pinned;
+    #[inline]
+    pub(super) fn encoded(&mut self) -> &mut Encoded {
+        &mut self.0.encoded
+    }
+
+    /// Sets the records that the placeholders refer to, and keeps the reservation for their cache memory.
+    #[inline]
+    pub fn set_records(&mut self, records: Records, pinned: Option<Ticket>) {
+        (self.0.records, self.0.pinned) = (records, pinned);
+    }
+
+    /// Keeps this memory reservation until the response is sent, resized to what the response uses.
+    #[inline]
+    pub fn charged(mut self, mut claimed: Option<Ticket>) -> Self {
+        if let Some(ticket) = &mut claimed {
+            ticket.resize(self.0.encoded.head.capacity());
+        }
+        self.0.claimed = claimed;
         self
     }
 
     /// The kinds of memory that the response holds.
+    #[inline]
     pub(crate) fn keeps(&self) -> Kinds {
         Kinds {
-            pinned: !self.records.slices.is_empty(),
-            working: self.claimed.is_some(),
+            pinned: !self.0.records.slices.is_empty(),
+            working: self.0.claimed.is_some(),
             ..Kinds::default()
         }
     }
 
     /// Bytes on the wire, the length prefix included.
+    #[inline]
     pub fn len(&self) -> usize {
-        self.encoded.len()
+        self.0.encoded.len()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -134,23 +150,39 @@ impl Response {
 
     /// The response's bytes in order, without copying any. Each call counts the long slices as sent
     /// once more, which decides when they switch to zero-copy sends (`Slice::lend`).
+    #[inline]
     pub fn pieces(&self) -> impl Iterator<Item = Outgoing<'_>> {
-        self.encoded.pieces().flat_map(|piece| {
-            let (head, run) = match piece {
-                Piece::Head(bytes) => (Some(Outgoing::Copied(bytes)), &[][..]),
-                Piece::Splice(splice) => (None, self.records.run(splice.token)),
-            };
-            let run = run.iter().map(|slice| match slice.lend() {
-                Some(lent) => Outgoing::Lent(lent),
-                None => Outgoing::Copied(slice),
-            });
-            head.into_iter().chain(run)
+        let Body { encoded, records, .. } = &*self.0;
+        let (mut splices, mut start) = (encoded.splices.iter(), 0);
+        let mut run = std::slice::Iter::<Slice>::default();
+        std::iter::from_fn(move || {
+            loop {
+                if let Some(slice) = run.next() {
+                    return Some(slice.lend().map_or(Outgoing::Copied(slice), Outgoing::Lent));
+                }
+                let end = match splices.next() {
+                    Some(splice) => {
+                        run = records.run(splice.token).iter();
+                        splice.at
+                    }
+                    None if start < encoded.head.len() => encoded.head.len(),
+                    None => return None,
+                };
+                let head = &encoded.head[std::mem::replace(&mut start, end)..end];
+                if !head.is_empty() {
+                    return Some(Outgoing::Copied(head));
+                }
+            }
         })
     }
 
-    /// Returns the buffers of a sent response, for reuse.
-    pub fn into_spent(self) -> Encoded {
-        self.encoded
+    /// Releases the records and reservations of a sent response.
+    #[inline]
+    pub(super) fn release(&mut self) {
+        if !self.0.records.ends.is_empty() {
+            self.0.records = Records::default();
+        }
+        (self.0.claimed, self.0.pinned) = (None, None);
     }
 }
 
