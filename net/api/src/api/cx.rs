@@ -9,7 +9,7 @@ use std::task::Poll;
 use engine::ids::{CoreId, PartitionId, TopicId};
 use engine::rt::Instant;
 use replication::cores::PartitionKey;
-use replication::image::Image;
+use replication::image::{Image, Topic};
 use wire::error::EncodeError;
 use wire::error_code::ErrorCode;
 use wire::header::ResponseHeader;
@@ -63,6 +63,17 @@ impl Cx {
     /// Resolves and authorizes a topic that the request gives by name, or from version `by_id` on
     /// by id.
     pub fn topic_id(&self, name: &str, id: Uuid, by_id: i16) -> Result<TopicId, ErrorCode> {
+        self.with_topic(name, id, by_id, |topic| topic.id)
+    }
+
+    /// Like [`Cx::topic_id`], for anything that the metadata has of the topic.
+    pub(crate) fn with_topic<T>(
+        &self,
+        name: &str,
+        id: Uuid,
+        by_id: i16,
+        read: impl FnOnce(&Topic) -> T,
+    ) -> Result<T, ErrorCode> {
         self.core.with_image(|image| {
             let (known, unknown) = match self.version >= by_id {
                 true => (image.topics().get(TopicId(id)), ErrorCode::UNKNOWN_TOPIC_ID),
@@ -70,7 +81,7 @@ impl Cx {
             };
             // A client that may not see a topic does not learn whether it exists.
             self.permits_topic(known.map_or(name, |topic| &topic.name))?;
-            known.map(|topic| topic.id).ok_or(unknown)
+            known.map(|topic| read(topic)).ok_or(unknown)
         })
     }
 

@@ -20,6 +20,7 @@ pub struct ProduceCall {
 }
 
 /// One partition's batches.
+#[derive(Clone)]
 pub struct ProducePart {
     pub key: PartitionKey,
     pub records: Slice,

@@ -5,64 +5,60 @@
 //! partition fails as soon as this broker stops leading it, and one that has committed keeps that
 //! result.
 
-use std::iter::once;
+use std::rc::Rc;
 use std::time::Duration;
 
-use engine::partition::Appended;
+use engine::partition::{Appended, Partition};
 use engine::rt::Instant;
 use futures_util::future::{Either, join_all, select};
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
 use wire::plant::Plant;
 
-use super::Begun;
+use super::owner::{Outcome, Part};
 use crate::api::ApiCore;
-use crate::calls::produce::{ProduceRejection, Produced};
-use crate::calls::{Failure, Parts};
+use crate::calls::Failure;
 
 /// Waits until each append has failed, or is committed in the leader epoch in which it was made.
-pub(super) async fn wait(core: &ApiCore, appends: Parts<Begun>, timeout: Duration) -> Produced {
+pub(super) async fn wait(core: &ApiCore, parts: &mut [Part], timeout: Duration) {
     let now = core.rt.now();
-    let deadline = now + timeout;
-    let mut timer = core.deadlines.at(deadline.min(now + CHECK_INTERVAL));
-    let mut outcomes = Parts::with_capacity(appends.len());
-    let mut appends = appends.into_iter();
-    while let Some(append) = appends.next() {
-        let (appended, partition) = match append {
-            Ok(append) => append,
-            Err(rejected) => {
-                outcomes.push(Err(rejected));
-                continue;
-            }
-        };
+    let mut timer = core.deadlines.at(now + timeout.min(CHECK_INTERVAL));
+    for part in parts.iter_mut() {
+        let Part::Appended(appended, partition) = part else { continue };
         partition.note_clients(now);
-        let Either::Left((acked, _)) = select(partition.acked(appended.end()), &mut timer).await
-        else {
-            let rest = once(Ok((appended, partition))).chain(appends).collect();
-            outcomes.extend(Box::pin(watch_all(core, rest, deadline)).await);
-            break;
+        let mut acked = partition.acked(appended.end());
+        let Either::Left((result, _)) = select(&mut acked, &mut timer).await else {
+            drop(acked);
+            return Box::pin(watch_all(core, parts, now + timeout)).await;
         };
-        outcomes.push(acked.map(|()| appended).map_err(|error| Failure::from_error(&error).into()));
+        *part = match result {
+            Ok(()) => Part::Done(Ok(*appended)),
+            Err(error) => Failure::from_error(&error).into(),
+        };
     }
-    outcomes
 }
 
-type Outcome = Result<Appended, ProduceRejection>;
-
-async fn watch_all(core: &ApiCore, appends: Vec<Begun>, deadline: Instant) -> Vec<Outcome> {
-    let waits = appends.into_iter().map(|append| watch(core, append, deadline));
-    if core.rt.planted(Plant::LateEpoch) {
-        let mut outcomes = Vec::new();
-        for wait in waits {
-            outcomes.push(wait.await);
+async fn watch_all(core: &ApiCore, parts: &mut [Part], deadline: Instant) {
+    let waits = parts.iter_mut().map(|part| async move {
+        if let Part::Appended(appended, partition) = part {
+            *part = Part::Done(watch(core, *appended, partition, deadline).await);
         }
-        return outcomes;
+    });
+    if core.rt.planted(Plant::LateEpoch) {
+        for wait in waits {
+            wait.await;
+        }
+        return;
     }
-    join_all(waits).await
+    join_all(waits).await;
 }
 
-async fn watch(core: &ApiCore, append: Begun, deadline: Instant) -> Outcome {
-    let (appended, partition) = append?;
+async fn watch(
+    core: &ApiCore,
+    appended: Appended,
+    partition: &Rc<Partition>,
+    deadline: Instant,
+) -> Outcome {
     partition.note_clients(core.rt.now());
     let key = PartitionKey { topic: partition.topic_id(), partition: partition.partition() };
     let mut acked = partition.acked(match core.rt.planted(Plant::LateEpoch) {

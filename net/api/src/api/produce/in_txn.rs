@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use wire::error_code::ErrorCode;
 use wire::plant::Plant;
 
-use super::{Begun, append, append_now, options, writable};
+use super::owner::{Part, append, append_now, options, writable};
 use crate::api::ApiCore;
 use crate::api::txns;
 use crate::calls::produce::ProducePart;
@@ -29,7 +29,7 @@ pub(super) async fn append_all(
     txn: &ProducingTxn,
     parts: Parts<ProducePart>,
     acks: Acks,
-) -> Parts<Begun> {
+) -> Parts<Part> {
     // The partitions are looked up again after each wait, so they must not move to another core meanwhile.
     let in_use = |part: &ProducePart| core.partitions.open(part.key).ok();
     let _in_use: Option<Vec<_>> = (core.cores() > 1).then(|| parts.iter().map(in_use).collect());
@@ -41,12 +41,16 @@ pub(super) async fn append_all(
     }
     let checks = check(core, txn, &parts, &producers).await;
     let appends = parts.into_iter().zip(checks).map(|(part, checked)| async move {
-        let check = checked?;
+        let check = match checked {
+            Ok(check) => check,
+            Err(failure) => return Part::from(failure),
+        };
         let options = options(acks, check.as_ref().map(TxnCheck::id));
-        match append_now(core, &part, options) {
-            Some(begun) => begun,
-            None => append(core, part, options).await,
+        let mut part = Part::Routed(core.id(), part);
+        if !append_now(core, &mut part, options) {
+            append(core, &mut part, options).await;
         }
+        part
     });
     let begun = join_all(appends).await.into_iter().collect();
     drop(turn);

@@ -1,0 +1,163 @@
+//! Appends the batches of a Produce request, on the core that owns their partitions.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::batch::validate::Origin;
+use engine::error::AppendError;
+use engine::ids::CoreId;
+use engine::partition::{Acks, AppendOptions, Appended, Partition, TxnCheckId};
+use futures_util::future::join_all;
+use replication::cores::PartitionKey;
+use wire::error_code::ErrorCode;
+
+use super::{commit, in_txn};
+use crate::api::ApiCore;
+use crate::broker::leadership;
+use crate::calls::produce::{ProduceCall, ProducePart, ProduceRejection, Produced};
+use crate::calls::{Failure, Parts};
+use crate::core::{Core, Serve};
+use crate::error_codes::Coded;
+
+/// One partition of a request. Each step changes it in place.
+pub(super) enum Part {
+    /// The batches have yet to be appended, on this core.
+    Routed(CoreId, ProducePart),
+    /// They are appended, but may not be committed yet.
+    Appended(Appended, Rc<Partition>),
+    Done(Outcome),
+}
+
+pub(super) type Outcome = Result<Appended, ProduceRejection>;
+
+impl Part {
+    pub(super) fn rejected(code: ErrorCode) -> Self {
+        Failure::bare(code).into()
+    }
+
+    pub(super) fn outcome(&self) -> &Outcome {
+        let Self::Done(outcome) = self else { unreachable!("every part was served") };
+        outcome
+    }
+}
+
+impl From<Failure> for Part {
+    fn from(failure: Failure) -> Self {
+        Self::Done(Err(failure.into()))
+    }
+}
+
+impl Serve<ApiCore> for ProduceCall {
+    async fn serve(core: Rc<ApiCore>, call: Self) -> Produced {
+        let Self { acks, timeout, parts, txn } = call;
+        let mut parts: Parts<Part> = match txn {
+            None => parts.into_iter().map(|part| Part::Routed(core.id(), part)).collect(),
+            Some(txn) => Box::pin(in_txn::append_all(&core, &txn, parts, acks)).await,
+        };
+        serve(&core, &mut parts, acks, timeout).await;
+        let outcome = |part| match part {
+            Part::Done(outcome) => outcome,
+            _ => unreachable!("every part was served"),
+        };
+        parts.into_iter().map(outcome).collect()
+    }
+}
+
+/// Appends the parts that are not appended yet, and for acks=all waits for the high watermark.
+pub(super) async fn serve(core: &ApiCore, parts: &mut [Part], acks: Acks, timeout: Duration) {
+    let options = options(acks, None);
+    if !parts.iter_mut().all(|part| append_now(core, part, options)) {
+        // Once one append has to wait, the following ones start after it, in order.
+        Box::pin(join_all(parts.iter_mut().map(|part| append(core, part, options)))).await;
+    }
+    if acks == Acks::All {
+        return commit::wait(core, parts, timeout).await;
+    }
+    let now = core.rt.coarse_now();
+    for part in parts {
+        if let Part::Appended(appended, partition) = part {
+            partition.note_clients(now);
+            *part = Part::Done(Ok(*appended));
+        }
+    }
+}
+
+/// Appends without waiting. Returns false if the append would have to wait.
+pub(super) fn append_now(core: &ApiCore, part: &mut Part, options: AppendOptions) -> bool {
+    let Part::Routed(_, routed) = part else { return true };
+    *part = match writable(core, routed.key) {
+        Err(failure) => failure.into(),
+        Ok(partition) => match partition.append_now(&routed.records, options) {
+            Some(appended) => begun(core, partition, appended),
+            None => return false,
+        },
+    };
+    true
+}
+
+pub(super) async fn append(core: &ApiCore, part: &mut Part, options: AppendOptions) {
+    let Part::Routed(_, routed) = part else { return };
+    *part = match writable(core, routed.key) {
+        Err(failure) => failure.into(),
+        Ok(partition) => {
+            let appended = partition.append_unless_stalled(routed.records.clone(), options).await;
+            begun(core, partition, appended)
+        }
+    };
+}
+
+pub(super) fn writable(core: &ApiCore, key: PartitionKey) -> Result<Rc<Partition>, Failure> {
+    let partition = core.partitions.open(key).map_err(|error| Failure::from_error(&error))?;
+    leadership::check_not_cut_off(&core.broker, key).map_err(Failure::bare)?;
+    Ok(partition)
+}
+
+pub(super) fn options(acks: Acks, txn_check: Option<TxnCheckId>) -> AppendOptions {
+    AppendOptions { acks, origin: Origin::Client, txn_check, ..AppendOptions::default() }
+}
+
+fn begun(core: &Core, partition: Rc<Partition>, appended: Result<Appended, AppendError>) -> Part {
+    match appended {
+        Ok(appended) => Part::Appended(appended, partition),
+        Err(error) => Part::Done(Err(rejection(core, &partition, &error))),
+    }
+}
+
+#[cold]
+fn rejection(core: &Core, partition: &Partition, error: &AppendError) -> ProduceRejection {
+    let records = match error {
+        AppendError::Batch(error) => {
+            error.record_errors(partition.topic(), partition.partition().0)
+        }
+        _ => Vec::new(),
+    };
+    if error.code() == ErrorCode::INVALID_TIMESTAMP
+        && let Some(first) = records.first()
+        && let Some(suppressed) = core.log_limits.timestamps.pass(core.rt.now())
+    {
+        logging::warn!(
+            partition = &*partition.name(),
+            suppressed,
+            "rejected produced records: {}; compare the producer's clock with this broker's, and see \
+             the topic's message.timestamp.before.max.ms and message.timestamp.after.max.ms",
+            first.message
+        );
+    }
+    if let AppendError::Log(error) = error
+        && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
+    {
+        logging::error!(
+            suppressed,
+            "failed to append produced records to a partition's log: {error}"
+        );
+    }
+    let failure = match error {
+        AppendError::NotLeader => Failure::bare(error.code()),
+        AppendError::Batch(invalid) => {
+            let text = invalid.describe(partition.topic(), partition.partition().0);
+            Failure::new(error.code(), text)
+        }
+        _ => Failure::from_error(error),
+    };
+    ProduceRejection { failure, records }
+}
