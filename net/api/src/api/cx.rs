@@ -65,13 +65,14 @@ impl Cx {
     /// by id.
     pub fn topic_id(&self, name: &str, id: Uuid, by_id: i16) -> Result<TopicId, ErrorCode> {
         self.core.with_image(|image| {
-            let (known, unknown) = match self.version >= by_id {
-                true => (image.topics().get(TopicId(id)), ErrorCode::UNKNOWN_TOPIC_ID),
-                false => (image.topics().named(name), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+            let known = match self.version >= by_id {
+                // An unknown id has no name to authorize or to hide, and clients must retry it.
+                true => Some(image.topics().get(TopicId(id)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?),
+                false => image.topics().named(name),
             };
             // A client that may not see a topic does not learn whether it exists.
             self.permits_topic(known.map_or(name, |topic| &topic.name))?;
-            known.map(|topic| topic.id).ok_or(unknown)
+            known.map(|topic| topic.id).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
         })
     }
 
