@@ -49,15 +49,18 @@ pub fn open(
     access: Access,
 ) -> Result<Rc<Partition>, ErrorCode> {
     let partition = core.partitions.open(key).map_err(|error| error.code())?;
-    if !partition.is_leader() && !access.from_followers {
-        return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
-    }
     let epoch = partition.leader_epoch();
     match access.current_epoch.cmp(&epoch) {
         _ if access.current_epoch == LeaderEpoch::NONE => {}
+        // The replica has no role yet, or is closed.
+        _ if epoch == LeaderEpoch::NONE => return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
         Ordering::Less => return Err(ErrorCode::FENCED_LEADER_EPOCH),
         Ordering::Equal => {}
         Ordering::Greater => return Err(ErrorCode::UNKNOWN_LEADER_EPOCH),
+    }
+    // As in Kafka, the epoch is checked before the role.
+    if !partition.is_leader() && !access.from_followers {
+        return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
     }
     if !access.is_replica {
         check_not_cut_off(core, key)?;
