@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use cold::BTreeSet;
 use engine::partition::ActiveProducer;
+use replication::controller::names;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_producers::{
@@ -30,7 +31,10 @@ pub(super) async fn handle(cx: &Cx, request: DescribeProducersRequest<'_>) -> Re
     // huge response.
     let mut seen = BTreeSet::new();
     for topic in &request.topics {
-        let id = cx.topic_id(topic.name, Uuid::ZERO, i16::MAX);
+        let id = match names::refusal(topic.name) {
+            Some(_) => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
+            None => cx.topic_id(topic.name, Uuid::ZERO, i16::MAX),
+        };
         for partition in &topic.partition_indexes {
             let slot = found.len();
             found.push(match id.and_then(|id| cx.home(id, partition)) {
@@ -94,7 +98,8 @@ impl Serve<ApiCore, ColdApis> for ListProducers {
     fn serve(core: Rc<ApiCore>, Self(parts): Self) -> impl Future<Output = Producers> + 'static {
         cold::boxed(async move {
             let find = |key: PartitionKey| {
-                let partition = leadership::open(&core.broker, key, Access::LEADER)?;
+                let access = Access { from_followers: true, ..Access::LEADER };
+                let partition = leadership::open(&core.broker, key, access)?;
                 Ok(partition.producers())
             };
             parts.into_iter().map(find).collect()
