@@ -91,7 +91,9 @@ impl Client {
 
     /// The leader epoch to send for a partition; −1 if it is unknown or not wanted.
     fn known_epoch(&self, wish: &FetchSpec, place: Place) -> i32 {
-        let known = self.epochs.get(&place).filter(|_| wish.names_epoch);
+        // With the epoch a follower would serve the fetch, but the invariants are about leaders.
+        let known =
+            self.epochs.get(&place).filter(|_| wish.names_epoch && self.is_at_leader(place));
         known.copied().unwrap_or(-1)
     }
 

@@ -58,6 +58,11 @@ impl Client {
             && !self.scene.history.borrow().has_published(broker, topic)
     }
 
+    /// Whether the next request goes to the partition's leader, as far as this client knows.
+    pub(super) fn is_at_leader(&self, place: Place) -> bool {
+        self.scene.is_alone() || self.routes.leaders.get(&place) == Some(&self.routes.to)
+    }
+
     /// Whether both partitions have the same leader, as far as this client knows.
     pub(super) fn have_one_leader(&self, one: Place, other: Place) -> bool {
         self.scene.is_alone() || self.routes.leaders.get(&one) == self.routes.leaders.get(&other)

@@ -159,7 +159,7 @@ fn requested_partitions(
             topic: named.clone(),
             partition: partition.partition,
             want: Want {
-                epoch: LeaderEpoch(partition.current_leader_epoch),
+                epoch: LeaderEpoch(partition.current_leader_epoch.max(-1)),
                 from: Offset(partition.fetch_offset),
                 last_epoch: LeaderEpoch(partition.last_fetched_epoch),
                 log_start: Offset(partition.log_start_offset),
@@ -215,6 +215,11 @@ impl Plan {
         };
         let slots = slots(cx, requested, terms.replica.is_some(), is_node);
         let Terms { bound, replica, rack, from_followers, min_bytes, max_bytes, max_wait } = terms;
+        // A consumer that knows the leader epoch has chosen a follower on purpose. One that sends
+        // none learns of a new leader only from the error, and nodes that read a log rely on that.
+        let has_epoch = |slot: &Slot| slot.requested.want.epoch != LeaderEpoch::NONE;
+        let from_followers = from_followers
+            || (replica.is_none() && cx.version >= FROM_FOLLOWERS && slots.iter().all(has_epoch));
         Ok(Self {
             slots,
             bound,
@@ -405,3 +410,5 @@ const OPENS: i32 = 0;
 const ENDS: i32 = -1;
 /// The first version that identifies topics by id.
 const BY_ID: i16 = 13;
+/// The first version in which consumers may read from followers (KIP-392).
+const FROM_FOLLOWERS: i16 = 11;
