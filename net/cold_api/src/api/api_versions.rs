@@ -13,11 +13,17 @@ use wire::msg::api_versions::{
 };
 
 use super::{Cx, TABLE};
+use crate::calls::login::Exchange;
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
 use replication::features::{KRAFT_VERSION, SUPPORTED};
 
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
+    if is_logging_in(cx) {
+        let version = if ApiKey::ApiVersions.supports(cx.version) { cx.version } else { 0 };
+        return build_response(cx, version, ErrorCode::ILLEGAL_SASL_STATE)
+            .and_close(cx.unauthenticated());
+    }
     if !ApiKey::ApiVersions.supports(cx.version) {
         return build_response(cx, 0, ErrorCode::UNSUPPORTED_VERSION);
     }
@@ -41,6 +47,15 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         return cx.reply(&response);
     }
     build_response(cx, cx.version, ErrorCode::NONE)
+}
+
+/// Whether the client is between the SaslHandshake and the end of its first login.
+fn is_logging_in(cx: &Cx) -> bool {
+    let identity = cx.conn.identity.borrow();
+    identity
+        .login
+        .as_ref()
+        .is_some_and(|it| it.session.is_none() && !matches!(it.exchange, Exchange::None))
 }
 
 /// Checks that the client has reached the broker that it expects (KIP-1242). If the address now
