@@ -53,7 +53,7 @@ macro_rules! every_api {
     CreateDelegationToken: cold create_delegation_token(whole) ordered, on(Both), forwarded(ByHandler), needs(OWN_LOGIN), budget(8 KiB);
     RenewDelegationToken: cold renew_delegation_token(whole) ordered, on(Both), forwarded(ByHandler), needs(OWN_LOGIN), budget(4 KiB);
     ExpireDelegationToken: cold expire_delegation_token(whole) ordered, on(Both), forwarded(ByHandler), needs(OWN_LOGIN), budget(4 KiB);
-    DescribeDelegationToken: cold describe_delegation_token(DescribeDelegationTokenRequest) ordered, needs(OWN_LOGIN), budget(64 KiB);
+    DescribeDelegationToken: cold describe_delegation_token(DescribeDelegationTokenRequest) ordered, on(Both), needs(OWN_LOGIN), budget(64 KiB);
     DeleteGroups: cold delete_groups(DeleteGroupsRequest) ordered, needs(each(Delete, Group)), budget(16 KiB);
     ElectLeaders: cold elect_leaders(ElectLeadersRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(64 KiB);
     IncrementalAlterConfigs: cold incremental_alter_configs(IncrementalAlterConfigsRequest) ordered, on(Both), forwarded(ByHandler), needs(each(AlterConfigs, Topic)), budget(64 KiB);
