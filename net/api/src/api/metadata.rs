@@ -60,10 +60,11 @@ pub async fn handle(cx: &Cx, request: MetadataRequest<'_>) -> Reply {
     let is_allowed = |name: &str| cx.allows(Operation::Describe, ResourceKind::Topic, name);
     let topics = if all {
         let known = image.topics().iter().filter(|topic| is_seen(&topic.name));
-        known.map(|topic| known_topic(&image, topic, operations(&topic.name))).collect()
+        known.map(|topic| known_topic(&image, topic, operations(&topic.name), cx.version)).collect()
     } else {
         let requested = requested.into_iter();
-        let describe_topic = |requested| requested_topic(&image, requested, &rejected, &operations);
+        let describe_topic =
+            |requested| requested_topic(&image, requested, &rejected, &operations, cx.version);
         requested
             .map(|it| it.hidden(&image, is_allowed).unwrap_or_else(|| describe_topic(it)))
             .collect()
@@ -259,9 +260,10 @@ fn requested_topic<'a>(
     requested: TopicRef<'a>,
     rejected: &BTreeMap<String, ErrorCode>,
     operations: &impl Fn(&str) -> i32,
+    version: i16,
 ) -> MetadataResponseTopic<'a> {
     if let Some(topic) = requested.find(image) {
-        return known_topic(image, topic, operations(&topic.name));
+        return known_topic(image, topic, operations(&topic.name), version);
     }
     let (error_code, name, topic_id) = match requested {
         TopicRef::Id(id) => (ErrorCode::UNKNOWN_TOPIC_ID, None, id),
@@ -297,20 +299,30 @@ fn known_topic<'a>(
     image: &'a Image,
     topic: &'a Arc<Topic>,
     topic_authorized_operations: i32,
+    version: i16,
 ) -> MetadataResponseTopic<'a> {
+    // Clients of version 0 expect every replica among the response's brokers.
+    let is_listed =
+        |id: BrokerId| version > 0 || image.brokers().get(id).is_some_and(|it| !it.fenced);
     let partitions = topic.partitions().map(|(index, partition)| {
         let leader = partition.leader.filter(|&leader| image.brokers().get(leader).is_some());
         MetadataResponsePartition {
             error_code: match leader {
-                Some(_) => ErrorCode::NONE,
+                Some(_) if partition.replicas.iter().all(|id| is_listed(*id)) => ErrorCode::NONE,
+                Some(_) => ErrorCode::REPLICA_NOT_AVAILABLE,
                 None => ErrorCode::LEADER_NOT_AVAILABLE,
             }
             .into(),
             partition_index: index.0,
             leader_id: leader.map_or(-1, |leader| leader.0),
             leader_epoch: partition.leader_epoch.0,
-            replica_nodes: partition.replicas.iter().map(|replica| replica.0).collect(),
-            isr_nodes: partition.isr.iter().map(|replica| replica.0).collect(),
+            replica_nodes: partition
+                .replicas
+                .iter()
+                .filter(|id| is_listed(**id))
+                .map(|id| id.0)
+                .collect(),
+            isr_nodes: partition.isr.iter().filter(|id| is_listed(**id)).map(|id| id.0).collect(),
             offline_replicas: offline_replicas(image, partition).collect(),
         }
     });
