@@ -22,7 +22,8 @@ pub(super) async fn handle(cx: &Cx, request: DeleteTopicsRequest<'_>) -> Reply {
     let topics: Vec<_> = by_name.chain(request.topics.iter().map(|topic| named(&topic))).collect();
     let (mut results, mut allowed) = (Vec::new(), Vec::new());
     for topic in topics {
-        match permits(cx, &topic).and_then(|()| is_in_quota(cx, &topic)) {
+        let permitted = check_enabled(cx).and_then(|()| permits(cx, &topic));
+        match permitted.and_then(|()| is_in_quota(cx, &topic)) {
             Ok(()) => allowed.push(topic),
             Err(code) => results.push((topic, Some(Failure::bare(code)))),
         }
@@ -53,6 +54,15 @@ pub(super) async fn handle(cx: &Cx, request: DeleteTopicsRequest<'_>) -> Reply {
     });
     let responses = responses.collect();
     cx.reply(&DeleteTopicsResponse { throttle_time_ms: cx.throttle_ms(), responses })
+}
+
+/// Checks `delete.topic.enable`, which Kafka does first. Its own error code came with version 3.
+fn check_enabled(cx: &Cx) -> Result<(), ErrorCode> {
+    match cx.core.node.config.delete_topic_enable {
+        true => Ok(()),
+        false if cx.version < 3 => Err(ErrorCode::INVALID_REQUEST),
+        false => Err(ErrorCode::TOPIC_DELETION_DISABLED),
+    }
 }
 
 /// Checks that the client may delete the topic. An unknown topic id passes: there is no name to
