@@ -67,6 +67,9 @@ impl Controller {
     ) -> Result<MetadataRecord, Refusal> {
         let refuse = |kind, text: &str| Err(Refusal::new(kind, text));
         let CredentialChange { user, mechanism, credential } = change;
+        if user.is_empty() {
+            return refuse(ErrorKind::UnacceptableCredential, "Username must not be empty");
+        }
         if !matches!(mechanism, 1 | 2) {
             return refuse(ErrorKind::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
         }
@@ -83,7 +86,6 @@ impl Controller {
             return Ok(RemoveUserScramCredentialRecord { name, mechanism }.into());
         };
         let fault = match credential {
-            _ if user.is_empty() => Some("Username must not be empty"),
             _ if user.len() > STRING_LEN_MAX => Some("Username is too long"),
             it if it.iterations < ITERATIONS_MIN => Some("Too few iterations"),
             it if it.iterations > ITERATIONS_MAX => Some("Too many iterations"),

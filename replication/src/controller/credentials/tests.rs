@@ -63,3 +63,9 @@ fn what_is_wrong_with_one_user_does_not_hold_up_others() {
     let users: Vec<_> = image.scram().iter().map(|(_, user, _)| user.to_string()).collect();
     assert_eq!(users, ["good"]);
 }
+
+#[test]
+fn the_empty_user_cannot_be_deleted() {
+    let outcomes = alter(&mut World::new(1), vec![remove("", 1)]);
+    assert_eq!(outcomes, [(String::new(), Some(ErrorKind::UnacceptableCredential))]);
+}
