@@ -200,6 +200,12 @@ impl MetadataVersion {
         self.0 >= 15
     }
 
+    /// Whether SCRAM credentials may be written.
+    #[must_use]
+    pub fn has_scram(self) -> bool {
+        self.0 >= 11
+    }
+
     /// Whether delegation tokens may be written.
     #[must_use]
     pub fn has_delegation_tokens(self) -> bool {

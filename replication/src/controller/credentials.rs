@@ -67,6 +67,11 @@ impl Controller {
     ) -> Result<MetadataRecord, Refusal> {
         let refuse = |kind, text: &str| Err(Refusal::new(kind, text));
         let CredentialChange { user, mechanism, credential } = change;
+        if !self.metadata_version().has_scram() {
+            let text =
+                "This metadata.version does not support SCRAM; upgrade it to 3.5-IV2 or later";
+            return refuse(ErrorKind::UnsupportedVersion, text);
+        }
         if user.is_empty() {
             return refuse(ErrorKind::UnacceptableCredential, "Username must not be empty");
         }

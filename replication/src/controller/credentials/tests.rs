@@ -1,3 +1,5 @@
+use wire::record::metadata::FeatureLevelRecord;
+
 use super::*;
 use crate::controller::tests::World;
 
@@ -68,4 +70,14 @@ fn what_is_wrong_with_one_user_does_not_hold_up_others() {
 fn the_empty_user_cannot_be_deleted() {
     let outcomes = alter(&mut World::new(1), vec![remove("", 1)]);
     assert_eq!(outcomes, [(String::new(), Some(ErrorKind::UnacceptableCredential))]);
+}
+
+#[test]
+fn credentials_need_their_metadata_version() {
+    for (feature_level, error) in [(10, Some(ErrorKind::UnsupportedVersion)), (11, None)] {
+        let mut world = World::new(1);
+        let level = FeatureLevelRecord { name: "metadata.version".to_owned(), feature_level };
+        let _ = world.controller.decide(vec![MetadataRecord::from(level)], ());
+        assert_eq!(alter(&mut world, vec![set("carol", 1, 4096)]), [("carol".to_owned(), error)]);
+    }
 }
