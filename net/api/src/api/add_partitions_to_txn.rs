@@ -60,7 +60,12 @@ async fn handle_brokers(cx: &Cx, request: AddPartitionsToTxnRequest<'_>) -> Repl
     for transaction in &request.transactions {
         let producer = Producer { id: transaction.producer_id, epoch: transaction.producer_epoch };
         let (id, topics) = (transaction.transactional_id, &transaction.topics);
-        let added = add(cx, id, producer, topics, transaction.verify_only).await;
+        // Leaders pass the code on to the producer, for which OPERATION_NOT_ATTEMPTED is fatal.
+        let are_known = all_exist(&cx.image(), topics);
+        let added = match are_known {
+            true => add(cx, id, producer, topics, transaction.verify_only).await,
+            false => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+        };
         let codes = codes(topics, added, |code| code);
         outcomes.push(AddPartitionsToTxnResult {
             transactional_id: id,
@@ -95,6 +100,10 @@ fn check(cx: &Cx, id: &str, topics: &Topics<'_>) -> Result<(), Vec<ErrorCode>> {
         true => Ok(()),
         false => Err(codes),
     }
+}
+
+fn all_exist(image: &Image, topics: &Topics<'_>) -> bool {
+    topics.iter().all(|topic| topic.partitions.iter().all(|it| exists(image, topic.name, it)))
 }
 
 fn exists(image: &Image, topic: &str, partition: i32) -> bool {
