@@ -40,7 +40,10 @@ pub(super) fn admit(
         check_shape(batch)?;
     }
     let codec = known?;
-    let (payload, codecs) = if open || codec != Codec::None && is_backdated(batch, options) {
+    // Only the records show which of them are out of range.
+    let has_doubtful_time =
+        || is_backdated(batch, options) || misdated_header(batch, options).is_some();
+    let (payload, codecs) = if open || codec != Codec::None && has_doubtful_time() {
         match scratch.decompress(codec, batch.payload(), options.opened_bytes_max) {
             Ok((payload, codecs)) => {
                 check_record_sizes(payload, options)?;
@@ -258,14 +261,16 @@ fn walk(
 fn glance(batch: &BatchView<'_>, options: &ValidateOptions) -> Result<Seen, ValidateError> {
     let max_timestamp = batch.max_timestamp;
     let mut rejections = Rejections::default();
-    let first = create_time(batch, 0);
-    let latest =
-        misdated(batch, first, options).or_else(|| misdated(batch, max_timestamp, options));
-    if let Some(reason) = latest {
+    if let Some(reason) = misdated_header(batch, options) {
         rejections.add(0, reason);
     }
     rejections.into_result()?;
     Ok(Seen { max_timestamp, misplaced: false })
+}
+
+fn misdated_header(batch: &BatchView<'_>, options: &ValidateOptions) -> Option<RejectionReason> {
+    misdated(batch, batch.base_timestamp, options)
+        .or_else(|| misdated(batch, batch.max_timestamp, options))
 }
 
 /// Why a record's timestamp is rejected, if it is. Follows Kafka's rule with its wrapping

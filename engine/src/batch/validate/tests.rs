@@ -208,6 +208,8 @@ fn create_time_is_held_to_the_topics_window() {
         for good in [&[NOW, NOW - 1_000][..], &[NO_TIMESTAMP], &[NOW + 10]] {
             check(&of(good), &window).expect("inside");
         }
+        let all = check(&of(&[NOW + 11; 3]), &window).expect_err("outside");
+        assert_eq!(all.record_errors("t", 0).len(), 3);
         for (bad, index, time) in [
             (&[NOW, NOW + 11][..], 1, NOW + 11),
             (&[NOW - 1_001, NOW], 0, NOW - 1_001),
@@ -217,8 +219,6 @@ fn create_time_is_held_to_the_topics_window() {
             let rejected = check(&of(bad), &window).expect_err("outside");
             assert!(matches!(rejected, ValidateError::InvalidTimestamp(_)));
             let errors = rejected.record_errors("t", 0);
-            // A compressed batch is not decompressed, so the record's index is unknown.
-            let index = if codec == Codec::None { index } else { 0 };
             let message = format!(
                 "Timestamp {time} of message with offset {index} is out of range. The timestamp \
                  should be within [{}, {}]",
