@@ -47,7 +47,11 @@ pub fn validate_group_change(
     let mut changed = Vec::new();
     for (name, text) in after.iter().filter(|(name, text)| before.get(*name) != Some(*text)) {
         let key = keys::group_key(name).expect("looked up just now");
-        node::parse(key, text)?;
+        if let Value::List(parts) = node::parse(key, text)?
+            && key.name == "streams.rack.aware.assignment.tags"
+        {
+            check_tags(key, &parts, text)?;
+        }
         changed.push(key);
     }
     for key in &changed {
@@ -70,6 +74,20 @@ pub fn validate_group_change(
                 session.name, heartbeat.name
             )));
         }
+    }
+    Ok(())
+}
+
+/// Rejects empty and repeated elements. Parsing has dropped the repeated ones from `parts`.
+fn check_tags(key: &Key, parts: &[String], text: &str) -> Result<(), ConfigError> {
+    if parts.iter().any(String::is_empty) {
+        return Err(ConfigError::EmptyPart { key: key.name });
+    }
+    if !parts.is_empty() && parts.len() < text.split(',').count() {
+        return Err(ConfigError::Conflict(format!(
+            "{} must not contain duplicate tag keys.",
+            key.name
+        )));
     }
     Ok(())
 }
@@ -135,6 +153,15 @@ mod tests {
         match validate_group_change(&Config::default(), &BTreeMap::new(), &after) {
             Ok(()) => "OK".to_owned(),
             Err(error) => error.to_string(),
+        }
+    }
+
+    #[test]
+    fn tags_are_neither_empty_nor_repeated() {
+        for (tags, expected) in
+            [("", "OK"), ("a, b", "OK"), ("a,,b", "not be empty"), ("a,a", "duplicate")]
+        {
+            assert!(group("streams.rack.aware.assignment.tags", tags).contains(expected), "{tags}");
         }
     }
 
