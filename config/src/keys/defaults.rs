@@ -80,7 +80,7 @@ keys! {
     "Records of topics" {
         "message.max.bytes": IntBytes = 1_048_588, min(0), dynamic,
             "Default of `max.message.bytes`.";
-        "max.decompressed.message.bytes": IntBytes = 2_147_483_639, min(1), dynamic,
+        "max.decompressed.message.bytes": IntBytes = 2_147_483_639, range(1, 2_147_483_639), dynamic,
             "Default of `max.decompressed.message.bytes`.";
         "compression.type": CompressionType = "producer", one_of(CompressionType::NAMES), dynamic,
             "Default of the topic key of the same name.";

@@ -85,7 +85,7 @@ keys! {
              decompressed, for a compacted topic or for recompression, may expand to eight times \
              this size or to 32 MiB, whichever is larger.";
         "max.decompressed.message.bytes" max_decompressed_message_bytes: IntBytes = 2_147_483_639,
-            min(1), from(&[Synonym::same("max.decompressed.message.bytes")]),
+            range(1, 2_147_483_639), from(&[Synonym::same("max.decompressed.message.bytes")]),
             "Largest record that is accepted in a compressed batch, measured after decompression. \
              With less than the default, the broker decompresses every produced batch.";
         "compression.type" compression_type: CompressionType = "producer",
