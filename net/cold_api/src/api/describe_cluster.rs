@@ -41,8 +41,17 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         true => cx.call(CONTROLLER, GetQuorumLeader).await.ok().flatten(),
         false => Some(cx.core.node.id),
     };
+    // Without registrations the list is empty, and a client would wait for a controller in vain. The
+    // ids are still sent, because starting nodes need them.
+    let level = image.features().metadata_version();
+    let is_too_old = for_controllers && level.is_some_and(|it| !it.has_controller_registration());
+    let code = if is_too_old { ErrorCode::UNSUPPORTED_VERSION } else { ErrorCode::NONE };
     cx.reply(&DescribeClusterResponse {
         throttle_time_ms,
+        error_code: code.into(),
+        error_message: is_too_old.then_some(
+            "Direct-to-controller communication is not supported below metadata.version 3.7-IV0",
+        ),
         // Version 0 can encode only the default endpoint type.
         endpoint_type: if cx.version == 0 { BROKERS } else { endpoint_type },
         cluster_id: &cx.core.node.cluster_id,
