@@ -28,7 +28,10 @@ pub(super) async fn clean_shutdown(
 ) -> Result<(), BootError> {
     core.rt.end_waits();
     // In a cluster, hand over leadership first, so clients move while their last requests finish.
-    let leaves_first = !roles.replica.is_alone();
+    // The only voter must also keep listening until the other brokers have read the change.
+    let has_other_voters = !roles.replica.is_alone();
+    let leaves_first =
+        has_other_voters || core.image().brokers().unfenced().any(|it| it.id != core.node.id);
     if leaves_first {
         roles.broker.leave().await;
     }
@@ -40,7 +43,7 @@ pub(super) async fn clean_shutdown(
         Either::Right(((), draining)) => {
             // Requests may be waiting for a metadata change that cannot be committed, because too few voters
             // are left. Resigning fails those requests.
-            if leaves_first {
+            if has_other_voters {
                 hand_over(core, roles).await;
             }
             draining.await
