@@ -22,6 +22,9 @@ use replication::image::Image;
 use wire::msg::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, ProducerState, TopicRequest,
 };
+use wire::msg::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
+};
 use wire::msg::manage_tier::ManageTierRequest;
 use wire::primitives::Uuid;
 use wire::record::backup::{BackupTopic, RestoredTopic, phase};
@@ -314,9 +317,22 @@ async fn producers(
     topic: &RestoredTopic,
     index: i32,
 ) -> Result<Vec<ProducerState>, Failure> {
+    let broker = leader(job, TopicId(topic.topic_id), index)?;
+    // DescribeProducers is also served by a replica that does not lead yet, and may lack producers.
+    let earliest =
+        ListOffsetsPartition { partition_index: index, current_leader_epoch: -1, timestamp: -2 };
+    let wanted = ListOffsetsTopic { name: &topic.name, partitions: vec![earliest].into() };
+    let request =
+        ListOffsetsRequest { replica_id: -1, topics: vec![wanted].into(), ..Default::default() };
+    let frame = job.core.send(broker, &request).await?;
+    let response: ListOffsetsResponse<'_> = frame.read().map_err(Failure::network)?;
+    let partition = response.topics.first().and_then(|it| it.partitions.first());
+    let partition = partition.ok_or_else(|| Failure::network("the response leaves it out"))?;
+    Failure::check(partition.error_code)?;
+
     let wanted = TopicRequest { name: &topic.name, partition_indexes: vec![index].into() };
     let request = DescribeProducersRequest { topics: vec![wanted].into() };
-    let frame = job.core.send(leader(job, TopicId(topic.topic_id), index)?, &request).await?;
+    let frame = job.core.send(broker, &request).await?;
     let response: DescribeProducersResponse<'_> = frame.read().map_err(Failure::network)?;
     let partition = response.topics.first().and_then(|it| it.partitions.first());
     let partition = partition.ok_or_else(|| Failure::network("the response leaves it out"))?;
