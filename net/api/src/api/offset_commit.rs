@@ -69,15 +69,15 @@ pub async fn handle(cx: &Cx, request: OffsetCommitRequest<'_>) -> Reply {
 /// its id instead of its name.
 pub fn find(cx: &Cx, name: &str, id: Uuid, by_id: i16) -> Result<Arc<Topic>, ErrorCode> {
     let image = cx.image();
-    let (known, unknown) = match cx.version >= by_id {
-        true => (image.topics().get(TopicId(id)), ErrorCode::UNKNOWN_TOPIC_ID),
-        false => (image.topics().named(name), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+    let known = match cx.version >= by_id {
+        true => Some(image.topics().get(TopicId(id)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?),
+        false => image.topics().named(name),
     };
     let name = known.map_or(name, |topic| &topic.name);
     if !cx.allows(Operation::Read, ResourceKind::Topic, name) {
         return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
     }
-    known.cloned().ok_or(unknown)
+    known.cloned().ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
 }
 
 async fn commit(

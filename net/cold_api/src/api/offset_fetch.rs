@@ -119,14 +119,16 @@ fn groups<'a>(cx: &Cx, image: &Image, request: &OffsetFetchRequest<'a>) -> Vec<G
 fn known(cx: &Cx, image: &Image, name: &str, id: Uuid) -> Result<(String, Uuid), ErrorCode> {
     let topics = image.topics();
     let by_id = cx.version >= 10;
-    let found = if by_id { topics.get(TopicId(id)) } else { topics.named(name) };
+    let found = match by_id {
+        true => Some(topics.get(TopicId(id)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?),
+        false => topics.named(name),
+    };
     let name = found.map_or(name, |topic| &topic.name);
     if !cx.allows(Operation::Describe, ResourceKind::Topic, name) {
         return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
     }
     match found {
         Some(topic) => Ok((topic.name.to_string(), topic.id.0)),
-        None if by_id => Err(ErrorCode::UNKNOWN_TOPIC_ID),
         None => Ok((name.to_owned(), Uuid::ZERO)),
     }
 }
