@@ -34,7 +34,7 @@ pub fn home(cx: &Cx, id: &str) -> Result<(i32, CoreId), ErrorCode> {
 }
 
 /// Like [`home`], without authorization: brokers need no permission on the id.
-pub(super) fn locate(cx: &Cx, id: &str) -> Result<(i32, CoreId), ErrorCode> {
+pub fn locate(cx: &Cx, id: &str) -> Result<(i32, CoreId), ErrorCode> {
     match id.is_empty() {
         true => Err(ErrorCode::INVALID_REQUEST),
         false => home_of(&cx.core, TRANSACTION_STATE, id).ok_or(ErrorCode::NOT_COORDINATOR),

@@ -21,10 +21,11 @@ pub(super) async fn handle(cx: &Cx, request: AddOffsetsToTxnRequest<'_>) -> Repl
 async fn add(cx: &Cx, request: AddOffsetsToTxnRequest<'_>) -> Result<(), ErrorCode> {
     let AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id } =
         request;
-    let (shard, core) = txns::home(cx, transactional_id)?;
+    txns::permits(cx, transactional_id)?;
     if !cx.allows(Operation::Read, ResourceKind::Group, group_id) {
         return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED);
     }
+    let (shard, core) = txns::locate(cx, transactional_id)?;
     let image = image_with_topic(cx, CONSUMER_OFFSETS).await.map_err(|failure| failure.code)?;
     let groups = image.topics().named(CONSUMER_OFFSETS);
     let count = groups.map_or(0, |topic| topic.partition_count());

@@ -28,8 +28,8 @@ pub(super) async fn handle(cx: &Cx, request: DescribeTransactionsRequest<'_>) ->
     for (slot, id) in request.transactional_ids.iter().enumerate() {
         let home = home_of(&cx.core, TRANSACTION_STATE, id);
         described.push(Err(match home {
-            _ if id.is_empty() => ErrorCode::INVALID_REQUEST,
             _ if !cx.permits(id) => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+            _ if id.is_empty() => ErrorCode::INVALID_REQUEST,
             None => ErrorCode::NOT_COORDINATOR,
             Some((shard, core)) => {
                 scatter.add(core, slot, (shard, id.to_owned()));
@@ -49,8 +49,6 @@ pub(super) async fn handle(cx: &Cx, request: DescribeTransactionsRequest<'_>) ->
         Err(code) => TransactionState {
             error_code: (*code).into(),
             transactional_id,
-            producer_id: -1,
-            producer_epoch: -1,
             ..TransactionState::default()
         },
     });
