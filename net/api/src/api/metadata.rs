@@ -273,7 +273,14 @@ fn requested_topic<'a>(
         }
     };
     let error_code = error_code.into();
-    MetadataResponseTopic { error_code, name, topic_id, ..MetadataResponseTopic::default() }
+    let topic_authorized_operations = name.map_or(i32::MIN, operations);
+    MetadataResponseTopic {
+        error_code,
+        name,
+        topic_id,
+        topic_authorized_operations,
+        ..MetadataResponseTopic::default()
+    }
 }
 
 /// How many array elements the response needs for these topics.
