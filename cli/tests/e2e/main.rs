@@ -54,6 +54,7 @@ mod quorum;
 mod quotas;
 mod replicas;
 mod restart_time;
+mod same_responses;
 mod secure;
 mod secure_nodes;
 mod share_consumers;
