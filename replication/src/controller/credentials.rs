@@ -67,6 +67,14 @@ impl Controller {
     ) -> Result<MetadataRecord, Refusal> {
         let refuse = |kind, text: &str| Err(Refusal::new(kind, text));
         let CredentialChange { user, mechanism, credential } = change;
+        if !self.metadata_version().has_scram() {
+            let text =
+                "This metadata.version does not support SCRAM; upgrade it to 3.5-IV2 or later";
+            return refuse(ErrorKind::UnsupportedVersion, text);
+        }
+        if user.is_empty() {
+            return refuse(ErrorKind::UnacceptableCredential, "Username must not be empty");
+        }
         if !matches!(mechanism, 1 | 2) {
             return refuse(ErrorKind::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
         }
@@ -83,7 +91,6 @@ impl Controller {
             return Ok(RemoveUserScramCredentialRecord { name, mechanism }.into());
         };
         let fault = match credential {
-            _ if user.is_empty() => Some("Username must not be empty"),
             _ if user.len() > STRING_LEN_MAX => Some("Username is too long"),
             it if it.iterations < ITERATIONS_MIN => Some("Too few iterations"),
             it if it.iterations > ITERATIONS_MAX => Some("Too many iterations"),
