@@ -7,7 +7,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use super::{real::epoll, sim};
+use super::{real, sim};
 
 /// Resolves at its deadline; dropping it cancels it.
 #[must_use = "a timer does nothing unless awaited"]
@@ -15,7 +15,7 @@ pub struct Timer(TimerForm);
 
 enum TimerForm {
     IoUring(glommio::timer::Timer),
-    Epoll(epoll::Timer),
+    Queued(real::timer::Timer),
     Sim(sim::Timer),
 }
 
@@ -24,8 +24,8 @@ impl Timer {
         Self(TimerForm::IoUring(timer))
     }
 
-    pub(super) fn epoll(timer: epoll::Timer) -> Self {
-        Self(TimerForm::Epoll(timer))
+    pub(super) fn queued(timer: real::timer::Timer) -> Self {
+        Self(TimerForm::Queued(timer))
     }
 
     pub(super) fn sim(timer: sim::Timer) -> Self {
@@ -39,7 +39,7 @@ impl Future for Timer {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         match &mut self.0 {
             TimerForm::IoUring(timer) => Pin::new(timer).poll(cx).map(drop),
-            TimerForm::Epoll(timer) => Pin::new(timer).poll(cx),
+            TimerForm::Queued(timer) => Pin::new(timer).poll(cx),
             TimerForm::Sim(timer) => Pin::new(timer).poll(cx),
         }
     }

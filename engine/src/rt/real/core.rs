@@ -10,6 +10,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use futures_util::future::select;
 use glommio::io::{DmaBuffer, ReadResult};
 use rustix::time::{ClockId, clock_gettime};
 
@@ -21,6 +22,7 @@ use super::{
     pool::Queue,
     resolver::Resolver,
     threads::DirThreads,
+    timer::Timers,
 };
 use crate::{
     ids::CoreId,
@@ -34,6 +36,7 @@ use crate::{
 pub(in crate::rt) struct Core {
     id: CoreId,
     pub(super) driver: Driver,
+    timers: Rc<Timers>,
     /// Whether one syncfs may replace the syncs of many files. Before Linux 5.8, it hides write errors.
     pub(in crate::rt) trusts_syncfs: bool,
     /// The start of the process's monotonic clock, the same on all cores.
@@ -89,6 +92,7 @@ impl Core {
             id,
             trusts_syncfs: driver.backend() == Backend::IoUring
                 || super::check::kernel_at_least(5, 8),
+            timers: driver.start_timers(),
             driver,
             epoch: common.epoch,
             kernel_epoch: clock(ClockId::Monotonic).saturating_sub(common.epoch.elapsed()),
@@ -183,7 +187,7 @@ impl Core {
     }
 
     pub(in crate::rt) fn timer(&self, deadline: Instant) -> Timer {
-        self.driver.sleep(deadline.since(self.now()))
+        Timer::queued(self.timers.after(deadline.since(self.now())))
     }
 
     pub(in crate::rt) fn spawn(&self, task: impl Future<Output = ()> + 'static) {
@@ -306,10 +310,11 @@ async fn heartbeat(core: Rc<Core>) {
     let mut trim_due = core.now() + TRIM_EVERY;
     let mut beat = BEAT_BUSY;
     loop {
-        core.driver.sleep(beat).await;
+        drop(select(core.driver.sleep(beat), core.driver.sleep(beat + BEAT_SPARE)).await);
         core.note_run();
+        let polls = core.polled.take().saturating_sub(core.timers.take_alarm_polls());
         beat = match core.driver {
-            Driver::IoUring => next_beat(beat, core.polled.take()),
+            Driver::IoUring => next_beat(beat, polls),
             Driver::Epoll(_) => TRIM_EVERY,
         };
         let now = core.now();
@@ -354,6 +359,10 @@ const BEAT_BUSY: Duration = Duration::from_millis(5);
 
 /// The heartbeat interval while the core is idle, which costs 0.1 % of a core.
 const BEAT_IDLE: Duration = Duration::from_millis(100);
+
+/// How long after a beat a spare timer fires. If glommio's bug strikes while the heartbeat and the task of
+/// the timer queue are both ready, no other timer is left to wake the executor.
+const BEAT_SPARE: Duration = Duration::from_secs(1);
 
 /// The number of task polls that the heartbeat itself causes per beat.
 const POLLS_OF_A_BEAT: u64 = 2;

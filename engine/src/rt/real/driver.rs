@@ -4,7 +4,7 @@ use std::{fmt, rc::Rc, time::Duration};
 
 use glommio::TaskQueueHandle;
 
-use super::{epoll, pool::Queue};
+use super::{epoll, pool::Queue, timer::Timers};
 use crate::rt::Timer;
 
 /// The kernel interface through which the cores do their I/O.
@@ -62,10 +62,23 @@ impl Driver {
         }
     }
 
+    /// Starts the queue for the timers of a core's tasks.
+    pub(super) fn start_timers(&self) -> Rc<Timers> {
+        match self {
+            Self::IoUring => {
+                let (timers, task) = Timers::with_alarm();
+                self.spawn(task);
+                timers
+            }
+            Self::Epoll(executor) => Rc::clone(&executor.timers),
+        }
+    }
+
+    /// A timer that the executor itself fires, so it depends on no other task.
     pub(super) fn sleep(&self, duration: Duration) -> Timer {
         match self {
             Self::IoUring => Timer::io_uring(glommio::timer::Timer::new(duration)),
-            Self::Epoll(executor) => Timer::epoll(executor.sleep(duration)),
+            Self::Epoll(executor) => Timer::queued(executor.timers.after(duration)),
         }
     }
 

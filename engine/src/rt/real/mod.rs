@@ -20,6 +20,7 @@
 //! | a truncation in its pool hits whoever has the descriptor by then | `file::OpenFile::truncate` |
 //! | sends one slice at a time; no FIN before the next turn | `net::Stream` |
 //! | a spawned task runs inside its spawner | `Driver::spawn` |
+//! | each poll of a timer sets it again, and each turn splits the tree of timers | `timer` |
 //! | the first sleep is slow | `start::Launch::live` |
 //! | ends the process on an old kernel | `check` |
 //! | interrupts, timers and barriers that a core can do without | the crate `engine/ring` |
@@ -43,6 +44,7 @@ mod start;
 #[cfg(test)]
 mod tests;
 mod threads;
+pub(super) mod timer;
 mod unsent;
 
 // Links the shim between glommio and the kernel, to which the linker redirects glommio's calls.

@@ -54,6 +54,7 @@ on_both_backends! {
     a_core_waits_for_its_blocking_pool_before_it_ends,
     a_core_knows_the_processor_time_it_used,
     a_spinning_core_serves_timers_and_other_threads,
+    timers_fire_beside_later_and_dropped_ones,
     no_core_runs_unless_all_can_start,
     the_pool_of_a_pinned_core_may_use_all_cpus,
 }
@@ -75,6 +76,31 @@ fn a_spinning_core_serves_timers_and_other_threads(mode: IoMode) {
     });
     let spec = CoreSpec { cpu: Some(0), spin, ..CoreSpec::default() };
     start_on(mode, vec![(spec, spins)]).unwrap().join().unwrap();
+}
+
+fn timers_fire_beside_later_and_dropped_ones(mode: IoMode) {
+    use futures_util::FutureExt;
+
+    let (done, finished) = mpsc::channel();
+    let sleeps = main(move |rt| async move {
+        let mut later = rt.sleep(Duration::from_secs(600));
+        for micros in 0..200 {
+            assert!((&mut later).now_or_never().is_none());
+            let _ = rt.sleep(Duration::from_micros(micros)).now_or_never();
+            let due = rt.now() + Duration::from_micros(micros * 3);
+            rt.sleep_until(due).await;
+            assert!(rt.now() >= due);
+        }
+        // A task that is always ready sees its timer too.
+        let mut timer = rt.sleep(Duration::from_millis(1));
+        while (&mut timer).now_or_never().is_none() {
+            rt.pass().await;
+        }
+        done.send(()).unwrap();
+    });
+    let cores = start_on(mode, vec![unpinned(sleeps)]).unwrap();
+    finished.recv_timeout(Duration::from_secs(60)).unwrap();
+    cores.join().unwrap();
 }
 
 fn no_core_runs_unless_all_can_start(mode: IoMode) {

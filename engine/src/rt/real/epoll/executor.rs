@@ -17,17 +17,14 @@ use async_task::Runnable;
 use crossbeam_queue::SegQueue;
 use slab::Slab;
 
-use super::{
-    poller::{Notifier, Poller, Wait},
-    timer::{Timer, Timers},
-};
-use crate::rt::real::pool::Pools;
+use super::poller::{Notifier, Poller, Wait};
+use crate::rt::real::{pool::Pools, timer::Timers};
 
 /// One core's executor.
 pub(in crate::rt::real) struct Executor {
     pub(super) poller: Poller,
     pub(super) pools: Pools,
-    timers: Rc<Timers>,
+    pub(in crate::rt::real) timers: Rc<Timers>,
     shared: Arc<Shared>,
     /// A waker for each task, because async-task drops a task that nothing can wake.
     tasks: RefCell<Slab<Waker>>,
@@ -134,10 +131,6 @@ impl Executor {
         self.tasks.borrow_mut().insert(runnable.waker());
         handle.detach();
         runnable.schedule();
-    }
-
-    pub(in crate::rt::real) fn sleep(&self, duration: Duration) -> Timer {
-        Timer::after(&self.timers, duration)
     }
 
     /// Whether the executor has polled its sockets since the last call.

@@ -8,9 +8,7 @@ mod executor;
 mod file;
 mod poller;
 mod socket;
-mod timer;
 
 pub(super) use executor::Executor;
 pub(super) use file::PooledFile;
 pub(super) use socket::PolledSocket;
-pub(in crate::rt) use timer::Timer;

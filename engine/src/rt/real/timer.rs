@@ -1,0 +1,169 @@
+//! One core's timers.
+//!
+//! The epoll executor fires them itself. glommio gets one timer for all of them, the alarm. Most timers are
+//! timeouts that are dropped before they fire, so dropping one leaves the alarm as it is.
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    future::poll_fn,
+    pin::Pin,
+    rc::Rc,
+    task::{Context, Poll, Waker},
+    time::{Duration, Instant},
+};
+
+/// The timers that tasks wait for, by deadline and a number that makes the key unique.
+#[derive(Default)]
+pub(super) struct Timers {
+    waiting: RefCell<BTreeMap<(Instant, u64), Waker>>,
+    created: Cell<u64>,
+    /// `None` with epoll.
+    alarm: Option<Alarm>,
+}
+
+/// Wakes the task that fires the timers. Either that task is ready, or no timer is due before `due`.
+struct Alarm {
+    timer: RefCell<glommio::timer::Timer>,
+    due: Cell<Instant>,
+    /// How often the task has run.
+    polls: Cell<u64>,
+}
+
+/// Resolves by the executor's first poll after its deadline. Dropping it cancels it.
+pub(in crate::rt) struct Timer {
+    timers: Rc<Timers>,
+    key: (Instant, u64),
+    state: State,
+}
+
+#[derive(PartialEq, Eq)]
+enum State {
+    New,
+    Waiting,
+    Expired,
+}
+
+impl Timers {
+    /// A queue for this thread's glommio executor, and the task that fires its timers.
+    pub(super) fn with_alarm() -> (Rc<Self>, impl Future<Output = ()> + 'static) {
+        let timer = RefCell::new(glommio::timer::Timer::new(Duration::ZERO));
+        let alarm = Alarm { timer, due: Cell::new(Instant::now()), polls: Cell::new(0) };
+        let timers = Rc::new(Self { alarm: Some(alarm), ..Self::default() });
+        let (own, mut wakers) = (Rc::clone(&timers), Vec::new());
+        (timers, poll_fn(move |cx| own.poll_alarm(cx, &mut wakers)))
+    }
+
+    pub(super) fn after(self: &Rc<Self>, duration: Duration) -> Timer {
+        let number = self.created.replace(self.created.get() + 1);
+        let state = if duration.is_zero() { State::Expired } else { State::New };
+        Timer { timers: Rc::clone(self), key: (Instant::now() + duration, number), state }
+    }
+
+    /// How often the alarm's task has run since the last call.
+    pub(super) fn take_alarm_polls(&self) -> u64 {
+        self.alarm.as_ref().map_or(0, |alarm| alarm.polls.take())
+    }
+
+    pub(super) fn next(&self) -> Option<Instant> {
+        self.waiting.borrow().first_key_value().map(|((deadline, _), _)| *deadline)
+    }
+
+    /// Removes the timers that are due, and adds their tasks to `wakers` in order.
+    pub(super) fn expire(&self, now: Instant, wakers: &mut Vec<Waker>) {
+        let mut waiting = self.waiting.borrow_mut();
+        while let Some(first) = waiting.first_entry().filter(|first| first.key().0 <= now) {
+            wakers.push(first.remove());
+        }
+    }
+
+    /// Fires the timers that are due, and sets the alarm for the next one. It is always pending.
+    fn poll_alarm(&self, cx: &mut Context<'_>, wakers: &mut Vec<Waker>) -> Poll<()> {
+        let alarm = self.alarm.as_ref().expect("only a queue with an alarm has this task");
+        alarm.polls.set(alarm.polls.get() + 1);
+        loop {
+            let now = Instant::now();
+            self.expire(now, wakers);
+            wakers.drain(..).for_each(Waker::wake);
+            alarm.set(self.next().unwrap_or(now + ALARM_IDLE));
+            if Pin::new(&mut *alarm.timer.borrow_mut()).poll(cx).is_pending() {
+                return Poll::Pending;
+            }
+        }
+    }
+}
+
+impl Alarm {
+    /// glommio keeps the task's waker, unless the alarm has fired. The task is then ready, and sets it again.
+    fn set(&self, due: Instant) {
+        self.due.set(due);
+        self.timer.borrow_mut().reset(due.saturating_duration_since(Instant::now()));
+    }
+}
+
+impl Future for Timer {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let Self { timers, key, state } = self.get_mut();
+        let mut waiting = timers.waiting.borrow_mut();
+        // glommio fires no timer while tasks stay ready, and such a task must still see its timeout.
+        if timers.alarm.is_some() && key.0 <= Instant::now() {
+            waiting.remove(key);
+            *state = State::Expired;
+            return Poll::Ready(());
+        }
+        if *state == State::New {
+            waiting.insert(*key, cx.waker().clone());
+            *state = State::Waiting;
+            if let Some(alarm) = &timers.alarm
+                && key.0 < alarm.due.get()
+            {
+                alarm.set(key.0);
+            }
+        } else if let Some(waker) = waiting.get_mut(key) {
+            waker.clone_from(cx.waker());
+        } else {
+            *state = State::Expired;
+            return Poll::Ready(());
+        }
+        Poll::Pending
+    }
+}
+
+impl Drop for Timer {
+    fn drop(&mut self) {
+        if self.state == State::Waiting {
+            self.timers.waiting.borrow_mut().remove(&self.key);
+        }
+    }
+}
+
+/// The alarm is set even while no timer waits, so that glommio has the waker of its task.
+const ALARM_IDLE: Duration = Duration::from_secs(3600);
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::rt::real::driver::Driver;
+
+    #[test]
+    fn timeouts_that_are_dropped_set_the_alarm_once() {
+        glommio::LocalExecutorBuilder::default().make().unwrap().run(async {
+            let timers = Driver::IoUring.start_timers();
+            while timers.take_alarm_polls() == 0 {
+                Driver::IoUring.sleep(Duration::from_millis(1)).await;
+            }
+            let mut first = None;
+            for _ in 0..100 {
+                let timeout = timers.after(ALARM_IDLE / 2);
+                let due = *first.get_or_insert(timeout.key.0);
+                assert!(timeout.now_or_never().is_none());
+                assert_eq!(timers.alarm.as_ref().unwrap().due.get(), due);
+            }
+            assert_eq!(timers.next(), None);
+        });
+    }
+}
