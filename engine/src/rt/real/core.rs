@@ -39,10 +39,8 @@ pub(in crate::rt) struct Core {
     timers: Rc<Timers>,
     /// Whether one syncfs may replace the syncs of many files. Before Linux 5.8, it hides write errors.
     pub(in crate::rt) trusts_syncfs: bool,
-    /// The start of the process's monotonic clock, the same on all cores.
-    epoch: std::time::Instant,
-    /// The same moment on the kernel's monotonic clock.
-    kernel_epoch: Duration,
+    /// The start of the process's clock on the kernel's monotonic clock, the same on all cores.
+    epoch_nanos: u64,
     hash_seed: u64,
     resolver: Arc<Resolver>,
     pool: DmaPool,
@@ -68,7 +66,7 @@ pub(in crate::rt) struct Core {
 /// What all cores of a process share.
 #[derive(Clone)]
 pub(super) struct Common {
-    pub(super) epoch: std::time::Instant,
+    pub(super) epoch_nanos: u64,
     pub(super) hash_seed: u64,
     pub(super) resolver: Arc<Resolver>,
     pub(super) threads: Arc<DirThreads>,
@@ -94,8 +92,7 @@ impl Core {
                 || super::check::kernel_at_least(5, 8),
             timers: driver.start_timers(),
             driver,
-            epoch: common.epoch,
-            kernel_epoch: clock(ClockId::Monotonic).saturating_sub(common.epoch.elapsed()),
+            epoch_nanos: common.epoch_nanos,
             hash_seed: common.hash_seed,
             resolver: Arc::clone(&common.resolver),
             lender: Rc::new(Lender::new(pool.clone())),
@@ -140,16 +137,16 @@ impl Core {
     }
 
     pub(in crate::rt) fn now(&self) -> Instant {
-        Instant::from_nanos(u64::try_from(self.epoch.elapsed().as_nanos()).unwrap_or(u64::MAX))
+        Instant::from_nanos(clock_nanos(ClockId::Monotonic).saturating_sub(self.epoch_nanos))
     }
 
     pub(in crate::rt) fn coarse_now(&self) -> Instant {
-        Instant::ZERO + clock(ClockId::MonotonicCoarse).saturating_sub(self.kernel_epoch)
+        Instant::from_nanos(clock_nanos(ClockId::MonotonicCoarse).saturating_sub(self.epoch_nanos))
     }
 
     pub(in crate::rt) fn busy(&self) -> Duration {
         // Use the thread's clock, because the executor's own counter resets whenever it is read.
-        clock(ClockId::ThreadCPUTime)
+        Duration::from_nanos(clock_nanos(ClockId::ThreadCPUTime))
     }
 
     pub(in crate::rt) fn wall_ms(&self) -> i64 {
@@ -296,9 +293,10 @@ impl Core {
     }
 }
 
-fn clock(id: ClockId) -> Duration {
+#[inline]
+pub(super) fn clock_nanos(id: ClockId) -> u64 {
     let (time, part) = (clock_gettime(id), |of: i64| u64::try_from(of).unwrap_or(0));
-    Duration::from_secs(part(time.tv_sec)) + Duration::from_nanos(part(time.tv_nsec))
+    part(time.tv_sec) * 1_000_000_000 + part(time.tv_nsec)
 }
 
 /// Wakes the executor periodically to limit a known glommio bug: if its thread is descheduled at

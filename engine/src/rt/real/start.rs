@@ -13,11 +13,12 @@ use std::{
 
 use config::IoMode;
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement};
+use rustix::time::ClockId;
 
 use super::{
     Core,
     check::{self, StartError},
-    core::{Common, fill_from_kernel},
+    core::{Common, clock_nanos, fill_from_kernel},
     driver::{Backend, Driver},
     epoll,
     threads::DirThreads,
@@ -118,7 +119,7 @@ impl Executors {
         let mut seed = [0; 8];
         fill_from_kernel(&mut seed);
         let common = Common {
-            epoch: std::time::Instant::now(),
+            epoch_nanos: clock_nanos(ClockId::Monotonic),
             hash_seed: u64::from_le_bytes(seed),
             resolver: Arc::default(),
             threads: Arc::new(DirThreads::new()),
