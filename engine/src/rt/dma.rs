@@ -133,13 +133,15 @@ impl DmaBuf {
         self.memory.as_ref().expect("only a dropped buffer has no memory")
     }
 
-    /// Moves the bytes to memory that only this buffer refers to.
+    /// Moves the bytes to memory that only this buffer refers to, and returns its start.
     #[cold]
-    fn unshare(&mut self) {
+    fn unshare(&mut self) -> NonNull<u8> {
         let mut own = self.pool.get(self.len.next_multiple_of(DMA_ALIGN).max(DMA_ALIGN));
         own[..self.len].copy_from_slice(self);
         own.truncate(self.len);
         *self = own;
+        let start = self.memory.as_mut().and_then(Memory::exclusive);
+        start.expect("memory fresh from the pool is not shared")
     }
 }
 
@@ -156,11 +158,8 @@ impl Deref for DmaBuf {
 
 impl DerefMut for DmaBuf {
     fn deref_mut(&mut self) -> &mut [u8] {
-        if self.memory.as_mut().and_then(Memory::exclusive).is_none() {
-            self.unshare();
-        }
-        let memory = self.memory.as_mut().and_then(Memory::exclusive);
-        let start = memory.expect("memory fresh from the pool is not shared");
+        let start = self.memory.as_mut().and_then(Memory::exclusive);
+        let start = start.unwrap_or_else(|| self.unshare());
         // SAFETY: as in `deref`; nobody else refers to the memory, not even the kernel, and
         // `&mut self` makes the access exclusive.
         unsafe { std::slice::from_raw_parts_mut(start.as_ptr(), self.len) }
