@@ -57,6 +57,11 @@ impl Rings {
         self.rings.len()
     }
 
+    #[cfg(test)]
+    pub(super) fn unseen(&self) -> u64 {
+        self.rings.iter().map(|ring| ring.completions.len() as u64).sum()
+    }
+
     /// Registers a new ring. Its descriptor may have belonged to a closed one.
     pub(super) fn add(&mut self, fd: c_int) {
         self.rings.retain(|ring| ring.fd != fd);
@@ -66,7 +71,7 @@ impl Rings {
 
     /// Removes the entries that the kernel need not see from a ring's submission queue. `entries` is the
     /// circular queue, whose length is a power of two, and `time` reads a timer's duration. Returns the new
-    /// end of `requested`.
+    /// end of `requested`. Each removed entry gets exactly one synthesized completion.
     pub(super) fn filter(
         &mut self,
         fd: c_int,

@@ -2,6 +2,7 @@
 
 use std::ffi::{c_int, c_uint, c_void};
 use std::ptr;
+use std::sync::atomic::AtomicU32;
 
 /// `IORING_SETUP_IOPOLL`: completions are polled for.
 pub(super) const SETUP_IOPOLL: c_uint = 1 << 0;
@@ -106,7 +107,7 @@ impl GetEvents {
 #[repr(C)]
 pub(super) struct Uring {
     pub(super) sq: Sq,
-    cq: Cq,
+    pub(super) cq: Cq,
     flags: c_uint,
     pub(super) ring_fd: c_int,
 }
@@ -134,8 +135,12 @@ pub(super) struct Sq {
 
 /// liburing's `struct io_uring_cq`.
 #[repr(C)]
-struct Cq {
-    pointers: [*mut c_void; 7],
+pub(super) struct Cq {
+    /// The position up to which this thread has consumed completions.
+    pub(super) khead: *const c_uint,
+    /// The position up to which the kernel has written completions.
+    pub(super) ktail: *const AtomicU32,
+    pointers: [*mut c_void; 5],
     ring_sz: usize,
     ring_ptr: *mut c_void,
     pad: [c_uint; 4],

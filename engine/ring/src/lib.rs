@@ -33,8 +33,9 @@ mod filter;
 mod gather;
 mod layout;
 
-use std::cell::{RefCell, UnsafeCell};
+use std::cell::{Cell, RefCell, UnsafeCell};
 use std::ffi::{c_int, c_uint, c_void};
+use std::sync::atomic::Ordering;
 use std::{io, mem, slice};
 
 // Links glommio, whose C library defines the calls that are wrapped here.
@@ -47,6 +48,8 @@ use self::layout::{Cqe, GetEvents, Params, Sqe, Timespec, Uring};
 thread_local! {
     /// This thread's rings. A core creates and uses them only on its own thread.
     static RINGS: RefCell<Rings> = const { RefCell::new(Rings::new()) };
+    /// At least the number of synthesized completions that wait in `RINGS`, which is slower to reach.
+    static UNSEEN: Cell<u64> = const { Cell::new(0) };
     /// The synthesized completion that glommio is currently reading.
     static SYNTHESIZED: UnsafeCell<Cqe> = const { UnsafeCell::new(Cqe::NONE) };
 }
@@ -111,6 +114,7 @@ unsafe extern "C" fn __wrap_io_uring_submit(ring: *mut Uring) -> c_int {
         let time = |at: u64| *(at as *const Timespec);
         let left = RINGS.with_borrow_mut(|rings| rings.filter(fd, entries, requested, time));
         let completed = mem::replace(&mut sq.sqe_tail, left).wrapping_sub(left);
+        UNSEEN.set(UNSEEN.get() + u64::from(completed));
         (completed as c_int, left.wrapping_sub(*sq.khead))
     };
     if completed > 0 && left == 0 {
@@ -131,6 +135,26 @@ unsafe extern "C" fn __wrap_io_uring_submit(ring: *mut Uring) -> c_int {
 /// As for [`__wrap_io_uring_submit`]; `cqe` can be written to.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __wrap_rust_io_uring_peek_cqe(ring: *mut Uring, cqe: *mut *mut Cqe) -> c_int {
+    // SAFETY: guaranteed by the caller. The kernel's positions and flags are mapped while the ring lives.
+    unsafe {
+        // Most calls find nothing. A flag means that the kernel may hold completions back.
+        if UNSEEN.get() == 0
+            && (*ring).sq.kflags.read_volatile() == 0
+            && (*(*ring).cq.ktail).load(Ordering::Acquire) == *(*ring).cq.khead
+        {
+            cqe.write(std::ptr::null_mut());
+            return -libc::EAGAIN;
+        }
+        peek(ring, cqe)
+    }
+}
+
+/// Peeks at a ring that may have a completion.
+///
+/// # Safety
+/// As for [`__wrap_rust_io_uring_peek_cqe`].
+#[inline(never)]
+unsafe fn peek(ring: *mut Uring, cqe: *mut *mut Cqe) -> c_int {
     // SAFETY: guaranteed by the caller. The previous synthesized completion is no longer in use,
     // and a kernel completion stays valid until it is marked as seen.
     unsafe {
@@ -138,6 +162,7 @@ unsafe extern "C" fn __wrap_rust_io_uring_peek_cqe(ring: *mut Uring, cqe: *mut *
         let mut looked = false;
         loop {
             if let Some(synthesized) = RINGS.with_borrow_mut(|rings| rings.next_completion(fd)) {
+                UNSEEN.set(UNSEEN.get() - 1);
                 synthesized_slot().write(synthesized);
                 cqe.write(synthesized_slot());
                 return 0;
@@ -243,5 +268,17 @@ mod tests {
         let core = executor.make().expect("the machine has io_uring");
         let rings = core.run(async { RINGS.with_borrow(Rings::len) });
         assert!(rings >= 2, "the main ring and the one for latency: {rings}");
+    }
+
+    #[test]
+    fn every_synthesized_completion_is_counted() {
+        let core =
+            glommio::LocalExecutorBuilder::default().make().expect("the machine has io_uring");
+        core.run(async {
+            for _ in 0..10 {
+                glommio::timer::sleep(std::time::Duration::from_millis(1)).await;
+                assert_eq!(UNSEEN.get(), RINGS.with_borrow(Rings::unseen));
+            }
+        });
     }
 }
