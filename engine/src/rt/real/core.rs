@@ -10,6 +10,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use futures_util::future::select;
 use glommio::io::{DmaBuffer, ReadResult};
 use rustix::time::{ClockId, clock_gettime};
 
@@ -21,6 +22,7 @@ use super::{
     pool::Queue,
     resolver::Resolver,
     threads::DirThreads,
+    timer::Timers,
 };
 use crate::{
     ids::CoreId,
@@ -34,12 +36,11 @@ use crate::{
 pub(in crate::rt) struct Core {
     id: CoreId,
     pub(super) driver: Driver,
+    timers: Rc<Timers>,
     /// Whether one syncfs may replace the syncs of many files. Before Linux 5.8, it hides write errors.
     pub(in crate::rt) trusts_syncfs: bool,
-    /// The start of the process's monotonic clock, the same on all cores.
-    epoch: std::time::Instant,
-    /// The same moment on the kernel's monotonic clock.
-    kernel_epoch: Duration,
+    /// The start of the process's clock on the kernel's monotonic clock, the same on all cores.
+    epoch_nanos: u64,
     hash_seed: u64,
     resolver: Arc<Resolver>,
     pool: DmaPool,
@@ -65,7 +66,7 @@ pub(in crate::rt) struct Core {
 /// What all cores of a process share.
 #[derive(Clone)]
 pub(super) struct Common {
-    pub(super) epoch: std::time::Instant,
+    pub(super) epoch_nanos: u64,
     pub(super) hash_seed: u64,
     pub(super) resolver: Arc<Resolver>,
     pub(super) threads: Arc<DirThreads>,
@@ -89,9 +90,9 @@ impl Core {
             id,
             trusts_syncfs: driver.backend() == Backend::IoUring
                 || super::check::kernel_at_least(5, 8),
+            timers: driver.start_timers(),
             driver,
-            epoch: common.epoch,
-            kernel_epoch: clock(ClockId::Monotonic).saturating_sub(common.epoch.elapsed()),
+            epoch_nanos: common.epoch_nanos,
             hash_seed: common.hash_seed,
             resolver: Arc::clone(&common.resolver),
             lender: Rc::new(Lender::new(pool.clone())),
@@ -136,16 +137,16 @@ impl Core {
     }
 
     pub(in crate::rt) fn now(&self) -> Instant {
-        Instant::from_nanos(u64::try_from(self.epoch.elapsed().as_nanos()).unwrap_or(u64::MAX))
+        Instant::from_nanos(clock_nanos(ClockId::Monotonic).saturating_sub(self.epoch_nanos))
     }
 
     pub(in crate::rt) fn coarse_now(&self) -> Instant {
-        Instant::ZERO + clock(ClockId::MonotonicCoarse).saturating_sub(self.kernel_epoch)
+        Instant::from_nanos(clock_nanos(ClockId::MonotonicCoarse).saturating_sub(self.epoch_nanos))
     }
 
     pub(in crate::rt) fn busy(&self) -> Duration {
         // Use the thread's clock, because the executor's own counter resets whenever it is read.
-        clock(ClockId::ThreadCPUTime)
+        Duration::from_nanos(clock_nanos(ClockId::ThreadCPUTime))
     }
 
     pub(in crate::rt) fn wall_ms(&self) -> i64 {
@@ -183,7 +184,7 @@ impl Core {
     }
 
     pub(in crate::rt) fn timer(&self, deadline: Instant) -> Timer {
-        self.driver.sleep(deadline.since(self.now()))
+        Timer::queued(self.timers.after(deadline.since(self.now())))
     }
 
     pub(in crate::rt) fn spawn(&self, task: impl Future<Output = ()> + 'static) {
@@ -292,9 +293,10 @@ impl Core {
     }
 }
 
-fn clock(id: ClockId) -> Duration {
+#[inline]
+pub(super) fn clock_nanos(id: ClockId) -> u64 {
     let (time, part) = (clock_gettime(id), |of: i64| u64::try_from(of).unwrap_or(0));
-    Duration::from_secs(part(time.tv_sec)) + Duration::from_nanos(part(time.tv_nsec))
+    part(time.tv_sec) * 1_000_000_000 + part(time.tv_nsec)
 }
 
 /// Wakes the executor periodically to limit a known glommio bug: if its thread is descheduled at
@@ -306,10 +308,11 @@ async fn heartbeat(core: Rc<Core>) {
     let mut trim_due = core.now() + TRIM_EVERY;
     let mut beat = BEAT_BUSY;
     loop {
-        core.driver.sleep(beat).await;
+        drop(select(core.driver.sleep(beat), core.driver.sleep(beat + BEAT_SPARE)).await);
         core.note_run();
+        let polls = core.polled.take().saturating_sub(core.timers.take_alarm_polls());
         beat = match core.driver {
-            Driver::IoUring => next_beat(beat, core.polled.take()),
+            Driver::IoUring => next_beat(beat, polls),
             Driver::Epoll(_) => TRIM_EVERY,
         };
         let now = core.now();
@@ -354,6 +357,10 @@ const BEAT_BUSY: Duration = Duration::from_millis(5);
 
 /// The heartbeat interval while the core is idle, which costs 0.1 % of a core.
 const BEAT_IDLE: Duration = Duration::from_millis(100);
+
+/// How long after a beat a spare timer fires. If glommio's bug strikes while the heartbeat and the task of
+/// the timer queue are both ready, no other timer is left to wake the executor.
+const BEAT_SPARE: Duration = Duration::from_secs(1);
 
 /// The number of task polls that the heartbeat itself causes per beat.
 const POLLS_OF_A_BEAT: u64 = 2;
