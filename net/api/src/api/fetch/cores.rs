@@ -8,7 +8,11 @@ use crate::conn::budget::Ticket;
 
 impl Plan {
     /// Like [`Plan::fetch`].
-    pub(super) async fn fetch_from_cores(&mut self, cx: &Cx) -> (Fetched, Option<Ticket>) {
+    pub(super) async fn fetch_from_cores(
+        &mut self,
+        cx: &Cx,
+        found: &mut Fetched,
+    ) -> Option<Ticket> {
         let (deadline, partitions) = (cx.core.rt.now() + self.max_wait, &cx.core.partitions);
         let mut seen = partitions.pauses_seen();
         let mut watches = self.take_watches(cx);
@@ -20,23 +24,25 @@ impl Plan {
             let over = cx.core.rt.now() >= deadline || cx.is_hurried();
             let charge = self.pinned(cx).try_acquire(self.max_bytes);
             let may_read = charge.as_ref().map(Ticket::bytes);
-            let found = match &mut watches {
-                None => self.locate(cx, over, may_read).await,
-                Some(watches) => self.locate_watched(cx, watches, over, may_read).await,
-            };
-            let Some(until) = self.wait_until(cx, &found, deadline, over) else {
-                let (found, charge) = self.read(cx, found, charge).await;
-                if self.has_missed_a_move(cx, &found) {
+            match &mut watches {
+                None => self.locate(cx, found, over, may_read).await,
+                Some(watches) => self.locate_watched(cx, found, watches, over, may_read).await,
+            }
+            let Some(until) = self.wait_until(cx, found, deadline, over) else {
+                let charge = self.read(cx, found, charge).await;
+                if self.has_missed_a_move(cx, found) {
                     // A replica that was deleted and created again has a new owner without any pause.
                     seen = None;
+                    // The records must not outlive their charge.
+                    found.clear();
                     continue;
                 }
                 cx.conn.fetch_watches.set(watches);
-                return (found, charge);
+                return charge;
             };
             drop(charge);
             self.note_reported();
-            self.wait(cx, &found, watches.as_deref(), until).await;
+            self.wait(cx, found, watches.as_deref(), until).await;
         }
     }
 

@@ -12,6 +12,7 @@
 //! The byte budget is handed out in request order, within the per-partition and total limits. The
 //! first batch of the first non-empty partition may exceed both, so that a reader always makes
 //! progress. If one core owns all partitions, checking for records and reading them take one call.
+//! If that is the connection's core, the same functions run in place.
 //! A waiting fetch holds no records and no request buffer, only its plan, a registration with each
 //! partition, and one timer. On a node with several cores, a connection keeps those registrations
 //! between its long polls (`watch`), so that only cores with something new are called.
@@ -53,15 +54,16 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         Err(error) => return Reply::Close(error),
     };
     drop(frame);
-    match Plan::make(cx, request).await {
-        Ok(mut plan) => {
-            let (found, memory) = match cx.core.cores() {
-                1 => plan.fetch(cx).await,
-                _ => Box::pin(plan.fetch_from_cores(cx)).await,
+    match &mut Plan::make(cx, request).await {
+        Ok(plan) => {
+            let mut found = Fetched::new();
+            let memory = match cx.core.cores() {
+                1 => plan.fetch(cx, &mut found).await,
+                _ => plan.fetch_from_cores(cx, &mut found).await,
             };
-            plan.build_response(cx, found, memory).await
+            plan.build_response(cx, &mut found, memory).await
         }
-        Err(code) => response::error_response(cx, code),
+        Err(code) => response::error_response(cx, *code),
     }
 }
 
@@ -69,18 +71,18 @@ impl Plan {
     /// Waits until enough records are available, then reads them. Before the read it reserves the
     /// cache memory that the response will hold: up to `max_bytes` if memory is free now, or else
     /// only the size of the records found, for which it may have to wait.
-    async fn fetch(&mut self, cx: &Cx) -> (Fetched, Option<Ticket>) {
+    async fn fetch(&mut self, cx: &Cx, found: &mut Fetched) -> Option<Ticket> {
         let deadline = cx.core.rt.now() + self.max_wait;
         loop {
             let over = cx.core.rt.now() >= deadline || cx.is_hurried();
             let charge = self.pinned(cx).try_acquire(self.max_bytes);
-            let found = self.locate(cx, over, charge.as_ref().map(Ticket::bytes)).await;
-            let Some(until) = self.wait_until(cx, &found, deadline, over) else {
+            self.locate(cx, found, over, charge.as_ref().map(Ticket::bytes)).await;
+            let Some(until) = self.wait_until(cx, found, deadline, over) else {
                 return self.read(cx, found, charge).await;
             };
             drop(charge);
             self.note_reported();
-            self.wait(cx, &found, None, until).await;
+            self.wait(cx, found, None, until).await;
         }
     }
 

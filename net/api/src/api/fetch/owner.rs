@@ -13,76 +13,89 @@ use crate::api::ApiCore;
 use crate::broker::leadership::{self, Access};
 use crate::calls::Parts;
 use crate::calls::fetch::{FetchCall, FetchPart, FetchStep, Fetched, Found, Grant, Source};
-use crate::core::replica_throttle::Side;
+use crate::core::replica_throttle::{ReplicaThrottle, Side};
 use crate::core::{Core, Serve};
 use crate::error_codes::Coded;
 
 impl Serve<ApiCore> for FetchCall {
-    fn serve(core: Rc<ApiCore>, call: Self) -> impl Future<Output = Fetched> + 'static {
-        serve_call(core, call, |_, _| ())
+    async fn serve(core: Rc<ApiCore>, call: Self) -> Fetched {
+        let mut found = Fetched::new();
+        serve_call(&core, &call, &mut found, |_| ()).await;
+        found
     }
 }
 
-/// Serves a call within the leader's replication throttle. `checked` gets the results before any read.
+/// A read that has to wait for the disk, with the index of its result.
+type DiskRead = (usize, Rc<Partition>, ReadSpec);
+
+/// Looks up the available records, and reads them too if `call.step` requires it. The results are large, so
+/// they are built in `found`, replacing its contents. `checked` gets them before any read.
 pub(super) async fn serve_call(
-    core: Rc<ApiCore>,
-    call: FetchCall,
-    checked: impl FnOnce(&FetchCall, &Fetched),
-) -> Fetched {
-    let replica = call.replica;
-    let throttle = replica.and_then(|_| core.replica_throttle(Side::Leader));
-    let Some((replica, throttle)) = replica.zip(throttle) else {
-        return serve(&core, call, |_| false, checked).await;
-    };
-    let now = core.rt.now();
-    let is_named = |part: &FetchPart| {
-        let partition = core.partitions.open(part.key);
-        // `leader.replication.throttled.replicas` lists the brokers that send, so look up this broker's
-        // id, not the follower's. That is how `kafka-reassign-partitions --throttle` writes it.
-        partition.is_ok_and(|it| throttle.names(&it.config(), part.key.partition, core.node.id))
-    };
-    let has_to_wait = !throttle.wait(now).is_zero();
-    let waits = |part: &FetchPart| {
-        has_to_wait && is_named(part) && !core.broker.isr.has_member(part.key, replica.id)
-    };
-    let parts = call.parts.clone();
-    let found = serve(&core, call, waits, checked).await;
-    let read = parts.iter().zip(&found).filter(|(part, _)| is_named(part));
-    let bytes = read.map(|(_, found)| found.as_ref().map_or(0, |found| found.bytes)).sum();
-    throttle.charge(now, bytes);
-    found
+    core: &ApiCore,
+    call: &FetchCall,
+    found: &mut Fetched,
+    checked: impl FnOnce(&Fetched),
+) {
+    let throttle = call.replica.and_then(|_| core.replica_throttle(Side::Leader));
+    let throttle = throttle.map(|throttle| (throttle, core.rt.now()));
+    let exceeded = throttle.as_ref().filter(|(throttle, now)| !throttle.wait(*now).is_zero());
+    locate_all(core, call, exceeded.map(|(throttle, _)| throttle), found);
+    checked(found);
+    let from_disk = read_cached(core, call, found);
+    if !from_disk.is_empty() {
+        Box::pin(read_from_disk(core, from_disk, found)).await;
+    }
+    if let Some((throttle, now)) = &throttle {
+        let read = call.parts.iter().zip(found.iter());
+        let read = read.filter(|(part, _)| is_throttled(core, throttle, part));
+        let bytes = read.map(|(_, found)| found.as_ref().map_or(0, |found| found.bytes)).sum();
+        throttle.charge(*now, bytes);
+    }
 }
 
-/// Looks up the available records, and reads them too if `call.step` requires it. Partitions for
-/// which `waits` is true are throttled and count as empty.
-async fn serve(
-    core: &Rc<ApiCore>,
-    call: FetchCall,
-    waits: impl Fn(&FetchPart) -> bool,
-    checked: impl FnOnce(&FetchCall, &Fetched),
-) -> Fetched {
-    let look = |part: &FetchPart| {
-        let mut found = locate_and_track_follower(core, part, &call)?;
-        if waits(part) {
+fn is_throttled(core: &ApiCore, throttle: &ReplicaThrottle, part: &FetchPart) -> bool {
+    let partition = core.partitions.open(part.key);
+    // `leader.replication.throttled.replicas` lists the brokers that send, so look up this broker's
+    // id, not the follower's. That is how `kafka-reassign-partitions --throttle` writes it.
+    partition.is_ok_and(|it| throttle.names(&it.config(), part.key.partition, core.node.id))
+}
+
+/// Checks each partition. Those of an `exceeded` throttle count as empty for a follower outside the ISR.
+fn locate_all(
+    core: &ApiCore,
+    call: &FetchCall,
+    exceeded: Option<&ReplicaThrottle>,
+    results: &mut Fetched,
+) {
+    results.clear();
+    results.resize_with(call.parts.len(), || Ok(Found::default()));
+    for (part, result) in call.parts.iter().zip(results.iter_mut()) {
+        let Ok(found) = result else { continue };
+        if let Err(code) = locate_and_track_follower(core, part, call, found) {
+            *result = Err(code);
+        } else if let Some((throttle, replica)) = exceeded.zip(call.replica)
+            && is_throttled(core, throttle, part)
+            && !core.broker.isr.has_member(part.key, replica.id)
+        {
             found.available = 0;
         }
-        Ok(found)
-    };
-    let mut found: Fetched = call.parts.iter().map(look).collect();
-    checked(&call, &found);
+    }
+}
+
+/// Reads what `call.step` requires, as far as it is cached. Returns the other reads.
+fn read_cached(core: &ApiCore, call: &FetchCall, found: &mut Fetched) -> Vec<DiskRead> {
+    let mut from_disk = Vec::new();
     let grants = match &call.step {
-        FetchStep::Look => return found,
+        FetchStep::Look => return from_disk,
         FetchStep::LookAndRead(limits) => {
-            let seen = || call.parts.iter().copied().zip(&found);
+            let seen = || call.parts.iter().copied().zip(found.iter());
             if !has_enough(seen(), limits.min_bytes) {
-                return found;
+                return from_disk;
             }
             grants(seen(), limits.max_bytes)
         }
         FetchStep::Read(grants) => grants.clone(),
     };
-    // Cached records are read at once; the other reads wait for the disk concurrently.
-    let mut late = Vec::new();
     for (slot, (part, grant)) in call.parts.iter().zip(grants).enumerate() {
         let ready = |found: &Found| found.is_readable() && found.available > 0;
         let ready = found[slot].as_ref().is_ok_and(ready);
@@ -91,28 +104,36 @@ async fn serve(
         }
         let Grant { max_bytes, at_least_one } = grant;
         let spec = ReadSpec { from: part.want.from, max_bytes, at_least_one, up_to: call.bound };
-        let source = found[slot].as_ref().map_or(Source::Local, |found| found.source);
         match core.partitions.open(part.key) {
             Err(error) => found[slot] = Err(error.code()),
-            Ok(partition) => match partition.read_now(spec) {
-                Some(outcome) => found[slot] = read(core, outcome, source),
-                None => late.push(async move { (slot, partition.read_ready(spec).await, source) }),
+            Ok(partition) => match &mut partition.read_now(spec) {
+                Some(outcome) => take_read(core, outcome, &mut found[slot]),
+                None => from_disk.push((slot, partition, spec)),
             },
         }
     }
-    for (slot, outcome, source) in join_all(late).await {
-        found[slot] = read(core, outcome, source);
-    }
-    found
+    from_disk
 }
 
-/// Looks up the available records without any I/O. A follower's fetch also updates its position on
-/// the leader, which may advance the high watermark.
+/// Runs the reads concurrently.
+async fn read_from_disk(core: &ApiCore, reads: Vec<DiskRead>, found: &mut Fetched) {
+    let mut running = Vec::with_capacity(reads.len());
+    for (slot, partition, spec) in reads {
+        running.push(async move { (slot, partition.read_ready(spec).await) });
+    }
+    for (slot, mut outcome) in join_all(running).await {
+        take_read(core, &mut outcome, &mut found[slot]);
+    }
+}
+
+/// Looks up the available records without any I/O, and notes them in `found`, which must be empty. A
+/// follower's fetch also updates its position on the leader, which may advance the high watermark.
 pub(super) fn locate_and_track_follower(
     core: &ApiCore,
     part: &FetchPart,
     call: &FetchCall,
-) -> Result<Found, ErrorCode> {
+    found: &mut Found,
+) -> Result<(), ErrorCode> {
     let access = Access {
         current_epoch: compared(core, part.want.epoch),
         read_epoch: part.want.last_epoch,
@@ -129,16 +150,17 @@ pub(super) fn locate_and_track_follower(
             _ => ErrorCode::UNKNOWN_LEADER_EPOCH,
         });
     }
-    let mut found = Found { offsets: Some(partition.offsets()), ..Found::default() };
+    found.offsets = Some(partition.offsets());
     let last_epoch = Some(part.want.last_epoch).filter(|epoch| *epoch > LeaderEpoch::NONE);
     if last_epoch.is_some() || replica.is_some() {
         let diverging = partition.leaves(part.want.from, last_epoch);
         found.diverging = diverging.map_err(|error| error.code())?;
         if found.diverging.is_some() {
-            return Ok(found);
+            return Ok(());
         }
         if replica.is_some() && part.want.from < partition.local_start() {
-            return Ok(Found { source: Source::Moved, ..found });
+            found.source = Source::Moved;
+            return Ok(());
         }
     }
     if let Some((replica, image)) = replica.filter(|(replica, _)| replica.is_news) {
@@ -154,7 +176,7 @@ pub(super) fn locate_and_track_follower(
     if let Some(rack) = &call.rack {
         found.preferred_read_replica = core.broker.isr.preferred_read_replica(core, part, rack);
         if found.preferred_read_replica.is_some() {
-            return Ok(found);
+            return Ok(());
         }
     }
     match partition.available(part.want.from, call.bound) {
@@ -162,7 +184,7 @@ pub(super) fn locate_and_track_follower(
         Err(ReadError::Remote(_)) => return locate_remote(core, &partition, part, call, found),
         Err(error) => return Err(error.code()),
     }
-    Ok(found)
+    Ok(())
 }
 
 /// The leader epoch to validate: the one that the client sent. If a test has switched on the
@@ -174,23 +196,21 @@ pub(super) fn compared(core: &Core, known: LeaderEpoch) -> LeaderEpoch {
     }
 }
 
-fn read(
+/// Moves the outcome of a read into the result of the partition's check.
+fn take_read(
     core: &Core,
-    outcome: Result<ReadResult, ReadError>,
-    source: Source,
-) -> Result<Found, ErrorCode> {
+    outcome: &mut Result<ReadResult, ReadError>,
+    result: &mut Result<Found, ErrorCode>,
+) {
+    let Ok(found) = result else { return };
     match outcome {
-        Ok(read) => Ok(Found {
-            slices: read.slices,
-            bytes: read.bytes,
-            available: read.bytes,
-            offsets: Some(read.offsets),
-            aborted: read.aborted,
-            diverging: None,
-            preferred_read_replica: None,
-            source,
-        }),
-        Err(error) => Err(failed(core, &error)),
+        Ok(read) => {
+            found.slices = std::mem::take(&mut read.slices);
+            found.aborted = std::mem::take(&mut read.aborted);
+            (found.bytes, found.available) = (read.bytes, read.bytes);
+            found.offsets = Some(read.offsets);
+        }
+        Err(error) => *result = Err(failed(core, error)),
     }
 }
 
@@ -201,21 +221,20 @@ fn locate_remote(
     partition: &Partition,
     part: &FetchPart,
     call: &FetchCall,
-    found: Found,
-) -> Result<Found, ErrorCode> {
+    found: &mut Found,
+) -> Result<(), ErrorCode> {
     let (from, max_bytes, up_to) = (part.want.from, part.want.max_bytes, call.bound);
     match partition.prepare_read(ReadSpec { from, max_bytes, at_least_one: true, up_to }) {
         // The reader may not see these records yet, and waits as it would for local ones.
-        Ok(Readiness::Ready(0)) => Ok(found),
+        Ok(Readiness::Ready(0)) => {}
         Ok(Readiness::Ready(available)) => {
-            Ok(Found { available, source: Source::Downloaded, ..found })
+            (found.available, found.source) = (available, Source::Downloaded);
         }
-        Ok(Readiness::Downloading(_)) => Ok(Found { source: Source::Downloading, ..found }),
-        Err(error @ ReadError::Remote(_)) => {
-            Ok(Found { source: Source::Failed(error.code()), ..found })
-        }
-        Err(error) => Err(failed(core, &error)),
+        Ok(Readiness::Downloading(_)) => found.source = Source::Downloading,
+        Err(error @ ReadError::Remote(_)) => found.source = Source::Failed(error.code()),
+        Err(error) => return Err(failed(core, &error)),
     }
+    Ok(())
 }
 
 /// The code for a failed read. Logs the failures that an operator must know of; the engine has

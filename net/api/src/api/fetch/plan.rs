@@ -12,7 +12,7 @@ use wire::list::List;
 use wire::msg::fetch::{DEBUGGING_REPLICA, FetchRequest, FetchTopic, ForgottenTopic};
 use wire::primitives::Uuid;
 
-use super::owner::{granted_bytes, grants, has_enough};
+use super::owner::{granted_bytes, grants, has_enough, serve_call};
 use super::remote::is_only_failures;
 use crate::api::Cx;
 use crate::api::authz::{CLUSTER, Operation, ResourceKind};
@@ -243,20 +243,36 @@ impl Plan {
 
     /// Looks up the available records. If one core owns all partitions, that core also reads them,
     /// provided that `min_bytes` are available or the long poll has ended (`over`). `may_read` is
-    /// the byte limit for that read; `None` forbids it.
-    pub(super) async fn locate(&self, cx: &Cx, over: bool, may_read: Option<usize>) -> Fetched {
+    /// the byte limit for that read; `None` forbids it. The results replace the contents of `found`.
+    pub(super) async fn locate(
+        &self,
+        cx: &Cx,
+        found: &mut Fetched,
+        over: bool,
+        may_read: Option<usize>,
+    ) {
         let min_bytes = if over { 0 } else { self.min_bytes };
+        let limits = may_read.map(|max_bytes| FetchLimits { min_bytes, max_bytes });
+        let step = limits.map_or(FetchStep::Look, FetchStep::LookAndRead);
+        if self.is_all_on(cx.core.id()) {
+            let mut call = self.call(Parts::with_capacity(self.slots.len()), step);
+            call.parts.extend(self.parts().map(|(_, _, part)| *part));
+            return serve_call(&cx.core, &call, found, |_| ()).await;
+        }
         let mut scatter = Scatter::new();
         for (slot, core, part) in self.parts() {
             scatter.add(core, slot, *part);
         }
-        let step = match may_read {
-            Some(max_bytes) if scatter.cores().count() == 1 => {
-                FetchStep::LookAndRead(FetchLimits { min_bytes, max_bytes })
-            }
-            _ => FetchStep::Look,
-        };
-        self.ask(cx, scatter, |parts| self.call(parts, step.clone())).await
+        let step = if scatter.cores().count() == 1 { step } else { FetchStep::Look };
+        // The request's memory does not cover the earlier results as well.
+        *found = Fetched::new();
+        *found = self.ask(cx, scatter, |parts| self.call(parts, step.clone())).await;
+    }
+
+    /// Whether there are partitions and `core` owns them all, so that its results line up with `slots`.
+    fn is_all_on(&self, core: CoreId) -> bool {
+        let is_owned = |slot: &Slot| slot.place.as_ref().is_ok_and(|(owner, _)| *owner == core);
+        !self.slots.is_empty() && self.slots.iter().all(is_owned)
     }
 
     /// Reads the records found, within the limits, unless `locate` already did. If no memory is
@@ -266,30 +282,30 @@ impl Plan {
     pub(super) async fn read(
         &self,
         cx: &Cx,
-        mut found: Fetched,
+        found: &mut Fetched,
         charge: Option<Ticket>,
-    ) -> (Fetched, Option<Ticket>) {
+    ) -> Option<Ticket> {
         if found.iter().flatten().any(|found| found.bytes > 0) {
-            return (found, charge);
+            return charge;
         }
         let places: Parts<_> = self.parts().collect();
         let seen = || places.iter().map(|(slot, _, part)| (**part, &found[*slot]));
         let max_bytes = charge.as_ref().map_or(PRESSED_BYTES.min(self.max_bytes), Ticket::bytes);
         let grants = grants(seen(), max_bytes);
         if !grants.iter().any(|grant| grant.is_some()) {
-            if is_only_failures(&found) {
+            if is_only_failures(found) {
                 drop(charge);
-                self.hold_failures(cx, &found).await;
-                return (found, None);
+                self.hold_failures(cx, found).await;
+                return None;
             }
-            return (found, charge);
+            return charge;
         }
         let charge = match charge {
             Some(charge) => charge,
             None => {
                 let line = self.pinned(cx).acquire(granted_bytes(seen(), &grants));
                 match select(pin!(cx.lost()), line).await {
-                    Either::Left(_) => return (found, None),
+                    Either::Left(_) => return None,
                     Either::Right((charge, _)) => charge,
                 }
             }
@@ -310,7 +326,7 @@ impl Plan {
         for slot in granted {
             std::mem::swap(&mut found[slot], &mut read[slot]);
         }
-        (found, Some(charge))
+        Some(charge)
     }
 
     /// Whether enough was found to respond now.
@@ -325,6 +341,7 @@ impl Plan {
         pinned(cx, self.replica)
     }
 
+    #[inline]
     pub(super) fn call(&self, parts: Parts<FetchPart>, step: FetchStep) -> FetchCall {
         let (rack, from_followers) = (self.rack.clone(), self.from_followers);
         FetchCall { parts, bound: self.bound, replica: self.replica, rack, from_followers, step }

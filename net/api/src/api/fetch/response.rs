@@ -35,11 +35,11 @@ impl Plan {
     pub(super) async fn build_response(
         &self,
         cx: &Cx,
-        found: Fetched,
+        found: &mut Fetched,
         mut pinned: Option<Ticket>,
     ) -> Reply {
-        self.note_traffic(cx, &found);
-        let (session_id, news) = match self.in_session(cx, &found).await {
+        self.note_traffic(cx, found);
+        let (session_id, news) = match self.in_session(cx, found).await {
             Ok(session) => session,
             Err(code) => return error_response(cx, code),
         };
@@ -54,7 +54,7 @@ impl Plan {
         let mut partitions: Parts<PartitionData<'_>> = Parts::with_capacity(self.slots.len());
         // Each topic, with the end of its range in `partitions`.
         let mut ends: Parts<(&TopicRef, usize)> = Parts::new();
-        for (at, (slot, found)) in self.slots.iter().zip(found).enumerate() {
+        for (at, (slot, found)) in self.slots.iter().zip(found.iter_mut()).enumerate() {
             if news.as_ref().is_some_and(|news| !news[at]) {
                 continue;
             }
@@ -177,7 +177,11 @@ struct Assembly<'a> {
 }
 
 impl<'a> Assembly<'a> {
-    fn partition(&mut self, slot: &Slot, found: Result<Found, ErrorCode>) -> PartitionData<'a> {
+    fn partition(
+        &mut self,
+        slot: &Slot,
+        found: &mut Result<Found, ErrorCode>,
+    ) -> PartitionData<'a> {
         let partition_index = slot.requested.partition;
         let blank = PartitionData {
             partition_index,
@@ -193,7 +197,7 @@ impl<'a> Assembly<'a> {
                 ..self.records(blank, found)
             },
             Ok(Found { source: Source::Failed(code), .. }) | Err(code) => {
-                let code = fetch_error_code(code, self.cx.version);
+                let code = fetch_error_code(*code, self.cx.version);
                 let current_leader = self.current_leader(slot, code);
                 PartitionData { error_code: code.into(), current_leader, ..blank }
             }
@@ -201,7 +205,7 @@ impl<'a> Assembly<'a> {
         }
     }
 
-    fn records(&mut self, blank: PartitionData<'a>, found: Found) -> PartitionData<'a> {
+    fn records(&mut self, blank: PartitionData<'a>, found: &mut Found) -> PartitionData<'a> {
         let offsets = found.offsets.as_ref();
         let aborted = found.aborted.iter().map(|aborted| AbortedTransaction {
             producer_id: aborted.producer_id.0,
@@ -210,7 +214,7 @@ impl<'a> Assembly<'a> {
         let records = match found.slices.is_empty() {
             true => blank.records,
             false => {
-                let (token, len) = self.records.push(found.slices);
+                let (token, len) = self.records.push(found.slices.drain(..));
                 Some(primitives::Records::Spliced { token, len })
             }
         };

@@ -64,13 +64,14 @@ impl Plan {
     pub(super) async fn locate_watched(
         &self,
         cx: &Cx,
+        found: &mut Fetched,
         watches: &mut FetchWatches,
         over: bool,
         may_read: Option<usize>,
-    ) -> Fetched {
+    ) {
         watches.reset();
-        let mut found = self.nothing_found();
-        self.recall(cx, watches, &mut found);
+        *found = self.nothing_found();
+        self.recall(cx, watches, found);
         let mut cores: BTreeMap<CoreId, CoreParts> = BTreeMap::new();
         for (slot, core, part) in self.parts() {
             if watches.of(core).need != Need::Nothing {
@@ -112,12 +113,11 @@ impl Plan {
         for (core, slots, watch, outcome) in join_all(calls).await {
             match outcome {
                 Ok(response) => {
-                    accept(watches.of(core), watch, &slots, response, &mut found);
+                    accept(watches.of(core), watch, &slots, response, found);
                 }
                 Err(error) => slots.into_iter().for_each(|slot| found[slot] = Err(error.code())),
             }
         }
-        found
     }
 
     /// Fills `found` with what the watches know, and notes what is still needed from each core. Ends the

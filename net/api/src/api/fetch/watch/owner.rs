@@ -94,13 +94,14 @@ impl Serve<ApiCore> for WatchedFetch {
         let mut watched = None;
         // The watch starts in the same step as the check, before any read waits for the disk. So it misses
         // no change.
-        let checked = |call: &FetchCall, found: &Fetched| {
+        let checked = |found: &Fetched| {
             if despite_records || found.iter().flatten().all(|found| found.available == 0) {
-                watched = start(&core, call, found, id, changes);
+                watched = start(&core, &call, found, id, changes);
             }
         };
-        let found = serve_call(Rc::clone(&core), call, checked).await.into_vec();
-        FetchedAndWatched { found, watched }
+        let mut found = Fetched::new();
+        serve_call(&core, &call, &mut found, checked).await;
+        FetchedAndWatched { found: found.into_vec(), watched }
     }
 }
 
@@ -169,7 +170,8 @@ fn watchable(
 pub(super) fn take_progress(core: &Rc<ApiCore>, id: WatchId, call: &FetchCall) {
     let mut is_accepted = true;
     for part in &call.parts {
-        let found = locate_and_track_follower(core, part, call);
+        let mut found = Found::default();
+        let found = locate_and_track_follower(core, part, call, &mut found).map(|()| found);
         is_accepted &= watchable(core, call, part, &found).is_some();
     }
     if !is_accepted && core.fetch_watches.remove(id) {
