@@ -157,7 +157,7 @@ pub fn end_of(offsets: &Offsets, bound: ReadBound) -> Offset {
 
 /// Waits for `need` more bytes over these partitions, or for a change of their state.
 pub struct FetchWait {
-    pub parts: Vec<WaitPart>,
+    pub parts: Parts<WaitPart>,
     pub bound: ReadBound,
     /// Whether this broker may be a follower of these partitions.
     pub from_followers: bool,

@@ -5,15 +5,16 @@
 //! then no message is sent and no task runs. While there is nothing to read at all, the connection's
 //! watches do this waiting without a call.
 
-use std::future::poll_fn;
+use std::cell::Cell;
+use std::future::{pending, poll_fn};
+use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 
-use engine::ids::{CoreId, LeaderEpoch, Offset};
+use engine::ids::CoreId;
 use engine::partition::{Partition, ReadBound, ReadSpec};
 use engine::rt::Instant;
 use futures_util::StreamExt;
-use futures_util::future::select;
 use futures_util::stream::FuturesUnordered;
 use wire::error_code::ErrorCode;
 
@@ -22,6 +23,7 @@ use super::plan::Plan;
 use crate::api::ApiCore;
 use crate::api::Cx;
 use crate::broker::leadership::{self, Access};
+use crate::calls::Parts;
 use crate::calls::fetch::{FetchWait, Found, Source, WaitPart, end_of};
 use crate::conn::fetch_watches::FetchWatches;
 use crate::core::Serve;
@@ -38,17 +40,23 @@ impl Plan {
         // A watch ends with the first new byte, so it would wake a large `min_bytes` for every record.
         let watches = watches.filter(|_| found.iter().flatten().all(|found| found.available == 0));
         let is_watched = |core: CoreId| watches.is_some_and(|it| it.covers(core));
-        let waits = self.waits(found, is_watched).into_iter();
-        let mut waits: FuturesUnordered<_> =
-            waits.map(|(core, wait)| cx.call(core, wait)).collect();
-        // With no core to wait on, only the deadline or an early end of the long poll (`hurried`) ends
-        // the wait.
-        let news = poll_fn(|task| match waits.poll_next_unpin(task) {
-            Poll::Ready(Some(_)) => Poll::Ready(()),
-            _ => watches.map_or(Poll::Pending, |watches| watches.poll_ended(task)),
-        });
-        let over = select(Box::pin(cx.hurried()), cx.core.rt.sleep_until(deadline));
-        select(news, over).await;
+        let mut waits = self.waits(found, is_watched);
+        let own = waits.iter().position(|(core, _)| *core == cx.core.id());
+        let own = own.map(|at| waits.remove(at).1);
+        // Even an empty set allocates.
+        let mut others: Option<FuturesUnordered<_>> = (!waits.is_empty())
+            .then(|| waits.into_iter().map(|(core, wait)| cx.call(core, wait)).collect());
+        let mut here = pin!(own.as_ref().map(|wait| await_records(&cx.core, wait)));
+        let mut timer = pin!(cx.core.rt.sleep_until(deadline));
+        poll_fn(|task| {
+            // `is_hurried` needs no waker: whatever changes it wakes the connection's task.
+            let has_ended = here.as_mut().as_pin_mut().is_some_and(|it| it.poll(task).is_ready())
+                || others.as_mut().is_some_and(|it| it.poll_next_unpin(task).is_ready())
+                || watches.is_some_and(|it| it.poll_ended(task).is_ready())
+                || cx.is_hurried();
+            if has_ended { Poll::Ready(()) } else { timer.as_mut().poll(task) }
+        })
+        .await;
     }
 
     /// For each owner core without a watch, the partitions to wait for and its share of the missing bytes.
@@ -56,9 +64,10 @@ impl Plan {
         &self,
         found: &[Result<Found, ErrorCode>],
         is_watched: impl Fn(CoreId) -> bool,
-    ) -> Vec<(CoreId, FetchWait)> {
+    ) -> Parts<(CoreId, FetchWait)> {
+        let (bound, from_followers) = (self.bound, self.from_followers);
         let mut have = 0;
-        let mut cores: Vec<(CoreId, Vec<WaitPart>)> = Vec::new();
+        let mut cores: Parts<(CoreId, FetchWait)> = Parts::new();
         for (slot, core, requested) in self.parts().filter(|(_, core, _)| !is_watched(*core)) {
             let Ok(found) = &found[slot] else { continue };
             if matches!(found.source, Source::Failed(_)) {
@@ -78,81 +87,88 @@ impl Plan {
                 room: requested.want.max_bytes - seen,
             };
             match cores.iter_mut().find(|(known, _)| *known == core) {
-                Some((_, parts)) => parts.push(part),
-                None => cores.push((core, vec![part])),
+                Some((_, wait)) => wait.parts.push(part),
+                None => {
+                    let parts = Parts::from_buf([part]);
+                    cores.push((core, FetchWait { parts, bound, from_followers, need: 0 }));
+                }
             }
         }
         let need = self.min_bytes.saturating_sub(have).div_ceil(cores.len().max(1)).max(1);
-        let from_followers = self.from_followers;
-        let wait =
-            |(core, parts)| (core, FetchWait { parts, bound: self.bound, from_followers, need });
-        cores.into_iter().map(wait).collect()
+        for (_, wait) in &mut cores {
+            wait.need = need;
+        }
+        cores
+    }
+}
+
+impl Serve<ApiCore> for FetchWait {
+    async fn serve(core: Rc<ApiCore>, call: Self) {
+        await_records(&core, &call).await;
     }
 }
 
 /// Runs on the owner core: waits until its partitions have `need` more bytes, or one changes state.
-impl Serve<ApiCore> for FetchWait {
-    async fn serve(core: Rc<ApiCore>, call: Self) {
-        let Self { parts, bound, from_followers, need } = call;
-        let is_replica = bound == ReadBound::LogEnd;
-        let access = Access { from_followers, is_replica, ..Access::LEADER };
-        let mut waiting = FuturesUnordered::new();
-        let mut grown = vec![0; parts.len()];
-        for (slot, part) in parts.iter().enumerate() {
-            let Some(partition) = served(&core, part, access) else { return };
-            waiting.push(readable(slot, partition, part, part.end, bound));
-        }
-        let mut left = need;
-        while let Some((slot, role)) = waiting.next().await {
-            let part = &parts[slot];
-            let Some(partition) = served(&core, part, access) else { return };
-            let available = partition.available(part.end, bound);
-            // This also ends the wait for a download.
-            let Ok(bytes) = available else { return };
-            // Woken without new data: the partition's state has changed.
-            if bytes == 0 || role != partition.leader_epoch() {
-                return;
-            }
-            let counted = bytes.min(part.room);
-            // `counted` is an estimate and may be lower than the previous one, so the subtraction saturates.
-            left = left.saturating_sub(counted.saturating_sub(grown[slot]));
-            grown[slot] = grown[slot].max(counted);
-            // A partition that is moving to another core must not be held here.
-            if left == 0 || core.partitions.is_paused(part.key) {
-                return;
-            }
-            // Bytes beyond the partition's limit do not count towards `min_bytes`.
-            if counted < part.room {
-                let end = end_of(&partition.offsets(), bound);
-                waiting.push(readable(slot, partition, part, end, bound));
-            }
-        }
-        // All partitions are at their limits and `min_bytes` is not reached: only the deadline ends
-        // the wait.
-        std::future::pending().await
+async fn await_records(core: &ApiCore, wait: &FetchWait) {
+    let left = Cell::new(wait.need);
+    if let [only] = wait.parts.as_slice() {
+        return await_partition(core, wait, only, &left).await;
     }
+    let mut waiting: FuturesUnordered<_> =
+        wait.parts.iter().map(|part| await_partition(core, wait, part, &left)).collect();
+    waiting.next().await;
+}
+
+/// Subtracts one partition's new bytes from `left`. Resolves when the whole wait must end.
+async fn await_partition(core: &ApiCore, wait: &FetchWait, part: &WaitPart, left: &Cell<usize>) {
+    let (mut from, mut grown, up_to) = (part.end, 0, wait.bound);
+    let Some(mut partition) = served(core, wait, part) else { return };
+    loop {
+        let epoch = partition.leader_epoch();
+        if part.is_downloading {
+            let spec = ReadSpec { from, max_bytes: part.room, at_least_one: true, up_to };
+            Box::pin(partition.downloaded(spec)).await;
+        } else {
+            partition.readable(from, up_to).await;
+        }
+        // Any record is enough, and so is a change of state, so there is nothing to count.
+        if wait.need == 1 && part.room > 0 {
+            return;
+        }
+        let Some(current) = served(core, wait, part) else { return };
+        partition = current;
+        // This also ends the wait for a download.
+        let Ok(bytes) = partition.available(part.end, up_to) else { return };
+        // Woken without new data: the partition's state has changed.
+        if bytes == 0 || epoch != partition.leader_epoch() {
+            return;
+        }
+        let counted = bytes.min(part.room);
+        // `counted` is an estimate and may be lower than the previous one, so the subtraction saturates.
+        left.set(left.get().saturating_sub(counted.saturating_sub(grown)));
+        grown = counted.max(grown);
+        // A partition that is moving to another core must not be held here.
+        if left.get() == 0 || core.partitions.is_paused(part.key) {
+            return;
+        }
+        if counted == part.room {
+            break;
+        }
+        from = end_of(&partition.offsets(), up_to);
+    }
+    // Bytes beyond the partition's limit do not count towards `min_bytes`: only another partition or the
+    // deadline ends the wait.
+    drop(partition);
+    pending().await
 }
 
 /// The partition, if this broker still serves it at the leader epoch that the client knows.
-fn served(core: &ApiCore, part: &WaitPart, access: Access) -> Option<Rc<Partition>> {
-    let current_epoch = compared(core, part.epoch);
-    leadership::open(&core.broker, part.key, Access { current_epoch, ..access }).ok()
-}
-
-/// Waits until one partition is readable. Returns its slot and its leader epoch before the wait.
-async fn readable(
-    slot: usize,
-    partition: Rc<Partition>,
-    part: &WaitPart,
-    from: Offset,
-    bound: ReadBound,
-) -> (usize, LeaderEpoch) {
-    let epoch = partition.leader_epoch();
-    if part.is_downloading {
-        let spec = ReadSpec { from, max_bytes: part.room, at_least_one: true, up_to: bound };
-        Box::pin(partition.downloaded(spec)).await;
-    } else {
-        partition.readable(from, bound).await;
-    }
-    (slot, epoch)
+fn served(core: &ApiCore, wait: &FetchWait, part: &WaitPart) -> Option<Rc<Partition>> {
+    let access = Access {
+        current_epoch: compared(core, part.epoch),
+        from_followers: wait.from_followers,
+        is_replica: wait.bound == ReadBound::LogEnd,
+        ..Access::LEADER
+    };
+    leadership::open(&core.broker, part.key, access).ok()
 }
