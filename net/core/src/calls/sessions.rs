@@ -5,6 +5,7 @@ use std::sync::Arc;
 use engine::rt::Instant;
 use wire::primitives::Uuid;
 
+use super::Parts;
 use super::fetch::Want;
 
 /// A topic as the client names it: by id from Fetch 13 on, by name before.
@@ -63,7 +64,7 @@ pub struct Resuming {
     pub id: i32,
     pub epoch: i32,
     pub by_id: bool,
-    pub changed: Vec<RequestedPartition>,
+    pub changed: Parts<RequestedPartition>,
     pub forgotten: Vec<(TopicRef, i32)>,
 }
 
@@ -71,7 +72,7 @@ pub struct Resuming {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Resumed {
     /// The session continues with these partitions, in this order.
-    Goes(Vec<RequestedPartition>),
+    Goes(Parts<RequestedPartition>),
     /// The request removed the last partition, which ends the session.
     Ended,
 }
@@ -113,7 +114,7 @@ pub enum SessionCall {
     Settle {
         id: i32,
         epoch: i32,
-        said: Vec<PartitionStatus>,
+        said: Parts<PartitionStatus>,
     },
 }
 
@@ -125,7 +126,7 @@ pub enum SessionResponse {
     Taken(Option<Box<MovedSession>>),
     Resumed(Resumed),
     /// For each partition, whether the Fetch response must include it.
-    Settled(Vec<bool>),
+    Settled(Parts<bool>),
 }
 
 pub type SessionOutcome = Result<SessionResponse, SessionError>;

@@ -198,15 +198,14 @@ impl Plan {
             }
             epoch => {
                 let id = session_id;
-                let resuming =
-                    Resuming { id, epoch, by_id, changed: requested.into_vec(), forgotten };
+                let resuming = Resuming { id, epoch, by_id, changed: requested, forgotten };
                 let holder = session::holder(cx, id, epoch).await.map_err(|error| error.code())?;
                 match session::ask(&cx.core, holder, SessionCall::Resume(resuming)).await {
                     Ok(SessionResponse::Resumed(Resumed::Goes(requested))) => {
                         // Reserve memory for the session's partitions, which the request does not
                         // list.
                         cx.claim(requested.len()).await;
-                        (requested.into(), SessionUse::Goes { id, epoch, holder })
+                        (requested, SessionUse::Goes { id, epoch, holder })
                     }
                     Ok(_) => (Parts::new(), SessionUse::None),
                     Err(error) => return Err(error.code()),

@@ -93,7 +93,7 @@ impl Plan {
         &self,
         cx: &Cx,
         found: &[Result<Found, ErrorCode>],
-    ) -> Result<(i32, Option<Vec<bool>>), ErrorCode> {
+    ) -> Result<(i32, Option<Parts<bool>>), ErrorCode> {
         match self.session {
             SessionUse::None => Ok((0, None)),
             SessionUse::Open { by_id } => {

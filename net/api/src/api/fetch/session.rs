@@ -21,6 +21,9 @@ use crate::core::Serve;
 
 /// Sends `call` to `holder`, the core that holds its session.
 pub(super) async fn ask(core: &Rc<ApiCore>, holder: CoreId, call: SessionCall) -> SessionOutcome {
+    if holder == core.id() {
+        return serve_call(core, call);
+    }
     // A core that does not respond has lost its sessions.
     core.call(holder, call).await.unwrap_or(Err(SessionError::NotFound))
 }
@@ -79,19 +82,24 @@ async fn search(
 /// Runs on the core that holds the session.
 impl Serve<ApiCore> for SessionCall {
     async fn serve(core: Rc<ApiCore>, call: Self) -> SessionOutcome {
-        let now = core.rt.now();
-        let mut sessions = core.sessions.borrow_mut();
-        match call {
-            Self::Close(id) => {
-                sessions.close(id).then_some(SessionResponse::Closed).ok_or(SessionError::NotFound)
-            }
-            Self::Take { id, epoch, room } => {
-                sessions.take(id, epoch, room).map(SessionResponse::Taken)
-            }
-            Self::Resume(resuming) => sessions.resume(now, resuming).map(SessionResponse::Resumed),
-            Self::Settle { id, epoch, said } => {
-                sessions.settle(id, epoch, &said).map(SessionResponse::Settled)
-            }
+        serve_call(&core, call)
+    }
+}
+
+fn serve_call(core: &ApiCore, call: SessionCall) -> SessionOutcome {
+    let mut sessions = core.sessions.borrow_mut();
+    match call {
+        SessionCall::Close(id) => {
+            sessions.close(id).then_some(SessionResponse::Closed).ok_or(SessionError::NotFound)
+        }
+        SessionCall::Take { id, epoch, room } => {
+            sessions.take(id, epoch, room).map(SessionResponse::Taken)
+        }
+        SessionCall::Resume(resuming) => {
+            sessions.resume(core.rt.now(), resuming).map(SessionResponse::Resumed)
+        }
+        SessionCall::Settle { id, epoch, said } => {
+            sessions.settle(id, epoch, &said).map(SessionResponse::Settled)
         }
     }
 }

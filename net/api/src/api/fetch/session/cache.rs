@@ -12,6 +12,7 @@ use cold::{BTreeMap, BTreeSet};
 use engine::ids::CoreId;
 use engine::rt::Instant;
 
+use crate::calls::Parts;
 use crate::calls::sessions::{
     Cached, MovedSession, Opening, PartitionStatus, RequestedPartition, Resumed, Resuming,
     SessionError, TopicRef,
@@ -153,12 +154,12 @@ impl Sessions {
         id: i32,
         epoch: i32,
         status: &[PartitionStatus],
-    ) -> Result<Vec<bool>, SessionError> {
+    ) -> Result<Parts<bool>, SessionError> {
         let session = self.by_id.get_mut(&id).ok_or(SessionError::NotFound)?;
         if session.epoch != next_epoch(epoch) || session.order.len() != status.len() {
             return Err(SessionError::Epoch { current: session.epoch });
         }
-        let places: Vec<u64> = session.order.keys().copied().collect();
+        let places: Parts<u64> = session.order.keys().copied().collect();
         let news = places
             .into_iter()
             .zip(status)
@@ -260,7 +261,9 @@ impl Sessions {
         let after = session.value(id);
         let settled = now.since(session.created) > EVICTION;
         self.by_use.insert((now, id));
-        self.unvalue(before);
+        if before != after {
+            self.unvalue(before);
+        }
         if settled {
             self.for_consumers.insert(after);
         }
@@ -333,7 +336,8 @@ impl Session {
         // After an error, −1 makes the next response include the partition again.
         cached.high_watermark = if status.failed { -1 } else { status.high_watermark };
         cached.log_start = status.log_start;
-        if status.records {
+        let is_last = place + 1 == self.next_place;
+        if status.records && !is_last {
             let cached = self.order.remove(&place).expect("it was there just now");
             let key = (cached.requested.topic.clone(), cached.requested.partition);
             self.append(key, cached);

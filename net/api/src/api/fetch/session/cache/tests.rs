@@ -30,7 +30,7 @@ fn of(partitions: i32) -> Opening {
 }
 
 fn request(id: i32, epoch: i32) -> Resuming {
-    Resuming { id, epoch, by_id: false, changed: Vec::new(), forgotten: Vec::new() }
+    Resuming { id, epoch, by_id: false, changed: Parts::new(), forgotten: Vec::new() }
 }
 
 fn at(seconds: u64) -> Instant {
@@ -67,22 +67,22 @@ fn only_changed_partitions_are_sent_again() {
     let goes = sessions.resume(at(1), request(id, 1));
     assert_eq!(
         goes,
-        Ok(Resumed::Goes(vec![requested("t", 0), requested("t", 1), requested("t", 2)]))
+        Ok(Resumed::Goes(vec![requested("t", 0), requested("t", 1), requested("t", 2)].into()))
     );
     let records = PartitionStatus { records: true, ..status_of(7) };
     assert_eq!(
         sessions.settle(id, 1, &[records, status_of(0), status_of(5)]),
-        Ok(vec![true, false, true])
+        Ok(vec![true, false, true].into())
     );
     // A partition that returned records is served last.
     let goes = sessions.resume(at(2), request(id, 2));
     assert_eq!(
         goes,
-        Ok(Resumed::Goes(vec![requested("t", 1), requested("t", 2), requested("t", 0)]))
+        Ok(Resumed::Goes(vec![requested("t", 1), requested("t", 2), requested("t", 0)].into()))
     );
     assert_eq!(
         sessions.settle(id, 2, &[status_of(0), status_of(5), status_of(7)]),
-        Ok(vec![false; 3])
+        Ok(vec![false; 3].into())
     );
 }
 
@@ -95,7 +95,7 @@ fn after_an_error_a_partition_is_sent_again() {
         (1..).zip([(failed, true), (status_of(0), true), (status_of(0), false)])
     {
         sessions.resume(at(1), request(id, epoch)).expect("goes on");
-        assert_eq!(sessions.settle(id, epoch, &[said]), Ok(vec![news]), "epoch {epoch}");
+        assert_eq!(sessions.settle(id, epoch, &[said]), Ok(vec![news].into()), "epoch {epoch}");
     }
 }
 
@@ -106,11 +106,11 @@ fn requests_change_what_is_read() {
     let mut moved = requested("t", 1);
     moved.want.from = Offset(9);
     let forgotten = vec![(requested("t", 0).topic, 0)];
-    let changed = vec![moved.clone(), requested("u", 5)];
+    let changed = vec![moved.clone(), requested("u", 5)].into();
     let resumed = sessions.resume(at(1), Resuming { changed, forgotten, ..request(id, 1) });
-    assert_eq!(resumed, Ok(Resumed::Goes(vec![moved, requested("u", 5)])));
+    assert_eq!(resumed, Ok(Resumed::Goes(vec![moved, requested("u", 5)].into())));
     // A newly added partition is always included in the response.
-    assert_eq!(sessions.settle(id, 1, &[status_of(0), status_of(0)]), Ok(vec![false, true]));
+    assert_eq!(sessions.settle(id, 1, &[status_of(0), status_of(0)]), Ok(vec![false, true].into()));
     let forgotten = vec![(requested("t", 0).topic, 1), (requested("u", 0).topic, 5)];
     let resumed = sessions.resume(at(2), Resuming { forgotten, ..request(id, 2) });
     assert_eq!(resumed, Ok(Resumed::Ended));
@@ -172,7 +172,7 @@ fn partitions_are_bounded() {
     let most = i32::try_from(PARTITIONS_MAX).expect("fits");
     let id = sessions.open(at(0), of(most), &mut random).expect("room");
     assert_eq!(sessions.open(at(0), of(1), &mut random), None);
-    let changed = vec![requested("u", 0)];
+    let changed = vec![requested("u", 0)].into();
     let resumed = sessions.resume(at(1), Resuming { changed, ..request(id, 1) });
     assert_eq!(resumed, Err(SessionError::NotFound), "it goes on without a session");
     assert_eq!(sessions.partitions, 0);
@@ -185,14 +185,14 @@ fn a_session_moves_with_its_state_and_only_into_a_free_slot() {
     let id = from.open(at(0), of(2), &mut random).expect("room");
     assert!(from.resume(at(1), request(id, 1)).is_ok());
     let with_records = PartitionStatus { records: true, ..status_of(7) };
-    assert_eq!(from.settle(id, 1, &[with_records, status_of(0)]), Ok(vec![true, false]));
+    assert_eq!(from.settle(id, 1, &[with_records, status_of(0)]), Ok(vec![true, false].into()));
     assert_eq!(from.take(id, 1, to.room()), Ok(None), "a late request");
     assert_eq!(from.take(id, 2, 1), Ok(None), "too large");
     let moved = from.take(id, 2, to.room()).expect("it is there").expect("it moves");
     to.adopt(at(2), *moved);
     assert_eq!((from.len(), from.room(), to.len(), to.room()), (0, PARTITIONS_MAX, 1, 0));
     assert_eq!(from.take(id, 2, 10), Err(SessionError::NotFound));
-    let order = vec![requested("t", 1), requested("t", 0)];
+    let order = vec![requested("t", 1), requested("t", 0)].into();
     assert_eq!(to.resume(at(3), request(id, 2)), Ok(Resumed::Goes(order)));
-    assert_eq!(to.settle(id, 2, &[status_of(0), status_of(7)]), Ok(vec![false, false]));
+    assert_eq!(to.settle(id, 2, &[status_of(0), status_of(7)]), Ok(vec![false, false].into()));
 }
