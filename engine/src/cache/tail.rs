@@ -116,8 +116,12 @@ impl Tail {
     /// The newest chunk that holds the byte at `pos`.
     pub(crate) fn find(&self, segment: SegmentUid, pos: u64) -> Option<Rc<Chunk>> {
         let chunks = self.chunks.borrow();
-        let after = chunks.partition_point(|c| (c.segment, c.chunk.start()) <= (segment, pos));
-        let cached = &chunks[after.checked_sub(1)?];
+        let has_begun = |c: &Cached| (c.segment, c.chunk.start()) <= (segment, pos);
+        // Most readers are at the log's end.
+        let cached = match chunks.back() {
+            Some(newest) if has_begun(newest) => newest,
+            _ => &chunks[chunks.partition_point(has_begun).checked_sub(1)?],
+        };
         (cached.segment == segment && pos < cached.chunk.end()).then(|| Rc::clone(&cached.chunk))
     }
 

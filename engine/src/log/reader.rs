@@ -188,7 +188,8 @@ impl Log {
     /// An estimate of the bytes between two offsets, using only what is in memory.
     pub(crate) fn distance(&self, from: i64, below: i64) -> u64 {
         let mut bytes = 0;
-        for segment in self.segments.starting_at(from) {
+        let mut current = self.segments.at(from);
+        while let Some(segment) = current {
             if segment.base >= below {
                 break;
             }
@@ -199,6 +200,7 @@ impl Log {
                 false => self.position_near(&segment, below),
             };
             bytes += end.saturating_sub(start);
+            current = next.and_then(|base| self.segments.get(base));
         }
         bytes
     }

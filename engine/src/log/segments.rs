@@ -66,7 +66,10 @@ impl Segments {
     /// collect the later segments.
     pub(super) fn at(&self, offset: i64) -> Option<Rc<Segment>> {
         let by_base = self.by_base.borrow();
-        let found = by_base.range(..=offset).next_back().or_else(|| by_base.first_key_value());
+        let active = by_base.last_key_value().filter(|(base, _)| **base <= offset);
+        let found = active
+            .or_else(|| by_base.range(..=offset).next_back())
+            .or_else(|| by_base.first_key_value());
         found.map(|(_, segment)| Rc::clone(segment))
     }
 
@@ -87,8 +90,12 @@ impl Segments {
 
     /// Base offset of the segment after `segment`.
     pub(super) fn next_base(&self, segment: &Segment) -> Option<i64> {
+        let by_base = self.by_base.borrow();
+        if *by_base.last_key_value()?.0 <= segment.base {
+            return None;
+        }
         let after = (Bound::Excluded(segment.base), Bound::Unbounded);
-        self.by_base.borrow().range(after).next().map(|(base, _)| *base)
+        by_base.range(after).next().map(|(base, _)| *base)
     }
 
     /// Whether `segment` is still a part of the log.
