@@ -154,7 +154,9 @@ impl Log {
     }
 
     fn read_cached(&self, range: ReadRange, windows: &Windows) -> Result<Bytes, Missing> {
-        let Some(first) = self.look_up(range.from, windows)? else { return Ok(Bytes::default()) };
+        let Some(first) = self.find_batch(range.from, windows)? else {
+            return Ok(Bytes::default());
+        };
         if first.header.base_offset.0 >= range.below {
             return Ok(Bytes::default());
         }
@@ -177,6 +179,7 @@ impl Log {
         if segment.health.needs_care() {
             self.check_batches(segment, first.position..end, &slices).map_err(Missing::Bad)?;
         }
+        self.segments.expect_read(segment, until, end);
         Ok(Bytes {
             bytes: usize::try_from(end - first.position).expect("limited by the request"),
             until,
@@ -209,7 +212,7 @@ impl Log {
         if let Some(position) = self.segments.remembered_end(segment, offset) {
             return position;
         }
-        match self.look_up(offset, &Windows::new()) {
+        match self.find_batch(offset, &Windows::new()) {
             Ok(Some(place)) if Rc::ptr_eq(&place.segment, segment) => {
                 self.segments.remember_end(segment, offset, place.position);
                 place.position
@@ -245,6 +248,29 @@ impl Log {
             }
         }
         Some(found)
+    }
+
+    /// Like [`Log::look_up`], but needs no search for a reader that follows the log's end.
+    fn find_batch(&self, offset: i64, windows: &Windows) -> Result<Option<BatchPosition>, Missing> {
+        match self.expected_batch(offset) {
+            None => self.look_up(offset, windows),
+            found => Ok(found),
+        }
+    }
+
+    /// The batch that begins with `offset`, if it is at a remembered position in the tail cache. Bytes from
+    /// the disk may be damaged, and need the checks of a search.
+    fn expected_batch(&self, offset: i64) -> Option<BatchPosition> {
+        let segment = self.segments.at(offset).filter(|it| !it.health.needs_care())?;
+        let position = self.segments.likely_start(&segment, offset)?;
+        let chunk = self.site.tail.find(segment.uid, position)?;
+        let header = BatchHeader::decode(chunk.bytes_from(position)).ok()?;
+        let is_whole = position + header.size() as u64 <= segment.size();
+        (is_whole && header.base_offset.0 == offset).then_some(BatchPosition {
+            segment,
+            position,
+            header,
+        })
     }
 
     /// The batch that holds `offset`, or the next one after a gap; `None` at the log's end.

@@ -27,6 +27,8 @@ pub(crate) struct Segments {
     /// Cached file positions of offsets at which recent reads ended: the high watermark and the
     /// last stable offset.
     ends: Cell<[Option<KnownEnd>; 2]>,
+    /// The batch boundary after the latest read, where its reader will probably continue.
+    next_read: Cell<Option<KnownEnd>>,
 }
 
 #[derive(Clone, Copy)]
@@ -44,6 +46,7 @@ impl Segments {
             lock: FifoLock::default(),
             rewrite_lock: FifoLock::default(),
             ends: Cell::new([None; 2]),
+            next_read: Cell::new(None),
         };
         segments.replace_all(by_base);
         segments
@@ -129,9 +132,20 @@ impl Segments {
         self.ends.set([Some(KnownEnd { segment: segment.uid, offset, position }), last]);
     }
 
+    /// A batch boundary in `segment` at which `offset` probably begins.
+    pub(super) fn likely_start(&self, segment: &Segment, offset: i64) -> Option<u64> {
+        let next = self.next_read.get().filter(|e| e.segment == segment.uid && e.offset == offset);
+        next.map(|e| e.position).or_else(|| self.remembered_end(segment, offset))
+    }
+
+    pub(super) fn expect_read(&self, segment: &Segment, offset: i64, position: u64) {
+        self.next_read.set(Some(KnownEnd { segment: segment.uid, offset, position }));
+    }
+
     /// Drops the remembered positions, because offsets may have moved within their segments.
     pub(super) fn forget_ends(&self) {
         self.ends.set([None; 2]);
+        self.next_read.set(None);
     }
 
     /// Adds the new active segment of a roll. The caller holds the append lock.

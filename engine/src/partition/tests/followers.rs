@@ -634,3 +634,27 @@ fn records_that_were_fetched_before_a_restart_of_the_log_leave_no_gap() {
         assert_catches_up(&rt, &leader, &replica).await;
     });
 }
+
+#[test]
+fn a_read_continues_at_its_offset_after_a_truncation_has_moved_it() {
+    sim::run(8, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(TopicConfig::default(), 1).await;
+        for offset in 0..3 {
+            produce(&partition, batch(1, 1, 100)).await;
+            assert_eq!(read_all(&partition, offset).await, [(offset, offset, 1)]);
+        }
+        partition.become_follower(FollowerSpec { epoch: LeaderEpoch(2) });
+        let end = EpochEnd { epoch: LeaderEpoch(1), end: Offset(1) };
+        partition.truncate_by_epoch(LeaderEpoch(2), end).await.expect("cut");
+        partition.become_leader(alone(3)).expect("a new epoch");
+        produce(&partition, batch(2, 2, 500)).await;
+        let last = batch(3, 1, 100);
+        let bytes = last.len();
+        produce(&partition, last).await;
+        let available = partition.available(Offset(3), ReadBound::HighWatermark);
+        assert_eq!(available.expect("in range"), bytes);
+        assert_eq!(read_all(&partition, 3).await, [(3, 3, 3)]);
+        assert_eq!(read_all(&partition, 2).await, [(1, 2, 2), (3, 3, 3)]);
+    });
+}
