@@ -4,6 +4,9 @@
 //! Blocks of segment files use the same CRC as batches. The price: damage within one block that
 //! escapes one of the two checksums (one case in four billion) escapes the other too.
 
+#[cfg(target_arch = "x86_64")]
+mod x86;
+
 use crc_fast::{CrcAlgorithm, Digest};
 use smallvec::SmallVec;
 
@@ -11,14 +14,24 @@ use smallvec::SmallVec;
 #[inline]
 #[must_use]
 pub fn crc32c(bytes: &[u8]) -> u32 {
-    crc_fast::crc32_iscsi(bytes)
+    crc32c_append(0, bytes)
 }
 
 /// Extends `seed`, the CRC-32C of the preceding bytes, over `bytes`. A seed of 0 starts a new
 /// checksum.
-#[inline]
 #[must_use]
 pub fn crc32c_append(seed: u32, bytes: &[u8]) -> u32 {
+    #[cfg(target_arch = "x86_64")]
+    if let Some(crc) = x86::append(seed, bytes) {
+        return crc;
+    }
+    append_any(seed, bytes)
+}
+
+fn append_any(seed: u32, bytes: &[u8]) -> u32 {
+    if seed == 0 {
+        return crc_fast::crc32_iscsi(bytes);
+    }
     let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(!seed));
     digest.update(bytes);
     // The digest returns a `u64`, but the CRC has only 32 bits.
@@ -27,9 +40,8 @@ pub fn crc32c_append(seed: u32, bytes: &[u8]) -> u32 {
 
 /// The effect that appending a known number of bytes has on the checksum of the bytes before them.
 ///
-/// This lets a batch with a changed header get a new checksum without rereading its payload. Using a
-/// `Behind`, or creating one for up to 16 KiB, takes a few tens of nanoseconds. Creating one for more bytes
-/// takes a few hundred.
+/// This lets a batch with a changed header get a new checksum without rereading its payload. For up to
+/// 16 KiB, it is one product of two table entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Behind {
     /// x^(8 · length) modulo the polynomial, bits reflected.
@@ -51,7 +63,7 @@ impl Behind {
         let (mut rest, mut exponent) = (len, 3_usize);
         while rest != 0 {
             if rest & 1 == 1 {
-                power = multiply(X_TO_2_TO[exponent % 31], power);
+                power = multiply_bitwise(X_TO_2_TO[exponent % 31], power);
             }
             rest >>= 1;
             exponent += 1;
@@ -126,7 +138,16 @@ impl CrcTrail {
 pub const BLOCK_BYTES: u64 = 16 * 1024;
 
 /// `a · b` modulo the polynomial of CRC-32C; bit 31 is x⁰.
-const fn multiply(a: u32, mut b: u32) -> u32 {
+fn multiply(a: u32, b: u32) -> u32 {
+    #[cfg(target_arch = "x86_64")]
+    if let Some(product) = x86::multiply(a, b) {
+        return product;
+    }
+    multiply_bitwise(a, b)
+}
+
+/// Like [`multiply`], on any CPU and at compile time.
+const fn multiply_bitwise(a: u32, mut b: u32) -> u32 {
     let (mut product, mut bit) = (0, X_TO_0);
     while bit != 0 {
         if a & bit != 0 {
@@ -157,7 +178,7 @@ const fn powers() -> [u32; 31] {
     let mut powers = [X_TO_0 >> 1; 31];
     let mut exponent = 1;
     while exponent < 31 {
-        powers[exponent] = multiply(powers[exponent - 1], powers[exponent - 1]);
+        powers[exponent] = multiply_bitwise(powers[exponent - 1], powers[exponent - 1]);
         exponent += 1;
     }
     powers
@@ -181,6 +202,26 @@ mod tests {
         // The standard check value of CRC-32C.
         assert_eq!(crc32c(b"123456789"), 0xE306_9283);
         assert_eq!(crc32c_append(crc32c(b"1234"), b"56789"), 0xE306_9283);
+    }
+
+    #[test]
+    fn every_length_has_the_checksum_that_the_library_computes() {
+        let bytes: Vec<u8> =
+            (0..8_300u32).map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
+        for end in 0..bytes.len() {
+            let expected = crc_fast::crc32_iscsi(&bytes[..end]);
+            let (a, b) = bytes[..end].split_at(end % 13);
+            assert_eq!(crc32c(&bytes[..end]), expected, "{end}");
+            assert_eq!(crc32c_append(crc32c(a), b), expected, "{end}");
+        }
+    }
+
+    #[test]
+    fn products_are_the_same_on_every_cpu() {
+        let factors = || (0..32).map(|bit| 1 << bit).chain([0, u32::MAX]).chain(HIGH);
+        for (a, b) in factors().flat_map(|a| factors().map(move |b| (a, b))) {
+            assert_eq!(multiply(a, b), multiply_bitwise(a, b), "{a:#x} and {b:#x}");
+        }
     }
 
     #[test]

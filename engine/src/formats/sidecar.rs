@@ -138,11 +138,11 @@ impl Sidecar {
             return;
         }
         let Some(open) = &mut self.open else { return };
-        let mut steps = trail.into_iter().flat_map(CrcTrail::steps);
+        let mut steps = trail.map(CrcTrail::steps);
         while !bytes.is_empty() {
             let room = usize::try_from(BLOCK_BYTES - open.bytes).expect("a block");
             let (now, later) = bytes.split_at(room.min(bytes.len()));
-            open.crc = match steps.next() {
+            open.crc = match steps.as_mut().and_then(Iterator::next) {
                 Some((before, after)) if now.len() >= FOLLOWED_MIN => {
                     Behind::of(now.len()).combine(open.crc ^ before, after)
                 }
