@@ -3,6 +3,8 @@
 //! Nothing here is shared between cores or holds a borrow while it wakes. A waiting future owns
 //! one entry and takes it out again when it is dropped, so a disconnect costs nothing later.
 
+mod queue;
+
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -11,7 +13,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use cold::BTreeMap;
+use self::queue::Queue;
 
 /// Futures that each wait until a growing number passes their threshold. They are woken in
 /// threshold order.
@@ -21,13 +23,7 @@ use cold::BTreeMap;
 pub(crate) struct Waiters {
     /// The lowest threshold of any waiter; `i64::MAX` if there is none.
     lowest: Cell<i64>,
-    queue: OnceCell<Box<Queue>>,
-}
-
-#[derive(Default)]
-struct Queue {
-    waiting: RefCell<BTreeMap<Ticket, Waker>>,
-    next: Cell<u64>,
+    queue: OnceCell<Box<RefCell<Queue>>>,
 }
 
 /// One registration: the threshold, and a counter that orders equal thresholds by arrival.
@@ -42,26 +38,23 @@ impl Default for Waiters {
 impl Waiters {
     /// Registers the caller, or renews its waker when `ticket` says it is registered already.
     pub(crate) fn wait(&self, ticket: &mut Option<Ticket>, passes: i64, cx: &Context<'_>) {
-        let queue = self.queue.get_or_init(Box::default);
-        let key = *ticket.get_or_insert_with(|| {
-            queue.next.set(queue.next.get() + 1);
-            (passes, queue.next.get())
-        });
-        let mut waiting = queue.waiting.borrow_mut();
-        match waiting.get_mut(&key) {
-            Some(waker) => waker.clone_from(cx.waker()),
-            None => drop(waiting.insert(key, cx.waker().clone())),
+        let mut queue = self.queue.get_or_init(Box::default).borrow_mut();
+        if let Some(key) = *ticket {
+            queue.renew(key, cx.waker());
         }
+        let key = *ticket.get_or_insert_with(|| queue.add(passes, cx.waker()));
         self.lowest.set(self.lowest.get().min(key.0));
     }
 
     /// Removes a registration.
     pub(crate) fn forget(&self, ticket: &mut Option<Ticket>) {
-        if let (Some(key), Some(queue)) = (ticket.take(), self.queue.get()) {
+        // A waiter below the lowest threshold was removed when it was woken.
+        let key = ticket.take().filter(|(passes, _)| *passes >= self.lowest.get());
+        if let (Some(key), Some(queue)) = (key, self.queue.get()) {
             let waker = {
-                let mut waiting = queue.waiting.borrow_mut();
-                let waker = waiting.remove(&key);
-                self.note_lowest(&waiting);
+                let mut queue = queue.borrow_mut();
+                let waker = queue.remove(key);
+                self.lowest.set(queue.lowest());
                 waker
             };
             drop(waker);
@@ -72,21 +65,15 @@ impl Waiters {
     pub(crate) fn wake_below(&self, reached: i64) {
         while self.lowest.get() < reached {
             let waker = {
-                let queue = self.queue.get().expect("somebody waits");
-                let mut waiting = queue.waiting.borrow_mut();
-                let first = waiting.pop_first();
-                self.note_lowest(&waiting);
+                let mut queue = self.queue.get().expect("somebody waits").borrow_mut();
+                let first = queue.pop_first();
+                self.lowest.set(queue.lowest());
                 first
             };
-            if let Some((_, waker)) = waker {
+            if let Some(waker) = waker {
                 waker.wake();
             }
         }
-    }
-
-    fn note_lowest(&self, waiting: &BTreeMap<Ticket, Waker>) {
-        let first = waiting.first_key_value();
-        self.lowest.set(first.map_or(i64::MAX, |((passes, _), _)| *passes));
     }
 
     /// Wakes all waiters regardless of their thresholds, because something other than the watched number
@@ -111,7 +98,7 @@ impl Waiters {
 
     /// The number of waiters.
     pub(crate) fn len(&self) -> usize {
-        self.queue.get().map_or(0, |queue| queue.waiting.borrow().len())
+        self.queue.get().map_or(0, |queue| queue.borrow().len())
     }
 }
 
