@@ -85,7 +85,7 @@ fn validating_sequencing_and_copying_allocates_nothing() {
                 let (log_head, log_payload) = log.split_at_mut(head.len());
                 log_head.copy_from_slice(&head);
                 log_payload[..payload.len()].copy_from_slice(payload);
-                producers.apply(plan, 0);
+                producers.apply(&plan, 0);
             });
             assert!(count == 0 || sequence == 0, "{codec} {timestamp_type:?}");
             sequence += 100;

@@ -39,5 +39,5 @@ fn take(states: &mut ProducerStates, header: &BatchHeader) {
     let mut plan = AppendPlan::new(PlanRules::trusting(Origin::Client));
     let step = plan.add(states, header, None);
     assert!(matches!(step, Ok(Step::Append)), "the next sequence");
-    black_box(states.apply(plan, 1));
+    black_box(states.apply(&plan, 1));
 }

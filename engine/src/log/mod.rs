@@ -266,16 +266,18 @@ impl Log {
     }
 
     /// Updates the producer state after the plan's batches were appended.
-    pub(crate) fn producers_applied(&self, plan: AppendPlan) {
+    pub(crate) fn producers_applied(&self, plan: &AppendPlan) {
         // Skip reading the clock if no batch has a producer id.
         let now = if plan.is_without_producers() { 0 } else { self.site.cx.rt.wall_ms() };
         let aborted = self.producers_mut(|producers| producers.apply(plan, now));
-        self.active().note_aborted(&aborted);
+        if !aborted.is_empty() {
+            self.active().note_aborted(&aborted);
+        }
     }
 
     /// Updates the producer state for a batch that a leader has already validated.
     pub(crate) fn replayed(&self, batch: &BatchView<'_>) {
-        let now = self.site.cx.rt.wall_ms();
+        let now = if batch.has_producer() { self.site.cx.rt.wall_ms() } else { 0 };
         match self.producers_mut(|producers| producers.replay(batch, now)) {
             Ok(aborted) => self.active().note_aborted(&aborted),
             Err(error) => tracing::warn!(

@@ -47,7 +47,7 @@ pub(super) fn replay(
     let mut plan = AppendPlan::new(PlanRules::trusting(Origin::Replica));
     let judged = plan.add(producers, &found.header, marker);
     debug_assert!(judged.is_ok(), "a replica's batches are not judged");
-    producers.apply(plan, now_ms)
+    producers.apply(&plan, now_ms)
 }
 
 /// Loads the newest intact producer snapshot of those at `offsets`. Without one, returns an empty

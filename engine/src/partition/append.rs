@@ -16,7 +16,7 @@ use crate::batch::control::EndTxnMarker;
 use crate::batch::header::{BatchHeader, BatchView, TimestampType};
 use crate::batch::validate::{
     AppendBatch, InvalidBatch, Placement, ValidateError, ValidateOptions, Validated,
-    opened_bytes_max, validate,
+    opened_bytes_max, validate_into,
 };
 use crate::buf::Slice;
 use crate::compress::{Codec, Compression};
@@ -91,7 +91,8 @@ impl Appended {
     }
 }
 
-/// Batches that passed all checks, with their assigned offsets.
+/// Batches that passed all checks, with their assigned offsets. It is filled in place and passed by
+/// reference, because it is too large to move cheaply.
 struct Admitted {
     /// The leader epoch in which the batches were admitted.
     epoch: LeaderEpoch,
@@ -102,6 +103,17 @@ struct Admitted {
 }
 
 impl Admitted {
+    /// An empty value for [`Partition::admit`] to fill.
+    #[inline]
+    fn empty() -> Self {
+        Self {
+            epoch: LeaderEpoch::NONE,
+            validated: Validated::default(),
+            placed: SmallVec::new(),
+            plan: AppendPlan::new(PlanRules::trusting(Origin::Client)),
+        }
+    }
+
     fn load(&self) -> Load {
         let last = self.placed.last().expect("validation passes at least one batch");
         Load {
@@ -182,15 +194,16 @@ impl Partition {
     ) -> Option<Result<Appended, AppendError>> {
         let appends = self.log.append_lock.try_lock()?;
         self.begin_pending_role();
-        let appended = match self.admit(records, options) {
+        let mut admitted = Admitted::empty();
+        let appended = match self.admit(records, options, &mut admitted) {
             Err(_) if self.retry_to_search(records, options.origin).is_some() => return None,
             Err(error) => Err(error),
             Ok(ControlFlow::Break(known)) => Ok(known),
-            Ok(ControlFlow::Continue(admitted)) => {
+            Ok(ControlFlow::Continue(())) => {
                 if !self.log.prepare_now(admitted.load()) {
                     return None;
                 }
-                self.put(records, admitted, options.origin)
+                self.put(records, &admitted, options.origin)
             }
         };
         Some(self.end_append(appends, appended))
@@ -201,19 +214,20 @@ impl Partition {
         records: &Slice,
         options: AppendOptions,
     ) -> Result<Appended, AppendError> {
-        let admitted = loop {
-            let (retry, below) = match self.admit(records, options) {
-                Ok(ControlFlow::Continue(admitted)) => break Box::new(admitted),
+        let mut admitted = Box::new(Admitted::empty());
+        loop {
+            let (retry, below) = match self.admit(records, options, &mut admitted) {
+                Ok(ControlFlow::Continue(())) => break,
                 Ok(ControlFlow::Break(known)) => return Ok(known),
                 Err(error) => self.retry_to_search(records, options.origin).ok_or(error)?,
             };
             self.remember_older_batches(&retry, below).await?;
-        };
+        }
         self.log.prepare(admitted.load()).await?;
         if self.leader()?.epoch != admitted.epoch {
             return Err(AppendError::NotLeader);
         }
-        self.put(records, *admitted, options.origin)
+        self.put(records, &admitted, options.origin)
     }
 
     fn end_append(
@@ -229,22 +243,22 @@ impl Partition {
         appended
     }
 
-    /// Validates the batches and assigns their offsets. Returns `Break` for a duplicate of a batch
-    /// in the log.
+    /// Validates the batches and assigns their offsets, which replaces all of `admitted`. Returns `Break`
+    /// for a duplicate of a batch in the log.
     fn admit(
         &self,
         records: &Slice,
         options: AppendOptions,
-    ) -> Result<ControlFlow<Appended, Admitted>, AppendError> {
+        admitted: &mut Admitted,
+    ) -> Result<ControlFlow<Appended>, AppendError> {
         self.check_open()?;
         let epoch = self.leader_for(&options)?.epoch;
-        let validated = self.validate(records, epoch, options.origin)?;
-        let placed = self.place(&validated, epoch, options.origin)?;
-        Ok(match self.plan(records, &validated, &placed, options)? {
-            ControlFlow::Continue(plan) => {
-                ControlFlow::Continue(Admitted { epoch, validated, placed, plan })
-            }
-            ControlFlow::Break(known) => ControlFlow::Break(self.duplicate_result(&known, epoch)),
+        admitted.epoch = epoch;
+        self.validate(records, epoch, options.origin, &mut admitted.validated)?;
+        admitted.placed = self.place(&admitted.validated, epoch, options.origin)?;
+        Ok(match self.plan(records, options, admitted)? {
+            Step::Append => ControlFlow::Continue(()),
+            Step::Duplicate(known) => ControlFlow::Break(self.duplicate_result(&known, epoch)),
         })
     }
 
@@ -252,16 +266,17 @@ impl Partition {
     fn put(
         &self,
         records: &Slice,
-        admitted: Admitted,
+        admitted: &Admitted,
         origin: Origin,
     ) -> Result<Appended, AppendError> {
         let Admitted { epoch, validated, placed, plan } = admitted;
-        self.write(records, &validated, &placed, origin, plan)?;
+        let placed = placed.as_slice();
+        self.write(records, validated, placed, origin, plan)?;
         if placed[0].attributes.is_control() && placed[0].has_producer() {
             self.txn_checks.end(&placed[0]);
         }
         self.traffic.bytes_in.add(validated.size() as u64);
-        for header in &placed {
+        for header in placed {
             self.traffic.records_in.add(u64::try_from(header.records_count).unwrap_or(0));
         }
         let last = placed.last().expect("validation passes at least one batch");
@@ -272,7 +287,7 @@ impl Partition {
             log_append_time_ms: if append_time { last.max_timestamp } else { -1 },
             log_start: Offset(self.log.log_start()),
             duplicate: false,
-            epoch,
+            epoch: *epoch,
         })
     }
 
@@ -296,7 +311,8 @@ impl Partition {
         records: &Slice,
         epoch: LeaderEpoch,
         origin: Origin,
-    ) -> Result<Validated, ValidateError> {
+        validated: &mut Validated,
+    ) -> Result<(), ValidateError> {
         let config = self.log.config();
         let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
         let options = ValidateOptions {
@@ -319,7 +335,7 @@ impl Partition {
             open_compressed: config.odradek_batch_validation == config::BatchValidation::Records,
             position: self.log.position(),
         };
-        validate(records, &options, &mut self.cx.scratch.borrow_mut())
+        validate_into(records, &options, &mut self.cx.scratch.borrow_mut(), validated)
     }
 
     /// Assigns offsets and the epoch. Returns the headers as they will be stored, except for
@@ -350,31 +366,35 @@ impl Partition {
         Ok(placed)
     }
 
+    /// Checks the batches of `admitted` against the producer state, and fills in its plan.
     fn plan(
         &self,
         records: &Slice,
-        validated: &Validated,
-        placed: &[BatchHeader],
         options: AppendOptions,
-    ) -> Result<ControlFlow<AppendedBatch, AppendPlan>, AppendError> {
+        admitted: &mut Admitted,
+    ) -> Result<Step, AppendError> {
+        let Admitted { validated, placed, plan, .. } = admitted;
+        let placed = placed.as_slice();
         let verified = match options.txn_check {
             Some(check) => self.txn_check_holds(check, placed)?,
             None => false,
         };
         let (origin, transaction_version) = (options.origin, options.transaction_version);
         let rules = PlanRules { origin, verified, transaction_version, may_resume: false };
-        let mut plan = AppendPlan::new(rules);
+        plan.restart(rules);
         for (batch, header) in validated.batches.iter().zip(placed) {
             let marker = marker(records, batch);
             let step = match self.log.producers(|producers| plan.add(producers, header, marker)) {
                 Ok(step) => step,
-                Err(error) => return self.plan_after_gap(header, rules, options.txn_check, error),
+                Err(error) => {
+                    return self.plan_after_gap(header, rules, options.txn_check, error, plan);
+                }
             };
-            if let Step::Duplicate(known) = step {
-                return Ok(ControlFlow::Break(known));
+            if step != Step::Append {
+                return Ok(step);
             }
         }
-        Ok(ControlFlow::Continue(plan))
+        Ok(Step::Append)
     }
 
     /// Checks a batch against the producer state again after a sequence error, if the gap in its sequence may
@@ -386,11 +406,12 @@ impl Partition {
         rules: PlanRules,
         txn_check: Option<TxnCheckId>,
         error: ProducerError,
-    ) -> Result<ControlFlow<AppendedBatch, AppendPlan>, AppendError> {
+        plan: &mut AppendPlan,
+    ) -> Result<Step, AppendError> {
         self.judge_gap(batch, txn_check, error)?;
-        let mut plan = AppendPlan::new(PlanRules { may_resume: true, ..rules });
+        plan.restart(PlanRules { may_resume: true, ..rules });
         self.log.producers(|producers| plan.add(producers, batch, None))?;
-        Ok(ControlFlow::Continue(plan))
+        Ok(Step::Append)
     }
 
     /// Appends batches that have passed validation and the producer checks, and have their offsets.
@@ -400,7 +421,7 @@ impl Partition {
         validated: &Validated,
         placed: &[BatchHeader],
         origin: Origin,
-        plan: AppendPlan,
+        plan: &AppendPlan,
     ) -> Result<(), LogError> {
         let unfinished = Unfinished::begin(&self.log, "an append");
         let as_is = matches!(origin, Origin::Controller | Origin::Replica);

@@ -17,7 +17,7 @@ use super::state::Offsets;
 use super::unfinished::Unfinished;
 use super::{Origin, Partition};
 use crate::batch::header::{BatchHeader, BatchView};
-use crate::batch::validate::{AppendBatch, Placement};
+use crate::batch::validate::{AppendBatch, Placement, Validated};
 use crate::buf::Slice;
 use crate::error::{FollowError, LogError};
 use crate::ids::{LeaderEpoch, Offset};
@@ -133,9 +133,10 @@ impl Partition {
         if records.is_empty() {
             return Ok(None);
         }
-        let batches = self.validate(records, epoch, Origin::Replica)?.batches;
+        let mut validated = Validated::default();
+        self.validate(records, epoch, Origin::Replica, &mut validated)?;
         let segment_bytes = self.log.config().segment_bytes;
-        let (mut rest, mut gapped_end) = (&batches[..], None);
+        let (mut rest, mut gapped_end) = (&validated.batches[..], None);
         while !rest.is_empty() {
             let (together, behind) = rest.split_at(fit_together(rest, segment_bytes));
             self.log.prepare(self.check_continues(together)?).await?;

@@ -40,6 +40,24 @@ impl ProducerEntry {
         }
     }
 
+    /// Like `clone_from`, but builds no entry in between.
+    pub(super) fn copy_from(&mut self, other: &Self) {
+        let Self {
+            epoch,
+            coordinator_epoch,
+            last_timestamp,
+            current_txn_first,
+            last_seen,
+            is_partial,
+            ref marks,
+        } = *other;
+        (self.epoch, self.coordinator_epoch) = (epoch, coordinator_epoch);
+        (self.last_timestamp, self.last_seen) = (last_timestamp, last_seen);
+        (self.current_txn_first, self.is_partial) = (current_txn_first, is_partial);
+        self.marks.clear();
+        self.marks.extend_from_slice(marks);
+    }
+
     /// Sequence of the last record; −1 when no batch of this epoch is known.
     #[must_use]
     pub fn last_sequence(&self) -> i32 {

@@ -125,7 +125,7 @@ mod tests {
         for sequence in 0..7 {
             let mut plan = AppendPlan::new(PlanRules::trusting(Origin::Client));
             plan.add(&states, &header(sequence), None).expect("in order");
-            states.apply(plan, 10);
+            states.apply(&plan, 10);
         }
         let again = ProducerStates::from_image(limits, &states.image(), states.end(), 20);
         for sequence in 2..7 {

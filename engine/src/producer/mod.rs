@@ -118,25 +118,24 @@ impl ProducerStates {
 
     /// Applies a plan once its batches are in the log. Returns the aborted transactions, which go
     /// into the transaction index of that segment in this order.
-    pub fn apply(&mut self, plan: AppendPlan, now: i64) -> SmallVec<[AbortedTxn; 1]> {
+    pub fn apply(&mut self, plan: &AppendPlan, now: i64) -> SmallVec<[AbortedTxn; 1]> {
         if plan.is_without_producers() {
             self.end = self.end.max(plan.end());
             return SmallVec::new();
         }
-        let (changes, events, end) = plan.into_parts();
-        for (id, mut entry) in changes {
-            entry.last_seen = now;
+        for (id, entry) in plan.entries() {
             if let Some(known) = self.entries.get_mut(&id) {
-                *known = entry;
+                known.copy_from(entry);
+                known.last_seen = now;
                 continue;
             }
             self.make_room(now);
             self.gaps.close(id);
-            self.entries.insert(id, entry);
+            self.entries.insert(id, ProducerEntry { last_seen: now, ..entry.clone() });
         }
         let mut aborted = SmallVec::new();
-        for event in events {
-            match event {
+        for event in plan.events() {
+            match *event {
                 plan::TxnEvent::Started { id, first } => self.txns.start(id, first),
                 plan::TxnEvent::Completed(txn) => {
                     let last_stable = self.txns.last_stable_after(&txn);
@@ -152,7 +151,7 @@ impl ProducerStates {
                 }
             }
         }
-        self.end = self.end.max(end);
+        self.end = self.end.max(plan.end());
         aborted
     }
 
@@ -173,7 +172,7 @@ impl ProducerStates {
         let mut plan = AppendPlan::new(PlanRules::trusting(Origin::Replica));
         let step = plan.add(self, batch.header(), marker);
         debug_assert!(matches!(step, Ok(Step::Append)), "a replica's batches are not judged");
-        Ok(self.apply(plan, now))
+        Ok(self.apply(&plan, now))
     }
 
     /// Everything below the high watermark is replicated: transactions that ended there no longer

@@ -62,13 +62,11 @@ struct Change {
     entry: ProducerEntry,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(super) enum TxnEvent {
     Started { id: ProducerId, first: Offset },
     Completed(CompletedTxn),
 }
-
-type Parts = (SmallVec<[(ProducerId, ProducerEntry); 1]>, SmallVec<[TxnEvent; 1]>, Offset);
 
 impl AppendPlan {
     /// A plan without batches.
@@ -76,6 +74,13 @@ impl AppendPlan {
     pub fn new(rules: PlanRules) -> Self {
         let (changes, events) = (SmallVec::new(), SmallVec::new());
         Self { rules, changes, events, end: Offset(i64::MIN) }
+    }
+
+    /// Removes all batches, and checks the next ones by `rules`.
+    pub(crate) fn restart(&mut self, rules: PlanRules) {
+        self.changes.clear();
+        self.events.clear();
+        (self.rules, self.end) = (rules, Offset(i64::MIN));
     }
 
     /// Checks `batch`, whose header has its final offsets, and adds it to the plan. `marker` is the
@@ -105,7 +110,9 @@ impl AppendPlan {
                 (true, Some(marker)) => change.end_txn(rules, batch, marker)?,
                 (true, None) => None,
             };
-            self.events.extend(event);
+            if let Some(event) = event {
+                self.events.push(event);
+            }
         }
         self.end = batch.next_offset();
         Ok(Step::Append)
@@ -122,16 +129,23 @@ impl AppendPlan {
         self.end
     }
 
-    pub(super) fn into_parts(self) -> Parts {
-        let changes = self.changes.into_iter().map(|change| (change.id, change.entry)).collect();
-        (changes, self.events, self.end)
+    /// The new entry of each producer.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
+        self.changes.iter().map(|change| (change.id, &change.entry))
+    }
+
+    pub(super) fn events(&self) -> &[TxnEvent] {
+        &self.events
     }
 
     fn change(&mut self, id: ProducerId, known: Option<&ProducerEntry>) -> &mut Change {
         let at = self.changes.iter().position(|change| change.id == id).unwrap_or_else(|| {
-            let entry = known.cloned().unwrap_or_else(ProducerEntry::unknown);
-            self.changes.push(Change { id, epoch_before: entry.epoch, entry });
-            self.changes.len() - 1
+            let (at, epoch_before) = (self.changes.len(), known.map_or(NO_EPOCH, |it| it.epoch));
+            self.changes.push(Change { id, epoch_before, entry: ProducerEntry::unknown() });
+            if let Some(known) = known {
+                self.changes[at].entry.copy_from(known);
+            }
+            at
         });
         &mut self.changes[at]
     }

@@ -72,7 +72,7 @@ impl Log {
         let mut plan = AppendPlan::new(rules);
         let step = plan.add(&self.states, batch.header(), marker)?;
         if step == Step::Append {
-            for aborted in self.states.apply(plan, self.now) {
+            for aborted in self.states.apply(&plan, self.now) {
                 self.index.push(aborted);
             }
             self.batches.push(bytes);
@@ -351,7 +351,7 @@ fn several_batches_are_judged_together() {
         offset += 2;
     }
     let mut states = log.states;
-    states.apply(plan, NOW);
+    states.apply(&plan, NOW);
     assert_eq!(states.end(), Offset(6));
     assert_eq!(states.get(ProducerId(1)).expect("known").last_offset(), Some(Offset(5)));
 }
@@ -633,7 +633,7 @@ proptest! {
             let mut plan = AppendPlan::new(Log::rules(origin));
             let marker = EndTxnMarker { commit: false, coordinator_epoch: fields[3], timestamp: 0 };
             if plan.add(&log.states, &header, Some(marker)).is_ok() {
-                log.states.apply(plan, long[3]);
+                log.states.apply(&plan, long[3]);
             }
             log.states.expire(long[1]);
             let _ = log.states.snapshot();

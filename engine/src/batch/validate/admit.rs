@@ -4,7 +4,7 @@ use super::append::AppendBatch;
 use super::error::{
     InvalidBatch, RECORD_ERRORS_MAX, RecordErrors, RejectedRecord, RejectionReason, ValidateError,
 };
-use super::{Origin, RECORD_BYTES_UNLIMITED, ValidateOptions, header_slack_ms};
+use super::{Origin, RECORD_BYTES_UNLIMITED, ValidateOptions, Validated, header_slack_ms};
 use crate::batch::builder::{BatchBuilder, BatchOptions, NewRecord};
 use crate::batch::header::{
     ATTRIBUTES, Attributes, BatchHeader, BatchView, HEADER_BYTES, LENGTH_PREFIX_BYTES,
@@ -16,13 +16,14 @@ use crate::batch::varint::Reader;
 use crate::checksum::{CrcTrail, crc32c};
 use crate::compress::{Codec, Codecs, Compression, DecompressError};
 
-/// Validates `batch`, which begins at byte `start` of its request.
+/// Validates `batch`, which begins at byte `start` of its request, and adds it to `validated`.
 pub(super) fn admit(
     batch: &BatchView<'_>,
     start: usize,
     options: &ValidateOptions,
     scratch: &mut Scratch,
-) -> Result<AppendBatch, ValidateError> {
+    validated: &mut Validated,
+) -> Result<(), ValidateError> {
     check_size(batch, options)?;
     let id = batch.attributes.codec_id();
     let codec = batch.attributes.codec();
@@ -47,7 +48,7 @@ pub(super) fn admit(
                 (Some(payload), codecs)
             }
             Err(DecompressError::TooLarge { .. }) if !open => {
-                return dated_at_arrival(batch, start, trail, options);
+                return dated_at_arrival(batch, start, trail, options, validated);
             }
             Err(error) => return Err(unopened(error)),
         }
@@ -72,15 +73,16 @@ pub(super) fn admit(
         target.map(|target| repack(batch, payload, target, codecs))
     };
     let Some(mut bytes) = rewritten else {
-        let as_is = AppendBatch::as_is(batch, start, trail);
-        return Ok(as_is.dated(time_type, max_timestamp));
+        validated.push_as_is(batch, start, trail).set_time(time_type, max_timestamp);
+        return Ok(());
     };
     if bytes.len() > options.message_bytes_max {
         let limit = options.message_bytes_max;
         return Err(ValidateError::MessageTooLarge { size: bytes.len(), limit });
     }
     seal_rewritten(&mut bytes, time_type, max_timestamp);
-    Ok(AppendBatch::rewritten(bytes))
+    validated.batches.push(AppendBatch::rewritten(bytes));
+    Ok(())
 }
 
 pub(super) fn check_size(
@@ -183,9 +185,11 @@ fn dated_at_arrival(
     start: usize,
     trail: CrcTrail,
     options: &ValidateOptions,
-) -> Result<AppendBatch, ValidateError> {
+    validated: &mut Validated,
+) -> Result<(), ValidateError> {
     glance(batch, options)?;
-    Ok(AppendBatch::as_is(batch, start, trail).dated(TimestampType::CreateTime, options.now))
+    validated.push_as_is(batch, start, trail).set_time(TimestampType::CreateTime, options.now);
+    Ok(())
 }
 
 /// Whether a compressed batch claims more records than its bytes can decompress to. Offsets are

@@ -39,6 +39,7 @@ enum Content {
 }
 
 impl AppendBatch {
+    #[inline]
     pub(super) fn as_is(batch: &BatchView<'_>, start: usize, trail: CrcTrail) -> Self {
         Self {
             header: *batch.header(),
@@ -56,7 +57,7 @@ impl AppendBatch {
 
     /// Sets the timestamp type and maximum timestamp. If both are unchanged, the producer's checksum is kept;
     /// otherwise it is recomputed when the batch is stored.
-    pub(super) fn dated(mut self, time_type: TimestampType, max_timestamp: i64) -> Self {
+    pub(super) fn set_time(&mut self, time_type: TimestampType, max_timestamp: i64) {
         let header = &mut self.header;
         if header.attributes.timestamp_type() != time_type || header.max_timestamp != max_timestamp
         {
@@ -64,7 +65,6 @@ impl AppendBatch {
             header.attributes = header.attributes.with_timestamp_type(time_type);
             header.max_timestamp = max_timestamp;
         }
-        self
     }
 
     /// The header as it will be stored. The checksum may still change, and a leader assigns the base offset

@@ -33,6 +33,7 @@ pub use error::{
 
 use super::header::{BatchError, BatchView, Batches, TimestampType};
 use super::scratch::Scratch;
+use crate::checksum::CrcTrail;
 use crate::compress::Compression;
 use crate::ids::{LeaderEpoch, Offset};
 
@@ -130,6 +131,17 @@ impl Validated {
     pub fn offset_count(&self) -> i64 {
         self.batches.iter().map(|batch| i64::from(batch.header().last_offset_delta) + 1).sum()
     }
+
+    /// Adds a batch whose records are stored as they lie at byte `start` of the request.
+    fn push_as_is(
+        &mut self,
+        batch: &BatchView<'_>,
+        start: usize,
+        trail: CrcTrail,
+    ) -> &mut AppendBatch {
+        self.batches.push(AppendBatch::as_is(batch, start, trail));
+        self.batches.last_mut().expect("pushed just now")
+    }
 }
 
 /// Validates `bytes` and returns the batches to append.
@@ -141,25 +153,40 @@ pub fn validate(
     options: &ValidateOptions,
     scratch: &mut Scratch,
 ) -> Result<Validated, ValidateError> {
-    let validated = match options.origin {
-        Origin::Client => client(bytes, options, scratch),
-        Origin::Coordinator => coordinator(bytes, options, scratch),
-        Origin::Controller | Origin::Replica => placed(bytes, options),
+    let mut validated = Validated::default();
+    validate_into(bytes, options, scratch, &mut validated)?;
+    Ok(validated)
+}
+
+/// Like [`validate`], but replaces the batches of `validated`, which is too large to return cheaply. After an
+/// error, none of them may be appended.
+pub(crate) fn validate_into(
+    bytes: &[u8],
+    options: &ValidateOptions,
+    scratch: &mut Scratch,
+    validated: &mut Validated,
+) -> Result<(), ValidateError> {
+    validated.batches.clear();
+    let checked = match options.origin {
+        Origin::Client => client(bytes, options, scratch, validated),
+        Origin::Coordinator => coordinator(bytes, options, scratch, validated),
+        Origin::Controller | Origin::Replica => placed(bytes, options, validated),
     };
     scratch.trim();
-    let validated = validated?;
+    checked?;
     let size = validated.size();
     if options.origin != Origin::Replica && size > options.segment_bytes {
         return Err(ValidateError::RecordListTooLarge { size, limit: options.segment_bytes });
     }
-    Ok(validated)
+    Ok(())
 }
 
 fn client(
     bytes: &[u8],
     options: &ValidateOptions,
     scratch: &mut Scratch,
-) -> Result<Validated, ValidateError> {
+    validated: &mut Validated,
+) -> Result<(), ValidateError> {
     let mut batches = Batches::new(bytes);
     let batch = match batches.next() {
         // Like Kafka, treat a truncated first batch as no batch. A retry cannot help: the client
@@ -183,34 +210,36 @@ fn client(
             InvalidBatch::BaseOffset { base_offset: batch.base_offset }.into(),
         ));
     }
-    let admitted = admit::admit(&batch, 0, options, scratch);
-    let admitted = admitted.map_err(|error| unless_corrupt(&batch, error))?;
-    Ok(Validated { batches: SmallVec::from_iter([admitted]) })
+    let admitted = admit::admit(&batch, 0, options, scratch, validated);
+    admitted.map_err(|error| unless_corrupt(&batch, error))
 }
 
 fn coordinator(
     bytes: &[u8],
     options: &ValidateOptions,
     scratch: &mut Scratch,
-) -> Result<Validated, ValidateError> {
-    let mut validated = Validated::default();
+    validated: &mut Validated,
+) -> Result<(), ValidateError> {
     let mut batches = Batches::new(bytes);
     loop {
         let start = batches.position();
         let Some(batch) = batches.next() else { break };
-        validated.batches.push(admit::admit(&batch?, start, options, scratch)?);
+        admit::admit(&batch?, start, options, scratch, validated)?;
     }
     if validated.batches.is_empty() {
         return Err(InvalidBatch::NoBatch.into());
     }
-    Ok(validated)
+    Ok(())
 }
 
 /// Validates batches that already have offsets and epochs: only lengths, checksums and order are
 /// checked.
-fn placed(bytes: &[u8], options: &ValidateOptions) -> Result<Validated, ValidateError> {
+fn placed(
+    bytes: &[u8],
+    options: &ValidateOptions,
+    validated: &mut Validated,
+) -> Result<(), ValidateError> {
     let replica = options.origin == Origin::Replica;
-    let mut validated = Validated::default();
     let mut last: Option<Offset> = None;
     let mut batches = Batches::new(bytes);
     loop {
@@ -237,12 +266,12 @@ fn placed(bytes: &[u8], options: &ValidateOptions) -> Result<Validated, Validate
             return Err(unless_corrupt(&batch, InvalidBatch::OffsetOrder { last, first }.into()));
         }
         last = Some(next);
-        validated.batches.push(AppendBatch::as_is(&batch, start, trail));
+        validated.push_as_is(&batch, start, trail);
     }
     if validated.batches.is_empty() && !replica {
         return Err(InvalidBatch::NoBatch.into());
     }
-    Ok(validated)
+    Ok(())
 }
 
 /// Reports a checksum error instead of `error` if the batch is damaged, because the client then

@@ -6,6 +6,7 @@ use std::time::Duration;
 use config::TopicConfig;
 
 use super::kit::*;
+use crate::batch::validate::Validated;
 use crate::buf::Slice;
 use crate::error::{AppendError, LogError};
 use crate::ids::{LeaderEpoch, Offset};
@@ -22,7 +23,8 @@ fn a_panic_half_way_through_an_append_stops_the_partition() {
         let (first, second) = (batch(2, 1, 100), batch(3, 1, 100));
         let both = Slice::from_vec([&first[..], &second[..]].concat());
         let origin = Origin::Coordinator;
-        let validated = partition.validate(&both, LeaderEpoch(0), origin).expect("valid");
+        let mut validated = Validated::default();
+        partition.validate(&both, LeaderEpoch(0), origin, &mut validated).expect("valid");
         let placed = partition.place(&validated, LeaderEpoch(0), origin).expect("placed");
         let load =
             crate::log::Load { bytes: both.len() as u64, max_timestamp_ms: 0, last_offset: 2 };
@@ -30,7 +32,7 @@ fn a_panic_half_way_through_an_append_stops_the_partition() {
         let panicked = catch_unwind(AssertUnwindSafe(|| {
             // Writing panics, because the second batch is missing from the source bytes.
             let plan = AppendPlan::new(PlanRules::trusting(origin));
-            partition.write(&first, &validated, &placed, origin, plan)
+            partition.write(&first, &validated, &placed, origin, &plan)
         }));
         assert!(panicked.is_err());
         let rejected = partition.append_as_leader(batch(4, 1, 1), AppendOptions::default()).await;
