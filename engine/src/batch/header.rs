@@ -296,6 +296,11 @@ impl<'a> BatchView<'a> {
         Ok(Self { header, bytes: bytes.get(..need).ok_or(truncated)? })
     }
 
+    /// The whole batch `bytes`, from which `header` was decoded.
+    pub(super) fn of_decoded(header: BatchHeader, bytes: &'a [u8]) -> Self {
+        Self { header, bytes }
+    }
+
     /// The decoded header.
     #[must_use]
     pub fn header(&self) -> &BatchHeader {
@@ -376,7 +381,9 @@ impl<'a> Iterator for Batches<'a> {
 /// are 0.
 #[must_use]
 pub fn is_zero_header(bytes: &[u8]) -> bool {
-    bytes.iter().take(HEADER_BYTES).all(|byte| *byte == 0)
+    // A batch usually begins with zeros, so its magic byte decides sooner.
+    bytes.get(MAGIC_AT).is_none_or(|magic| *magic == 0)
+        && bytes.iter().take(HEADER_BYTES).all(|byte| *byte == 0)
 }
 
 /// Why bytes cannot be decoded as a batch.

@@ -115,6 +115,22 @@ impl<'a> Records<'a> {
         }
         Ok(Self { reader: Reader::new(payload), left: count })
     }
+
+    /// Like `next`, for the loop that every produced record passes. Fields that it ignores are not built.
+    #[inline(always)]
+    pub(super) fn next_inlined(&mut self) -> Option<Result<Record<'a>, RecordError>> {
+        if self.left == 0 {
+            return None;
+        }
+        self.left -= 1;
+        let record = record(&mut self.reader);
+        if record.is_err() {
+            self.left = 0;
+        } else if self.left == 0 && !self.reader.rest().is_empty() {
+            return Some(Err(RecordError::Remaining));
+        }
+        Some(record)
+    }
 }
 
 /// Whether the uncompressed `payload` consists of `count` records and nothing else.
@@ -129,17 +145,7 @@ impl<'a> Iterator for Records<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        if self.left == 0 {
-            return None;
-        }
-        self.left -= 1;
-        let record = record(&mut self.reader);
-        if record.is_err() {
-            self.left = 0;
-        } else if self.left == 0 && !self.reader.rest().is_empty() {
-            return Some(Err(RecordError::Remaining));
-        }
-        Some(record)
+        self.next_inlined()
     }
 }
 
@@ -187,7 +193,7 @@ pub enum RecordError {
     Structure,
 }
 
-#[inline]
+#[inline(always)]
 fn record<'a>(reader: &mut Reader<'a>) -> Result<Record<'a>, RecordError> {
     let before = reader.rest().len();
     let expected = reader.varint().ok_or(RecordError::Eof)?;
@@ -198,7 +204,7 @@ fn record<'a>(reader: &mut Reader<'a>) -> Result<Record<'a>, RecordError> {
     fields(body, size)
 }
 
-#[inline]
+#[inline(always)]
 fn fields(body: &[u8], size: usize) -> Result<Record<'_>, RecordError> {
     let structure = RecordError::Structure;
     let mut reader = Reader::new(body);

@@ -16,7 +16,7 @@ use super::role::{Following, Role};
 use super::state::Offsets;
 use super::unfinished::Unfinished;
 use super::{Origin, Partition};
-use crate::batch::header::{BatchHeader, BatchView};
+use crate::batch::header::BatchHeader;
 use crate::batch::validate::{AppendBatch, Placement, Validated};
 use crate::buf::Slice;
 use crate::error::{FollowError, LogError};
@@ -184,8 +184,8 @@ impl Partition {
             let (head, payload) = batch.pieces(records, Placement::AsIs);
             let expected = Offset(self.log.log_end());
             self.log.append(&head, payload, batch.trail())?;
-            let range = batch.source_range().expect("a replica's batches are stored as they came");
-            let view = BatchView::decode(&records[range]).expect("validated");
+            let view =
+                batch.unchanged(records).expect("a replica's batches are stored as they came");
             self.log.replayed(&view);
             if view.base_offset > expected && self.log.doubts_gap(expected.0, view.base_offset.0) {
                 gapped_end = Some(view.next_offset());

@@ -239,10 +239,11 @@ fn walk(
     payload: &[u8],
     options: &ValidateOptions,
 ) -> Result<Seen, ValidateError> {
-    let records = Records::new(payload, batch.records_count).map_err(InvalidBatch::from)?;
+    let mut records = Records::new(payload, batch.records_count).map_err(InvalidBatch::from)?;
     let mut seen = Seen { max_timestamp: NO_TIMESTAMP, misplaced: false };
     let mut rejections = Rejections::default();
-    for (index, record) in (0..).zip(records) {
+    for index in 0..batch.records_count {
+        let Some(record) = records.next_inlined() else { break };
         let record = record.map_err(InvalidBatch::from)?;
         let timestamp = create_time(batch, record.timestamp_delta);
         if options.compacted && record.key.is_none() {

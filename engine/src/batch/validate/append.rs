@@ -110,6 +110,12 @@ impl AppendBatch {
         }
     }
 
+    /// The batch in `source`; `None` if its records or timestamps were changed.
+    pub(crate) fn unchanged<'a>(&self, source: &'a [u8]) -> Option<BatchView<'a>> {
+        let range = self.source_range().filter(|_| self.restamp.is_none())?;
+        Some(BatchView::of_decoded(self.header, &source[range]))
+    }
+
     /// The bytes to store: the final header, with its base offset, leader epoch and checksum set, and the
     /// payload.
     #[must_use]
