@@ -212,12 +212,20 @@ impl Log {
     }
 
     /// Returns an error if the log has failed or is closed.
+    #[inline]
     pub(crate) fn check_open(&self) -> Result<(), LogError> {
+        if self.is_open() { Ok(()) } else { Err(self.why_not_open()) }
+    }
+
+    #[inline]
+    fn is_open(&self) -> bool {
         let state = self.state.borrow();
-        if let Some(error) = state.appender.failure() {
-            return Err(error);
-        }
-        if state.closed { Err(LogError::Closed) } else { Ok(()) }
+        !state.closed && !state.appender.has_failed()
+    }
+
+    #[cold]
+    fn why_not_open(&self) -> LogError {
+        self.appender().failure().unwrap_or(LogError::Closed)
     }
 
     /// Topic id and partition.

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use config::TopicConfig;
 use futures_util::future::LocalBoxFuture;
 
 use super::Log;
@@ -63,7 +64,7 @@ impl Log {
     /// fail.
     pub(crate) fn prepare_now(&self, load: Load) -> bool {
         let appender = self.appender();
-        self.check_open().is_ok()
+        self.is_open()
             && appender.uncommitted() == 0
             && appender.recent_rejection().is_none()
             && self.leftover.borrow().is_none()
@@ -132,7 +133,7 @@ impl Log {
             (position, Some(trail)) => segment.note_summed(position, payload, trail),
             (position, None) => segment.note_bytes(position, payload),
         }
-        segment.note_batch(&header, position, self.config().index_interval_bytes);
+        segment.note_batch(&header, position, self.config.borrow().index_interval_bytes);
         let mut state = self.state.borrow_mut();
         state.log_end = header.next_offset().0;
         state.epochs.assign(header.leader_epoch.0, base);
@@ -152,7 +153,8 @@ impl Log {
 
     /// Whether to roll to a new segment, by Kafka's conditions.
     fn should_roll(&self, load: Load) -> bool {
-        let (segment, config) = (self.active(), self.config());
+        let (state, config) = (self.state.borrow(), self.config.borrow());
+        let segment = &state.active;
         let size = segment.size();
         if size == 0 {
             return segment.relative(load.last_offset).is_none();
@@ -160,12 +162,16 @@ impl Log {
         size + load.bytes > config.segment_bytes
             || segment.relative(load.last_offset).is_none()
             || segment.index_full(config.segment_index_bytes)
-            || self.is_time_to_roll(load.max_timestamp_ms)
+            || self.is_too_old(segment, &config, load.max_timestamp_ms)
     }
 
     /// Whether the active segment spans more than `segment.ms`, measured by record timestamps if it has any.
     pub(crate) fn is_time_to_roll(&self, timestamp_ms: i64) -> bool {
-        let (segment, config) = (self.active(), self.config());
+        self.is_too_old(&self.active(), &self.config(), timestamp_ms)
+    }
+
+    #[inline]
+    fn is_too_old(&self, segment: &Segment, config: &TopicConfig, timestamp_ms: i64) -> bool {
         let waited = match segment.first_timestamp_ms() {
             Some(first) if first >= 0 => timestamp_ms.saturating_sub(first),
             _ => self.site.cx.rt.wall_ms() - segment.created_ms(),

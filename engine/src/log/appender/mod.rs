@@ -46,6 +46,7 @@ use self::state::{Growing, State, WriteInFlight};
 pub(super) use self::write_cache::CommitTimes;
 use super::journal::JournalSlot;
 use super::segment::Segment;
+use crate::batch::header::HEADER_BYTES;
 use crate::buf::{BLOCK, Chunk};
 use crate::cache::{SegmentUid, Tail};
 use crate::cx::EngineCx;
@@ -170,6 +171,10 @@ impl Appender {
         self.state.borrow().positions.progress()
     }
 
+    pub(crate) fn has_failed(&self) -> bool {
+        self.state.borrow().failed.is_some()
+    }
+
     pub(crate) fn failure(&self) -> Option<LogError> {
         self.state.borrow().failed.as_deref().cloned()
     }
@@ -234,14 +239,39 @@ impl Appender {
     ///
     /// # Errors
     /// If no room was reserved, which fails the appender.
-    pub(crate) fn append(&self, head: &[u8], payload: &[u8]) -> Result<u64, LogError> {
+    pub(crate) fn append(
+        &self,
+        head: &[u8; HEADER_BYTES],
+        payload: &[u8],
+    ) -> Result<u64, LogError> {
         let bytes = (head.len() + payload.len()) as u64;
         let appended = self.state.borrow_mut().positions.append(bytes);
         let position = appended.map_err(|disorder| self.violated(&disorder))?;
         self.cx.dirty.add(bytes);
-        self.copy_in(position, head);
-        self.copy_in(position + head.len() as u64, payload);
+        if !self.copy_whole(head, payload) {
+            self.copy_in(position, head);
+            self.copy_in(position + head.len() as u64, payload);
+        }
         Ok(position)
+    }
+
+    /// Like `copy_in`, for a whole batch at once. Returns false, having done nothing, unless the open chunk
+    /// has room left after it.
+    fn copy_whole(&self, head: &[u8; HEADER_BYTES], payload: &[u8]) -> bool {
+        let (state, count) = (self.state.borrow(), HEADER_BYTES + payload.len());
+        let Some(chunk) = state.open.as_ref().filter(|open| open.room() > count) else {
+            return false;
+        };
+        let slot = self.slot.as_ref().filter(|_| state.tees);
+        chunk.extend_with(|room| {
+            room[..HEADER_BYTES].copy_from_slice(head);
+            room[HEADER_BYTES..count].copy_from_slice(payload);
+            if let Some(slot) = slot {
+                slot.extend(&room[..count]);
+            }
+            count
+        });
+        true
     }
 
     /// Copies `bytes`, which belong at `position`, into chunks and into the open journal entry.
