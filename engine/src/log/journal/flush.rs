@@ -5,7 +5,7 @@
 
 use std::future::{Future, poll_fn};
 use std::io;
-use std::pin::pin;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -17,10 +17,10 @@ use smallvec::smallvec;
 use super::format::{self, FRAME_HEAD_BYTES, HEAD_BYTES, Head};
 use super::shared::{Event, Mailbox, Piece, Request, Sender};
 use super::writer::{Next, Senders, Writer};
-use super::{Frame, HANDED_MAX, Journal, Sent, Stage, State};
+use super::{Frame, HALF_AGE, HANDED_MAX, Journal, Sent, Stage, State};
 use crate::buf::BLOCK;
 use crate::error::is_full;
-use crate::rt::DmaBuf;
+use crate::rt::{DmaBuf, Instant, Timer};
 
 impl Journal {
     /// Starts the flush task unless it runs.
@@ -188,6 +188,22 @@ impl Journal {
         }
     }
 
+    /// The timer for `due`, when a half will be old. That time is the same for many frames, so `alarm` keeps
+    /// the timer while they are written.
+    fn set_alarm<'a>(
+        &self,
+        alarm: &'a mut Option<(Instant, Timer)>,
+        due: Option<Instant>,
+    ) -> Option<&'a mut Timer> {
+        let since = self.state.borrow().halves.iter().find_map(|half| half.since);
+        let kept = due.or(since.map(|since| since + HALF_AGE));
+        if alarm.as_ref().is_some_and(|(at, _)| Some(*at) != kept) {
+            *alarm = None;
+        }
+        let due = due?;
+        Some(&mut alarm.get_or_insert_with(|| (due, self.rt.sleep_until(due))).1)
+    }
+
     /// Parks the writer if this core has no more use for it.
     fn park(&self) {
         let state = &mut *self.state.borrow_mut();
@@ -244,12 +260,13 @@ impl Journal {
 async fn run(guard: Guard) {
     let Guard(FailOnPanic(journal)) = &guard;
     let (mut writes, mut generation) = (FuturesOrdered::new(), 0);
+    let mut alarm = None;
     loop {
         journal.receive();
         if journal.state.borrow().stage != Stage::Ready {
             return;
         }
-        let alarm = journal.switch_if_due();
+        let due = journal.switch_if_due();
         while let Some(write) = journal.next_write() {
             writes.push_back(write);
         }
@@ -266,15 +283,14 @@ async fn run(guard: Guard) {
                 return;
             }
         }
-        let alarm = alarm.filter(|_| writes.is_empty());
-        let mut alarm = pin!(alarm.map(|due| journal.rt.sleep_until(due)));
+        let mut timer = journal.set_alarm(&mut alarm, due.filter(|_| writes.is_empty()));
         let landed = poll_fn(|cx| {
             if let Poll::Ready(Some(landed)) = writes.poll_next_unpin(cx) {
                 return Poll::Ready(Some(landed));
             }
-            let has_work = alarm.as_mut().as_pin_mut().is_some_and(|it| it.poll(cx).is_ready())
-                || journal.work.poll_raised(cx).is_ready()
-                || journal.poll_others(cx, !writes.is_empty());
+            let has_work = journal.work.poll_raised(cx).is_ready()
+                || journal.poll_others(cx, !writes.is_empty())
+                || timer.as_deref_mut().is_some_and(|timer| Pin::new(timer).poll(cx).is_ready());
             if has_work { Poll::Ready(None) } else { Poll::Pending }
         })
         .await;
