@@ -50,6 +50,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use smallvec::SmallVec;
 use wire::primitives::Uuid;
 
 use self::format::{FRAME_HEAD_BYTES, FrameSum, HEAD_BYTES, Head, Target};
@@ -221,12 +222,15 @@ struct Frame {
     /// The start of an entry that is not complete yet.
     unfinished: Option<usize>,
     /// The appenders to notify when the frame is durable, with their end positions.
-    owners: Vec<(Rc<Appender>, u64)>,
+    owners: FrameOwners,
 }
+
+/// Under light load a frame has one append, which then needs no allocation.
+type FrameOwners = SmallVec<[(Rc<Appender>, u64); 1]>;
 
 /// A frame in flight.
 struct Sent {
-    owners: Vec<(Rc<Appender>, u64)>,
+    owners: FrameOwners,
     bytes: usize,
 }
 
@@ -456,7 +460,7 @@ impl Frame {
             entries: 0,
             sum: FrameSum::default(),
             unfinished: None,
-            owners: Vec::new(),
+            owners: FrameOwners::new(),
         }
     }
 
