@@ -212,12 +212,20 @@ impl Log {
     }
 
     /// Returns an error if the log has failed or is closed.
+    #[inline]
     pub(crate) fn check_open(&self) -> Result<(), LogError> {
+        if self.is_open() { Ok(()) } else { Err(self.why_not_open()) }
+    }
+
+    #[inline]
+    fn is_open(&self) -> bool {
         let state = self.state.borrow();
-        if let Some(error) = state.appender.failure() {
-            return Err(error);
-        }
-        if state.closed { Err(LogError::Closed) } else { Ok(()) }
+        !state.closed && !state.appender.has_failed()
+    }
+
+    #[cold]
+    fn why_not_open(&self) -> LogError {
+        self.appender().failure().unwrap_or(LogError::Closed)
     }
 
     /// Topic id and partition.
@@ -266,16 +274,18 @@ impl Log {
     }
 
     /// Updates the producer state after the plan's batches were appended.
-    pub(crate) fn producers_applied(&self, plan: AppendPlan) {
+    pub(crate) fn producers_applied(&self, plan: &AppendPlan) {
         // Skip reading the clock if no batch has a producer id.
         let now = if plan.is_without_producers() { 0 } else { self.site.cx.rt.wall_ms() };
         let aborted = self.producers_mut(|producers| producers.apply(plan, now));
-        self.active().note_aborted(&aborted);
+        if !aborted.is_empty() {
+            self.active().note_aborted(&aborted);
+        }
     }
 
     /// Updates the producer state for a batch that a leader has already validated.
     pub(crate) fn replayed(&self, batch: &BatchView<'_>) {
-        let now = self.site.cx.rt.wall_ms();
+        let now = if batch.has_producer() { self.site.cx.rt.wall_ms() } else { 0 };
         match self.producers_mut(|producers| producers.replay(batch, now)) {
             Ok(aborted) => self.active().note_aborted(&aborted),
             Err(error) => tracing::warn!(

@@ -16,8 +16,8 @@ use super::role::{Following, Role};
 use super::state::Offsets;
 use super::unfinished::Unfinished;
 use super::{Origin, Partition};
-use crate::batch::header::{BatchHeader, BatchView};
-use crate::batch::validate::{AppendBatch, Placement};
+use crate::batch::header::BatchHeader;
+use crate::batch::validate::{AppendBatch, Placement, Validated};
 use crate::buf::Slice;
 use crate::error::{FollowError, LogError};
 use crate::ids::{LeaderEpoch, Offset};
@@ -133,9 +133,10 @@ impl Partition {
         if records.is_empty() {
             return Ok(None);
         }
-        let batches = self.validate(records, epoch, Origin::Replica)?.batches;
+        let mut validated = Validated::default();
+        self.validate(records, epoch, Origin::Replica, &mut validated)?;
         let segment_bytes = self.log.config().segment_bytes;
-        let (mut rest, mut gapped_end) = (&batches[..], None);
+        let (mut rest, mut gapped_end) = (&validated.batches[..], None);
         while !rest.is_empty() {
             let (together, behind) = rest.split_at(fit_together(rest, segment_bytes));
             self.log.prepare(self.check_continues(together)?).await?;
@@ -183,8 +184,8 @@ impl Partition {
             let (head, payload) = batch.pieces(records, Placement::AsIs);
             let expected = Offset(self.log.log_end());
             self.log.append(&head, payload, batch.trail())?;
-            let range = batch.source_range().expect("a replica's batches are stored as they came");
-            let view = BatchView::decode(&records[range]).expect("validated");
+            let view =
+                batch.unchanged(records).expect("a replica's batches are stored as they came");
             self.log.replayed(&view);
             if view.base_offset > expected && self.log.doubts_gap(expected.0, view.base_offset.0) {
                 gapped_end = Some(view.next_offset());

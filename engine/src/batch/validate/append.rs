@@ -39,6 +39,7 @@ enum Content {
 }
 
 impl AppendBatch {
+    #[inline]
     pub(super) fn as_is(batch: &BatchView<'_>, start: usize, trail: CrcTrail) -> Self {
         Self {
             header: *batch.header(),
@@ -56,7 +57,7 @@ impl AppendBatch {
 
     /// Sets the timestamp type and maximum timestamp. If both are unchanged, the producer's checksum is kept;
     /// otherwise it is recomputed when the batch is stored.
-    pub(super) fn dated(mut self, time_type: TimestampType, max_timestamp: i64) -> Self {
+    pub(super) fn set_time(&mut self, time_type: TimestampType, max_timestamp: i64) {
         let header = &mut self.header;
         if header.attributes.timestamp_type() != time_type || header.max_timestamp != max_timestamp
         {
@@ -64,7 +65,6 @@ impl AppendBatch {
             header.attributes = header.attributes.with_timestamp_type(time_type);
             header.max_timestamp = max_timestamp;
         }
-        self
     }
 
     /// The header as it will be stored. The checksum may still change, and a leader assigns the base offset
@@ -108,6 +108,12 @@ impl AppendBatch {
             Content::Source(range) => Some(range.clone()),
             Content::Rewritten(_) => None,
         }
+    }
+
+    /// The batch in `source`; `None` if its records or timestamps were changed.
+    pub(crate) fn unchanged<'a>(&self, source: &'a [u8]) -> Option<BatchView<'a>> {
+        let range = self.source_range().filter(|_| self.restamp.is_none())?;
+        Some(BatchView::of_decoded(self.header, &source[range]))
     }
 
     /// The bytes to store: the final header, with its base offset, leader epoch and checksum set, and the
