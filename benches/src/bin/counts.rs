@@ -1,4 +1,4 @@
-//! Counts instructions, weighs the `odradek` next to this program, and compares both with
+//! Counts instructions, weighs and runs the `odradek` next to this program, and compares all with
 //! `benches/counts.toml`.
 //!
 //! ```text
@@ -18,8 +18,8 @@ use std::{env, fs, thread};
 
 use odradek_benches::counts::callgrind::{self, CountError};
 use odradek_benches::counts::{
-    CASES, Case, Committed, Comparison, Counts, Tools, Verdict, compare, compare_weights, run,
-    weigh,
+    CASES, Case, Committed, Comparison, Counts, Tools, Verdict, compare, compare_requests,
+    compare_weights, count_requests, run, weigh,
 };
 
 type Failure = Box<dyn std::error::Error>;
@@ -67,7 +67,7 @@ fn check() -> Result<bool, Failure> {
         println!("{FILE} was counted on {there:?}, this is {here:?}: nothing is compared");
         return Ok(true);
     }
-    let comparisons = compare_all(&committed, &weight()?, &count()?);
+    let comparisons = compare_all(&committed, &count_all()?);
     comparisons.iter().for_each(print);
     let any = |verdict| comparisons.iter().any(|comparison| comparison.verdict() == verdict);
     let same_tools = other_tools.is_empty();
@@ -89,41 +89,48 @@ fn check() -> Result<bool, Failure> {
 }
 
 fn show() -> Result<bool, Failure> {
-    for (case, count) in weight()?.into_iter().chain(count()?) {
-        println!("{case:28} {count:>10}");
+    let now = count_all()?;
+    for (case, count) in now.binary.iter().chain(&now.instructions).chain(&now.per_100_requests) {
+        println!("{case:30} {count:>10}");
     }
     Ok(true)
 }
 
 fn renew() -> Result<bool, Failure> {
-    let counted_with = callgrind::tools(&env::current_exe()?)?;
-    let (binary, instructions) = (weight()?, count()?);
+    let now = count_all()?;
     if let Ok(before) = Committed::load(Path::new(FILE)) {
-        compare_all(&before, &binary, &instructions).iter().for_each(print);
+        compare_all(&before, &now).iter().for_each(print);
     }
-    Committed { counted_with, binary, instructions }.store(Path::new(FILE))?;
+    now.store(Path::new(FILE))?;
     Ok(true)
 }
 
-fn compare_all(committed: &Committed, binary: &Counts, instructions: &Counts) -> Vec<Comparison> {
-    let weights = compare_weights(&committed.binary, binary);
-    [weights, compare(&committed.instructions, instructions)].concat()
+fn compare_all(before: &Committed, now: &Committed) -> Vec<Comparison> {
+    let weights = compare_weights(&before.binary, &now.binary);
+    let requests = compare_requests(&before.per_100_requests, &now.per_100_requests);
+    [weights, compare(&before.instructions, &now.instructions), requests].concat()
 }
 
-fn weight() -> Result<Counts, Failure> {
-    Ok(weigh(&env::current_exe()?.with_file_name("odradek"))?)
+fn count_all() -> Result<Committed, Failure> {
+    let program = env::current_exe()?;
+    let (broker, profiles) =
+        (program.with_file_name("odradek"), program.with_file_name("callgrind"));
+    fs::create_dir_all(&profiles)?;
+    Ok(Committed {
+        counted_with: callgrind::tools(&program)?,
+        binary: weigh(&broker)?,
+        instructions: count(&program, &profiles)?,
+        per_100_requests: count_requests(&broker, &profiles)?,
+    })
 }
 
 /// Counts all cases, running one per CPU in parallel.
-fn count() -> Result<Counts, Failure> {
-    let program = env::current_exe()?;
-    let profiles = program.with_file_name("callgrind");
-    fs::create_dir_all(&profiles)?;
+fn count(program: &Path, profiles: &Path) -> Result<Counts, Failure> {
     let next = AtomicUsize::new(0);
     let counted: Mutex<Result<Counts, CountError>> = Mutex::new(Ok(Counts::new()));
     let work = || {
         while let Some(case) = CASES.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let count = callgrind::count(&program, case, &profiles);
+            let count = callgrind::count(program, case, profiles);
             let mut counted = counted.lock().expect("nobody panics with it");
             match (&mut *counted, count) {
                 (Ok(counts), Ok(count)) => drop(counts.insert(case.name.to_owned(), count)),
@@ -148,15 +155,14 @@ fn print(comparison: &Comparison) {
         Verdict::Gone => "GONE",
     };
     let (before, now) = (number(comparison.committed), number(comparison.counted));
-    println!("{:28} {before:>10} {now:>10} {percent:>9} {mark}", comparison.case);
+    println!("{:30} {before:>10} {now:>10} {percent:>9} {mark}", comparison.case);
 }
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/counts.toml");
 
 const WORSE: &str = "
-A count has risen by its limit: 5 % of an operation's instructions, 2 % of the machine code, or one
-dependency. If that is what the change is worth, renew the counts (`counts renew`) and say why in
-the commit that holds them.";
+A count has risen by its limit, which benches/README.md lists. If that is what the change is worth,
+renew the counts (`counts renew`) and say why in the commit that holds them.";
 
 const OTHER_TOOLS: &str = "
 A count has risen by its limit, but that may come from the tools: count the tree without the change

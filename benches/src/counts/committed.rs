@@ -18,6 +18,9 @@ pub struct Committed {
     pub binary: Counts,
     /// The instruction count of each operation.
     pub instructions: Counts,
+    /// The costs of 100 requests of each load; for `copies`, of 100 bytes of records.
+    #[serde(default)]
+    pub per_100_requests: Counts,
 }
 
 /// Why the committed counts could not be loaded or stored.
@@ -79,7 +82,7 @@ impl Committed {
 }
 
 const HEAD: &str = "\
-# The weight of the binary and the instructions of single operations, which `.ci/counts` compares.
+# The weight of the binary and the costs of single operations and whole requests, which `.ci/counts` compares.
 # Written by `.ci/counts renew`; benches/README.md tells when.
 ";
 
@@ -94,6 +97,7 @@ mod tests {
             binary: [("dependencies".to_owned(), 3)].into(),
             instructions: [("a/b".to_owned(), 12), ("c".to_owned(), u64::from(u32::MAX) + 1)]
                 .into(),
+            per_100_requests: [("a/timers".to_owned(), 40)].into(),
         };
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("counts.toml");
@@ -111,6 +115,7 @@ mod tests {
             counted_with: tools("1.95.0"),
             binary: Counts::new(),
             instructions: Counts::new(),
+            per_100_requests: Counts::new(),
         };
         assert!(committed.other_tools(&tools("1.95.0")).is_empty());
         assert_eq!(

@@ -13,6 +13,8 @@ pub struct Comparison {
     pub counted: Option<u64>,
     /// The smallest change that matters; with 0, every change does.
     pub limit_percent: u128,
+    /// A difference up to this is ignored, because a count near zero varies by many percent.
+    pub slack: u128,
 }
 
 /// What a comparison means.
@@ -42,6 +44,7 @@ pub fn compare(committed: &Counts, counted: &Counts) -> Vec<Comparison> {
         committed: committed.get(case).copied(),
         counted: counted.get(case).copied(),
         limit_percent: LIMIT_PERCENT,
+        slack: 0,
     };
     names.into_iter().map(sides).collect()
 }
@@ -56,7 +59,7 @@ impl Comparison {
             (_, None) => return Verdict::Gone,
         };
         match now * 100 {
-            now if now == before * 100 => Verdict::Same,
+            _ if now.abs_diff(before) <= self.slack => Verdict::Same,
             now if now >= before * (100 + self.limit_percent) => Verdict::Worse,
             now if now <= before * (100 - self.limit_percent) => Verdict::Better,
             _ => Verdict::Same,

@@ -1,5 +1,5 @@
-//! Instruction counts, and the weight of the binary. Load on the machine does not change them, so CI
-//! can fail on a regression.
+//! Instruction counts, the costs of whole requests, and the weight of the binary. Load on the machine
+//! hardly changes them, so CI can fail on a regression.
 //!
 //! ```text
 //! Case ── callgrind::count ──▶ Counted ─┐
@@ -7,7 +7,7 @@
 //! counts.toml ── Committed::load ───────┘
 //! ```
 //!
-//! A count depends only on the code, the compiler, the C library's copy routines and the CPU
+//! A case's count depends only on the code, the compiler, the C library's copy routines and the CPU
 //! features that valgrind exposes, not on load, clock speed or CPU model. The [`Tools`] are
 //! committed with the counts, so that differences caused by them can be recognized.
 
@@ -15,11 +15,13 @@ pub mod callgrind;
 mod cases;
 mod committed;
 mod compare;
+mod requests;
 mod weight;
 
 pub use cases::{CASES, Case, REPEATS, run};
 pub use committed::{Committed, CommittedError};
 pub use compare::{Comparison, Verdict, compare};
+pub use requests::{compare_requests, count_requests};
 pub use weight::{compare_weights, weigh};
 
 use std::collections::BTreeMap;

@@ -36,7 +36,7 @@ pub fn compare_weights(committed: &Counts, counted: &Counts) -> Vec<Comparison> 
     comparisons
 }
 
-fn output(command: &mut Command) -> io::Result<String> {
+pub(super) fn output(command: &mut Command) -> io::Result<String> {
     let output = command.output().map_err(|it| io::Error::other(format!("{command:?}: {it}")))?;
     if !output.status.success() {
         let error = String::from_utf8_lossy(&output.stderr);

@@ -1,0 +1,102 @@
+"""A client that sends exactly the requests that a load names, in the versions of Kafka 4's clients."""
+
+import socket
+import time
+from struct import pack, unpack_from
+
+TIMEOUT_S = 120
+NO_TAGS = NULL = b"\0"
+
+
+class Rejected(Exception):
+    """The broker has responded with an error code."""
+
+
+class Connection:
+    """Each request names one partition, so the fields of a response are at fixed positions."""
+
+    def __init__(self, port, tls):
+        self.socket = socket.create_connection(("127.0.0.1", port), TIMEOUT_S)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_hostname="localhost")
+        self.reader = self.socket.makefile("rb")
+        self.send = self.socket.sendall
+
+    def create_topic(self, replicas):
+        """Creates a topic with these brokers for each partition, and returns its id."""
+        assignments = [
+            pack(">i", index) + varint(len(ids) + 1) + pack(f">{len(ids)}i", *ids)
+            for index, ids in enumerate(replicas)
+        ]
+        # A replica that drops out must fail the load, not lower its counts.
+        config = compact(b"min.insync.replicas") + compact(b"%d" % len(replicas[0]))
+        topic = compact(b"t") + pack(">ih", -1, -1) + structs(*assignments) + structs(config)
+        self.send(frame(19, 7, structs(topic) + pack(">i?", TIMEOUT_S * 1000, False)))
+        return self.receive("CreateTopics", errors_at=[23])[7:23]
+
+    def receive_produce(self):
+        self.receive("Produce", errors_at=[22])
+
+    def receive_fetch(self, record_bytes):
+        size = len(self.receive("Fetch", errors_at=[4, 32]))
+        if not record_bytes < size < record_bytes + 100:
+            raise RuntimeError(f"a Fetch of {record_bytes} bytes of records got a response of {size}")
+
+    def receive(self, api, errors_at):
+        size = int.from_bytes(self.reader.read(4), "big")
+        response = self.reader.read(size)
+        if not 0 < size == len(response):
+            raise ConnectionError(f"the broker has closed the connection during {api}")
+        body = response[5:]
+        for position in errors_at:
+            if code := unpack_from(">h", body, position)[0]:
+                raise Rejected(f"{api} failed with Kafka's error code {code}")
+        return body
+
+
+def produce(topic, partition, records):
+    topics = structs(topic + structs(pack(">i", partition) + compact(records)))
+    return frame(0, 13, NULL + pack(">hi", -1, 30_000) + topics)
+
+
+def fetch(topic, partition, offset, wait_ms=500):
+    topics = structs(topic + structs(pack(">iiqiqi", partition, -1, offset, -1, -1, 1 << 20)))
+    return frame(1, 17, pack(">iiibii", wait_ms, 1, 50 << 20, 0, 0, -1) + topics + structs() + compact(b""))
+
+
+def batch(count, value_bytes):
+    records = b""
+    for index in range(count):
+        # No attributes, time delta, key or headers. Signed varints are doubled.
+        record = b"\0\0" + varint(2 * index) + b"\1" + varint(2 * value_bytes) + b"v" * value_bytes + b"\0"
+        records += varint(2 * len(record)) + record
+    now = int(time.time() * 1000)
+    checked = pack(">hiqqqhii", 0, count - 1, now, now, -1, -1, -1, count) + records
+    return pack(">qiibI", 0, len(checked) + 9, -1, 2, crc32c(checked)) + checked
+
+
+def frame(key, version, body):
+    request = pack(">hhih6s", key, version, 7, 6, b"counts") + NO_TAGS + body + NO_TAGS
+    return pack(">i", len(request)) + request
+
+
+def structs(*items):
+    return varint(len(items) + 1) + b"".join(item + NO_TAGS for item in items)
+
+
+def compact(data):
+    return varint(len(data) + 1) + data
+
+
+def varint(number):
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+
+
+def crc32c(data):
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return crc ^ 0xFFFFFFFF
