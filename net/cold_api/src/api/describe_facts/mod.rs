@@ -5,6 +5,7 @@
 //!
 //! To add a section: a bit and a tagged field in the schema, a file here, and a line in [`respond`].
 
+mod causes;
 mod clients;
 mod cluster;
 mod groups;
@@ -84,6 +85,7 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
     if wants(section::DIRS) {
         response.dirs.extend(offline_since_start(&cx.core));
     }
+    causes::hide(&viewer, &mut response);
     // Each core has sorted its part, and a stable sort only merges those.
     response.replicas.cold_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     cx.core.rt.yield_now().await;
