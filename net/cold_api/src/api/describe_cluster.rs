@@ -41,10 +41,11 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         true => cx.call(CONTROLLER, GetQuorumLeader).await.ok().flatten(),
         false => Some(cx.core.node.id),
     };
-    // Without registrations the list is empty, and a client would wait for a controller in vain. The
-    // ids are still sent, because starting nodes need them.
+    // Without registrations the list is empty, and a client would wait for a controller in vain. A
+    // starting node, whose client id is its node id, needs only the ids, and older ones accept no error.
+    let needs_list = for_controllers && cx.client_id.parse::<i32>().is_err();
     let level = image.features().metadata_version();
-    let is_too_old = for_controllers && level.is_some_and(|it| !it.has_controller_registration());
+    let is_too_old = needs_list && level.is_some_and(|it| !it.has_controller_registration());
     let code = if is_too_old { ErrorCode::UNSUPPORTED_VERSION } else { ErrorCode::NONE };
     cx.reply(&DescribeClusterResponse {
         throttle_time_ms,

@@ -151,9 +151,7 @@ async fn request_cluster_id(peers: &Peers, server: &Endpoint) -> Result<String, 
     let response =
         frame.read::<DescribeClusterResponse<'_>>().map_err(|error| error.to_string())?;
     match ErrorCode(response.error_code) {
-        ErrorCode::NONE | ErrorCode::UNSUPPORTED_VERSION if !response.cluster_id.is_empty() => {
-            Ok(response.cluster_id.to_owned())
-        }
+        ErrorCode::NONE if !response.cluster_id.is_empty() => Ok(response.cluster_id.to_owned()),
         ErrorCode::MISMATCHED_ENDPOINT_TYPE => {
             Err(format!("{server} is a listener for clients, not for controllers"))
         }
