@@ -641,9 +641,11 @@ keys! {
              `listener.name.odradek_admin.ssl.` to set a different certificate or to require \
              client certificates.";
         "odradek.admin.hosts" odradek_admin_hosts: List = "", fixed,
-            "Host names by which the admin port is reached, besides those without a dot and those \
-             of its listener and of `advertised.listeners`. On a loopback address without TLS and \
-             a token, requests for other names are rejected.";
+            "Host names by which the admin port is reached, besides IP addresses, names without a \
+             dot or in `.internal` or `.localhost`, and those of its listener and of \
+             `advertised.listeners`. On a loopback address with neither TLS nor a token, requests \
+             for other names are rejected, unless they send `Accept-Encoding: gzip` alone, as \
+             Prometheus does. Health checks still return their status code.";
         "odradek.metrics.topics.max" odradek_metrics_topics_max: Count = 500, range(0, 100_000), fixed,
             "Maximum number of topics with their own metrics. The remaining topics are summed up \
              as `topic=\"other\"`.";
