@@ -96,4 +96,6 @@ fn lowering_the_retention_of_brokers(console: &Console) {
     wait_for(console, settings, "/inherited/rows/0/value", &json!("2592000000"));
     assert!(warns(json!({"delete_configs": "log.retention.ms", "scope": "cluster"})));
     assert!(!warns(json!({"delete_configs": "log.retention.ms"})));
+    let unset = "/nodes/1/settings?inherited.filter=leader.replication.throttled.rate";
+    wait_for(console, unset, "/inherited/rows/0/value", &json!(i64::MAX.to_string()));
 }

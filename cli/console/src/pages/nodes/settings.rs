@@ -3,6 +3,7 @@
 use anyhow::{Result, bail, ensure};
 use client::cluster::Cluster;
 use client::configs::{self, Entry, Resource};
+use client::throttles::add_default_rates;
 use cold::BTreeSet;
 use maud::html;
 
@@ -119,7 +120,9 @@ fn describe(request: &Request<'_>, id: &str) -> Result<(i32, Vec<Entry>)> {
         )));
     }
     let entries = configs::describe(&mut request.cluster()?, &Resource::Broker(id));
-    Ok((id, needing("DESCRIBE_CONFIGS on the cluster", entries)?))
+    let mut entries = needing("DESCRIBE_CONFIGS on the cluster", entries)?;
+    add_default_rates(&mut entries);
+    Ok((id, entries))
 }
 
 fn url(id: i32, page: &str) -> Url {
