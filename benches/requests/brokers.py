@@ -162,14 +162,11 @@ def read_profile(text):
     def total(counter, pattern):
         return sum(count for name, count in counter.items() if re.search(pattern, name))
 
-    by_name = {
+    return {
+        "instructions": instructions,
         "in-tasks": total(inclusive, r"LocalExecutor>?::run_task_queues$"),
         "allocations": total(calls, r"^mi_(malloc|zalloc|realloc)_aligned$|^(malloc|calloc|realloc)$"),
         "timers": total(calls, r"Reactor>?::insert_timer$"),
-    }
-    return {
-        "instructions": instructions,
         # Without valgrind, the clock needs no system call, and the core sleeps without `ppoll`.
         "system-calls": sum(system_calls.values()) - total(system_calls, r"clock_gettime|^ppoll"),
-        **by_name,
     }

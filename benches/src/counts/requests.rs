@@ -20,19 +20,16 @@ pub fn count_requests(binary: &Path, profiles: &Path) -> io::Result<Counts> {
 }
 
 /// Compares two results of [`count_requests`]. They vary with the moments at which the disk completes
-/// writes, most of all if several brokers run.
+/// writes, most of all outside the tasks.
 #[must_use]
 pub fn compare_requests(committed: &Counts, counted: &Counts) -> Vec<Comparison> {
     let mut comparisons = compare(committed, counted);
     for comparison in &mut comparisons {
-        let (load, count) = comparison.case.split_once('/').unwrap_or_default();
-        let factor =
-            if load.starts_with("replicated") || load.starts_with("follower") { 2 } else { 1 };
-        (comparison.limit_percent, comparison.slack) = match count {
-            "instructions" | "in-tasks" => (5 * factor, 0),
-            "copies" => (5 * factor, 2),
-            "memcpy" | "allocations" => (10 * factor, 30),
-            _ => (20 * factor, 20),
+        (comparison.limit_percent, comparison.slack) = match comparison.case.rsplit('/').next() {
+            Some("in-tasks") => (5, 0),
+            Some("copies") => (8, 2),
+            Some("timers") => (10, 50),
+            _ => (10, 10),
         };
     }
     comparisons
@@ -67,15 +64,15 @@ mod tests {
     }
 
     #[test]
-    fn a_tolerance_depends_on_the_load_and_the_count() {
+    fn a_tolerance_depends_on_the_count() {
         let verdict = |case: &str, before: u64, now: u64| {
             let counts = |count| Counts::from([(case.to_owned(), count)]);
             compare_requests(&counts(before), &counts(now))[0].verdict()
         };
-        assert_eq!(verdict("produce-4k/instructions", 1000, 1050), Verdict::Worse);
-        assert_eq!(verdict("replicated-4k/instructions", 1000, 1050), Verdict::Same);
-        assert_eq!(verdict("produce-4k/system-calls", 1000, 1050), Verdict::Same);
-        assert_eq!(verdict("produce-4k/timers", 0, 20), Verdict::Same);
+        assert_eq!(verdict("produce-4k/in-tasks", 1000, 1050), Verdict::Worse);
+        assert_eq!(verdict("produce-4k/instructions", 1000, 1050), Verdict::Same);
+        assert_eq!(verdict("produce-4k/system-calls", 1000, 1100), Verdict::Worse);
+        assert_eq!(verdict("produce-4k/timers", 0, 50), Verdict::Same);
         assert_eq!(verdict("produce-4k/timers", 0, 100), Verdict::Worse);
         assert_eq!(verdict("produce-200k/copies", 200, 100), Verdict::Better);
     }
