@@ -65,7 +65,6 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
             true => cx.allowed_operations(ResourceKind::Cluster, "kafka-cluster"),
             false => i32::MIN,
         },
-        ..DescribeClusterResponse::default()
     })
 }
 
