@@ -8,11 +8,16 @@ import struct
 import subprocess
 import time
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
+from typing import Protocol
 
-from client import TIMEOUT_S, Connection
+from client import TIMEOUT_S, Connection, Replicas
 
-SETTINGS = {
+Settings = dict[str, int | str | Path]
+
+SETTINGS: Settings = {
     "cores.count": 1,
     "odradek.io": "io_uring",
     "odradek.admin.listener": "",
@@ -27,55 +32,64 @@ SETTINGS = {
 CONTROLLER_ID = 1000
 
 
+class Setup(Protocol):
+    """What a load requires of its cluster."""
+
+    replicas: Replicas
+    counted: tuple[int, ...]
+    tls: bool
+    settings: Settings
+
+
 class Node:
     """One process, which runs under callgrind if it has a library to preload."""
 
-    def __init__(self, binary, directory, port, settings, preload):
+    def __init__(self, binary: Path, directory: Path, port: int, settings: Settings, preload: Path | None) -> None:
         directory.mkdir()
         self.port, self.log, self.profile = port, directory / "log", directory / "profile.2"
-        command = [binary, "serve", "--data", directory / "data"]
+        command: list[str | Path] = [binary, "serve", "--data", directory / "data"]
         command += [f"--set={key}={value}" for key, value in settings.items()]
         # Without `rep movsb`, the instructions of a copy do not depend on the CPU's cache sizes.
         env = {"PATH": os.environ["PATH"], "GLIBC_TUNABLES": "glibc.cpu.hwcaps=-ERMS,-FSRM"}
         if preload:
-            env["LD_PRELOAD"] = preload
+            env["LD_PRELOAD"] = str(preload)
             options = "--tool=callgrind --quiet --vgdb=no --instr-atstart=no --collect-systime=yes"
             command = ["valgrind", *options.split(), f"--callgrind-out-file={directory}/profile", *command]
         self.commands, theirs = socket.socketpair()
         self.commands.settimeout(TIMEOUT_S)
         with theirs, self.log.open("w") as log:
             self.process = subprocess.Popen(
-                command, env=env, stdin=theirs, stdout=log, stderr=log, preexec_fn=never_preempt
+                command, env=env, stdin=theirs.fileno(), stdout=log, stderr=log, preexec_fn=never_preempt
             )
 
-    def __enter__(self):
+    def __enter__(self) -> "Node":
         return self
 
-    def __exit__(self, _kind, error, _traceback):
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
         self.process.kill()
         self.process.wait()
         if isinstance(error, Exception):
             os.write(2, self.log.read_bytes()[-2000:])
 
-    def wait_until_ready(self):
+    def wait_until_ready(self) -> None:
         deadline = time.monotonic() + TIMEOUT_S
         while "odradek ready on" not in self.log.read_text():
             if self.process.poll() is not None or time.monotonic() > deadline:
                 raise RuntimeError(f"a broker has ended, or is not ready after {TIMEOUT_S} s; its log is above")
             time.sleep(0.1)
 
-    def instrument(self):
+    def instrument(self) -> None:
         self.execute(b"i")
 
-    def start_counting(self):
+    def start_counting(self) -> None:
         # A dump resets all counts, while callgrind's command for zeroing keeps those of system calls.
         self.execute(b"d")
 
-    def counts(self):
+    def counts(self) -> dict[str, int]:
         calls, size = self.execute(b"d")
         return {**read_profile(self.profile.read_text()), "memcpy": calls, "copies": size}
 
-    def execute(self, command):
+    def execute(self, command: bytes) -> tuple[int, ...]:
         self.commands.sendall(command)
         return struct.unpack("QQ", self.commands.recv(16))
 
@@ -83,7 +97,7 @@ class Node:
 class Cluster:
     """The nodes of one load. They end with `stack`."""
 
-    def __init__(self, stack, binary, directory, ports, load):
+    def __init__(self, stack: ExitStack, binary: Path, directory: Path, ports: Iterator[int], load: Setup) -> None:
         preload = directory / "preload.so"
         run("cc", "-O2", "-shared", "-fPIC", "-o", preload, Path(__file__).with_name("preload.c"), "-ldl")
         settings = SETTINGS | load.settings
@@ -94,7 +108,7 @@ class Cluster:
             settings |= {"ssl.keystore.type": "PEM", "ssl.keystore.location": store}
             settings |= {"security.inter.broker.protocol": "SSL"}
 
-        def start(node_id, listener, port):
+        def start(node_id: int, listener: str, port: int) -> Node:
             own = settings | {"node.id": node_id, "listeners": f"{listener}://127.0.0.1:{port}"}
             library = preload if node_id in load.counted else None
             return stack.enter_context(Node(binary, directory / str(node_id), port, own, library))
@@ -115,16 +129,16 @@ class Cluster:
         for broker in self.brokers.values():
             broker.wait_until_ready()
 
-    def connect(self, node_id):
+    def connect(self, node_id: int) -> Connection:
         return Connection(self.brokers[node_id].port, self.tls)
 
 
-def never_preempt():
+def never_preempt() -> None:
     """On the CPU that both share, this lets the client send a whole round before the broker reads it."""
     os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
 
 
-def make_certificate(directory):
+def make_certificate(directory: Path) -> Path:
     key, store = directory / "key.pem", directory / "store.pem"
     request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost"
     certificate = run(*request.split(), "-addext", "subjectAltName=DNS:localhost", "-keyout", key)
@@ -132,17 +146,18 @@ def make_certificate(directory):
     return store
 
 
-def run(*command):
+def run(*command: str | Path) -> str:
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
         raise RuntimeError(f"{command[0]} failed: {done.stderr}")
     return done.stdout
 
 
-def read_profile(text):
+def read_profile(text: str) -> dict[str, int]:
     """Sums a profile whose lines of costs hold a position, instructions and system calls."""
-    names, current = {}, {}
-    calls, inclusive, system_calls = Counter(), Counter(), Counter()
+    names: dict[str, str] = {}
+    current: dict[str, str] = {}
+    calls, inclusive, system_calls = Counter[str](), Counter[str](), Counter[str]()
     instructions, is_call = 0, False
     for line in text.splitlines():
         if named := re.match(r"(c?fn)=\((\d+)\) ?(.*)", line):
@@ -159,7 +174,7 @@ def read_profile(text):
                 system_calls[current["fn"]] += costs[1]
             is_call = False
 
-    def total(counter, pattern):
+    def total(counter: Counter[str], pattern: str) -> int:
         return sum(count for name, count in counter.items() if re.search(pattern, name))
 
     return {

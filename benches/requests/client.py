@@ -2,10 +2,14 @@
 
 import socket
 import time
+from ssl import SSLContext
 from struct import pack, unpack_from
 
 TIMEOUT_S = 120
 NO_TAGS = NULL = b"\0"
+
+# The brokers of each partition, the leader first.
+Replicas = tuple[tuple[int, ...], ...]
 
 
 class Rejected(Exception):
@@ -15,7 +19,7 @@ class Rejected(Exception):
 class Connection:
     """Each request names one partition, so the fields of a response are at fixed positions."""
 
-    def __init__(self, port, tls):
+    def __init__(self, port: int, tls: SSLContext | None) -> None:
         self.socket = socket.create_connection(("127.0.0.1", port), TIMEOUT_S)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls:
@@ -23,7 +27,7 @@ class Connection:
         self.reader = self.socket.makefile("rb")
         self.send = self.socket.sendall
 
-    def create_topic(self, replicas):
+    def create_topic(self, replicas: Replicas) -> bytes:
         """Creates a topic with these brokers for each partition, and returns its id."""
         assignments = [
             pack(">i", index) + varint(len(ids) + 1) + pack(f">{len(ids)}i", *ids)
@@ -35,15 +39,15 @@ class Connection:
         self.send(frame(19, 7, structs(topic) + pack(">i?", TIMEOUT_S * 1000, False)))
         return self.receive("CreateTopics", errors_at=[23])[7:23]
 
-    def receive_produce(self):
+    def receive_produce(self) -> None:
         self.receive("Produce", errors_at=[22])
 
-    def receive_fetch(self, record_bytes):
+    def receive_fetch(self, record_bytes: int) -> None:
         size = len(self.receive("Fetch", errors_at=[4, 32]))
         if not record_bytes < size < record_bytes + 100:
             raise RuntimeError(f"a Fetch of {record_bytes} bytes of records got a response of {size}")
 
-    def receive(self, api, errors_at):
+    def receive(self, api: str, errors_at: list[int]) -> bytes:
         size = int.from_bytes(self.reader.read(4), "big")
         response = self.reader.read(size)
         if not 0 < size == len(response):
@@ -55,17 +59,17 @@ class Connection:
         return body
 
 
-def produce(topic, partition, records):
+def produce(topic: bytes, partition: int, records: bytes) -> bytes:
     topics = structs(topic + structs(pack(">i", partition) + compact(records)))
     return frame(0, 13, NULL + pack(">hi", -1, 30_000) + topics)
 
 
-def fetch(topic, partition, offset, wait_ms=500):
+def fetch(topic: bytes, partition: int, offset: int, wait_ms: int = 500) -> bytes:
     topics = structs(topic + structs(pack(">iiqiqi", partition, -1, offset, -1, -1, 1 << 20)))
     return frame(1, 17, pack(">iiibii", wait_ms, 1, 50 << 20, 0, 0, -1) + topics + structs() + compact(b""))
 
 
-def batch(count, value_bytes):
+def batch(count: int, value_bytes: int) -> bytes:
     records = b""
     for index in range(count):
         # No attributes, time delta, key or headers. Signed varints are doubled.
@@ -76,24 +80,24 @@ def batch(count, value_bytes):
     return pack(">qiibI", 0, len(checked) + 9, -1, 2, crc32c(checked)) + checked
 
 
-def frame(key, version, body):
+def frame(key: int, version: int, body: bytes) -> bytes:
     request = pack(">hhih6s", key, version, 7, 6, b"counts") + NO_TAGS + body + NO_TAGS
     return pack(">i", len(request)) + request
 
 
-def structs(*items):
+def structs(*items: bytes) -> bytes:
     return varint(len(items) + 1) + b"".join(item + NO_TAGS for item in items)
 
 
-def compact(data):
+def compact(data: bytes) -> bytes:
     return varint(len(data) + 1) + data
 
 
-def varint(number):
+def varint(number: int) -> bytes:
     return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
 
 
-def crc32c(data):
+def crc32c(data: bytes) -> int:
     crc = 0xFFFFFFFF
     for byte in data:
         crc ^= byte

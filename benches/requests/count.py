@@ -11,21 +11,23 @@ import sys
 import tempfile
 import time
 from collections import Counter
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Callable
 
 sys.dont_write_bytecode = True
 
 import client
-from brokers import Cluster
+from brokers import Cluster, Settings
+
+# Yields the number of requests and their bytes of records after each round.
+Rounds = Iterator[tuple[int, int]]
 
 
 @dataclass
 class Load:
-    # Yields the number of requests and their bytes of records after each round.
-    send: Callable
+    send: Callable[["Load", Cluster, bytes, bytes], Rounds]
     # Records in a batch, of 990 bytes each.
     records: int
     warm_up_rounds: int
@@ -33,15 +35,14 @@ class Load:
     # Connections to each leader, and the requests that each sends in a round.
     connections: int = 1
     depth: int = 1
-    # The brokers of each partition, the leader first.
-    replicas: tuple = ((1,),)
+    replicas: client.Replicas = ((1,),)
     # The brokers whose counts are summed.
-    counted: tuple = (1,)
+    counted: tuple[int, ...] = (1,)
     tls: bool = False
-    settings: dict = field(default_factory=dict)
+    settings: Settings = field(default_factory=dict)
 
 
-def produce(load, cluster, topic, batch):
+def produce(load: Load, cluster: Cluster, topic: bytes, batch: bytes) -> Rounds:
     senders = []
     for leader in sorted({ids[0] for ids in load.replicas}):
         led = [index for index, ids in enumerate(load.replicas) if ids[0] == leader]
@@ -56,7 +57,7 @@ def produce(load, cluster, topic, batch):
         yield requests, requests * len(batch)
 
 
-def end_to_end(load, cluster, topic, batch):
+def end_to_end(load: Load, cluster: Cluster, topic: bytes, batch: bytes) -> Rounds:
     producer, consumer = cluster.connect(1), cluster.connect(1)
     for offset in itertools.count(step=load.records):
         consumer.send(client.fetch(topic, 0, offset, wait_ms=30_000))
@@ -68,7 +69,7 @@ def end_to_end(load, cluster, topic, batch):
         yield 1, len(batch)
 
 
-def first_read(load, cluster, topic, batch):
+def first_read(load: Load, cluster: Cluster, topic: bytes, batch: bytes) -> Rounds:
     connection, batches = cluster.connect(1), (1 << 20) // len(batch)
     for _ in range((load.warm_up_rounds + TRANSLATION_ROUNDS + load.rounds) * batches):
         connection.send(client.produce(topic, 0, batch))
@@ -94,7 +95,7 @@ TRANSLATION_ROUNDS = 6
 COUNTS = ["instructions", "in-tasks", "memcpy", "copies", "allocations", "timers", "system-calls"]
 
 
-def create_topic(load, cluster):
+def create_topic(load: Load, cluster: Cluster) -> bytes:
     """Returns the topic's id once its leaders serve."""
     topic = cluster.connect(1).create_topic(load.replicas)
     deadline = time.monotonic() + client.TIMEOUT_S
@@ -112,7 +113,7 @@ def create_topic(load, cluster):
     return topic
 
 
-def count(name, args, ports):
+def count(name: str, args: argparse.Namespace, ports: Iterator[int]) -> tuple[int, list[float]]:
     load = LOADS[name]
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="counts-", dir=args.data)))
@@ -120,8 +121,8 @@ def count(name, args, ports):
         brokers = [cluster.brokers[node_id] for node_id in load.counted]
         rounds = load.send(load, cluster, create_topic(load, cluster), client.batch(load.records, 990))
 
-        def send(times):
-            return [sum(column) for column in zip(*itertools.islice(rounds, times))]
+        def send(times: int) -> list[int]:
+            return [sum(column) for column in zip(*itertools.islice(rounds, times), strict=True)]
 
         send(load.warm_up_rounds)
         for broker in brokers:
@@ -130,8 +131,8 @@ def count(name, args, ports):
         for broker in brokers:
             broker.start_counting()
         requests, record_bytes = send(load.rounds)
-        totals = Counter()
-        for node_id, broker in zip(load.counted, brokers):
+        totals = Counter[str]()
+        for node_id, broker in zip(load.counted, brokers, strict=True):
             totals.update(broker.counts())
             if args.profiles:
                 args.profiles.mkdir(parents=True, exist_ok=True)
@@ -139,7 +140,7 @@ def count(name, args, ports):
     return requests, [totals[it] / (record_bytes if it == "copies" else requests) for it in COUNTS]
 
 
-def free_ports():
+def free_ports() -> Iterator[int]:
     used = set()
     while True:
         with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -149,7 +150,7 @@ def free_ports():
             yield port
 
 
-def main():
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=Path, help="a release build of odradek, with its symbols")
     parser.add_argument("--load", action="append", choices=LOADS, help="only this load; may be repeated")
