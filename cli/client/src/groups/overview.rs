@@ -1,7 +1,8 @@
 //! All groups of one coordinator, with one request for many groups.
 
 use anyhow::Result;
-use cold::BTreeMap;
+use cold::{BTreeMap, BTreeSet};
+use wire::error_code::ErrorCode;
 use wire::msg::consumer_group_describe::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
 };
@@ -26,11 +27,13 @@ pub struct Overview {
     pub starts: Option<BTreeMap<TopicPartition, Start>>,
 }
 
-/// The groups that a broker coordinates. Without `with_details`, they are only listed.
+/// The groups that a broker coordinates. Without `with_details`, they are only listed, and
+/// DESCRIBE on the cluster then also lists those that the caller may not describe.
 pub fn coordinated(conn: &mut Conn, with_details: bool) -> Result<Vec<Overview>> {
     let listed = list_at(conn, &[], &[])?;
     let mut members: BTreeMap<String, Members> = BTreeMap::new();
     let mut starts: BTreeMap<String, BTreeMap<TopicPartition, Start>> = BTreeMap::new();
+    let mut denied: BTreeSet<String> = BTreeSet::new();
     let mut by_kind: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for it in listed.iter().filter(|_| with_details) {
         by_kind.entry(&it.kind).or_default().push(&it.group);
@@ -38,7 +41,7 @@ pub fn coordinated(conn: &mut Conn, with_details: bool) -> Result<Vec<Overview>>
     for (kind, names) in by_kind {
         let kind = kind.to_ascii_lowercase();
         for names in names.chunks(GROUPS_A_REQUEST) {
-            members.extend(members_of(conn, &kind, names)?);
+            members.extend(members_of(conn, &kind, names, &mut denied)?);
             if kind == "share" {
                 let found = names.iter().zip(starts_of(conn, names)?);
                 starts.extend(found.filter_map(|(name, it)| Some(((*name).to_owned(), it.ok()?))));
@@ -47,7 +50,7 @@ pub fn coordinated(conn: &mut Conn, with_details: bool) -> Result<Vec<Overview>>
             }
         }
     }
-    let all = listed.into_iter().map(|listed| {
+    let all = listed.into_iter().filter(|it| !denied.contains(&it.group)).map(|listed| {
         let (members, mut starts) = (members.remove(&listed.group), starts.remove(&listed.group));
         if let (Some(members), Some(starts)) = (&members, &mut starts) {
             for at in members.iter().flatten() {
@@ -62,12 +65,20 @@ pub fn coordinated(conn: &mut Conn, with_details: bool) -> Result<Vec<Overview>>
 /// The partitions of each member. Those of share and streams groups are left empty.
 type Members = Vec<Vec<TopicPartition>>;
 
-/// A group that cannot be described is left out.
-fn members_of(conn: &mut Conn, kind: &str, names: &[&str]) -> Result<Vec<(String, Members)>> {
+/// A group that cannot be described is left out, and added to `denied` if the ACLs are the cause.
+fn members_of(
+    conn: &mut Conn,
+    kind: &str,
+    names: &[&str],
+    denied: &mut BTreeSet<String>,
+) -> Result<Vec<(String, Members)>> {
     // The four responses have the same fields, but no common type.
     macro_rules! members {
         ($response:ty, $request:expr, |$group:ident| $members:expr) => {{
             let response: $response = conn.call(&$request)?;
+            let code = ErrorCode::GROUP_AUTHORIZATION_FAILED.0;
+            let hidden = response.groups.iter().filter(|it| it.error_code == code);
+            denied.extend(hidden.map(|it| it.group_id.to_owned()));
             let found = response.groups.iter().filter(|it| it.error_code == 0);
             found
                 .map(|$group| -> (String, Members) { ($group.group_id.to_owned(), $members) })

@@ -196,13 +196,15 @@ fn list<'a>(snapshot: &'a Snapshot, access: &Access, gaps: &mut Gaps) -> Vec<Fou
     let mut missing: BTreeMap<_, _> =
         brokers.map(|it| (it.id, "it does not respond".to_owned())).collect();
     let targets = missing.keys().filter(|id| !snapshot.is_silent(**id)).filter_map(|&id| {
-        let has_facts = survey.facts(id).is_some_and(|it| it.has(section::GROUPS));
+        let has_facts =
+            survey.facts(id).is_some_and(|it| it.has(section::GROUPS) && !it.is_partial);
         Some(((id, !has_facts), survey.address(id)?))
     });
     let targets: Vec<_> = targets.collect();
     let request = |conn: &mut Conn, key: &(i32, bool)| coordinated(conn, key.1);
     let mut found = BTreeMap::new();
-    for ((id, _), outcome) in facts::in_parallel(access, targets, Instant::now() + TIMEOUT, request)
+    for ((id, is_described), outcome) in
+        facts::in_parallel(access, targets, Instant::now() + TIMEOUT, request)
     {
         let listed = match outcome {
             Ok(listed) => listed,
@@ -214,7 +216,11 @@ fn list<'a>(snapshot: &'a Snapshot, access: &Access, gaps: &mut Gaps) -> Vec<Fou
         missing.remove(&id);
         for group in listed {
             let facts = facts_of(survey, id, &group.listed.group);
-            found.insert(group.listed.group.clone(), (group, facts));
+            // ListGroups names every group to a user with DESCRIBE on the cluster. The facts follow
+            // each group's own ACLs, and a request for a hidden group would be logged as a denial.
+            if is_described || facts.is_some() {
+                found.insert(group.listed.group.clone(), (group, facts));
+            }
         }
     }
     for (id, why) in missing {
