@@ -74,6 +74,8 @@ pub struct Producer {
     cluster: Cluster,
     topic: Topic,
     options: ProducerOptions,
+    /// The topic's `max.message.bytes`, if there are no responses to report a larger batch.
+    size_limit: Option<usize>,
     codecs: Codecs,
     /// Id and epoch of an idempotent producer.
     identity: Option<(ProducerId, ProducerEpoch)>,
@@ -126,9 +128,9 @@ impl Producer {
     fn of(mut cluster: Cluster, topic: Topic, mut options: ProducerOptions) -> Result<Self> {
         // Without responses, a batch that is too large would be lost unnoticed. Half of the limit
         // leaves room for the framing of the last record, and for data that compression enlarges.
-        if options.acks == 0
-            && let Some(limit) = message_bytes_max(&mut cluster, &topic.name)
-        {
+        let size_limit =
+            if options.acks == 0 { message_bytes_max(&mut cluster, &topic.name) } else { None };
+        if let Some(limit) = size_limit {
             options.batch_bytes_max = options.batch_bytes_max.min(limit / 2);
         }
         let idempotent = options.idempotent && options.acks == -1;
@@ -137,6 +139,7 @@ impl Producer {
             cluster,
             topic,
             options,
+            size_limit,
             codecs: Codecs::default(),
             identity,
             open: BTreeMap::new(),
@@ -241,6 +244,12 @@ impl Producer {
 
     /// Sends a batch, and retries until the delivery timeout.
     fn deliver(&mut self, partition: i32, bytes: &[u8]) -> Result<()> {
+        // The broker would close the connection, and so lose the next batches too.
+        if let Some(limit) = self.size_limit.filter(|limit| bytes.len() > *limit) {
+            let why = format!("the batch has {} bytes, and the limit is {limit}", bytes.len());
+            let what = format!("partition {partition} of {}", self.topic.name);
+            return check_with(ErrorCode::MESSAGE_TOO_LARGE.0, Some(why.as_str()), &what);
+        }
         let options = self.options;
         let begun = Instant::now();
         let deadline = begun + options.delivery_timeout;

@@ -136,6 +136,8 @@ fn batches_fit_the_topic(address: &str) {
     let error = run(address, "produce small-all", &input).expect_failure();
     assert!(error.contains("a single record exceeds the topic's max.message.bytes"), "{error}");
     assert_eq!(succeeds(address, "consume small-all -o 600 -e"), "fits\n");
+    let error = run(address, "produce small-0 --acks 0", &input).expect_failure();
+    assert!(error.contains("a single record exceeds the topic's max.message.bytes"), "{error}");
 }
 
 fn only_committed_records_are_read(address: &str) {
