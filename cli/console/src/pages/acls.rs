@@ -141,6 +141,11 @@ fn to_add(params: &Params) -> Result<Acl> {
         acl.resource_name == "*" || !acl.resource_name.ends_with('*'),
         "for a prefix, leave out the * and choose the pattern prefixed"
     );
+    ensure!(
+        acl.resource_name.trim() == acl.resource_name,
+        "the resource name '{:.60}' begins or ends with a space; remove it, or use odradek acl",
+        acl.resource_name
+    );
     match mistake(&acl) {
         Some(why) => bail!("{why}"),
         None => Ok(acl),
@@ -274,6 +279,7 @@ mod tests {
             "resource_name=t*",
             "resource_name=a,b",
             "resource_name=",
+            "resource_type=group&resource_name=g+",
             "host=laptop",
             "operation=any",
         ] {
