@@ -28,6 +28,7 @@ fn no_change_deletes_records_without_a_confirmation() {
     switching_tiering_off(&node, &console);
     emptying_a_topic(&node, &console);
     lowering_the_retention_of_brokers(&console);
+    limiting_connections(&console);
     let (_, security) = console.text("/security");
     assert!(security.contains("has no authorizer") && !security.contains("have denied"));
 }
@@ -80,6 +81,16 @@ fn emptying_a_topic(node: &Broker, console: &Console) {
     let confirmed = json!({"confirm": true, "plan": preview["plan"]});
     assert_eq!(post(console, "/topics/orders/empty", &confirmed, true)["deleted_records"], 3);
     wait_for(console, "/topics/orders", "/retained_offsets", &json!(1));
+}
+
+fn limiting_connections(console: &Console) {
+    let (path, none) = ("/nodes/1/alter", "max.connections.per.ip=0");
+    for scope in ["broker", "cluster"] {
+        let (status, body) = console.post(path, &json!({"configs": none, "scope": scope}));
+        assert!(status == 400 && body["error"].to_string().contains("zero only if"), "{body}");
+    }
+    let configs = [none, "max.connections.per.ip.overrides=127.0.0.1:100"];
+    assert!(post(console, path, &json!({"configs": configs}), false)["warning"].is_string());
 }
 
 fn lowering_the_retention_of_brokers(console: &Console) {

@@ -17,6 +17,7 @@ use crate::core::certificates;
 use crate::error_codes::Failure;
 
 mod cordon;
+mod lockout;
 mod remainder;
 
 /// The outcome for one resource.
@@ -65,6 +66,7 @@ pub(super) async fn alter(
     for requested in resources {
         let checked = check_stores(cx, &requested).await;
         let checked = checked.and_then(|()| cordon::check(cx, &requested));
+        let checked = checked.and_then(|()| lockout::check(cx, &requested));
         match checked.and_then(|()| check_backup_topics(cx, &requested)) {
             Ok(()) => rest.push(requested),
             Err(failure) => altered.push(Altered::not(requested.resource, failure)),

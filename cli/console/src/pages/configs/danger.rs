@@ -2,6 +2,7 @@
 //!
 //! A change is one of them if it lets brokers delete what they had to keep before. Keys such as
 //! `segment.ms` only decide how soon that happens, and a local retention only removes copies.
+//! A connection limit of 0 is one too, because it keeps out the client that could undo it.
 
 use operations::words::size;
 
@@ -62,6 +63,9 @@ pub(crate) fn danger(difference: &Difference, subject: Subject) -> Option<String
         "odradek.tier.store.check" if is_switched_off => {
             "Local segments will be deleted even if the object store lacks them.".to_owned()
         }
+        "max.connections" | "max.connections.per.ip" if limit(after) == Some(0) => {
+            format!("{name}=0 rejects new connections, perhaps also the one that would undo it.")
+        }
         _ => return None,
     })
 }
@@ -107,6 +111,8 @@ mod tests {
             ("log.cleaner.delete.retention.ms", "9", Some("1"), true),
             ("log.cleaner.min.compaction.lag.ms", "9", Some("1"), true),
             ("odradek.tier.delete.grace.ms", "9", Some("0"), true),
+            ("max.connections", "9", Some("0"), true),
+            ("max.connections", "9", Some("8"), false),
             ("odradek.tier.store.check", "true", Some("false"), true),
         ] {
             let subject = Subject { is_compacted: true, ..Subject::default() };
