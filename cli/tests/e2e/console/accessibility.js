@@ -74,6 +74,18 @@ async function refreshesCanBePaused(page, url) {
   await Promise.all([page.waitForRequest(`${url}/nodes`), page.clock.runFor(5_000)]);
 }
 
+async function longValuesLeaveTheButtonsInSight(page, url) {
+  await page.setViewportSize({ width: 1280, height: 800 });
+  await page.goto(`${url}/nodes`);
+  const node = await page.locator("#nodes tbody a").first().evaluate((it) => it.href);
+  await page.goto(`${node}/settings`);
+  const hidden = await page.locator("#inherited .scroll").evaluate((box) => {
+    box.querySelector("td:nth-child(2) code").textContent = "x".repeat(200);
+    return box.scrollWidth - box.clientWidth;
+  });
+  assert.equal(hidden, 0);
+}
+
 async function aPhoneShowsReasonsAndSorting(page, url) {
   await page.setViewportSize({ width: 390, height: 800 });
   await page.emulateMedia({ colorScheme: "dark" });
@@ -88,6 +100,7 @@ async function aPhoneShowsReasonsAndSorting(page, url) {
 async function checkControls(page, url) {
   await fieldsHaveVisibleBorders(page, url);
   await timesFollowTheChosenZone(page, url);
+  await longValuesLeaveTheButtonsInSight(page, url);
   await aPhoneShowsReasonsAndSorting(page, url);
   await refreshesCanBePaused(page, url);
 }
