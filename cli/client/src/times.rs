@@ -6,7 +6,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use time::{Date, Month, OffsetDateTime};
 
 /// Unix milliseconds of `YYYY-MM-DDThh:mm[:ss[.sss]]`, in UTC unless `Z`, `±h`, `±hh`, `±hhmm` or
-/// `±h:mm` follows. A date alone means its start in UTC.
+/// `±h:mm` follows. A date alone means its start in UTC. It also reads times as the console shows them.
 pub fn moment(text: &str) -> Result<i64> {
     read_moment(text).map_err(|why| {
         anyhow!(
@@ -23,9 +23,10 @@ fn read_moment(text: &str) -> Result<i64, String> {
     let (date, time) =
         text.split_once(['T', ' ']).ok_or("date and time are not separated by a T")?;
     let days = days(date)?;
+    let time = time.strip_suffix(" UTC").filter(|it| !it.contains(['+', '-'])).unwrap_or(time);
     let zone_at = time.find(['Z', '+', '-']).unwrap_or(time.len());
     let (time, zone) = time.split_at(zone_at);
-    let time = time_of_day(time).ok_or("it has no time of day from 00:00 to 23:59")?;
+    let time = time_of_day(time.trim_end()).ok_or("it has no time of day from 00:00 to 23:59")?;
     let offset = zone_offset(zone).ok_or_else(|| format!("{zone} is not a time zone"))?;
     Ok(days * DAY_MS + time - offset)
 }
@@ -177,6 +178,8 @@ mod tests {
             ("2000-02-29T18:04:56.789+5:30", 951_827_696_789),
             ("2000-02-29T07:34:56.789-5", 951_827_696_789),
             ("2000-02-29 12:34:56.789", 951_827_696_789),
+            ("2000-02-29 12:34:56.789 UTC", 951_827_696_789),
+            ("2000-02-29 18:04:56.789 +05:30", 951_827_696_789),
         ] {
             assert_eq!(moment(text).expect(text), ms, "{text}");
         }
@@ -192,6 +195,7 @@ mod tests {
             ("2020-01-01T00:00:1e1", "no time of day"),
             ("9223372036854775807-01-01T00:00", "the year has not four digits"),
             ("2020-01-01T00:00+53:00", "+53:00 is not a time zone"),
+            ("2020-01-01 00:00 +02 UTC", "+02 UTC is not a time zone"),
             ("2020-01-01T00:00+530", "+530 is not a time zone"),
             ("2020-01-01T00:00+009223372036854775807", "is not a time zone"),
         ] {

@@ -49,8 +49,12 @@ impl Measure {
 
 /// The value to send for what a user typed: `604800000` for `retention.ms` and `7d`. Plain numbers,
 /// text that does not begin with a digit, and the values of other keys are left to the broker.
+/// A retention may also be `unlimited`.
 pub fn to_number(key: &str, typed: &str) -> Result<String> {
     let text = typed.trim();
+    if RETENTIONS.contains(&key) && text.eq_ignore_ascii_case("unlimited") {
+        return Ok("-1".to_owned());
+    }
     // Errors show the text, and with `=` it may hold a further setting that is a secret.
     let has_unit = !text.contains('=')
         && text.starts_with(|c: char| c.is_ascii_digit())
@@ -64,7 +68,13 @@ pub fn to_number(key: &str, typed: &str) -> Result<String> {
     let step = measure.step();
     let unit = key.rsplit('.').next().unwrap_or(key);
     ensure!(amount % step == 0, "{key}: {text:?} is not a whole number of {unit}");
-    Ok((amount / step).to_string())
+    let number = amount / step;
+    // The broker's error would be "Not a number of type INT", without the limit.
+    let row = keys::topic_key(key).or_else(|| keys::broker_key(key));
+    let is_int = row.is_some_and(|row| matches!(row.kind, Kind::Int));
+    let max = if is_int { i64::from(i32::MAX) } else { i64::MAX };
+    ensure!(number <= max, "{key}: {text:?} is {number}, which exceeds {max}");
+    Ok(number.to_string())
 }
 
 /// Applies [`to_number`] to `KEY=VALUE` arguments. Other text is left to the caller's checks.
@@ -107,6 +117,10 @@ pub fn bytes(text: &str) -> Result<i64> {
     i64::try_from(bytes).ok().with_context(|| format!("{text:?} exceeds {} bytes", i64::MAX))
 }
 
+/// The keys for which -1 means no limit.
+const RETENTIONS: &[&str] =
+    &["retention.ms", "retention.bytes", "log.retention.ms", "log.retention.bytes"];
+
 const ENDINGS: &[(&str, Measure)] = &[
     (".ms", Measure::Time { step_ms: 1 }),
     (".seconds", Measure::Time { step_ms: 1_000 }),
@@ -143,6 +157,8 @@ mod tests {
             assert_eq!(with_unit(key, number), typed, "{key}");
         }
         assert_eq!(to_number("segment.ms", " 1.1 h").expect("a time"), "3960000");
+        assert_eq!(to_number("retention.ms", "unlimited").expect("no limit"), "-1");
+        assert_eq!(to_number("segment.ms", "unlimited").expect("left as it is"), "unlimited");
     }
 
     #[test]
@@ -155,6 +171,7 @@ mod tests {
             ("retention.ms", "999999999999d", "exceeds"),
             ("retention.bytes", "7d", "KiB, MiB, GiB"),
             ("retention.bytes", "99999999TiB", "exceeds"),
+            ("segment.bytes", "2GiB", "is 2147483648, which exceeds 2147483647"),
             ("log.retention.hours", "90min", "whole number of hours"),
         ] {
             let error = to_number(key, typed).expect_err(typed).to_string();

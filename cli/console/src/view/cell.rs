@@ -206,7 +206,7 @@ fn date_and_time(ms: i64) -> Option<String> {
 
 /// Parses a time as the commands do, or as a page shows it in any zone.
 pub(crate) fn parse_time(text: &str) -> anyhow::Result<i64> {
-    timestamp(&text.trim().trim_end_matches(" UTC").replace(" +", "+").replace(" -", "-"))
+    timestamp(text.trim())
 }
 
 /// Users' text for one line of a page: shortened, and without characters that reorder its neighbours.
