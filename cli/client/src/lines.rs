@@ -174,7 +174,9 @@ pub fn send_json(
             Ok(content) => content,
             Err(error) => {
                 producer.flush()?;
-                return Err(error.context(format!("only the lines before line {number} are sent")));
+                let sent =
+                    if number == 1 { "nothing was" } else { "only the lines before it were" };
+                return Err(error.context(format!("line {number} is invalid, and {sent} sent")));
             }
         };
         let (key, value) = (content.key.as_deref(), content.value.as_deref());

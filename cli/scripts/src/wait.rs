@@ -41,7 +41,7 @@ pub(super) fn connect(access: &Access, limit: Duration) -> Result<Cluster> {
                 if left().is_zero() {
                     return Err(error.context(timed_out));
                 }
-                notify(&format!("{error:#}"));
+                notify(&error.root_cause().to_string());
                 thread::sleep(PAUSE.min(left()));
             }
             outcome => return outcome,

@@ -79,6 +79,8 @@ fn the_commands_help_a_new_user() {
     let saved = "\u{feff}{\"Key\":\"a\",\"value\":\"1\"}\r\n\r\n";
     let produced = run(address, "produce greetings --json", saved);
     assert!(produced.status.success() && !produced.err.contains("created"), "{}", produced.err);
+    let error = run(address, "produce greetings --json", "[]\n").expect_failure();
+    assert!(error.contains("line 1 is invalid, and nothing was sent"), "{error}");
     assert_eq!(succeeds(address, "consume greetings -t 2001-01-01 -e --format %k=%v"), "a=1");
     assert_eq!(succeeds(address, "consume greetings -o 1 -e"), "");
     fails(address, "consume greetings -o 500 -e", "the highest end offset is 1");

@@ -90,7 +90,7 @@ fn value(name: &str, value: Option<&str>) -> Cell {
         Ok(bytes @ 1_024..) if name.ends_with(".bytes") => cell::bytes(bytes).html,
         _ => return cell::code(text),
     };
-    Cell::new(text, html! { (cell::code(text).html) " " span.faint { (meaning) } })
+    Cell::new(text, html! { (cell::code(text).html) " " span.faint.nowrap { "(" (meaning) ")" } })
 }
 
 /// Documentation marks code with backticks.

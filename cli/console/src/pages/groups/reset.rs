@@ -35,7 +35,7 @@ pub(crate) fn reset(request: &Request<'_>, name: &str) -> Result<Response> {
         .hidden("preview", true)
         .choice("topic", "Topic", topic_choices(request, name, "All topics of the group"))
         .number("partition", "Partition")
-        .hint("Leave it empty for all partitions. To skip one record, shift its partition by 1.")
+        .hint("Leave it empty for all. To skip a record, choose its topic and partition, and shift by 1.")
         .choice("to", "Reset to", TARGETS)
         .text("value", "Time, offset or shift")
         .hint("A time such as 2026-01-31T12:00:00 in UTC, an offset, or a shift such as -100.");

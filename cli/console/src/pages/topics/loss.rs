@@ -128,10 +128,12 @@ fn figures(amounts: Option<&[Amount]>) -> Page {
         ("deleted_records", "Records to delete", cell::count(sum(|it| it.deleted_offsets))),
         ("deleted_bytes", "Their size", cell::bytes(sum(|it| it.deleted_bytes))),
     ]);
+    let lacks_sizes = sum(|it| it.deleted_bytes).is_none();
     page.html(html! {
         p.faint {
             "These are estimates for one replica, without what compaction removes. Brokers delete \
-             whole segments, so some records go later. Sizes need DESCRIBE on the cluster."
+             whole segments, so some records go later."
+            @if lacks_sizes { " Sizes need DESCRIBE on the cluster." }
         }
     })
 }
