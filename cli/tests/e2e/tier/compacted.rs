@@ -109,6 +109,7 @@ fn a_topic_that_cannot_be_saved_is_reported_and_keeps_its_earlier_records() {
     }
     create_topic(from, "plain", 1, &[]);
     odradek(from, "acl allow alice read topic:denied").expect_success();
+    odradek(from, "acl allow ANONYMOUS describe topic:denied").expect_success();
     set_default(from, "odradek.tier.backup.records.max.bytes=45000");
     set_default(from, "odradek.tier.backup.topics=[denied,grown,plain,small,typo]");
     let (is_ok, report) = tier(from, "backup");
