@@ -327,6 +327,7 @@ impl std::error::Error for Refusal {}
 #[error("topic {name:?} does not exist (UNKNOWN_TOPIC_OR_PARTITION); {hint}")]
 pub(crate) struct MissingTopic {
     pub(crate) name: String,
+    pub(crate) nearest: Option<String>,
     pub(crate) hint: String,
     /// For callers that check the code, and for Kafka's scripts, which print Kafka's text.
     pub(crate) rejection: Refusal,

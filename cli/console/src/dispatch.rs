@@ -3,7 +3,8 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
+use client::cluster::missing;
 use client::conn::code_of;
 use hyper::{Method, StatusCode, header};
 use maud::html;
@@ -162,8 +163,12 @@ fn error_page(status: StatusCode, error: &anyhow::Error) -> Page {
         StatusCode::SERVICE_UNAVAILABLE => "Not available now",
         _ => "The request was rejected",
     };
-    // Kafka's text for this code is about one broker, but the console has used the metadata.
-    let unknown = anyhow::anyhow!("The topic or partition does not exist");
+    let unknown = match missing::names(error) {
+        Some((name, Some(near))) => anyhow!("Topic {name} does not exist. Did you mean {near}?"),
+        Some((name, None)) => anyhow!("Topic {name} does not exist"),
+        // Kafka's text for this code is about one broker, but the console has used the metadata.
+        None => anyhow!("The topic or partition does not exist"),
+    };
     let is_unknown = code_of(error) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
     let page = Page::new(title).failed(status, if is_unknown { &unknown } else { error });
     match status {

@@ -9,7 +9,14 @@ use crate::conn::{MissingTopic, Refusal, code_of};
 /// The error for a topic that does not exist.
 pub fn topic(cluster: &mut Cluster, name: &str) -> Error {
     let rejection = Refusal::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0, None);
-    Error::new(MissingTopic { name: name.to_owned(), hint: hint(cluster, name), rejection })
+    let nearest = nearest_visible(cluster, name);
+    let hint = hint_for(nearest.as_deref());
+    Error::new(MissingTopic { name: name.to_owned(), nearest, hint, rejection })
+}
+
+/// The missing topic's name and the nearest other name, if `error` comes from [`topic`].
+pub fn names(error: &Error) -> Option<(&str, Option<&str>)> {
+    error.downcast_ref::<MissingTopic>().map(|it| (it.name.as_str(), it.nearest.as_deref()))
 }
 
 /// Rewords the error of a request about a whole topic, if it means that the topic does not exist.
@@ -22,9 +29,17 @@ pub fn explain(cluster: &mut Cluster, name: &str, error: Error) -> Error {
 
 /// Suggests the nearest other name among the topics that this user may describe.
 pub fn hint(cluster: &mut Cluster, name: &str) -> String {
+    hint_for(nearest_visible(cluster, name).as_deref())
+}
+
+fn nearest_visible(cluster: &mut Cluster, name: &str) -> Option<String> {
     let topics = cluster.topics().unwrap_or_default();
     let names: Vec<&str> = topics.iter().map(|it| it.name.as_str()).collect();
-    match nearest(name, &names) {
+    nearest(name, &names).map(str::to_owned)
+}
+
+fn hint_for(nearest: Option<&str>) -> String {
+    match nearest {
         Some(near) => format!("did you mean {near:?}?"),
         None => "see odradek topic list".to_owned(),
     }

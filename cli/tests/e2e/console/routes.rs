@@ -110,6 +110,21 @@ fn check_guesses(viewer: &Console) {
     }
 }
 
+/// No ACL covers the misspelt names, so both users learn that these topics do not exist.
+fn check_suggestions(console: &Console) {
+    for (user, name, suggestion) in [
+        ("alice", "shops", ". Did you mean shop?"),
+        ("admin", "hrsalaries", ". Did you mean hr-salaries?"),
+        ("alice", "hrsalaries", ""),
+    ] {
+        let expected = json!(format!("Topic {name} does not exist{suggestion}"));
+        for page in ["", "/records", "/settings"] {
+            let (status, body) = as_user(console, user).get(&format!("/topics/{name}{page}"));
+            assert_eq!((status, &body["error"]), (404, &expected), "{user} at {page}");
+        }
+    }
+}
+
 /// Brokers do not hide the topics in the assignments of a classic group.
 fn check_assignments(node: &Broker, console: &Console) {
     let settings = [
@@ -176,6 +191,7 @@ fn no_route_reveals_hidden_names_if_acls_allow_by_default() {
     }
     let (node, console) = node(&["allow.everyone.if.no.acl.found=true"]);
     check_nothing_is_revealed(&node, &console, &["alice"]);
+    check_suggestions(&console);
 }
 
 #[test]
