@@ -13,7 +13,8 @@ use maud::html;
 use serde_json::Value;
 
 use crate::failure::{forbidden, status_of};
-use crate::request::{Request, table_of};
+use crate::params::table_of;
+use crate::request::Request;
 use crate::response::Response;
 use crate::url::Url;
 use crate::view::{Form, Page};

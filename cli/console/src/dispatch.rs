@@ -12,7 +12,8 @@ use wire::error_code::ErrorCode;
 
 use crate::failure::{Failure, needing, not_found, status_of};
 use crate::http::{HttpRequest, HttpResponse, header_text, wants_json};
-use crate::request::{Params, Request};
+use crate::params::Params;
+use crate::request::Request;
 use crate::response::{Response, finish, finish_without};
 use crate::rights::{Checker, Right};
 use crate::route::SMALL_BODY_BYTES;

@@ -23,6 +23,7 @@ mod mechanisms;
 mod node;
 mod own_broker;
 mod pages;
+mod params;
 mod proxy;
 mod readers;
 mod request;

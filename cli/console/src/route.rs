@@ -2,7 +2,8 @@
 
 use anyhow::{Result, bail, ensure};
 
-use crate::request::{Params, Request, table_of};
+use crate::params::{Params, table_of};
+use crate::request::Request;
 use crate::response::Response;
 use crate::rights::Right;
 

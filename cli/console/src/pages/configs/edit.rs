@@ -7,7 +7,7 @@ use cold::BTreeSet;
 use config::secret::redact;
 
 use super::values::{Difference, Values, limit};
-use crate::request::Params;
+use crate::params::Params;
 use crate::view::{Form, cell};
 
 /// Keys to set, with values as brokers accept them, and keys to reset.

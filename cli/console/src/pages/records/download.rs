@@ -10,7 +10,7 @@ use super::log::Log;
 use super::query::Query;
 use super::row::Row;
 use super::scan::Scan;
-use crate::request::Params;
+use crate::params::Params;
 use crate::response::Response;
 
 pub(super) struct Download {

@@ -9,7 +9,7 @@ use super::filter::Filter;
 use super::json_field::JsonField;
 use super::lane::Lane;
 use super::log::Log;
-use crate::request::Params;
+use crate::params::Params;
 use crate::view::cell;
 
 /// An offset for each partition. One that is left out has offset 0.

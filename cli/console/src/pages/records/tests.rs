@@ -13,7 +13,7 @@ use super::query::Query;
 use super::row::{Field, Row, State};
 use super::scan::Scan;
 use super::{export, send, value};
-use crate::request::Params;
+use crate::params::Params;
 
 /// A partition in memory.
 #[derive(Default)]
