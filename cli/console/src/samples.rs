@@ -1,5 +1,5 @@
 //! The brokers' samples of the last hour. A node keeps its own only in memory, so the console keeps
-//! those that it has seen, and finds out which are lost.
+//! a copy, and detects gaps.
 
 use cold::BTreeMap;
 use wire::msg::describe_facts::Sample;

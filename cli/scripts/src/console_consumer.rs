@@ -18,7 +18,7 @@ use client::{names, times};
 
 use crate::console_format::RecordFormat;
 use crate::properties::Properties;
-use crate::{Failed, parse, refuse_unsupported, short, tell_deprecated, wait};
+use crate::{Failed, parse, refuse_unsupported, short, wait, warn_deprecated};
 
 /// Read data from Kafka topics and output it to standard output.
 #[derive(Debug, Parser)]
@@ -86,7 +86,7 @@ struct Options {
 
 pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
     let options: Options = parse("kafka-console-consumer", args)?;
-    tell_deprecated("Option", args, &DEPRECATED);
+    warn_deprecated("Option", args, &DEPRECATED);
     check(&options)?;
     let format = format(&options)?;
     let plan = plan(&options)?;

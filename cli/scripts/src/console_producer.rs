@@ -14,7 +14,7 @@ use client::producer::{Producer, ProducerOptions, Turns};
 use commands::args::Codec;
 
 use crate::properties::Properties;
-use crate::{Failed, parse, refuse_unsupported, short, tell_deprecated, wait};
+use crate::{Failed, parse, refuse_unsupported, short, wait, warn_deprecated};
 
 /// Read data from standard input and publish it to Kafka.
 #[derive(Debug, Parser)]
@@ -82,7 +82,7 @@ struct Options {
 
 pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
     let options: Options = parse("kafka-console-producer", args)?;
-    tell_deprecated("Warning:", args, &DEPRECATED);
+    warn_deprecated("Warning:", args, &DEPRECATED);
     let Some(topic) = &options.topic else {
         return Err("Missing required argument \"[topic]\"".into());
     };

@@ -165,7 +165,7 @@ fn check_server_file(file: &Path) -> Result<(), Failed> {
 }
 
 /// Prints Kafka's warning for each deprecated option that was given.
-fn tell_deprecated(word: &str, args: &[OsString], deprecated: &[(&str, &str)]) {
+fn warn_deprecated(word: &str, args: &[OsString], deprecated: &[(&str, &str)]) {
     let given = |option: &str| {
         args.iter().filter_map(|arg| arg.to_str()).any(|arg| arg.split('=').next() == Some(option))
     };

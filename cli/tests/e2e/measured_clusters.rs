@@ -38,7 +38,7 @@ fn catching_up_is_measured() {
     assert!(ratio.is_some_and(f64::is_finite), "{row}");
 }
 
-/// Its short form is `secure::brokers_that_are_started_to_be_measured_speak_tls`.
+/// Its short form is `secure::brokers_that_are_started_to_be_measured_use_tls`.
 #[test]
 fn a_broker_with_logins_acls_and_quotas_is_measured() {
     if is_left_to_slow_run() {

@@ -203,7 +203,7 @@ fn does_not_join(dir: &Path, node: &str, settings: &[&str]) -> String {
 
 /// `odradek perf` sets up TLS by itself for the brokers that it starts.
 #[test]
-fn brokers_that_are_started_to_be_measured_speak_tls() {
+fn brokers_that_are_started_to_be_measured_use_tls() {
     let home = broker::home();
     let (workload, data) = (little_workload(home.path()), home.path().display().to_string());
     let compare = ["perf", "compare", &workload, "--start", "odradek", "--tls", "--data", &data];

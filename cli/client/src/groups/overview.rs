@@ -28,7 +28,7 @@ pub struct Overview {
 }
 
 /// The groups that a broker coordinates. Without `with_details`, they are only listed, and
-/// DESCRIBE on the cluster then also lists those that the caller may not describe.
+/// DESCRIBE on the cluster then also lists groups that the caller may not describe.
 pub fn coordinated(conn: &mut Conn, with_details: bool) -> Result<Vec<Overview>> {
     let listed = list_at(conn, &[], &[])?;
     let mut members: BTreeMap<String, Members> = BTreeMap::new();

@@ -56,7 +56,7 @@ fn as_user(console: &Console, user: &str) -> Console {
     console.with(&["--user", &format!("{user}:{user}")])
 }
 
-/// The URL of a route for these names. That of a change shows its preview.
+/// The URL of a route for these names. A change's URL shows its preview.
 fn url(route: &str, topic: &str, group: &str) -> String {
     let segments = route.split('/').map(|segment| match segment {
         "TOPIC" => topic,

@@ -5,13 +5,13 @@ const ALLOWED: &[(&str, &str, &str)] = &[
     ("Fetch error_code: Kafka 0 0, we 0 6", "follower:valid", NO_EPOCH),
     // In a Fetch, every negative epoch means none.
     ("Fetch error_code: Kafka 0 0, we 0 6", "follower:older-epoch", NO_EPOCH),
-    ("InitProducerId error_code: Kafka 50, we 16", "follower:", ELSEWHERE),
-    ("ConsumerGroupDescribe error_code: Kafka 24, we 16", "follower:empty", ELSEWHERE),
-    ("ShareGroupDescribe error_code: Kafka 24, we 16", "follower:empty", ELSEWHERE),
+    ("InitProducerId error_code: Kafka 50, we 16", "follower:", NOT_COORDINATOR),
+    ("ConsumerGroupDescribe error_code: Kafka 24, we 16", "follower:empty", NOT_COORDINATOR),
+    ("ShareGroupDescribe error_code: Kafka 24, we 16", "follower:empty", NOT_COORDINATOR),
     ("DescribeTopicPartitions error_code: Kafka -1, we 17", ":empty", EMPTY_NAME),
 ];
 const NO_EPOCH: &str = "a Fetch without a leader epoch at a follower";
-const ELSEWHERE: &str = "an invalid request at a broker that is not the coordinator";
+const NOT_COORDINATOR: &str = "an invalid request at a broker that is not the coordinator";
 const EMPTY_NAME: &str = "DescribeTopicPartitions for the empty name";
 
 pub(super) fn is_allowed(difference: &str, case: &str) -> bool {

@@ -43,7 +43,7 @@ pub(crate) fn reset(request: &Request<'_>, name: &str) -> Result<Response> {
     action::run(request, page, &Url::group(name), form, || plan(request, name))
 }
 
-/// The group's topics and that of the request, after an empty choice with the label `none`.
+/// The group's topics and the request's topic, after an empty choice with the label `none`.
 pub(super) fn topic_choices(
     request: &Request<'_>,
     name: &str,

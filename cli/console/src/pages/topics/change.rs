@@ -160,7 +160,7 @@ pub(crate) fn delete(request: &Request<'_>, topic: &str) -> Result<Response> {
     })
 }
 
-/// Fails if the preview was that of an earlier topic with this name.
+/// Fails if the preview showed an earlier topic with this name.
 pub(super) fn check_id(request: &Request<'_>, topic: &Topic) -> Result<()> {
     if request.params.get("topic_id").is_some_and(|it| it != topic.id.to_string()) {
         let text = format!("Topic {} was created anew after the preview, and is kept", topic.name);
