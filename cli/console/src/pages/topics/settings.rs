@@ -1,6 +1,7 @@
 //! A topic's configuration.
 
 use anyhow::Result;
+use client::cluster::missing;
 use client::configs::{self, Resource};
 
 use super::frame;
@@ -13,7 +14,9 @@ use crate::url::Url;
 
 pub(crate) fn settings(request: &Request<'_>, topic: &str) -> Result<Response> {
     let resource = Resource::Topic(topic.to_owned());
-    let entries = configs::describe(&mut request.cluster()?, &resource);
+    let mut cluster = request.cluster()?;
+    let entries = configs::describe(&mut cluster, &resource)
+        .map_err(|error| missing::explain(&mut cluster, topic, error));
     let entries = needing("DESCRIBE_CONFIGS on the topic", entries)?;
     let values = Values { resource: &resource, entries: &entries };
     let alter = Url::of(&["topics", topic, "alter"]);
