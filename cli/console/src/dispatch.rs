@@ -3,7 +3,8 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
+use client::cluster::missing;
 use client::conn::code_of;
 use hyper::{Method, StatusCode, header};
 use maud::html;
@@ -11,7 +12,8 @@ use wire::error_code::ErrorCode;
 
 use crate::failure::{Failure, needing, not_found, status_of};
 use crate::http::{HttpRequest, HttpResponse, header_text, wants_json};
-use crate::request::{Params, Request};
+use crate::params::Params;
+use crate::request::Request;
 use crate::response::{Response, finish, finish_without};
 use crate::rights::{Checker, Right};
 use crate::route::SMALL_BODY_BYTES;
@@ -162,8 +164,12 @@ fn error_page(status: StatusCode, error: &anyhow::Error) -> Page {
         StatusCode::SERVICE_UNAVAILABLE => "Not available now",
         _ => "The request was rejected",
     };
-    // Kafka's text for this code is about one broker, but the console has used the metadata.
-    let unknown = anyhow::anyhow!("The topic or partition does not exist");
+    let unknown = match missing::names(error) {
+        Some((name, Some(near))) => anyhow!("Topic {name} does not exist. Did you mean {near}?"),
+        Some((name, None)) => anyhow!("Topic {name} does not exist"),
+        // Kafka's text for this code is about one broker, but the console has used the metadata.
+        None => anyhow!("The topic or partition does not exist"),
+    };
     let is_unknown = code_of(error) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
     let page = Page::new(title).failed(status, if is_unknown { &unknown } else { error });
     match status {

@@ -56,7 +56,7 @@ fn as_user(console: &Console, user: &str) -> Console {
     console.with(&["--user", &format!("{user}:{user}")])
 }
 
-/// The URL of a route for these names. That of a change shows its preview.
+/// The URL of a route for these names. A change's URL shows its preview.
 fn url(route: &str, topic: &str, group: &str) -> String {
     let segments = route.split('/').map(|segment| match segment {
         "TOPIC" => topic,
@@ -106,6 +106,21 @@ fn check_guesses(viewer: &Console) {
                 (status, mentions, json["error"].to_string().replace(name, "NAME"))
             });
             assert_eq!(of_hidden, of_absent, "{url}");
+        }
+    }
+}
+
+/// No ACL covers the misspelt names, so both users learn that these topics do not exist.
+fn check_suggestions(console: &Console) {
+    for (user, name, suggestion) in [
+        ("alice", "shops", ". Did you mean shop?"),
+        ("admin", "hrsalaries", ". Did you mean hr-salaries?"),
+        ("alice", "hrsalaries", ""),
+    ] {
+        let expected = json!(format!("Topic {name} does not exist{suggestion}"));
+        for page in ["", "/records", "/settings"] {
+            let (status, body) = as_user(console, user).get(&format!("/topics/{name}{page}"));
+            assert_eq!((status, &body["error"]), (404, &expected), "{user} at {page}");
         }
     }
 }
@@ -176,6 +191,7 @@ fn no_route_reveals_hidden_names_if_acls_allow_by_default() {
     }
     let (node, console) = node(&["allow.everyone.if.no.acl.found=true"]);
     check_nothing_is_revealed(&node, &console, &["alice"]);
+    check_suggestions(&console);
 }
 
 #[test]

@@ -15,7 +15,8 @@ use super::show::existing;
 use super::{change_heading, command, connect, offset, option};
 use crate::action::{self, Done, Plan};
 use crate::failure::Failure;
-use crate::request::{Params, Request};
+use crate::params::Params;
+use crate::request::Request;
 use crate::response::Response;
 use crate::url::Url;
 use crate::view::{Cell, Form, Page, Table, Tone, cell};
@@ -42,7 +43,7 @@ pub(crate) fn reset(request: &Request<'_>, name: &str) -> Result<Response> {
     action::run(request, page, &Url::group(name), form, || plan(request, name))
 }
 
-/// The group's topics and that of the request, after an empty choice with the label `none`.
+/// The group's topics and the request's topic, after an empty choice with the label `none`.
 pub(super) fn topic_choices(
     request: &Request<'_>,
     name: &str,
