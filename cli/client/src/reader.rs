@@ -36,6 +36,8 @@ pub struct GroupReader {
     committed: BTreeMap<TopicPartition, i64>,
     /// The first offset of each partition that the caller has skipped. No commit passes it.
     skipped: BTreeMap<TopicPartition, i64>,
+    /// The positions in partitions that were lost, and have not been assigned again.
+    lost: BTreeMap<TopicPartition, i64>,
     commit_at: Instant,
     /// Assigned partitions whose start offset is not known yet.
     fresh: Vec<TopicPartition>,
@@ -63,6 +65,7 @@ impl GroupReader {
             options,
             committed: BTreeMap::new(),
             skipped: BTreeMap::new(),
+            lost: BTreeMap::new(),
             commit_at: Instant::now(),
             fresh: Vec::new(),
             joined: None,
@@ -153,7 +156,10 @@ impl GroupReader {
             }
             Event::Lost => {
                 let all: Vec<_> = self.fetcher.positions().keys().cloned().collect();
-                self.fetcher.drop_positions(&all);
+                for (at, position) in self.fetcher.drop_positions(&all) {
+                    let unread = self.skipped.get(&at).map_or(position, |it| position.min(*it));
+                    self.lost.insert(at, unread);
+                }
                 self.committed.clear();
                 self.fresh.clear();
                 Ok(())
@@ -193,7 +199,9 @@ impl GroupReader {
             }
             found => found?,
         };
+        rewind(&mut starts, &self.lost);
         for at in &new {
+            self.lost.remove(at);
             if let Some(&offset) = known.get(at) {
                 self.committed.insert(at.clone(), offset);
                 starts.insert(at.clone(), offset);
@@ -257,6 +265,16 @@ impl GroupReader {
     }
 }
 
+/// Moves the reset policy's offsets back to where the partitions were lost. Otherwise a member that is
+/// removed before its first commit would begin at the new end, and skip what has arrived meanwhile.
+fn rewind(starts: &mut BTreeMap<TopicPartition, i64>, lost: &BTreeMap<TopicPartition, i64>) {
+    for (at, start) in starts {
+        if let Some(&position) = lost.get(at) {
+            *start = position.min(*start);
+        }
+    }
+}
+
 /// Whether the error code means that the group has rebalanced or removed this member. The member's
 /// thread notices that too.
 fn is_membership(code: ErrorCode) -> bool {
@@ -278,3 +296,18 @@ const LEAVE_LIMIT: Duration = Duration::from_secs(5);
 
 /// How long a member with an empty assignment waits for partitions.
 const SETTLE_LIMIT: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partition_that_was_lost_before_a_commit_skips_no_record() {
+        let offsets = |all: [(i32, i64); 3]| -> BTreeMap<TopicPartition, i64> {
+            all.into_iter().map(|(index, at)| (TopicPartition::new("t", index), at)).collect()
+        };
+        let mut starts = offsets([(0, 9), (1, 0), (2, 7)]);
+        rewind(&mut starts, &offsets([(0, 4), (1, 5), (3, 1)]));
+        assert_eq!(starts.values().copied().collect::<Vec<_>>(), [4, 0, 7]);
+    }
+}
