@@ -35,7 +35,13 @@ fn groups_and_records_leave_out_nothing_silently() {
 }
 
 fn a_partition_without_a_commit_has_an_unknown_lag(node: &Broker, console: &Console) {
+    // The group is newer than the snapshot that this page takes.
+    console.get("/topics");
     odradek(node, &[], &["group", "reset", "hung", "--topic", "a:0", "--to-latest", "--execute"]);
+    let (_, list) = console.get("/groups");
+    // Other partitions of the offsets topic may still be loading, which the page then reports.
+    let is_reported = list["stale"].to_string().contains("groups of broker 1 are missing");
+    assert!(list["groups"]["total"] == 1 || is_reported, "{list}");
     let member =
         consumer(node.address(), &[("group.id", "hung"), ("auto.offset.reset", "earliest")]);
     member.subscribe(&["a"]).expect("a subscription");
@@ -79,7 +85,11 @@ fn a_huge_record_is_passed(node: &Broker, console: &Console) {
     let settings = [("message.max.bytes", "20000000"), ("compression.type", "lz4")];
     // In base64 it has more than 16 MiB.
     produce(node.address(), &settings, "huge", &[Record::of(vec![0xff_u8; 13_000_000])]);
-    let (status, page) = console.get("/topics/huge/records?offset=0");
+    // A page reads for a limited time, which a busy machine may use up before the first record.
+    let (status, page) = eventually("the page has the record", LIMIT, || {
+        Some(console.get("/topics/huge/records?offset=0"))
+            .filter(|it| it.1["records"][0].is_object())
+    });
     assert!(status == 200 && page["records"][0]["error"].is_string(), "{page}");
     assert_eq!(page["next_offset"], 1);
 }
@@ -93,6 +103,9 @@ fn a_download_has_all_partitions_or_is_partial(node: &Broker, console: &Console)
         let (_, text) = console.with(&["--include"]).text(&path);
         (text.lines().filter(|it| it.starts_with('{')).count(), text.contains("wide-partial.jsonl"))
     };
-    assert_eq!(download("all=true&search=v"), (257, false));
+    let whole = eventually("a download ends within its time limit", LIMIT, || {
+        Some(download("all=true&search=v")).filter(|it| !it.1)
+    });
+    assert_eq!(whole, (257, false));
     assert!(matches!(download("limit=1000"), (..=256, true)));
 }

@@ -18,7 +18,7 @@ use cold::{BTreeMap, BTreeSet, Sort as _};
 use operations::status::groups::{PARTITIONS_TIMED, is_credible, trend};
 use operations::survey::Survey;
 use operations::words::count;
-use wire::msg::describe_facts::{GroupFacts, LagSample, Position, section};
+use wire::msg::describe_facts::{DescribeFactsRequest, GroupFacts, LagSample, Position, section};
 
 use super::history::History;
 use crate::snapshot::Snapshot;
@@ -196,15 +196,14 @@ fn list<'a>(snapshot: &'a Snapshot, access: &Access, gaps: &mut Gaps) -> Vec<Fou
     let mut missing: BTreeMap<_, _> =
         brokers.map(|it| (it.id, "it does not respond".to_owned())).collect();
     let targets = missing.keys().filter(|id| !snapshot.is_silent(**id)).filter_map(|&id| {
-        let has_facts =
-            survey.facts(id).is_some_and(|it| it.has(section::GROUPS) && !it.is_partial);
-        Some(((id, !has_facts), survey.address(id)?))
+        let facts = survey.facts(id).filter(|it| it.has(section::GROUPS) && !it.is_partial);
+        Some(((id, facts.map(|it| names_of(&it.groups))), survey.address(id)?))
     });
     let targets: Vec<_> = targets.collect();
-    let request = |conn: &mut Conn, key: &(i32, bool)| coordinated(conn, key.1);
+    let request =
+        |conn: &mut Conn, key: &(i32, Option<BTreeSet<String>>)| permitted(conn, key.1.as_ref());
     let mut found = BTreeMap::new();
-    for ((id, is_described), outcome) in
-        facts::in_parallel(access, targets, Instant::now() + TIMEOUT, request)
+    for ((id, _), outcome) in facts::in_parallel(access, targets, Instant::now() + TIMEOUT, request)
     {
         let listed = match outcome {
             Ok(listed) => listed,
@@ -216,11 +215,7 @@ fn list<'a>(snapshot: &'a Snapshot, access: &Access, gaps: &mut Gaps) -> Vec<Fou
         missing.remove(&id);
         for group in listed {
             let facts = facts_of(survey, id, &group.listed.group);
-            // ListGroups names every group to a user with DESCRIBE on the cluster. The facts follow
-            // each group's own ACLs, and a request for a hidden group would be logged as a denial.
-            if is_described || facts.is_some() {
-                found.insert(group.listed.group.clone(), (group, facts));
-            }
+            found.insert(group.listed.group.clone(), (group, facts));
         }
     }
     for (id, why) in missing {
@@ -231,6 +226,34 @@ fn list<'a>(snapshot: &'a Snapshot, access: &Access, gaps: &mut Gaps) -> Vec<Fou
         gaps.add(format!("Groups are missing, because partitions of {OFFSETS_TOPIC} are offline."));
     }
     found.into_values().collect()
+}
+
+/// A broker's groups that the user may describe. `known` has those in the snapshot, if it is complete.
+///
+/// ListGroups names every group to a user with DESCRIBE on the cluster, so one that the snapshot lacks
+/// is either new or hidden. Fresh facts show which, while describing it could be logged as a denial.
+fn permitted(conn: &mut Conn, known: Option<&BTreeSet<String>>) -> Result<Vec<Overview>> {
+    let Some(known) = known else { return coordinated(conn, true) };
+    let mut groups = coordinated(conn, false)?;
+    if groups.iter().all(|it| known.contains(&it.listed.group)) {
+        return Ok(groups);
+    }
+    let request = DescribeFactsRequest {
+        sections: section::GROUPS,
+        timeout_ms: FACTS_TIMEOUT_MS,
+        ..Default::default()
+    };
+    let fresh = facts::describe(conn, &request)?;
+    if fresh.is_partial {
+        return coordinated(conn, true);
+    }
+    let visible = names_of(&fresh.groups);
+    groups.retain(|it| visible.contains(&it.listed.group));
+    Ok(groups)
+}
+
+fn names_of(groups: &[GroupFacts]) -> BTreeSet<String> {
+    groups.iter().map(|it| it.name.clone()).collect()
 }
 
 /// What a coordinator has reported of a group.
@@ -359,6 +382,7 @@ fn timed<'a>(
 }
 
 const TIMEOUT: Duration = Duration::from_secs(3);
+const FACTS_TIMEOUT_MS: i32 = 2_000;
 const AGES_TIMEOUT: Duration = Duration::from_secs(1);
 /// Each costs a leader one read.
 const AGES_MAX: usize = 512;
