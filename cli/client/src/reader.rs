@@ -36,7 +36,7 @@ pub struct GroupReader {
     committed: BTreeMap<TopicPartition, i64>,
     /// The first offset of each partition that the caller has skipped. No commit passes it.
     skipped: BTreeMap<TopicPartition, i64>,
-    /// The positions in partitions that were lost, and have not been assigned again.
+    /// The positions in partitions that were lost or revoked, and have not been assigned again.
     lost: BTreeMap<TopicPartition, i64>,
     commit_at: Instant,
     /// Assigned partitions whose start offset is not known yet.
@@ -148,6 +148,8 @@ impl GroupReader {
                 let given_up = self.fetcher.drop_positions(&partitions);
                 self.fresh.retain(|at| !partitions.contains(at));
                 if self.options.commit_every.is_some() {
+                    // The commit fails if the group has removed this member meanwhile.
+                    self.remember(given_up.clone());
                     self.note(given_up)?;
                 }
                 self.committed.retain(|at, _| !partitions.contains(at));
@@ -156,15 +158,21 @@ impl GroupReader {
             }
             Event::Lost => {
                 let all: Vec<_> = self.fetcher.positions().keys().cloned().collect();
-                for (at, position) in self.fetcher.drop_positions(&all) {
-                    let unread = self.skipped.get(&at).map_or(position, |it| position.min(*it));
-                    self.lost.insert(at, unread);
-                }
+                let positions = self.fetcher.drop_positions(&all);
+                self.remember(positions);
                 self.committed.clear();
                 self.fresh.clear();
                 Ok(())
             }
             Event::Failed(error) => Err(error),
+        }
+    }
+
+    /// Keeps the positions, in case the partitions come back without a committed offset.
+    fn remember(&mut self, positions: BTreeMap<TopicPartition, i64>) {
+        for (at, position) in positions {
+            let unread = self.skipped.get(&at).map_or(position, |it| position.min(*it));
+            self.lost.insert(at, unread);
         }
     }
 
