@@ -44,7 +44,7 @@ fn go_through(logins: bool) {
     node.args([&chromium(), &console.url]).arg(binary()).args(if logins { AS_ADMIN } else { &[] });
     node.env("NODE_PATH", home.join("node_modules")).env("ODRADEK_PASSWORD", "admin");
     node.env("ODRADEK_BOOTSTRAP_SERVER", nodes[0].address());
-    let out = process::run(node, b"", 4 * LIMIT).expect_success();
+    let out = process::run(node, b"", 6 * LIMIT).expect_success();
     println!("{out}");
     assert_eq!(out.lines().filter(|line| line.starts_with("passed: ")).count(), 6, "{out}");
 }

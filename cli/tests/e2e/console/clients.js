@@ -62,7 +62,14 @@ async function aclsAndDenials({ page, open, api, shot, cli, assert, until }) {
   await page.getByRole("button", { name: "Preview" }).click();
   await page.getByRole("button", { name: "Add the ACL" }).click();
   await until(async () => /clients-ben\s+allowed\s+read\s+topic:clients-\*/.test(cli("acl", "list")));
-  await page.locator("#acls tr", { hasText: "clients-ben" }).getByRole("link", { name: "Remove" }).click();
+  // The broker may apply the ACL after the page has loaded.
+  await page.locator("#acls").waitFor();
+  const added = page.locator("#acls tr", { hasText: "clients-ben" });
+  await until(async () => {
+    if (!(await added.count())) await page.reload();
+    return added.count();
+  });
+  await added.getByRole("link", { name: "Remove" }).click();
   await page.getByText("will be denied at once").waitFor();
   await shot("acl-remove");
   await page.getByRole("button", { name: "Remove the ACL" }).click();

@@ -65,11 +65,13 @@ fn it_follows_its_broker_behind_a_mapped_port_and_through_a_renewal() {
         let mut all = scrape(metrics).into_iter();
         all.find(|it| it.0.starts_with("odradek_certificate_expiry_seconds")).map(|it| it.1)
     };
-    let before = expiry();
+    let before = Some(eventually("the first certificate is reported", LIMIT, expiry));
     fs::rename(write(home.path(), 2091, true), &path).expect("a writable home");
     eventually("the broker has the new certificate", LIMIT, || (expiry() > before).then_some(()));
     assert_eq!(console.with(&["--user", "alice:alice"]).get("/topics").0, 200);
-    assert!(admin.text("/topics/t/records").1.contains("payload"));
+    eventually("the record is read", LIMIT, || {
+        admin.text("/topics/t/records").1.contains("payload").then_some(())
+    });
 }
 
 #[test]

@@ -207,11 +207,12 @@ fn a_change_is_offered_and_made_only_as_its_row_allows() {
         ("/groups/billing", "/groups/billing/reset"),
         ("/nodes", "/moves/balance"),
     ] {
-        assert_eq!(
-            [&admin, &alice].map(|it| it.text(page).1.contains(change)),
-            [true, false],
-            "{change}"
-        );
+        // A right whose lookup has timed out counts as given until the next lookup.
+        eventually(&format!("only admin is offered {change}"), LIMIT, || {
+            let pages = [&admin, &alice].map(|it| it.text(page));
+            let offered = pages.map(|(status, html)| (status < 500).then(|| html.contains(change)));
+            (offered == [Some(true), Some(false)]).then_some(())
+        });
     }
     assert!(alice.text("/topics/shop/delete").1.contains("needs DELETE on topic shop"));
 

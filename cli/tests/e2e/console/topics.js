@@ -86,6 +86,10 @@ module.exports = async ({ page, open, api, shot, cli, assert, until }) => {
   await shot("node-alter");
   await press("Preview");
   await press("Alter broker 1");
+  // The broker may apply the change after the page has loaded.
+  await page.locator("#inherited").waitFor();
+  await until(async () => (await api("GET", "/nodes/1/settings?overrides.filter=backoff")).body.overrides.total === 1);
+  await page.reload();
   await page.locator("#overrides tr", { hasText: "20000" }).getByRole("link", { name: "Reset" }).click();
   await press("Alter broker 1");
   await until(async () => (await api("GET", "/nodes/1/settings?overrides.filter=backoff")).body.overrides.total === 0);

@@ -135,7 +135,10 @@ fn the_only_voter_hands_over_before_it_stops() {
     create_topic(&mut admin, "t", &[1, 2]);
     assert!(first.stop().success());
     assert!(!first.log().contains("controlled shutdown timed out"), "{}", first.log());
-    assert_eq!(admin.send(0, &MetadataRequest::default())["leader_id"], "2");
+    eventually("broker 2 has applied the handover", LIMIT, || {
+        let response = admin.send(0, &MetadataRequest::default());
+        (response.get("leader_id")? == "2").then_some(())
+    });
 }
 
 #[test]

@@ -9,7 +9,8 @@ use wire::msg::Request;
 use wire::msg::sasl_authenticate::SaslAuthenticateRequest;
 use wire::msg::sasl_handshake::SaslHandshakeRequest;
 
-use crate::support::raw::{self, LIMIT, Met};
+use super::LIMIT;
+use crate::support::raw::{self, Met};
 
 /// For each field name, its values in the order of the response, separated by spaces.
 pub(super) type Fields = BTreeMap<String, String>;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use wire::msg::{create_acls, create_topics, end_txn, fetch, heartbeat};
+use wire::msg::{create_acls, create_topics, end_txn, fetch, heartbeat, produce};
 use wire::primitives::Uuid;
 
 use super::allowed::is_allowed;
@@ -86,7 +86,9 @@ fn prepare<'a>(admin: &mut Session, batch: &'a [u8]) -> Vec<(&'static str, Case<
             && admin.send(12, &fetch_request(open))["error_code"] == "0 0")
             .then_some(())
     });
-    assert_eq!(admin.send(12, &produce_request(open))["error_code"], "0");
+    // The follower may still have to create its replica.
+    let first = produce::ProduceRequest { timeout_ms: 50_000, ..produce_request(open) };
+    assert_eq!(admin.send(12, &first)["error_code"], "0");
     let missing = |name| Case { name, id: Uuid([7; 16]), ..open };
     vec![
         ("valid", open),
