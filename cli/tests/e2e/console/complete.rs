@@ -36,7 +36,7 @@ fn groups_and_records_leave_out_nothing_silently() {
 
 fn a_partition_without_a_commit_has_an_unknown_lag(node: &Broker, console: &Console) {
     // The group is newer than the snapshot that this page takes.
-    console.get("/topics");
+    console.get("/nodes");
     odradek(node, &[], &["group", "reset", "hung", "--topic", "a:0", "--to-latest", "--execute"]);
     let (_, list) = console.get("/groups");
     // Other partitions of the offsets topic may still be loading, which the page then reports.
