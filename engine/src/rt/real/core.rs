@@ -12,7 +12,7 @@ use std::{
 
 use futures_util::future::select;
 use glommio::io::{DmaBuffer, ReadResult};
-use rustix::time::{ClockId, clock_gettime};
+use rustix::time::ClockId;
 
 use super::{
     driver::{Backend, Driver},
@@ -293,9 +293,14 @@ impl Core {
     }
 }
 
+/// Goes through the C library. rustix finds the kernel's clock by itself, which can crash under valgrind, and
+/// escapes the slow clock of `.ci/counts`.
 #[inline]
 pub(super) fn clock_nanos(id: ClockId) -> u64 {
-    let (time, part) = (clock_gettime(id), |of: i64| u64::try_from(of).unwrap_or(0));
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the call only fills `time`. It cannot fail for the clocks of `ClockId`.
+    unsafe { libc::clock_gettime(id as libc::clockid_t, &raw mut time) };
+    let part = |of: i64| u64::try_from(of).unwrap_or(0);
     part(time.tv_sec) * 1_000_000_000 + part(time.tv_nsec)
 }
 
