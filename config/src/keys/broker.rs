@@ -1,10 +1,16 @@
 //! Broker keys that the broker's code reads directly.
 
+mod checks;
+
+use self::checks::{
+    ADDRESS_COUNTS, ADMIN_LISTENER, AUTHORIZER, BOOTSTRAP_SERVERS, CLUSTER_ID, CPUS, LISTENERS,
+    LOG_DIRS, MIGRATION_POLICIES, PROTOCOL_MAP, REPLICA_SELECTOR, SUPER_USERS, VOTERS,
+    address_counts, admin_listener, authorizer, bootstrap_servers, cluster_id, cpus, listeners,
+    log_dirs, metadata_log_dir, migration_policy, protocol_map, replica_selector, super_users,
+    voters,
+};
 use super::keys;
 use crate::choice::{IoMode, LogFormat, LogLevel};
-use crate::error::Problem;
-use crate::listener;
-use crate::value::Value;
 
 keys! {
     /// Keys of a broker, in the order of [`Settings`]'s fields.
@@ -659,144 +665,4 @@ keys! {
         "telemetry.max.bytes" telemetry_max_bytes: Int = 1_048_576, min(1), fixed,
             "Maximum size of the metrics that a client pushes at once, compressed and decompressed.";
     }
-}
-
-const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer, or empty";
-const REPLICA_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector, or empty";
-const SUPER_USERS: &str = "a list of `User:name`, with semicolons between them";
-const CLUSTER_ID: &str = "1 to 255 characters without blanks";
-const LOG_DIRS: &str = "a list of directories";
-const VOTERS: &str = "a list of `ID@HOST:PORT`";
-const BOOTSTRAP_SERVERS: &str = "a list of `HOST:PORT`";
-const LISTENERS: &str = "a list of `NAME://HOST:PORT`, IPv6 in brackets";
-const PROTOCOL_MAP: &str = "a list of `NAME:PROTOCOL`";
-const ADMIN_LISTENER: &str = "`HOST:PORT`, IPv6 in brackets, or empty";
-const MIGRATION_POLICIES: &str =
-    "one of (case insensitive): DISABLED, DOWNGRADE, UPGRADE, BIDIRECTIONAL";
-
-fn replica_selector(value: &Value) -> Result<(), Problem> {
-    match value {
-        Value::Text(class)
-            if !class.is_empty() && !REPLICA_SELECTOR.starts_with(&format!("{class},")) =>
-        {
-            let text = format!("Java classes cannot be loaded; set it to {REPLICA_SELECTOR}");
-            Err(Problem::Text(text))
-        }
-        _ => Ok(()),
-    }
-}
-
-fn migration_policy(value: &Value) -> Result<(), Problem> {
-    let Value::Text(policy) = value else { return Ok(()) };
-    let names = ["disabled", "downgrade", "upgrade", "bidirectional"];
-    match names.iter().any(|name| name.eq_ignore_ascii_case(policy)) {
-        true => Ok(()),
-        false => Err(Problem::Text(format!("String must be {MIGRATION_POLICIES}"))),
-    }
-}
-
-fn authorizer(value: &Value) -> Result<(), Problem> {
-    match value {
-        Value::Text(class)
-            if !class.is_empty() && !AUTHORIZER.starts_with(&format!("{class},")) =>
-        {
-            Err(Problem::Text(format!("Java classes cannot be loaded; set it to {AUTHORIZER}")))
-        }
-        _ => Ok(()),
-    }
-}
-
-fn super_users(value: &Value) -> Result<(), Problem> {
-    let Value::Text(users) = value else { return Ok(()) };
-    let mut users = users.split(';').map(str::trim).filter(|user| !user.is_empty());
-    // Reject a comma between two users: they would be read as one user with a strange name.
-    let is_wrong = |user: &&str| !user.starts_with("User:") || user.contains(",User:");
-    match users.find(is_wrong) {
-        Some(user) => Err(Problem::Text(format!("{user} is not a user; write {SUPER_USERS}"))),
-        None => Ok(()),
-    }
-}
-
-const ADDRESS_COUNTS: &str = "a list of `IP:COUNT`, without host names";
-const CPUS: &str = "a list of CPU numbers and ranges, as `0-3,8`";
-
-/// `kafka-storage format` accepts any text, although ids are usually 22 characters of base64url.
-fn cluster_id(value: &Value) -> Result<(), Problem> {
-    let Value::Text(id) = value else { return Ok(()) };
-    if (1..=255).contains(&id.len()) && !id.contains(|c: char| c.is_whitespace() || c.is_control())
-    {
-        return Ok(());
-    }
-    Err(Problem::Text(format!("Value must be {CLUSTER_ID}")))
-}
-
-fn log_dirs(value: &Value) -> Result<(), Problem> {
-    let Value::List(dirs) = value else { return Ok(()) };
-    if dirs.is_empty() || dirs.iter().any(String::is_empty) {
-        let text = "At least one directory must be named, and none may be empty";
-        return Err(Problem::Text(text.to_owned()));
-    }
-    // Nothing expands shell or TOML syntax here, so such a value would create a directory with that
-    // literal name in the working directory.
-    let typed_for_others = |dir: &&String| {
-        dir.starts_with(['"', '\'', '[', '$']) || *dir == "~" || dir.starts_with("~/")
-    };
-    match dirs.iter().find(typed_for_others) {
-        Some(dir) => Err(Problem::Text(format!(
-            "{dir} is taken as it stands: quotes, ~ and variables are not expanded; write the \
-             full path (./{dir} if that is its name)"
-        ))),
-        None => Ok(()),
-    }
-}
-
-/// An empty value is the same as none.
-fn metadata_log_dir(value: &Value) -> Result<(), Problem> {
-    match value {
-        Value::Text(dir) if !dir.is_empty() => log_dirs(&Value::List(vec![dir.clone()])),
-        _ => Ok(()),
-    }
-}
-
-fn voters(value: &Value) -> Result<(), Problem> {
-    let Value::List(voters) = value else { return Ok(()) };
-    voters.iter().try_for_each(|it| listener::parse_voter(it).map(drop)).map_err(Problem::Text)
-}
-
-fn bootstrap_servers(value: &Value) -> Result<(), Problem> {
-    let Value::List(servers) = value else { return Ok(()) };
-    servers.iter().try_for_each(|it| listener::parse_server(it).map(drop)).map_err(Problem::Text)
-}
-
-fn listeners(value: &Value) -> Result<(), Problem> {
-    let Value::List(parts) = value else { return Ok(()) };
-    listener::parse_addresses(parts).map(drop).map_err(Problem::Text)
-}
-
-fn protocol_map(value: &Value) -> Result<(), Problem> {
-    let Value::Text(text) = value else { return Ok(()) };
-    listener::parse_protocol_map(text).map(drop).map_err(Problem::Text)
-}
-
-fn admin_listener(value: &Value) -> Result<(), Problem> {
-    let Value::Text(text) = value else { return Ok(()) };
-    if text.is_empty() {
-        return Ok(());
-    }
-    let parsed = listener::parse_host_port(text);
-    parsed.map(drop).map_err(|why| Problem::Text(format!("{why}; write {ADMIN_LISTENER}")))
-}
-
-fn address_counts(value: &Value) -> Result<(), Problem> {
-    let Value::Text(text) = value else { return Ok(()) };
-    match crate::value::address_counts(text).all(|entry| entry.is_some()) {
-        true => Ok(()),
-        false => Err(Problem::Text(format!("Value must be {ADDRESS_COUNTS}"))),
-    }
-}
-
-fn cpus(value: &Value) -> Result<(), Problem> {
-    let Value::Text(text) = value else { return Ok(()) };
-    let wrong = || Problem::Text(format!("Value must be {CPUS}, and name no CPU twice"));
-    crate::cpus::parse(text).map(drop).ok_or_else(wrong)
 }
