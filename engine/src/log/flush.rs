@@ -67,7 +67,7 @@ async fn run(appender: Rc<Appender>) {
             if write.through {
                 appender.cx.metrics.syncs.inc();
             }
-            writes.push(write_file(Rc::clone(&appender), through, write));
+            writes.push(write_blocks(Rc::clone(&appender), through, write));
         }
         if sync.is_terminated()
             && let Some(covered) = appender.next_sync()
@@ -142,7 +142,7 @@ impl Through {
     }
 }
 
-async fn write_file(
+async fn write_blocks(
     appender: Rc<Appender>,
     through: Option<File>,
     write: Write,
