@@ -14,12 +14,12 @@ jobs:
   build:
     # A binary that is linked against a newer glibc does not start on Debian 12 or RHEL 9.
     runs-on: ubuntu-22.04
-    timeout-minutes: 90
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component llvm-tools
       - name: Compare the tag with the version
         run: |
           version=$(cargo pkgid -p odradek | sed 's/.*[#@]//')

@@ -289,6 +289,15 @@ impl Broker {
     }
 }
 
+impl Drop for Broker {
+    fn drop(&mut self) {
+        // An instrumented broker writes its profile when it exits, so it must not be killed.
+        if std::env::var_os("LLVM_PROFILE_FILE").is_some() {
+            let _ = self.stop();
+        }
+    }
+}
+
 /// The default Odradek binary: the running program, or the `odradek` next to it if this is the
 /// standalone harness.
 pub(crate) fn own_program() -> Result<PathBuf> {
