@@ -42,6 +42,8 @@ struct Log {
     is_damaged: bool,
     /// ApiVersions requests so far: one for each connection, and the probes.
     greetings: usize,
+    /// Connections that begin now reach a broker that does not lead the partition.
+    is_other_broker: bool,
 }
 
 impl Log {
@@ -95,6 +97,7 @@ impl Log {
 }
 
 async fn serve(rt: Rt, stream: Stream, log: Rc<RefCell<Log>>) {
+    let is_other_broker = log.borrow().is_other_broker;
     loop {
         let mut prefix = [0; 4];
         if !fill(&stream, &mut prefix).await {
@@ -121,7 +124,12 @@ async fn serve(rt: Rt, stream: Stream, log: Rc<RefCell<Log>>) {
             ApiKey::Fetch => {
                 let request = FetchRequest::decode(&mut cur, header.api_version).expect("a fetch");
                 let topic_id = request.topics.first().map(|topic| topic.topic_id);
-                let outcome = log.borrow_mut().answer(&request);
+                let outcome = match is_other_broker {
+                    true => {
+                        topic_id.map(|_| (ErrorCode::NOT_LEADER_OR_FOLLOWER, (-1, -1), Vec::new()))
+                    }
+                    false => log.borrow_mut().answer(&request),
+                };
                 if outcome.as_ref().is_none_or(|outcome| outcome.2.is_empty()) {
                     rt.sleep(Duration::from_millis(20)).await;
                 }
@@ -190,6 +198,15 @@ async fn fill(stream: &Stream, bytes: &mut [u8]) -> bool {
 /// leader's log and simulated machine.
 fn following() -> (Whole, Rc<RefCell<Log>>, NodeId) {
     let mut node = Whole::new(1, 2, &[]);
+    let (log, leader, addr) = fake_leader(&node);
+    let joined = node.probe(move |core| join_other(core, addr));
+    node.boot();
+    node.taken(&joined);
+    create_followed(&node);
+    (node, log, leader)
+}
+
+fn fake_leader(node: &Whole) -> (Rc<RefCell<Log>>, NodeId, SocketAddr) {
     let leader = node.world.add_node(1);
     let addr = SocketAddr::new(node.world.ip(leader), 9092);
     let log = Rc::new(RefCell::new(Log { epochs: vec![0; 3], ..Log::default() }));
@@ -201,13 +218,13 @@ fn following() -> (Whole, Rc<RefCell<Log>>, NodeId) {
             rt.spawn("serve", serve(rt.clone(), stream, Rc::clone(&kept))).detach();
         }
     });
-    let joined = node.probe(move |core| join_other(core, addr));
-    node.boot();
-    node.taken(&joined);
+    (log, leader, addr)
+}
+
+fn create_followed(node: &Whole) {
     node.run(|rt, addr| async move {
         create(&mut Client::connect(&rt, addr).await, &[2, 1], &[]).await;
     });
-    (node, log, leader)
 }
 
 /// Waits for a fetch from this offset, with this log start.
@@ -253,6 +270,45 @@ fn a_follower_reports_committed_records_that_its_leader_has_lost() {
     let errors = errors.take();
     let is_reported = matches!(&errors[..], [only] if only.contains("committed offsets 1 to 2"));
     assert!(is_reported, "{errors:?}");
+}
+
+#[test]
+fn a_follower_leaves_the_broker_at_its_leaders_old_address() {
+    let mut node = Whole::new(1, 2, &[]);
+    let [(other, _, old), (log, _, new)] = [fake_leader(&node), fake_leader(&node)];
+    other.borrow_mut().is_other_broker = true;
+    let joined = node.probe(move |core| async move {
+        join_other(Rc::clone(&core), old).await;
+        let rt = core.rt.clone();
+        let moving = async move {
+            core.rt.sleep(Duration::from_secs(1)).await;
+            join_other(core, new).await;
+        };
+        rt.spawn("moving", moving).detach();
+    });
+    node.boot();
+    node.taken(&joined);
+    create_followed(&node);
+    // Less than the time after which it would leave an unchanged address.
+    node.world.run_for(Duration::from_secs(4));
+    assert!(other.borrow().greetings > 0);
+    assert_eq!(log.borrow().asked.last(), Some(&(3, 0)));
+}
+
+#[test]
+fn a_follower_replaces_a_connection_that_gets_only_rejections() {
+    let (node, log, leader) = following();
+    reaches(&node, &log, (3, 0));
+    // As when the leader's host name still resolves to an address that another broker has taken.
+    log.borrow_mut().is_other_broker = true;
+    node.world.reset_connections(node.node, leader);
+    node.world.run_for(Duration::from_secs(2));
+    log.borrow_mut().is_other_broker = false;
+    log.borrow_mut().epochs.push(0);
+    node.world.run_for(Duration::from_secs(1));
+    assert_eq!(log.borrow().asked.last(), Some(&(3, 0)));
+    node.world.run_for(Duration::from_secs(7));
+    assert_eq!(log.borrow().asked.last(), Some(&(4, 0)));
 }
 
 #[test]

@@ -115,7 +115,7 @@ fn describe(verb: &str, key: PartitionKey, leader: BrokerId, failure: &Failure) 
 /// Reads one partition of the metadata topic, on a connection of its own.
 pub(super) struct Reader {
     key: PartitionKey,
-    connection: Option<(BrokerId, Channel)>,
+    connection: Option<Channel>,
 }
 
 /// The result of a read.
@@ -161,14 +161,13 @@ impl Reader {
         ReadRemoteMetadata { key, from, waits }: ReadRemoteMetadata,
     ) -> RemoteMetadataRead {
         let peers = &core.broker.peers;
-        // It is put back only after a response, so a cancelled read closes it.
-        let channel = match self.connection.take().filter(|(to, _)| *to == leader) {
-            Some((_, channel)) => channel,
-            None => {
-                let endpoint = peers.broker_endpoint(leader);
-                let endpoint = endpoint.ok_or_else(|| Failure::network("it has no listener"))?;
-                peers.brokers.open(&endpoint, TIMEOUT).await.map_err(Failure::network)?
-            }
+        let endpoint = peers.broker_endpoint(leader);
+        let endpoint = endpoint.ok_or_else(|| Failure::network("it has no listener"))?;
+        // It is put back only after a success: a cancelled read leaves a response behind, and a rejection
+        // may come from another broker that has taken the leader's address.
+        let channel = match self.connection.take().filter(|it| *it.endpoint() == endpoint) {
+            Some(channel) => channel,
+            None => peers.brokers.open(&endpoint, TIMEOUT).await.map_err(Failure::network)?,
         };
         let partition = FetchPartition {
             partition: key.partition.0,
@@ -185,12 +184,12 @@ impl Reader {
             ..FetchRequest::default()
         };
         let frame = channel.ask(&request, WAIT + TIMEOUT).await.map_err(Failure::network)?;
-        self.connection = Some((leader, channel));
         let response: FetchResponse<'_> = frame.read().map_err(Failure::network)?;
         let data = response.responses.first().and_then(|topic| topic.partitions.first());
         let data = data.ok_or(Failure::bare(ErrorCode(response.error_code)))?;
         match (ErrorCode(data.error_code), data.records) {
             (ErrorCode::NONE, records) => {
+                self.connection = Some(channel);
                 let bytes = match records {
                     Some(Records::Inline(bytes)) => frame.keep(bytes),
                     _ => Slice::empty(),

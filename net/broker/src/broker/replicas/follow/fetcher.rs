@@ -89,8 +89,14 @@ impl FetcherTask {
     async fn connect_and_fetch(&self, core: &Rc<BrokerCore>) -> Result<(), FetchError> {
         let mut connection =
             LeaderConnection { channel: self.connect(core).await?, syncs: FuturesUnordered::new() };
-        self.handle(core.rt.now(), Event::Connected);
+        let connected_at = core.rt.now();
+        self.handle(connected_at, Event::Connected);
+        self.was_served.set(false);
         loop {
+            if self.was_rejected.take() && self.may_be_misdirected(core, &connection, connected_at)
+            {
+                break;
+            }
             match self.next_action(core, &connection)? {
                 Action::Disconnect => break,
                 Action::ResetOutOfRange(logs) => {
@@ -114,6 +120,20 @@ impl FetcherTask {
             close_in_background(core, connection.channel, closing);
         }
         Ok(())
+    }
+
+    /// Whether the connection may lead to another broker, which would reject every Fetch and never close it.
+    /// A host name can move without a change of the metadata, so an equal endpoint proves nothing.
+    fn may_be_misdirected(
+        &self,
+        core: &BrokerCore,
+        connection: &LeaderConnection,
+        connected_at: Instant,
+    ) -> bool {
+        let endpoint = core.peers.broker_endpoint(self.leader);
+        let is_unserved =
+            !self.was_served.get() && core.rt.now().since(connected_at) >= UNSERVED_MAX;
+        is_unserved || endpoint.as_ref() != Some(connection.channel.endpoint())
     }
 
     async fn connect(&self, core: &BrokerCore) -> Result<Channel, FetchError> {
@@ -198,5 +218,7 @@ impl FetcherTask {
 /// How often the task checks whether the leader has appeared in this core's metadata.
 const METADATA_POLL: Duration = Duration::from_millis(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a new connection may get only rejections. A new leader learns of its role much sooner.
+const UNSERVED_MAX: Duration = Duration::from_secs(5);
 /// Bytes of buffers kept for reuse by later responses.
 const FRAMES_KEPT: usize = 16 << 20;

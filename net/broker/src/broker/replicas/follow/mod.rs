@@ -24,7 +24,7 @@ mod join;
 mod logs;
 mod request;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use cold::BTreeMap;
@@ -74,6 +74,10 @@ struct FetcherTask {
     /// Signals that the set of partitions has changed. Holds one signal at most.
     wake: flume::Sender<()>,
     wakeups: flume::Receiver<()>,
+    /// Whether a partition was served on the present connection, which then has reached the leader.
+    was_served: Cell<bool>,
+    /// Whether the last response has rejected a partition as a broker would that does not lead it.
+    was_rejected: Cell<bool>,
 }
 
 impl Followed {
@@ -130,7 +134,9 @@ impl FetcherTask {
             backoff_max: millis(config.replica_fetch_backoff_ms),
         }));
         let (wake, wakeups) = flume::bounded(1);
-        let fetcher = Rc::new(Self { leader, is_in_sync, state, wake, wakeups });
+        let (was_served, was_rejected) = (Cell::new(false), Cell::new(false));
+        let fetcher =
+            Rc::new(Self { leader, is_in_sync, state, wake, wakeups, was_served, was_rejected });
         let (me, core) = (Rc::clone(&fetcher), Rc::clone(core));
         let rt = core.rt.clone();
         rt.spawn("replica fetcher", async move { me.run(core).await }).detach();
