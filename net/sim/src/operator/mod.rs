@@ -20,6 +20,8 @@ mod remedies;
 mod requests;
 mod site;
 mod slips;
+#[cfg(test)]
+mod tests;
 mod truth;
 
 use std::cell::RefCell;

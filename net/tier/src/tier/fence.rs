@@ -9,6 +9,8 @@
 //! ```
 //!
 //! Each side writes before it reads, so at least one notices the other.
+//!
+//! A node that has elected itself on an old disk is a copy too, and is [held back](presence::check_history).
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -19,6 +21,7 @@ use engine::ids::CoreId;
 use engine::rt::Instant;
 use engine::rt::store::{Store, StoreError, StoreErrorKind};
 use engine::tier::Tier;
+use futures_util::future::join;
 use futures_util::lock::Mutex;
 use replication::controller::restore::Restore;
 use replication::image::Image;
@@ -39,6 +42,8 @@ pub(crate) struct Fence {
     /// On core 0: when the last look ended, if it found the marker or failed, and that reason.
     closed: RefCell<Option<(Instant, String)>>,
     is_marked: Cell<bool>,
+    /// On core 0: whether this node's history has passed its check. Only a restart can bring another disk.
+    has_checked_history: Cell<bool>,
     looking: Mutex<()>,
     /// Ends the name of the object with which this core tries a write.
     probe: Cell<u64>,
@@ -53,7 +58,7 @@ impl TierCore {
         self.check_restores().await
     }
 
-    /// Fails if a restore holds this cluster back.
+    /// Fails if a restore holds this cluster back: one from the store, or one of this node's disk.
     pub(super) async fn check_restores(self: &Rc<Self>) -> Result<(), String> {
         self.with_image(check_confirmed)?;
         if self.rt.now() >= self.fence.open_until.get() {
@@ -156,13 +161,15 @@ async fn look(core: &TierCore) -> FenceChecked {
     let name = &folder::own_name(core).ok_or("the cluster has no tiered topic yet")?;
     let folder = Folder { tier, name };
     let mut open_until = began + period(tier) * 2;
-    if !fence.is_marked.get() && !write_alive(folder).await {
+    let is_rejected = async { !fence.is_marked.get() && !write_alive(folder).await };
+    let (is_rejected, history) = join(is_rejected, check_history_once(core, folder)).await;
+    if is_rejected {
         // A full store rejects this, but deletions must go on to make room. A restore then takes this
         // cluster for stopped and does not wait, so its marker has to be noticed at once.
         open_until = core.rt.now() + SHARED_FOR;
     }
-    let reason = match folder.text(RESTORED).await {
-        Ok(None) => {
+    let reason = match (folder.text(RESTORED).await, history) {
+        (Ok(None), Ok(())) => {
             if fence.is_marked.replace(false) {
                 logging::info!("the marker of the restore is gone; uploads and deletions go on");
                 return Box::pin(look(core)).await;
@@ -171,7 +178,7 @@ async fn look(core: &TierCore) -> FenceChecked {
             fence.open_until.set(open_until);
             return Ok(open_until);
         }
-        Ok(Some(successor)) => {
+        (Ok(Some(successor)), _) => {
             let reason = marked(&successor);
             fence.open_until.set(began);
             if !fence.is_marked.replace(true) {
@@ -180,11 +187,19 @@ async fn look(core: &TierCore) -> FenceChecked {
             reason
         }
         // The last look still holds.
-        Err(reason) if core.rt.now() < fence.open_until.get() => return Err(reason),
-        Err(reason) => reason,
+        (Err(reason), _) if core.rt.now() < fence.open_until.get() => return Err(reason),
+        (Err(reason), _) | (Ok(None), Err(reason)) => reason,
     };
     fence.closed.replace(Some((core.rt.now(), reason.clone())));
     Err(reason)
+}
+
+async fn check_history_once(core: &TierCore, folder: Folder<'_>) -> Result<(), String> {
+    if !core.fence.has_checked_history.get() && core.config().tier_settings().checks_store {
+        Box::pin(presence::check_history(core, folder)).await?;
+        core.fence.has_checked_history.set(true);
+    }
+    Ok(())
 }
 
 /// What the operator is told in a cluster whose folder has the marker.

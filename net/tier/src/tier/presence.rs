@@ -1,7 +1,8 @@
 //! What a running broker shows in the cluster's [folder], and what the other brokers conclude from it.
 //!
 //! A mistyped folder, or a directory that is not shared, accepts changes too. So each broker writes an object
-//! with its id, and changes only a store that has another broker's.
+//! with its id, and changes only a store that has another broker's. The objects stay, so they also show a node
+//! on an old disk that its cluster has grown since.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,9 +10,10 @@ use std::time::Duration;
 use cold::Sort as _;
 use engine::ids::BrokerId;
 use engine::rt::Instant;
-use engine::rt::store::StoreErrorKind;
+use engine::rt::store::{Object, StoreErrorKind};
 use engine::tier::Tier;
 use futures_util::lock::Mutex;
+use replication::controller::notes::Note;
 
 use super::delete::ATTEMPTS;
 use super::folder::{self, ALIVE, Folder};
@@ -99,6 +101,32 @@ async fn find_other(core: &TierCore, tier: &Tier) -> Result<(), String> {
     }
 }
 
+/// Fails if this node is the only voter, and the folder has the object of a broker that its metadata never had.
+///
+/// No other node vouches for such a node's metadata. On a disk from before its cluster grew, it would upload other
+/// records with the cluster's offsets and leader epochs, which a restore cannot distinguish. It would also delete
+/// by old settings, and sweep the uploads whose ends it has missed.
+pub(super) async fn check_history(core: &TierCore, folder: Folder<'_>) -> Result<(), String> {
+    if !core.node.decides_alone() {
+        return Ok(());
+    }
+    let prefix = &folder.key(BROKER);
+    let is_unknown = |id: &BrokerId| {
+        core.with_image(|it| it.brokers().get(*id).is_none() && !Note::Removed(*id).is_set(it))
+    };
+    let visit = |Object { key, .. }: Object| {
+        let id = key.strip_prefix(prefix.as_str()).and_then(|it| it.parse().ok()).map(BrokerId);
+        let Some(id) = id.filter(is_unknown) else { return Ok(()) };
+        Err(format!(
+            "this node neither uploads nor deletes remote segments, because broker {id} has used the \
+             cluster's store but is not in this node's metadata, so this node's disk may be a copy or a \
+             backup. If the cluster has other voters, empty this node's log directories and start it \
+             with --join; if broker {id} is gone for good, delete the object {key}"
+        ))
+    };
+    folder::list(folder.tier, prefix, visit).await
+}
+
 async fn exists(folder: Folder<'_>, file: &str) -> Result<bool, String> {
     let key = &folder.key(file);
     match folder.tier.retry(ATTEMPTS, async |store| store.head(key).await).await {
@@ -109,9 +137,10 @@ async fn exists(folder: Folder<'_>, file: &str) -> Result<bool, String> {
 }
 
 fn file_of(broker: BrokerId) -> String {
-    format!("broker-{broker}")
+    format!("{BROKER}{broker}")
 }
 
+const BROKER: &str = "broker-";
 /// How soon a broker notices the cluster's first tiered topic.
 const POLL: Duration = Duration::from_secs(1);
 /// How long the other brokers then get for their objects.
