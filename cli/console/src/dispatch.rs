@@ -10,7 +10,7 @@ use hyper::{Method, StatusCode, header};
 use maud::html;
 use wire::error_code::ErrorCode;
 
-use crate::failure::{Failure, needing, not_found, status_of};
+use crate::failure::{Failure, MissingRight, needing, not_found, status_of};
 use crate::http::{HttpRequest, HttpResponse, header_text, wants_json};
 use crate::params::Params;
 use crate::request::Request;
@@ -105,7 +105,7 @@ fn serve(request: &mut Request<'_>) -> Result<HttpResponse> {
     let response = (route.handler)(request, &names).or_else(|error| {
         // Brokers do not name the missing right, but a page may have done so.
         let is_unexplained =
-            status_of(&error) == StatusCode::FORBIDDEN && !error.to_string().contains(" need");
+            status_of(&error) == StatusCode::FORBIDDEN && !error.is::<MissingRight>();
         match is_unexplained.then(|| checker.missing(request, route.right, &names)).flatten() {
             Some(right) => needing(&right, Err(error)),
             None => Err(error),

@@ -17,6 +17,20 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
+/// The text of a denial that names the right which the user lacks.
+#[derive(Debug)]
+pub(super) struct MissingRight(String);
+
+impl fmt::Display for MissingRight {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+pub(super) fn missing_right(text: &str) -> anyhow::Error {
+    anyhow::Error::msg(MissingRight(text.to_owned()))
+}
+
 pub(super) fn not_found(text: impl Into<String>) -> anyhow::Error {
     Failure(StatusCode::NOT_FOUND, text.into()).into()
 }
@@ -33,7 +47,7 @@ pub(super) fn unavailable(text: impl Into<String>) -> anyhow::Error {
 /// Adds the missing right to a denial, because brokers do not name it.
 pub(super) fn needing<T>(right: &str, outcome: anyhow::Result<T>) -> anyhow::Result<T> {
     outcome.map_err(|error| match status_of(&error) {
-        StatusCode::FORBIDDEN => error.context(format!("This needs {right}")),
+        StatusCode::FORBIDDEN => error.context(MissingRight(format!("This needs {right}"))),
         _ => error,
     })
 }
@@ -42,6 +56,9 @@ pub(super) fn status_of(error: &anyhow::Error) -> StatusCode {
     if let Some(Failure(status, _)) = error.downcast_ref() {
         return *status;
     }
+    if error.is::<MissingRight>() {
+        return StatusCode::FORBIDDEN;
+    }
     match Cause::of(error) {
         Cause::Invalid => StatusCode::BAD_REQUEST,
         Cause::Login => StatusCode::UNAUTHORIZED,
@@ -49,5 +66,20 @@ pub(super) fn status_of(error: &anyhow::Error) -> StatusCode {
         Cause::Missing => StatusCode::NOT_FOUND,
         Cause::Conflict => StatusCode::CONFLICT,
         Cause::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_its_type_shows_that_a_denial_names_a_right() {
+        let denied = || forbidden("group in need is denied");
+        let named = needing::<()>("READ", Err(denied())).expect_err("it stays an error");
+        assert_eq!(format!("{named:#}"), "This needs READ: group in need is denied");
+        let all = [denied(), named, missing_right("ALTER is missing")];
+        assert!(all.iter().all(|it| status_of(it) == StatusCode::FORBIDDEN));
+        assert_eq!(all.map(|it| it.is::<MissingRight>()), [false, true, true]);
     }
 }

@@ -90,7 +90,7 @@ impl Snapshot {
     /// The status, for pages that cannot do without it.
     pub(super) fn status(&self) -> Result<&Status> {
         self.status.as_ref().ok_or_else(|| {
-            crate::failure::forbidden(
+            crate::failure::missing_right(
                 "This page needs DESCRIBE on the cluster. Topics and groups are shown without it",
             )
         })

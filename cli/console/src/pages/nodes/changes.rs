@@ -20,7 +20,7 @@ use replication::balance as balancer;
 use super::job::{Job, Jobs, Slot, Task};
 use super::preview;
 use crate::action::{self, Done, Plan};
-use crate::failure::{forbidden, unavailable};
+use crate::failure::{missing_right, unavailable};
 use crate::request::Request;
 use crate::response::Response;
 use crate::snapshot::Snapshot;
@@ -184,7 +184,7 @@ fn model_to_plan(request: &Request<'_>, snapshot: &Snapshot) -> Result<balancer:
 pub(super) fn check_rights(request: &Request<'_>) -> Result<()> {
     match may_move_replicas(&mut request.cluster()?)? {
         true => Ok(()),
-        false => Err(forbidden("Moves need ALTER and ALTER_CONFIGS on the cluster")),
+        false => Err(missing_right("Moves need ALTER and ALTER_CONFIGS on the cluster")),
     }
 }
 
