@@ -307,7 +307,76 @@ const SETTLE_LIMIT: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
+    use std::io::{self, Read, Write};
+    use std::net::{TcpListener, TcpStream};
+
+    use wire::api_key::ApiKey;
+    use wire::cursor::Cursor;
+    use wire::header::RequestHeader;
+    use wire::msg::api_versions::{ApiVersion, ApiVersionsResponse};
+    use wire::writer::Writer;
+
     use super::*;
+    use crate::conn::Access;
+    use crate::member::{Protocol, Wanted};
+
+    /// Responds to ApiVersions, and closes the connection.
+    fn greet(mut stream: TcpStream) -> io::Result<()> {
+        let mut prefix = [0; 4];
+        stream.read_exact(&mut prefix)?;
+        let mut frame = vec![0; u32::from_be_bytes(prefix) as usize];
+        stream.read_exact(&mut frame)?;
+        let header = RequestHeader::decode(&mut Cursor::new(&frame)).expect("a header");
+        let keys =
+            [ApiVersion { api_key: ApiKey::FindCoordinator.key(), min_version: 0, max_version: 4 }];
+        let response = ApiVersionsResponse { api_keys: (&keys).into(), ..Default::default() };
+        let mut w = Writer::new();
+        let mark = w.begin_frame();
+        header.response().encode(&mut w, header.api, header.api_version);
+        wire::schema::encode(&response, &mut w, header.api_version).expect("a known version");
+        w.end_frame(mark).expect("small");
+        stream.write_all(&w.into_bytes())
+    }
+
+    fn reader_whose_commits_fail() -> GroupReader {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let servers = listener.local_addr().expect("bound").to_string();
+        std::thread::spawn(move || listener.incoming().for_each(|it| drop(it.and_then(greet))));
+        let second = Duration::from_secs(1);
+        let member = MemberOptions {
+            access: Access { servers, ..Access::default() },
+            group: "g".to_owned(),
+            protocol: Protocol::Consumer,
+            wanted: Wanted::Topics(vec!["t".to_owned()]),
+            instance_id: None,
+            session_timeout: second,
+            rebalance_timeout: second,
+            heartbeat_interval: second,
+            strategies: Vec::new(),
+            assignor: None,
+        };
+        let options =
+            ReadOptions { reset: Reset::Latest, commit_every: Some(second), read_committed: false };
+        let mut reader = GroupReader::join(member, options).expect("it connects");
+        reader.groups.wait_up_to(Duration::ZERO);
+        reader
+    }
+
+    #[test]
+    fn a_revoked_partition_whose_commit_fails_skips_no_record() {
+        let mut reader = reader_whose_commits_fail();
+        let partitions = [0, 1].map(|index| TopicPartition::new("t", index));
+        for at in &partitions {
+            reader.fetcher.seek(at.clone(), 4);
+        }
+        reader.leave_unread(partitions[1].clone(), 2);
+        reader.follow(Event::Revoke(partitions.to_vec())).expect("the failure may pass");
+        // The loss of the membership finds no position any more.
+        reader.follow(Event::Lost).expect("it sends nothing");
+        let mut starts: BTreeMap<_, i64> = partitions.into_iter().map(|at| (at, 9)).collect();
+        rewind(&mut starts, &reader.lost);
+        assert_eq!(starts.values().copied().collect::<Vec<_>>(), [4, 2]);
+    }
 
     #[test]
     fn a_partition_that_was_lost_before_a_commit_skips_no_record() {
