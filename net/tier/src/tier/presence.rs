@@ -118,10 +118,10 @@ pub(super) async fn check_history(core: &TierCore, folder: Folder<'_>) -> Result
         let id = key.strip_prefix(prefix.as_str()).and_then(|it| it.parse().ok()).map(BrokerId);
         let Some(id) = id.filter(is_unknown) else { return Ok(()) };
         Err(format!(
-            "this node neither uploads nor deletes remote segments, because broker {id} has used the \
-             cluster's store but is not in this node's metadata, so this node's disk may be a copy or a \
-             backup. If the cluster has other voters, empty this node's log directories and start it \
-             with --join; if broker {id} is gone for good, delete the object {key}"
+            "this node neither uploads nor deletes remote segments, because its metadata lacks broker \
+             {id}, which has written {key}; this node's disk may be a backup. Start that broker, or \
+             delete that object if it is gone for good. If it follows another active controller, see \
+             \"A controller with another history\" in the manual"
         ))
     };
     folder::list(folder.tier, prefix, visit).await
