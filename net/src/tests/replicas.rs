@@ -461,7 +461,7 @@ fn the_latest_offset_is_returned_once_it_cannot_decrease() {
     assert_eq!(node.taken(&found), outcome);
 }
 
-async fn reassign(client: &mut Client, brokers: &[i32]) {
+pub(super) async fn reassign(client: &mut Client, brokers: &[i32]) {
     let partition =
         ReassignablePartition { partition_index: 0, replicas: Some(brokers.to_vec().into()) };
     let topic = ReassignableTopic { name: "t", partitions: vec![partition].into() };

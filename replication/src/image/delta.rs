@@ -66,16 +66,19 @@ impl Delta {
 }
 
 impl Image {
-    /// Returns this image with the brokers of `newer`. A partition also gets its leader and ISR from `newer`,
-    /// if they are newer and its replicas are the same. A broker can apply the result without opening or
-    /// deleting a log.
+    /// Returns this image with the brokers of `newer`. A partition also gets its state from `newer`, if that is
+    /// newer and has the same replicas or a later leader epoch, as at the end of a reassignment. But `broker`
+    /// gains no replica, so it can apply the result without opening a log.
     #[must_use]
-    pub fn with_leaders_of(&self, newer: &Self) -> Self {
+    pub fn with_leaders_of(&self, newer: &Self, broker: BrokerId) -> Self {
         let mut image = Self { brokers: Arc::clone(&newer.brokers), ..self.clone() };
         for PartitionChange { topic, partition, old, new } in delta(self, newer).partitions_changed
         {
             if old.is_some_and(|old| {
-                old.replicas == new.replicas && old.partition_epoch < new.partition_epoch
+                let gains = new.replicas.contains(&broker) && !old.replicas.contains(&broker);
+                // The start of a reassignment is not urgent, and must not overtake its throttle.
+                let is_urgent = old.replicas == new.replicas || old.leader_epoch < new.leader_epoch;
+                is_urgent && !gains && old.partition_epoch < new.partition_epoch
             }) && let Some(topic) = Arc::make_mut(&mut image.topics).by_id.get_mut(&topic.id)
             {
                 topic.partitions.insert_mut(partition, new);

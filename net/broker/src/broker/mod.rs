@@ -40,7 +40,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use futures_util::lock::Mutex;
-use replication::image::ConfigMap;
+use replication::image::{ConfigMap, Image};
 use wire::primitives::Uuid;
 
 use self::home::Homes;
@@ -56,6 +56,8 @@ pub struct Broker {
     core: Rc<BrokerCore>,
     replica: Rc<MetadataReplica>,
     homes: RefCell<Homes>,
+    /// The image that `homes` and the disks agree with, if the cores were given newer leaders than it has.
+    overtaken: Cell<Option<Image>>,
     /// Held while the map of partitions to cores is saved.
     saving: Mutex<()>,
     /// Held while the cores delete partitions, and while a partition moves between cores.
@@ -132,6 +134,7 @@ impl Broker {
             core,
             replica: Rc::clone(replica),
             homes: RefCell::new(homes),
+            overtaken: Cell::new(None),
             saving: Mutex::default(),
             deleting: Mutex::default(),
             incarnation: Cell::new(incarnation),

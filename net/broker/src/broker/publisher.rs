@@ -96,7 +96,10 @@ impl Broker {
             self.dynamic_config(&image)
         };
         self.apply_cordon(&config);
-        let Settled { placed, left } = self.homes.borrow_mut().settle(&delta);
+        // A replica that left with an overtaking change is gone from the cores' image, but still has its log.
+        let on_disk = self.overtaken.take().map(|before| image::delta(&before, &image));
+        let Settled { placed, left } =
+            self.homes.borrow_mut().settle(on_disk.as_ref().unwrap_or(&delta));
         let removes = !delta.topics_deleted.is_empty() || !left.is_empty();
         let moved = removes || !placed.is_empty();
         let published = Published { image: Arc::new(image), config };
@@ -112,6 +115,7 @@ impl Broker {
         if moved {
             pending.during(self.save_homes()).await;
         }
+        self.overtaken.set(pending.is_overtaken.then(|| Image::clone(&change.published.image)));
     }
 
     /// Gives every core the new roles and the image.
@@ -259,7 +263,8 @@ fn without_replaced(before: &Image, after: &Image) -> Option<Image> {
 }
 
 /// A metadata image that is being published. While it waits for a disk, newer leader and ISR changes are
-/// published ahead of it; otherwise a failover would wait until a large topic is created or deleted.
+/// published ahead of it; otherwise a failover would wait until a large topic is created or deleted. The end
+/// of a reassignment counts as a leader change: nothing commits until the whole ISR has its leader epoch.
 struct Pending<'a> {
     broker: &'a Broker,
     image: Image,
@@ -283,7 +288,9 @@ impl<'a> Pending<'a> {
             (given, self.is_overtaken) = (Some(newest.provenance()), true);
             // Apply the newest leaders to the pending image first, and take them from there: a replica that
             // the pending image deletes must not rejoin the ISR.
-            let image = broker.core.image().with_leaders_of(&self.image.with_leaders_of(&newest));
+            let me = broker.core.node.id;
+            let pending = self.image.with_leaders_of(&newest, me);
+            let image = broker.core.image().with_leaders_of(&pending, me);
             let published = Published { image: Arc::new(image), ..broker.core.published() };
             broker.apply(&self.change_to(published, false)).await;
         }
@@ -295,7 +302,8 @@ impl<'a> Pending<'a> {
         if !self.is_overtaken {
             return Arc::clone(change);
         }
-        let image = Arc::new(change.published.image.with_leaders_of(&self.broker.core.image()));
+        let core = &self.broker.core;
+        let image = Arc::new(change.published.image.with_leaders_of(&core.image(), core.node.id));
         let published = Published { image, config: change.published.config.clone() };
         self.change_to(published, change.has_new_defaults)
     }
