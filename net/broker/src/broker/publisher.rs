@@ -5,6 +5,7 @@
 //! removed from disk after that and before the next step, so a new topic of the same name finds no
 //! old directories. Leader changes do not wait for the disk: see [`Pending`].
 
+use std::iter::repeat_n;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -102,6 +103,7 @@ impl Broker {
             self.homes.borrow_mut().settle(on_disk.as_ref().unwrap_or(&delta));
         let removes = !delta.topics_deleted.is_empty() || !left.is_empty();
         let moved = removes || !placed.is_empty();
+        pending.has_moves = delta.topics_created.is_empty() && delta.topics_deleted.is_empty();
         let published = Published { image: Arc::new(image), config };
         let change = Arc::new(Change { published, delta, has_new_defaults, placed, left });
         if !change.placed.is_empty() {
@@ -270,17 +272,22 @@ struct Pending<'a> {
     image: Image,
     /// Whether the cores were given leaders that may be newer than `image`.
     is_overtaken: bool,
+    /// Whether the disk works for existing topics, as in a series of reassignments, which each end in a new
+    /// leader epoch.
+    has_moves: bool,
 }
 
 impl<'a> Pending<'a> {
     fn new(broker: &'a Broker, image: Image) -> Self {
-        Self { broker, image, is_overtaken: false }
+        Self { broker, image, is_overtaken: false, has_moves: false }
     }
 
     /// Runs `slow`, and publishes the newest leaders to the cores while it waits.
     async fn during(&mut self, slow: impl Future<Output = ()>) {
         let (broker, mut slow, mut given) = (self.broker, pin!(slow), None);
-        while let Either::Right(_) = select(slow.as_mut(), broker.core.rt.sleep(TIMEOUT)).await {
+        let mut quick = repeat_n(MOVE_TIMEOUT, if self.has_moves { MOVE_CHECKS_MAX } else { 0 });
+        let mut timeout = || broker.core.rt.sleep(quick.next().unwrap_or(TIMEOUT));
+        while let Either::Right(_) = select(slow.as_mut(), timeout()).await {
             let newest = broker.replica.image();
             if given == Some(newest.provenance()) || broker.displaced().is_some() {
                 continue;
@@ -323,3 +330,7 @@ impl<'a> Pending<'a> {
 /// How long leader changes wait for the disk: longer than a healthy disk takes for a few
 /// partitions, and short compared with a failover.
 const TIMEOUT: Duration = Duration::from_millis(20);
+/// The same during reassignments, which producers should not notice: about the time of one commit.
+const MOVE_TIMEOUT: Duration = Duration::from_millis(1);
+/// How often that applies to one wait, so that a hung disk does not keep the core awake.
+const MOVE_CHECKS_MAX: usize = 2_000;
