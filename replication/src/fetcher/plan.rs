@@ -132,8 +132,11 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             if followed.resume_at > now || logs.has_failed(&followed.log) {
                 continue;
             }
-            let throttled_for = logs.throttled_for(key, &followed.log);
-            if !throttled_for.is_zero() && !self.settings.is_in_sync {
+            let throttled_for = match self.settings.is_in_sync {
+                true => Duration::ZERO,
+                false => logs.throttled_for(key, &followed.log),
+            };
+            if !throttled_for.is_zero() {
                 resume_by(&mut self.resumes_at, now + throttled_for);
                 continue;
             }

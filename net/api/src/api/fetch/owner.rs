@@ -47,6 +47,8 @@ pub(super) async fn serve_call(
     }
     if let Some((throttle, now)) = &throttle {
         let read = call.parts.iter().zip(found.iter());
+        // The list of throttled replicas is slow to search, and most partitions have no records.
+        let read = read.filter(|(_, found)| found.as_ref().is_ok_and(|found| found.bytes > 0));
         let read = read.filter(|(part, _)| is_throttled(core, throttle, part));
         let bytes = read.map(|(_, found)| found.as_ref().map_or(0, |found| found.bytes)).sum();
         throttle.charge(*now, bytes);
@@ -74,8 +76,8 @@ fn locate_all(
         if let Err(code) = locate_and_track_follower(core, part, call, found) {
             *result = Err(code);
         } else if let Some((throttle, replica)) = exceeded.zip(call.replica)
-            && is_throttled(core, throttle, part)
             && !core.broker.isr.has_member(part.key, replica.id)
+            && is_throttled(core, throttle, part)
         {
             found.available = 0;
         }
