@@ -21,6 +21,7 @@ mod fetches;
 mod followers;
 mod full_disk;
 mod groups;
+mod handover;
 mod hostile;
 mod joining;
 mod loads;

@@ -65,6 +65,17 @@ impl Partition {
         AppendEnd { epoch, last: Offset(self.log.log_end() - 1) }
     }
 
+    /// Waits until all appends that have begun are committed, or cannot be in this leadership.
+    pub async fn appends_committed(self: &Rc<Self>) {
+        let appends = self.log.append_lock.lock().await;
+        self.begin_pending_role();
+        drop(appends);
+        if let Some(leadership) = self.leadership().filter(|it| it.acks.shortage.is_none()) {
+            // Each append's own wait reports the error.
+            let _ = self.acked(self.log_end_in(leadership.epoch)).await;
+        }
+    }
+
     /// Waits until consumers can see all appended records, if only this broker's sync is outstanding. A
     /// producer with `acks=1` gets its response before that sync, and may expect to find its records at once.
     /// There is no wait if the ISR has other replicas, because Kafka would not show the records yet either.

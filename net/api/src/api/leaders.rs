@@ -12,15 +12,16 @@ pub(crate) struct Leaders<'a> {
     /// The listener that the client connected to.
     listener: &'a str,
     named: Vec<BrokerId>,
-    /// This broker's id if its session with the controller has expired. Another broker may then
-    /// have become leader without this one knowing.
+    /// This broker's id if its session with the controller has expired, or if it is handing over its
+    /// leaderships. Another broker may then have become leader without this one knowing.
     doubted: Option<BrokerId>,
 }
 
 impl<'a> Leaders<'a> {
     pub(crate) fn new(image: &'a Image, cx: &'a Cx) -> Self {
         let node = &cx.core.node;
-        let doubted = node.has_expired_session().then_some(node.id);
+        let doubted =
+            (node.has_expired_session() || cx.core.broker.is_handing_over()).then_some(node.id);
         Self { image, listener: &cx.listener().name, named: Vec::new(), doubted }
     }
 

@@ -99,9 +99,12 @@ impl Broker {
         if self.epoch.get() < 0 || self.removal().is_some() {
             return;
         }
-        self.is_leaving.set(true);
         let config = &self.core.node.config;
         let deadline = self.core.rt.now() + millis(config.odradek_drain_timeout_ms);
+        if self.leads_for_others() {
+            self.finish_appends(deadline).await;
+        }
+        self.is_leaving.set(true);
         for tries in 1.. {
             let response = self.send_heartbeat(true).await;
             // Leadership changes must be applied before the next heartbeat reports them.

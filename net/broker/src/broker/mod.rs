@@ -17,6 +17,7 @@ pub(crate) mod dir_failure;
 mod directories;
 mod epoch_file;
 mod events;
+mod handover;
 mod heartbeat;
 mod home;
 mod integrity;

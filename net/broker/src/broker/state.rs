@@ -1,6 +1,6 @@
 //! The broker's state on one core: everything about its replicas other than their logs.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::ops::Deref;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
@@ -35,6 +35,8 @@ pub struct BrokerCore {
     pub(super) broker: Role<Broker>,
     /// When the broker first published metadata, right after it registered.
     pub(super) joined: OnceCell<Instant>,
+    /// Until when Produce is paused for a controlled shutdown; see `handover`.
+    pub(super) hands_over_until: Cell<Option<Instant>>,
     /// Which of this core's replicas cannot serve.
     pub(super) availability: Availability,
     pub repairs: Repairs,
@@ -87,6 +89,7 @@ impl BrokerCore {
             controller: Rc::clone(controller),
             broker: Role::default(),
             joined: OnceCell::new(),
+            hands_over_until: Cell::new(None),
             availability: Availability::default(),
             repairs: Repairs::default(),
             isr: IsrTable::new(&peers.rt),

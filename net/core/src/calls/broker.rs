@@ -113,6 +113,9 @@ pub enum Removal {
     SetAside,
 }
 
+/// Before a controlled shutdown: pauses Produce with `acks=all`, and waits until what is appended is committed.
+pub struct FinishAppends;
+
 /// Takes a failed log directory offline.
 #[derive(Clone, Debug)]
 pub struct FailDirectory {

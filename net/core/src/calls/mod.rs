@@ -49,8 +49,8 @@ use smallvec::SmallVec;
 use self::acls::GetAclState;
 use self::append::AppendBatch;
 use self::broker::{
-    ApplyChange, ChooseNewDirectories, DeletePartitions, FailDirectory, GatherLogEnds,
-    GatherPositions, MeasureLoads, MovePartitions, OpenPartitions, PartitionMoved,
+    ApplyChange, ChooseNewDirectories, DeletePartitions, FailDirectory, FinishAppends,
+    GatherLogEnds, GatherPositions, MeasureLoads, MovePartitions, OpenPartitions, PartitionMoved,
     PreferDirectories, RecreateLog, ReportImpaired,
 };
 use self::core_moves::{
@@ -138,6 +138,7 @@ macro_rules! every_call {
                 ApplyChange -> ();
                 DeletePartitions -> ();
                 FailDirectory -> ();
+                FinishAppends -> ();
                 MovePartitions -> broker::MovesBegun;
                 PartitionMoved -> bool;
                 ReleasePartition -> core_moves::Release;

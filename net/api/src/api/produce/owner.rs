@@ -85,7 +85,7 @@ pub(super) async fn serve(core: &ApiCore, parts: &mut [Part], acks: Acks, timeou
 /// Appends without waiting. Returns false if the append would have to wait.
 pub(super) fn append_now(core: &ApiCore, part: &mut Part, options: AppendOptions) -> bool {
     let Part::Routed(_, routed) = part else { return true };
-    *part = match writable(core, routed.key) {
+    *part = match appendable(core, routed.key, options.acks) {
         Err(failure) => failure.into(),
         Ok(partition) => match partition.append_now(&routed.records, options) {
             Some(appended) => begun(core, partition, appended),
@@ -97,13 +97,21 @@ pub(super) fn append_now(core: &ApiCore, part: &mut Part, options: AppendOptions
 
 pub(super) async fn append(core: &ApiCore, part: &mut Part, options: AppendOptions) {
     let Part::Routed(_, routed) = part else { return };
-    *part = match writable(core, routed.key) {
+    *part = match appendable(core, routed.key, options.acks) {
         Err(failure) => failure.into(),
         Ok(partition) => {
             let appended = partition.append_unless_stalled(routed.records.clone(), options).await;
             begun(core, partition, appended)
         }
     };
+}
+
+/// As [`writable`], but rejects a batch whose commit a handover of the leadership would interrupt.
+fn appendable(core: &ApiCore, key: PartitionKey, acks: Acks) -> Result<Rc<Partition>, Failure> {
+    if core.broker.is_handing_over() && acks == Acks::All && core.broker.isr.has_successor(key) {
+        return Err(Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+    }
+    writable(core, key)
 }
 
 pub(super) fn writable(core: &ApiCore, key: PartitionKey) -> Result<Rc<Partition>, Failure> {

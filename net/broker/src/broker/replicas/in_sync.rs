@@ -106,6 +106,11 @@ impl IsrTable {
         self.by_partition.borrow().get(&key).is_some_and(|isr| isr.committed().contains(&id))
     }
 
+    /// Whether this core leads a partition that another member of its ISR could take over.
+    pub fn has_successor(&self, key: PartitionKey) -> bool {
+        self.by_partition.borrow().get(&key).is_some_and(|isr| isr.committed().len() > 1)
+    }
+
     /// Whether the follower is in the ISR with exactly the offsets of this fetch, so that a repetition of
     /// the fetch is only a sign of life. The partition wakes its readers when that may no longer hold.
     pub fn has_member_at(&self, part: &FetchPart, replica: FetchingReplica) -> bool {

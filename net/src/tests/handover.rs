@@ -1,0 +1,55 @@
+//! A leader that shuts down acknowledges what it has appended.
+
+use std::time::Duration;
+
+use futures_util::future::join;
+use wire::error_code::ErrorCode;
+
+use super::produce;
+use super::replicas::{create_named, in_sync, led_here, replica};
+use crate::testing::Client;
+
+const MOMENT: Duration = Duration::from_millis(100);
+
+#[test]
+fn a_leader_that_stops_acknowledges_what_it_has_appended() {
+    for seed in 1..=4 {
+        let (node, epoch, topic) = led_here(seed, &[], &[]);
+        let handle = node.handle();
+        node.run(move |rt, addr| async move {
+            let mut early = Client::connect(&rt, addr).await;
+            let mut late = Client::connect(&rt, addr).await;
+            create_named(&mut late, "alone", &[1], &[]).await;
+            let mut replica = replica(&rt, addr, epoch, topic).await;
+            let stopping = async {
+                rt.sleep(MOMENT).await;
+                handle.stop();
+                rt.sleep(MOMENT).await;
+                let rejected = produce(&mut late, "t", 0, &["b"]).await;
+                assert_eq!(rejected.0, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+                assert_eq!(produce(&mut late, "alone", 0, &["c"]).await, (ErrorCode::NONE, 0));
+                assert_eq!(in_sync(&mut late).await, (vec![1, 2], 1), "it still leads");
+                replica.fetch(1, 0).await;
+            };
+            let (appended, ()) = join(produce(&mut early, "t", 0, &["a"]), stopping).await;
+            assert_eq!(appended, (ErrorCode::NONE, 0));
+        });
+        assert!(node.world.run_until(Duration::from_secs(60), || node.has_ended()));
+    }
+}
+
+#[test]
+fn a_leader_that_stops_acknowledges_nothing_that_a_hung_follower_lacks() {
+    let (node, ..) = led_here(5, &[], &[]);
+    let handle = node.handle();
+    node.run(move |rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        let stopping = async {
+            rt.sleep(MOMENT).await;
+            handle.stop();
+        };
+        let (appended, ()) = join(produce(&mut client, "t", 0, &["a"]), stopping).await;
+        assert_eq!(appended.0, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    });
+    assert!(node.world.run_until(Duration::from_secs(60), || node.has_ended()));
+}
