@@ -5,6 +5,7 @@
 //! removed from disk after that and before the next step, so a new topic of the same name finds no
 //! old directories. Leader changes do not wait for the disk: see [`Pending`].
 
+use std::iter::repeat_n;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -96,9 +97,13 @@ impl Broker {
             self.dynamic_config(&image)
         };
         self.apply_cordon(&config);
-        let Settled { placed, left } = self.homes.borrow_mut().settle(&delta);
+        // A replica that left with an overtaking change is gone from the cores' image, but still has its log.
+        let on_disk = self.overtaken.take().map(|before| image::delta(&before, &image));
+        let Settled { placed, left } =
+            self.homes.borrow_mut().settle(on_disk.as_ref().unwrap_or(&delta));
         let removes = !delta.topics_deleted.is_empty() || !left.is_empty();
         let moved = removes || !placed.is_empty();
+        pending.has_moves = delta.topics_created.is_empty() && delta.topics_deleted.is_empty();
         let published = Published { image: Arc::new(image), config };
         let change = Arc::new(Change { published, delta, has_new_defaults, placed, left });
         if !change.placed.is_empty() {
@@ -112,6 +117,7 @@ impl Broker {
         if moved {
             pending.during(self.save_homes()).await;
         }
+        self.overtaken.set(pending.is_overtaken.then(|| Image::clone(&change.published.image)));
     }
 
     /// Gives every core the new roles and the image.
@@ -259,23 +265,29 @@ fn without_replaced(before: &Image, after: &Image) -> Option<Image> {
 }
 
 /// A metadata image that is being published. While it waits for a disk, newer leader and ISR changes are
-/// published ahead of it; otherwise a failover would wait until a large topic is created or deleted.
+/// published ahead of it; otherwise a failover would wait until a large topic is created or deleted. The end
+/// of a reassignment counts as a leader change: nothing commits until the whole ISR has its leader epoch.
 struct Pending<'a> {
     broker: &'a Broker,
     image: Image,
     /// Whether the cores were given leaders that may be newer than `image`.
     is_overtaken: bool,
+    /// Whether the disk works for existing topics, as in a series of reassignments, which each end in a new
+    /// leader epoch.
+    has_moves: bool,
 }
 
 impl<'a> Pending<'a> {
     fn new(broker: &'a Broker, image: Image) -> Self {
-        Self { broker, image, is_overtaken: false }
+        Self { broker, image, is_overtaken: false, has_moves: false }
     }
 
     /// Runs `slow`, and publishes the newest leaders to the cores while it waits.
     async fn during(&mut self, slow: impl Future<Output = ()>) {
         let (broker, mut slow, mut given) = (self.broker, pin!(slow), None);
-        while let Either::Right(_) = select(slow.as_mut(), broker.core.rt.sleep(TIMEOUT)).await {
+        let mut quick = repeat_n(MOVE_TIMEOUT, if self.has_moves { MOVE_CHECKS_MAX } else { 0 });
+        let mut timeout = || broker.core.rt.sleep(quick.next().unwrap_or(TIMEOUT));
+        while let Either::Right(_) = select(slow.as_mut(), timeout()).await {
             let newest = broker.replica.image();
             if given == Some(newest.provenance()) || broker.displaced().is_some() {
                 continue;
@@ -283,7 +295,9 @@ impl<'a> Pending<'a> {
             (given, self.is_overtaken) = (Some(newest.provenance()), true);
             // Apply the newest leaders to the pending image first, and take them from there: a replica that
             // the pending image deletes must not rejoin the ISR.
-            let image = broker.core.image().with_leaders_of(&self.image.with_leaders_of(&newest));
+            let me = broker.core.node.id;
+            let pending = self.image.with_leaders_of(&newest, me);
+            let image = broker.core.image().with_leaders_of(&pending, me);
             let published = Published { image: Arc::new(image), ..broker.core.published() };
             broker.apply(&self.change_to(published, false)).await;
         }
@@ -295,7 +309,8 @@ impl<'a> Pending<'a> {
         if !self.is_overtaken {
             return Arc::clone(change);
         }
-        let image = Arc::new(change.published.image.with_leaders_of(&self.broker.core.image()));
+        let core = &self.broker.core;
+        let image = Arc::new(change.published.image.with_leaders_of(&core.image(), core.node.id));
         let published = Published { image, config: change.published.config.clone() };
         self.change_to(published, change.has_new_defaults)
     }
@@ -315,3 +330,7 @@ impl<'a> Pending<'a> {
 /// How long leader changes wait for the disk: longer than a healthy disk takes for a few
 /// partitions, and short compared with a failover.
 const TIMEOUT: Duration = Duration::from_millis(20);
+/// The same during reassignments, which producers should not notice: about the time of one commit.
+const MOVE_TIMEOUT: Duration = Duration::from_millis(1);
+/// How often that applies to one wait, so that a hung disk does not keep the core awake.
+const MOVE_CHECKS_MAX: usize = 2_000;
