@@ -69,6 +69,13 @@ fn reserving_pins_a_broker_that_would_not_be_pinned_otherwise() {
 }
 
 #[test]
+fn only_dedicated_cores_spin() {
+    for (cores, spin_us) in [(16, 50), (3, 0)] {
+        assert_eq!(Tree::new(cores, 1, 1).config("").cores_spin_us, spin_us);
+    }
+}
+
+#[test]
 fn malformed_options_are_errors_of_the_command_line() {
     for list in ["3-1", "a", "1,1", "5000", ""] {
         let error = parse(&format!("--reserved-cpus={list}")).expect_err(list);
