@@ -20,6 +20,7 @@ mod fetchers;
 mod fetches;
 mod followers;
 mod full_disk;
+mod gathering;
 mod groups;
 mod hostile;
 mod joining;

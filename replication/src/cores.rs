@@ -9,9 +9,11 @@
 //!   cores, and just enough from overfull cores to fill the new ones.
 //! - [`CoreMap::rebalance`] evens out measured load at a start, when moves cost nothing. While the node
 //!   serves, [`hot`] decides the moves.
+//! - [`gather`] serves a lightly loaded topic on fewer cores than the map gives it.
 //!
 //! The map is deterministic: the same calls give the same map on every machine.
 
+pub mod gather;
 pub mod hot;
 
 use cold::{BTreeMap, BTreeSet};

@@ -557,7 +557,13 @@ keys! {
              are the same; epoll takes more CPU time.";
         "cores.moves.enable" cores_moves_enable: Bool = true, dynamic,
             "Whether busy partitions move from a busy core to a quieter one while they serve. A \
-             move needs half a minute of uneven load, and clients notice only a short delay.";
+             move needs three measurements of uneven load, and clients notice only a short delay.";
+        "cores.moves.interval.ms" cores_moves_interval_ms: Millis = 10_000, range(100, 3_600_000), fixed,
+            "How often the partitions' loads are measured, to decide on moves between cores.";
+        "cores.gather.enable" cores_gather_enable: Bool = true, dynamic,
+            "Whether the partitions of a lightly loaded topic are gathered on few cores, which \
+             saves CPU time. They are spread again when such a core is half busy. If this or \
+             `cores.moves.enable` is false, every topic is spread over all cores.";
         "cores.memory.bytes" cores_memory_bytes: Bytes = 402_653_184, min(33_554_432), fixed,
             "Memory across all cores for the cache, requests and responses, allocated on demand. \
              If not set, it follows the machine or container: an eighth of its memory, but 64 to \

@@ -22,14 +22,14 @@ const PARTITIONS: i32 = 64;
 
 /// What one request costs.
 #[derive(Clone, Copy, Debug)]
-struct Cost {
+pub(super) struct Cost {
     messages: f64,
     wakeups: f64,
 }
 
 impl Cost {
     #[track_caller]
-    fn assert_at_most(self, load: &str, messages: f64, wakeups: f64) {
+    pub(super) fn assert_at_most(self, load: &str, messages: f64, wakeups: f64) {
         println!("{load}: {self:.1?}");
         assert!(self.messages <= messages && self.wakeups <= wakeups, "{load}: {self:?}");
     }
@@ -55,7 +55,7 @@ fn cost(
 }
 
 /// Sends a Produce request for each set of partitions, all at once, and checks the responses.
-async fn pipeline(client: &Client, requests: &[Vec<i32>]) {
+pub(super) async fn pipeline(client: &Client, requests: &[Vec<i32>]) {
     let bytes = batch(&["x"]);
     let request = |partitions: &Vec<i32>| {
         let records = Some(Records::Inline(&bytes));
@@ -92,10 +92,10 @@ fn burst(brokers: &Brokers) -> Cost {
 }
 
 /// One request at a time, for all partitions, as from a producer with keys.
-fn wide(brokers: &Brokers) -> Cost {
-    cost(brokers, 4, async |rt, addrs| {
+pub(super) fn wide(brokers: &Brokers, requests: i32) -> Cost {
+    cost(brokers, requests, async move |rt, addrs| {
         let client = Client::connect(&rt, addrs[0]).await;
-        for _ in 0..4 {
+        for _ in 0..requests {
             pipeline(&client, &[(0..PARTITIONS).collect()]).await;
         }
     })
@@ -141,7 +141,7 @@ fn tail(brokers: &Brokers, has_session: bool) -> Cost {
 /// The costs of burst, wide, and tail with and without a fetch session.
 fn loads(cores: usize) -> [Cost; 4] {
     let brokers = Brokers::start(&[cores], PARTITIONS, &[]);
-    [burst(&brokers), wide(&brokers), tail(&brokers, true), tail(&brokers, false)]
+    [burst(&brokers), wide(&brokers, 4), tail(&brokers, true), tail(&brokers, false)]
 }
 
 #[test]

@@ -31,7 +31,7 @@ const MILLISECOND: Duration = Duration::from_millis(1);
 const JOURNAL: [&str; 2] = ["odradek.journal.bytes=1", "odradek.journal.partitions.min=1"];
 
 /// Counts the moves of all nodes from now on.
-fn count_moves(world: &World) -> Rc<Cell<usize>> {
+pub(super) fn count_moves(world: &World) -> Rc<Cell<usize>> {
     let moves = Rc::new(Cell::new(0));
     let count = Rc::clone(&moves);
     world.observe(move |_, fact| {
@@ -69,7 +69,7 @@ pub(super) fn run_amid_moves(
 }
 
 /// A node of four cores with the topic `t`.
-fn with_topic(seed: u64, partitions: i32, settings: &[&str]) -> Whole {
+pub(super) fn with_topic(seed: u64, partitions: i32, settings: &[&str]) -> Whole {
     let node = Whole::start(seed, 4, &[&JOURNAL, settings].concat());
     node.run(|rt, addr| async move {
         let created = Client::connect(&rt, addr).await.create("t", partitions, &[]).await;

@@ -25,6 +25,8 @@ pub struct Load {
     pub core: CoreId,
     /// Bytes written and read per second, with a fixed cost for each append.
     pub bytes_per_s: u64,
+    /// The same without that cost.
+    pub record_bytes_per_s: u64,
     /// Whether the partition may move at all. Its load counts in any case.
     pub is_movable: bool,
 }

@@ -1,13 +1,14 @@
 //! Measures the load of each partition, which guides the assignment of partitions to cores.
 //!
 //! New partitions go to cores with less load, and a start evens out the loads that it finds in the map of
-//! partitions to cores. While the node serves, only [hot partitions move](super::core_moves).
+//! partitions to cores. While the node serves, the loads decide the [moves between cores](super::core_moves).
 
 use std::rc::Rc;
 
 use cold::{BTreeMap, join_all};
 use engine::rt::Instant;
 use replication::cores::PartitionKey;
+use replication::cores::gather::CoreLoad;
 
 use super::BrokerCore;
 use crate::calls::broker::{Loads, MeasureLoads, Usage};
@@ -23,7 +24,8 @@ impl Serve<BrokerCore> for MeasureLoads {
                 let (appends, log_bytes) = (partition.appends(), partition.size_bytes());
                 (key, Usage { bytes_in, bytes_out, appends, log_bytes })
             });
-            used.collect()
+            let busy_us = u64::try_from(core.rt.busy().as_micros()).unwrap_or(u64::MAX);
+            Loads { busy_us, messages: core.mesh.sent().0, partitions: used.collect() }
         })
     }
 }
@@ -33,6 +35,19 @@ impl Serve<BrokerCore> for MeasureLoads {
 pub(crate) struct Meter {
     since: Instant,
     partitions: BTreeMap<PartitionKey, Reading>,
+    /// Each core's counters, and its load since the previous reading.
+    cores: Vec<(CoreCounters, CoreLoad)>,
+}
+
+/// One core's counters at some time, with the sums of its partitions' counters.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct CoreCounters {
+    at: Instant,
+    busy_us: u64,
+    messages: u64,
+    bytes_in: u64,
+    bytes_out: u64,
+    log_bytes: u64,
 }
 
 /// One partition's load, in bytes per second.
@@ -41,7 +56,9 @@ struct Reading {
     usage: Usage,
     /// The load since the previous reading.
     last: u64,
-    /// That load averaged with the earlier ones, because one reading is not representative.
+    /// The part of it that is records.
+    records: u64,
+    /// The last load averaged with the earlier ones, because one reading is not representative.
     average: u64,
 }
 
@@ -54,9 +71,16 @@ impl Meter {
     /// Measures each partition's load since the last call. Returns the average loads that have changed.
     pub(crate) async fn read(&mut self, core: &Rc<BrokerCore>) -> Vec<(PartitionKey, u64)> {
         let calls = core.mesh.cores().map(|id| core.call(id, MeasureLoads));
-        // A core that does not respond has stopped.
-        let used = join_all(calls).await.into_iter().flatten().flatten();
+        let responses = join_all(calls).await;
         let now = core.rt.now();
+        self.cores.resize(core.cores(), Default::default());
+        for (last, response) in self.cores.iter_mut().zip(&responses) {
+            // A core that does not respond has stopped.
+            let Ok(loads) = response else { continue };
+            let counters = CoreCounters::of(loads, now);
+            *last = (counters, counters.since(last.0));
+        }
+        let used = responses.into_iter().flatten().flat_map(|loads| loads.partitions);
         let millis = u64::try_from(now.since(self.since).as_millis()).unwrap_or(u64::MAX).max(1);
         self.since = now;
         let before = std::mem::take(&mut self.partitions);
@@ -71,9 +95,43 @@ impl Meter {
         self.partitions.iter().filter(changed).map(|(key, it)| (*key, it.average)).collect()
     }
 
-    /// The partitions that had any load between the last two readings, with that load.
-    pub(crate) fn last(&self) -> impl Iterator<Item = (PartitionKey, u64)> {
-        self.partitions.iter().map(|(key, it)| (*key, it.last)).filter(|(_, load)| *load > 0)
+    /// The partitions that had any load between the last two readings, with that load and the part of it that is
+    /// records.
+    pub(crate) fn last(&self) -> impl Iterator<Item = (PartitionKey, u64, u64)> {
+        let loaded = self.partitions.iter().filter(|(_, it)| it.last > 0);
+        loaded.map(|(key, it)| (*key, it.last, it.records))
+    }
+
+    /// The load of each core between the last two readings.
+    pub(crate) fn cores(&self) -> Vec<CoreLoad> {
+        self.cores.iter().map(|(_, load)| *load).collect()
+    }
+}
+
+impl CoreCounters {
+    pub(crate) fn of(loads: &Loads, at: Instant) -> Self {
+        let mut sums =
+            Self { at, busy_us: loads.busy_us, messages: loads.messages, ..Self::default() };
+        for (_, usage) in &loads.partitions {
+            sums.bytes_in += usage.bytes_in;
+            sums.bytes_out += usage.bytes_out;
+            sums.log_bytes += usage.log_bytes;
+        }
+        sums
+    }
+
+    pub(crate) fn since(self, before: Self) -> CoreLoad {
+        let millis = u64::try_from(self.at.since(before.at).as_millis()).unwrap_or(u64::MAX).max(1);
+        // The sums fall when a partition leaves the core.
+        let rate = |of: fn(&Self) -> u64| {
+            of(&self).saturating_sub(of(&before)).saturating_mul(1000) / millis
+        };
+        let written = rate(|it| it.bytes_in).max(rate(|it| it.log_bytes));
+        CoreLoad {
+            busy_us: rate(|it| it.busy_us),
+            messages: rate(|it| it.messages),
+            record_bytes: written.saturating_add(rate(|it| it.bytes_out)),
+        }
     }
 }
 
@@ -88,11 +146,10 @@ impl Reading {
         let rise =
             |of: fn(&Usage) -> u64| of(&usage).checked_sub(of(&self.usage)).unwrap_or(of(&usage));
         let grown = usage.log_bytes.saturating_sub(self.usage.log_bytes);
-        let bytes = rise(|it| it.bytes_in).max(grown)
-            + rise(|it| it.bytes_out)
-            + rise(|it| it.appends) * APPEND_COST;
-        let last = bytes.saturating_mul(1000) / millis;
-        Self { usage, last, average: self.average / 2 + last / 2 }
+        let bytes = rise(|it| it.bytes_in).max(grown) + rise(|it| it.bytes_out);
+        let rate = |bytes: u64| bytes.saturating_mul(1000) / millis;
+        let last = rate(bytes + rise(|it| it.appends) * APPEND_COST);
+        Self { usage, last, records: rate(bytes), average: self.average / 2 + last / 2 }
     }
 }
 
@@ -114,6 +171,24 @@ mod tests {
         assert_eq!(first.next(read(60_000_000), MINUTE).average, 250_000);
         // The partition was reopened in between.
         assert_eq!(first.next(read(6_000_000), MINUTE).average, 300_000);
+    }
+
+    #[test]
+    fn the_load_of_a_core_is_per_second() {
+        let before = CoreCounters { busy_us: 7, bytes_out: 900, ..CoreCounters::default() };
+        let at = before.at + std::time::Duration::from_secs(2);
+        let after = CoreCounters {
+            at,
+            busy_us: 1_000_007,
+            messages: 20,
+            bytes_in: 40,
+            bytes_out: 0,
+            log_bytes: 60,
+        };
+        assert_eq!(
+            after.since(before),
+            CoreLoad { busy_us: 500_000, messages: 10, record_bytes: 30 }
+        );
     }
 
     #[test]

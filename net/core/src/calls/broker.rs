@@ -162,8 +162,14 @@ pub struct DirPositions {
 /// Requests the traffic counters of a core's partitions.
 pub struct MeasureLoads;
 
-/// The counters of each partition.
-pub type Loads = Vec<(PartitionKey, Usage)>;
+/// The counters of a core, and of each of its partitions.
+pub struct Loads {
+    /// The CPU time that the core has used.
+    pub busy_us: u64,
+    /// The messages that it has sent to other cores.
+    pub messages: u64,
+    pub partitions: Vec<(PartitionKey, Usage)>,
+}
 
 /// The work for one partition since it was opened. The counters move with it between cores.
 #[derive(Clone, Copy, Debug, Default)]

@@ -4,7 +4,7 @@
 //! messages per request. That is the better deal once the partition's core runs out of time.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::time::Duration;
 
 use engine::ids::CoreId;
@@ -23,6 +23,7 @@ struct Gauge {
     /// The time of the last measurement, and the CPU time used until then.
     at_nanos: AtomicU64,
     busy_nanos: AtomicU64,
+    is_closed: AtomicBool,
 }
 
 impl Busyness {
@@ -50,12 +51,19 @@ impl Busyness {
         gauge.arrivals.store(0, Relaxed);
     }
 
+    /// Keeps connections from moving to a core on which topics are gathered. Once those are spread again, a
+    /// connection that uses many partitions has no better core, so all of them would stay on this one.
+    pub fn set_closed(&self, core: CoreId, is_closed: bool) {
+        self.0[core.index()].is_closed.store(is_closed, Relaxed);
+    }
+
     /// Whether a connection may move between these cores now. If so, it is counted.
     pub fn admits(&self, from: CoreId, to: CoreId) -> bool {
         let (from, to) = (&self.0[from.index()], &self.0[to.index()]);
         let limit = ROOMY_PERCENT.max(from.percent.load(Relaxed) + MARGIN_PERCENT);
         let one_more = |arrivals| (arrivals < ARRIVALS_MAX).then_some(arrivals + 1);
-        to.percent.load(Relaxed) <= limit
+        !to.is_closed.load(Relaxed)
+            && to.percent.load(Relaxed) <= limit
             && to.arrivals.fetch_update(Relaxed, Relaxed, one_more).is_ok()
     }
 }
@@ -94,6 +102,15 @@ mod tests {
         {
             let busyness = after_a_second(percents);
             assert_eq!(busyness.admits(CoreId(0), CoreId(1)), admits, "{percents:?}");
+        }
+    }
+
+    #[test]
+    fn a_closed_core_takes_no_connections() {
+        let busyness = after_a_second([0, 0]);
+        for is_closed in [true, false] {
+            busyness.set_closed(CoreId(1), is_closed);
+            assert_eq!(busyness.admits(CoreId(0), CoreId(1)), !is_closed);
         }
     }
 

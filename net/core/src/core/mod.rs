@@ -151,6 +151,11 @@ impl Core {
         drop(self.config.replace(Rc::new(published.config)));
     }
 
+    /// The number of active segments that each core keeps open.
+    pub fn open_segments_max(&self) -> usize {
+        descriptors::Descriptors::divide(self.rt.open_files_max(), self.cores()).active
+    }
+
     /// Aborts the startup after a shutdown request: the node stops waiting for other nodes.
     pub fn give_up(&self) {
         self.stopping.gives_up.set(true);

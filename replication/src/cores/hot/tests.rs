@@ -10,7 +10,7 @@ const MB: u64 = 1 << 20;
 fn loads(of: &[(u16, u64)]) -> Vec<Load> {
     let load = |(index, &(core, bytes_per_s))| {
         let partition = PartitionKey { topic: TopicId(Uuid::ZERO), partition: PartitionId(index) };
-        Load { partition, core: CoreId(core), bytes_per_s, is_movable: true }
+        Load { partition, core: CoreId(core), bytes_per_s, record_bytes_per_s: 0, is_movable: true }
     };
     (0..).zip(of).map(load).collect()
 }

@@ -1,5 +1,5 @@
-//! Moves hot partitions between cores while they serve. Core 0 drives this, one partition at a time, and
-//! [`replication::cores::hot`] decides which.
+//! Moves partitions between cores while they serve. Core 0 drives this, one partition at a time, and
+//! [`replication::cores::hot`] and [`replication::cores::gather`] decide which.
 //!
 //! ```text
 //! core 0 ── Release ──▶ old core ── Pause ──▶ all cores: new requests wait there, except fetches
@@ -20,6 +20,7 @@
 //! The state passes through core 0, which also publishes the metadata. So the new core has every image that the
 //! old core had. Partitions of the internal topics do not move: their coordinators live on the owner core.
 
+mod hosts;
 mod owner;
 
 use std::pin::pin;
@@ -31,11 +32,13 @@ use engine::ids::CoreId;
 use engine::rt::Inbox;
 use futures_util::future::{Either, select};
 use replication::controller::names::is_internal;
-use replication::cores::PartitionKey;
+use replication::cores::gather::Gathering;
 use replication::cores::hot::{HotPartitions, Load};
+use replication::cores::{Move, PartitionKey};
 use replication::fact::Fact;
 use replication::image::Image;
 
+use self::hosts::Hosts;
 use super::loads::Meter;
 use super::{Broker, BrokerCore};
 use crate::calls::core_moves::{
@@ -43,16 +46,27 @@ use crate::calls::core_moves::{
     WriteCheckpoint,
 };
 use crate::core::Floor;
+use crate::core::deadlines::millis;
 
 /// Measures and moves until the sender of `stopped` is dropped. Shutdown waits for this task, so it finds every
 /// partition on a core. Each number in `requests` selects a move to make whatever the load.
 pub async fn run(core: Rc<BrokerCore>, requests: Inbox<u64>, stopped: flume::Receiver<()>) {
     let Some(broker) = core.broker.get().filter(|_| core.cores() > 1) else { return };
-    let hot = HotPartitions::new(core.cores());
-    let mut mover =
-        Mover { broker, hot, meter: Meter::new(&core), last: MoveId::default(), stopped };
-    let mut round_at = core.rt.now() + ROUND;
+    let cache_bytes = core.node.config.core_memory(core.cores()).cache;
+    let mut mover = Mover {
+        broker,
+        hot: HotPartitions::new(core.cores()),
+        gathering: Gathering::new(cache_bytes, core.open_segments_max()),
+        hosts: Hosts::default(),
+        meter: Meter::new(&core),
+        last: MoveId::default(),
+        stopped,
+    };
+    let interval = millis(core.node.config.cores_moves_interval_ms);
+    let mut round_at = core.rt.now() + interval;
     loop {
+        let checks_hosts = mover.hosts.due < round_at && !mover.gathering.hosts().is_empty();
+        let wake_at = if checks_hosts { mover.hosts.due } else { round_at };
         let requested = async {
             match requests.recv().await {
                 Some(draw) => draw,
@@ -60,13 +74,12 @@ pub async fn run(core: Rc<BrokerCore>, requests: Inbox<u64>, stopped: flume::Rec
             }
         };
         let (stopped, requested) = (mover.stopped.clone().into_recv_async(), pin!(requested));
-        match select(stopped, select(core.rt.sleep_until(round_at), requested)).await {
+        match select(stopped, select(core.rt.sleep_until(wake_at), requested)).await {
             Either::Left(_) => return,
+            Either::Right((Either::Left(_), _)) if checks_hosts => mover.check_hosts().await,
             Either::Right((Either::Left(_), _)) => {
-                if core.config().cores_moves_enable {
-                    mover.round().await;
-                }
-                round_at = core.rt.now() + ROUND;
+                mover.round().await;
+                round_at = core.rt.now() + interval;
             }
             Either::Right((Either::Right((draw, _)), _)) => mover.move_drawn(draw).await,
         }
@@ -76,6 +89,8 @@ pub async fn run(core: Rc<BrokerCore>, requests: Inbox<u64>, stopped: flume::Rec
 struct Mover {
     broker: Rc<Broker>,
     hot: HotPartitions,
+    gathering: Gathering,
+    hosts: Hosts,
     meter: Meter,
     last: MoveId,
     stopped: flume::Receiver<()>,
@@ -84,20 +99,82 @@ struct Mover {
 impl Mover {
     async fn round(&mut self) {
         let core = Rc::clone(&self.broker.core);
-        self.meter.read(&core).await;
-        let image = core.image();
-        let loads = self.meter.last().filter_map(|(partition, bytes_per_s)| {
-            let (core, is_movable) =
-                (core.partitions.home(partition)?.core, is_movable(&image, partition));
-            Some(Load { partition, core, bytes_per_s, is_movable })
-        });
-        let loads: Vec<_> = loads.collect();
+        let config = core.config();
+        self.refresh_guests();
+        self.hosts.next_round(&core, self.gathering.hosts());
+        let mut loads = if config.cores_moves_enable { self.measure().await } else { Vec::new() };
+        let moves = match config.cores_moves_enable && config.cores_gather_enable {
+            true => self.gathering.next_round(&loads, &self.meter.cores()),
+            false => self.gathering.spread_all(),
+        };
+        if self.move_guests(moves).await > 0 {
+            // The loads name the old cores.
+            return;
+        }
+        self.gathering.hide_guests(&mut loads);
         for planned in self.hot.next_round(&loads) {
-            match self.move_to(planned.partition, planned.to).await {
+            match self.move_to(planned.partition, planned.to, Stay::Permanent).await {
                 Ok(()) => self.hot.moved(planned.partition),
                 Err(_) => self.hot.postponed(planned.partition),
             }
         }
+    }
+
+    async fn measure(&mut self) -> Vec<Load> {
+        let core = Rc::clone(&self.broker.core);
+        self.meter.read(&core).await;
+        let image = core.image();
+        let loads = self.meter.last().filter_map(|(partition, bytes_per_s, record_bytes_per_s)| {
+            let (core, is_movable) =
+                (core.partitions.home(partition)?.core, is_movable(&image, partition));
+            Some(Load { partition, core, bytes_per_s, record_bytes_per_s, is_movable })
+        });
+        loads.collect()
+    }
+
+    /// Spreads the topics whose hosts have too much load.
+    async fn check_hosts(&mut self) {
+        self.refresh_guests();
+        let mut moves = Vec::new();
+        for (host, load) in self.hosts.measure(&self.broker.core, self.gathering.hosts()).await {
+            moves.extend(self.gathering.check_host(host, load));
+        }
+        self.move_guests(moves).await;
+    }
+
+    fn refresh_guests(&mut self) {
+        let partitions = &self.broker.core.partitions;
+        self.gathering.refresh(|key| partitions.home(key).map(|home| home.core));
+    }
+
+    /// Gathers or spreads topics, and returns the number of partitions that have moved.
+    async fn move_guests(&mut self, moves: Vec<Move>) -> usize {
+        let (mut gathered, mut spread, mut has_timed_out) = (0_usize, 0_usize, false);
+        for planned in moves {
+            let is_return = self.gathering.is_return(planned);
+            // Saving CPU time is not worth a second long pause.
+            if has_timed_out && !is_return {
+                continue;
+            }
+            if let Err(reason) = self.move_to(planned.partition, planned.to, Stay::Guest).await {
+                has_timed_out |= reason == Postponed::TimedOut;
+                continue;
+            }
+            self.gathering.moved(planned);
+            if is_return {
+                spread += 1;
+            } else {
+                self.hosts.close(&self.broker.core, planned.to);
+                gathered += 1;
+            }
+        }
+        if gathered > 0 {
+            logging::info!(partitions = gathered, "gathered lightly loaded topics on fewer cores");
+        }
+        if spread > 0 {
+            logging::info!(partitions = spread, "spread gathered topics over the cores again");
+        }
+        gathered + spread
     }
 
     /// Moves the partition that the low half of `draw` selects to the other core that the high half selects.
@@ -110,18 +187,24 @@ impl Mover {
         let Some(nth) = (draw as u32 as usize).checked_rem(keys.len()) else { return };
         let Some(home) = core.partitions.home(keys[nth]) else { return };
         let to = (u64::from(home.core.0) + 1 + (draw >> 32) % (cores - 1)) % cores;
+        let to = CoreId(u16::try_from(to).expect("a core"));
         // The reason for a postponement is logged.
-        let _ = self.move_to(keys[nth], CoreId(u16::try_from(to).expect("a core"))).await;
+        let _ = self.move_to(keys[nth], to, Stay::Permanent).await;
     }
 
-    async fn move_to(&mut self, key: PartitionKey, to: CoreId) -> Result<(), Postponed> {
+    async fn move_to(
+        &mut self,
+        key: PartitionKey,
+        to: CoreId,
+        stay: Stay,
+    ) -> Result<(), Postponed> {
         let core = Rc::clone(&self.broker.core);
         let topic =
             core.with_image(|image| image.topics().get(key.topic).map(|it| it.name.clone()));
         let name = format!("{}-{}", topic.ok_or(Postponed::Changing)?, key.partition.0);
         let mut attempts = 1;
         let Moved { from, dir, paused } = loop {
-            match self.attempt(key, to).await {
+            match self.attempt(key, to, stay).await {
                 Ok(moved) => break moved,
                 // That wait is short, so the next attempt may well fall between two of them.
                 Err(Postponed::Transaction) if attempts < ATTEMPTS_MAX => attempts += 1,
@@ -135,30 +218,40 @@ impl Mover {
             }
             core.rt.sleep(RETRY).await;
         };
-        let paused_ms = u64::try_from(paused.as_millis()).unwrap_or(u64::MAX);
-        logging::info!(
-            partition = name,
-            from = from.0,
-            to = to.0,
-            paused_ms,
-            "moved the partition to another core"
-        );
+        self.hosts.note_arrival(to);
+        if stay == Stay::Permanent {
+            let paused_ms = u64::try_from(paused.as_millis()).unwrap_or(u64::MAX);
+            logging::info!(
+                partition = name,
+                from = from.0,
+                to = to.0,
+                paused_ms,
+                "moved the partition to another core"
+            );
+        }
         core.rt.report(|| Fact::MovedBetweenCores);
         // Some checkpoint must list the log at all times, or its loss could go unnoticed.
         if core.call(to, WriteCheckpoint(dir)).await == Ok(true) {
             // A core that has stopped writes no checkpoint any more.
             let _ = core.call(from, DropCheckpointEntry(key, dir)).await;
         }
-        self.broker.save_homes().await;
+        if stay == Stay::Permanent {
+            self.broker.save_homes().await;
+        }
         Ok(())
     }
 
-    async fn attempt(&mut self, key: PartitionKey, to: CoreId) -> Result<Moved, Postponed> {
+    async fn attempt(
+        &mut self,
+        key: PartitionKey,
+        to: CoreId,
+        stay: Stay,
+    ) -> Result<Moved, Postponed> {
         let (broker, core) = (&self.broker, &self.broker.core);
         // Deletions and the offset checkpoint files ask all cores, and would miss a partition between two.
         let _deletions = broker.deleting.lock().await;
         let _files = core.offset_files.lock().await;
-        let from = core.partitions.home(key).map(|home| home.core);
+        let from = core.partitions.home(key).map(|home| home.core).filter(|from| *from != to);
         let from = from.filter(|_| !self.stopped.is_disconnected()).ok_or(Postponed::Changing)?;
         self.last.0 += 1;
         let (id, began) = (self.last, core.rt.now());
@@ -173,7 +266,9 @@ impl Mover {
                          restarted: {error}"
                     );
                 }
-                broker.homes.borrow_mut().note_core(key, to);
+                if stay == Stay::Permanent {
+                    broker.homes.borrow_mut().note_core(key, to);
+                }
                 Ok(dir)
             }
             Err(reason) => Err(reason),
@@ -184,6 +279,14 @@ impl Mover {
         drop(join_all(calls).await);
         adopted.map(|dir| Moved { from, dir, paused: core.rt.now().since(began) })
     }
+}
+
+/// Whether a move changes the map of partitions to cores.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stay {
+    Permanent,
+    /// The partition's topic is gathered or spread, and the map stays.
+    Guest,
 }
 
 /// A move whose partition serves again.
@@ -199,8 +302,6 @@ fn is_movable(image: &Image, key: PartitionKey) -> bool {
     image.topics().get(key.topic).is_some_and(|topic| !is_internal(&topic.name))
 }
 
-/// How often the loads are measured.
-const ROUND: Duration = Duration::from_secs(10);
 /// How often a move is attempted while transactions wait for their coordinators, and the time between attempts.
 const ATTEMPTS_MAX: u32 = 8;
 const RETRY: Duration = Duration::from_millis(10);

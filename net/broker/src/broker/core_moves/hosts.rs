@@ -1,0 +1,69 @@
+//! Watches the cores on which topics are [gathered](replication::cores::gather), and keeps connections off them.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use cold::{BTreeMap, BTreeSet, join_all};
+use engine::ids::CoreId;
+use engine::rt::Instant;
+use replication::cores::gather::CoreLoad;
+
+use crate::broker::BrokerCore;
+use crate::broker::loads::CoreCounters;
+use crate::calls::broker::MeasureLoads;
+use crate::core::{Core, Floor};
+
+/// What core 0 knows of the hosts.
+#[derive(Default)]
+pub(super) struct Hosts {
+    /// When they are measured next.
+    pub(super) due: Instant,
+    counters: BTreeMap<CoreId, CoreCounters>,
+    /// The cores that have been hosts in this round.
+    recent: BTreeSet<CoreId>,
+}
+
+impl Hosts {
+    /// The loads of these cores since the last call, as far as it has measured them.
+    pub(super) async fn measure(
+        &mut self,
+        core: &Rc<BrokerCore>,
+        hosts: BTreeSet<CoreId>,
+    ) -> Vec<(CoreId, CoreLoad)> {
+        let responses = join_all(hosts.iter().map(|host| core.call(*host, MeasureLoads))).await;
+        self.due = core.rt.now() + INTERVAL;
+        let before = std::mem::take(&mut self.counters);
+        let mut loads = Vec::new();
+        for (host, response) in hosts.iter().zip(responses) {
+            // A core that does not respond has stopped.
+            let Ok(response) = response else { continue };
+            let counters = CoreCounters::of(&response, core.rt.now());
+            loads.extend(before.get(host).map(|before| (*host, counters.since(*before))));
+            self.counters.insert(*host, counters);
+        }
+        loads
+    }
+
+    /// Records a move to this core. The partition brings its counters along, which is no load.
+    pub(super) fn note_arrival(&mut self, to: CoreId) {
+        self.counters.remove(&to);
+    }
+
+    /// Keeps connections from following the guests to a host.
+    pub(super) fn close(&mut self, core: &Core, host: CoreId) {
+        self.recent.insert(host);
+        core.node.busyness.set_closed(host, true);
+    }
+
+    /// Opens the cores that were no hosts for a whole round. Connections decide by their past traffic, so
+    /// they would still come just after the guests have left.
+    pub(super) fn next_round(&mut self, core: &Core, hosts: BTreeSet<CoreId>) {
+        for each in core.mesh.cores() {
+            core.node.busyness.set_closed(each, self.recent.contains(&each));
+        }
+        self.recent = hosts;
+    }
+}
+
+/// How often the hosts are measured.
+const INTERVAL: Duration = Duration::from_secs(1);
