@@ -103,6 +103,7 @@ impl LogDir {
     /// too, until it is [forgotten](LogDir::forget) or the node shuts down cleanly.
     pub(crate) fn hand_over(&self, log: &Log) -> Option<Entry> {
         self.ledger.leave(log.key());
+        self.forget_new_owner(log.key());
         self.ledger.closed.borrow_mut().remove(&log.topic_partition());
         let mut entries = self.ledger.entries.borrow_mut();
         let known = entries.get_mut(&log.key())?;

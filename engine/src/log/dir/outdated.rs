@@ -46,6 +46,13 @@ impl LogDir {
         })
     }
 
+    /// Keeps the entry of a log that leaves this core from counting as outdated. The core that had the log after
+    /// the start may have dropped its own entry since.
+    pub(super) fn forget_new_owner(&self, key: (Uuid, i32)) {
+        let owners = &self.contents.outdated.new_owners;
+        owners.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
+    }
+
     /// Returns whether there were any.
     pub(super) fn forget_outdated(&self) -> bool {
         let owners =

@@ -1,5 +1,6 @@
 //! Checkpoint entries that a truncation has made wrong.
 
+use std::cell::Cell;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,10 +11,19 @@ use config::TopicConfig;
 use super::kit::*;
 use super::restart::on;
 use crate::cx::{EngineCx, EngineLimits};
-use crate::ids::{CoreId, LeaderEpoch, Offset};
+use crate::ids::{CoreId, LeaderEpoch, Offset, PartitionId};
 use crate::log::dir::{DirContents, LogDir};
 use crate::partition::*;
 use crate::rt::sim::{Crash, NodeId, SimOptions, World};
+
+fn begin_run(world: &World, node: NodeId) -> Arc<DirContents> {
+    on(world, node, async |rt| {
+        drop(Kit::start(&rt).await);
+        let mut contents = DirContents::read(&rt, Path::new(ROOT)).await.expect("readable");
+        contents.begin(&rt).await.expect("begun");
+        Arc::new(contents)
+    })
+}
 
 /// Starts a node with `cores` cores, and runs `work` on the one that owns the log. Then lets the cores drop
 /// their outdated entries, and crashes the node.
@@ -22,12 +32,7 @@ fn run(
     (owner, cores): (u16, u16),
     work: impl AsyncFnOnce(Rc<Partition>) + 'static,
 ) {
-    let contents = on(world, *node, async |rt| {
-        drop(Kit::start(&rt).await);
-        let mut contents = DirContents::read(&rt, Path::new(ROOT)).await.expect("readable");
-        contents.begin(&rt).await.expect("begun");
-        Arc::new(contents)
-    });
+    let contents = begin_run(world, *node);
     let mut work = Some(work);
     for core in 0..cores {
         let (contents, work) = (Arc::clone(&contents), work.take_if(|_| core == owner));
@@ -93,5 +98,52 @@ fn the_entry_of_a_missing_core_is_kept_for_a_log_that_is_not_opened() {
         let file = Path::new(ROOT).join("odradek-core-1.checkpoint");
         assert!(!rt.exists(&file).await.expect("known"));
         assert!(Kit::start(&rt).await.dir.contents().knows(TOPIC, 0));
+    });
+}
+
+#[test]
+fn a_log_stays_listed_when_it_leaves_the_core_of_the_last_run_again() {
+    let world = World::new(1, SimOptions::default());
+    let node = world.add_node(2);
+    let machine = (world, node);
+    run(&machine, (1, 2), async |partition| {
+        partition.become_leader(alone(0)).expect("a new epoch");
+        produce(&partition, batch(0, 1, 100)).await;
+        partition.log_dir().checkpoint().await.expect("written");
+    });
+    // The log starts on core 0, moves to core 1, and has left that when the node crashes.
+    let (world, moving) = (&machine.0, Rc::new(Cell::new(None::<PartitionHandover>)));
+    let contents = begin_run(world, node);
+    for core in 0..2 {
+        let (contents, moving) = (Arc::clone(&contents), Rc::clone(&moving));
+        world.start_core(node, CoreId(core), async move |rt| {
+            let dir = LogDir::attach(&rt, &contents);
+            let kit = Kit { cx: EngineCx::new(rt.clone(), EngineLimits::default()), dir };
+            let partition = if core == 0 {
+                let partition = kit.open(TopicConfig::default()).await.expect("opens");
+                partition.become_leader(alone(1)).expect("a new epoch");
+                produce(&partition, batch(1, 1, 100)).await;
+                partition
+            } else {
+                Partition::take_over(&kit.cx, &kit.dir, moving.take().expect("it has left"))
+            };
+            kit.dir.checkpoint().await.expect("written");
+            let flushed = partition.flush_for_handover(None).await.expect("flushed");
+            rt.sleep(Duration::from_millis(100)).await;
+            moving.set(Some(partition.hand_over(flushed).expect("it is at rest")));
+            if core == 0 {
+                let site = &partition.log.site;
+                kit.dir.forget(site.topic_id, PartitionId(site.partition));
+            }
+            kit.dir.checkpoint().await.expect("written");
+        });
+        world.run_for(Duration::from_secs(5));
+    }
+    assert!(moving.take().is_some(), "{:?}", world.panics());
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    run(&machine, (0, 2), async |partition| {
+        let (dir, site) = (partition.log_dir(), &partition.log.site);
+        assert_eq!(dir.committed_end(site.topic_id, PartitionId(site.partition)), Some(Offset(2)));
     });
 }
