@@ -1,10 +1,12 @@
 //! A lightly loaded topic is gathered on one core, and spread again when its load rises.
 
+use std::cell::Cell;
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::time::Duration;
 
 use engine::rt::Rt;
-use engine::rt::sim::Crash;
+use engine::rt::sim::{CallFate, CallKind, Crash};
 use futures_util::future::join_all;
 use wire::error_code::ErrorCode;
 
@@ -113,4 +115,19 @@ fn a_node_starts_with_its_topics_spread_and_whole() {
             }
         });
     }
+}
+
+#[test]
+fn a_series_of_moves_shares_its_checkpoints() {
+    let brokers = Brokers::start(&[2], 64, &[SHORT_ROUNDS]);
+    let written = Rc::new(Cell::new(0_usize));
+    let count = Rc::clone(&written);
+    brokers.world.intercept(brokers.nodes[0], move |call| {
+        let is_checkpoint = call.path.to_string_lossy().contains("odradek-core-");
+        count.set(count.get() + usize::from(is_checkpoint && call.kind == CallKind::Rename));
+        CallFate::Runs
+    });
+    brokers.run(async |rt, addrs| write_lightly(rt, addrs[0], 64).await);
+    assert_eq!(moves(&brokers), 32.0);
+    assert!((2..=8).contains(&written.get()), "{} checkpoints", written.get());
 }

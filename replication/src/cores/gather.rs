@@ -94,6 +94,9 @@ impl Gathering {
         let before = std::mem::take(&mut self.streaks);
         // A move that was postponed is attempted again.
         let mut moves = self.returns(|_, guest| guest.is_leaving);
+        // The caller gives up after some timeouts, so each round begins with another one.
+        let first = (self.round as usize).checked_rem(moves.len()).unwrap_or(0);
+        moves.rotate_left(first);
         let leaving: BTreeSet<TopicId> = moves.iter().map(|it| it.partition.topic).collect();
         let (mut totals, topics) = costs(loads, cores);
         for (topic, candidates) in topics {
@@ -286,7 +289,7 @@ const PARTITION_CACHE_BYTES: u64 = 256 << 10;
 /// Below so many messages per second and core, the connections are on their partitions' cores already.
 const MESSAGES_MIN: u64 = 10;
 /// The most guests of a node. They return one after the other, which must take only seconds.
-const GUESTS_MAX: usize = 1_024;
+const GUESTS_MAX: usize = 256;
 /// With rounds of 10 seconds, a topic waits for at most half an hour, and its past counts for four hours.
 const DOUBLINGS_MAX: u32 = 6;
 const BACKOFF_ROUNDS: u64 = 1_440;

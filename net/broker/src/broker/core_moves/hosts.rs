@@ -19,6 +19,8 @@ pub(super) struct Hosts {
     /// When they are measured next.
     pub(super) due: Instant,
     counters: BTreeMap<CoreId, CoreCounters>,
+    /// The cores that have got a partition since the last measurement.
+    arrivals: BTreeSet<CoreId>,
     /// The cores that have been hosts in this round.
     recent: BTreeSet<CoreId>,
 }
@@ -33,20 +35,26 @@ impl Hosts {
         let responses = join_all(hosts.iter().map(|host| core.call(*host, MeasureLoads))).await;
         self.due = core.rt.now() + INTERVAL;
         let before = std::mem::take(&mut self.counters);
+        let arrivals = std::mem::take(&mut self.arrivals);
         let mut loads = Vec::new();
         for (host, response) in hosts.iter().zip(responses) {
             // A core that does not respond has stopped.
             let Ok(response) = response else { continue };
             let counters = CoreCounters::of(&response, core.rt.now());
-            loads.extend(before.get(host).map(|before| (*host, counters.since(*before))));
+            if let Some(before) = before.get(host) {
+                let load = counters.since(*before);
+                let record_bytes = if arrivals.contains(host) { 0 } else { load.record_bytes };
+                loads.push((*host, CoreLoad { record_bytes, ..load }));
+            }
             self.counters.insert(*host, counters);
         }
         loads
     }
 
-    /// Records a move to this core. The partition brings its counters along, which is no load.
+    /// Records a move to this core. The partition brings its byte counters along, so only the CPU time
+    /// counts in the next measurement.
     pub(super) fn note_arrival(&mut self, to: CoreId) {
-        self.counters.remove(&to);
+        self.arrivals.insert(to);
     }
 
     /// Keeps connections from following the guests to a host.

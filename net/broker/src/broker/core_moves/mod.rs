@@ -20,6 +20,7 @@
 //! The state passes through core 0, which also publishes the metadata. So the new core has every image that the
 //! old core had. Partitions of the internal topics do not move: their coordinators live on the owner core.
 
+mod guests;
 mod hosts;
 mod owner;
 
@@ -27,14 +28,14 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use cold::join_all;
+use cold::{BTreeSet, join_all};
 use engine::ids::CoreId;
 use engine::rt::Inbox;
 use futures_util::future::{Either, select};
 use replication::controller::names::is_internal;
+use replication::cores::PartitionKey;
 use replication::cores::gather::Gathering;
 use replication::cores::hot::{HotPartitions, Load};
-use replication::cores::{Move, PartitionKey};
 use replication::fact::Fact;
 use replication::image::Image;
 
@@ -113,7 +114,7 @@ impl Mover {
         }
         self.gathering.hide_guests(&mut loads);
         for planned in self.hot.next_round(&loads) {
-            match self.move_to(planned.partition, planned.to, Stay::Permanent).await {
+            match self.move_permanently(planned.partition, planned.to).await {
                 Ok(()) => self.hot.moved(planned.partition),
                 Err(_) => self.hot.postponed(planned.partition),
             }
@@ -132,51 +133,6 @@ impl Mover {
         loads.collect()
     }
 
-    /// Spreads the topics whose hosts have too much load.
-    async fn check_hosts(&mut self) {
-        self.refresh_guests();
-        let mut moves = Vec::new();
-        for (host, load) in self.hosts.measure(&self.broker.core, self.gathering.hosts()).await {
-            moves.extend(self.gathering.check_host(host, load));
-        }
-        self.move_guests(moves).await;
-    }
-
-    fn refresh_guests(&mut self) {
-        let partitions = &self.broker.core.partitions;
-        self.gathering.refresh(|key| partitions.home(key).map(|home| home.core));
-    }
-
-    /// Gathers or spreads topics, and returns the number of partitions that have moved.
-    async fn move_guests(&mut self, moves: Vec<Move>) -> usize {
-        let (mut gathered, mut spread, mut has_timed_out) = (0_usize, 0_usize, false);
-        for planned in moves {
-            let is_return = self.gathering.is_return(planned);
-            // Saving CPU time is not worth a second long pause.
-            if has_timed_out && !is_return {
-                continue;
-            }
-            if let Err(reason) = self.move_to(planned.partition, planned.to, Stay::Guest).await {
-                has_timed_out |= reason == Postponed::TimedOut;
-                continue;
-            }
-            self.gathering.moved(planned);
-            if is_return {
-                spread += 1;
-            } else {
-                self.hosts.close(&self.broker.core, planned.to);
-                gathered += 1;
-            }
-        }
-        if gathered > 0 {
-            logging::info!(partitions = gathered, "gathered lightly loaded topics on fewer cores");
-        }
-        if spread > 0 {
-            logging::info!(partitions = spread, "spread gathered topics over the cores again");
-        }
-        gathered + spread
-    }
-
     /// Moves the partition that the low half of `draw` selects to the other core that the high half selects.
     async fn move_drawn(&mut self, draw: u64) {
         let core = Rc::clone(&self.broker.core);
@@ -189,21 +145,29 @@ impl Mover {
         let to = (u64::from(home.core.0) + 1 + (draw >> 32) % (cores - 1)) % cores;
         let to = CoreId(u16::try_from(to).expect("a core"));
         // The reason for a postponement is logged.
-        let _ = self.move_to(keys[nth], to, Stay::Permanent).await;
+        let _ = self.move_permanently(keys[nth], to).await;
     }
 
+    async fn move_permanently(&mut self, key: PartitionKey, to: CoreId) -> Result<(), Postponed> {
+        let moved = self.move_to(key, to, Stay::Permanent).await?;
+        self.update_checkpoints(&[moved]).await;
+        self.broker.save_homes().await;
+        Ok(())
+    }
+
+    /// The caller must [update the checkpoints](Self::update_checkpoints) before the partition moves again.
     async fn move_to(
         &mut self,
         key: PartitionKey,
         to: CoreId,
         stay: Stay,
-    ) -> Result<(), Postponed> {
+    ) -> Result<Moved, Postponed> {
         let core = Rc::clone(&self.broker.core);
         let topic =
             core.with_image(|image| image.topics().get(key.topic).map(|it| it.name.clone()));
         let name = format!("{}-{}", topic.ok_or(Postponed::Changing)?, key.partition.0);
         let mut attempts = 1;
-        let Moved { from, dir, paused } = loop {
+        let moved = loop {
             match self.attempt(key, to, stay).await {
                 Ok(moved) => break moved,
                 // That wait is short, so the next attempt may well fall between two of them.
@@ -220,25 +184,32 @@ impl Mover {
         };
         self.hosts.note_arrival(to);
         if stay == Stay::Permanent {
-            let paused_ms = u64::try_from(paused.as_millis()).unwrap_or(u64::MAX);
+            let paused_ms = u64::try_from(moved.paused.as_millis()).unwrap_or(u64::MAX);
             logging::info!(
                 partition = name,
-                from = from.0,
+                from = moved.from.0,
                 to = to.0,
                 paused_ms,
                 "moved the partition to another core"
             );
         }
         core.rt.report(|| Fact::MovedBetweenCores);
-        // Some checkpoint must list the log at all times, or its loss could go unnoticed.
-        if core.call(to, WriteCheckpoint(dir)).await == Ok(true) {
-            // A core that has stopped writes no checkpoint any more.
-            let _ = core.call(from, DropCheckpointEntry(key, dir)).await;
-        }
-        if stay == Stay::Permanent {
-            self.broker.save_homes().await;
-        }
-        Ok(())
+        Ok(moved)
+    }
+
+    /// Has the new cores list these logs, and then the old cores drop them. Some checkpoint must list a log at
+    /// all times, or its loss could go unnoticed.
+    async fn update_checkpoints(&self, moves: &[Moved]) {
+        let core = &self.broker.core;
+        let files: BTreeSet<(CoreId, usize)> = moves.iter().map(|it| (it.to, it.dir)).collect();
+        let writes = files.iter().map(|&(to, dir)| core.call(to, WriteCheckpoint(dir)));
+        let responses = join_all(writes).await;
+        let written = files.iter().zip(responses).filter(|(_, response)| *response == Ok(true));
+        let written: BTreeSet<(CoreId, usize)> = written.map(|(file, _)| *file).collect();
+        let listed = moves.iter().filter(|it| written.contains(&(it.to, it.dir)));
+        let drops = listed.map(|it| core.call(it.from, DropCheckpointEntry(it.key, it.dir)));
+        // A core that has stopped writes no checkpoint any more.
+        drop(join_all(drops).await);
     }
 
     async fn attempt(
@@ -277,7 +248,7 @@ impl Mover {
         let calls = core.mesh.cores().map(|each| core.call(each, ResumePartition(id, owner)));
         // A core that does not respond has stopped.
         drop(join_all(calls).await);
-        adopted.map(|dir| Moved { from, dir, paused: core.rt.now().since(began) })
+        adopted.map(|dir| Moved { key, from, to, dir, paused: core.rt.now().since(began) })
     }
 }
 
@@ -291,7 +262,9 @@ enum Stay {
 
 /// A move whose partition serves again.
 struct Moved {
+    key: PartitionKey,
     from: CoreId,
+    to: CoreId,
     /// The index of the partition's log directory.
     dir: usize,
     /// The longest that a request can have waited.
