@@ -17,7 +17,7 @@ use std::ops::{Add, Sub};
 use cold::{BTreeMap, BTreeSet, Sort};
 use engine::ids::{CoreId, TopicId};
 
-use super::hot::{GAIN_MIN, Load, ROUNDS_MIN};
+use super::hot::{APPEND_COST, GAIN_MIN, Load, ROUNDS_MIN};
 use super::{Move, PartitionKey, first_owner};
 
 /// What one core did per second.
@@ -201,7 +201,11 @@ impl Gathering {
         let width = others.len();
         let load: u64 = pending.iter().map(|it| it.load.bytes_per_s).sum();
         let messages: u64 = others.keys().map(|core| cores[core.index()].messages).sum();
-        if load < GAIN_MIN || messages < MESSAGES_MIN * width as u64 {
+        // Requests to all cores cost each a message or more for every append to one partition. With far fewer,
+        // most connections are on their partitions' cores, and gathering would add messages.
+        let records: u64 = pending.iter().map(|it| it.load.record_bytes_per_s).sum();
+        let appends = load.saturating_sub(records) / APPEND_COST / pending.len() as u64;
+        if load < GAIN_MIN || messages < MESSAGES_MIN.max(appends / 2) * width as u64 {
             return None;
         }
         let guests = pending.iter().filter(|it| self.guests.contains_key(&it.load.partition));
@@ -286,7 +290,7 @@ const SPREAD_BUSY_US: u64 = 500_000;
 const CACHED_S: u64 = 4;
 /// The least cache that a host has for each partition with a load.
 const PARTITION_CACHE_BYTES: u64 = 256 << 10;
-/// Below so many messages per second and core, the connections are on their partitions' cores already.
+/// Below so many messages per second and core, there is little to save.
 const MESSAGES_MIN: u64 = 10;
 /// The most guests of a node. They return one after the other, which must take only seconds.
 const GUESTS_MAX: usize = 256;

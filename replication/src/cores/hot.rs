@@ -116,6 +116,8 @@ fn best(candidates: &[&Load], busy: u64, quiet: u64) -> Option<PartitionKey> {
     (gain(best) >= GAIN_MIN.max(busy / 20)).then_some(best.partition)
 }
 
+/// The fixed cost of an append, expressed in bytes.
+pub const APPEND_COST: u64 = 4096;
 /// The least load that a move must take off a core, in bytes per second.
 pub const GAIN_MIN: u64 = 256 << 10;
 /// The rounds for which a core must be busier than another, so that a burst moves nothing.

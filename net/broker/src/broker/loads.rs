@@ -9,6 +9,7 @@ use cold::{BTreeMap, join_all};
 use engine::rt::Instant;
 use replication::cores::PartitionKey;
 use replication::cores::gather::CoreLoad;
+use replication::cores::hot::APPEND_COST;
 
 use super::BrokerCore;
 use crate::calls::broker::{Loads, MeasureLoads, Usage};
@@ -152,9 +153,6 @@ impl Reading {
         Self { usage, last, records: rate(bytes), average: self.average / 2 + last / 2 }
     }
 }
-
-/// The fixed cost of an append, expressed in bytes.
-const APPEND_COST: u64 = 4096;
 
 #[cfg(test)]
 mod tests {

@@ -126,3 +126,12 @@ fn guests_are_not_moved_as_hot_partitions_or_after_their_deletion() {
     node.gathering.refresh(|_| None);
     assert_eq!(node.gathering.spread_all(), []);
 }
+
+#[test]
+fn a_topic_stays_if_few_of_its_appends_cost_messages() {
+    for (appends, width) in [(100, 1), (1_000, 8)] {
+        let mut node = Node::new();
+        node.loads.iter_mut().for_each(|load| load.bytes_per_s += appends * APPEND_COST);
+        assert_eq!(node.width(), width, "{appends}");
+    }
+}
