@@ -50,6 +50,8 @@ pub enum Fact {
     },
     /// The broker has moved a partition to another core while it served.
     MovedBetweenCores,
+    /// The broker has moved partitions of gathered topics back to their cores.
+    SpreadTopics,
     /// The node follows a partition and is about to fetch.
     Synced {
         partition: PartitionKey,

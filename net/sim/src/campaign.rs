@@ -74,6 +74,7 @@ fn fenced(seed: u64, options: Options) -> Outcome {
             faults: BTreeMap::new(),
             role_changes: 0,
             core_moves: 0,
+            spreads: 0,
             tiered: BTreeMap::new(),
             actions: BTreeMap::new(),
             polls: 0,

@@ -26,6 +26,8 @@ pub(crate) struct Node {
     /// Chooses the moves of partitions between cores, and the operation at which the next is due.
     moves: RefCell<Rng>,
     next_move: Cell<u32>,
+    /// Whether half of those moves gather or spread all topics.
+    pub(crate) gathers: bool,
 }
 
 /// One process of a node, from its start until the simulation crashes it.
@@ -43,7 +45,18 @@ impl Node {
         let addr = SocketAddr::new(world.ip(machine), 9092);
         let moves = RefCell::new(Rng::new(seed.rotate_left(16) ^ u64::from(machine.0)).fork());
         let next_move = Cell::new(0);
-        Self { world, machine, addr, settings, life: None, cores: 0, starts: 0, moves, next_move }
+        Self {
+            world,
+            machine,
+            addr,
+            settings,
+            life: None,
+            cores: 0,
+            starts: 0,
+            moves,
+            next_move,
+            gathers: false,
+        }
     }
 
     /// Adds settings, which override earlier ones.
@@ -149,7 +162,11 @@ impl Node {
     /// Requests a move of some partition to another core.
     pub(crate) fn move_partition(&self) {
         if let Some(life) = self.life.as_ref().filter(|_| self.cores > 1 && self.is_ready()) {
-            life.handle.move_partition(self.moves.borrow_mut().next());
+            let mut rng = self.moves.borrow_mut();
+            match self.gathers && rng.one_in(2) {
+                true => life.handle.gather_or_spread(rng.next()),
+                false => life.handle.move_partition(rng.next()),
+            }
         }
     }
 

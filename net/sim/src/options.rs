@@ -103,6 +103,8 @@ pub struct Outcome {
     pub role_changes: u32,
     /// Times that a partition moved to another core while its node served.
     pub core_moves: usize,
+    /// In a cluster: times that a node spread gathered topics over its cores again.
+    pub spreads: usize,
     /// With tiered storage: the faults of the store and the work of the nodes, with their counts.
     pub tiered: BTreeMap<&'static str, u64>,
     /// With an operator: what happened, with the counts.

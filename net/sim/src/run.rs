@@ -143,6 +143,7 @@ impl Run {
             faults: self.faults,
             role_changes: self.role_changes,
             core_moves: self.core_moves.get(),
+            spreads: 0,
             tiered: history.tier.counts.clone(),
             actions: BTreeMap::new(),
             polls: self.world.polls(),

@@ -49,6 +49,20 @@ fn seeds_with_tiered_storage_hold() {
 }
 
 #[test]
+fn seeds_that_gather_and_spread_topics_hold() {
+    let share = Options { groups: GroupType::Share, ..OPTIONS };
+    let tiered = Options { is_tiered: true, ..OPTIONS };
+    let mut spreads = 0;
+    for (seed, options) in [(102, OPTIONS), (105, OPTIONS), (108, share), (111, tiered)] {
+        let outcome = run(seed, options);
+        let replay = replay_command(seed, options);
+        assert!(outcome.violations.is_empty(), "{:#?}\n  {replay}", outcome.violations);
+        spreads += outcome.spreads;
+    }
+    assert!(spreads >= 4, "topics were spread {spreads} times");
+}
+
+#[test]
 fn the_same_seed_gives_the_same_history() {
     let (one, other) = (run(1, OPTIONS), run(1, OPTIONS));
     assert_eq!((one.hash, one.operations), (other.hash, other.operations));

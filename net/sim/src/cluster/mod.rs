@@ -87,6 +87,12 @@ impl Run {
         let nodes = layout.nodes().map(|_| Node::new(Rc::clone(&world), seed, common.clone()));
         let mut nodes: Vec<Node> = nodes.collect();
         settings::introduce(&mut nodes, &layout);
+        if seed > PLANT_SEEDS && seed.is_multiple_of(3) {
+            for node in &mut nodes {
+                node.gathers = true;
+                node.set(["cores.moves.interval.ms=1000".to_owned()]);
+            }
+        }
         if !seed.is_multiple_of(4) {
             resolver::use_names(&mut nodes, &layout);
         }
@@ -188,6 +194,7 @@ impl Run {
         let changes = history.leaders.keys().filter(|(place, epoch)| epochs[place] < *epoch);
         let role_changes = u32::try_from(changes.count()).unwrap_or(u32::MAX);
         let is_move = |step: &&Step| matches!(step, Step::Reported(_, Fact::MovedBetweenCores));
+        let is_spread = |step: &&Step| matches!(step, Step::Reported(_, Fact::SpreadTopics));
         Outcome {
             seed: self.seed,
             hash: self.world.trace_hash(),
@@ -195,6 +202,7 @@ impl Run {
             faults: self.faults,
             role_changes,
             core_moves: history.steps.iter().filter(is_move).count(),
+            spreads: history.steps.iter().filter(is_spread).count(),
             tiered: history.tier.counts.clone(),
             actions: BTreeMap::new(),
             polls: self.world.polls(),
@@ -324,6 +332,8 @@ impl Run {
     }
 }
 
+/// The seeds up to this one are known to find the planted bugs. They gather no topics, which would change their runs.
+const PLANT_SEEDS: u64 = 100;
 /// Timeout for the workload. Clients normally need seconds, even with the waits for faults to pass.
 const RUN_MAX: Duration = Duration::from_secs(900);
 const AUDIT_MAX: Duration = Duration::from_secs(600);

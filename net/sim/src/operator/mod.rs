@@ -280,6 +280,7 @@ impl Run {
             faults: BTreeMap::new(),
             role_changes: 0,
             core_moves: 0,
+            spreads: 0,
             tiered: BTreeMap::new(),
             polls: self.world.polls(),
             virtual_time: self.now(),

@@ -13,6 +13,7 @@ use engine::rt::{DirWatch, Inbox, InboxSender, MeshPort, inbox, mesh};
 
 #[cfg(test)]
 use crate::api::ApiCore;
+use crate::broker::core_moves::ForcedMove;
 use crate::core::Core;
 use crate::core::certificates::Certificates;
 use crate::core::deadlines::millis;
@@ -72,8 +73,8 @@ pub(super) enum Purpose {
     /// To serve until a shutdown is requested.
     Serve {
         control: Inbox<Control>,
-        /// The requests of [`Handle::move_partition`].
-        core_moves: Inbox<u64>,
+        /// The requests of [`Handle::move_partition`] and [`Handle::gather_or_spread`].
+        core_moves: Inbox<ForcedMove>,
         loggers: Option<Arc<dyn Loggers>>,
         ready: Box<dyn FnOnce(Ready) + Send>,
         /// A test's hook into the node.
@@ -109,7 +110,7 @@ pub(crate) type Probe = Box<dyn FnOnce(Rc<ApiCore>) + Send>;
 #[derive(Clone, Debug)]
 pub struct Handle {
     control: InboxSender<Control>,
-    core_moves: InboxSender<u64>,
+    core_moves: InboxSender<ForcedMove>,
     pub(crate) admin: NodeChannel,
 }
 
@@ -123,7 +124,12 @@ impl Handle {
     /// Requests a move of a partition to another core, whatever the load: a simulation has too little. `draw`
     /// selects both. Ignored while an earlier request waits.
     pub fn move_partition(&self, draw: u64) {
-        drop(self.core_moves.try_send(draw));
+        drop(self.core_moves.try_send(ForcedMove::Partition(draw)));
+    }
+
+    /// Like [`Handle::move_partition`], but gathers all topics on one core, or spreads those that are gathered.
+    pub fn gather_or_spread(&self, draw: u64) {
+        drop(self.core_moves.try_send(ForcedMove::Topics(draw)));
     }
 }
 
@@ -178,7 +184,7 @@ fn with_handle(
     cores: usize,
     purpose: Purpose,
     control: InboxSender<Control>,
-    core_moves: InboxSender<u64>,
+    core_moves: InboxSender<ForcedMove>,
 ) -> (Vec<CoreStart>, Handle) {
     let (sender, admin_requests) = inbox(ADMIN_REQUESTS_CAPACITY);
     (

@@ -254,7 +254,7 @@ async fn serve(
     roles: &Roles,
     listeners: &[Listener],
     control: Inbox<Control>,
-    move_requests: Inbox<u64>,
+    move_requests: Inbox<core_moves::ForcedMove>,
 ) -> Result<(), BootError> {
     let (stop, stopped) = flume::bounded(0);
     let moving = core_moves::run(Rc::clone(&core.broker), move_requests, stopped.clone());

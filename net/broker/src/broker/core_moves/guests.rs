@@ -3,15 +3,32 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use engine::ids::CoreId;
 use replication::cores::Move;
+use replication::fact::Fact;
 
-use super::{Mover, Stay};
+use super::{Mover, Stay, movable_partitions};
 use crate::calls::core_moves::Postponed;
 
 impl Mover {
     /// Spreads the topics whose hosts have too much load.
     pub(super) async fn check_hosts(&mut self) {
         let moves = self.urgent_returns().await;
+        self.move_guests(moves).await;
+    }
+
+    /// Carries out [`ForcedMove::Topics`](super::ForcedMove::Topics).
+    pub(super) async fn gather_or_spread(&mut self, draw: u64) {
+        self.refresh_guests();
+        let mut moves = self.gathering.spread_all();
+        if moves.is_empty() {
+            let core = &self.broker.core;
+            let to = CoreId(u16::try_from(draw % core.cores() as u64).expect("a core"));
+            moves.extend(movable_partitions(core).into_iter().filter_map(|partition| {
+                let from = core.partitions.home(partition)?.core;
+                (from != to).then_some(Move { partition, from, to })
+            }));
+        }
         self.move_guests(moves).await;
     }
 
@@ -68,6 +85,7 @@ impl Mover {
         }
         if spread > 0 {
             logging::info!(partitions = spread, "spread gathered topics over the cores again");
+            core.rt.report(|| Fact::SpreadTopics);
         }
         // Only once, because a checkpoint syncs every changed log of its core.
         self.update_checkpoints(&made).await;

@@ -49,9 +49,18 @@ use crate::calls::core_moves::{
 use crate::core::Floor;
 use crate::core::deadlines::millis;
 
+/// Moves to make whatever the load, of which a simulation has too little. The numbers are random.
+#[derive(Clone, Copy, Debug)]
+pub enum ForcedMove {
+    /// Some partition moves to another core.
+    Partition(u64),
+    /// The gathered topics are spread. If there are none, all topics are gathered on some core.
+    Topics(u64),
+}
+
 /// Measures and moves until the sender of `stopped` is dropped. Shutdown waits for this task, so it finds every
-/// partition on a core. Each number in `requests` selects a move to make whatever the load.
-pub async fn run(core: Rc<BrokerCore>, requests: Inbox<u64>, stopped: flume::Receiver<()>) {
+/// partition on a core.
+pub async fn run(core: Rc<BrokerCore>, requests: Inbox<ForcedMove>, stopped: flume::Receiver<()>) {
     let Some(broker) = core.broker.get().filter(|_| core.cores() > 1) else { return };
     let cache_bytes = core.node.config.core_memory(core.cores()).cache;
     let mut mover = Mover {
@@ -70,7 +79,7 @@ pub async fn run(core: Rc<BrokerCore>, requests: Inbox<u64>, stopped: flume::Rec
         let wake_at = if checks_hosts { mover.hosts.due } else { round_at };
         let requested = async {
             match requests.recv().await {
-                Some(draw) => draw,
+                Some(forced) => forced,
                 None => std::future::pending().await,
             }
         };
@@ -82,7 +91,10 @@ pub async fn run(core: Rc<BrokerCore>, requests: Inbox<u64>, stopped: flume::Rec
                 mover.round().await;
                 round_at = core.rt.now() + interval;
             }
-            Either::Right((Either::Right((draw, _)), _)) => mover.move_drawn(draw).await,
+            Either::Right((Either::Right((forced, _)), _)) => match forced {
+                ForcedMove::Partition(draw) => mover.move_drawn(draw).await,
+                ForcedMove::Topics(draw) => mover.gather_or_spread(draw).await,
+            },
         }
     }
 }
@@ -136,10 +148,7 @@ impl Mover {
     /// Moves the partition that the low half of `draw` selects to the other core that the high half selects.
     async fn move_drawn(&mut self, draw: u64) {
         let core = Rc::clone(&self.broker.core);
-        let (image, cores) = (core.image(), core.cores() as u64);
-        let own = image.topics().partitions_of(core.node.id);
-        let keys = own.map(|(topic, partition, _)| PartitionKey { topic: topic.id, partition });
-        let keys: Vec<_> = keys.filter(|key| is_movable(&image, *key)).collect();
+        let (keys, cores) = (movable_partitions(&core), core.cores() as u64);
         let Some(nth) = (draw as u32 as usize).checked_rem(keys.len()) else { return };
         let Some(home) = core.partitions.home(keys[nth]) else { return };
         let to = (u64::from(home.core.0) + 1 + (draw >> 32) % (cores - 1)) % cores;
@@ -269,6 +278,13 @@ struct Moved {
     dir: usize,
     /// The longest that a request can have waited.
     paused: Duration,
+}
+
+fn movable_partitions(core: &BrokerCore) -> Vec<PartitionKey> {
+    let image = core.image();
+    let own = image.topics().partitions_of(core.node.id);
+    let keys = own.map(|(topic, partition, _)| PartitionKey { topic: topic.id, partition });
+    keys.filter(|key| is_movable(&image, *key)).collect()
 }
 
 fn is_movable(image: &Image, key: PartitionKey) -> bool {
