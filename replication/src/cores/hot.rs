@@ -25,6 +25,8 @@ pub struct Load {
     pub core: CoreId,
     /// Bytes written and read per second, with a fixed cost for each append.
     pub bytes_per_s: u64,
+    /// The same without that cost.
+    pub record_bytes_per_s: u64,
     /// Whether the partition may move at all. Its load counts in any case.
     pub is_movable: bool,
 }
@@ -114,6 +116,8 @@ fn best(candidates: &[&Load], busy: u64, quiet: u64) -> Option<PartitionKey> {
     (gain(best) >= GAIN_MIN.max(busy / 20)).then_some(best.partition)
 }
 
+/// The fixed cost of an append, expressed in bytes.
+pub const APPEND_COST: u64 = 4096;
 /// The least load that a move must take off a core, in bytes per second.
 pub const GAIN_MIN: u64 = 256 << 10;
 /// The rounds for which a core must be busier than another, so that a burst moves nothing.
