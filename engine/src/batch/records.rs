@@ -116,7 +116,7 @@ impl<'a> Records<'a> {
         Ok(Self { reader: Reader::new(payload), left: count })
     }
 
-    /// Like `next`, for the loop that every produced record passes. Fields that it ignores are not built.
+    /// Like `next`, for the loop that validates records. Fields that it ignores are not built.
     #[inline(always)]
     pub(super) fn next_inlined(&mut self) -> Option<Result<Record<'a>, RecordError>> {
         if self.left == 0 {

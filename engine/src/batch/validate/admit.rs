@@ -4,6 +4,7 @@ use super::append::AppendBatch;
 use super::error::{
     InvalidBatch, RECORD_ERRORS_MAX, RecordErrors, RejectedRecord, RejectionReason, ValidateError,
 };
+use super::skim::skim;
 use super::{Origin, RECORD_BYTES_UNLIMITED, ValidateOptions, Validated, header_slack_ms};
 use crate::batch::builder::{BatchBuilder, BatchOptions, NewRecord};
 use crate::batch::header::{
@@ -238,6 +239,25 @@ fn create_time(batch: &BatchHeader, timestamp_delta: i64) -> i64 {
 
 /// Validates every record.
 fn walk(
+    batch: &BatchView<'_>,
+    payload: &[u8],
+    options: &ValidateOptions,
+) -> Result<Seen, ValidateError> {
+    let mut max_timestamp = NO_TIMESTAMP;
+    let skimmed = skim(payload, batch.records_count, options.compacted, |delta| {
+        let timestamp = create_time(batch, delta);
+        max_timestamp = max_timestamp.max(timestamp);
+        misdated(batch, timestamp, options).is_none()
+    });
+    match skimmed {
+        Some(()) => Ok(Seen { max_timestamp, misplaced: false }),
+        None => walk_fully(batch, payload, options),
+    }
+}
+
+/// Decodes every record, and lists those that are rejected.
+#[inline(never)]
+fn walk_fully(
     batch: &BatchView<'_>,
     payload: &[u8],
     options: &ValidateOptions,

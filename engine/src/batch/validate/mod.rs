@@ -20,6 +20,7 @@
 mod admit;
 mod append;
 mod error;
+mod skim;
 #[cfg(test)]
 mod tests;
 
