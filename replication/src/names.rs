@@ -12,6 +12,7 @@ pub const CLUSTER_METADATA: &str = "__cluster_metadata";
 
 /// Whether clients are told that the topic is internal.
 #[must_use]
+#[inline]
 pub fn is_internal(name: &str) -> bool {
     INTERNAL_TOPICS.contains(&name)
 }

@@ -18,8 +18,7 @@ impl Cx {
     /// the known fields are ignored, as in Kafka.
     pub async fn decode<'a, M: Message<'a>>(&self, frame: &'a Frame) -> Result<M, RequestError> {
         let (len, max) = (frame.bytes.len(), BYTES_MAX);
-        // Produce does not copy its records out of the request buffer; other APIs copy names and values.
-        let copied = if self.row.key == ApiKey::Produce { 0 } else { len };
+        let copied = self.copied_bytes(frame);
         if copied > max {
             return Err(RequestError::TooLong { api: self.row.key.name(), len, max });
         }
@@ -35,6 +34,26 @@ impl Cx {
         let (message, elements) = decoded?;
         self.claim_bytes(elements * ELEMENT_BYTES + COPIES * copied).await;
         Ok(message)
+    }
+
+    /// Reserves what [`Cx::decode`] would for a request with this many elements. Returns false if that would
+    /// wait or might fail.
+    #[inline]
+    pub(super) fn try_claim(&self, frame: &Frame, elements: usize) -> bool {
+        let copied = self.copied_bytes(frame);
+        if copied > BYTES_MAX || elements > ELEMENTS_MAX {
+            return false;
+        }
+        let bytes = elements * ELEMENT_BYTES + COPIES * copied;
+        let Some(ticket) = self.core.conns.working.try_acquire(bytes) else { return false };
+        self.claimed.set(Some(ticket));
+        true
+    }
+
+    /// Produce does not copy its records out of the request buffer; other APIs copy names and values.
+    #[inline]
+    fn copied_bytes(&self, frame: &Frame) -> usize {
+        if self.row.key == ApiKey::Produce { 0 } else { frame.bytes.len() }
     }
 
     /// Waits to reserve memory for a response with this many elements, replacing the earlier

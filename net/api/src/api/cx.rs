@@ -15,6 +15,7 @@ use wire::error_code::ErrorCode;
 use wire::header::ResponseHeader;
 use wire::primitives::Uuid;
 use wire::schema::{self, Message};
+use wire::writer::Writer;
 
 use super::ApiCore;
 use super::ServingFloor;
@@ -269,6 +270,20 @@ impl Cx {
             Ok(())
         });
         self.send(encoded, version)
+    }
+
+    /// Responds in a flexible version with the body that `write` encodes, which must have no error codes.
+    #[inline]
+    pub(super) fn reply_flexible(
+        &self,
+        write: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
+    ) -> Reply {
+        let encoded = self.core.conns.writers.frame(|writer| {
+            writer.i32(self.correlation_id);
+            super::flexible::write_end(writer);
+            write(writer)
+        });
+        self.send(encoded, self.version)
     }
 
     /// Responds with a raw SASL message, without a response header.

@@ -51,6 +51,7 @@ mod claim;
 pub mod coordinators;
 mod cx;
 pub mod facts;
+mod flexible;
 pub mod groups;
 mod leaders;
 pub mod permission;

@@ -17,13 +17,14 @@ mod in_txn;
 mod owner;
 mod plan;
 mod response;
+mod usual;
 
 use engine::partition::Acks;
 use wire::error_code::ErrorCode;
 use wire::msg::produce::ProduceRequest;
 
 use self::owner::Part;
-use self::plan::Plan;
+use self::plan::{Plan, acks_of};
 use super::scatter::Scatter;
 use super::{Cx, txns};
 use crate::calls::Failure;
@@ -34,21 +35,18 @@ use crate::conn::reply::Reply;
 use crate::core::deadlines::millis;
 
 pub(crate) async fn handle(cx: &Cx, frame: Frame) -> Reply {
-    let request: ProduceRequest<'_> = match cx.decode(&frame).await {
-        Ok(request) => request,
-        Err(rejection) => return Reply::Close(rejection),
-    };
-    let acks = match request.acks {
-        0 => Ok(Acks::None),
-        1 => Ok(Acks::Leader),
-        -1 => Ok(Acks::All),
-        _ => Err(ErrorCode::INVALID_REQUIRED_ACKS),
-    };
     let mut plan = Plan::default();
-    for topic in &request.topic_data {
-        plan.add(cx, &frame, &topic, acks.err());
-    }
-    let acks = acks.unwrap_or(Acks::None);
+    let request = if let Some(request) = plan.add_usual(cx, &frame) {
+        request
+    } else {
+        let request: ProduceRequest<'_> = match cx.decode(&frame).await {
+            Ok(request) => request,
+            Err(rejection) => return Reply::Close(rejection),
+        };
+        plan.add_decoded(cx, &frame, &request);
+        request
+    };
+    let acks = acks_of(&request).unwrap_or(Acks::None);
     if plan.is_transactional || plan.needs_other_cores {
         // Boxed, so that it does not set the size of every request's future.
         Box::pin(call_owners(cx, &request, acks, &mut plan)).await;

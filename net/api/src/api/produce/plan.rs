@@ -4,13 +4,16 @@ use std::ops::Range;
 
 use engine::batch::BatchHeader;
 use engine::buf::Slice;
+use engine::partition::Acks;
 use replication::controller::names::is_internal;
 use wire::error_code::ErrorCode;
-use wire::msg::produce::TopicProduceData;
+use wire::msg::produce::ProduceRequest;
 use wire::primitives::{Records, Uuid};
 
 use super::owner::Part;
+use super::usual;
 use crate::api::Cx;
+use crate::api::flexible::{BY_ID, NameAndId};
 use crate::calls::Parts;
 use crate::calls::produce::ProducePart;
 use crate::conn::read::Frame;
@@ -39,33 +42,55 @@ pub(super) struct PlannedTopic<'a> {
 }
 
 impl<'a> Plan<'a> {
-    pub(super) fn add(
+    /// Adds the partitions of a [`usual`] request, and returns its other fields. Does nothing for any other
+    /// request, or if it would have to wait for memory.
+    pub(super) fn add_usual(&mut self, cx: &Cx, frame: &'a Frame) -> Option<ProduceRequest<'a>> {
+        let mut partitions = Parts::new();
+        let (request, topic) = usual::read(&frame.bytes, cx.version, &mut partitions)?;
+        if !cx.try_claim(frame, 1 + partitions.len()) {
+            return None;
+        }
+        self.add(cx, frame, topic, partitions.iter().copied(), acks_of(&request).err());
+        Some(request)
+    }
+
+    #[inline(never)]
+    pub(super) fn add_decoded(&mut self, cx: &Cx, frame: &Frame, request: &ProduceRequest<'a>) {
+        for topic in &request.topic_data {
+            let partitions = topic.partition_data.iter().map(|data| {
+                let bytes: &[u8] = match data.records {
+                    Some(Records::Inline(bytes)) => bytes,
+                    _ => &[],
+                };
+                (data.index, bytes)
+            });
+            self.add(cx, frame, (topic.name, topic.topic_id), partitions, acks_of(request).err());
+        }
+    }
+
+    fn add(
         &mut self,
         cx: &Cx,
         frame: &Frame,
-        topic: &TopicProduceData<'a>,
+        (name, id): NameAndId<'a>,
+        partitions: impl ExactSizeIterator<Item = (i32, &'a [u8])>,
         rejection: Option<ErrorCode>,
     ) {
         let known = match rejection {
             Some(code) => Err(code),
-            None => {
-                cx.with_topic(topic.name, topic.topic_id, 13, |it| (it.id, is_internal(&it.name)))
-            }
+            None => cx.with_topic(name, id, BY_ID, |it| (it.id, is_internal(&it.name))),
         };
-        let (first, count) = (self.parts.len(), topic.partition_data.len());
-        let parts = first..first + count;
-        self.topics.push(PlannedTopic { name: topic.name, id: topic.topic_id, parts });
-        self.parts.reserve(count);
-        self.indexes.reserve(count);
-        for data in &topic.partition_data {
-            let bytes = match data.records {
-                Some(Records::Inline(bytes)) => bytes,
-                _ => &[],
-            };
+        let (first, count) = (self.parts.len(), partitions.len());
+        self.topics.push(PlannedTopic { name, id, parts: first..first + count });
+        if count > 1 {
+            self.parts.reserve(count);
+            self.indexes.reserve(count);
+        }
+        for (index, bytes) in partitions {
             self.is_transactional |=
                 BatchHeader::decode(bytes).is_ok_and(|batch| batch.attributes.is_transactional());
             let home = known.and_then(|(id, is_internal)| {
-                let home = cx.home(id, data.index)?;
+                let home = cx.home(id, index)?;
                 check_codec(bytes, cx.version)?;
                 // Clients must not write to internal topics. As in Kafka, the admin client id may, for
                 // repairs.
@@ -74,7 +99,7 @@ impl<'a> Plan<'a> {
                     false => Ok(home),
                 }
             });
-            self.indexes.push(data.index);
+            self.indexes.push(index);
             self.parts.push(match home {
                 Err(code) => Part::rejected(code),
                 Ok((key, home)) => {
@@ -88,6 +113,15 @@ impl<'a> Plan<'a> {
                 }
             });
         }
+    }
+}
+
+pub(super) fn acks_of(request: &ProduceRequest<'_>) -> Result<Acks, ErrorCode> {
+    match request.acks {
+        0 => Ok(Acks::None),
+        1 => Ok(Acks::Leader),
+        -1 => Ok(Acks::All),
+        _ => Err(ErrorCode::INVALID_REQUIRED_ACKS),
     }
 }
 

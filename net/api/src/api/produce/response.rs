@@ -10,6 +10,7 @@ use wire::msg::produce::{
 
 use super::owner::Outcome;
 use super::plan::Plan;
+use super::usual;
 use crate::api::Cx;
 use crate::api::leaders::Leaders;
 use crate::calls::{Failure, Parts};
@@ -31,6 +32,21 @@ pub(super) fn unacknowledged(plan: &Plan<'_>) -> Reply {
 }
 
 pub(super) fn build(cx: &Cx, plan: &Plan<'_>) -> Reply {
+    let (parts, indexes) = (plan.parts.as_slice(), plan.indexes.as_slice());
+    if !usual::VERSIONS.contains(&cx.version) || parts.iter().any(|it| it.outcome().is_err()) {
+        return build_by_schema(cx, plan);
+    }
+    let topics = plan.topics.iter().map(|topic| ((topic.name, topic.id), topic.parts.clone()));
+    let partition = |at: usize| {
+        let Ok(appended) = parts[at].outcome() else { unreachable!("no part has failed") };
+        (indexes[at], [appended.first.0, appended.log_append_time_ms, appended.log_start.0])
+    };
+    let throttle_ms = cx.throttle_ms();
+    cx.reply_flexible(|writer| usual::write(writer, cx.version, topics, partition, throttle_ms))
+}
+
+#[inline(never)]
+fn build_by_schema(cx: &Cx, plan: &Plan<'_>) -> Reply {
     let mut responses = Parts::with_capacity(plan.parts.len());
     for (part, index) in plan.parts.iter().zip(&plan.indexes) {
         responses.push(partition_response(*index, part.outcome()));
