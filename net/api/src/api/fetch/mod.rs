@@ -34,6 +34,7 @@ mod quorum;
 mod remote;
 mod response;
 pub mod session;
+mod usual;
 mod wait;
 pub mod watch;
 

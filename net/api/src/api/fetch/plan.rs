@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::ids::{BrokerId, CoreId, LeaderEpoch, Offset, TopicId};
+use engine::ids::{BrokerId, CoreId, LeaderEpoch, TopicId};
 use engine::partition::ReadBound;
 use futures_util::future::{Either, select};
 use wire::error_code::ErrorCode;
@@ -14,13 +14,15 @@ use wire::primitives::Uuid;
 
 use super::owner::{granted_bytes, grants, has_enough, serve_call};
 use super::remote::is_only_failures;
+use super::usual::{self, requested_partition, topic_ref};
 use crate::api::Cx;
 use crate::api::authz::{CLUSTER, Operation, ResourceKind};
 use crate::api::fetch::session;
+use crate::api::flexible::BY_ID;
 use crate::api::scatter::Scatter;
 use crate::calls::Parts;
 use crate::calls::fetch::{
-    FetchCall, FetchLimits, FetchPart, FetchStep, Fetched, FetchingReplica, Found, Grant, Want,
+    FetchCall, FetchLimits, FetchPart, FetchStep, Fetched, FetchingReplica, Found, Grant,
 };
 use crate::calls::sessions::{
     RequestedPartition, Resumed, Resuming, SessionCall, SessionResponse, TopicRef,
@@ -90,7 +92,16 @@ pub(super) enum SessionUse {
 
 impl Request {
     pub(super) async fn read(cx: &Cx, frame: &Frame) -> Result<Self, RequestError> {
-        let request: FetchRequest<'_> = cx.decode(frame).await?;
+        let by_id = cx.version >= BY_ID;
+        let mut request = FetchRequest::default();
+        let mut requested = Parts::new();
+        let elements = usual::read(&frame.bytes, cx.version, &mut request, &mut requested);
+        if !elements.is_some_and(|elements| cx.try_claim(frame, elements)) {
+            // The list must not wait for its own memory.
+            drop(requested);
+            request = cx.decode::<FetchRequest<'_>>(frame).await?;
+            requested = requested_partitions(&request.topics, by_id);
+        }
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
         let (id, epoch) = match cx.version < 15 {
             true => (request.replica_id, -1),
@@ -128,12 +139,11 @@ impl Request {
             max_bytes,
             max_wait: millis(request.max_wait_ms.into()).min(MAX_WAIT),
         };
-        let by_id = cx.version >= BY_ID;
         Ok(Self {
             session_id: request.session_id,
             session_epoch: request.session_epoch,
             by_id,
-            requested: requested_partitions(&request.topics, by_id),
+            requested,
             forgotten: forgotten(&request.forgotten_topics_data, by_id),
             terms,
             is_node,
@@ -155,18 +165,7 @@ fn requested_partitions(
     let mut requested = Parts::new();
     for topic in topics {
         let named = topic_ref(topic.topic, topic.topic_id, by_id);
-        requested.extend(topic.partitions.iter().map(|partition| RequestedPartition {
-            topic: named.clone(),
-            partition: partition.partition,
-            want: Want {
-                epoch: LeaderEpoch(partition.current_leader_epoch.max(-1)),
-                from: Offset(partition.fetch_offset),
-                last_epoch: LeaderEpoch(partition.last_fetched_epoch),
-                log_start: Offset(partition.log_start_offset),
-                synced: Offset(partition.synced_offset),
-                max_bytes: usize::try_from(partition.partition_max_bytes).unwrap_or(0),
-            },
-        }));
+        requested.extend(topic.partitions.iter().map(|it| requested_partition(&named, &it)));
     }
     requested
 }
@@ -178,10 +177,6 @@ fn forgotten(topics: &List<'_, ForgottenTopic<'_>>, by_id: bool) -> Vec<(TopicRe
         forgotten.extend(topic.partitions.iter().map(|partition| (named.clone(), partition)));
     }
     forgotten
-}
-
-fn topic_ref(name: &str, id: Uuid, by_id: bool) -> TopicRef {
-    if by_id { TopicRef::Id(id) } else { TopicRef::Name(Arc::from(name)) }
 }
 
 impl Plan {
@@ -424,7 +419,5 @@ pub const MAX_WAIT: Duration = Duration::from_secs(300);
 /// Special session epochs: 0 opens a session, −1 closes it.
 const OPENS: i32 = 0;
 const ENDS: i32 = -1;
-/// The first version that identifies topics by id.
-const BY_ID: i16 = 13;
 /// The first version in which consumers may read from followers (KIP-392).
 const FROM_FOLLOWERS: i16 = 11;

@@ -10,9 +10,10 @@ use wire::msg::fetch::{
     AbortedTransaction, EpochEndOffset, FetchResponse, FetchableTopicResponse, LeaderIdAndEpoch,
     NodeEndpoint, PartitionData,
 };
-use wire::primitives::{self, Uuid};
+use wire::primitives;
 
 use super::plan::{Plan, SessionUse, Slot};
+use super::usual::{self, Head, name_and_id};
 use crate::api::Cx;
 use crate::api::fetch::session;
 use crate::api::leaders::Leaders;
@@ -51,11 +52,73 @@ impl Plan {
             records: Records::default(),
             leaders: Leaders::new(&image, cx),
         };
+        let news = news.as_deref();
+        let mut reply = self
+            .encode_usual(&mut assembly, found, session_id, news)
+            .unwrap_or_else(|| self.encode_by_schema(&mut assembly, found, session_id, news));
+        let mut records = assembly.records;
+        if let Some(memory) = &mut pinned {
+            records.relieve(2 * memory.bytes());
+            memory.resize(records.pinned_bytes());
+        }
+        if let Reply::Send(response) = &mut reply {
+            response.set_records(records, pinned);
+        }
+        reply
+    }
+
+    /// Like [`Plan::encode_by_schema`] for a [`usual`] response. Does nothing for any other.
+    fn encode_usual(
+        &self,
+        assembly: &mut Assembly<'_>,
+        found: &mut [Result<Found, ErrorCode>],
+        session_id: i32,
+        news: Option<&[bool]>,
+    ) -> Option<Reply> {
+        let cx = assembly.cx;
+        if !usual::VERSIONS.contains(&cx.version) {
+            return None;
+        }
+        let mut partitions = Parts::with_capacity(self.slots.len());
+        for (at, (slot, found)) in self.slots.iter().zip(found.iter()).enumerate() {
+            let found = found.as_ref().ok().filter(|found| usual::covers(found))?;
+            if news.is_none_or(|news| news[at]) {
+                partitions.push((&slot.requested, found));
+            } else if !found.slices.is_empty() {
+                return None;
+            }
+        }
+        let head = Head {
+            version: cx.version,
+            throttle_time_ms: cx
+                .throttle_ms_for(|| found.iter().flatten().map(|it| it.bytes).sum()),
+            session_id,
+            read_committed: assembly.read_committed,
+            takes_synced: self.replica.is_some(),
+        };
+        let reply = cx.reply_flexible(|writer| usual::write(writer, head, &partitions));
+        drop(partitions);
+        for found in found.iter_mut().flatten().filter(|found| !found.slices.is_empty()) {
+            assembly.records.push(found.slices.drain(..));
+        }
+        Some(reply)
+    }
+
+    /// Encodes the partitions that `news` selects, and moves their records to `assembly`.
+    #[inline(never)]
+    fn encode_by_schema(
+        &self,
+        assembly: &mut Assembly<'_>,
+        found: &mut [Result<Found, ErrorCode>],
+        session_id: i32,
+        news: Option<&[bool]>,
+    ) -> Reply {
+        let cx = assembly.cx;
         let mut partitions: Parts<PartitionData<'_>> = Parts::with_capacity(self.slots.len());
         // Each topic, with the end of its range in `partitions`.
         let mut ends: Parts<(&TopicRef, usize)> = Parts::new();
         for (at, (slot, found)) in self.slots.iter().zip(found.iter_mut()).enumerate() {
-            if news.as_ref().is_some_and(|news| !news[at]) {
+            if news.is_some_and(|news| !news[at]) {
                 continue;
             }
             partitions.push(assembly.partition(slot, found));
@@ -71,20 +134,15 @@ impl Plan {
         });
         let responses: Parts<_> = responses.collect();
         let node_endpoints = assembly.endpoints();
-        let mut records = std::mem::take(&mut assembly.records);
         let response = FetchResponse {
-            throttle_time_ms: cx.throttle_ms_for(|| records.len()),
+            throttle_time_ms: cx.throttle_ms_for(|| assembly.records.len()),
             error_code: ErrorCode::NONE.into(),
             session_id,
             responses: responses.as_slice().into(),
             node_endpoints: node_endpoints.into(),
             takes_synced: self.replica.is_some(),
         };
-        if let Some(memory) = &mut pinned {
-            records.relieve(2 * memory.bytes());
-            memory.resize(records.pinned_bytes());
-        }
-        cx.reply_with(&response, records, pinned)
+        cx.reply(&response)
     }
 
     /// Opens or updates the fetch session. Returns its id and, for each partition, whether the
@@ -160,10 +218,7 @@ fn topic_response<'a>(
     topic: &'a TopicRef,
     partitions: &'a [PartitionData<'a>],
 ) -> FetchableTopicResponse<'a> {
-    let (topic, topic_id) = match topic {
-        TopicRef::Name(name) => (&**name, Uuid::ZERO),
-        TopicRef::Id(id) => ("", *id),
-    };
+    let (topic, topic_id) = name_and_id(topic);
     FetchableTopicResponse { topic, topic_id, partitions: partitions.into() }
 }
 
