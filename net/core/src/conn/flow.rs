@@ -179,6 +179,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         loop {
             has_begun |= self.start(cx, start);
             let has_response = match std::mem::take(&mut is_first) {
+                _ if self.lane.is_empty() => false,
                 true => self.lane.poll(cx).is_ready(),
                 false => self.lane.poll_again(cx).is_ready(),
             };
@@ -188,9 +189,12 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
                     matches!(self.lane.head(), Some(Reply::Send(it)) if it.len() <= SMALL_BYTES);
                 return Poll::Ready(Event::Respond { can_pass: was_idle && is_small });
             }
-            let was_receiving = filling.is_some();
+            // Only its first Fetch shows that a connection is a follower's, whose next one ends the wait.
+            if self.next.as_ref().is_some_and(Request::hurries) && !watch.is_hurried() {
+                continue;
+            }
             match self.receive(cx, filling.as_mut(), fill) {
-                Poll::Ready(()) if was_receiving && has_begun => return Poll::Ready(Event::Turn),
+                Poll::Ready(()) if has_begun => return Poll::Ready(Event::Turn),
                 Poll::Ready(()) => {}
                 Poll::Pending => return self.quiet(),
             }
@@ -272,7 +276,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             .ok()
     }
 
-    /// Polls the socket for more request bytes. Ready when the connection's state has changed.
+    /// Polls the socket for more request bytes. Ready when a receive has ended.
     fn receive<G>(
         &mut self,
         cx: &mut Context<'_>,
@@ -283,39 +287,35 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         G: Future<Output = (Box<Reader>, Result<bool, ReadEnd>)>,
     {
         let watch = &self.conn.watch;
-        if let Some(receive) = filling.as_mut().as_pin_mut() {
-            let (mut reader, outcome) = ready!(receive.poll(cx));
-            filling.set(None);
-            match outcome {
-                Ok(true) => {}
-                Ok(false) => {
-                    reader.rest();
-                    self.lane.rest();
-                }
-                Err(end) => {
-                    watch.set_gone();
-                    self.ended.get_or_insert(match end {
-                        ReadEnd::Closed => CloseReason::Peer,
-                        ReadEnd::Broken(error) => CloseReason::Broken(error),
-                    });
-                }
+        if filling.is_none() {
+            if self.ended.is_some() || self.settled_to_move() || self.is_muted(cx) {
+                return Poll::Pending;
             }
-            self.reader = Some(reader);
-            return Poll::Ready(());
+            let has_next = self.next.is_some();
+            let Some(reader) = self.reader.take_if(|reader| !has_next || reader.has_room()) else {
+                return Poll::Pending;
+            };
+            filling.set(Some(fill(reader, Rc::clone(watch))));
         }
-        if self.ended.is_some() || self.settled_to_move() || self.is_muted(cx) {
-            return Poll::Pending;
-        }
-        match self.reader.take() {
-            Some(reader) if self.next.is_none() || reader.has_room() => {
-                filling.set(Some(fill(reader, Rc::clone(watch))));
-                Poll::Ready(())
+        let receive = filling.as_mut().as_pin_mut().expect("a receive is in progress");
+        let (mut reader, outcome) = ready!(receive.poll(cx));
+        filling.set(None);
+        match outcome {
+            Ok(true) => {}
+            Ok(false) => {
+                reader.rest();
+                self.lane.rest();
             }
-            reader => {
-                self.reader = reader;
-                Poll::Pending
+            Err(end) => {
+                watch.set_gone();
+                self.ended.get_or_insert(match end {
+                    ReadEnd::Closed => CloseReason::Peer,
+                    ReadEnd::Broken(error) => CloseReason::Broken(error),
+                });
             }
         }
+        self.reader = Some(reader);
+        Poll::Ready(())
     }
 
     /// Called when nothing can progress: waits, or ends or moves the connection if it is idle.

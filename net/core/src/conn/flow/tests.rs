@@ -256,6 +256,26 @@ fn others_have_a_turn_between_large_requests_that_have_arrived() {
 }
 
 #[test]
+fn a_long_poll_is_polled_once_when_it_starts() {
+    let shell = BareCores::start(18, 1);
+    let core = Rc::clone(&shell.cores[0]);
+    let addr = SocketAddr::new(shell.ip, 9093);
+    let polls = Rc::new(Cell::new(0));
+    let counted = Rc::clone(&polls);
+    let job: Job = Box::pin(poll_fn(move |_| {
+        counted.set(counted.get() + 1);
+        Poll::Pending
+    }));
+    core.rt.spawn("flow", serve(Rc::clone(&core), addr, vec![job])).detach();
+    shell.run(move |rt| async move {
+        let client = Client::connect(&rt, addr).await;
+        client.send(&frame(ApiKey::Fetch, 12, 1, &FetchRequest::default())).await.expect("sent");
+        rt.sleep(Duration::from_secs(2)).await;
+        assert_eq!(polls.get(), 1);
+    });
+}
+
+#[test]
 fn requests_keep_running_while_a_response_is_unread() {
     let shell = BareCores::start(14, 1);
     let core = Rc::clone(&shell.cores[0]);
