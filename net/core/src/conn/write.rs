@@ -61,7 +61,7 @@ struct Piece<'a> {
 impl Piece<'_> {
     async fn send(&mut self, stream: &Socket, watch: &Watch) -> Result<(), CloseReason> {
         watch
-            .unless_killed(stream.send_outgoing(&self.bufs))
+            .unless_killed(std::pin::pin!(stream.send_outgoing(&self.bufs)))
             .await?
             .map_err(CloseReason::Broken)?;
         watch.sent_piece();
