@@ -62,7 +62,17 @@ impl Waiters {
     }
 
     /// Wakes all waiters whose threshold is below `reached`.
+    #[inline]
     pub(crate) fn wake_below(&self, reached: i64) {
+        if self.lowest.get() < reached {
+            self.wake_due(reached);
+        }
+    }
+
+    /// The requests of a connection wait side by side, and their task needs only one wake-up.
+    #[inline(never)]
+    fn wake_due(&self, reached: i64) {
+        let mut woken: Option<Waker> = None;
         while self.lowest.get() < reached {
             let waker = {
                 let mut queue = self.queue.get().expect("somebody waits").borrow_mut();
@@ -70,8 +80,11 @@ impl Waiters {
                 self.lowest.set(queue.lowest());
                 first
             };
-            if let Some(waker) = waker {
-                waker.wake();
+            if let Some(waker) = waker
+                && !woken.as_ref().is_some_and(|it| it.will_wake(&waker))
+            {
+                waker.wake_by_ref();
+                woken = Some(waker);
             }
         }
     }
@@ -257,6 +270,10 @@ impl Signal {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::task::Wake;
+
     use futures_util::task::noop_waker;
 
     use super::*;
@@ -336,6 +353,27 @@ mod tests {
         assert!(matches!(low.as_mut().poll(&mut cx), Poll::Ready(3)));
         drop(high);
         assert_eq!(waiters.len(), 0);
+    }
+
+    #[test]
+    fn adjacent_waiters_of_one_task_wake_it_once() {
+        struct Task(AtomicUsize);
+        impl Wake for Task {
+            fn wake(self: Arc<Self>) {
+                self.0.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        let tasks = [0, 0].map(|count| Arc::new(Task(AtomicUsize::new(count))));
+        let wakers = tasks.clone().map(Waker::from);
+        let wakeups = || tasks.each_ref().map(|task| task.0.load(Ordering::Relaxed));
+        let waiters = Waiters::default();
+        for (passes, task) in [(0, 0), (1, 0), (2, 1), (3, 1), (4, 1)] {
+            waiters.wait(&mut None, passes, &Context::from_waker(&wakers[task]));
+        }
+        waiters.wake_below(4);
+        assert_eq!((wakeups(), waiters.len()), ([1, 1], 1));
+        waiters.wake_all();
+        assert_eq!(wakeups(), [1, 2]);
     }
 
     #[test]
