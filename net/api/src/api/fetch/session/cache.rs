@@ -159,12 +159,14 @@ impl Sessions {
         if session.epoch != next_epoch(epoch) || session.order.len() != status.len() {
             return Err(SessionError::Epoch { current: session.epoch });
         }
-        let places: Parts<u64> = session.order.keys().copied().collect();
-        let news = places
-            .into_iter()
-            .zip(status)
-            .map(|(place, status)| session.update_status(place, *status));
-        Ok(news.collect())
+        let results = session.order.values_mut().zip(status);
+        let mut news = Parts::with_capacity(status.len());
+        news.extend(results.map(|(cached, status)| update_status(cached, *status)));
+        // If all partitions have records, or none, the order stays.
+        if !status.is_sorted_by_key(|status| status.records) {
+            session.serve_last(status);
+        }
+        Ok(news)
     }
 
     /// Closes a session. Returns whether it existed.
@@ -324,26 +326,29 @@ impl Session {
         }
     }
 
-    /// Records the fetch result of the partition at position `place` in the session. Returns
-    /// whether the response must include the partition.
-    fn update_status(&mut self, place: u64, status: PartitionStatus) -> bool {
-        let cached = self.order.get_mut(&place).expect("the caller listed the places");
-        let news = status.records
-            || status.urgent
-            || status.failed
-            || cached.high_watermark != status.high_watermark
-            || cached.log_start != status.log_start;
-        // After an error, −1 makes the next response include the partition again.
-        cached.high_watermark = if status.failed { -1 } else { status.high_watermark };
-        cached.log_start = status.log_start;
-        let is_last = place + 1 == self.next_place;
-        if status.records && !is_last {
+    /// Moves the partitions that returned records to the end.
+    fn serve_last(&mut self, status: &[PartitionStatus]) {
+        let served = self.order.keys().zip(status).filter(|(_, status)| status.records);
+        let places: Parts<u64> = served.map(|(place, _)| *place).collect();
+        for place in places {
             let cached = self.order.remove(&place).expect("it was there just now");
             let key = (cached.requested.topic.clone(), cached.requested.partition);
             self.append(key, cached);
         }
-        news
     }
+}
+
+/// Records the fetch result of a partition. Returns whether the response must include it.
+fn update_status(cached: &mut Cached, status: PartitionStatus) -> bool {
+    let news = status.records
+        || status.urgent
+        || status.failed
+        || cached.high_watermark != status.high_watermark
+        || cached.log_start != status.log_start;
+    // After an error, −1 makes the next response include the partition again.
+    cached.high_watermark = if status.failed { -1 } else { status.high_watermark };
+    cached.log_start = status.log_start;
+    news
 }
 
 /// The epoch after `epoch`: never 0, which opens a session, nor −1, which ends one.

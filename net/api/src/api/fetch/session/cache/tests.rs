@@ -87,6 +87,23 @@ fn only_changed_partitions_are_sent_again() {
 }
 
 #[test]
+fn partitions_with_records_go_last_and_move_only_if_they_must() {
+    for mask in 0..8_i32 {
+        let (mut sessions, random) = sessions(3);
+        let id = sessions.open(at(0), of(3), random).expect("room");
+        sessions.resume(at(1), request(id, 1)).expect("goes on");
+        let has_records = |partition: i32| mask & (1 << partition) != 0;
+        let mut order = [0, 1, 2];
+        let status = order.map(|it| PartitionStatus { records: has_records(it), ..status_of(0) });
+        sessions.settle(id, 1, &status).expect("goes on");
+        order.sort_by_key(|it| has_records(*it));
+        let expected = order.iter().map(|it| requested("t", *it)).collect();
+        assert_eq!(sessions.resume(at(2), request(id, 2)), Ok(Resumed::Goes(expected)));
+        assert_eq!(sessions.by_id.get(&id).expect("open").next_place == 3, order == [0, 1, 2]);
+    }
+}
+
+#[test]
 fn after_an_error_a_partition_is_sent_again() {
     let (mut sessions, random) = sessions(3);
     let id = sessions.open(at(0), of(1), random).expect("room");
