@@ -73,9 +73,10 @@ impl Plan {
     /// cache memory that the response will hold: up to `max_bytes` if memory is free now, or else
     /// only the size of the records found, for which it may have to wait.
     async fn fetch(&mut self, cx: &Cx, found: &mut Fetched) -> Option<Ticket> {
-        let deadline = cx.core.rt.now() + self.max_wait;
+        let mut now = cx.core.rt.now();
+        let deadline = now + self.max_wait;
         loop {
-            let over = cx.core.rt.now() >= deadline || cx.is_hurried();
+            let over = now >= deadline || cx.is_hurried();
             let charge = self.pinned(cx).try_acquire(self.max_bytes);
             self.locate(cx, found, over, charge.as_ref().map(Ticket::bytes)).await;
             let Some(until) = self.wait_until(cx, found, deadline, over) else {
@@ -84,6 +85,7 @@ impl Plan {
             drop(charge);
             self.note_reported();
             self.wait(cx, found, None, until).await;
+            now = cx.core.rt.now();
         }
     }
 

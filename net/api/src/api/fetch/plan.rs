@@ -207,7 +207,8 @@ impl Plan {
                 }
             }
         };
-        let slots = slots(cx, requested, terms.replica.is_some(), is_node);
+        let mut slots = Parts::with_capacity(requested.len());
+        resolve(cx, &requested, terms.replica.is_some(), is_node, &mut slots);
         let Terms { bound, replica, rack, from_followers, min_bytes, max_bytes, max_wait } = terms;
         // A consumer that knows the leader epoch has chosen a follower on purpose. One that sends
         // none learns of a new leader only from the error, and nodes that read a log rely on that.
@@ -264,7 +265,7 @@ impl Plan {
     }
 
     /// Whether there are partitions and `core` owns them all, so that its results line up with `slots`.
-    fn is_all_on(&self, core: CoreId) -> bool {
+    pub(super) fn is_all_on(&self, core: CoreId) -> bool {
         let is_owned = |slot: &Slot| slot.place.as_ref().is_ok_and(|(owner, _)| *owner == core);
         !self.slots.is_empty() && self.slots.iter().all(is_owned)
     }
@@ -376,32 +377,27 @@ fn pinned(cx: &Cx, replica: Option<FetchingReplica>) -> &Pinned {
 /// Resolves and authorizes the partitions. A consumer needs READ on each topic. A follower needs
 /// CLUSTER_ACTION, because it sees more than consumers do and advances the high watermark. The
 /// debugging replica id may have either.
-fn slots(
+fn resolve(
     cx: &Cx,
-    requested: Parts<RequestedPartition>,
+    requested: &[RequestedPartition],
     is_replica: bool,
     is_node: bool,
-) -> Parts<Slot> {
-    let mut last: Option<(TopicRef, Result<_, ErrorCode>)> = None;
-    let slots = requested.into_iter().map(|requested| {
-        let id = match &last {
-            Some((topic, id)) if *topic == requested.topic => *id,
-            _ => {
-                let id = match &requested.topic {
-                    topic if is_node => replicated_topic(cx, topic),
-                    _ if is_replica => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
-                    TopicRef::Name(name) => cx.topic_id(name, Uuid::ZERO, i16::MAX),
-                    TopicRef::Id(id) => cx.topic_id("", *id, i16::MIN),
-                };
-                last = Some((requested.topic.clone(), id));
-                id
-            }
+    slots: &mut Parts<Slot>,
+) {
+    for of_topic in requested.chunk_by(|one, next| one.topic == next.topic) {
+        let id = match &of_topic[0].topic {
+            topic if is_node => replicated_topic(cx, topic),
+            _ if is_replica => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+            TopicRef::Name(name) => cx.topic_id(name, Uuid::ZERO, i16::MAX),
+            TopicRef::Id(id) => cx.topic_id("", *id, i16::MIN),
         };
-        let place = id.and_then(|id| cx.home(id, requested.partition));
-        let place = place.map(|(key, home)| (home.core, FetchPart { key, want: requested.want }));
-        Slot { requested, place }
-    });
-    slots.collect()
+        for requested in of_topic {
+            let place = id.and_then(|id| cx.home(id, requested.partition));
+            let place =
+                place.map(|(key, home)| (home.core, FetchPart { key, want: requested.want }));
+            slots.push(Slot { requested: requested.clone(), place });
+        }
+    }
 }
 
 fn replicated_topic(cx: &Cx, topic: &TopicRef) -> Result<TopicId, ErrorCode> {

@@ -89,7 +89,10 @@ impl Plan {
             match cores.iter_mut().find(|(known, _)| *known == core) {
                 Some((_, wait)) => wait.parts.push(part),
                 None => {
-                    let parts = Parts::from_buf([part]);
+                    let mut parts = Parts::from_buf([part]);
+                    if self.slots.len() > 1 && self.is_all_on(core) {
+                        parts.reserve_exact(self.slots.len() - 1);
+                    }
                     cores.push((core, FetchWait { parts, bound, from_followers, need: 0 }));
                 }
             }
