@@ -60,6 +60,7 @@ pub mod request;
 pub mod scatter;
 pub mod share_plan;
 mod share_sessions;
+mod spare;
 mod state;
 mod table;
 #[cfg(test)]
@@ -195,6 +196,10 @@ macro_rules! dispatch {
     (@run hot pipelined $module:ident whole $cx:ident $frame:ident) => {
         run_handler!($module whole $cx $frame)
     };
+    (@run hot serial fetch whole $cx:ident $frame:ident) => {{
+        let core = std::rc::Rc::clone(&$cx.core);
+        core.spare_fetches.run(move || async move { fetch::handle(&$cx, $frame).await }).await
+    }};
     (@run hot $order:ident $module:ident $input:ident $cx:ident $frame:ident) => {
         Box::pin(async move { run_handler!($module $input $cx $frame) }).await
     };

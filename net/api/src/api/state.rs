@@ -12,6 +12,7 @@ use super::facts::denials::Denials;
 use super::facts::meter::Meter;
 use super::fetch::session::cache::Sessions;
 use super::fetch::watch::owner::Watches;
+use super::spare::SpareFutures;
 use crate::broker::BrokerCore;
 use crate::calls;
 use crate::conn::ConnCore;
@@ -44,6 +45,7 @@ pub struct ApiCore {
     /// The samples from which DescribeFacts gives rates.
     pub meter: Meter,
     pub denials: Denials,
+    pub(super) spare_fetches: SpareFutures,
     pub(super) cold: ColdCode,
 }
 
@@ -76,6 +78,7 @@ impl ApiCore {
             meter: Meter::new(base.rt.now()),
             denials: Denials::default(),
             tier: TierCore::new(&broker),
+            spare_fetches: SpareFutures::default(),
             cold,
             base,
             conns,
