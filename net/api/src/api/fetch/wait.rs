@@ -7,7 +7,7 @@
 
 use std::cell::Cell;
 use std::future::{pending, poll_fn};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::Poll;
 
@@ -117,9 +117,30 @@ async fn await_records(core: &ApiCore, wait: &FetchWait) {
     if let [only] = wait.parts.as_slice() {
         return await_partition(core, wait, only, &left).await;
     }
+    let takes_any = |part: &WaitPart| part.room > 0 && !part.is_downloading;
+    if wait.need == 1
+        && (2..=POLLED_MAX).contains(&wait.parts.len())
+        && wait.parts.iter().all(takes_any)
+    {
+        return await_any_record(core, wait).await;
+    }
     let mut waiting: FuturesUnordered<_> =
         wait.parts.iter().map(|part| await_partition(core, wait, part, &left)).collect();
     waiting.next().await;
+}
+
+/// Waits for any record or change of state, without an allocation and a waker for each partition.
+async fn await_any_record(core: &ApiCore, wait: &FetchWait) {
+    let mut waiting = Vec::with_capacity(wait.parts.len());
+    for part in &wait.parts {
+        let Some(partition) = served(core, wait, part) else { return };
+        waiting.push(partition.readable(part.end, wait.bound));
+    }
+    poll_fn(|task| match waiting.iter_mut().any(|it| Pin::new(it).poll(task).is_ready()) {
+        true => Poll::Ready(()),
+        false => Poll::Pending,
+    })
+    .await;
 }
 
 /// Subtracts one partition's new bytes from `left`. Resolves when the whole wait must end.
@@ -175,3 +196,6 @@ fn served(core: &ApiCore, wait: &FetchWait, part: &WaitPart) -> Option<Rc<Partit
     };
     leadership::open(&core.broker, part.key, access).ok()
 }
+
+/// Up to so many partitions are all polled whenever the waiting task is, as for its other requests.
+const POLLED_MAX: usize = 32;
