@@ -3,6 +3,8 @@
 //! The task writes them itself if it can take the journal's writer, and then also writes what other cores hand
 //! over. Otherwise it hands its own frames over.
 
+mod writes;
+
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::Pin;
@@ -10,8 +12,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use futures_util::StreamExt;
-use futures_util::stream::FuturesOrdered;
 use smallvec::smallvec;
 
 use super::format::{self, FRAME_HEAD_BYTES, HEAD_BYTES, Head};
@@ -259,7 +259,7 @@ impl Journal {
 /// Runs until this core has no frames to write, no logs in the journal, and does not have the writer.
 async fn run(guard: Guard) {
     let Guard(FailOnPanic(journal)) = &guard;
-    let (mut writes, mut generation) = (FuturesOrdered::new(), 0);
+    let (mut writes, mut generation) = (writes::Writes::new(), 0);
     let mut alarm = None;
     loop {
         journal.receive();
@@ -285,7 +285,7 @@ async fn run(guard: Guard) {
         }
         let mut timer = journal.set_alarm(&mut alarm, due.filter(|_| writes.is_empty()));
         let landed = poll_fn(|cx| {
-            if let Poll::Ready(Some(landed)) = writes.poll_next_unpin(cx) {
+            if let Some(landed) = writes.poll_oldest(cx) {
                 return Poll::Ready(Some(landed));
             }
             let has_work = journal.work.poll_raised(cx).is_ready()
