@@ -345,6 +345,11 @@ keys! {
             range(1, 131_072), fixed,
             "Largest append that is made durable through the journal. Such an append is written \
              twice (journal and segment), a larger one only once.";
+        "odradek.journal.bypass.bytes" odradek_journal_bypass_bytes: Bytes = 131_072,
+            range(0, 8_388_608), fixed,
+            "A partition's small appends bypass the journal, and are written only once, when \
+             about this many bytes of them wait for each sync. They return to it below half of \
+             that. 0 disables the bypass.";
         "odradek.journal.partitions.min" odradek_journal_partitions_min: Count = 1, range(1, 1_000_000),
             fixed,
             "Small appends go through the journal only if at least this many partitions of the \

@@ -216,6 +216,10 @@ pub(crate) fn node_settings(rng: &mut Rng) -> Vec<String> {
     settings.push(format!("odradek.journal.partitions.min={}", rng.pick(&[1, 2, 4])));
     let largest = rng.pick(&[200, 65_536, 131_072]);
     settings.push(format!("odradek.journal.append.max.bytes={largest}"));
+    // In a third of the runs, a few small batches are enough to bypass the journal.
+    if *largest == 131_072 {
+        settings.push("odradek.journal.bypass.bytes=400".to_owned());
+    }
     // Half of the runs roll many short segments.
     if rng.one_in(2) {
         settings.push(format!("log.roll.ms={}", rng.pick(&[50, 300, 2_000])));

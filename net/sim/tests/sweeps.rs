@@ -67,4 +67,4 @@ fn passed(sweep: &Sweep) -> usize {
 }
 
 /// The histories, counted once for each number of replicas.
-const RUNS: usize = 28;
+const RUNS: usize = 30;

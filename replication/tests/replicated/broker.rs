@@ -105,7 +105,12 @@ async fn open_dir(rt: &Rt, id: BrokerId) -> Rc<LogDir> {
     contents.begin(rt).await.expect("begun");
     let dir = LogDir::attach(rt, &Arc::new(contents));
     if id.0 % 2 == 0 {
-        dir.set_journal(JournalLimits { bytes: 1, append_bytes_max: 64 << 10, logs_min: 1 });
+        dir.set_journal(JournalLimits {
+            bytes: 1,
+            append_bytes_max: 64 << 10,
+            logs_min: 1,
+            bypass_bytes: 128 << 10,
+        });
     }
     dir
 }

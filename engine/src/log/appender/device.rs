@@ -42,12 +42,13 @@ impl Write {
 
 impl Appender {
     /// Whether at least `THROUGH_MIN` bytes wait to be written and must be synced immediately, which makes an
-    /// `O_DSYNC` write worthwhile.
+    /// `O_DSYNC` write worthwhile. For a log that bypasses the journal it always is.
     pub(in crate::log) fn is_awaited(&self) -> bool {
         let state = self.state.borrow();
         let at = &state.positions;
         let bytes = at.committed().saturating_sub(at.journaling().max(at.submitted()));
-        self.policy.get().sync_at_once && bytes >= THROUGH_MIN
+        let bytes_min = if state.bypass.is_on() { 1 } else { THROUGH_MIN };
+        self.policy.get().sync_at_once && bytes >= bytes_min
     }
 
     /// The next write for the device, if one may start now. With `may_go_through` it may use
@@ -55,6 +56,12 @@ impl Appender {
     pub(in crate::log) fn next_write(&self, may_go_through: bool) -> Option<Write> {
         let mut state = self.state.borrow_mut();
         if state.failed.is_some() || state.in_flight.len() >= WRITES_MAX || state.is_held_back() {
+            return None;
+        }
+        let always_through =
+            may_go_through && state.bypass.is_on() && self.policy.get().sync_at_once;
+        // A write beside a separate sync needs another one, so a busy log would never get to `O_DSYNC`.
+        if always_through && state.awaits_separate_sync() {
             return None;
         }
         let (chunk, is_full) = match state.ready.front() {
@@ -69,7 +76,7 @@ impl Appender {
         if from < flying_end
             || end > committed
             || new_bytes == 0
-            || (!is_full && busy && new_bytes < PARTIAL_WHILE_BUSY)
+            || (!is_full && busy && !always_through && new_bytes < PARTIAL_WHILE_BUSY)
         {
             return None;
         }
@@ -86,8 +93,8 @@ impl Appender {
         }
         let (front, buf) = self.blocks_of(&chunk, from);
         let padded = front.as_ref().map_or(0, |front| front.len()) + buf.len();
-        // Only large writes use `O_DSYNC`; small ones share a later sync.
-        if committed - submitted >= THROUGH_MIN {
+        // Small writes share a later sync, unless their log bypasses the journal.
+        if always_through || committed - submitted >= THROUGH_MIN {
             state.through.wanted = committed;
         }
         // `O_DSYNC` does not cover earlier writes, so use it only if none of them still needs a

@@ -20,8 +20,9 @@
 //!
 //! Bytes that also went to the journal ([`super::journal`]) are durable once the journal is
 //! synced. They are held back from the segment file until there are enough for a large write, or
-//! the journal needs its space.
+//! the journal needs its space. A busy log does without the journal ([`bypass`]).
 
+mod bypass;
 mod device;
 pub(super) mod handover;
 mod positions;
@@ -567,7 +568,7 @@ impl Appender {
         // Journaled bytes are written to the segment file late and together, so size the chunk for that
         // backlog.
         let backlog = if state.is_held_back() { end - state.positions.submitted() } else { 0 };
-        let stride = state.stride.max(backlog);
+        let stride = state.stride.max(backlog).max(state.bypass.chunk_bytes());
         let want = usize::try_from(stride).unwrap_or(CHUNK_MAX).max(head + need);
         let size = want.min(CHUNK_MAX).next_power_of_two().max(BLOCK);
         let chunk = self.cx.chunks.take(size, start);

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use smallvec::SmallVec;
 
+use super::bypass::Bypass;
 use super::positions::{Disorder, Positions};
 use super::{AppenderSpec, CHUNK_MAX, WRITES_MAX};
 use crate::buf::{BLOCK, Chunk};
@@ -31,6 +32,7 @@ pub(in crate::log) struct State {
     pub(super) tees: bool,
     pub(in crate::log) running: bool,
     pub(in crate::log) closing: bool,
+    pub(super) bypass: Bypass,
     pub(super) space: Space,
     pub(super) last_append: Option<Instant>,
     pub(super) unsynced: Unsynced,
@@ -132,6 +134,7 @@ impl State {
             positions: Positions::synced_at(spec.end, spec.end_offset, spec.allocated),
             through: Through { submitted: spec.end, wanted: 0 },
             tees: false,
+            bypass: Bypass::default(),
             space: Space::default(),
             rejection: None,
             write_to: 0,
@@ -197,6 +200,12 @@ impl State {
     pub(super) fn needs_sync(&self) -> bool {
         let at = &self.positions;
         at.written() > at.synced().max(at.journaling())
+    }
+
+    /// Whether submitted bytes become durable only by a separate sync of the file.
+    pub(super) fn awaits_separate_sync(&self) -> bool {
+        let at = &self.positions;
+        at.submitted() > at.synced().max(at.journaling()).max(self.through.submitted)
     }
 
     /// Whether there is something to do for the flush task after an append.

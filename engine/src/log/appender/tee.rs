@@ -13,14 +13,21 @@ impl Appender {
     pub(super) fn choose_journal_or_file(&self, bytes: u64) {
         let Some(slot) = &self.slot else { return };
         let mut state = self.state.borrow_mut();
+        let (limits, sync_at_once) = (slot.journal.limits(), self.policy.get().sync_at_once);
+        let durable = state.positions.synced().max(state.positions.journaled());
+        // A small append that follows large ones, such as a transaction's marker, is quicker in the journal.
+        let is_small = bytes <= limits.append_bytes_max;
+        let waiting = if is_small { state.positions.end() + bytes - durable } else { 0 };
+        let threshold = if sync_at_once { limits.bypass_bytes } else { 0 };
+        state.bypass.note_append(durable, waiting, threshold);
         let from = state.positions.journaling().max(state.positions.synced());
         let tee = |logs_min| {
             state.positions.committed() == state.positions.end()
                 && slot.begin(self, from, state.positions.end() - from, bytes, logs_min)
                 && self.catch_up(slot, from, state.positions.end())
         };
-        if self.policy.get().sync_at_once {
-            state.tees = tee(1);
+        if sync_at_once {
+            state.tees = !state.bypass.is_on() && tee(1);
             return;
         }
         let now = self.cx.rt.now();

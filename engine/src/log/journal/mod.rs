@@ -24,8 +24,9 @@
 //!
 //! After a crash, the journal is replayed into the segment files before any log is opened
 //! ([`replay`]). A clean shutdown leaves it empty. Large appends go directly to their files, since
-//! the journal would only write them twice. While the journal is full, a few frames of each core wait for
-//! space, and further appends go directly to their files too.
+//! the journal would only write them twice, and so do the small ones of a log that has many waiting for each sync.
+//! While the journal is full, a few frames of each core wait for space, and further appends go directly to their
+//! files too.
 //!
 //! If a log cannot be synced, its half is never reused, and the journal is *blocked*: appends go directly to their
 //! files, and the rest of the other half is left for the entries that let logs be truncated or compacted.
@@ -75,11 +76,13 @@ pub struct JournalLimits {
     pub append_bytes_max: u64,
     /// The journal is used only if at least this many logs are appended to at about the same time.
     pub logs_min: usize,
+    /// A log bypasses the journal while about this many of its bytes wait for each sync. With 0 it never does.
+    pub bypass_bytes: u64,
 }
 
 impl JournalLimits {
     /// No journal.
-    pub const OFF: Self = Self { bytes: 0, append_bytes_max: 0, logs_min: 0 };
+    pub const OFF: Self = Self { bytes: 0, append_bytes_max: 0, logs_min: 0, bypass_bytes: 0 };
 }
 
 /// Whether a file of this name in a log directory is a journal. Earlier releases had one for each core.
@@ -262,6 +265,10 @@ impl Journal {
 
     pub(crate) fn set_limits(&self, limits: JournalLimits) {
         self.limits.set(limits);
+    }
+
+    pub(super) fn limits(&self) -> JournalLimits {
+        self.limits.get()
     }
 
     fn member(&self) -> &Member {

@@ -19,6 +19,7 @@ mod followers;
 mod interrupted;
 mod invariants;
 mod journal;
+mod journal_bypass;
 mod journal_damage;
 mod journal_faults;
 mod journal_replay;

@@ -52,7 +52,8 @@ async fn live(rt: Rt, model: Shared, seed: u64, steps: u64) {
     let mut random = Choices(seed);
     let kit = Kit::start(&rt).await;
     if seed_of(&model) % 2 == 1 {
-        kit.dir.set_journal(JOURNAL);
+        let bypass_bytes = if seed_of(&model) % 4 == 3 { 2_000 } else { 0 };
+        kit.dir.set_journal(crate::log::journal::JournalLimits { bypass_bytes, ..JOURNAL });
     }
     let epoch = {
         let mut model = model.borrow_mut();

@@ -186,6 +186,7 @@ fn attach(rt: &Rt, node: &Node, contents: &Arc<DirContents>) -> Rc<LogDir> {
         bytes: node.config.odradek_journal_bytes,
         append_bytes_max: node.config.odradek_journal_append_max_bytes,
         logs_min: node.config.odradek_journal_partitions_min as usize,
+        bypass_bytes: node.config.odradek_journal_bypass_bytes,
     });
     dir
 }

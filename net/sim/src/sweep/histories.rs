@@ -55,6 +55,8 @@ pub(super) enum Value {
     Plain,
     /// A plain value, with the same key as others.
     Keyed(u8),
+    /// Like a plain value, but of several sectors.
+    Long,
     /// A valid batch, some sectors from both ends of the value.
     Batch,
     /// A valid journal frame, at the start of a block of the journal.
@@ -67,6 +69,7 @@ pub(super) const MAIN: &str = "main";
 pub(super) const OTHER: &str = "other";
 
 const WRITE: Step = Write(MAIN, Value::Plain);
+const LONG: Step = Write(MAIN, Value::Long);
 /// Long enough for a log to become idle, so that its segment is written and truncated to its records.
 const IDLE: Step = WaitMs(1_100);
 /// Longer than `segment.ms`, so that the next write rolls.
@@ -223,6 +226,13 @@ pub(super) const HISTORIES: &[History] = &[
     History {
         name: "restart",
         steps: &[WRITE, WRITE, Stop, DamageAll, Start(1), AwaitIsr, WRITE],
+        ..USUAL
+    },
+    History {
+        name: "bypass",
+        settings: &["odradek.journal.bypass.bytes=1000"],
+        // After two long records, four bypass the journal and so leave a gap between its entries.
+        steps: &[LONG, LONG, WRITE, WRITE, WRITE, WRITE, WRITE, DamageAll],
         ..USUAL
     },
 ];

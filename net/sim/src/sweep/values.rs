@@ -13,6 +13,7 @@ pub(super) fn make(topic: &str, index: usize, kind: Value) -> Vec<u8> {
     let mut value = format!("record {index:03}").into_bytes();
     let (at, inner) = match kind {
         Value::Plain | Value::Keyed(_) => (PLAIN_BYTES, Vec::new()),
+        Value::Long => (2 * MARGIN_BYTES, Vec::new()),
         Value::Batch => (MARGIN_BYTES, batch()),
         Value::Frame => {
             let entry = FRAME_HEAD_BYTES + ENTRY_HEAD_BYTES + topic.len() + "-0".len();
