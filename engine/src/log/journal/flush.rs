@@ -14,7 +14,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use smallvec::smallvec;
 
-use super::format::{self, FRAME_HEAD_BYTES, HEAD_BYTES, Head};
+use super::format::{FRAME_HEAD_BYTES, HEAD_BYTES, Head};
 use super::shared::{Event, Mailbox, Piece, Request, Sender};
 use super::writer::{Next, Senders, Writer};
 use super::{Frame, HALF_AGE, HANDED_MAX, Journal, Sent, Stage, State};
@@ -62,7 +62,10 @@ impl Journal {
         };
         let (buf, at) = match next {
             Next::Wait => return None,
-            Next::Head(at) => (self.head(writer.generation, true, writer.fresh.is_filled()), at),
+            Next::Head(at) => {
+                let head = self.head(writer.generation, true, writer.fresh.is_filled());
+                (Rc::new(head), at)
+            }
             Next::Frame if pieces > 0 => {
                 let (frame, senders) = self.merge(writer, pieces);
                 self.seal(writer, frame, senders)
@@ -72,7 +75,7 @@ impl Journal {
                 self.seal(state.writer.as_mut()?, frame, smallvec![sender])
             }
         };
-        let (journal, file, buf) = (Rc::clone(self), state.file(), Rc::new(buf));
+        let (journal, file) = (Rc::clone(self), state.file());
         Some(async move {
             let mut wait = None;
             loop {
@@ -91,14 +94,13 @@ impl Journal {
         })
     }
 
-    /// Queues copies of this core's frames, to be written with those of other cores.
+    /// Queues this core's frames, to be written with those of other cores.
     fn hand_over(&self, state: &mut State) {
         let member = self.member();
         while state.sent_bytes < HANDED_MAX
             && let Some((frame, from)) = state.send_frame(&member.mailbox)
         {
-            let payload = frame.buf[FRAME_HEAD_BYTES..frame.len].to_vec();
-            let piece = Piece { from, payload, entries: frame.entries };
+            let piece = Piece { from, frame: frame.into_handed() };
             self.shared.send(Request::Write(piece), &mut state.writer);
             member.metrics.journal_handovers.add(u64::from(state.writer.is_none()));
         }
@@ -108,8 +110,7 @@ impl Journal {
     fn merge(&self, writer: &mut Writer, count: usize) -> (Frame, Senders) {
         let (mut frame, mut senders) = (Frame::new(&self.rt), Senders::with_capacity(count));
         for piece in std::iter::from_fn(|| writer.take_piece()).take(count) {
-            frame.extend(&piece.payload);
-            frame.entries += piece.entries;
+            frame.merge(&piece.frame);
             senders.push(piece.from);
         }
         self.shared.framed(frame.len - FRAME_HEAD_BYTES);
@@ -117,17 +118,14 @@ impl Journal {
     }
 
     /// Completes a frame, and returns its bytes with their position in the file.
-    fn seal(&self, writer: &mut Writer, mut frame: Frame, senders: Senders) -> (DmaBuf, u64) {
-        let (len, payload) = (frame.whole_len(), frame.len - FRAME_HEAD_BYTES);
+    fn seal(&self, writer: &mut Writer, frame: Frame, senders: Senders) -> (Rc<DmaBuf>, u64) {
+        let len = frame.whole_len();
         let (position, at) = writer.place(len as u64, senders);
-        format::seal(&mut frame.buf, position, payload, frame.entries, frame.sum);
-        frame.buf[frame.len..len].fill(0);
-        frame.buf.truncate(len);
         let metrics = &self.member().metrics;
         metrics.device_writes.inc();
         metrics.device_bytes.add(len as u64);
         metrics.syncs.inc();
-        (frame.buf, at)
+        (frame.seal(&self.rt, position), at)
     }
 
     /// The head of a half.
@@ -319,6 +317,7 @@ impl State {
         let owners = std::mem::take(&mut frame.owners);
         let sender = Sender { mailbox: Arc::clone(mailbox), has_logs: !owners.is_empty() };
         self.sent_bytes += frame.len;
+        self.last_sent_bytes = frame.len;
         self.in_flight.push_back(Sent { owners, bytes: frame.len });
         Some((frame, sender))
     }

@@ -148,6 +148,12 @@ impl FrameSum {
         self.bytes = payload.len();
     }
 
+    /// Adds the bytes that `next` has summed, which directly follow those summed here.
+    pub(super) fn append(&mut self, next: &Self) {
+        self.hasher.combine(&next.hasher);
+        self.bytes += next.bytes;
+    }
+
     /// The checksum of `head` and the whole payload.
     fn finish(mut self, head: &[u8], payload: &[u8]) -> u32 {
         if self.bytes == 0 {

@@ -18,7 +18,7 @@
 //!
 //! All cores share the journal, and so its syncs. Each collects its own frames in a [`Journal`]. A core that
 //! finds the file's one [`Writer`] parked takes it and writes its frame, without involving another core. Cores
-//! that come meanwhile queue copies of their entries ([`shared`]), and the first core writes them all as the
+//! that come meanwhile queue their entries ([`shared`]), and the first core writes them all as the
 //! next frame. It notifies them only when that write has completed. Each core cleans its own logs, and a half
 //! is reused when all have done so.
 //!
@@ -38,6 +38,7 @@ mod clean;
 mod close;
 mod flush;
 mod format;
+mod frame;
 mod make;
 mod replay;
 mod shared;
@@ -54,7 +55,8 @@ use std::time::Duration;
 use smallvec::SmallVec;
 use wire::primitives::Uuid;
 
-use self::format::{FRAME_HEAD_BYTES, FrameSum, HEAD_BYTES, Head, Target};
+use self::format::{HEAD_BYTES, Head, Target};
+use self::frame::Frame;
 pub use self::replay::{Leftover, OnDamage, Replayed};
 pub(super) use self::replay::{replay_after_move, replay_before_open, set_unreplayed_aside};
 use self::shared::Mailbox;
@@ -63,7 +65,7 @@ use self::writer::Writer;
 use super::appender::{Appender, CommitTimes};
 use crate::buf::BLOCK;
 use crate::cx::LogMetrics;
-use crate::rt::{DmaBuf, File, Instant, Rt};
+use crate::rt::{File, Instant, Rt};
 use crate::waiters::{Signal, Waiters};
 
 /// The journal's size, and the conditions for using it.
@@ -165,6 +167,8 @@ struct State {
     /// The frames that are being written or were handed over, in order, and their total length.
     in_flight: VecDeque<Sent>,
     sent_bytes: usize,
+    /// The length of the last of them, which predicts that of the next.
+    last_sent_bytes: usize,
     halves: [Half; 2],
     /// The writer, while this core has it.
     writer: Option<Box<Writer>>,
@@ -212,20 +216,6 @@ struct Half {
     owners: Vec<(Rc<Appender>, u64)>,
     /// Whether the logs with data in this half are being synced, so that the half can be reused.
     cleaning: bool,
-}
-
-/// Entries that are written and synced together.
-struct Frame {
-    buf: DmaBuf,
-    /// Bytes filled, including the space for the frame's head.
-    len: usize,
-    entries: u32,
-    /// The running checksum of all entries but the last.
-    sum: FrameSum,
-    /// The start of an entry that is not complete yet.
-    unfinished: Option<usize>,
-    /// The appenders to notify when the frame is durable, with their end positions.
-    owners: FrameOwners,
 }
 
 /// Under light load a frame has one append, which then needs no allocation.
@@ -318,8 +308,6 @@ impl Journal {
     fn begin(&self, slot: &JournalSlot, position: u64, bytes: usize, is_void: bool) -> u64 {
         let mut state = self.state.borrow_mut();
         let need = format::entry_bytes(&slot.name) + bytes;
-        let frame = state.frame_for(&self.rt, need);
-        let at = frame.len;
         let target = Target {
             name: &slot.name,
             topic_id: slot.topic_id,
@@ -327,9 +315,7 @@ impl Journal {
             base: slot.base,
             position,
         };
-        target.encode(is_void, &mut frame.buf[at..]);
-        frame.unfinished = Some(at);
-        frame.len += format::entry_bytes(&slot.name);
+        state.frame_for(self, need).begin_entry(target, is_void);
         state.begun
     }
 }
@@ -408,25 +394,32 @@ impl JournalSlot {
 
 impl State {
     /// The frame to add an entry of `need` bytes to. Starts a new frame if the open one has no room.
-    fn frame_for(&mut self, rt: &Rt, need: usize) -> &mut Frame {
+    fn frame_for(&mut self, journal: &Journal, need: usize) -> &mut Frame {
         self.drop_unfinished();
         if let Some(full) = self.open.take_if(|open| open.len + need > FRAME_BYTES) {
             self.ready.push_back(full);
         }
-        match &mut self.open {
-            Some(Frame { buf, len, sum, .. }) => sum.follow(&buf[FRAME_HEAD_BYTES..*len]),
-            None => self.begun += 1,
+        if self.open.is_none() {
+            self.begun += 1;
+            self.open = Some(match self.expects_handover(&journal.shared) {
+                true => Frame::for_handover(need.max(self.last_sent_bytes)),
+                false => Frame::new(&journal.rt),
+            });
         }
-        self.open.get_or_insert_with(|| Frame::new(rt))
+        self.open.as_mut().expect("a frame is open")
+    }
+
+    /// Whether a frame that begins now will probably be written together with those of other cores.
+    fn expects_handover(&self, shared: &Shared) -> bool {
+        shared.cores() > 1
+            && match &self.writer {
+                Some(writer) => writer.has_pieces() || shared.has_requests(),
+                None => !shared.is_parked(),
+            }
     }
 
     fn finish_entry(&mut self) {
-        let frame = self.open.as_mut().expect("an entry is begun");
-        let at = frame.unfinished.take().expect("an entry is begun");
-        let name_bytes = usize::from(frame.buf[at + 1]);
-        let count = frame.len - at - format::ENTRY_HEAD_BYTES - name_bytes;
-        format::set_data_bytes(&mut frame.buf[at..], count);
-        frame.entries += 1;
+        self.open.as_mut().expect("an entry is begun").finish_entry();
     }
 
     fn file(&self) -> File {
@@ -436,10 +429,8 @@ impl State {
     /// Drops the entry of a cancelled append. Appends run one at a time, so such an entry will
     /// never be completed.
     fn drop_unfinished(&mut self) {
-        if let Some(open) = &mut self.open
-            && let Some(at) = open.unfinished.take()
-        {
-            open.len = at;
+        if let Some(open) = &mut self.open {
+            open.drop_unfinished();
         }
     }
 }
@@ -456,29 +447,6 @@ impl Half {
                 self.owners.push((Rc::clone(owner), end));
             }
         }
-    }
-}
-
-impl Frame {
-    fn new(rt: &Rt) -> Self {
-        Self {
-            buf: rt.alloc_once(FRAME_BYTES),
-            len: FRAME_HEAD_BYTES,
-            entries: 0,
-            sum: FrameSum::default(),
-            unfinished: None,
-            owners: FrameOwners::new(),
-        }
-    }
-
-    fn extend(&mut self, bytes: &[u8]) {
-        self.buf[self.len..][..bytes.len()].copy_from_slice(bytes);
-        self.len += bytes.len();
-    }
-
-    /// The frame's size on disk, padded to whole blocks.
-    fn whole_len(&self) -> usize {
-        self.len.next_multiple_of(BLOCK)
     }
 }
 

@@ -14,6 +14,7 @@ use crossbeam_queue::{ArrayQueue, SegQueue};
 use futures_util::task::AtomicWaker;
 
 use super::cancel::Cancelling;
+use super::frame::Handed;
 use super::replay::Outcome;
 use super::writer::Writer;
 use super::{FULL_BYTES, Stage};
@@ -77,11 +78,10 @@ pub(super) enum Request {
     Leave(Arc<Mailbox>),
 }
 
-/// A copy of the entries of one core's frame, to be written with those of other cores.
+/// The entries of one core's frame, to be written with those of other cores.
 pub(super) struct Piece {
     pub(super) from: Sender,
-    pub(super) payload: Vec<u8>,
-    pub(super) entries: u32,
+    pub(super) frame: Handed,
 }
 
 /// A core that has entries in a frame.
@@ -191,7 +191,7 @@ impl Shared {
     /// Queues a request. `writer` is where the calling core has the writer, and gets it if it is parked.
     pub(super) fn send(&self, request: Request, writer: &mut Option<Box<Writer>>) {
         let bytes = match &request {
-            Request::Write(piece) => piece.payload.len(),
+            Request::Write(piece) => piece.frame.payload().len(),
             _ => 0,
         };
         let fills_a_frame = self.waiting_bytes.fetch_add(bytes, Relaxed) + bytes >= FULL_BYTES;
@@ -210,7 +210,11 @@ impl Shared {
         self.requests.pop()
     }
 
-    fn has_requests(&self) -> bool {
+    pub(super) fn is_parked(&self) -> bool {
+        !self.parked.is_empty()
+    }
+
+    pub(super) fn has_requests(&self) -> bool {
         !self.requests.is_empty()
     }
 

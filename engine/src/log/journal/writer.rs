@@ -88,7 +88,7 @@ impl Writer {
         {
             match request {
                 Request::Write(piece) => {
-                    self.piece_bytes += piece.payload.len();
+                    self.piece_bytes += piece.frame.payload().len();
                     self.pieces.push_back(piece);
                 }
                 Request::Switch { generation } => {
@@ -149,15 +149,15 @@ impl Writer {
     pub(super) fn next_pieces(&self) -> (usize, usize) {
         let mut len = FRAME_HEAD_BYTES;
         let fitting = self.pieces.iter().take_while(|piece| {
-            let fits = len + piece.payload.len() <= FRAME_BYTES;
-            len += if fits { piece.payload.len() } else { 0 };
+            let fits = len + piece.frame.payload().len() <= FRAME_BYTES;
+            len += if fits { piece.frame.payload().len() } else { 0 };
             fits
         });
         (fitting.count(), len)
     }
 
     pub(super) fn take_piece(&mut self) -> Option<Piece> {
-        self.pieces.pop_front().inspect(|piece| self.piece_bytes -= piece.payload.len())
+        self.pieces.pop_front().inspect(|piece| self.piece_bytes -= piece.frame.payload().len())
     }
 
     /// Makes room for a frame of `bytes`. Unless it `may_overlap` earlier writes, or if it needs the other

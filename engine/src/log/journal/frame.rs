@@ -1,0 +1,232 @@
+//! A frame in memory.
+//!
+//! A buffer for the device cannot leave its core. So a core that expects to hand a frame over collects it on the
+//! heap, and the writer gets that memory with its checksum. A wrong guess costs one copy.
+
+use std::rc::Rc;
+
+use super::format::{self, FRAME_HEAD_BYTES, FramePosition, FrameSum, Target};
+use super::{FRAME_BYTES, FrameOwners};
+use crate::buf::BLOCK;
+use crate::rt::{DmaBuf, Rt};
+
+/// Entries that are written and synced together.
+pub(super) struct Frame {
+    memory: Memory,
+    /// Bytes filled, including the space for the frame's head.
+    pub(super) len: usize,
+    pub(super) entries: u32,
+    /// The running checksum of the first entries.
+    sum: FrameSum,
+    /// The start of an entry that is not complete yet.
+    unfinished: Option<usize>,
+    /// The appenders to notify when the frame is durable, with their end positions.
+    pub(super) owners: FrameOwners,
+}
+
+/// The entries of a frame, on their way to another core.
+pub(super) struct Handed {
+    heap: Heap,
+    entries: u32,
+    sum: FrameSum,
+}
+
+enum Memory {
+    Device(DmaBuf),
+    Heap(Heap),
+}
+
+/// A frame's bytes, which are those of `bytes` from `start` on.
+struct Heap {
+    bytes: Vec<u8>,
+    start: usize,
+}
+
+impl Frame {
+    /// A frame that this core expects to write.
+    pub(super) fn new(rt: &Rt) -> Self {
+        Self::empty(Memory::Device(rt.alloc_once(FRAME_BYTES)))
+    }
+
+    /// A frame that this core expects to hand over, with about `bytes`.
+    pub(super) fn for_handover(bytes: usize) -> Self {
+        Self::empty(Memory::Heap(Heap::new(bytes)))
+    }
+
+    fn empty(memory: Memory) -> Self {
+        let (sum, owners) = (FrameSum::default(), FrameOwners::new());
+        Self { memory, len: FRAME_HEAD_BYTES, entries: 0, sum, unfinished: None, owners }
+    }
+
+    pub(super) fn begin_entry(&mut self, target: Target<'_>, is_void: bool) {
+        let at = self.len;
+        if self.entries > 0 {
+            self.sum_all();
+        }
+        self.set_end(at + format::entry_bytes(target.name));
+        target.encode(is_void, &mut self.memory.bytes()[at..]);
+        self.unfinished = Some(at);
+    }
+
+    pub(super) fn extend(&mut self, bytes: &[u8]) {
+        match &mut self.memory {
+            Memory::Device(buf) => buf[self.len..][..bytes.len()].copy_from_slice(bytes),
+            Memory::Heap(heap) => heap.bytes.extend_from_slice(bytes),
+        }
+        self.len += bytes.len();
+    }
+
+    pub(super) fn finish_entry(&mut self) {
+        let at = self.unfinished.take().expect("an entry is begun");
+        let entry = &mut self.memory.bytes()[at..self.len];
+        let count = entry.len() - format::ENTRY_HEAD_BYTES - usize::from(entry[1]);
+        format::set_data_bytes(entry, count);
+        self.entries += 1;
+    }
+
+    pub(super) fn drop_unfinished(&mut self) {
+        if let Some(at) = self.unfinished.take() {
+            self.set_end(at);
+        }
+    }
+
+    /// Prepares the entries for another core. All must be complete.
+    pub(super) fn into_handed(mut self) -> Handed {
+        if self.len - FRAME_HEAD_BYTES >= COMBINED_MIN {
+            self.sum_all();
+        }
+        let heap = match self.memory {
+            Memory::Heap(heap) => heap,
+            Memory::Device(buf) => Heap { bytes: buf[..self.len].to_vec(), start: 0 },
+        };
+        Handed { heap, entries: self.entries, sum: self.sum }
+    }
+
+    /// Appends the entries of another frame.
+    pub(super) fn merge(&mut self, other: &Handed) {
+        if other.payload().len() >= COMBINED_MIN {
+            self.sum_all();
+            self.sum.append(&other.sum);
+        }
+        self.extend(other.payload());
+        self.entries += other.entries;
+    }
+
+    /// Completes the frame, and returns its blocks.
+    pub(super) fn seal(self, rt: &Rt, position: FramePosition) -> Rc<DmaBuf> {
+        let whole = self.whole_len();
+        let Self { mut memory, len, entries, sum, .. } = self;
+        format::seal(memory.bytes(), position, len - FRAME_HEAD_BYTES, entries, sum);
+        match memory {
+            Memory::Device(mut buf) => {
+                buf[len..whole].fill(0);
+                buf.truncate(whole);
+                Rc::new(buf)
+            }
+            Memory::Heap(heap) => rt.copied(heap.frame()).0,
+        }
+    }
+
+    /// The frame's size on disk, padded to whole blocks.
+    pub(super) fn whole_len(&self) -> usize {
+        self.len.next_multiple_of(BLOCK)
+    }
+
+    fn sum_all(&mut self) {
+        self.sum.follow(&self.memory.bytes()[FRAME_HEAD_BYTES..self.len]);
+    }
+
+    fn set_end(&mut self, len: usize) {
+        self.len = len;
+        if let Memory::Heap(heap) = &mut self.memory {
+            heap.bytes.resize(heap.start + len, 0);
+        }
+    }
+}
+
+impl Handed {
+    pub(super) fn payload(&self) -> &[u8] {
+        &self.heap.frame()[FRAME_HEAD_BYTES..]
+    }
+}
+
+impl Memory {
+    fn bytes(&mut self) -> &mut [u8] {
+        match self {
+            Self::Device(buf) => &mut buf[..],
+            Self::Heap(heap) => &mut heap.bytes[heap.start..],
+        }
+    }
+}
+
+impl Heap {
+    /// The space for a head, with room for a few times the `expected` bytes, because growing would copy them.
+    fn new(expected: usize) -> Self {
+        let mut bytes = Vec::with_capacity((FRAME_HEAD_BYTES + 4 * expected).min(FRAME_BYTES));
+        bytes.resize(FRAME_HEAD_BYTES, 0);
+        Self { bytes, start: 0 }
+    }
+
+    fn frame(&self) -> &[u8] {
+        &self.bytes[self.start..]
+    }
+}
+
+/// The writer sums fewer bytes again, because combining two checksums has a fixed cost.
+const COMBINED_MIN: usize = 8 << 10;
+
+#[cfg(test)]
+mod tests {
+    use wire::primitives::Uuid;
+
+    use super::*;
+    use crate::rt::sim::{SimOptions, World};
+
+    const TARGET: Target<'_> =
+        Target { name: "t-3", topic_id: Uuid([7; 16]), partition: 3, base: 40, position: 0 };
+    const POSITION: FramePosition = FramePosition { generation: 9, number: 5, under_way: 1 };
+
+    /// Adds entries of these sizes, each followed by one that is cancelled.
+    fn filled(mut frame: Frame, sizes: &[usize]) -> Frame {
+        for size in sizes {
+            frame.begin_entry(TARGET, false);
+            frame.extend(&vec![*size as u8; *size]);
+            frame.finish_entry();
+            frame.begin_entry(TARGET, false);
+            frame.extend(b"cancelled");
+            frame.drop_unfinished();
+        }
+        frame
+    }
+
+    fn written(rt: &Rt, frame: Frame) -> Vec<u8> {
+        frame.seal(rt, POSITION).to_vec()
+    }
+
+    #[test]
+    fn a_frame_is_the_same_wherever_its_entries_were_collected() {
+        let world = World::new(1, SimOptions::default());
+        let rt = world.client_rt();
+        let mut sizes = [10, 40_000, 9_000, 300, 1, 70_000];
+        for _ in 0..sizes.len() {
+            sizes.rotate_left(1);
+            let own = written(&rt, filled(Frame::new(&rt), &sizes));
+            assert_eq!(format::open(&own, 9, 5).map(|it| it.0.len()), Some(sizes.len()));
+            for expected in [None, Some(1), Some(100_000)] {
+                let new = || expected.map_or_else(|| Frame::new(&rt), Frame::for_handover);
+                assert!(written(&rt, filled(new(), &sizes)) == own, "{sizes:?}, {expected:?}");
+                let pieces = sizes.chunks(2).map(|sizes| filled(new(), sizes).into_handed());
+                let mut merged = Frame::new(&rt);
+                pieces.for_each(|piece| merged.merge(&piece));
+                assert!(written(&rt, merged) == own, "{sizes:?}, {expected:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_handover_moves_the_memory() {
+        let mut frame = Frame::for_handover(1_000);
+        let start = frame.memory.bytes().as_ptr();
+        assert_eq!(filled(frame, &[1_000; 3]).into_handed().heap.frame().as_ptr(), start);
+    }
+}
