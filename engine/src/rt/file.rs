@@ -131,7 +131,7 @@ impl File {
     }
 
     /// Like [`File::write_at`], for `front` and then all of `last`. `front` is not copied, so it must be
-    /// whole blocks of a [`DmaBuf`].
+    /// whole blocks, aligned like a [`DmaBuf`].
     pub(crate) async fn write_gathered(
         &self,
         front: &Slice,

@@ -28,7 +28,7 @@ unsafe impl Send for Slice {}
 /// Keeps a region alive; the reference count is the number of slices plus the owner's own.
 pub(crate) struct Token {
     /// Owns the bytes if they do not come from a pool.
-    _heap: Option<Box<[u8]>>,
+    _heap: Option<Vec<u8>>,
     region_bytes: usize,
     is_lendable: bool,
     /// The total bytes that were sent to sockets from large slices of this region, counting repeated sends.
@@ -43,7 +43,7 @@ impl Token {
         Self::new(None, region_bytes, is_lendable)
     }
 
-    fn new(heap: Option<Box<[u8]>>, region_bytes: usize, is_lendable: bool) -> Self {
+    fn new(heap: Option<Vec<u8>>, region_bytes: usize, is_lendable: bool) -> Self {
         let (sent_bytes, lent) = (AtomicU64::new(0), AtomicBool::new(false));
         Self { _heap: heap, region_bytes, is_lendable, sent_bytes, lent }
     }
@@ -72,11 +72,16 @@ impl Slice {
 
     /// Takes ownership of ordinary heap bytes: for small responses, tests and codec output.
     #[must_use]
-    pub fn from_vec(bytes: Vec<u8>) -> Self {
-        let mut heap = bytes.into_boxed_slice();
-        let len = heap.len();
-        let ptr = NonNull::new(heap.as_mut_ptr()).expect("a box is never null");
-        Self { ptr, len, token: Arc::new(Token::new(Some(heap), len, false)) }
+    pub fn from_vec(mut bytes: Vec<u8>) -> Self {
+        bytes.shrink_to_fit();
+        Self::from_vec_in_place(bytes)
+    }
+
+    /// Like `from_vec`, but keeps the spare capacity, and so the address of the bytes.
+    pub(crate) fn from_vec_in_place(mut heap: Vec<u8>) -> Self {
+        let (len, capacity) = (heap.len(), heap.capacity());
+        let ptr = NonNull::new(heap.as_mut_ptr()).expect("a vector is never null");
+        Self { ptr, len, token: Arc::new(Token::new(Some(heap), capacity, false)) }
     }
 
     /// # Safety

@@ -15,6 +15,7 @@ use futures_util::stream::FuturesOrdered;
 use smallvec::smallvec;
 
 use super::format::{FRAME_HEAD_BYTES, HEAD_BYTES, Head};
+use super::frame::Blocks;
 use super::shared::{Event, Mailbox, Piece, Request, Sender};
 use super::writer::{Next, Senders, Writer};
 use super::{Frame, HALF_AGE, HANDED_MAX, Journal, Sent, Stage, State};
@@ -60,11 +61,11 @@ impl Journal {
             0 => writer.prepare(own? as u64, true, me),
             _ => writer.prepare(len.next_multiple_of(BLOCK) as u64, writer.has_full_frame(), me),
         };
-        let (buf, at) = match next {
+        let (Blocks { front, rest }, at) = match next {
             Next::Wait => return None,
             Next::Head(at) => {
                 let head = self.head(writer.generation, true, writer.fresh.is_filled());
-                (Rc::new(head), at)
+                (Blocks { front: None, rest: Rc::new(head) }, at)
             }
             Next::Frame if pieces > 0 => {
                 let (frame, senders) = self.merge(writer, pieces);
@@ -79,7 +80,12 @@ impl Journal {
         Some(async move {
             let mut wait = None;
             loop {
-                match file.write_at(Rc::clone(&buf), buf.len(), at).await {
+                let written = match &front {
+                    // Boxed, so that the future of every other write stays small.
+                    Some(front) => Box::pin(file.write_gathered(front, &rest, at)).await,
+                    None => file.write_at(Rc::clone(&rest), rest.len(), at).await,
+                };
+                match written {
                     // A file system that copies on write needs space even for blocks that the file has.
                     Err(error) if is_full(&error) => {
                         let wait =
@@ -108,8 +114,11 @@ impl Journal {
 
     /// Makes one frame of the writer's first `count` pieces.
     fn merge(&self, writer: &mut Writer, count: usize) -> (Frame, Senders) {
-        let (mut frame, mut senders) = (Frame::new(&self.rt), Senders::with_capacity(count));
-        for piece in std::iter::from_fn(|| writer.take_piece()).take(count) {
+        let first = writer.take_piece().expect("a frame has a piece");
+        let mut frame = Frame::starting_with(&self.rt, first.frame);
+        let mut senders = Senders::with_capacity(count);
+        senders.push(first.from);
+        for piece in std::iter::from_fn(|| writer.take_piece()).take(count - 1) {
             frame.merge(&piece.frame);
             senders.push(piece.from);
         }
@@ -118,7 +127,7 @@ impl Journal {
     }
 
     /// Completes a frame, and returns its bytes with their position in the file.
-    fn seal(&self, writer: &mut Writer, frame: Frame, senders: Senders) -> (Rc<DmaBuf>, u64) {
+    fn seal(&self, writer: &mut Writer, frame: Frame, senders: Senders) -> (Blocks, u64) {
         let len = frame.whole_len();
         let (position, at) = writer.place(len as u64, senders);
         let metrics = &self.member().metrics;

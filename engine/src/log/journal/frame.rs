@@ -2,12 +2,15 @@
 //!
 //! A buffer for the device cannot leave its core. So a core that expects to hand a frame over collects it on the
 //! heap, and the writer gets that memory with its checksum. A wrong guess costs one copy.
+//!
+//! Direct I/O gathers only whole blocks, so the writer copies the entries of several cores together. But if the first
+//! ones are long, it appends the others to them, and writes that memory.
 
 use std::rc::Rc;
 
 use super::format::{self, FRAME_HEAD_BYTES, FramePosition, FrameSum, Target};
 use super::{FRAME_BYTES, FrameOwners};
-use crate::buf::BLOCK;
+use crate::buf::{BLOCK, Slice};
 use crate::rt::{DmaBuf, Rt};
 
 /// Entries that are written and synced together.
@@ -31,6 +34,13 @@ pub(super) struct Handed {
     sum: FrameSum,
 }
 
+/// The memory of one write.
+pub(super) struct Blocks {
+    /// The first blocks, if they are written from the heap.
+    pub(super) front: Option<Slice>,
+    pub(super) rest: Rc<DmaBuf>,
+}
+
 enum Memory {
     Device(DmaBuf),
     Heap(Heap),
@@ -40,6 +50,8 @@ enum Memory {
 struct Heap {
     bytes: Vec<u8>,
     start: usize,
+    /// Whether `start` is aligned for direct I/O. The longest frame then fits, so the bytes never move.
+    is_aligned: bool,
 }
 
 impl Frame {
@@ -51,6 +63,18 @@ impl Frame {
     /// A frame that this core expects to hand over, with about `bytes`.
     pub(super) fn for_handover(bytes: usize) -> Self {
         Self::empty(Memory::Heap(Heap::new(bytes)))
+    }
+
+    /// A frame that begins with the entries of `first`.
+    pub(super) fn starting_with(rt: &Rt, first: Handed) -> Self {
+        if first.heap.is_written_in_place() {
+            let Handed { heap, entries, sum } = first;
+            let len = heap.frame().len();
+            return Self { len, entries, sum, ..Self::empty(Memory::Heap(heap)) };
+        }
+        let mut frame = Self::new(rt);
+        frame.merge(&first);
+        frame
     }
 
     fn empty(memory: Memory) -> Self {
@@ -97,7 +121,9 @@ impl Frame {
         }
         let heap = match self.memory {
             Memory::Heap(heap) => heap,
-            Memory::Device(buf) => Heap { bytes: buf[..self.len].to_vec(), start: 0 },
+            Memory::Device(buf) => {
+                Heap { bytes: buf[..self.len].to_vec(), start: 0, is_aligned: false }
+            }
         };
         Handed { heap, entries: self.entries, sum: self.sum }
     }
@@ -113,7 +139,7 @@ impl Frame {
     }
 
     /// Completes the frame, and returns its blocks.
-    pub(super) fn seal(self, rt: &Rt, position: FramePosition) -> Rc<DmaBuf> {
+    pub(super) fn seal(self, rt: &Rt, position: FramePosition) -> Blocks {
         let whole = self.whole_len();
         let Self { mut memory, len, entries, sum, .. } = self;
         format::seal(memory.bytes(), position, len - FRAME_HEAD_BYTES, entries, sum);
@@ -121,9 +147,17 @@ impl Frame {
             Memory::Device(mut buf) => {
                 buf[len..whole].fill(0);
                 buf.truncate(whole);
-                Rc::new(buf)
+                Blocks { front: None, rest: Rc::new(buf) }
             }
-            Memory::Heap(heap) => rt.copied(heap.frame()).0,
+            Memory::Heap(heap) if heap.is_written_in_place() => {
+                let (start, last) = (heap.start, heap.start + whole - BLOCK);
+                let rest = rt.copied(&heap.bytes[last..]).0;
+                Blocks {
+                    front: Some(Slice::from_vec_in_place(heap.bytes).slice(start..last)),
+                    rest,
+                }
+            }
+            Memory::Heap(heap) => Blocks { front: None, rest: rt.copied(heap.frame()).0 },
         }
     }
 
@@ -162,9 +196,16 @@ impl Memory {
 impl Heap {
     /// The space for a head, with room for a few times the `expected` bytes, because growing would copy them.
     fn new(expected: usize) -> Self {
-        let mut bytes = Vec::with_capacity((FRAME_HEAD_BYTES + 4 * expected).min(FRAME_BYTES));
-        bytes.resize(FRAME_HEAD_BYTES, 0);
-        Self { bytes, start: 0 }
+        let is_aligned = expected >= IN_PLACE_MIN;
+        let room = if is_aligned { BLOCK + FRAME_BYTES } else { FRAME_HEAD_BYTES + 4 * expected };
+        let mut bytes = Vec::<u8>::with_capacity(room);
+        let start = if is_aligned { bytes.as_ptr().addr().wrapping_neg() % BLOCK } else { 0 };
+        bytes.resize(start + FRAME_HEAD_BYTES, 0);
+        Self { bytes, start, is_aligned }
+    }
+
+    fn is_written_in_place(&self) -> bool {
+        self.is_aligned && self.frame().len() >= IN_PLACE_MIN
     }
 
     fn frame(&self) -> &[u8] {
@@ -172,6 +213,8 @@ impl Heap {
     }
 }
 
+/// Fewer bytes are copied, so that the kernel need not pin their pages.
+const IN_PLACE_MIN: usize = 32 << 10;
 /// The writer sums fewer bytes again, because combining two checksums has a fixed cost.
 const COMBINED_MIN: usize = 8 << 10;
 
@@ -200,7 +243,8 @@ mod tests {
     }
 
     fn written(rt: &Rt, frame: Frame) -> Vec<u8> {
-        frame.seal(rt, POSITION).to_vec()
+        let Blocks { front, rest } = frame.seal(rt, POSITION);
+        [front.as_deref().unwrap_or_default(), &rest[..]].concat()
     }
 
     #[test]
@@ -215,12 +259,25 @@ mod tests {
             for expected in [None, Some(1), Some(100_000)] {
                 let new = || expected.map_or_else(|| Frame::new(&rt), Frame::for_handover);
                 assert!(written(&rt, filled(new(), &sizes)) == own, "{sizes:?}, {expected:?}");
-                let pieces = sizes.chunks(2).map(|sizes| filled(new(), sizes).into_handed());
-                let mut merged = Frame::new(&rt);
+                let mut pieces = sizes.chunks(2).map(|sizes| filled(new(), sizes).into_handed());
+                let mut merged = Frame::starting_with(&rt, pieces.next().expect("three"));
                 pieces.for_each(|piece| merged.merge(&piece));
                 assert!(written(&rt, merged) == own, "{sizes:?}, {expected:?}");
             }
         }
+    }
+
+    #[test]
+    fn a_long_frame_is_written_from_where_it_was_collected() {
+        let world = World::new(1, SimOptions::default());
+        let (rt, mut first) = (world.client_rt(), Frame::for_handover(IN_PLACE_MIN));
+        let start = first.memory.bytes().as_ptr();
+        let mut frame = Frame::starting_with(&rt, filled(first, &[IN_PLACE_MIN]).into_handed());
+        let room = FRAME_BYTES - frame.len - format::entry_bytes(TARGET.name);
+        frame.merge(&filled(Frame::new(&rt), &[room]).into_handed());
+        let front = frame.seal(&rt, POSITION).front.expect("not copied");
+        assert_eq!((front.as_ptr(), front.len()), (start, FRAME_BYTES - BLOCK));
+        assert!(start.addr().is_multiple_of(BLOCK));
     }
 
     #[test]

@@ -516,7 +516,9 @@ fn real_cores_share_the_journal_and_close_it() {
             let mut appends = 0;
             // Enough to switch halves several times.
             while kit.cx.metrics.journal_commits.get() < 300 {
-                produce(&partition, batch(appends, 1, 5_000)).await;
+                // Long frames are written from the memory of the core that collected them.
+                let size = if appends % 8 == 7 { 40_000 } else { 5_000 };
+                produce(&partition, batch(appends, 1, size)).await;
                 appends += 1;
             }
             kit.dir.close_journal().await.expect("closed");
