@@ -205,6 +205,14 @@ impl Rt {
         }
     }
 
+    /// Whether this core is simulated. It is for checks that are too slow for a real node, and must decide
+    /// nothing else.
+    #[inline]
+    #[must_use]
+    pub fn is_simulated(&self) -> bool {
+        matches!(self.0, RtForm::Sim(_))
+    }
+
     /// Reports an internal event, which no client could observe, to the simulator's invariant checks. A real
     /// node never calls `fact`.
     #[inline]

@@ -224,6 +224,7 @@ fn unopened(error: DecompressError) -> ValidateError {
 }
 
 /// The result of inspecting the records, or only the header.
+#[derive(Debug, PartialEq, Eq)]
 struct Seen {
     /// The largest timestamp that the producer set.
     max_timestamp: i64,
@@ -249,10 +250,12 @@ fn walk(
         max_timestamp = max_timestamp.max(timestamp);
         misdated(batch, timestamp, options).is_none()
     });
-    match skimmed {
-        Some(()) => Ok(Seen { max_timestamp, misplaced: false }),
-        None => walk_fully(batch, payload, options),
+    if skimmed.is_none() {
+        return walk_fully(batch, payload, options);
     }
+    let seen = Seen { max_timestamp, misplaced: false };
+    debug_assert_eq!(walk_fully(batch, payload, options).ok().as_ref(), Some(&seen));
+    Ok(seen)
 }
 
 /// Decodes every record, and lists those that are rejected.

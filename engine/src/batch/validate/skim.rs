@@ -1,5 +1,6 @@
 //! A quick pass over the records of a batch that needs no change. It builds neither records nor errors.
-//! Whatever it does not accept is left to the full check in `admit`.
+//! Whatever it does not accept is left to the full check in `admit`. With debug assertions, that also confirms
+//! every batch that is accepted here.
 
 /// Succeeds only if `payload` is `count` valid records with consecutive offset deltas, and with keys if
 /// `needs_keys`. `accepts_time` sees each distinct timestamp delta at least once.

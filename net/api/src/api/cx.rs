@@ -286,6 +286,20 @@ impl Cx {
         self.send(encoded, self.version)
     }
 
+    /// Panics unless a response of [`Cx::reply_flexible`] equals the schema's. That must be made second, because
+    /// the first response takes the request's memory and is charged to its quota.
+    #[cold]
+    pub(super) fn check_reply(&self, reply: &Reply, by_schema: Reply) {
+        assert_eq!(
+            reply.fields(),
+            by_schema.fields(),
+            "the schema writes other bytes for {self:?}"
+        );
+        if let Reply::Send(spent) = by_schema {
+            self.core.conns.writers.give_back(spent);
+        }
+    }
+
     /// Responds with a raw SASL message, without a response header.
     pub fn reply_bare(&self, bytes: &[u8]) -> Reply {
         let encoded = self.core.conns.writers.frame(|writer| {

@@ -2,12 +2,12 @@
 //!
 //! The schema reads each partition of a request three times, and encodes a response from a tree of structs.
 //! Those modules read and write the usual messages in one pass. They make no decisions and no errors: all
-//! else goes through the schema, and their tests compare the two.
+//! else goes through the schema, with which a simulated node compares each message.
 
 use wire::cursor::Cursor;
 use wire::error::EncodeError;
 use wire::primitives::Uuid;
-use wire::schema::{At, Value};
+use wire::schema::{self, At, Message, Value};
 use wire::writer::Writer;
 
 /// A topic's name and id, of which a version has only one.
@@ -71,6 +71,19 @@ pub(super) fn write_partition(writer: &mut Writer, index: i32, numbers: [i64; 3]
 #[inline(always)]
 pub(super) fn write_end(writer: &mut Writer) {
     writer.i8(0);
+}
+
+/// What the schema reads from a usual request, which must have this many array elements.
+pub(super) fn read_by_schema<'a, M: Message<'a>>(
+    body: &'a [u8],
+    version: i16,
+    elements: usize,
+) -> M {
+    let mut cur = Cursor::new(body);
+    let before = cur.elements_left();
+    let request: M = schema::decode(&mut cur, version).expect("a usual request is valid");
+    assert_eq!(elements, before - cur.elements_left(), "the schema counts other elements");
+    request
 }
 
 /// The first version of Produce and of Fetch that identifies topics by id.

@@ -92,6 +92,14 @@ pub struct Records {
 }
 
 impl Reply {
+    /// The encoded fields of the response, if there is one.
+    pub fn fields(&self) -> Option<&Encoded> {
+        match self {
+            Self::Send(response) | Self::Last(response, _) => Some(&response.0.encoded),
+            _ => None,
+        }
+    }
+
     /// The same response, after which the connection is closed.
     pub fn and_close(self, error: RequestError) -> Self {
         match self {
@@ -208,6 +216,13 @@ impl Records {
 
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Whether each token stands for the same memory in both.
+    pub fn is_same(&self, other: &Self) -> bool {
+        let memory = |slice: &Slice| <[u8]>::as_ptr_range(slice);
+        self.ends == other.ends
+            && self.slices.iter().map(memory).eq(other.slices.iter().map(memory))
     }
 
     /// Bytes of cache that the slices keep in memory.

@@ -9,12 +9,12 @@ use engine::partition::ReadBound;
 use futures_util::future::{Either, select};
 use wire::error_code::ErrorCode;
 use wire::list::List;
-use wire::msg::fetch::{DEBUGGING_REPLICA, FetchRequest, FetchTopic, ForgottenTopic};
+use wire::msg::fetch::{DEBUGGING_REPLICA, FetchRequest, ForgottenTopic};
 use wire::primitives::Uuid;
 
 use super::owner::{granted_bytes, grants, has_enough, serve_call};
 use super::remote::is_only_failures;
-use super::usual::{self, requested_partition, topic_ref};
+use super::usual::{self, requested_partitions, topic_ref};
 use crate::api::Cx;
 use crate::api::authz::{CLUSTER, Operation, ResourceKind};
 use crate::api::fetch::session;
@@ -96,6 +96,9 @@ impl Request {
         let mut request = FetchRequest::default();
         let mut requested = Parts::new();
         let elements = usual::read(&frame.bytes, cx.version, &mut request, &mut requested);
+        if let Some(elements) = elements.filter(|_| cx.core.rt.is_simulated()) {
+            usual::check_read(&frame.bytes, cx.version, &request, &requested, elements);
+        }
         if !elements.is_some_and(|elements| cx.try_claim(frame, elements)) {
             // The list must not wait for its own memory.
             drop(requested);
@@ -156,18 +159,6 @@ fn rack(cx: &Cx, replica: Option<FetchingReplica>, rack: &str) -> Option<Arc<str
     let class = cx.core.node.config.replica_selector_class.as_deref();
     let selects = class.is_some_and(|class| class.ends_with("RackAwareReplicaSelector"));
     (selects && replica.is_none() && !rack.is_empty()).then(|| Arc::from(rack))
-}
-
-fn requested_partitions(
-    topics: &List<'_, FetchTopic<'_>>,
-    by_id: bool,
-) -> Parts<RequestedPartition> {
-    let mut requested = Parts::new();
-    for topic in topics {
-        let named = topic_ref(topic.topic, topic.topic_id, by_id);
-        requested.extend(topic.partitions.iter().map(|it| requested_partition(&named, &it)));
-    }
-    requested
 }
 
 fn forgotten(topics: &List<'_, ForgottenTopic<'_>>, by_id: bool) -> Vec<(TopicRef, i32)> {

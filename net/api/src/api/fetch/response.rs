@@ -44,19 +44,18 @@ impl Plan {
             Ok(session) => session,
             Err(code) => return error_response(cx, code),
         };
-        let image = cx.image();
-        let mut assembly = Assembly {
-            cx,
-            image: &image,
-            read_committed: self.bound == ReadBound::LastStable,
-            records: Records::default(),
-            leaders: Leaders::new(&image, cx),
-        };
         let news = news.as_deref();
-        let mut reply = self
-            .encode_usual(&mut assembly, found, session_id, news)
-            .unwrap_or_else(|| self.encode_by_schema(&mut assembly, found, session_id, news));
-        let mut records = assembly.records;
+        let (mut reply, mut records) = match self.encode_usual(cx, found, session_id, news) {
+            None => self.encode_by_schema(cx, found, session_id, news),
+            Some(reply) if cx.core.rt.is_simulated() => {
+                let (by_schema, expected) = self.encode_by_schema(cx, found, session_id, news);
+                cx.check_reply(&reply, by_schema);
+                let records = take_records(found);
+                assert!(records.is_same(&expected), "the schema sends other records for {cx:?}");
+                (reply, records)
+            }
+            Some(reply) => (reply, take_records(found)),
+        };
         if let Some(memory) = &mut pinned {
             records.relieve(2 * memory.bytes());
             memory.resize(records.pinned_bytes());
@@ -67,20 +66,20 @@ impl Plan {
         reply
     }
 
-    /// Like [`Plan::encode_by_schema`] for a [`usual`] response. Does nothing for any other.
+    /// Like [`Plan::encode_by_schema`] for a [`usual`] response, whose records are those of [`take_records`].
+    /// Does nothing for any other.
     fn encode_usual(
         &self,
-        assembly: &mut Assembly<'_>,
-        found: &mut [Result<Found, ErrorCode>],
+        cx: &Cx,
+        found: &[Result<Found, ErrorCode>],
         session_id: i32,
         news: Option<&[bool]>,
     ) -> Option<Reply> {
-        let cx = assembly.cx;
         if !usual::VERSIONS.contains(&cx.version) {
             return None;
         }
         let mut partitions = Parts::with_capacity(self.slots.len());
-        for (at, (slot, found)) in self.slots.iter().zip(found.iter()).enumerate() {
+        for (at, (slot, found)) in self.slots.iter().zip(found).enumerate() {
             let found = found.as_ref().ok().filter(|found| usual::covers(found))?;
             if news.is_none_or(|news| news[at]) {
                 partitions.push((&slot.requested, found));
@@ -93,31 +92,33 @@ impl Plan {
             throttle_time_ms: cx
                 .throttle_ms_for(|| found.iter().flatten().map(|it| it.bytes).sum()),
             session_id,
-            read_committed: assembly.read_committed,
+            read_committed: self.bound == ReadBound::LastStable,
             takes_synced: self.replica.is_some(),
         };
-        let reply = cx.reply_flexible(|writer| usual::write(writer, head, &partitions));
-        drop(partitions);
-        for found in found.iter_mut().flatten().filter(|found| !found.slices.is_empty()) {
-            assembly.records.push(found.slices.drain(..));
-        }
-        Some(reply)
+        Some(cx.reply_flexible(|writer| usual::write(writer, head, &partitions)))
     }
 
-    /// Encodes the partitions that `news` selects, and moves their records to `assembly`.
+    /// Encodes the partitions that `news` selects, and lists their records.
     #[inline(never)]
     fn encode_by_schema(
         &self,
-        assembly: &mut Assembly<'_>,
-        found: &mut [Result<Found, ErrorCode>],
+        cx: &Cx,
+        found: &[Result<Found, ErrorCode>],
         session_id: i32,
         news: Option<&[bool]>,
-    ) -> Reply {
-        let cx = assembly.cx;
+    ) -> (Reply, Records) {
+        let image = cx.image();
+        let mut assembly = Assembly {
+            cx,
+            image: &image,
+            read_committed: self.bound == ReadBound::LastStable,
+            records: Records::default(),
+            leaders: Leaders::new(&image, cx),
+        };
         let mut partitions: Parts<PartitionData<'_>> = Parts::with_capacity(self.slots.len());
         // Each topic, with the end of its range in `partitions`.
         let mut ends: Parts<(&TopicRef, usize)> = Parts::new();
-        for (at, (slot, found)) in self.slots.iter().zip(found.iter_mut()).enumerate() {
+        for (at, (slot, found)) in self.slots.iter().zip(found).enumerate() {
             if news.is_some_and(|news| !news[at]) {
                 continue;
             }
@@ -142,7 +143,7 @@ impl Plan {
             node_endpoints: node_endpoints.into(),
             takes_synced: self.replica.is_some(),
         };
-        cx.reply(&response)
+        (cx.reply(&response), assembly.records)
     }
 
     /// Opens or updates the fetch session. Returns its id and, for each partition, whether the
@@ -190,6 +191,15 @@ impl Plan {
     }
 }
 
+/// Moves the records out of `found`, as one run for each partition that has any.
+fn take_records(found: &mut [Result<Found, ErrorCode>]) -> Records {
+    let mut records = Records::default();
+    for found in found.iter_mut().flatten().filter(|found| !found.slices.is_empty()) {
+        records.push(found.slices.drain(..));
+    }
+    records
+}
+
 fn status_of(found: &Result<Found, ErrorCode>) -> PartitionStatus {
     match found {
         Ok(Found { source: Source::Failed(_), .. }) | Err(_) => PartitionStatus {
@@ -232,11 +242,7 @@ struct Assembly<'a> {
 }
 
 impl<'a> Assembly<'a> {
-    fn partition(
-        &mut self,
-        slot: &Slot,
-        found: &mut Result<Found, ErrorCode>,
-    ) -> PartitionData<'a> {
+    fn partition(&mut self, slot: &Slot, found: &Result<Found, ErrorCode>) -> PartitionData<'a> {
         let partition_index = slot.requested.partition;
         let blank = PartitionData {
             partition_index,
@@ -260,7 +266,7 @@ impl<'a> Assembly<'a> {
         }
     }
 
-    fn records(&mut self, blank: PartitionData<'a>, found: &mut Found) -> PartitionData<'a> {
+    fn records(&mut self, blank: PartitionData<'a>, found: &Found) -> PartitionData<'a> {
         let offsets = found.offsets.as_ref();
         let aborted = found.aborted.iter().map(|aborted| AbortedTransaction {
             producer_id: aborted.producer_id.0,
@@ -269,7 +275,7 @@ impl<'a> Assembly<'a> {
         let records = match found.slices.is_empty() {
             true => blank.records,
             false => {
-                let (token, len) = self.records.push(found.slices.drain(..));
+                let (token, len) = self.records.push(found.slices.iter().cloned());
                 Some(primitives::Records::Spliced { token, len })
             }
         };

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use engine::ids::{LeaderEpoch, Offset};
 use wire::cursor::Cursor;
 use wire::error::EncodeError;
-use wire::msg::fetch::{FetchPartition, FetchRequest};
+use wire::list::List;
+use wire::msg::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use wire::primitives::Uuid;
 use wire::writer::Writer;
 
@@ -75,6 +76,21 @@ pub(super) fn read<'a>(
     Some(topics + requested.len())
 }
 
+/// Panics unless the schema agrees with these results of [`read`].
+#[cold]
+pub(super) fn check_read<'a>(
+    body: &'a [u8],
+    version: i16,
+    request: &FetchRequest<'a>,
+    requested: &[RequestedPartition],
+    elements: usize,
+) {
+    let mut expected: FetchRequest<'a> = flexible::read_by_schema(body, version, elements);
+    let partitions = requested_partitions(&std::mem::take(&mut expected.topics), version >= BY_ID);
+    assert_eq!(*request, expected, "the schema reads another Fetch");
+    assert_eq!(requested, partitions.as_slice(), "the schema reads other partitions");
+}
+
 /// Whether [`write()`] says all that there is to say about a partition.
 pub(super) fn covers(found: &Found) -> bool {
     found.is_readable() && found.aborted.is_empty()
@@ -117,11 +133,20 @@ pub(super) fn write(
     Ok(())
 }
 
+pub(super) fn requested_partitions(
+    topics: &List<'_, FetchTopic<'_>>,
+    by_id: bool,
+) -> Parts<RequestedPartition> {
+    let mut requested = Parts::new();
+    for topic in topics {
+        let named = topic_ref(topic.topic, topic.topic_id, by_id);
+        requested.extend(topic.partitions.iter().map(|it| requested_partition(&named, &it)));
+    }
+    requested
+}
+
 #[inline]
-pub(super) fn requested_partition(
-    topic: &TopicRef,
-    partition: &FetchPartition,
-) -> RequestedPartition {
+fn requested_partition(topic: &TopicRef, partition: &FetchPartition) -> RequestedPartition {
     RequestedPartition {
         topic: topic.clone(),
         partition: partition.partition,

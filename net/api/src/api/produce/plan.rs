@@ -47,6 +47,9 @@ impl<'a> Plan<'a> {
     pub(super) fn add_usual(&mut self, cx: &Cx, frame: &'a Frame) -> Option<ProduceRequest<'a>> {
         let mut partitions = Parts::new();
         let (request, topic) = usual::read(&frame.bytes, cx.version, &mut partitions)?;
+        if cx.core.rt.is_simulated() {
+            usual::check_read(&frame.bytes, cx.version, &request, topic, &partitions);
+        }
         if !cx.try_claim(frame, 1 + partitions.len()) {
             return None;
         }

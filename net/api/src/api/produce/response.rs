@@ -42,7 +42,12 @@ pub(super) fn build(cx: &Cx, plan: &Plan<'_>) -> Reply {
         (indexes[at], [appended.first.0, appended.log_append_time_ms, appended.log_start.0])
     };
     let throttle_ms = cx.throttle_ms();
-    cx.reply_flexible(|writer| usual::write(writer, cx.version, topics, partition, throttle_ms))
+    let reply = cx
+        .reply_flexible(|writer| usual::write(writer, cx.version, topics, partition, throttle_ms));
+    if cx.core.rt.is_simulated() {
+        cx.check_reply(&reply, build_by_schema(cx, plan));
+    }
+    reply
 }
 
 #[inline(never)]

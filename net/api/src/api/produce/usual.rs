@@ -5,7 +5,9 @@ use std::ops::{Range, RangeInclusive};
 
 use wire::cursor::Cursor;
 use wire::error::EncodeError;
-use wire::msg::produce::ProduceRequest;
+use wire::list::List;
+use wire::msg::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use wire::primitives::Records;
 use wire::writer::Writer;
 
 use crate::api::flexible::{self, NameAndId};
@@ -44,6 +46,33 @@ pub(super) fn read<'a>(
     ))
 }
 
+/// Panics unless the schema agrees with these results of [`read`].
+#[cold]
+pub(super) fn check_read<'a>(
+    body: &'a [u8],
+    version: i16,
+    request: &ProduceRequest<'a>,
+    topic: NameAndId<'a>,
+    partitions: &[(i32, &'a [u8])],
+) {
+    let mut whole = request.clone();
+    whole.topic_data = topic_data(topic, partitions);
+    let expected: ProduceRequest<'a> =
+        flexible::read_by_schema(body, version, 1 + partitions.len());
+    assert_eq!(whole, expected, "the schema reads another Produce");
+}
+
+fn topic_data<'a>(
+    (name, topic_id): NameAndId<'a>,
+    partitions: &[(i32, &'a [u8])],
+) -> List<'a, TopicProduceData<'a>> {
+    let data = partitions.iter().map(|&(index, bytes)| PartitionProduceData {
+        index,
+        records: Some(Records::Inline(bytes)),
+    });
+    vec![TopicProduceData { name, topic_id, partition_data: data.collect() }].into()
+}
+
 /// For each number in a topic's range, `partition` returns the partition index, and the base offset, log
 /// append time and log start offset.
 #[inline]
@@ -77,26 +106,11 @@ const PARTITIONS_MAX: usize = 128;
 
 #[cfg(test)]
 mod tests {
-    use wire::list::List;
-    use wire::msg::produce::{
-        PartitionProduceData, PartitionProduceResponse, ProduceResponse, TopicProduceData,
-        TopicProduceResponse,
-    };
-    use wire::primitives::{Records, Uuid};
+    use wire::msg::produce::{PartitionProduceResponse, ProduceResponse, TopicProduceResponse};
+    use wire::primitives::Uuid;
     use wire::schema;
 
     use super::*;
-
-    fn topic_data<'a>(
-        (name, topic_id): NameAndId<'a>,
-        partitions: &[(i32, &'a [u8])],
-    ) -> List<'a, TopicProduceData<'a>> {
-        let data = partitions.iter().map(|&(index, bytes)| PartitionProduceData {
-            index,
-            records: Some(Records::Inline(bytes)),
-        });
-        vec![TopicProduceData { name, topic_id, partition_data: data.collect() }].into()
-    }
 
     #[test]
     fn reads_what_the_schema_reads() {
@@ -113,13 +127,10 @@ mod tests {
             schema::encode(&sent, &mut writer, version).unwrap();
             flexible::for_each_damaged(writer.head(), |body| {
                 let mut partitions = Parts::new();
-                let Some((mut request, topic)) = read(body, version, &mut partitions) else {
+                let Some((request, topic)) = read(body, version, &mut partitions) else {
                     return false;
                 };
-                request.topic_data = topic_data(topic, &partitions);
-                let expected: ProduceRequest<'_> =
-                    schema::decode(&mut Cursor::new(body), version).unwrap();
-                assert_eq!(request, expected);
+                check_read(body, version, &request, topic, &partitions);
                 true
             });
         }

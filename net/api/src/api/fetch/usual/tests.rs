@@ -2,10 +2,7 @@
 
 use engine::buf::Slice;
 use engine::partition::Offsets;
-use wire::list::List;
-use wire::msg::fetch::{
-    FetchResponse, FetchTopic, FetchableTopicResponse, PartitionData, ReplicaState,
-};
+use wire::msg::fetch::{FetchResponse, FetchableTopicResponse, PartitionData, ReplicaState};
 use wire::primitives::Records;
 use wire::schema;
 
@@ -14,17 +11,7 @@ use super::*;
 fn is_read_as_by_the_schema(body: &[u8], version: i16) -> bool {
     let (mut request, mut requested) = (FetchRequest::default(), Parts::new());
     let Some(elements) = read(body, version, &mut request, &mut requested) else { return false };
-    let mut cur = Cursor::new(body);
-    let mut expected: FetchRequest<'_> = schema::decode(&mut cur, version).unwrap();
-    let topics = std::mem::take(&mut expected.topics);
-    let mut partitions = Vec::new();
-    for topic in &topics {
-        let named = topic_ref(topic.topic, topic.topic_id, version >= BY_ID);
-        partitions.extend(topic.partitions.iter().map(|it| requested_partition(&named, &it)));
-    }
-    assert_eq!(request, expected);
-    assert_eq!(requested.into_vec(), partitions);
-    assert_eq!(elements, usize::MAX - cur.elements_left());
+    check_read(body, version, &request, &requested, elements);
     true
 }
 
