@@ -222,9 +222,9 @@ impl Rt {
         }
     }
 
-    /// Tells the simulator that an invariant of the engine is violated. A node survives that, so a run would
-    /// not fail otherwise.
-    pub(crate) fn report_violation(&self, message: &str) {
+    /// Tells the simulator that an invariant is violated, or that a panic was caught. A node survives that, so a
+    /// run would not fail otherwise.
+    pub fn report_violation(&self, message: &str) {
         if let RtForm::Sim(core) = &self.0 {
             core.witness()(&TaskPanicked { name: sim::INVARIANT, message: message.to_owned() });
         }

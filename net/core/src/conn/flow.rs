@@ -357,7 +357,10 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
                     close = Some(CloseReason::Refused(error));
                 }
                 Some(Reply::Close(error)) => close = Some(CloseReason::Refused(error)),
-                Some(Reply::Panicked(message)) => close = Some(CloseReason::Panicked(message)),
+                Some(Reply::Panicked(message)) => {
+                    self.core.rt.report_violation(&message);
+                    close = Some(CloseReason::Panicked(message));
+                }
             }
         }
         if bytes > LARGE_BYTES {

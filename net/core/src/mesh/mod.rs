@@ -334,6 +334,7 @@ pub async fn run<H: Host>(host: Rc<H>, receiver: impl Receiver<H>) {
             return ControlFlow::Break(());
         }
         if catch_unwind(AssertUnwindSafe(|| take(&host, &receiver, from, msg))).is_err() {
+            host.rt().report_violation("a message from another core caused a panic");
             logging::error!(
                 from = from.0,
                 "panicked while handling a message from another core; the message is dropped"
@@ -378,6 +379,9 @@ fn take<H: Host>(host: &Rc<H>, receiver: &impl Receiver<H>, from: CoreId, msg: M
     match msg {
         Msg::Request { ticket, request } => receiver.take_request(from, ticket, request),
         Msg::Reply { ticket, reply } => {
+            if reply.is_err() {
+                host.rt().report_violation("a call panicked on another core");
+            }
             host.mesh().settle(ticket, reply.map_err(|Panicked| CallError::Panicked));
         }
         Msg::Cancel { ticket } => {

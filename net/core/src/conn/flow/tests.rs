@@ -276,6 +276,21 @@ fn a_long_poll_is_polled_once_when_it_starts() {
 }
 
 #[test]
+fn the_simulator_learns_of_a_panic_in_a_handler() {
+    let shell = BareCores::start(19, 1);
+    let core = Rc::clone(&shell.cores[0]);
+    let addr = SocketAddr::new(shell.ip, 9093);
+    let job: Job = Box::pin(async { panic!("on purpose") });
+    core.rt.spawn("flow", serve(Rc::clone(&core), addr, vec![job])).detach();
+    shell.run(move |rt| async move {
+        let client = Client::connect(&rt, addr).await;
+        client.send(&frame(ApiKey::Fetch, 12, 1, &FetchRequest::default())).await.expect("sent");
+        rt.sleep(Duration::from_secs(2)).await;
+    });
+    assert_eq!(shell.world.violations(), ["on purpose"]);
+}
+
+#[test]
 fn requests_keep_running_while_a_response_is_unread() {
     let shell = BareCores::start(14, 1);
     let core = Rc::clone(&shell.cores[0]);
