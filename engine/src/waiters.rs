@@ -47,6 +47,7 @@ impl Waiters {
     }
 
     /// Removes a registration.
+    #[inline]
     pub(crate) fn forget(&self, ticket: &mut Option<Ticket>) {
         // A waiter below the lowest threshold was removed when it was woken.
         let key = ticket.take().filter(|(passes, _)| *passes >= self.lowest.get());
@@ -263,7 +264,10 @@ impl Signal {
         if self.raised.replace(false) {
             return Poll::Ready(());
         }
-        *self.waker.borrow_mut() = Some(cx.waker().clone());
+        match &mut *self.waker.borrow_mut() {
+            Some(known) => known.clone_from(cx.waker()),
+            none => *none = Some(cx.waker().clone()),
+        }
         Poll::Pending
     }
 }

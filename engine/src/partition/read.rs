@@ -205,6 +205,7 @@ impl Partition {
     /// # Errors
     /// When the offset is outside of the log, or the log failed. `NotLocal` below the local start,
     /// where [`Partition::prepare_read`] applies.
+    #[inline]
     pub fn available(&self, from: Offset, up_to: ReadBound) -> Result<usize, ReadError> {
         self.check_range(from)?;
         let below = self.visible(up_to);
@@ -242,6 +243,7 @@ impl Partition {
     }
 
     /// Checks that `from` is in the local log, or at its end.
+    #[inline]
     pub(super) fn check_range(&self, from: Offset) -> Result<(), ReadError> {
         self.check_open()?;
         match from < self.local_start() || from.0 > self.log.log_end() {

@@ -39,6 +39,7 @@ pub struct Offsets {
 impl Partition {
     /// The partition's current offsets.
     #[must_use]
+    #[inline]
     pub fn offsets(&self) -> Offsets {
         let high_watermark = self.log.high_watermark.get();
         let log_start = self.log.log_start();

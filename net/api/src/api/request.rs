@@ -121,6 +121,7 @@ impl Request for ApiRequest {
         Kinds { large: self.large, ..Kinds::default() }
     }
 
+    #[inline]
     fn poll_admission(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let serving = &self.cx.core.conns.memory.serving;
         let bytes = self.frame.bytes.len() + self.cx.row.budget_bytes;

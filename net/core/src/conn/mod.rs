@@ -127,6 +127,7 @@ impl Conn {
     }
 
     /// Whether the client sends raw SASL messages without a request header.
+    #[inline]
     pub fn is_bare(&self) -> bool {
         let identity = self.identity.borrow();
         identity.login.as_ref().is_some_and(|login| login.is_bare)

@@ -226,6 +226,7 @@ impl Records {
     }
 
     /// Bytes of cache that the slices keep in memory.
+    #[inline]
     pub fn pinned_bytes(&self) -> usize {
         self.slices.iter().map(Slice::region_bytes).sum()
     }
@@ -243,6 +244,7 @@ impl Records {
         }
     }
 
+    #[inline]
     fn run(&self, token: u32) -> &[Slice] {
         let token = token as usize;
         let start = token.checked_sub(1).map_or(0, |before| self.ends[before]);

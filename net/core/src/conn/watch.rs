@@ -273,11 +273,13 @@ impl Watch {
     }
 
     /// Takes the reason for closing, if the connection was killed.
+    #[inline]
     pub(crate) fn killed(&self) -> Option<CloseReason> {
         self.verdict.borrow_mut().take()
     }
 
     /// Notes the task to wake; called whenever the connection's task is polled.
+    #[inline]
     pub(crate) fn attend(&self, waker: &Waker) {
         match &mut *self.task.borrow_mut() {
             Some(known) => known.clone_from(waker),

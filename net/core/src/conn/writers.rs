@@ -30,6 +30,7 @@ impl Writers {
     }
 
     /// Returns the buffer of a sent response to the pool.
+    #[inline]
     pub fn give_back(&self, mut response: Response) {
         response.release();
         let mut spent = self.spent.borrow_mut();

@@ -78,16 +78,18 @@ impl Deadlines {
 impl Future for Deadline {
     type Output = ();
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        if self.over {
+    #[inline]
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let this = self.get_mut();
+        if this.over {
             return Poll::Ready(());
         }
-        let of = Rc::clone(&self.of);
+        let of = &*this.of;
         let mut list = of.waiting.borrow_mut();
-        match self.place {
+        match this.place {
             None => {
-                let waiting = Waiting { at: self.at, waker: Some(cx.waker().clone()) };
-                self.place = Some(list.insert(waiting));
+                let waiting = Waiting { at: this.at, waker: Some(cx.waker().clone()) };
+                this.place = Some(list.insert(waiting));
                 drop(list);
                 if let Some(watcher) = of.parked.take() {
                     watcher.wake();
@@ -102,8 +104,8 @@ impl Future for Deadline {
                 // The checking task took the waker, so the deadline has expired.
                 None => {
                     list.remove(place);
-                    self.place = None;
-                    self.over = true;
+                    this.place = None;
+                    this.over = true;
                     Poll::Ready(())
                 }
             },
@@ -112,6 +114,7 @@ impl Future for Deadline {
 }
 
 impl Drop for Deadline {
+    #[inline]
     fn drop(&mut self) {
         if let Some(place) = self.place {
             self.of.waiting.borrow_mut().remove(place);

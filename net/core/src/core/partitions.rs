@@ -90,6 +90,7 @@ impl Partitions {
     /// A partition's owner core and log directory; `None` if this node has no replica of it. While the
     /// partition moves between cores its owner is [`HELD`], so use the owner only for a call, and before the
     /// next await.
+    #[inline]
     pub fn home(&self, key: PartitionKey) -> Option<Home> {
         self.homes.borrow().get(&key).copied()
     }
