@@ -205,6 +205,14 @@ impl Rt {
         }
     }
 
+    /// Whether this core is simulated. It is for checks that are too slow for a real node, and must decide
+    /// nothing else.
+    #[inline]
+    #[must_use]
+    pub fn is_simulated(&self) -> bool {
+        matches!(self.0, RtForm::Sim(_))
+    }
+
     /// Reports an internal event, which no client could observe, to the simulator's invariant checks. A real
     /// node never calls `fact`.
     #[inline]
@@ -214,9 +222,9 @@ impl Rt {
         }
     }
 
-    /// Tells the simulator that an invariant of the engine is violated. A node survives that, so a run would
-    /// not fail otherwise.
-    pub(crate) fn report_violation(&self, message: &str) {
+    /// Tells the simulator that an invariant is violated, or that a panic was caught. A node survives that, so a
+    /// run would not fail otherwise.
+    pub fn report_violation(&self, message: &str) {
         if let RtForm::Sim(core) = &self.0 {
             core.witness()(&TaskPanicked { name: sim::INVARIANT, message: message.to_owned() });
         }

@@ -15,6 +15,7 @@ use wire::error_code::ErrorCode;
 use wire::header::ResponseHeader;
 use wire::primitives::Uuid;
 use wire::schema::{self, Message};
+use wire::writer::Writer;
 
 use super::ApiCore;
 use super::ServingFloor;
@@ -269,6 +270,34 @@ impl Cx {
             Ok(())
         });
         self.send(encoded, version)
+    }
+
+    /// Responds in a flexible version with the body that `write` encodes, which must have no error codes.
+    #[inline]
+    pub(super) fn reply_flexible(
+        &self,
+        write: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
+    ) -> Reply {
+        let encoded = self.core.conns.writers.frame(|writer| {
+            writer.i32(self.correlation_id);
+            super::flexible::write_end(writer);
+            write(writer)
+        });
+        self.send(encoded, self.version)
+    }
+
+    /// Panics unless a response of [`Cx::reply_flexible`] equals the schema's. That must be made second, because
+    /// the first response takes the request's memory and is charged to its quota.
+    #[cold]
+    pub(super) fn check_reply(&self, reply: &Reply, by_schema: Reply) {
+        assert_eq!(
+            reply.fields(),
+            by_schema.fields(),
+            "the schema writes other bytes for {self:?}"
+        );
+        if let Reply::Send(spent) = by_schema {
+            self.core.conns.writers.give_back(spent);
+        }
     }
 
     /// Responds with a raw SASL message, without a response header.

@@ -4,23 +4,25 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::ids::{BrokerId, CoreId, LeaderEpoch, Offset, TopicId};
+use engine::ids::{BrokerId, CoreId, LeaderEpoch, TopicId};
 use engine::partition::ReadBound;
 use futures_util::future::{Either, select};
 use wire::error_code::ErrorCode;
 use wire::list::List;
-use wire::msg::fetch::{DEBUGGING_REPLICA, FetchRequest, FetchTopic, ForgottenTopic};
+use wire::msg::fetch::{DEBUGGING_REPLICA, FetchRequest, ForgottenTopic};
 use wire::primitives::Uuid;
 
 use super::owner::{granted_bytes, grants, has_enough, serve_call};
 use super::remote::is_only_failures;
+use super::usual::{self, requested_partitions, topic_ref};
 use crate::api::Cx;
 use crate::api::authz::{CLUSTER, Operation, ResourceKind};
 use crate::api::fetch::session;
+use crate::api::flexible::BY_ID;
 use crate::api::scatter::Scatter;
 use crate::calls::Parts;
 use crate::calls::fetch::{
-    FetchCall, FetchLimits, FetchPart, FetchStep, Fetched, FetchingReplica, Found, Grant, Want,
+    FetchCall, FetchLimits, FetchPart, FetchStep, Fetched, FetchingReplica, Found, Grant,
 };
 use crate::calls::sessions::{
     RequestedPartition, Resumed, Resuming, SessionCall, SessionResponse, TopicRef,
@@ -90,7 +92,19 @@ pub(super) enum SessionUse {
 
 impl Request {
     pub(super) async fn read(cx: &Cx, frame: &Frame) -> Result<Self, RequestError> {
-        let request: FetchRequest<'_> = cx.decode(frame).await?;
+        let by_id = cx.version >= BY_ID;
+        let mut request = FetchRequest::default();
+        let mut requested = Parts::new();
+        let elements = usual::read(&frame.bytes, cx.version, &mut request, &mut requested);
+        if let Some(elements) = elements.filter(|_| cx.core.rt.is_simulated()) {
+            usual::check_read(&frame.bytes, cx.version, &request, &requested, elements);
+        }
+        if !elements.is_some_and(|elements| cx.try_claim(frame, elements)) {
+            // The list must not wait for its own memory.
+            drop(requested);
+            request = cx.decode::<FetchRequest<'_>>(frame).await?;
+            requested = requested_partitions(&request.topics, by_id);
+        }
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
         let (id, epoch) = match cx.version < 15 {
             true => (request.replica_id, -1),
@@ -128,12 +142,11 @@ impl Request {
             max_bytes,
             max_wait: millis(request.max_wait_ms.into()).min(MAX_WAIT),
         };
-        let by_id = cx.version >= BY_ID;
         Ok(Self {
             session_id: request.session_id,
             session_epoch: request.session_epoch,
             by_id,
-            requested: requested_partitions(&request.topics, by_id),
+            requested,
             forgotten: forgotten(&request.forgotten_topics_data, by_id),
             terms,
             is_node,
@@ -148,29 +161,6 @@ fn rack(cx: &Cx, replica: Option<FetchingReplica>, rack: &str) -> Option<Arc<str
     (selects && replica.is_none() && !rack.is_empty()).then(|| Arc::from(rack))
 }
 
-fn requested_partitions(
-    topics: &List<'_, FetchTopic<'_>>,
-    by_id: bool,
-) -> Parts<RequestedPartition> {
-    let mut requested = Parts::new();
-    for topic in topics {
-        let named = topic_ref(topic.topic, topic.topic_id, by_id);
-        requested.extend(topic.partitions.iter().map(|partition| RequestedPartition {
-            topic: named.clone(),
-            partition: partition.partition,
-            want: Want {
-                epoch: LeaderEpoch(partition.current_leader_epoch.max(-1)),
-                from: Offset(partition.fetch_offset),
-                last_epoch: LeaderEpoch(partition.last_fetched_epoch),
-                log_start: Offset(partition.log_start_offset),
-                synced: Offset(partition.synced_offset),
-                max_bytes: usize::try_from(partition.partition_max_bytes).unwrap_or(0),
-            },
-        }));
-    }
-    requested
-}
-
 fn forgotten(topics: &List<'_, ForgottenTopic<'_>>, by_id: bool) -> Vec<(TopicRef, i32)> {
     let mut forgotten = Vec::new();
     for topic in topics {
@@ -178,10 +168,6 @@ fn forgotten(topics: &List<'_, ForgottenTopic<'_>>, by_id: bool) -> Vec<(TopicRe
         forgotten.extend(topic.partitions.iter().map(|partition| (named.clone(), partition)));
     }
     forgotten
-}
-
-fn topic_ref(name: &str, id: Uuid, by_id: bool) -> TopicRef {
-    if by_id { TopicRef::Id(id) } else { TopicRef::Name(Arc::from(name)) }
 }
 
 impl Plan {
@@ -212,7 +198,8 @@ impl Plan {
                 }
             }
         };
-        let slots = slots(cx, requested, terms.replica.is_some(), is_node);
+        let mut slots = Parts::with_capacity(requested.len());
+        resolve(cx, &requested, terms.replica.is_some(), is_node, &mut slots);
         let Terms { bound, replica, rack, from_followers, min_bytes, max_bytes, max_wait } = terms;
         // A consumer that knows the leader epoch has chosen a follower on purpose. One that sends
         // none learns of a new leader only from the error, and nodes that read a log rely on that.
@@ -269,7 +256,7 @@ impl Plan {
     }
 
     /// Whether there are partitions and `core` owns them all, so that its results line up with `slots`.
-    fn is_all_on(&self, core: CoreId) -> bool {
+    pub(super) fn is_all_on(&self, core: CoreId) -> bool {
         let is_owned = |slot: &Slot| slot.place.as_ref().is_ok_and(|(owner, _)| *owner == core);
         !self.slots.is_empty() && self.slots.iter().all(is_owned)
     }
@@ -381,32 +368,27 @@ fn pinned(cx: &Cx, replica: Option<FetchingReplica>) -> &Pinned {
 /// Resolves and authorizes the partitions. A consumer needs READ on each topic. A follower needs
 /// CLUSTER_ACTION, because it sees more than consumers do and advances the high watermark. The
 /// debugging replica id may have either.
-fn slots(
+fn resolve(
     cx: &Cx,
-    requested: Parts<RequestedPartition>,
+    requested: &[RequestedPartition],
     is_replica: bool,
     is_node: bool,
-) -> Parts<Slot> {
-    let mut last: Option<(TopicRef, Result<_, ErrorCode>)> = None;
-    let slots = requested.into_iter().map(|requested| {
-        let id = match &last {
-            Some((topic, id)) if *topic == requested.topic => *id,
-            _ => {
-                let id = match &requested.topic {
-                    topic if is_node => replicated_topic(cx, topic),
-                    _ if is_replica => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
-                    TopicRef::Name(name) => cx.topic_id(name, Uuid::ZERO, i16::MAX),
-                    TopicRef::Id(id) => cx.topic_id("", *id, i16::MIN),
-                };
-                last = Some((requested.topic.clone(), id));
-                id
-            }
+    slots: &mut Parts<Slot>,
+) {
+    for of_topic in requested.chunk_by(|one, next| one.topic == next.topic) {
+        let id = match &of_topic[0].topic {
+            topic if is_node => replicated_topic(cx, topic),
+            _ if is_replica => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+            TopicRef::Name(name) => cx.topic_id(name, Uuid::ZERO, i16::MAX),
+            TopicRef::Id(id) => cx.topic_id("", *id, i16::MIN),
         };
-        let place = id.and_then(|id| cx.home(id, requested.partition));
-        let place = place.map(|(key, home)| (home.core, FetchPart { key, want: requested.want }));
-        Slot { requested, place }
-    });
-    slots.collect()
+        for requested in of_topic {
+            let place = id.and_then(|id| cx.home(id, requested.partition));
+            let place =
+                place.map(|(key, home)| (home.core, FetchPart { key, want: requested.want }));
+            slots.push(Slot { requested: requested.clone(), place });
+        }
+    }
 }
 
 fn replicated_topic(cx: &Cx, topic: &TopicRef) -> Result<TopicId, ErrorCode> {
@@ -424,7 +406,5 @@ pub const MAX_WAIT: Duration = Duration::from_secs(300);
 /// Special session epochs: 0 opens a session, −1 closes it.
 const OPENS: i32 = 0;
 const ENDS: i32 = -1;
-/// The first version that identifies topics by id.
-const BY_ID: i16 = 13;
 /// The first version in which consumers may read from followers (KIP-392).
 const FROM_FOLLOWERS: i16 = 11;
