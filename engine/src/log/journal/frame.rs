@@ -116,7 +116,7 @@ impl Frame {
 
     /// Prepares the entries for another core. All must be complete.
     pub(super) fn into_handed(mut self) -> Handed {
-        if self.len - FRAME_HEAD_BYTES >= COMBINED_MIN {
+        if self.len - FRAME_HEAD_BYTES >= COMBINED_MIN && !super::X[1] {
             self.sum_all();
         }
         let heap = match self.memory {
@@ -130,7 +130,7 @@ impl Frame {
 
     /// Appends the entries of another frame.
     pub(super) fn merge(&mut self, other: &Handed) {
-        if other.payload().len() >= COMBINED_MIN {
+        if other.payload().len() >= COMBINED_MIN && !super::X[1] {
             self.sum_all();
             self.sum.append(&other.sum);
         }
@@ -205,7 +205,7 @@ impl Heap {
     }
 
     fn is_written_in_place(&self) -> bool {
-        self.is_aligned && self.frame().len() >= IN_PLACE_MIN
+        self.is_aligned && self.frame().len() >= IN_PLACE_MIN && !super::X[2]
     }
 
     fn frame(&self) -> &[u8] {
