@@ -102,6 +102,8 @@ impl Frame {
 
     pub(super) fn finish_entry(&mut self) {
         let at = self.unfinished.take().expect("an entry is begun");
+        // The heap would grow, but the writer never takes a longer piece, and a replay may miss a longer frame.
+        assert!(self.len <= FRAME_BYTES, "an entry is longer than was reserved");
         let entry = &mut self.memory.bytes()[at..self.len];
         let count = entry.len() - format::ENTRY_HEAD_BYTES - usize::from(entry[1]);
         format::set_data_bytes(entry, count);
@@ -278,6 +280,12 @@ mod tests {
         let front = frame.seal(&rt, POSITION).front.expect("not copied");
         assert_eq!((front.as_ptr(), front.len()), (start, FRAME_BYTES - BLOCK));
         assert!(start.addr().is_multiple_of(BLOCK));
+    }
+
+    #[test]
+    #[should_panic(expected = "longer than was reserved")]
+    fn a_frame_on_the_heap_has_the_same_limit() {
+        filled(Frame::for_handover(1), &[FRAME_BYTES]);
     }
 
     #[test]
