@@ -67,8 +67,9 @@ fn small_appends_between_large_ones_stay_in_the_journal() {
 type Acked = Rc<RefCell<Vec<u64>>>;
 
 /// Changes between journal and file with appends in flight, and truncates bytes of both. Ends at an error.
-async fn alternate(rt: &Rt, acked: &Acked) -> Option<()> {
+async fn alternate(rt: &Rt, acked: &Acked, config: TopicConfig) -> Option<()> {
     let (kit, partition) = lead_journaled(rt, 0).await;
+    partition.set_config(&Rc::new(config));
     kit.dir.set_journal(JournalLimits { bypass_bytes: 2_000, ..JOURNAL });
     acked.borrow_mut().push(0);
     let mut tag = 0;
@@ -91,13 +92,18 @@ async fn alternate(rt: &Rt, acked: &Acked) -> Option<()> {
     Some(())
 }
 
+/// Makes [`alternate`] roll while it bypasses the journal, and then truncate into the closed segment.
+fn rolling() -> TopicConfig {
+    TopicConfig { segment_bytes: 45_000, retention_ms: None, ..TopicConfig::default() }
+}
+
 /// Runs [`alternate`] for `steps` writes and syncs, then `fault`, and checks the log after a power loss.
-fn check_after(steps: u64, fault: impl FnOnce(&World, NodeId)) {
+fn check_after(steps: u64, config: TopicConfig, fault: impl FnOnce(&World, NodeId)) {
     let (world, node) = world(steps);
     let acked = Acked::default();
     let reported = Rc::clone(&acked);
     world.start_core(node, CoreId(0), async move |rt: Rt| {
-        let _ = alternate(&rt, &reported).await;
+        let _ = alternate(&rt, &reported, config).await;
     });
     assert!(world.run_until(Duration::from_secs(60), || !acked.borrow().is_empty()));
     let count = || world.disk_ops(node, DiskOp::Write) + world.disk_ops(node, DiskOp::Sync);
@@ -116,8 +122,30 @@ fn check_after(steps: u64, fault: impl FnOnce(&World, NodeId)) {
 }
 
 #[test]
+fn no_append_hangs_or_fails_between_journal_and_file() {
+    for config in [TopicConfig::default(), rolling()] {
+        let (world, node) = world(3);
+        on(&world, node, async move |rt| {
+            assert_eq!(alternate(&rt, &Acked::default(), config).await, Some(()));
+        });
+    }
+}
+
+#[test]
 fn a_power_loss_at_any_step_between_journal_and_file_loses_nothing() {
-    (0..120).for_each(|steps| check_after(steps, |_, _| {}));
+    (0..120).for_each(|steps| check_after(steps, TopicConfig::default(), |_, _| {}));
+    (20..100).for_each(|steps| check_after(steps, rolling(), |_, _| {}));
+}
+
+#[test]
+fn a_full_disk_between_journal_and_file_loses_nothing() {
+    for steps in 0..40 {
+        let path = if steps % 2 == 0 { Path::new(ROOT).join(FILE) } else { partition_dir() };
+        check_after(steps, TopicConfig::default(), |world, node| {
+            (0..100).for_each(|_| world.fail_next(node, &path, DiskOp::Write, libc::ENOSPC));
+            world.run_for(Duration::from_millis(20));
+        });
+    }
 }
 
 #[test]
@@ -125,7 +153,7 @@ fn a_failed_write_or_sync_between_journal_and_file_loses_nothing() {
     for steps in 0..60 {
         let path = if steps % 3 == 0 { Path::new(ROOT).join(FILE) } else { partition_dir() };
         let op = if steps % 2 == 0 { DiskOp::Write } else { DiskOp::Sync };
-        check_after(steps, |world, node| {
+        check_after(steps, TopicConfig::default(), |world, node| {
             world.fail_next(node, &path, op, libc::EIO);
             world.run_for(Duration::from_millis(20));
         });
