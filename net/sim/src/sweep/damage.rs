@@ -222,7 +222,13 @@ fn is_hidden(point: &Point, path: &Path, units: &[Unit], damage: Damage) -> bool
     let is_newest = !paths().any(is_later);
     is_newest
         && match damage {
-            Damage::Cut(len) => units.iter().any(|it| it.bytes.start == len),
+            Damage::Cut(len) => {
+                // The replay completes a batch of the journal, which moves the cut to the start of a later one.
+                let is_restored = |it: &Unit| is_in_journal(point, path, it);
+                units.iter().any(|it| it.bytes.start == len)
+                    || units.iter().any(|it| it.bytes.contains(&len) && is_restored(it))
+                        && !units.last().is_some_and(is_restored)
+            }
             Damage::Zeroed(at) => {
                 let ends_there = units.last().is_some_and(|it| it.bytes.end <= at + SECTOR);
                 ends_there && units.iter().any(|it| it.bytes.start == at)
@@ -230,6 +236,17 @@ fn is_hidden(point: &Point, path: &Path, units: &[Unit], damage: Damage) -> bool
             Damage::Older(_) | Damage::Missing => true,
             _ => false,
         }
+}
+
+/// Whether a journal has a copy of this batch of a segment.
+fn is_in_journal(point: &Point, segment: &Path, batch: &Unit) -> bool {
+    let files = &point.files.files;
+    let batch = bytes(&files.get(segment).expect("the file was listed").image, batch.bytes.clone());
+    files.keys().filter(|path| name_of(path).ends_with(".journal")).any(|path| {
+        let image = &files.get(path).expect("the file was listed").image;
+        let mut frames = units(&name_of(path), image).into_iter().map(|it| bytes(image, it.bytes));
+        frames.any(|frame| frame.windows(batch.len()).any(|it| it == batch))
+    })
 }
 
 /// The damages within the parts of a file that differ from `before`.
