@@ -102,6 +102,8 @@ impl Frame {
 
     pub(super) fn finish_entry(&mut self) {
         let at = self.unfinished.take().expect("an entry is begun");
+        // The heap would grow, but the writer never takes a longer piece, and a replay may miss a longer frame.
+        assert!(self.len <= FRAME_BYTES, "an entry is longer than was reserved");
         let entry = &mut self.memory.bytes()[at..self.len];
         let count = entry.len() - format::ENTRY_HEAD_BYTES - usize::from(entry[1]);
         format::set_data_bytes(entry, count);
@@ -116,7 +118,7 @@ impl Frame {
 
     /// Prepares the entries for another core. All must be complete.
     pub(super) fn into_handed(mut self) -> Handed {
-        if self.len - FRAME_HEAD_BYTES >= COMBINED_MIN {
+        if self.len - FRAME_HEAD_BYTES >= COMBINED_MIN && !super::X[1] {
             self.sum_all();
         }
         let heap = match self.memory {
@@ -130,7 +132,7 @@ impl Frame {
 
     /// Appends the entries of another frame.
     pub(super) fn merge(&mut self, other: &Handed) {
-        if other.payload().len() >= COMBINED_MIN {
+        if other.payload().len() >= COMBINED_MIN && !super::X[1] {
             self.sum_all();
             self.sum.append(&other.sum);
         }
@@ -205,7 +207,7 @@ impl Heap {
     }
 
     fn is_written_in_place(&self) -> bool {
-        self.is_aligned && self.frame().len() >= IN_PLACE_MIN
+        self.is_aligned && self.frame().len() >= IN_PLACE_MIN && !super::X[2]
     }
 
     fn frame(&self) -> &[u8] {
@@ -278,6 +280,12 @@ mod tests {
         let front = frame.seal(&rt, POSITION).front.expect("not copied");
         assert_eq!((front.as_ptr(), front.len()), (start, FRAME_BYTES - BLOCK));
         assert!(start.addr().is_multiple_of(BLOCK));
+    }
+
+    #[test]
+    #[should_panic(expected = "longer than was reserved")]
+    fn a_frame_on_the_heap_has_the_same_limit() {
+        filled(Frame::for_handover(1), &[FRAME_BYTES]);
     }
 
     #[test]
