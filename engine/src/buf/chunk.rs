@@ -44,6 +44,14 @@ impl ChunkPool {
         Rc::new(chunk)
     }
 
+    /// As [`Self::take`], for a chunk that may be lent under a [`Loan`](crate::rt::Loan). A follower's socket may
+    /// still refer to its pages, so write nothing into it but the records of a topic.
+    #[must_use]
+    pub fn take_loanable(&self, bytes: usize, start: u64) -> Rc<Chunk> {
+        assert!(bytes.is_power_of_two() && bytes >= BLOCK, "chunk of {bytes} bytes");
+        Rc::new(self.lease(self.rt.alloc_loanable(bytes), start))
+    }
+
     /// Wraps bytes that were read from file position `start` as a sealed chunk.
     #[must_use]
     pub fn adopt(&self, read: DmaBuf, start: u64) -> Rc<Chunk> {
@@ -159,5 +167,13 @@ impl Memory for Rc<DmaBuf> {
 
     fn set_lent(&self) {
         self.as_ref().set_lent();
+    }
+
+    fn is_loanable(&self) -> bool {
+        self.as_ref().is_loanable()
+    }
+
+    fn set_exposed(&self) {
+        self.as_ref().set_exposed();
     }
 }

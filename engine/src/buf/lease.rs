@@ -24,8 +24,16 @@ pub(super) trait Memory: 'static {
         false
     }
 
-    /// Records that the memory was passed to a socket by reference, in a zero-copy send.
+    /// Records that sockets may still refer to the memory, after a zero-copy send.
     fn set_lent(&self) {}
+
+    /// Whether the memory may also be lent under a [`Loan`](crate::rt::Loan).
+    fn is_loanable(&self) -> bool {
+        false
+    }
+
+    /// Records that the memory was lent under loans, all of which are settled.
+    fn set_exposed(&self) {}
 }
 
 /// The memory of a pool, by state.
@@ -85,7 +93,7 @@ impl<M: Memory> LeasePool<M> {
     pub(super) unsafe fn lease(self: &Rc<Self>, memory: M, ptr: NonNull<u8>) -> Lease<M> {
         self.reap(REAP_STEP);
         let capacity = memory.bytes();
-        let token = self.token(capacity, memory.is_lendable());
+        let token = self.token(Token::pooled(capacity, memory.is_lendable(), memory.is_loanable()));
         let mut usage = self.usage.get();
         usage.leased_bytes += capacity;
         self.usage.set(usage);
@@ -123,8 +131,7 @@ impl<M: Memory> LeasePool<M> {
         self.usage.get()
     }
 
-    fn token(&self, region_bytes: usize, is_lendable: bool) -> Arc<Token> {
-        let token = Token::pooled(region_bytes, is_lendable);
+    fn token(&self, token: Token) -> Arc<Token> {
         let spare = self.spare.borrow_mut().pop();
         match spare {
             Some(spare) => Token::renew(spare, token),
@@ -136,6 +143,8 @@ impl<M: Memory> LeasePool<M> {
     fn take_back(&self, memory: M, token: Arc<Token>) {
         if token.was_lent() {
             memory.set_lent();
+        } else if token.had_loans() {
+            memory.set_exposed();
         }
         let mut spare = self.spare.borrow_mut();
         if spare.len() < TOKENS_KEPT {
@@ -257,5 +266,5 @@ impl<M: Memory> Drop for Lease<M> {
 /// How many released regions are checked for reuse with each new lease. That is enough to keep up even if
 /// every lease leaves a region that slices keep alive, and few enough to be cheap.
 const REAP_STEP: usize = 4;
-/// The maximum number of tokens kept for reuse; each takes 40 bytes.
+/// The maximum number of tokens kept for reuse.
 const TOKENS_KEPT: usize = 256;

@@ -7,7 +7,8 @@
 //! regions that it has released ([`LeasePool::reap`]).
 //!
 //! Bytes that are sent many times are not copied into sockets either: the sockets refer to the
-//! pages ([`Slice::lend`]), which are replaced before the memory is reused.
+//! pages ([`Slice::lend`]), which are replaced before the memory is reused. That is not needed
+//! if the bytes are known to have been read ([`Slice::lend_under`]).
 //!
 //! [`LeasePool::reap`]: lease::LeasePool::reap
 

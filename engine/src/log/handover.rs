@@ -147,6 +147,7 @@ impl Log {
         segments.range(..active.base).for_each(|(_, closed)| closed.unpin(cx));
         let is_long = file_end.allocated > active.size();
         let appender = AppenderSpec {
+            is_metadata: site.is_metadata(),
             log: Arc::clone(&site.name),
             tail: Rc::clone(&site.tail),
             policy: flush_policy(&config),

@@ -191,6 +191,7 @@ impl Site {
             last_block.extend_from_slice(&block[..inside]);
         }
         Ok(AppenderSpec {
+            is_metadata: self.is_metadata(),
             log: Arc::clone(&self.name),
             segment: Rc::clone(segment),
             tail: Rc::clone(&self.tail),

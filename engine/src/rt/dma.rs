@@ -7,6 +7,9 @@
 //!
 //! The backing memory depends on the runtime. The simulator uses plain allocations. A real core
 //! uses glommio's [`DmaBuffer`]s, so that file writes and reads need no copy.
+//!
+//! Memory that has kept its pages after a [loan](super::Loan) is *exposed*: the socket of a faulty follower
+//! may still refer to them. It is reused only for the records of topics, and gets new pages before it is freed.
 
 use std::{
     alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error},
@@ -32,6 +35,10 @@ pub struct DmaBuf {
     /// Whether the buffer was used in a zero-copy send, so that sockets may still refer to its pages after it
     /// is dropped.
     lent: Cell<bool>,
+    /// Whether the buffer holds only the records of a topic.
+    is_loanable: bool,
+    /// The uses of these pages since they were exposed, including this one; 0 if they are not exposed.
+    exposed_uses: Cell<u8>,
     pool: DmaPool,
 }
 
@@ -47,7 +54,8 @@ struct Shared {
 }
 
 struct Idle {
-    /// The idle buffers by size class. Class `n` holds buffers of `DMA_ALIGN << n` bytes.
+    /// The idle buffers by size class. Class `2n` holds buffers of `DMA_ALIGN << n` bytes, and class
+    /// `2n + 1` the exposed ones of that size.
     classes: Vec<Class>,
     bytes: usize,
     bytes_max: usize,
@@ -55,9 +63,16 @@ struct Idle {
 
 #[derive(Default)]
 struct Class {
-    idle: Vec<Memory>,
+    idle: Vec<Spare>,
     /// The lowest number of idle buffers since the last trim. That many were never needed.
     low_water: usize,
+}
+
+/// The memory of an idle buffer.
+struct Spare {
+    /// `None` once it is taken for reuse.
+    memory: Option<Memory>,
+    exposed_uses: u8,
 }
 
 /// A buffer's backing memory. All bytes are initialised, or glommio handed them out as if they
@@ -129,6 +144,15 @@ impl DmaBuf {
         self.lent.set(true);
     }
 
+    pub(crate) fn is_loanable(&self) -> bool {
+        self.is_loanable
+    }
+
+    /// Marks that the buffer was lent under loans, all of which are settled.
+    pub(crate) fn set_exposed(&self) {
+        self.exposed_uses.set(self.exposed_uses.get().max(1));
+    }
+
     fn memory(&self) -> &Memory {
         self.memory.as_ref().expect("only a dropped buffer has no memory")
     }
@@ -181,7 +205,7 @@ impl AsMut<[u8]> for DmaBuf {
 impl Drop for DmaBuf {
     fn drop(&mut self) {
         if let Some(memory) = self.memory.take() {
-            self.pool.put(memory, self.lent.get());
+            self.pool.put(memory, self.lent.get(), self.exposed_uses.get());
         }
     }
 }
@@ -215,13 +239,27 @@ impl DmaPool {
             "a direct I/O buffer of {len} bytes is not a positive multiple of {DMA_ALIGN}"
         );
         let size = len.next_power_of_two();
-        let memory = self.0.idle.borrow_mut().take(size);
-        let memory = memory.unwrap_or_else(|| (self.0.make)(size));
+        let spare = self.0.idle.borrow_mut().take(size, false);
+        let memory = spare.map_or_else(|| (self.0.make)(size), |(memory, _)| memory);
         self.buf(memory, len)
     }
 
+    /// As [`Self::get`], for the records of a topic. It prefers exposed memory.
+    pub(super) fn get_loanable(&self, len: usize) -> DmaBuf {
+        assert!(len.is_power_of_two() && len >= DMA_ALIGN, "a loanable buffer of {len} bytes");
+        let spare = self.0.idle.borrow_mut().take(len, true);
+        let (mut buf, uses) = match spare {
+            Some((memory, uses)) => (self.buf(memory, len), uses + 1),
+            None => (self.get(len), 0),
+        };
+        buf.is_loanable = true;
+        buf.exposed_uses.set(uses);
+        buf
+    }
+
     fn buf(&self, memory: Memory, len: usize) -> DmaBuf {
-        DmaBuf { memory: Some(memory), len, lent: Cell::new(false), pool: self.clone() }
+        let (lent, exposed_uses, pool) = (Cell::new(false), Cell::new(0), self.clone());
+        DmaBuf { memory: Some(memory), len, lent, is_loanable: false, exposed_uses, pool }
     }
 
     /// Wraps glommio's memory as a buffer for a single write.
@@ -239,7 +277,7 @@ impl DmaPool {
 
     /// Frees the idle buffers that were not needed since the last call. Returns the bytes freed.
     pub(super) fn trim(&self) -> usize {
-        self.0.lent.take().into_iter().for_each(|memory| self.put(memory, true));
+        self.0.lent.take().into_iter().for_each(|memory| self.put(memory, true, 0));
         let mut freed = Vec::new();
         let mut idle = self.0.idle.borrow_mut();
         for class in &mut idle.classes {
@@ -247,7 +285,7 @@ impl DmaPool {
             freed.extend(class.idle.drain(..spare));
             class.low_water = class.idle.len();
         }
-        let bytes = freed.iter().map(Memory::size).sum::<usize>();
+        let bytes = freed.iter().map(Spare::size).sum::<usize>();
         idle.bytes -= bytes;
         bytes
     }
@@ -263,7 +301,7 @@ impl DmaPool {
         self.0.idle.borrow().bytes
     }
 
-    fn put(&self, mut memory: Memory, lent: bool) {
+    fn put(&self, mut memory: Memory, lent: bool, exposed_uses: u8) {
         let size = memory.size();
         if matches!(memory, Memory::Read(..) | Memory::Once(_)) {
             return;
@@ -271,20 +309,21 @@ impl DmaPool {
         if memory.exclusive().is_none() {
             // A disk write in flight still refers to this memory, and frees it when it completes. Memory that
             // was used in a zero-copy send is kept in a list instead, and checked again later.
-            if lent {
+            if lent || exposed_uses > 0 {
                 self.0.lent.borrow_mut().push(memory);
             }
             return;
         }
-        let is_kept = self.0.idle.borrow().has_room(size);
-        if lent && let Err(error) = memory.replace_pages(is_kept) {
-            tracing::error!(
-                bytes = size,
-                "failed to recycle a zero-copy send buffer, so its memory is leaked: {error}"
-            );
-            return mem::forget(memory);
-        }
-        let surplus = self.0.idle.borrow_mut().keep(memory);
+        // The limit varies with the address, or a whole cache would get new pages at the same time.
+        let uses_max = || EXPOSED_USES_MAX - memory.as_ptr().addr() / size % (EXPOSED_USES_MAX / 2);
+        let spare = if lent || (exposed_uses > 0 && usize::from(exposed_uses) >= uses_max()) {
+            let is_kept = self.0.idle.borrow().has_room(size);
+            let Some(memory) = memory.with_new_pages(is_kept) else { return };
+            Spare { memory: Some(memory), exposed_uses: 0 }
+        } else {
+            Spare { memory: Some(memory), exposed_uses }
+        };
+        let surplus = self.0.idle.borrow_mut().keep(spare);
         // Free the surplus after the pool's borrow has ended, because freeing is slow.
         drop(surplus);
     }
@@ -304,16 +343,17 @@ impl Idle {
     /// Adds `memory` to the pool and returns the buffers that exceed the budget. These come from
     /// the size class with the most idle bytes, which would otherwise crowd out needed sizes until
     /// the next trim.
-    fn keep(&mut self, memory: Memory) -> Vec<Memory> {
-        let size = memory.size();
+    fn keep(&mut self, memory: Spare) -> Vec<Spare> {
+        let (size, is_exposed) = (memory.size(), memory.exposed_uses > 0);
         if size > self.bytes_max {
             return vec![memory];
         }
-        let own = self.class(size).idle.len() * size;
+        let own = self.class(size, is_exposed).idle.len() * size;
         let mut surplus = Vec::new();
         while self.bytes + size > self.bytes_max {
-            let bytes =
-                |(index, class): (usize, &Class)| (class.idle.len() * (DMA_ALIGN << index), index);
+            let bytes = |(index, class): (usize, &Class)| {
+                (class.idle.len() * (DMA_ALIGN << (index / 2)), index)
+            };
             let most = self.classes.iter().enumerate().map(bytes).max();
             let Some((_, index)) = most.filter(|(bytes, _)| *bytes > own) else {
                 surplus.push(memory);
@@ -322,29 +362,42 @@ impl Idle {
             let class = &mut self.classes[index];
             surplus.extend(class.idle.pop());
             class.low_water = class.low_water.min(class.idle.len());
-            self.bytes -= DMA_ALIGN << index;
+            self.bytes -= DMA_ALIGN << (index / 2);
         }
         self.bytes += size;
-        self.class(size).idle.push(memory);
+        self.class(size, is_exposed).idle.push(memory);
         surplus
     }
 
-    fn take(&mut self, size: usize) -> Option<Memory> {
-        let class = self.class(size);
-        let memory = class.idle.pop();
+    /// An idle buffer's memory, and its exposed uses so far.
+    fn take(&mut self, size: usize, is_exposed: bool) -> Option<(Memory, u8)> {
+        let class = self.class(size, is_exposed);
+        let mut spare = class.idle.pop()?;
         class.low_water = class.low_water.min(class.idle.len());
-        if memory.is_some() {
-            self.bytes -= size;
-        }
-        memory
+        self.bytes -= size;
+        Some((spare.memory.take()?, spare.exposed_uses))
     }
 
-    fn class(&mut self, size: usize) -> &mut Class {
-        let index = (size / DMA_ALIGN).trailing_zeros() as usize;
+    fn class(&mut self, size: usize, is_exposed: bool) -> &mut Class {
+        let index = 2 * (size / DMA_ALIGN).trailing_zeros() as usize + usize::from(is_exposed);
         if self.classes.len() <= index {
             self.classes.resize_with(index + 1, Class::default);
         }
         &mut self.classes[index]
+    }
+}
+
+impl Spare {
+    fn size(&self) -> usize {
+        self.memory.as_ref().map_or(0, Memory::size)
+    }
+}
+
+impl Drop for Spare {
+    fn drop(&mut self) {
+        if self.exposed_uses > 0 {
+            self.memory = self.memory.take().and_then(|memory| memory.with_new_pages(false));
+        }
     }
 }
 
@@ -374,6 +427,17 @@ impl Memory {
             }
             Self::Read(..) => None,
         }
+    }
+
+    /// As [`Self::replace_pages`], but leaks the memory if that fails.
+    fn with_new_pages(mut self, now: bool) -> Option<Self> {
+        let Err(error) = self.replace_pages(now) else { return Some(self) };
+        tracing::error!(
+            bytes = self.size(),
+            "failed to recycle a zero-copy send buffer, so its memory is leaked: {error}"
+        );
+        mem::forget(self);
+        None
     }
 
     /// Replaces the buffer's pages with zeroed ones. The old pages live on while the kernel refers
@@ -421,6 +485,10 @@ fn zeroed(size: usize) -> DmaBuffer {
     unsafe { buffer.as_mut_ptr().write_bytes(0, size) };
     buffer
 }
+
+/// Exposed memory gets new pages after at most this many uses, so that a peer that has lost its permission
+/// does not see records forever. About one use in a hundred pays for that.
+const EXPOSED_USES_MAX: usize = 128;
 
 /// The size of the test buffer that `check_lending` uses.
 const CHECKED_BYTES: usize = 128 << 10;
@@ -531,6 +599,35 @@ mod tests {
         pool.trim();
         assert_eq!(pool.idle_bytes(), 8192);
         assert!(pool.get(8192).iter().all(|byte| *byte == 0));
+    }
+
+    #[test]
+    fn exposed_memory_is_reused_only_for_records_and_not_forever() {
+        let pool = DmaPool::device(1 << 20);
+        let mut buf = pool.get_loanable(8192);
+        buf.fill(1);
+        buf.set_exposed();
+        let exposed = buf.as_ptr();
+        drop(buf);
+        let other = pool.get(8192);
+        assert_ne!(other.as_ptr(), exposed);
+        let reuses = (0..1000).take_while(|_| pool.get_loanable(8192)[0] == 1).count();
+        assert!((EXPOSED_USES_MAX / 2..EXPOSED_USES_MAX).contains(&reuses), "{reuses}");
+        assert_eq!(pool.get(8192).as_ptr(), exposed, "with new pages it serves anybody");
+    }
+
+    #[test]
+    fn exposed_memory_is_not_left_for_a_write_to_free() {
+        let pool = DmaPool::device(1 << 20);
+        let mut buf = pool.get_loanable(8192);
+        buf.fill(1);
+        buf.set_exposed();
+        let in_flight = Rc::clone(buf.device(8192).unwrap());
+        drop(buf);
+        drop(in_flight);
+        pool.trim();
+        assert_eq!(pool.idle_bytes(), 8192);
+        assert_eq!(pool.get_loanable(8192)[0], 0);
     }
 
     #[test]

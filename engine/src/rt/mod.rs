@@ -49,7 +49,7 @@ pub use hangs::{DirWatch, Hang};
 pub use hash::{HashState, Map, Set, WideHash};
 pub use inbox::{Inbox, InboxClosed, InboxSender, inbox};
 pub use instant::Instant;
-pub use lent::Lent;
+pub use lent::{Lent, Loan};
 pub use many::DirFiles;
 pub use mesh::{MeshClosed, MeshPort, TrySendError, mesh};
 #[cfg(test)]
@@ -281,6 +281,15 @@ impl Rt {
     pub fn alloc(&self, len: usize) -> DmaBuf {
         match &self.0 {
             RtForm::Real(core) => core.alloc(len),
+            RtForm::Sim(core) => core.alloc(len),
+        }
+    }
+
+    /// Like [`Rt::alloc`], for nothing but the records of a topic: see [`Loan::settle`].
+    pub(crate) fn alloc_loanable(&self, len: usize) -> DmaBuf {
+        match &self.0 {
+            RtForm::Real(core) => core.alloc_loanable(len),
+            // Simulated sockets copy all bytes.
             RtForm::Sim(core) => core.alloc(len),
         }
     }

@@ -4,9 +4,9 @@ use std::fmt;
 use std::ops::{Bound, Deref, RangeBounds};
 use std::ptr::NonNull;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::Lent;
+use super::lent::{Lent, Loan, Mark};
 
 /// Immutable bytes that are cheap to clone and to subslice, and may move between cores.
 ///
@@ -31,21 +31,22 @@ pub(crate) struct Token {
     _heap: Option<Box<[u8]>>,
     region_bytes: usize,
     is_lendable: bool,
+    /// Whether the region may also be lent under a [`Loan`].
+    is_loanable: bool,
     /// The total bytes that were sent to sockets from large slices of this region, counting repeated sends.
-    /// It decides when zero-copy sends begin.
+    /// It decides when zero-copy sends without a loan begin, so those under one do not count.
     sent_bytes: AtomicU64,
-    /// Set once the region has been passed to a socket by reference, in a zero-copy send.
-    lent: AtomicBool,
+    lent: Mark,
 }
 
 impl Token {
-    pub(crate) fn pooled(region_bytes: usize, is_lendable: bool) -> Self {
-        Self::new(None, region_bytes, is_lendable)
+    pub(crate) fn pooled(region_bytes: usize, is_lendable: bool, is_loanable: bool) -> Self {
+        Self { is_loanable, ..Self::new(None, region_bytes, is_lendable) }
     }
 
     fn new(heap: Option<Box<[u8]>>, region_bytes: usize, is_lendable: bool) -> Self {
-        let (sent_bytes, lent) = (AtomicU64::new(0), AtomicBool::new(false));
-        Self { _heap: heap, region_bytes, is_lendable, sent_bytes, lent }
+        let (sent_bytes, lent) = (AtomicU64::new(0), Mark::default());
+        Self { _heap: heap, region_bytes, is_lendable, is_loanable: false, sent_bytes, lent }
     }
 
     /// Reuses the allocation of a spare token for `renewed`.
@@ -57,9 +58,14 @@ impl Token {
         spare
     }
 
-    /// Whether the region was used in a zero-copy send. Reliable only once no slice holds the token.
+    /// Whether sockets may still refer to the region. Reliable only once no slice holds the token.
     pub(crate) fn was_lent(&self) -> bool {
-        self.lent.load(Ordering::Relaxed)
+        self.lent.is_set()
+    }
+
+    /// Whether the region was sent under a loan. Reliable only once no slice holds the token.
+    pub(crate) fn had_loans(&self) -> bool {
+        self.lent.had_loans()
     }
 }
 
@@ -134,7 +140,7 @@ impl Slice {
     #[must_use]
     pub fn lend(&self) -> Option<Lent<'_>> {
         let token = &*self.token;
-        if !token.is_lendable || self.len < LENT_BYTES_MIN {
+        if !self.is_lendable() {
             return None;
         }
         let sent_bytes = token.sent_bytes.fetch_add(self.len as u64, Ordering::Relaxed);
@@ -142,8 +148,25 @@ impl Slice {
             return None;
         }
         // SAFETY: the bytes are not written while a slice of them exists. After the last slice is dropped,
-        // the region's owner checks the `lent` flag before it releases the memory.
-        Some(unsafe { Lent::new(self, &token.lent) })
+        // the region's owner checks the `lent` mark before it releases the memory.
+        Some(unsafe { Lent::new(self, &token.lent, None) })
+    }
+
+    /// As [`Slice::lend`], but a loanable chunk is lent from the first send on, because a settled loan costs
+    /// no new pages.
+    #[must_use]
+    pub fn lend_under<'a>(&'a self, loan: &'a Loan) -> Option<Lent<'a>> {
+        if !(self.is_lendable() && self.token.is_loanable) {
+            return self.lend();
+        }
+        // SAFETY: as in `lend`.
+        Some(unsafe { Lent::new(self, &self.token.lent, Some(loan)) })
+    }
+
+    /// Whether the slice's length and its memory allow a zero-copy send.
+    #[inline]
+    fn is_lendable(&self) -> bool {
+        self.len >= LENT_BYTES_MIN && self.token.is_lendable
     }
 
     /// Bytes of memory that this slice keeps from being reused.
@@ -184,9 +207,8 @@ impl fmt::Debug for Slice {
 /// little.
 const LENT_BYTES_MIN: usize = 64 << 10;
 
-/// How often a region's bytes are sent by copy before zero-copy sends begin. A leader with three replicas
-/// sends each record three times (to two followers and a consumer) and then soon reuses the memory, so
-/// zero-copy would not pay off there.
+/// How often a region's bytes are sent by copy before zero-copy sends without a loan begin. New pages cost
+/// about as much as this many zero-copy sends save, and most records have fewer consumers.
 const COPIES_FIRST: u64 = 3;
 
 #[cfg(test)]

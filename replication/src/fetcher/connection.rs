@@ -129,7 +129,9 @@ impl Connection {
             (None, false) => (self.sync_waits == 0).then_some(now),
             // Send a second Fetch only once the first is probably in a long poll, which the second then ends.
             // If the leader were about to return records, both responses would contain them.
-            (Some(first), true) if self.in_flight.len() == 1 && self.has_news => {
+            (Some(first), true)
+                if self.in_flight.len() < FETCHES_IN_FLIGHT_MAX && self.has_news =>
+            {
                 Some(first.sent_at + HELD_AFTER)
             }
             (Some(_), _) => None,
@@ -137,6 +139,9 @@ impl Connection {
     }
 }
 
+/// The most requests that a follower has in flight on a connection; Kafka's has one. Never raise this:
+/// leaders, also of other releases, conclude from it that a response was read, and reuse its memory.
+pub const FETCHES_IN_FLIGHT_MAX: usize = 2;
 /// If the leader does not respond within this time, the fetcher reconnects.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// After a larger response the follower fetches at once, so that the network and the drive work together.

@@ -25,7 +25,7 @@ use engine::ids::{LeaderEpoch, Offset};
 use engine::rt::Instant;
 
 use self::connection::Connection;
-pub use self::connection::{Closing, InFlightFetch, RESPONSE_TIMEOUT};
+pub use self::connection::{Closing, FETCHES_IN_FLIGHT_MAX, InFlightFetch, RESPONSE_TIMEOUT};
 use self::pace::Backlog;
 pub use self::plan::{LogState, Logs, Step, SyncId, SyncWait};
 pub use self::session::{Position, Positions, Session, SessionRequest};

@@ -100,11 +100,14 @@ pub(crate) struct Appender {
     /// Signalled to wake the flush task when it has something to write or sync.
     pub(super) work: Signal,
     stall: Stall,
+    is_metadata: bool,
 }
 
 /// The parameters for creating an appender.
 pub(crate) struct AppenderSpec {
     pub(crate) log: Arc<str>,
+    /// Whether this is the metadata log.
+    pub(crate) is_metadata: bool,
     pub(crate) segment: Rc<Segment>,
     pub(crate) tail: Rc<Tail>,
     pub(crate) policy: FlushPolicy,
@@ -148,6 +151,7 @@ impl Appender {
             on_progress: Box::new(on_progress),
             slot: spec.slot,
             stall: Stall::default(),
+            is_metadata: spec.is_metadata,
         })
     }
 
@@ -570,7 +574,11 @@ impl Appender {
         let stride = state.stride.max(backlog);
         let want = usize::try_from(stride).unwrap_or(CHUNK_MAX).max(head + need);
         let size = want.min(CHUNK_MAX).next_power_of_two().max(BLOCK);
-        let chunk = self.cx.chunks.take(size, start);
+        let chunk = match self.is_metadata {
+            // It holds credentials, and cannot be fetched through a broker's listeners.
+            true => self.cx.chunks.take(size, start),
+            false => self.cx.chunks.take_loanable(size, start),
+        };
         if let Some((_, before)) = before.filter(|_| head > 0) {
             match self.cx.rt.planted(Plant::TailNotCopied) {
                 true => chunk.extend(&[0; BLOCK][..head]),

@@ -195,6 +195,10 @@ impl Core {
         self.pool.get(len)
     }
 
+    pub(in crate::rt) fn alloc_loanable(&self, len: usize) -> DmaBuf {
+        self.pool.get_loanable(len)
+    }
+
     pub(super) fn buffer_of(&self, read: ReadResult, requested: usize) -> DmaBuf {
         self.pool.adopt(read, requested)
     }

@@ -14,7 +14,7 @@ use super::*;
 use crate::{
     buf::ChunkPool,
     ids::CoreId,
-    rt::{Outgoing, Rt, Stream},
+    rt::{Loan, Outgoing, Rt, Stream},
 };
 
 type Main = Box<dyn FnOnce(Rt) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
@@ -50,6 +50,8 @@ on_both_backends! {
     a_pinned_core_runs_on_its_cpu,
     yields_keep_a_busy_core_responsive,
     a_core_lives_on_beside_a_peer_that_does_not_read,
+    lent_memory_keeps_its_pages_only_after_a_settled_loan,
+    a_loan_that_is_settled_too_early_shows_no_other_memory,
     passing_lets_ready_tasks_run_first,
     a_core_waits_for_its_blocking_pool_before_it_ends,
     a_core_knows_the_processor_time_it_used,
@@ -249,6 +251,70 @@ fn a_core_lives_on_beside_a_peer_that_does_not_read(mode: IoMode) {
     assert!(received == vec![7; LEN * TIMES], "{} bytes", received.len());
     was_alive.expect("the core sleeps in a system call");
     cores.join().unwrap();
+}
+
+/// New pages read as zeros. The peer of the unsettled loan reads only after the memory was reused.
+fn lent_memory_keeps_its_pages_only_after_a_settled_loan(mode: IoMode) {
+    const LEN: usize = 64 << 10;
+    let sends = main(|rt| async move {
+        let listener = rt.listen(([127, 0, 0, 1], 0).into(), 1).await.unwrap();
+        let mut peer = TcpStream::connect(listener.local_addr()).unwrap();
+        let stream = Stream::adopt(&rt, listener.accept().await.unwrap().0).unwrap();
+        let pool = ChunkPool::new(rt.clone());
+        for is_settled in [true, false] {
+            let (chunk, loan) = (pool.take_loanable(LEN, 0), Loan::default());
+            chunk.extend(&[7; LEN]);
+            let slice = chunk.slice(0, LEN as u64);
+            let lent = Outgoing::Lent(slice.lend_under(&loan).unwrap());
+            stream.send_outgoing(&[lent]).await.unwrap();
+            let mut received = vec![0_u8; LEN];
+            if is_settled {
+                peer.read_exact(&mut received).unwrap();
+                loan.settle();
+            }
+            let before = slice.as_ptr();
+            drop((slice, chunk));
+            let mut next = rt.alloc_loanable(LEN);
+            assert_eq!(next.as_ptr(), before, "a loan keeps no memory");
+            assert_eq!(next[0], if is_settled { 7 } else { 0 });
+            next.fill(b'!');
+            if !is_settled {
+                peer.read_exact(&mut received).unwrap();
+            }
+            assert!(received.iter().all(|byte| *byte == 7), "the next user's bytes arrived");
+        }
+    });
+    start_on(mode, vec![unpinned(sends)]).unwrap().join().unwrap();
+}
+
+/// The pool either keeps the memory, or has no room and frees it.
+fn a_loan_that_is_settled_too_early_shows_no_other_memory(mode: IoMode) {
+    const LEN: usize = 64 << 10;
+    for dma_idle_bytes_max in [1 << 20, 0] {
+        let sends = main(|rt| async move {
+            let listener = rt.listen(([127, 0, 0, 1], 0).into(), 1).await.unwrap();
+            let mut peer = TcpStream::connect(listener.local_addr()).unwrap();
+            let stream = Stream::adopt(&rt, listener.accept().await.unwrap().0).unwrap();
+            let (pool, loan) = (ChunkPool::new(rt.clone()), Loan::default());
+            let [slice, private] = [pool.take_loanable(LEN, 0), pool.take(LEN, 0)].map(|chunk| {
+                chunk.extend(&[7; LEN]);
+                chunk.slice(0, LEN as u64)
+            });
+            assert!(private.lend_under(&loan).is_none());
+            let lent = Outgoing::Lent(slice.lend_under(&loan).unwrap());
+            stream.send_outgoing(&[lent]).await.unwrap();
+            loan.settle();
+            drop((slice, private));
+            assert_eq!(pool.usage().pinned_bytes, 0);
+            let mut others: Vec<_> = (0..16).map(|_| rt.alloc(LEN)).collect();
+            others.iter_mut().for_each(|other| other.fill(b'!'));
+            let mut received = vec![0_u8; LEN];
+            peer.read_exact(&mut received).unwrap();
+            assert!(received.iter().all(|byte| *byte == 7), "another user's bytes arrived");
+        });
+        let spec = CoreSpec { cpu: None, dma_idle_bytes_max, spin: None };
+        start_on(mode, vec![(spec, sends)]).unwrap().join().unwrap();
+    }
 }
 
 fn passing_lets_ready_tasks_run_first(mode: IoMode) {

@@ -368,7 +368,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             let next = self.next.as_ref().map(Request::keeps).unwrap_or_default();
             let parked = self.reader.as_deref().map(Reader::keeps).unwrap_or_default().and(next);
             let Self { stream, lane, conn, .. } = self;
-            let mut send = pin!(write::send(stream, &responses, &conn.watch, parked));
+            let mut send = pin!(write::send(stream, &responses, &conn.watch, &conn.loans, parked));
             poll_fn(|cx| {
                 let sent = send.as_mut().poll(cx);
                 // Keep running later requests while the client is slow to read this response: one

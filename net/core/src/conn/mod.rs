@@ -16,6 +16,7 @@ mod flow;
 pub mod framing;
 mod lane;
 pub mod listen;
+pub mod loans;
 pub mod read;
 pub mod reply;
 mod secure;
@@ -42,6 +43,7 @@ use self::close::{CloseReason, Severity};
 use self::fetch_watches::FetchWatches;
 use self::flow::Ending;
 pub use self::lane::Order;
+use self::loans::Loans;
 use self::read::Reader;
 use self::service::Service;
 use self::socket::Socket;
@@ -73,6 +75,8 @@ pub struct Conn {
     /// Whether a follower fetches over this connection. If so, a pipelined fetch ends the current
     /// long poll, because the leader must learn the synced offset in that fetch at once.
     pub of_replica: Cell<bool>,
+    /// The zero-copy responses that the follower is not yet known to have read.
+    pub loans: Loans,
     /// The watches that the last Fetch request has left for the next.
     pub fetch_watches: Cell<Option<Box<FetchWatches>>>,
     /// A fetch session for which this core had no room, and the core that holds it.
@@ -110,6 +114,7 @@ impl Conn {
             made: core.rt.now(),
             for_controllers: core.node.is_for_controllers(identity.listener),
             of_replica: Cell::new(false),
+            loans: Loans::default(),
             fetch_watches: Cell::new(None),
             session_holder: Cell::new(None),
             share_sessions: RefCell::default(),

@@ -1,7 +1,7 @@
 //! The result of a handler: a response, no response, or closing the connection.
 
 use engine::buf::Slice;
-use engine::rt::Outgoing;
+use engine::rt::{Loan, Outgoing};
 use smallvec::SmallVec;
 use wire::writer::Encoded;
 
@@ -152,13 +152,23 @@ impl Response {
     /// once more, which decides when they switch to zero-copy sends (`Slice::lend`).
     #[inline]
     pub fn pieces(&self) -> impl Iterator<Item = Outgoing<'_>> {
+        self.pieces_under(None)
+    }
+
+    /// As [`Self::pieces`]. With a loan, long slices need no copy even for their first reader.
+    #[inline]
+    pub(super) fn pieces_under<'a>(
+        &'a self,
+        loan: Option<&'a Loan>,
+    ) -> impl Iterator<Item = Outgoing<'a>> {
         let Body { encoded, records, .. } = &*self.0;
         let (mut splices, mut start) = (encoded.splices.iter(), 0);
         let mut run = std::slice::Iter::<Slice>::default();
         std::iter::from_fn(move || {
             loop {
                 if let Some(slice) = run.next() {
-                    return Some(slice.lend().map_or(Outgoing::Copied(slice), Outgoing::Lent));
+                    let lent = loan.map_or_else(|| slice.lend(), |loan| slice.lend_under(loan));
+                    return Some(lent.map_or(Outgoing::Copied(slice), Outgoing::Lent));
                 }
                 let end = match splices.next() {
                     Some(splice) => {

@@ -4,6 +4,7 @@ use engine::rt::Outgoing;
 use smallvec::SmallVec;
 
 use super::close::CloseReason;
+use super::loans::Loans;
 use super::reply::Response;
 use super::socket::Socket;
 use super::watch::{Kinds, Watch};
@@ -14,10 +15,12 @@ pub(crate) async fn send(
     stream: &Socket,
     responses: &[Response],
     watch: &Watch,
+    loans: &Loans,
     parked: Kinds,
 ) -> Result<(), CloseReason> {
     watch.begin_sending(responses.iter().map(Response::keeps).fold(parked, Kinds::and));
-    let mut later = responses.iter().flat_map(Response::pieces);
+    let loan = loans.begin_send();
+    let mut later = responses.iter().flat_map(move |response| response.pieces_under(loan));
     let mut offered: Vec<Outgoing<'_>> = Vec::new();
     let mut taken = 0_usize;
     // Only a send that waits has to show progress, so the socket first gets all that it has room for.

@@ -106,6 +106,7 @@ impl Request {
         // `of_replica` exempts the connection from quotas, so it needs CLUSTER_ACTION as well as a
         // replica id.
         cx.conn.of_replica.set(is_node && replica.is_some());
+        cx.conn.loans.set_allowed(is_node && replica.is_some_and(|it| is_registered(cx, it)));
         let limits = [
             size(request.max_bytes),
             usize::try_from(cx.core.node.config.fetch_max_bytes).unwrap_or(usize::MAX),
@@ -139,6 +140,12 @@ impl Request {
             is_node,
         })
     }
+}
+
+/// Whether the request has a broker's current epoch. A tool that only uses a replica id lacks that.
+fn is_registered(cx: &Cx, replica: FetchingReplica) -> bool {
+    let FetchingReplica { id, epoch, .. } = replica;
+    cx.core.with_image(|image| image.brokers().get(id).is_some_and(|it| it.epoch == epoch))
 }
 
 /// The consumer's rack, if `replica.selector.class` makes consumers read from the nearest replica.
