@@ -3,11 +3,12 @@
 //!
 //! 256 shards, each a sorted map behind a pointer. A write copies one shard (about 40 entries with
 //! 10 000 keys), and [`Shards::diff`] skips every shard and every entry that both versions share.
+//! The shards hang in a tree of two levels, so that 16 shared or unused ones are skipped at once.
 
+use std::ptr;
 use std::sync::Arc;
 
 use cold::BTreeMap;
-use rpds::VectorSync;
 
 /// A key that selects one of the 256 shards. The choice must spread keys well and never change.
 pub(crate) trait ShardKey: Ord + Clone {
@@ -16,14 +17,17 @@ pub(crate) trait ShardKey: Ord + Clone {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Shards<K, V> {
-    shards: VectorSync<Arc<BTreeMap<K, Arc<V>>>>,
+    groups: Level<Level<Shard<K, V>>>,
     len: usize,
 }
 
+/// A node of the tree. A child is created by the first write to it.
+type Level<T> = [Option<Arc<T>>; FANOUT];
+type Shard<K, V> = BTreeMap<K, Arc<V>>;
+
 impl<K: ShardKey, V> Default for Shards<K, V> {
     fn default() -> Self {
-        let empty = Arc::new(BTreeMap::new());
-        Self { shards: (0..SHARDS).map(|_| Arc::clone(&empty)).collect(), len: 0 }
+        Self { groups: Default::default(), len: 0 }
     }
 }
 
@@ -51,7 +55,8 @@ impl<K: ShardKey, V> Shards<K, V> {
 
     #[inline]
     pub(crate) fn get(&self, key: &K) -> Option<&Arc<V>> {
-        self.shard(key.shard()).get(key)
+        let at = usize::from(key.shard());
+        self.groups[at / FANOUT].as_deref()?[at % FANOUT].as_deref()?.get(key)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -60,7 +65,8 @@ impl<K: ShardKey, V> Shards<K, V> {
 
     /// All entries: shard by shard, in order of key within a shard.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &Arc<V>)> {
-        self.shards.iter().flat_map(|shard| shard.iter())
+        let shards = self.groups.iter().flatten().flat_map(|group| group.iter().flatten());
+        shards.flat_map(|shard| shard.iter())
     }
 
     /// Calls `found(key, old, new)` for every key that was added or removed, or whose value is a
@@ -70,47 +76,56 @@ impl<K: ShardKey, V> Shards<K, V> {
         new: &'a Self,
         mut found: impl FnMut(&'a K, Option<&'a Arc<V>>, Option<&'a Arc<V>>),
     ) {
-        if std::ptr::eq(old, new) {
-            return;
-        }
-        for (before, after) in old.shards.iter().zip(new.shards.iter()) {
-            if Arc::ptr_eq(before, after) {
-                continue;
-            }
-            for (key, value) in after.iter() {
-                let earlier = before.get(key);
-                if !earlier.is_some_and(|earlier| Arc::ptr_eq(earlier, value)) {
-                    found(key, earlier, Some(value));
+        for (old, new) in unshared(Some(&old.groups), Some(&new.groups)) {
+            for (before, after) in unshared(old, new) {
+                for (key, value) in after.into_iter().flatten() {
+                    let earlier = before.and_then(|before| before.get(key));
+                    if !earlier.is_some_and(|earlier| Arc::ptr_eq(earlier, value)) {
+                        found(key, earlier, Some(value));
+                    }
+                }
+                for (key, value) in before.into_iter().flatten() {
+                    if !after.is_some_and(|after| after.contains_key(key)) {
+                        found(key, Some(value), None);
+                    }
                 }
             }
-            for (key, value) in before.iter().filter(|(key, _)| !after.contains_key(key)) {
-                found(key, Some(value), None);
-            }
         }
     }
 
-    #[inline]
-    fn shard(&self, index: u8) -> &BTreeMap<K, Arc<V>> {
-        self.shards.get(usize::from(index)).expect("made with a shard for every byte")
-    }
-
-    fn shard_mut(&mut self, key: &K) -> &mut BTreeMap<K, Arc<V>> {
-        let shard = self.shards.get_mut(usize::from(key.shard()));
-        Arc::make_mut(shard.expect("made with a shard for every byte"))
+    fn shard_mut(&mut self, key: &K) -> &mut Shard<K, V> {
+        let at = usize::from(key.shard());
+        let group = Arc::make_mut(self.groups[at / FANOUT].get_or_insert_default());
+        Arc::make_mut(group[at % FANOUT].get_or_insert_with(|| Arc::new(BTreeMap::new())))
     }
 }
 
 impl<K: ShardKey, V: PartialEq> PartialEq for Shards<K, V> {
     fn eq(&self, other: &Self) -> bool {
-        let mut pairs = self.shards.iter().zip(&other.shards);
         // Shards that are empty here need no comparison: if the lengths and all other shards are equal, they
         // are empty in the other map too.
         self.len == other.len
-            && (self.len == 0 || pairs.all(|(own, other)| own.is_empty() || own == other))
+            && unshared(Some(&self.groups), Some(&other.groups)).all(|(own, other)| {
+                let mut shards = unshared(own, other);
+                shards.all(|(own, other)| own.is_none_or(BTreeMap::is_empty) || own == other)
+            })
     }
 }
 
-const SHARDS: usize = 256;
+/// The pairs of children that two nodes do not share, in order.
+fn unshared<'a, T>(
+    old: Option<&'a Level<T>>,
+    new: Option<&'a Level<T>>,
+) -> impl Iterator<Item = (Option<&'a T>, Option<&'a T>)> {
+    (0..FANOUT).filter_map(move |at| {
+        let before = old.and_then(|level| level[at].as_deref());
+        let after = new.and_then(|level| level[at].as_deref());
+        (before.map(ptr::from_ref) != after.map(ptr::from_ref)).then_some((before, after))
+    })
+}
+
+/// Two levels of this many children have a shard for every byte.
+const FANOUT: usize = 16;
 
 #[cfg(test)]
 mod tests {
@@ -120,6 +135,30 @@ mod tests {
         fn shard(&self) -> u8 {
             self.to_le_bytes()[0]
         }
+    }
+
+    fn map_of(keys: &[u32]) -> Shards<u32, u32> {
+        let mut map = Shards::default();
+        for key in keys {
+            map.insert(*key, Arc::new(*key));
+        }
+        map
+    }
+
+    #[test]
+    fn order_and_equality_do_not_depend_on_the_history() {
+        let (mut map, fresh) = (map_of(&[255, 100, 16, 257, 2, 1]), map_of(&[1, 2, 16, 255, 257]));
+        map.remove(&100);
+        assert_eq!(map.iter().map(|(key, _)| *key).collect::<Vec<_>>(), [1, 257, 2, 16, 255]);
+        assert_eq!(map, fresh);
+        assert_eq!(fresh, map);
+        assert_ne!(map, map_of(&[1, 2, 100, 255, 257]));
+        *map.get_mut(&16).expect("inserted") = 0;
+        assert_ne!(map, fresh);
+
+        let mut seen = Vec::new();
+        Shards::diff(&map_of(&[40]), &map_of(&[3]), |key, _, new| seen.push((*key, new.is_some())));
+        assert_eq!(seen, [(3, true), (40, false)]);
     }
 
     #[test]
