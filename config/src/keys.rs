@@ -30,6 +30,7 @@ pub(crate) mod cordon;
 pub mod defaults;
 pub mod foreign;
 pub mod group;
+mod index;
 pub mod inert;
 pub mod share;
 pub mod streams;
@@ -195,20 +196,21 @@ mod columns {
 /// All broker keys: those that its code reads, those that topics inherit, and those without effect
 /// here.
 pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
-    const TABLES: &[&[Key]] = &[
-        broker::BROKER,
-        share::DEFAULTS,
-        share::BROKER,
-        streams::DEFAULTS,
-        streams::BROKER,
-        tier::BROKER,
-        tier::SECRETS,
-        defaults::DEFAULTS,
-        tls::TLS,
-        inert::INERT,
-    ];
-    TABLES.iter().copied().flatten()
+    BROKER_TABLES.iter().copied().flatten()
 }
+
+const BROKER_TABLES: &[&[Key]] = &[
+    broker::BROKER,
+    share::DEFAULTS,
+    share::BROKER,
+    streams::DEFAULTS,
+    streams::BROKER,
+    tier::BROKER,
+    tier::SECRETS,
+    defaults::DEFAULTS,
+    tls::TLS,
+    inert::INERT,
+];
 
 /// Every key of a topic.
 pub fn topic_keys() -> impl Iterator<Item = &'static Key> {
@@ -240,7 +242,7 @@ pub fn subscription_key(name: &str) -> Option<&'static Key> {
 /// The broker key of that name.
 #[must_use]
 pub fn broker_key(name: &str) -> Option<&'static Key> {
-    broker_keys().find(|key| key.name == name)
+    index::find(name)
 }
 
 /// The topic key of that name.

@@ -128,20 +128,12 @@ impl Layers {
     /// All values that `key` and its synonyms have on a broker, in Kafka's order: by layer, and
     /// within a layer by the precedence of the synonyms.
     pub(crate) fn values(&self, key: &'static Key) -> Vec<Found> {
-        let chain = chain(key);
-        let layers = [
-            Source::DynamicBroker,
-            Source::DynamicDefaultBroker,
-            Source::StaticBroker,
-            Source::Default,
-        ];
-        let found = layers.into_iter().flat_map(|source| {
-            chain.iter().filter_map(move |(key, scale)| {
-                let value = self.at(key, source)?;
-                Some(Found { key, value, scale: *scale, source })
-            })
+        let mut all = Vec::new();
+        self.find(key, |found| {
+            all.push(found);
+            None
         });
-        found.collect()
+        all
     }
 
     /// The effective value of a broker key, or the default that topics inherit. Null if there is
@@ -149,20 +141,41 @@ impl Layers {
     pub(crate) fn effective(&self, key: &'static Key) -> Value {
         // Only the first key in a chain of synonyms can be dynamic, so ordering by layer gives the
         // same result as ordering by synonym.
-        match self.values(key).into_iter().next() {
-            Some(found) => found.value.scaled(found.scale),
-            None => key.default_value(),
+        let first = self.find(key, |found| Some(found.value.scaled(found.scale)));
+        first.unwrap_or_else(|| key.default_value())
+    }
+
+    /// Passes each of [`Self::values`] to `pick`, until that returns a value.
+    fn find(
+        &self,
+        key: &'static Key,
+        mut pick: impl FnMut(Found) -> Option<Value>,
+    ) -> Option<Value> {
+        let (own, synonyms) = ([(key, 1)], synonyms(key));
+        let is_own = synonyms.is_empty()
+            && matches!(key.scope, Scope::Fixed | Scope::PerBroker | Scope::ClusterWide);
+        let chain: &[(&'static Key, i64)] = if is_own { &own[..] } else { &synonyms[..] };
+        let layers = [
+            Source::DynamicBroker,
+            Source::DynamicDefaultBroker,
+            Source::StaticBroker,
+            Source::Default,
+        ];
+        for source in layers {
+            for &(key, scale) in chain {
+                if let Some(value) = self.at(key, source)
+                    && let Some(picked) = pick(Found { key, value, scale, source })
+                {
+                    return Some(picked);
+                }
+            }
         }
+        None
     }
 }
 
 /// The broker keys that `key` takes its value from, with the factor to its unit.
-fn chain(key: &'static Key) -> Vec<(&'static Key, i64)> {
-    if key.synonyms.is_empty()
-        && matches!(key.scope, Scope::Fixed | Scope::PerBroker | Scope::ClusterWide)
-    {
-        return vec![(key, 1)];
-    }
+fn synonyms(key: &'static Key) -> Vec<(&'static Key, i64)> {
     let row = |synonym: &Synonym| {
         let key = keys::broker_key(synonym.name).expect("the table test resolves every synonym");
         (key, synonym.scale)

@@ -22,6 +22,15 @@ fn names_are_unique_and_well_formed() {
 }
 
 #[test]
+fn broker_keys_are_found_by_their_exact_names() {
+    for key in broker_keys() {
+        assert_eq!(broker_key(key.name).map(|found| found.name), Some(key.name));
+        assert!(broker_key(&format!("{}.", key.name)).is_none());
+    }
+    assert!(broker_key("").is_none());
+}
+
+#[test]
 fn defaults_pass_their_own_checks() {
     for key in all() {
         let default = key.default_value();
