@@ -11,7 +11,7 @@ use super::{
     Crash, DiskOp, DiskOptions,
     calls::Interceptor,
     image::{BLOCK, Contents, Odds},
-    names::{Ino, Names, ROOT},
+    names::{Ino, Names, ROOT, components},
     tree::{FileTree, StoredFile},
 };
 use crate::rt::{DirEntry, OpenMode, Space, rng::Rng};
@@ -21,6 +21,8 @@ use crate::rt::{DirEntry, OpenMode, Space, rng::Rng};
 pub(super) struct Fs {
     names: Names,
     files: BTreeMap<Ino, FileNode>,
+    /// The files of which a name was removed, so that they may be unreachable and can then be freed.
+    unlinked: BTreeSet<Ino>,
     mounts: Vec<Mount>,
     next_ino: Ino,
     locks: BTreeSet<PathBuf>,
@@ -43,8 +45,6 @@ struct FileNode {
     open: usize,
     /// A write that a planted bug holds back.
     late: Option<(u64, Vec<u8>)>,
-    /// Whether a name of this file was removed, so that the file may be unreachable and can then be freed.
-    unlinked: bool,
     /// When it was created or last changed, in Unix milliseconds.
     modified_ms: i64,
 }
@@ -74,6 +74,7 @@ impl Fs {
         Self {
             names: Names::new(),
             files: BTreeMap::new(),
+            unlinked: BTreeSet::new(),
             mounts: vec![root],
             next_ino: ROOT + 1,
             locks: BTreeSet::new(),
@@ -183,7 +184,7 @@ impl Fs {
         }
         self.locks.clear();
         self.files.values_mut().for_each(|file| file.open = 0);
-        self.collect(|file| file.open == 0);
+        self.collect(self.files.keys().copied().collect());
         for (i, mount) in self.mounts.iter_mut().enumerate() {
             let files = self.files.values_mut().filter(|f| f.mount == i);
             mount.used_bytes = files.map(FileNode::recharge).sum();
@@ -266,7 +267,7 @@ impl Fs {
     pub(super) fn close(&mut self, ino: Ino) {
         if let Some(file) = self.files.get_mut(&ino) {
             file.open = file.open.saturating_sub(1);
-            if file.open == 0 {
+            if self.unlinked.contains(&ino) {
                 self.collect_one(ino);
             }
         }
@@ -466,7 +467,7 @@ impl Fs {
 
     pub(super) fn dir_synced(&mut self, dir: Ino, mark: u64) {
         self.names.synced(dir, mark);
-        self.collect(FileNode::is_unused);
+        self.collect(self.unlinked.iter().copied().collect());
     }
 
     pub(super) fn space(&self, path: &Path) -> io::Result<Space> {
@@ -528,34 +529,34 @@ impl Fs {
         if self.mounts.len() == 1 {
             return 0;
         }
-        let path = normal(path);
-        let above = self.mounts.iter().enumerate().filter(|(_, m)| path.starts_with(&m.path));
-        above.max_by_key(|(_, m)| m.path.components().count()).map_or(0, |(i, _)| i)
+        let above = self.mounts.iter().enumerate().filter(|(_, mount)| {
+            let mut names = components(path);
+            mount.path.iter().all(|name| names.next() == Some(name))
+        });
+        above.max_by_key(|(_, m)| m.path.as_os_str().len()).map_or(0, |(i, _)| i)
     }
 
     fn unlinked(&mut self, ino: Ino) {
-        if let Some(file) = self.files.get_mut(&ino) {
-            file.unlinked = true;
+        if self.files.contains_key(&ino) {
+            self.unlinked.insert(ino);
             self.collect_one(ino);
         }
     }
 
-    /// Frees a file that nothing can reach any more.
+    /// Frees a file if it is closed, and no name can reach it even after a power loss.
     fn collect_one(&mut self, ino: Ino) {
-        let is_unused = self.files.get(&ino).is_some_and(FileNode::is_unused);
-        if is_unused && !self.names.is_reachable(ino) {
+        let is_closed = self.files.get(&ino).is_some_and(|file| file.open == 0);
+        if is_closed && !self.names.is_reachable(ino) {
             self.free(ino);
         }
     }
 
-    /// Frees those of the `candidates` that no name can reach.
-    fn collect(&mut self, candidates: fn(&FileNode) -> bool) {
-        let files = self.files.iter().filter(|(_, file)| candidates(file)).map(|(ino, _)| *ino);
-        let garbage: Vec<Ino> = files.filter(|ino| !self.names.is_reachable(*ino)).collect();
-        garbage.into_iter().for_each(|ino| self.free(ino));
+    fn collect(&mut self, candidates: Vec<Ino>) {
+        candidates.into_iter().for_each(|ino| self.collect_one(ino));
     }
 
     fn free(&mut self, ino: Ino) {
+        self.unlinked.remove(&ino);
         if let Some(file) = self.files.remove(&ino) {
             let mount = &mut self.mounts[file.mount];
             mount.used_bytes = mount.used_bytes.saturating_sub(file.charged_bytes);
@@ -567,13 +568,7 @@ impl FileNode {
     fn new(mount: usize, modified_ms: i64) -> Self {
         let contents = Contents::default();
         let (charged_bytes, open, late) = (0, 0, None);
-        Self { contents, mount, charged_bytes, open, late, unlinked: false, modified_ms }
-    }
-
-    /// Whether the file is closed and unlinked, so that only a name restored by a power loss could
-    /// reach it.
-    fn is_unused(&self) -> bool {
-        self.open == 0 && self.unlinked
+        Self { contents, mount, charged_bytes, open, late, modified_ms }
     }
 
     fn recharge(&mut self) -> u64 {
@@ -595,5 +590,5 @@ fn blocks(len: u64) -> u64 {
 
 /// The path without root and dots, so that `data`, `/data` and `./data` are one.
 fn normal(path: &Path) -> PathBuf {
-    path.components().filter(|c| matches!(c, std::path::Component::Normal(_))).collect()
+    components(path).collect()
 }

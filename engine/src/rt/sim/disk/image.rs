@@ -403,10 +403,14 @@ impl Image {
 
     /// Drops the blocks and bytes beyond the file's length.
     fn settle(&mut self) {
-        self.blocks.split_off(&self.len.div_ceil(BLOCK as u64));
+        let end = self.len.div_ceil(BLOCK as u64);
+        if self.blocks.last_key_value().is_some_and(|(at, _)| *at >= end) {
+            self.blocks.split_off(&end);
+        }
         let inside = self.len as usize % BLOCK;
         if inside > 0
             && let Some(block) = self.blocks.get_mut(&(self.len / BLOCK as u64))
+            && block[inside..] != [0_u8; BLOCK][inside..]
         {
             Rc::make_mut(block)[inside..].fill(0);
         }

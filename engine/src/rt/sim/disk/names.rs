@@ -254,7 +254,7 @@ impl Change {
 }
 
 /// The path's names; a relative path starts at the root too.
-fn components(path: &Path) -> impl Iterator<Item = &OsStr> {
+pub(super) fn components(path: &Path) -> impl Iterator<Item = &OsStr> {
     path.components().filter_map(|c| match c {
         Component::Normal(name) => Some(name),
         _ => None,
