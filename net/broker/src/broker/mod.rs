@@ -40,7 +40,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use futures_util::lock::Mutex;
-use replication::image::ConfigMap;
+use replication::image::{ConfigMap, Image};
 use wire::primitives::Uuid;
 
 use self::home::Homes;
@@ -78,6 +78,8 @@ pub struct Broker {
     leaderless: RefCell<Leaderless>,
     /// The values that replace this broker's static defaults, because other brokers keep more records.
     held_back: RefCell<ConfigMap>,
+    /// The image for which `held_back` is right.
+    held_back_for: RefCell<Image>,
     /// Signals that the next heartbeat should be sent at once. Holds one signal at most.
     heartbeat_due: (flume::Sender<()>, flume::Receiver<()>),
 }
@@ -138,6 +140,7 @@ impl Broker {
             epoch: Cell::new(-1),
             offline: Cell::new(0),
             held_back: RefCell::default(),
+            held_back_for: RefCell::default(),
             has_incomplete_log: Cell::new(false),
             is_old_copy: Cell::new(false),
             is_leaving: Cell::new(false),

@@ -208,6 +208,12 @@ impl Broker {
     /// Finds the defaults by which this broker would delete records that others keep. Returns whether they
     /// have changed. In a cluster with Kafka's settings each broker applies its own, as in Kafka.
     fn hold_back(&self, image: &Image) -> bool {
+        let before = self.held_back_for.replace(image.clone());
+        if std::ptr::eq(before.brokers(), image.brokers())
+            && std::ptr::eq(before.configs(), image.configs())
+        {
+            return false;
+        }
         let held = match Note::Joinable.is_set(image) {
             true => Agreement::of(image).held_back(self.core.node.id),
             false => BTreeMap::new(),
