@@ -487,7 +487,7 @@ fn zeroed(size: usize) -> DmaBuffer {
 }
 
 /// Exposed memory gets new pages after at most this many uses, so that a peer that has lost its permission
-/// does not see records forever. About one use in a hundred pays for that.
+/// does not see records forever. About one use in a hundred pays for that, and it splits huge pages.
 const EXPOSED_USES_MAX: usize = 128;
 
 /// The size of the test buffer that `check_lending` uses.

@@ -4,6 +4,8 @@
 //! pages. Nor does the next fetch offset: two pipelined responses may carry the same records. But a broker
 //! has at most [`FETCHES_IN_FLIGHT_MAX`] requests in flight on a connection, and closes it after a timeout.
 //! So when we respond to a request, the broker has read the response that many places earlier.
+//! That holds end to end, so also through a proxy, and TCP discards late retransmissions of bytes that were read.
+//! Requests of every kind count: a re-authentication takes the place of a Fetch, and all others are sent alone.
 //!
 //! No message can prove this, because a peer may peek at bytes or withhold acknowledgements. One that
 //! pipelines more may see other records of this broker's topics, and nothing else (see [`Loan::settle`]).
