@@ -84,11 +84,16 @@ SPREAD = ((1, 2, 3), (2, 3, 1), (3, 1, 2)) * 4
 LOADS = {
     "produce-4k": Load(produce, 4, 150, 150, connections=4, depth=8),
     "end-to-end": Load(end_to_end, 1, 300, 500),
+    "produce-64k": Load(produce, 66, 300, 180, replicas=((1,),) * 6),
     "produce-200k": Load(produce, 200, 120, 180, replicas=((1,),) * 6),
+    "produce-1m": Load(produce, 1000, 30, 60, replicas=((1,),) * 6),
     "produce-200k-tls": Load(produce, 200, 120, 120, replicas=((1,),) * 6, tls=True),
     "first-read-1m": Load(first_read, 65, 5, 40, settings={"odradek.cache.bytes": 192 << 20}),
     "replicated-4k": Load(produce, 4, 100, 60, connections=2, depth=8, replicas=SPREAD, counted=(1, 2, 3)),
+    "follower-64k": Load(produce, 66, 300, 180, replicas=((1, 2, 3),) * 6, counted=(2,)),
     "follower-200k": Load(produce, 200, 120, 180, replicas=((1, 2, 3),) * 6, counted=(2,)),
+    "follower-1m": Load(produce, 1000, 30, 60, replicas=((1, 2, 3),) * 6, counted=(2,)),
+    "follower-6x200k": Load(produce, 200, 20, 30, depth=6, replicas=((1, 2, 3),) * 6, counted=(2,)),
 }
 # valgrind translates all code anew once it instruments, which makes these rounds slow.
 TRANSLATION_ROUNDS = 6
