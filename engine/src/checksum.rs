@@ -32,6 +32,10 @@ fn append_any(seed: u32, bytes: &[u8]) -> u32 {
     if seed == 0 {
         return crc_fast::crc32_iscsi(bytes);
     }
+    // A `Digest` begins with a copy of its parameters, which a large batch would pay for each block.
+    if cfg!(target_arch = "x86_64") && bytes.len() as u64 <= BLOCK_BYTES {
+        return Behind::of(bytes.len()).combine(seed, crc_fast::crc32_iscsi(bytes));
+    }
     let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(!seed));
     digest.update(bytes);
     // The digest returns a `u64`, but the CRC has only 32 bits.
