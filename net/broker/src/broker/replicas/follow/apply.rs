@@ -93,7 +93,9 @@ impl FetcherTask {
                     {
                         throttle.charge(now, records.len());
                     }
-                    let applied = apply_partition(partition, sent, truncations, data, records);
+                    // Boxed, because the future is large and moves several times before it runs.
+                    let applied =
+                        Box::pin(apply_partition(partition, sent, truncations, data, records));
                     applying.push(applied.map(move |applied| (key, applied)));
                 }
             }
