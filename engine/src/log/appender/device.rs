@@ -80,7 +80,7 @@ impl Appender {
         }
         if is_full {
             state.ready.pop_front();
-        } else if end - chunk.start() > chunk.capacity() as u64 / 8 * 7 {
+        } else if is_nearly_full(&chunk, new_bytes) {
             state.last = state.open.take();
             chunk.seal();
         }
@@ -299,4 +299,11 @@ impl Appender {
         let reason = format!("{what}: {error}").into();
         self.fail(LogError::Failed { log: Arc::clone(&self.log), reason });
     }
+}
+
+/// Whether to leave the rest of `chunk` unused after a write of `new_bytes`. A large append that spans two
+/// chunks needs two writes, so more is given up if another one like this would not fit.
+fn is_nearly_full(chunk: &Chunk, new_bytes: u64) -> bool {
+    let (room, capacity) = (chunk.room() as u64, chunk.capacity() as u64);
+    room < capacity / 8 || (room < capacity / 4 && new_bytes > room.max(THROUGH_MIN))
 }

@@ -248,3 +248,16 @@ fn a_wait_that_begins_after_a_reelection_does_not_acknowledge_another_record() {
         }
     });
 }
+
+#[test]
+fn a_batch_that_fills_most_of_a_chunk_takes_one_write() {
+    sim::run(1, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(TopicConfig::default(), 0).await;
+        for tag in 0..4 {
+            produce(&partition, batch(tag, 1, 200_000)).await;
+        }
+        assert_eq!(kit.cx.metrics.device_writes.get(), 4);
+        assert_eq!(read_all(&partition, 0).await.len(), 4);
+    });
+}
