@@ -114,6 +114,13 @@ impl Chunk {
         })
     }
 
+    /// The free space, for a writer that must keep it while it waits. [`Chunk::extend_with`] then counts
+    /// what was written.
+    pub(super) fn room_mut(&mut self) -> &mut [u8] {
+        assert!(!self.sealed.get(), "a sealed chunk is never written");
+        self.lease.rest_mut()
+    }
+
     /// Seals the chunk against further writes.
     pub fn seal(&self) {
         self.sealed.set(true);

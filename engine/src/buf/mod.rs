@@ -14,10 +14,12 @@
 mod chunk;
 mod frame;
 mod lease;
+mod records;
 
 pub use crate::rt::slice::Slice;
 pub use chunk::{Chunk, ChunkPool};
 pub use frame::{FrameBuf, FramePool};
 pub use lease::PoolUsage;
+pub use records::{ReceivedRecords, RecordsBuf};
 
 pub(crate) use chunk::BLOCK;

@@ -77,6 +77,7 @@ metrics! {
     /// Metrics of the logs of this core.
     LogMetrics {
         appended_bytes: Counter "Bytes of batches appended",
+        adopted_bytes: Counter "Bytes of batches that a follower received straight into the cache, and appended without a copy",
         device_writes: Counter "Writes submitted to the device",
         device_bytes: Counter "Bytes submitted to the device, including padding",
         syncs: Counter "Syncs of segment files and journals, by themselves or with a write",

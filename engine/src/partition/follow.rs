@@ -18,7 +18,7 @@ use super::unfinished::Unfinished;
 use super::{Origin, Partition};
 use crate::batch::header::BatchHeader;
 use crate::batch::validate::{AppendBatch, Placement, Validated};
-use crate::buf::Slice;
+use crate::buf::{ReceivedRecords, RecordsBuf, Slice};
 use crate::error::{FollowError, LogError};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::{EpochEnd, Load, RemoteStart};
@@ -52,6 +52,13 @@ enum Keep {
 }
 
 impl Partition {
+    /// Memory to receive the next `len` bytes of fetched batches in. [`Partition::append_as_follower`] then
+    /// needs no copy, unless the log has changed meanwhile or rolls. `None` if they are better copied.
+    #[must_use]
+    pub fn records_buf(&self, len: usize) -> Option<RecordsBuf> {
+        self.log.appender().records_buf(len)
+    }
+
     /// Appends fetched batches with the leader's offsets and epochs, and adopts the leader's high watermark
     /// and log start offset, as far as this log is durable. `records` may be empty. Returns the log end
     /// offset, from which to fetch next. [`Partition::durable_past`] reports what is durable. Appends wait
@@ -65,10 +72,11 @@ impl Partition {
     /// bad one are appended.
     pub async fn append_as_follower(
         self: &Rc<Self>,
-        records: Slice,
+        records: impl Into<ReceivedRecords>,
         leader: LeaderLog,
     ) -> Result<Offset, FollowError> {
-        if let Some(base) = self.begins_inside(&records, leader.log_start) {
+        let records: ReceivedRecords = records.into();
+        if let Some(base) = self.begins_inside(records.bytes(), leader.log_start) {
             self.restart_at(leader.epoch, base).await?;
         }
         let fetched_from = self.log.log_end();
@@ -126,9 +134,10 @@ impl Partition {
     /// Returns the end offset of the last batch that follows a gap which recovery would doubt.
     async fn append_replicated(
         self: &Rc<Self>,
-        records: &Slice,
+        received: &ReceivedRecords,
         epoch: LeaderEpoch,
     ) -> Result<Option<Offset>, FollowError> {
+        let records = received.bytes();
         self.check_following(epoch)?;
         if records.is_empty() {
             return Ok(None);
@@ -142,7 +151,7 @@ impl Partition {
             self.log.prepare(self.check_continues(together)?).await?;
             // The role may have changed while we waited.
             self.check_following(epoch)?;
-            gapped_end = self.write_replicated(records, together)?.or(gapped_end);
+            gapped_end = self.write_replicated(received, together)?.or(gapped_end);
             rest = behind;
         }
         Ok(gapped_end)
@@ -175,10 +184,15 @@ impl Partition {
     /// Appends batches for which the log is prepared, as one append. Returns as `append_replicated`.
     fn write_replicated(
         &self,
-        records: &Slice,
+        received: &ReceivedRecords,
         batches: &[AppendBatch],
     ) -> Result<Option<Offset>, LogError> {
         let unfinished = Unfinished::begin(&self.log, "an append");
+        let records = received.bytes();
+        // Readers and the device see all of a chunk, so it must hold nothing but this append.
+        if batches.iter().map(AppendBatch::size).sum::<usize>() == records.len() {
+            self.log.appender().adopt(received);
+        }
         let (mut count, mut gapped_end) = (0, None);
         for batch in batches {
             let (head, payload) = batch.pieces(records, Placement::AsIs);

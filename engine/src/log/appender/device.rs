@@ -1,6 +1,7 @@
 //! Device operations and their results: writes, syncs, file growth.
 
 use std::io;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -62,7 +63,8 @@ impl Appender {
             None => (Rc::clone(state.open.as_ref()?), false),
         };
         let (submitted, committed) = (state.positions.submitted(), state.positions.committed());
-        let (end, new_bytes) = (chunk.end(), chunk.end().saturating_sub(submitted));
+        let end = if is_full { chunk.end() - chunk.end() % BLOCK as u64 } else { chunk.end() };
+        let new_bytes = end.saturating_sub(submitted);
         let from = chunk.start().max(submitted - submitted % BLOCK as u64);
         let flying_end = state.in_flight.last().filter(|f| !f.done).map_or(0, |f| f.padded_end);
         let busy = state.in_flight.iter().any(|flight| !flight.done);
@@ -84,7 +86,7 @@ impl Appender {
             state.last = state.open.take();
             chunk.seal();
         }
-        let (front, buf) = self.blocks_of(&chunk, from);
+        let (front, buf) = self.blocks_of(&chunk, from..end);
         let padded = front.as_ref().map_or(0, |front| front.len()) + buf.len();
         // Only large writes use `O_DSYNC`; small ones share a later sync.
         if committed - submitted >= THROUGH_MIN {
@@ -105,6 +107,7 @@ impl Appender {
             start: from,
             end,
             padded_end: from + padded as u64,
+            evictable_end: chunk.end(),
             chunk,
             done: false,
             through,
@@ -112,18 +115,20 @@ impl Appender {
         Some(Write { start: from, front, buf, len: padded, through })
     }
 
-    /// The memory of a [`Write`] of `chunk` from position `from` on. Unless the chunk is full, its last block
+    /// The memory of a [`Write`] of the positions `range` of `chunk`. Unless the chunk is full, its last block
     /// is a padded copy, so that appends can continue to fill the original.
-    fn blocks_of(&self, chunk: &Chunk, from: u64) -> (Option<Slice>, Rc<DmaBuf>) {
+    fn blocks_of(&self, chunk: &Chunk, range: Range<u64>) -> (Option<Slice>, Rc<DmaBuf>) {
+        let Range { start: from, end } = range;
         if let Some(whole) = chunk.full_buffer().filter(|_| from == chunk.start()) {
             return (None, Rc::clone(whole));
         }
-        let last = chunk.end().next_multiple_of(BLOCK as u64) - BLOCK as u64;
+        let last = end.next_multiple_of(BLOCK as u64) - BLOCK as u64;
         let (front, rest) = match last - from >= GATHERED_MIN {
             true => (Some(chunk.slice(from, last)), last),
             false => (None, from),
         };
-        (front, self.cx.rt.copied(chunk.bytes_from(rest)).0)
+        let len = usize::try_from(end - rest).expect("a few blocks");
+        (front, self.cx.rt.copied(&chunk.bytes_from(rest)[..len]).0)
     }
 
     /// Handles the completion of a write.
@@ -149,7 +154,7 @@ impl Appender {
             let before = state.positions.written();
             state.positions.note_written(flight.end)?;
             self.cx.dirty.remove(flight.end - before);
-            self.tail.mark_written(&flight.chunk, flight.end);
+            self.tail.mark_written(&flight.chunk, flight.evictable_end);
             if flight.through {
                 durable = flight.end;
             }

@@ -1,7 +1,6 @@
 //! The end of a synced segment file as plain data, for a log that [moves to another core](crate::log::handover).
 
 use super::Appender;
-use crate::buf::BLOCK;
 
 /// What another core needs to continue the file without reading it.
 pub(in crate::log) struct FileEnd {
@@ -20,18 +19,9 @@ impl Appender {
         if !state.is_quiet() || state.space.growing.is_in_flight() || state.space.continues {
             return None;
         }
-        let inside =
-            usize::try_from(state.positions.end() % BLOCK as u64).expect("less than a block");
-        let last_block = match inside {
-            0 => Vec::new(),
-            _ => {
-                let chunk = state.open.as_ref().or(state.last.as_ref())?;
-                chunk.bytes_from(state.positions.end() - inside as u64)[..inside].to_vec()
-            }
-        };
         Some(FileEnd {
             allocated: state.positions.allocated(),
-            last_block,
+            last_block: state.last_block()?.to_vec(),
             cut_unsynced: state.space.cut_unsynced,
         })
     }

@@ -8,6 +8,7 @@
 //!   a copy of its last block that is padded with zeros. That incomplete block is written again with the
 //!   following data, after the first write has completed. If the chunk is nearly full, that block
 //!   moves to the head of a new chunk.
+//! - A follower's large appends bring a chunk of their own, and are not copied ([`adopt`]).
 //! - One sync covers everything that was written when it starts, and overlaps with further writes.
 //!   A large write that a caller waits for uses `O_DSYNC` instead, if no earlier write still needs
 //!   a sync.
@@ -22,6 +23,7 @@
 //! synced. They are held back from the segment file until there are enough for a large write, or
 //! the journal needs its space.
 
+mod adopt;
 mod device;
 pub(super) mod handover;
 mod positions;
@@ -248,7 +250,7 @@ impl Appender {
         let appended = self.state.borrow_mut().positions.append(bytes);
         let position = appended.map_err(|disorder| self.violated(&disorder))?;
         self.cx.dirty.add(bytes);
-        if !self.copy_whole(head, payload) {
+        if !self.is_adopted(position) && !self.copy_whole(head, payload) {
             self.copy_in(position, head);
             self.copy_in(position + head.len() as u64, payload);
         }
@@ -585,7 +587,7 @@ impl Appender {
 
 /// Maximum device writes in flight. Four of 256 KiB saturate the disks that this was measured on.
 pub(super) const WRITES_MAX: usize = 4;
-/// Largest device write.
+/// Largest chunk that appends are copied into, and so about the largest device write.
 const CHUNK_MAX: usize = 1 << 20;
 /// A partly filled chunk is written while other writes are in flight only if it has this many new
 /// bytes. Smaller writes wait and are merged.

@@ -36,7 +36,8 @@ pub(in crate::log) struct State {
     pub(super) unsynced: Unsynced,
     /// When the oldest append that needs no sync and still waits for the journal began.
     pub(super) waits_for_journal_since: Option<Instant>,
-    /// Full chunks that have not been submitted to the device yet.
+    /// Sealed chunks that have not been submitted to the device yet. Only their whole blocks are written: the
+    /// next chunk has the rest.
     pub(super) ready: VecDeque<Rc<Chunk>>,
     /// The chunk before `open`. Its incomplete last block is copied to the start of the next chunk.
     pub(super) last: Option<Rc<Chunk>>,
@@ -95,6 +96,8 @@ pub(super) struct WriteInFlight {
     pub(super) end: u64,
     pub(super) padded_end: u64,
     pub(super) chunk: Rc<Chunk>,
+    /// After this write, the bytes of `chunk` below this position are in the file or in the next chunk.
+    pub(super) evictable_end: u64,
     pub(super) done: bool,
     /// Whether the write uses `O_DSYNC`, so that it is durable when it completes.
     pub(super) through: bool,
@@ -150,6 +153,17 @@ impl State {
     pub(in crate::log) fn is_quiet(&self) -> bool {
         let at = &self.positions;
         at.synced() == at.end() && self.in_flight.is_empty() && self.space.grow_to <= at.allocated()
+    }
+
+    /// The bytes of the file's incomplete last block.
+    pub(super) fn last_block(&self) -> Option<&[u8]> {
+        let end = self.positions.end();
+        let inside = usize::try_from(end % BLOCK as u64).expect("less than a block");
+        if inside == 0 {
+            return Some(&[]);
+        }
+        let chunk = self.open.as_ref().or(self.last.as_ref())?;
+        Some(&chunk.bytes_from(end - inside as u64)[..inside])
     }
 
     pub(super) fn wanted_growth(&self) -> Option<Growth> {

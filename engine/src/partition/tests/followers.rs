@@ -18,7 +18,7 @@ use crate::rt::Rt;
 use crate::rt::sim::{self, Crash};
 
 /// Everything from `offset` to the log's end, as a follower reads it.
-async fn fetch(leader: &Rc<Partition>, offset: i64) -> (Slice, LeaderLog) {
+pub(super) async fn fetch(leader: &Rc<Partition>, offset: i64) -> (Slice, LeaderLog) {
     let spec = ReadSpec { up_to: ReadBound::LogEnd, ..from(offset, 1 << 20) };
     let read = leader.read(spec).await.expect("readable");
     let Offsets { high_watermark, log_start, .. } = leader.offsets();
@@ -27,7 +27,12 @@ async fn fetch(leader: &Rc<Partition>, offset: i64) -> (Slice, LeaderLog) {
 }
 
 /// Opens another partition as a follower in `epoch`.
-async fn follower(kit: &Kit, number: i32, epoch: i32, config: TopicConfig) -> Rc<Partition> {
+pub(super) async fn follower(
+    kit: &Kit,
+    number: i32,
+    epoch: i32,
+    config: TopicConfig,
+) -> Rc<Partition> {
     let spec = PartitionSpec { partition: PartitionId(number), ..kit.spec(config) };
     let partition = Partition::open(&kit.cx, spec).await.expect("opens");
     partition.become_follower(FollowerSpec { epoch: LeaderEpoch(epoch) });
@@ -53,7 +58,7 @@ async fn assert_catches_up(rt: &Rt, leader: &Rc<Partition>, follower: &Rc<Partit
 }
 
 /// All bytes of a log.
-async fn bytes(partition: &Rc<Partition>) -> Vec<u8> {
+pub(super) async fn bytes(partition: &Rc<Partition>) -> Vec<u8> {
     let Offsets { log_start, log_end, .. } = partition.offsets();
     let (mut all, mut next) = (Vec::new(), log_start.0);
     while next < log_end.0 {

@@ -1,6 +1,7 @@
 //! Tests of the partition on the simulated runtime.
 
 mod aborted_unsaved;
+mod adopted;
 mod aside;
 mod basics;
 mod bounds;
