@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ struct Pair {
     leader: NodeId,
     follower: NodeId,
     observed: Arc<Mutex<Observed>>,
+    /// A recent sample of the follower's metric.
+    adopted_bytes: Arc<AtomicU64>,
     _handles: [Handle; 2],
 }
 
@@ -59,9 +62,13 @@ impl Pair {
             let rt = core.rt.clone();
             rt.spawn::<()>("watch", async move { watch(core).await }).detach();
         });
-        let handles =
-            [start(&world, leader, settings, Some(probe)), start(&world, follower, settings, None)];
-        let pair = Self { world, leader, follower, observed, _handles: handles };
+        let adopted_bytes = Arc::<AtomicU64>::default();
+        let sampler = Some(sample_adopted_bytes(Arc::clone(&adopted_bytes)));
+        let handles = [
+            start(&world, leader, settings, Some(probe)),
+            start(&world, follower, settings, sampler),
+        ];
+        let pair = Self { world, leader, follower, observed, adopted_bytes, _handles: handles };
         let created = pair.client(Duration::from_secs(5), async |mut client| {
             // A broker with two log directories puts `u` in the first, so `t-0` goes to the second.
             assert_eq!(client.create("u", 2, &[]).await, ErrorCode::NONE);
@@ -99,6 +106,19 @@ impl Pair {
     }
 }
 
+fn sample_adopted_bytes(sink: Arc<AtomicU64>) -> Probe {
+    Box::new(move |core| {
+        let rt = core.rt.clone();
+        let sample = async move {
+            loop {
+                sink.store(core.engine.metrics.adopted_bytes.get(), Ordering::Relaxed);
+                core.rt.sleep(Duration::from_millis(100)).await;
+            }
+        };
+        rt.spawn::<()>("sample", sample).detach();
+    })
+}
+
 fn start(world: &World, node: NodeId, settings: &[&str], probe: Option<Probe>) -> Handle {
     let (id, ip) = (node.0 + 1, world.ip(node));
     world.set_host(&format!("node-{id}"), &[ip]);
@@ -111,6 +131,20 @@ fn start(world: &World, node: NodeId, settings: &[&str], probe: Option<Probe>) -
         "controller.quorum.voters=1@node-1:9093",
     ];
     start_node(world, node, broker_config(world, node, &[&own, settings].concat()), 1, probe)
+}
+
+#[test]
+fn a_follower_does_not_copy_large_batches() {
+    let pair = Pair::start(&[]);
+    for size in [66_000, 200_000, 1_000_000] {
+        let before = pair.adopted_bytes.load(Ordering::Relaxed);
+        let code = pair.client(Duration::from_secs(20), async move |mut client| {
+            super::produce(&mut client, "t", 0, &["x".repeat(size).as_str()]).await.0
+        });
+        assert_eq!(code, Some(ErrorCode::NONE));
+        pair.world.run_for(Duration::from_secs(1));
+        assert!(pair.adopted_bytes.load(Ordering::Relaxed) - before > size as u64, "{size}");
+    }
 }
 
 #[test]

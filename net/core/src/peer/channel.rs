@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::buf::{FrameBuf, FramePool, Slice};
+use engine::buf::{FramePool, Slice};
 use engine::rt::Rt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::future::{Either, select};
@@ -20,6 +20,7 @@ use wire::schema::Message;
 
 use super::Endpoint;
 use super::connect::connect;
+use super::incoming::{Incoming, RecordsMemory, SplitRecords};
 use super::login::Login;
 use crate::conn::socket::Socket;
 use crate::core::certificates::Outgoing;
@@ -59,15 +60,15 @@ pub struct Channel {
 #[derive(Default)]
 struct Inbound {
     prefix: [u8; 4],
-    frame: Option<FrameBuf>,
-    length: usize,
-    /// Bytes received so far: first of the prefix, then of the frame.
+    /// Bytes of the prefix received so far.
     filled: usize,
+    response: Option<Incoming>,
 }
 
 /// A response that is not decoded yet.
 pub struct PeerResponse {
     frame: Slice,
+    split: SplitRecords,
     sent: Sent,
     endpoint: Endpoint,
 }
@@ -131,6 +132,11 @@ impl PeerResponse {
     /// returned.
     pub fn keep(&self, part: &[u8]) -> Slice {
         self.frame.subslice_of(part)
+    }
+
+    /// Takes the records that [`Channel::receive_fetch`] has split off. [`Self::read`] shows them as empty.
+    pub fn take_split_records(&mut self) -> SplitRecords {
+        std::mem::take(&mut self.split)
     }
 }
 
@@ -227,7 +233,7 @@ impl Channel {
         let exchange = async {
             self.send_newest(request).await?;
             loop {
-                let response = self.read_response().await?;
+                let response = self.read_response(None).await?;
                 if self.in_flight.borrow().is_empty() {
                     return Ok(response);
                 }
@@ -306,15 +312,30 @@ impl Channel {
         let early = self.early.borrow_mut().pop_front();
         match early {
             Some(response) => Ok(response),
-            None => self.read_response().await,
+            None => self.read_response(None).await,
         }
     }
 
-    async fn read_response(&self) -> Result<PeerResponse, PeerError> {
+    /// As [`Self::receive`], if the next response is that to a Fetch. Large records go into `memory`.
+    pub async fn receive_fetch(
+        &self,
+        memory: RecordsMemory<'_>,
+    ) -> Result<PeerResponse, PeerError> {
+        let early = self.early.borrow_mut().pop_front();
+        match early {
+            Some(response) => Ok(response),
+            None => self.read_response(Some(memory)).await,
+        }
+    }
+
+    async fn read_response(
+        &self,
+        memory: Option<RecordsMemory<'_>>,
+    ) -> Result<PeerResponse, PeerError> {
         let mut inbound = self.inbound.lock().await;
-        let received = self.fill(&mut inbound).await;
+        let received = self.fill(&mut inbound, memory).await;
         self.broken.set(self.broken.get() || received.is_err());
-        let frame = received?;
+        let (frame, split) = received?;
         let sent = self.in_flight.borrow_mut().pop_front();
         let sent = sent.ok_or_else(|| {
             self.broken.set(true);
@@ -322,30 +343,37 @@ impl Channel {
         })?;
         // A wrong correlation id means that responses are out of step with requests.
         sent.open(&frame).map_err(|error| self.failed(error))?;
-        Ok(PeerResponse { frame, sent, endpoint: self.endpoint.clone() })
+        Ok(PeerResponse { frame, split, sent, endpoint: self.endpoint.clone() })
     }
 
     /// Receives the rest of a frame.
-    async fn fill(&self, inbound: &mut Inbound) -> Result<Slice, PeerError> {
-        while inbound.frame.is_none() {
+    async fn fill(
+        &self,
+        inbound: &mut Inbound,
+        memory: Option<RecordsMemory<'_>>,
+    ) -> Result<(Slice, SplitRecords), PeerError> {
+        while inbound.response.is_none() {
             let room = &mut inbound.prefix[inbound.filled..];
             inbound.filled += self.arrived(self.stream.recv(room).await)?;
             if inbound.filled == inbound.prefix.len() {
                 let length = response_length(inbound.prefix, self.options.response_bytes_max);
-                inbound.length = length.map_err(|error| self.protocol(error))?;
-                inbound.frame = Some(self.options.pool.take(inbound.length));
+                let length = length.map_err(|error| self.protocol(error))?;
+                let response = inbound.response.insert(Incoming::new(&self.options.pool, length));
+                let sent = self.in_flight.borrow().front().copied();
+                if let (Some(sent), Some(memory)) = (sent, memory) {
+                    response.split_records(sent, memory.bytes_min);
+                }
                 inbound.filled = 0;
             }
         }
-        let frame = inbound.frame.as_mut().expect("taken just now or before");
-        while inbound.filled < inbound.length {
-            let room = &mut frame[inbound.filled..inbound.length];
+        let response = inbound.response.as_mut().expect("begun just now or before");
+        while !response.is_complete() {
+            let room = response.room();
             let expect = room.len().min(EXPECT_MAX);
-            inbound.filled += self.arrived(self.stream.recv_hint(room, expect).await)?;
+            let count = self.arrived(self.stream.recv_hint(room, expect).await)?;
+            response.advance(count, memory);
         }
-        let whole = frame.split_to(inbound.length);
-        *inbound = Inbound::default();
-        Ok(whole)
+        Ok(inbound.response.take().expect("completed just now").finish())
     }
 
     fn arrived(&self, received: io::Result<usize>) -> Result<usize, PeerError> {

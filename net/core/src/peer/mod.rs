@@ -11,6 +11,8 @@
 mod channel;
 mod connect;
 pub mod facts;
+mod fetch_scan;
+mod incoming;
 mod login;
 pub mod offsets;
 mod probe;
@@ -31,6 +33,7 @@ use wire::schema::Message;
 
 pub use self::channel::{Channel, ChannelOptions, PeerError, PeerResponse};
 pub use self::connect::reach;
+pub use self::incoming::{RecordsMemory, SplitRecords};
 pub use self::state::PeerCore;
 use crate::core::certificates::Outgoing;
 

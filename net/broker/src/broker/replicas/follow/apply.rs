@@ -1,8 +1,8 @@
-//! Applies a leader's Fetch response to the local logs.
+//! Receives a leader's Fetch response, and applies it to the local logs.
 
 use std::rc::Rc;
 
-use engine::buf::Slice;
+use engine::buf::{ReceivedRecords, Slice};
 use engine::error::FollowError;
 use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use engine::partition::{EpochEnd, LeaderLog, Partition};
@@ -16,7 +16,7 @@ use wire::msg::fetch::{FetchResponse, PartitionData};
 use wire::msg::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
-use wire::primitives::Records;
+use wire::primitives::{Records, Uuid};
 
 use super::join::Join;
 use super::logs::Log;
@@ -24,7 +24,7 @@ use super::{FetchError, FetcherTask};
 use crate::broker::BrokerCore;
 use crate::core::Core;
 use crate::core::replica_throttle::Side;
-use crate::peer::{Channel, PeerError, PeerResponse};
+use crate::peer::{Channel, PeerError, PeerResponse, RecordsMemory};
 
 /// The outcome for one partition, or why it has failed.
 type Applied = Result<FetchOutcome, Failed>;
@@ -54,12 +54,23 @@ impl Failed {
 }
 
 impl FetcherTask {
+    /// Receives a Fetch response, with its large records where their logs can keep them. Cancel-safe.
+    pub(super) async fn receive(&self, channel: &Channel) -> Result<PeerResponse, PeerError> {
+        let take = |topic: Uuid, partition: i32, len: usize| {
+            let key = PartitionKey { topic: TopicId(topic), partition: PartitionId(partition) };
+            self.state.borrow().log(key).and_then(|(Log(log), _)| log.records_buf(len))
+        };
+        let bytes_min = ADOPTED_BYTES_MIN;
+        channel.receive_fetch(RecordsMemory { bytes_min, take: &take }).await
+    }
+
     /// Applies a Fetch response to all its partitions concurrently.
     pub(super) async fn apply(
         &self,
         core: &Rc<BrokerCore>,
-        frame: &PeerResponse,
+        mut frame: PeerResponse,
     ) -> Result<(), FetchError> {
+        let mut split = frame.take_split_records().into_iter().peekable();
         let response: FetchResponse<'_> = frame.read()?;
         let session = match ErrorCode(response.error_code) {
             ErrorCode::NONE => Some(response.session_id),
@@ -72,9 +83,11 @@ impl FetcherTask {
         let now = core.rt.now();
         let Some(request) = self.handle(now, responded).apply else { return Ok(()) };
         let throttle = core.replica_throttle(Side::Follower);
-        let (mut applying, mut bytes) = (Vec::new(), 0);
+        let (mut applying, mut bytes, mut ordinal) = (Vec::new(), 0, 0);
         for topic in &response.responses {
             for data in &topic.partitions {
+                let own = split.next_if(|(at, _)| *at == ordinal).map(|(_, records)| records);
+                ordinal += 1;
                 let partition = PartitionId(data.partition_index);
                 let key = PartitionKey { topic: TopicId(topic.topic_id), partition };
                 let state = self.state.borrow();
@@ -82,16 +95,17 @@ impl FetcherTask {
                     (state.log(key), request.positions.get(&key))
                 {
                     let partition = Rc::clone(partition);
-                    let (sent, records) = (*sent, records_of(frame, &data));
-                    bytes += records.len();
-                    core.replication.bytes_fetched.add(records.len() as u64);
-                    if self.is_in_sync && !records.is_empty() {
+                    let records = own.unwrap_or_else(|| records_of(&frame, &data).into());
+                    let (sent, len) = (*sent, records.bytes().len());
+                    bytes += len;
+                    core.replication.bytes_fetched.add(len as u64);
+                    if self.is_in_sync && len > 0 {
                         partition.note_clients(now);
                     }
                     if let Some(throttle) = &throttle
                         && throttle.names(&partition.config(), key.partition, core.node.id)
                     {
-                        throttle.charge(now, records.len());
+                        throttle.charge(now, len);
                     }
                     // Boxed, because the future is large and moves several times before it runs.
                     let applied =
@@ -263,7 +277,7 @@ async fn apply_partition(
     sent: Position,
     truncations: Truncations,
     data: PartitionData<'_>,
-    records: Slice,
+    records: ReceivedRecords,
 ) -> Applied {
     match ErrorCode(data.error_code) {
         ErrorCode::NONE => {}
@@ -286,7 +300,7 @@ async fn apply_partition(
     };
     // Another response may have delivered the same records.
     let from = partition.offsets().log_end;
-    let records = if from == sent.from { records } else { Slice::empty() };
+    let records = if from == sent.from { records } else { Slice::empty().into() };
     let high_watermark = leader.high_watermark;
     match partition.append_as_follower(records, leader).await {
         Ok(to) if to < high_watermark => Ok(FetchOutcome::Behind { from, to, high_watermark }),
@@ -340,3 +354,5 @@ fn failed(error: &FollowError) -> Applied {
 pub(super) const EARLIEST: i64 = -2;
 /// The ListOffsets timestamp that gives a replica the log end offset.
 const LATEST: i64 = -1;
+/// Fewer bytes are not worth a receive, a chunk and a write of their own. By default they go to the journal.
+const ADOPTED_BYTES_MIN: usize = 48 << 10;

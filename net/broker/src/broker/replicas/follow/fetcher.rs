@@ -99,7 +99,7 @@ impl FetcherTask {
                 Action::Send(request) => connection.channel.send(&request).await?,
                 Action::Wait { until, expects_response } => {
                     match self.wait(core, &mut connection, until, expects_response).await? {
-                        Wakeup::Response(response) => self.apply(core, &response).await?,
+                        Wakeup::Response(response) => self.apply(core, response).await?,
                         Wakeup::Change => drop(self.handle(core.rt.now(), Event::Woken)),
                         Wakeup::Timer => {
                             if self.handle(core.rt.now(), Event::TimerFired).timed_out {
@@ -167,7 +167,7 @@ impl FetcherTask {
     ) -> Result<Wakeup, FetchError> {
         let response = async {
             match expects_response {
-                true => channel.receive().await,
+                true => self.receive(channel).await,
                 false => std::future::pending().await,
             }
         };
