@@ -55,12 +55,17 @@ impl Failed {
 
 impl FetcherTask {
     /// Receives a Fetch response, with its large records where their logs can keep them. Cancel-safe.
-    pub(super) async fn receive(&self, channel: &Channel) -> Result<PeerResponse, PeerError> {
+    pub(super) async fn receive(
+        &self,
+        core: &Core,
+        channel: &Channel,
+    ) -> Result<PeerResponse, PeerError> {
         let take = |topic: Uuid, partition: i32, len: usize| {
             let key = PartitionKey { topic: TopicId(topic), partition: PartitionId(partition) };
             self.state.borrow().log(key).and_then(|(Log(log), _)| log.records_buf(len))
         };
-        let bytes_min = ADOPTED_BYTES_MIN;
+        let bytes_min =
+            if core.rt.backend().is_some() { ADOPTED_BYTES_MIN } else { SIMULATED_BYTES_MIN };
         channel.receive_fetch(RecordsMemory { bytes_min, take: &take }).await
     }
 
@@ -356,3 +361,5 @@ pub(super) const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 /// Fewer bytes are not worth a receive, a chunk and a write of their own. By default they go to the journal.
 const ADOPTED_BYTES_MIN: usize = 48 << 10;
+/// The simulator's batches are small, and must take both ways.
+const SIMULATED_BYTES_MIN: usize = 256;

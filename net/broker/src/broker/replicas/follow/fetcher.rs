@@ -167,7 +167,7 @@ impl FetcherTask {
     ) -> Result<Wakeup, FetchError> {
         let response = async {
             match expects_response {
-                true => self.receive(channel).await,
+                true => self.receive(core, channel).await,
                 false => std::future::pending().await,
             }
         };
