@@ -33,7 +33,8 @@ struct Finishing<F: Future + 'static> {
     core: Rc<Core>,
     /// The operation, boxed so that it can move to another task. `None` once it has ended.
     op: Option<Pin<Box<F>>>,
-    begun: bool,
+    /// `Some` once the operation has begun. A future around `op` that held it would need twice the memory.
+    counted: Option<Counted>,
 }
 
 impl InFlight {
@@ -67,13 +68,7 @@ impl Core {
     where
         F: Future + 'static,
     {
-        let core = Rc::clone(self);
-        let counting = Rc::clone(self);
-        let op = Box::pin(async move {
-            let _counted = Counted::new(&counting);
-            op.await
-        });
-        Finishing { core, op: Some(op), begun: false }
+        Finishing { core: Rc::clone(self), op: Some(Box::pin(op)), counted: None }
     }
 }
 
@@ -81,12 +76,13 @@ impl<F: Future + 'static> Future for Finishing<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        self.begun = true;
+        let counted = self.counted.take().unwrap_or_else(|| Counted::new(&self.core));
         // Take the operation out while polling, so that after a panic there is nothing to finish.
         let mut op = self.op.take().expect("an operation that has ended is not polled again");
         let polled = op.as_mut().poll(cx);
         if polled.is_pending() {
             self.op = Some(op);
+            self.counted = Some(counted);
         }
         polled
     }
@@ -94,12 +90,14 @@ impl<F: Future + 'static> Future for Finishing<F> {
 
 impl<F: Future + 'static> Drop for Finishing<F> {
     fn drop(&mut self) {
-        match self.op.take() {
-            Some(op) if !self.begun => drop(op),
+        let (Some(op), Some(counted)) = (self.op.take(), self.counted.take()) else { return };
+        if self.core.in_flight().ending.get() {
             // No task can finish it any more, and the kernel may still use its memory, so leak it.
-            Some(op) if self.core.in_flight().ending.get() => mem::forget(op),
-            Some(op) => self.core.spawn(async move { drop(op.await) }),
-            None => {}
+            return mem::forget((op, counted));
         }
+        self.core.spawn(async move {
+            drop(op.await);
+            drop(counted);
+        });
     }
 }
