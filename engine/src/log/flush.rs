@@ -16,7 +16,7 @@ use futures_util::{FutureExt, StreamExt};
 
 use super::appender::{Appender, Growth, Write};
 use crate::error::{LogError, is_full};
-use crate::rt::{File, Instant, Timer};
+use crate::rt::{File, Instant, Timer, pin_in_place};
 
 impl Appender {
     /// Starts the flush task if it is not running, and keeps it alive until the log becomes idle.
@@ -67,7 +67,8 @@ async fn run(appender: Rc<Appender>) {
             if write.through {
                 appender.cx.metrics.syncs.inc();
             }
-            writes.push(write_blocks(Rc::clone(&appender), through, write));
+            let appender = Rc::clone(&appender);
+            writes.push(pin_in_place(move || write_blocks(appender, through, write)));
         }
         if sync.is_terminated()
             && let Some(covered) = appender.next_sync()
