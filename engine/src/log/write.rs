@@ -95,7 +95,8 @@ impl Log {
             return Ok(());
         };
         let (segment, mut report) = (self.active(), Report::default());
-        match aside::cut(&self.site, &segment, end, len, &why, &mut report).await? {
+        // Boxed, or this rare step would enlarge the future of every append.
+        match Box::pin(aside::cut(&self.site, &segment, end, len, &why, &mut report)).await? {
             Tail::InPlace => return Err(self.site.full()),
             Tail::None | Tail::Zeros | Tail::Aside => {}
         }

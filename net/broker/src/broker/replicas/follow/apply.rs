@@ -6,7 +6,7 @@ use engine::buf::{ReceivedRecords, Slice};
 use engine::error::FollowError;
 use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use engine::partition::{EpochEnd, LeaderLog, Partition};
-use engine::rt::Instant;
+use engine::rt::{Instant, pin_in_place};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use replication::cores::PartitionKey;
@@ -105,7 +105,7 @@ impl FetcherTask {
                 {
                     let partition = Rc::clone(partition);
                     let records = own.unwrap_or_else(|| records_of(&frame, &data).into());
-                    let (sent, len) = (*sent, records.bytes().len());
+                    let len = records.bytes().len();
                     bytes += len;
                     core.replication.bytes_fetched.add(len as u64);
                     if self.is_in_sync && len > 0 {
@@ -116,9 +116,10 @@ impl FetcherTask {
                     {
                         throttle.charge(now, len);
                     }
-                    // Boxed, because the future is large and moves several times before it runs.
-                    let applied =
-                        Box::pin(apply_partition(partition, sent, truncations, data, records));
+                    let reported = Reported::of(&data);
+                    let applied = pin_in_place(move || {
+                        apply_partition(partition, sent, truncations, reported, records)
+                    });
                     applying.push(applied.map(move |applied| (key, applied)));
                 }
             }
@@ -274,6 +275,28 @@ fn listed_offset(frame: &PeerResponse) -> Result<Result<Offset, ErrorCode>, Peer
     })
 }
 
+/// The fields of a [`PartitionData`] that a follower uses. They are few enough to move without `memcpy`.
+#[derive(Clone, Copy)]
+struct Reported {
+    code: ErrorCode,
+    diverging: Option<EpochEnd>,
+    high_watermark: Offset,
+    log_start: Offset,
+}
+
+impl Reported {
+    fn of(data: &PartitionData<'_>) -> Self {
+        let epoch = LeaderEpoch(data.diverging_epoch.epoch);
+        let end = Offset(data.diverging_epoch.end_offset);
+        Self {
+            code: ErrorCode(data.error_code),
+            diverging: (end.0 >= 0).then_some(EpochEnd { epoch, end }),
+            high_watermark: Offset(data.high_watermark.max(0)),
+            log_start: Offset(data.log_start_offset.max(0)),
+        }
+    }
+}
+
 fn records_of(frame: &PeerResponse, data: &PartitionData<'_>) -> Slice {
     match data.records {
         Some(Records::Inline(bytes)) => frame.keep(bytes),
@@ -283,34 +306,28 @@ fn records_of(frame: &PeerResponse, data: &PartitionData<'_>) -> Slice {
 
 async fn apply_partition(
     partition: Rc<Partition>,
-    sent: Position,
+    sent: &Position,
     truncations: Truncations,
-    data: PartitionData<'_>,
+    reported: Reported,
     records: ReceivedRecords,
 ) -> Applied {
-    match ErrorCode(data.error_code) {
+    match reported.code {
         ErrorCode::NONE => {}
         ErrorCode::OFFSET_OUT_OF_RANGE => return Ok(FetchOutcome::OutOfRange),
         code => return Err(Failed::Rejected(code)),
     }
-    let end = &data.diverging_epoch;
-    if end.end_offset >= 0 {
-        let end = EpochEnd { epoch: LeaderEpoch(end.epoch), end: Offset(end.end_offset) };
+    if let Some(end) = reported.diverging {
         if (partition.offsets().log_end, partition.last_epoch()) != (sent.from, sent.last_epoch) {
             // Ignore the response: another response has changed this log since the request was sent.
             return Ok(FetchOutcome::Done);
         }
         return truncate(&partition, sent.epoch, truncations, end).await;
     }
-    let leader = LeaderLog {
-        epoch: sent.epoch,
-        high_watermark: Offset(data.high_watermark.max(0)),
-        log_start: Offset(data.log_start_offset.max(0)),
-    };
+    let Reported { high_watermark, log_start, .. } = reported;
+    let leader = LeaderLog { epoch: sent.epoch, high_watermark, log_start };
     // Another response may have delivered the same records.
     let from = partition.offsets().log_end;
     let records = if from == sent.from { records } else { Slice::empty().into() };
-    let high_watermark = leader.high_watermark;
     match partition.append_as_follower(records, leader).await {
         Ok(to) if to < high_watermark => Ok(FetchOutcome::Behind { from, to, high_watermark }),
         Ok(_) => Ok(FetchOutcome::Done),
