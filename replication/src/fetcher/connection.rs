@@ -40,6 +40,13 @@ pub struct InFlightFetch {
     pub positions: Positions,
 }
 
+/// What it takes to apply the response to an [`InFlightFetch`].
+#[derive(Debug)]
+pub struct CompletedFetch {
+    pub sent_at: Instant,
+    pub positions: Positions,
+}
+
 /// The session of a connection that is no longer needed.
 #[derive(Debug)]
 pub struct Closing {
@@ -82,7 +89,7 @@ impl Connection {
         &mut self,
         session: Option<i32>,
         supports_synced_offset: bool,
-    ) -> Option<InFlightFetch> {
+    ) -> Option<CompletedFetch> {
         let request = self.in_flight.pop_front().expect("an answer has its request");
         self.leader_supports_synced_offset |= supports_synced_offset;
         self.is_new = false;
@@ -90,7 +97,8 @@ impl Connection {
             Some(id) => self.session.opened(id, &request.session),
             None => self.session.lost(),
         }
-        session.map(|_| request)
+        let InFlightFetch { sent_at, positions, .. } = request;
+        session.map(|_| CompletedFetch { sent_at, positions })
     }
 
     /// Whether a request in flight fetches the partition from this offset.

@@ -25,7 +25,7 @@ use engine::ids::{LeaderEpoch, Offset};
 use engine::rt::Instant;
 
 use self::connection::Connection;
-pub use self::connection::{Closing, InFlightFetch, RESPONSE_TIMEOUT};
+pub use self::connection::{Closing, CompletedFetch, InFlightFetch, RESPONSE_TIMEOUT};
 use self::pace::Backlog;
 pub use self::plan::{LogState, Logs, Step, SyncId, SyncWait};
 pub use self::session::{Position, Positions, Session, SessionRequest};
@@ -104,9 +104,9 @@ pub struct Effects {
     /// The set of partitions has changed: wake the fetcher's task.
     pub wake: bool,
     /// The request whose response the caller must now apply to the logs.
-    pub apply: Option<InFlightFetch>,
+    pub apply: Option<CompletedFetch>,
     /// Close this fetch session at the leader.
-    pub close: Option<Closing>,
+    pub close: Option<Box<Closing>>,
     /// Connect again after this time, or when the set of partitions changes.
     pub reconnect_after: Option<Duration>,
     /// The leader has not responded in time: fail the connection.
@@ -202,7 +202,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
                 // The tasks that waited for syncs were dropped with the previous connection.
                 self.partitions.values_mut().for_each(|followed| followed.is_awaited = false);
             }
-            Event::Disconnected => effects.close = Some(self.connection.close()),
+            Event::Disconnected => effects.close = Some(Box::new(self.connection.close())),
             Event::ConnectionFailed { began } => {
                 self.connection.abandon();
                 // Do not log the first failures: a stopped leader is replaced quickly.

@@ -326,3 +326,9 @@ fn the_sync_of_an_earlier_epoch_does_not_end_the_current_wait() {
     rig.step();
     assert_eq!(rig.waits.len(), 1, "the current wait is not begun a second time");
 }
+
+#[test]
+fn effects_move_without_a_call_of_memcpy() {
+    let bytes = size_of::<Effects>();
+    assert!(bytes <= 128, "{bytes} bytes");
+}

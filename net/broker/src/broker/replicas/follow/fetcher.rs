@@ -111,7 +111,7 @@ impl FetcherTask {
             }
         }
         if let Some(closing) = self.handle(core.rt.now(), Event::Disconnected).close {
-            close_in_background(core, connection.channel, closing);
+            close_in_background(core, connection.channel, *closing);
         }
         Ok(())
     }
