@@ -16,6 +16,7 @@
 use std::cell::Cell;
 use std::fmt;
 use std::io;
+use std::pin::pin;
 use std::rc::Rc;
 
 use engine::buf::{FrameBuf, FramePool, Slice};
@@ -243,19 +244,20 @@ impl Reader {
         };
         let space_len = space.len();
         assert!(space_len > 0, "a receive of nothing would look like the peer's end");
-        let receive = async {
-            match missing {
-                Some(missing) if missing > HINT_MIN => {
-                    let expect = missing.min(space_len);
-                    self.stream.recv_hint(&mut space[..expect], expect).await
+        let received = {
+            let receive = pin!(async {
+                match missing {
+                    Some(missing) if missing > HINT_MIN => {
+                        let expect = missing.min(space_len);
+                        self.stream.recv_hint(&mut space[..expect], expect).await
+                    }
+                    _ => self.stream.recv(space).await,
                 }
-                _ => self.stream.recv(space).await,
-            }
+            });
+            watch.unless_interrupted(receive).await
         };
-        let received = match watch.unless_interrupted(receive).await {
-            Some(received) => received.map_err(ReadEnd::Broken)?,
-            None => return Ok(false),
-        };
+        let Some(received) = received else { return Ok(false) };
+        let received = received.map_err(ReadEnd::Broken)?;
         if received == 0 {
             return Err(ReadEnd::Closed);
         }
