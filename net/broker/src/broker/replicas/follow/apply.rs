@@ -1,12 +1,12 @@
-//! Applies a leader's Fetch response to the local logs.
+//! Receives a leader's Fetch response, and applies it to the local logs.
 
 use std::rc::Rc;
 
-use engine::buf::Slice;
+use engine::buf::{ReceivedRecords, Slice};
 use engine::error::FollowError;
 use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use engine::partition::{EpochEnd, LeaderLog, Partition};
-use engine::rt::Instant;
+use engine::rt::{Instant, pin_in_place};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use replication::cores::PartitionKey;
@@ -16,7 +16,7 @@ use wire::msg::fetch::{FetchResponse, PartitionData};
 use wire::msg::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
-use wire::primitives::Records;
+use wire::primitives::{Records, Uuid};
 
 use super::join::Join;
 use super::logs::Log;
@@ -24,7 +24,7 @@ use super::{FetchError, FetcherTask};
 use crate::broker::BrokerCore;
 use crate::core::Core;
 use crate::core::replica_throttle::Side;
-use crate::peer::{Channel, PeerError, PeerResponse};
+use crate::peer::{Channel, PeerError, PeerResponse, RecordsMemory};
 
 /// The outcome for one partition, or why it has failed.
 type Applied = Result<FetchOutcome, Failed>;
@@ -54,12 +54,32 @@ impl Failed {
 }
 
 impl FetcherTask {
+    /// Receives a Fetch response, with its large records where their logs can keep them. Cancel-safe.
+    pub(super) async fn receive(
+        &self,
+        core: &Core,
+        channel: &Channel,
+    ) -> Result<PeerResponse, PeerError> {
+        static IS_OFF: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
+        if *IS_OFF.get_or_init(|| std::env::var_os("X_NO_ADOPT").is_some_and(|it| it == "1")) {
+            return channel.receive().await;
+        }
+        let take = |topic: Uuid, partition: i32, len: usize| {
+            let key = PartitionKey { topic: TopicId(topic), partition: PartitionId(partition) };
+            self.state.borrow().log(key).and_then(|(Log(log), _)| log.records_buf(len))
+        };
+        let bytes_min =
+            if core.rt.backend().is_some() { ADOPTED_BYTES_MIN } else { SIMULATED_BYTES_MIN };
+        channel.receive_fetch(RecordsMemory { bytes_min, take: &take }).await
+    }
+
     /// Applies a Fetch response to all its partitions concurrently.
     pub(super) async fn apply(
         &self,
         core: &Rc<BrokerCore>,
-        frame: &PeerResponse,
+        mut frame: PeerResponse,
     ) -> Result<(), FetchError> {
+        let mut split = frame.take_split_records().into_iter().peekable();
         let response: FetchResponse<'_> = frame.read()?;
         let session = match ErrorCode(response.error_code) {
             ErrorCode::NONE => Some(response.session_id),
@@ -72,9 +92,11 @@ impl FetcherTask {
         let now = core.rt.now();
         let Some(request) = self.handle(now, responded).apply else { return Ok(()) };
         let throttle = core.replica_throttle(Side::Follower);
-        let (mut applying, mut bytes) = (Vec::new(), 0);
+        let (mut applying, mut bytes, mut ordinal) = (Vec::new(), 0, 0);
         for topic in &response.responses {
             for data in &topic.partitions {
+                let own = split.next_if(|(at, _)| *at == ordinal).map(|(_, records)| records);
+                ordinal += 1;
                 let partition = PartitionId(data.partition_index);
                 let key = PartitionKey { topic: TopicId(topic.topic_id), partition };
                 let state = self.state.borrow();
@@ -82,18 +104,22 @@ impl FetcherTask {
                     (state.log(key), request.positions.get(&key))
                 {
                     let partition = Rc::clone(partition);
-                    let (sent, records) = (*sent, records_of(frame, &data));
-                    bytes += records.len();
-                    core.replication.bytes_fetched.add(records.len() as u64);
-                    if self.is_in_sync && !records.is_empty() {
+                    let records = own.unwrap_or_else(|| records_of(&frame, &data).into());
+                    let len = records.bytes().len();
+                    bytes += len;
+                    core.replication.bytes_fetched.add(len as u64);
+                    if self.is_in_sync && len > 0 {
                         partition.note_clients(now);
                     }
                     if let Some(throttle) = &throttle
                         && throttle.names(&partition.config(), key.partition, core.node.id)
                     {
-                        throttle.charge(now, records.len());
+                        throttle.charge(now, len);
                     }
-                    let applied = apply_partition(partition, sent, truncations, data, records);
+                    let reported = Reported::of(&data);
+                    let applied = pin_in_place(move || {
+                        apply_partition(partition, sent, truncations, reported, records)
+                    });
                     applying.push(applied.map(move |applied| (key, applied)));
                 }
             }
@@ -254,6 +280,28 @@ fn listed_offset(frame: &PeerResponse) -> Result<Result<Offset, ErrorCode>, Peer
     })
 }
 
+/// The fields of a [`PartitionData`] that a follower uses. They are few enough to move without `memcpy`.
+#[derive(Clone, Copy)]
+struct Reported {
+    code: ErrorCode,
+    diverging: Option<EpochEnd>,
+    high_watermark: Offset,
+    log_start: Offset,
+}
+
+impl Reported {
+    fn of(data: &PartitionData<'_>) -> Self {
+        let epoch = LeaderEpoch(data.diverging_epoch.epoch);
+        let end = Offset(data.diverging_epoch.end_offset);
+        Self {
+            code: ErrorCode(data.error_code),
+            diverging: (end.0 >= 0).then_some(EpochEnd { epoch, end }),
+            high_watermark: Offset(data.high_watermark.max(0)),
+            log_start: Offset(data.log_start_offset.max(0)),
+        }
+    }
+}
+
 fn records_of(frame: &PeerResponse, data: &PartitionData<'_>) -> Slice {
     match data.records {
         Some(Records::Inline(bytes)) => frame.keep(bytes),
@@ -263,34 +311,28 @@ fn records_of(frame: &PeerResponse, data: &PartitionData<'_>) -> Slice {
 
 async fn apply_partition(
     partition: Rc<Partition>,
-    sent: Position,
+    sent: &Position,
     truncations: Truncations,
-    data: PartitionData<'_>,
-    records: Slice,
+    reported: Reported,
+    records: ReceivedRecords,
 ) -> Applied {
-    match ErrorCode(data.error_code) {
+    match reported.code {
         ErrorCode::NONE => {}
         ErrorCode::OFFSET_OUT_OF_RANGE => return Ok(FetchOutcome::OutOfRange),
         code => return Err(Failed::Rejected(code)),
     }
-    let end = &data.diverging_epoch;
-    if end.end_offset >= 0 {
-        let end = EpochEnd { epoch: LeaderEpoch(end.epoch), end: Offset(end.end_offset) };
+    if let Some(end) = reported.diverging {
         if (partition.offsets().log_end, partition.last_epoch()) != (sent.from, sent.last_epoch) {
             // Ignore the response: another response has changed this log since the request was sent.
             return Ok(FetchOutcome::Done);
         }
         return truncate(&partition, sent.epoch, truncations, end).await;
     }
-    let leader = LeaderLog {
-        epoch: sent.epoch,
-        high_watermark: Offset(data.high_watermark.max(0)),
-        log_start: Offset(data.log_start_offset.max(0)),
-    };
+    let Reported { high_watermark, log_start, .. } = reported;
+    let leader = LeaderLog { epoch: sent.epoch, high_watermark, log_start };
     // Another response may have delivered the same records.
     let from = partition.offsets().log_end;
-    let records = if from == sent.from { records } else { Slice::empty() };
-    let high_watermark = leader.high_watermark;
+    let records = if from == sent.from { records } else { Slice::empty().into() };
     match partition.append_as_follower(records, leader).await {
         Ok(to) if to < high_watermark => Ok(FetchOutcome::Behind { from, to, high_watermark }),
         Ok(_) => Ok(FetchOutcome::Done),
@@ -343,3 +385,7 @@ fn failed(error: &FollowError) -> Applied {
 pub(super) const EARLIEST: i64 = -2;
 /// The ListOffsets timestamp that gives a replica the log end offset.
 const LATEST: i64 = -1;
+/// Fewer bytes are not worth a receive, a chunk and a write of their own. By default they go to the journal.
+const ADOPTED_BYTES_MIN: usize = 48 << 10;
+/// The simulator's batches are small, and must take both ways.
+const SIMULATED_BYTES_MIN: usize = 256;

@@ -105,7 +105,7 @@ impl FetcherTask {
                 Action::Send(request) => connection.channel.send(&request).await?,
                 Action::Wait { until, expects_response } => {
                     match self.wait(core, &mut connection, until, expects_response).await? {
-                        Wakeup::Response(response) => self.apply(core, &response).await?,
+                        Wakeup::Response(response) => self.apply(core, response).await?,
                         Wakeup::Change => drop(self.handle(core.rt.now(), Event::Woken)),
                         Wakeup::Timer => {
                             if self.handle(core.rt.now(), Event::TimerFired).timed_out {
@@ -117,7 +117,7 @@ impl FetcherTask {
             }
         }
         if let Some(closing) = self.handle(core.rt.now(), Event::Disconnected).close {
-            close_in_background(core, connection.channel, closing);
+            close_in_background(core, connection.channel, *closing);
         }
         Ok(())
     }
@@ -187,7 +187,7 @@ impl FetcherTask {
     ) -> Result<Wakeup, FetchError> {
         let response = async {
             match expects_response {
-                true => channel.receive().await,
+                true => self.receive(core, channel).await,
                 false => std::future::pending().await,
             }
         };
