@@ -72,6 +72,12 @@ impl LogError {
 }
 
 impl LogError {
+    /// Whether the log was only closed, deleted or truncated meanwhile, which needs no operator.
+    #[must_use]
+    pub fn is_interruption(&self) -> bool {
+        matches!(self, Self::Closed | Self::Retry)
+    }
+
     /// Whether the only cause was a full disk, so that a retry may succeed.
     #[must_use]
     pub fn lacks_room(&self) -> bool {

@@ -7,7 +7,9 @@ use wire::error_code::ErrorCode;
 
 use super::produce;
 use super::replicas::{create_named, in_sync, led_here, replica};
-use crate::testing::Client;
+use crate::calls::node::ClosePartitions;
+use crate::core::Floor;
+use crate::testing::{Client, Lines, Whole};
 
 const MOMENT: Duration = Duration::from_millis(100);
 
@@ -52,4 +54,25 @@ fn a_leader_that_stops_acknowledges_nothing_that_a_hung_follower_lacks() {
         assert_eq!(appended.0, ErrorCode::NOT_LEADER_OR_FOLLOWER);
     });
     assert!(node.world.run_until(Duration::from_secs(60), || node.has_ended()));
+}
+
+#[test]
+fn a_batch_for_a_closed_log_is_rejected_without_a_logged_error() {
+    let lines = Lines::of("failed to append");
+    let _logging = tracing::subscriber::set_default(lines.clone());
+    let mut node = Whole::new(6, 1, &[]);
+    let closed = node.probe(|core| async move {
+        core.rt.sleep(Duration::from_secs(5)).await;
+        core.call(core.id(), ClosePartitions).await.expect("the core runs")
+    });
+    node.boot();
+    node.run(|rt, addr| async move {
+        assert_eq!(Client::connect(&rt, addr).await.create("t", 1, &[]).await, ErrorCode::NONE);
+    });
+    assert_eq!(node.taken(&closed), [""; 0]);
+    let (code, _) = node.run(|rt, addr| async move {
+        produce(&mut Client::connect(&rt, addr).await, "t", 0, &["a"]).await
+    });
+    assert_eq!(code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    assert_eq!(lines.take(), [""; 0]);
 }

@@ -59,6 +59,7 @@ pub async fn housekeep(core: Rc<BrokerCore>) {
         let ahead_ms = if core.rt.planted(Plant::EarlyRetention) { 365 * 86_400_000 } else { 0 };
         for (_, partition) in core.partitions.each_open() {
             if let Err(error) = partition.housekeep(core.rt.wall_ms() + ahead_ms).await
+                && !error.is_interruption()
                 && !core.is_draining()
                 && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
             {
@@ -148,8 +149,8 @@ async fn dirtiest(
 }
 
 fn note_failure(core: &Core, partition: &Partition, error: &LogError) {
-    if matches!(error, LogError::Closed | LogError::Retry) {
-        // The log was deleted or truncated, or is being closed. The next round checks it again.
+    if error.is_interruption() {
+        // The next round checks the log again.
         return;
     }
     if let Some(suppressed) = core.log_limits.storage.pass(core.rt.now()) {

@@ -132,6 +132,7 @@ impl Fetching<'_> {
                 }
                 // The log start offset has moved during a disk read.
                 Err(ReadError::OutOfRange { .. }) => {}
+                Err(ReadError::Log(error)) if error.is_interruption() => return Err(error.code()),
                 Err(error @ ReadError::Remote(RemoteError::CatalogLoading)) => {
                     return Err(error.code());
                 }

@@ -242,7 +242,7 @@ fn locate_remote(
 /// The code for a failed read. Logs the failures that an operator must know of; the engine has
 /// logged those of the object store.
 pub(super) fn failed(core: &Core, error: &ReadError) -> ErrorCode {
-    if matches!(error, ReadError::Log(_))
+    if matches!(error, ReadError::Log(error) if !error.is_interruption())
         && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
     {
         logging::error!(suppressed, "failed to read a partition's log for a fetch: {error}");

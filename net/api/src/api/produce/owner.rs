@@ -152,6 +152,7 @@ fn rejection(core: &Core, partition: &Partition, error: &AppendError) -> Produce
         );
     }
     if let AppendError::Log(error) = error
+        && !error.is_interruption()
         && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
     {
         logging::error!(
