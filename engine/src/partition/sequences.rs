@@ -52,7 +52,7 @@ impl Partition {
     /// Restarts the timeouts of sequence gaps after a transient append error. The missing batch could not
     /// have been accepted, so the batches after it must not time out.
     #[cold]
-    pub(super) fn note_rejection(&self, error: &AppendError) {
+    pub fn note_rejection(&self, error: &AppendError) {
         if matches!(
             error,
             AppendError::NotLeader | AppendError::NotEnoughReplicas { .. } | AppendError::Log(_)

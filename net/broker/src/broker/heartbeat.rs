@@ -101,7 +101,8 @@ impl Broker {
         }
         let config = &self.core.node.config;
         let deadline = self.core.rt.now() + millis(config.odradek_drain_timeout_ms);
-        if self.leads_for_others() {
+        // Without a controller, producers would be paused for nothing.
+        if self.leads_for_others() && !self.core.node.has_expired_session() {
             self.finish_appends(deadline).await;
         }
         self.is_leaving.set(true);

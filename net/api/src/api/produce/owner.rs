@@ -108,10 +108,13 @@ pub(super) async fn append(core: &ApiCore, part: &mut Part, options: AppendOptio
 
 /// As [`writable`], but rejects a batch whose commit a handover of the leadership would interrupt.
 fn appendable(core: &ApiCore, key: PartitionKey, acks: Acks) -> Result<Rc<Partition>, Failure> {
+    let partition = writable(core, key)?;
     if core.broker.is_handing_over() && acks == Acks::All && core.broker.isr.has_successor(key) {
+        // Appends resume here if the handover fails.
+        partition.note_rejection(&AppendError::NotLeader);
         return Err(Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER));
     }
-    writable(core, key)
+    Ok(partition)
 }
 
 pub(super) fn writable(core: &ApiCore, key: PartitionKey) -> Result<Rc<Partition>, Failure> {
