@@ -1,8 +1,9 @@
 //! A leader that shuts down acknowledges what it has appended.
 
+use std::cell::Cell;
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::{join, join3};
 use wire::error_code::ErrorCode;
 
 use super::produce;
@@ -23,17 +24,25 @@ fn a_leader_that_stops_acknowledges_what_it_has_appended() {
             let mut late = Client::connect(&rt, addr).await;
             create_named(&mut late, "alone", &[1], &[]).await;
             let mut replica = replica(&rt, addr, epoch, topic).await;
+            let may_hand_over = Cell::new(false);
+            let rejected = async {
+                let mut client = Client::connect(&rt, addr).await;
+                rt.sleep(2 * MOMENT).await;
+                let (code, _) = produce(&mut client, "t", 0, &["b"]).await;
+                assert_eq!(code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+                assert!(may_hand_over.get(), "the rejection waits for the new leader");
+            };
             let stopping = async {
                 rt.sleep(MOMENT).await;
                 handle.stop();
-                rt.sleep(MOMENT).await;
-                let rejected = produce(&mut late, "t", 0, &["b"]).await;
-                assert_eq!(rejected.0, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+                rt.sleep(2 * MOMENT).await;
                 assert_eq!(produce(&mut late, "alone", 0, &["c"]).await, (ErrorCode::NONE, 0));
                 assert_eq!(in_sync(&mut late).await, (vec![1, 2], 1), "it still leads");
-                replica.fetch(1, 0).await;
+                may_hand_over.set(true);
+                assert_eq!(replica.fetch(1, 0).await.2, 0, "bytes after the first batch");
             };
-            let (appended, ()) = join(produce(&mut early, "t", 0, &["a"]), stopping).await;
+            let (appended, (), ()) =
+                join3(produce(&mut early, "t", 0, &["a"]), stopping, rejected).await;
             assert_eq!(appended, (ErrorCode::NONE, 0));
         });
         assert!(node.world.run_until(Duration::from_secs(60), || node.has_ended()));

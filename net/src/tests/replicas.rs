@@ -147,7 +147,7 @@ pub(super) struct Replica {
 /// A leader's response: error code, high watermark, bytes of records, diverging epoch and its end
 /// offset.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct FetchResult(ErrorCode, i64, usize, (i32, i64));
+pub(super) struct FetchResult(ErrorCode, i64, pub(super) usize, (i32, i64));
 
 impl Replica {
     fn request(&self, from: i64, last_epoch: i32, wait_ms: i32) -> FetchRequest<'static> {

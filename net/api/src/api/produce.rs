@@ -13,6 +13,7 @@
 //! (KIP-890); see `in_txn`.
 
 mod commit;
+mod handover;
 mod in_txn;
 mod owner;
 mod plan;
@@ -55,6 +56,9 @@ pub(crate) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     } else if let Some(bytes) = plan.routed_bytes {
         cx.conn.traffic.note(cx.core.id(), bytes);
         owner::serve(&cx.core, &mut plan.parts, acks, millis(request.timeout_ms.into())).await;
+    }
+    if cx.core.broker.is_handing_over() && acks == Acks::All {
+        Box::pin(handover::wait(cx, &plan, millis(request.timeout_ms.into()))).await;
     }
     match request.acks {
         0 => response::unacknowledged(&plan),
