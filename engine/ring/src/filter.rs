@@ -52,9 +52,13 @@ impl Rings {
         Self { rings: Vec::new(), sleep_max: None }
     }
 
-    #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.rings.len()
+    }
+
+    /// Whether glommio's newest timer has a duration. It sets such a timer just before each run of tasks.
+    pub(super) fn has_timeout(&self) -> bool {
+        self.sleep_max.is_some()
     }
 
     #[cfg(test)]

@@ -79,7 +79,7 @@ impl Cqe {
 }
 
 /// `struct __kernel_timespec`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(C)]
 pub(super) struct Timespec {
     pub(super) seconds: i64,

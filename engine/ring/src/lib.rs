@@ -15,6 +15,7 @@
 //!   timeout is passed to the call that sleeps. So these timers are never submitted to the kernel.
 //! - **Sleep.** A core sleeps on one ring, which polls the other. This poll (the watch) is kept
 //!   across sleeps.
+//! - **The tasks' timers.** See `alarm`.
 //! - **Barriers.** See `barrier`.
 //! - **Copies.** See `gather`.
 //!
@@ -27,6 +28,7 @@
 #![cfg(not(plain_glommio))]
 #![allow(unsafe_code)]
 
+mod alarm;
 #[cfg(target_arch = "x86_64")]
 mod barrier;
 mod filter;
@@ -41,6 +43,7 @@ use std::{io, mem, slice};
 // Links glommio, whose C library defines the calls that are wrapped here.
 use glommio as _;
 
+pub use self::alarm::{set_alarm, wake_on_alarm};
 use self::filter::{Rings, WATCH};
 pub use self::gather::Gather;
 use self::layout::{Cqe, GetEvents, Params, Sqe, Timespec, Uring};
@@ -67,6 +70,12 @@ unsafe extern "C" {
     fn __real_rust_io_uring_peek_cqe(ring: *mut Uring, cqe: *mut *mut Cqe) -> c_int;
     fn __io_uring_flush_sq(ring: *mut Uring) -> c_int;
     fn io_uring_get_sqe(ring: *mut Uring) -> *mut Sqe;
+}
+
+/// Whether [`set_alarm`] works for this thread's executor. Before Linux 5.11, its sleep is left to glommio.
+#[must_use]
+pub fn has_alarm() -> bool {
+    RINGS.with_borrow(Rings::len) >= 2
 }
 
 /// `io_uring_setup(2)`: returns a descriptor, or −1 and `errno`.
@@ -117,6 +126,9 @@ unsafe extern "C" fn __wrap_io_uring_submit(ring: *mut Uring) -> c_int {
         UNSEEN.set(UNSEEN.get() + u64::from(completed));
         (completed as c_int, left.wrapping_sub(*sq.khead))
     };
+    if completed > 0 && RINGS.with_borrow(Rings::has_timeout) {
+        alarm::fire_if_due();
+    }
     if completed > 0 && left == 0 {
         return completed;
     }
@@ -228,7 +240,7 @@ unsafe extern "C" fn __wrap_io_uring_wait_cqes(
             __io_uring_flush_sq(ring)
         },
     };
-    match enter(fd, requested as c_uint, count, sleep.max.as_ref()) {
+    match enter(fd, requested as c_uint, count, alarm::limit_sleep(sleep.max).as_ref()) {
         Some(error) if error != libc::ETIME => -error,
         _ => -libc::EINTR,
     }

@@ -84,13 +84,14 @@ impl Core {
         driver: Driver,
         common: &Common,
         idle_bytes_max: usize,
+        spins: bool,
     ) -> Rc<Self> {
         let pool = DmaPool::device(idle_bytes_max);
         let core = Rc::new(Self {
             id,
             trusts_syncfs: driver.backend() == Backend::IoUring
                 || super::check::kernel_at_least(5, 8),
-            timers: driver.start_timers(),
+            timers: driver.start_timers(spins),
             driver,
             epoch_nanos: common.epoch_nanos,
             hash_seed: common.hash_seed,
@@ -313,7 +314,12 @@ async fn heartbeat(core: Rc<Core>) {
     let mut trim_due = core.now() + TRIM_EVERY;
     let mut beat = BEAT_BUSY;
     loop {
-        drop(select(core.driver.sleep(beat), core.driver.sleep(beat + BEAT_SPARE)).await);
+        if core.timers.uses_glommio() {
+            drop(select(core.driver.sleep(beat), core.driver.sleep(beat + BEAT_SPARE)).await);
+        } else {
+            // `engine/ring` ends a sleep even if the task of the timer queue is one of those that are ready.
+            core.timers.after(beat).await;
+        }
         core.note_run();
         let polls = core.polled.take().saturating_sub(core.timers.take_alarm_polls());
         beat = match core.driver {

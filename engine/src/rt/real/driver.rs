@@ -62,11 +62,11 @@ impl Driver {
         }
     }
 
-    /// Starts the queue for the timers of a core's tasks.
-    pub(super) fn start_timers(&self) -> Rc<Timers> {
+    /// Starts the queue for the timers of a core's tasks. `spins` says whether it spins before it sleeps.
+    pub(super) fn start_timers(&self, spins: bool) -> Rc<Timers> {
         match self {
             Self::IoUring => {
-                let (timers, task) = Timers::with_alarm();
+                let (timers, task) = Timers::with_alarm(spins);
                 self.spawn(task);
                 timers
             }

@@ -1,6 +1,6 @@
 //! One core's timers.
 //!
-//! The epoll executor fires them itself. glommio gets one timer for all of them, the alarm. Most timers are
+//! The epoll executor fires them itself. With glommio, one alarm stands for all of them. Most timers are
 //! timeouts that are dropped before they fire, so dropping one leaves the alarm as it is.
 
 use std::{
@@ -24,10 +24,17 @@ pub(super) struct Timers {
 
 /// Wakes the task that fires the timers. Either that task is ready, or no timer is due before `due`.
 struct Alarm {
-    timer: RefCell<glommio::timer::Timer>,
+    source: AlarmSource,
     due: Cell<Instant>,
     /// How often the task has run.
     polls: Cell<u64>,
+}
+
+enum AlarmSource {
+    /// The alarm of `engine/ring`, which is cheaper.
+    #[cfg(not(plain_glommio))]
+    Ring,
+    Glommio(RefCell<glommio::timer::Timer>),
 }
 
 /// Resolves by the executor's first poll after its deadline. Dropping it cancels it.
@@ -46,9 +53,9 @@ enum State {
 
 impl Timers {
     /// A queue for this thread's glommio executor, and the task that fires its timers.
-    pub(super) fn with_alarm() -> (Rc<Self>, impl Future<Output = ()> + 'static) {
-        let timer = RefCell::new(glommio::timer::Timer::new(Duration::ZERO));
-        let alarm = Alarm { timer, due: Cell::new(Instant::now()), polls: Cell::new(0) };
+    pub(super) fn with_alarm(spins: bool) -> (Rc<Self>, impl Future<Output = ()> + 'static) {
+        let source = AlarmSource::new(spins);
+        let alarm = Alarm { source, due: Cell::new(Instant::now()), polls: Cell::new(0) };
         let timers = Rc::new(Self { alarm: Some(alarm), ..Self::default() });
         let (own, mut wakers) = (Rc::clone(&timers), Vec::new());
         (timers, poll_fn(move |cx| own.poll_alarm(cx, &mut wakers)))
@@ -58,6 +65,11 @@ impl Timers {
         let number = self.created.replace(self.created.get() + 1);
         let state = if duration.is_zero() { State::Expired } else { State::New };
         Timer { timers: Rc::clone(self), key: (Instant::now() + duration, number), state }
+    }
+
+    /// Whether these timers depend on one of glommio's.
+    pub(super) fn uses_glommio(&self) -> bool {
+        matches!(self.alarm, Some(Alarm { source: AlarmSource::Glommio(_), .. }))
     }
 
     /// How often the alarm's task has run since the last call.
@@ -86,7 +98,7 @@ impl Timers {
             self.expire(now, wakers);
             wakers.drain(..).for_each(Waker::wake);
             alarm.set(self.next().unwrap_or(now + ALARM_IDLE));
-            if Pin::new(&mut *alarm.timer.borrow_mut()).poll(cx).is_pending() {
+            if alarm.poll(cx).is_pending() {
                 return Poll::Pending;
             }
         }
@@ -94,10 +106,38 @@ impl Timers {
 }
 
 impl Alarm {
-    /// glommio keeps the task's waker, unless the alarm has fired. The task is then ready, and sets it again.
+    /// The task's waker is kept, unless the alarm has fired. The task is then ready, and sets it again.
     fn set(&self, due: Instant) {
         self.due.set(due);
-        self.timer.borrow_mut().reset(due.saturating_duration_since(Instant::now()));
+        match &self.source {
+            #[cfg(not(plain_glommio))]
+            AlarmSource::Ring => odradek_ring::set_alarm(due),
+            AlarmSource::Glommio(timer) => {
+                timer.borrow_mut().reset(due.saturating_duration_since(Instant::now()));
+            }
+        }
+    }
+
+    fn poll(&self, cx: &mut Context<'_>) -> Poll<()> {
+        match &self.source {
+            #[cfg(not(plain_glommio))]
+            AlarmSource::Ring => {
+                odradek_ring::wake_on_alarm(cx.waker());
+                Poll::Pending
+            }
+            AlarmSource::Glommio(timer) => Pin::new(&mut *timer.borrow_mut()).poll(cx).map(drop),
+        }
+    }
+}
+
+impl AlarmSource {
+    /// While an executor spins, it checks only its own timers.
+    fn new(spins: bool) -> Self {
+        match spins {
+            #[cfg(not(plain_glommio))]
+            false if odradek_ring::has_alarm() => Self::Ring,
+            _ => Self::Glommio(RefCell::new(glommio::timer::Timer::new(Duration::ZERO))),
+        }
     }
 }
 
@@ -139,7 +179,7 @@ impl Drop for Timer {
     }
 }
 
-/// The alarm is set even while no timer waits, so that glommio has the waker of its task.
+/// The alarm is set even while no timer waits, so that it has the waker of its task.
 const ALARM_IDLE: Duration = Duration::from_secs(3600);
 
 #[cfg(test)]
@@ -150,9 +190,21 @@ mod tests {
     use crate::rt::real::driver::Driver;
 
     #[test]
+    fn only_a_spinning_core_needs_a_timer_of_glommio() {
+        for spins in [true, false] {
+            glommio::LocalExecutorBuilder::default().make().unwrap().run(async move {
+                let timers = Driver::IoUring.start_timers(spins);
+                assert_eq!(timers.uses_glommio(), spins || cfg!(plain_glommio));
+                timers.after(Duration::from_millis(2)).await;
+                assert_eq!(timers.next(), None);
+            });
+        }
+    }
+
+    #[test]
     fn timeouts_that_are_dropped_set_the_alarm_once() {
         glommio::LocalExecutorBuilder::default().make().unwrap().run(async {
-            let timers = Driver::IoUring.start_timers();
+            let timers = Driver::IoUring.start_timers(false);
             while timers.take_alarm_polls() == 0 {
                 Driver::IoUring.sleep(Duration::from_millis(1)).await;
             }
