@@ -147,17 +147,27 @@ unsafe extern "C" fn __wrap_io_uring_submit(ring: *mut Uring) -> c_int {
 /// As for [`__wrap_io_uring_submit`]; `cqe` can be written to.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __wrap_rust_io_uring_peek_cqe(ring: *mut Uring, cqe: *mut *mut Cqe) -> c_int {
-    // SAFETY: guaranteed by the caller. The kernel's positions and flags are mapped while the ring lives.
+    // SAFETY: guaranteed by the caller.
     unsafe {
-        // Most calls find nothing. A flag means that the kernel may hold completions back.
-        if UNSEEN.get() == 0
-            && (*ring).sq.kflags.read_volatile() == 0
-            && (*(*ring).cq.ktail).load(Ordering::Acquire) == *(*ring).cq.khead
-        {
+        // Most calls find nothing.
+        if UNSEEN.get() == 0 && is_drained(ring) {
             cqe.write(std::ptr::null_mut());
             return -libc::EAGAIN;
         }
         peek(ring, cqe)
+    }
+}
+
+/// Whether the kernel has no completion for the ring. A flag means that it may hold some back.
+///
+/// # Safety
+/// As for [`__wrap_io_uring_submit`].
+#[inline]
+unsafe fn is_drained(ring: *mut Uring) -> bool {
+    // SAFETY: the kernel's positions and flags are mapped while the ring lives.
+    unsafe {
+        (*ring).sq.kflags.read_volatile() == 0
+            && (*(*ring).cq.ktail).load(Ordering::Acquire) == *(*ring).cq.khead
     }
 }
 
@@ -178,6 +188,10 @@ unsafe fn peek(ring: *mut Uring, cqe: *mut *mut Cqe) -> c_int {
                 synthesized_slot().write(synthesized);
                 cqe.write(synthesized_slot());
                 return 0;
+            }
+            if is_drained(ring) {
+                cqe.write(std::ptr::null_mut());
+                return -libc::EAGAIN;
             }
             let result = __real_rust_io_uring_peek_cqe(ring, cqe);
             let found = *cqe;
