@@ -211,5 +211,5 @@ impl ClosedSegment {
 
 /// Reads of one upload that the disk has at a time. More would delay the syncs of producers.
 const READS_MAX: usize = 4;
-/// A paced upload leaves the drive idle for half of the time, so that a sync rarely meets two of its pieces.
-const PACED_STRETCH: u32 = 2;
+/// A paced upload leaves the drive idle for 3/4 of the time, so that a sync rarely meets two of its pieces.
+const PACED_STRETCH: u32 = 4;
