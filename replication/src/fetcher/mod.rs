@@ -70,6 +70,8 @@ pub enum Event<L> {
     ConnectionFailed { began: Instant },
     /// The oldest request in flight has its response. `session` is none if the leader rejects the session.
     Responded { session: Option<i32>, supports_synced_offset: bool },
+    /// A partition's records have put the follower throttle so far `ahead` of its rate. Precedes `Applied`.
+    Charged { key: PartitionKey, sent_at: Instant, ahead: Duration },
     /// The caller has applied one partition's part of the response to a request that was sent at `sent_at`.
     Applied { key: PartitionKey, outcome: FetchOutcome, sent_at: Instant },
     /// The caller has applied a whole response, which had so many bytes of records.
@@ -218,6 +220,11 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             Event::Responded { session, supports_synced_offset } => {
                 self.failures.end();
                 effects.apply = self.connection.responded(session, supports_synced_offset);
+            }
+            Event::Charged { key, sent_at, ahead } => {
+                if let Some(followed) = self.partitions.get_mut(&key) {
+                    followed.backlog.charged(sent_at, ahead);
+                }
             }
             Event::Applied { key, outcome, sent_at } => {
                 effects.warn = self.applied(now, key, outcome, sent_at);

@@ -3,8 +3,12 @@
 //!
 //! While clients use a drive, the lagging partitions of all cores fetch in small pieces and take turns on it
 //! (see [`Drive`]). A turn lasts as long as the previous piece took from request to sync.
+//!
+//! A throttled partition also waits until the rate has allowed its last piece. So the partitions fetch one
+//! after another, and leave the throttle's burst to those that must not wait.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::ids::Offset;
 use engine::log::{Drive, Work};
@@ -23,6 +27,8 @@ pub(super) struct Backlog {
     /// When the last fetch was sent; cleared once the next fetch is scheduled.
     asked_at: Option<Instant>,
     turn_at: Instant,
+    /// The earliest time of the next fetch, even without clients. A `debt` overrides it.
+    not_before: Option<Instant>,
 }
 
 impl Backlog {
@@ -32,6 +38,7 @@ impl Backlog {
         can_wait: false,
         asked_at: None,
         turn_at: Instant::ZERO,
+        not_before: None,
     };
 
     /// When the partition may fetch again after its last fetch is synced, and how many bytes. `None` if it is
@@ -41,16 +48,27 @@ impl Backlog {
         now: Instant,
         drive: impl FnOnce() -> Arc<Drive>,
     ) -> Option<(Instant, i32)> {
-        let drive = self.can_wait.then(drive)?;
+        let not_before = self.not_before.filter(|_| self.debt == 0);
+        let drive = (self.can_wait || not_before.is_some()).then(drive)?;
         let clients_until = drive.clients_until();
         if now >= clients_until {
-            return None;
+            return not_before.map(|at| (at, i32::MAX));
+        }
+        if !self.can_wait {
+            return not_before.map(|at| (at, PIECE_BYTES));
         }
         if let Some(asked_at) = self.asked_at.take() {
             self.turn_at = drive.book_turn(Work::CatchUp, now, now.since(asked_at));
         }
         // The wait ends early if the clients become inactive.
-        Some((self.turn_at.min(clients_until), PIECE_BYTES))
+        let turn_at = self.turn_at.min(clients_until);
+        Some((turn_at.max(not_before.unwrap_or(turn_at)), PIECE_BYTES))
+    }
+
+    /// Records that a piece has put the throttle `ahead` of its rate. The wait counts from the request, so
+    /// that a long round trip does not lower the rate.
+    pub(super) fn charged(&mut self, sent_at: Instant, ahead: Duration) {
+        self.not_before = Some(sent_at + ahead);
     }
 
     /// Records that the offsets `from..to` were copied.
@@ -78,8 +96,6 @@ const LAST_PIECES: i64 = 4;
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn at(ms: u64) -> Instant {
@@ -130,6 +146,15 @@ mod tests {
             let (from, to) = (Offset(piece * 100), Offset(piece * 100 + 100));
             backlog.copied(at(13), from, to, Offset(9_500));
             assert_eq!(turn(&drive, at(14), &mut backlog).is_some(), piece == 10, "piece {piece}");
+        }
+    }
+
+    #[test]
+    fn throttled_pieces_are_small_only_beside_clients() {
+        for mut backlog in [behind(200), behind(9_000)] {
+            backlog.charged(at(10), Duration::from_millis(30));
+            assert_eq!(turn(&Arc::default(), at(13), &mut backlog), Some((at(40), i32::MAX)));
+            assert_eq!(turn(&with_clients(), at(13), &mut backlog), Some((at(40), PIECE_BYTES)));
         }
     }
 

@@ -311,6 +311,27 @@ fn the_throttle_holds_back_only_replicas_outside_the_isr() {
 }
 
 #[test]
+fn a_throttled_partition_waits_for_its_last_piece_unless_it_must_hurry() {
+    let behind = |from, high| FetchOutcome::Behind {
+        from: Offset(from),
+        to: Offset(from + 10),
+        high_watermark: Offset(high),
+    };
+    let wait = |round_trip, outcome| {
+        let mut rig = Rig::new(false);
+        rig.applied(behind(0, 99));
+        let sent_at = rig.now - ms(round_trip);
+        rig.handle(Event::Charged { key: key(0), sent_at, ahead: ms(30) });
+        rig.applied(outcome);
+        if let Did::Wait(wait) = rig.step() { Some(wait) } else { None }
+    };
+    assert_eq!(wait(2, behind(10, 99)), Some(ms(28)));
+    assert_eq!(wait(100, behind(10, 99)), None, "the leader is far away");
+    assert_eq!(wait(2, behind(10, 105)), None, "producers are fast");
+    assert_eq!(wait(2, FetchOutcome::Done), None, "the high watermark may wait for it");
+}
+
+#[test]
 fn the_sync_of_an_earlier_epoch_does_not_end_the_current_wait() {
     let mut rig = Rig::with_session(true);
     let behind =

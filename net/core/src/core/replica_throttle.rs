@@ -64,6 +64,12 @@ impl ReplicaThrottle {
         self.limit.account.owed(now).saturating_sub(AHEAD)
     }
 
+    /// How long the rate needs for the bytes charged so far. It is at most the burst, so that a new rate
+    /// takes effect soon; [`Self::wait`] has the rest.
+    pub fn ahead(&self, now: Instant) -> Duration {
+        self.limit.account.owed(now).min(AHEAD)
+    }
+
     /// Charges replicated bytes to the throttle.
     pub fn charge(&self, now: Instant, bytes: usize) {
         self.limit.account.charge(now, self.limit.cost(bytes as f64));
@@ -111,6 +117,7 @@ mod tests {
         assert_eq!(throttle.wait(at), Duration::ZERO);
         throttle.charge(at, 50);
         assert_eq!(throttle.wait(at), Duration::from_millis(500));
+        assert_eq!([at, at + AHEAD].map(|now| throttle.ahead(now)), [AHEAD, AHEAD / 2]);
         assert_eq!(throttle.wait(at + Duration::from_millis(500)), Duration::ZERO);
     }
 }

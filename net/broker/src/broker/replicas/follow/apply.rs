@@ -104,6 +104,7 @@ impl FetcherTask {
                     (state.log(key), request.positions.get(&key))
                 {
                     let partition = Rc::clone(partition);
+                    drop(state);
                     let records = own.unwrap_or_else(|| records_of(&frame, &data).into());
                     let len = records.bytes().len();
                     bytes += len;
@@ -115,6 +116,10 @@ impl FetcherTask {
                         && throttle.names(&partition.config(), key.partition, core.node.id)
                     {
                         throttle.charge(now, len);
+                        if !self.is_in_sync && len > 0 {
+                            let (sent_at, ahead) = (request.sent_at, throttle.ahead(now));
+                            self.handle(now, Event::Charged { key, sent_at, ahead });
+                        }
                     }
                     let reported = Reported::of(&data);
                     let applied = pin_in_place(move || {
