@@ -168,7 +168,7 @@ fn the_cores_of_a_broker_catch_up_in_turns_while_a_client_uses_the_drive() {
     };
     let (idle, beside_clients) = (batches_copied(false), batches_copied(true));
     assert_eq!(idle, 64 * 20);
-    // Each partition copies a piece before it knows that it lags.
+    // A partition may copy a piece before it knows that it lags.
     assert!(beside_clients <= 64 + 100, "{beside_clients}");
 }
 

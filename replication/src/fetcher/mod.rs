@@ -157,6 +157,8 @@ struct Followed<L> {
     /// fetches more: otherwise the backlog would fill the disk's queue and the core's write buffers, and
     /// delay the partitions that are in sync. Outside the ISR it is assumed until the first response.
     is_behind: bool,
+    /// The partition is outside the ISR, and its first fetch is not scheduled yet.
+    may_be_new: bool,
     backlog: Backlog,
     truncations: Truncations,
     /// The fetcher is already waiting for this log's sync.
@@ -260,6 +262,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             failures: Streak::default(),
             is_out_of_range: false,
             is_behind: !self.settings.is_in_sync,
+            may_be_new: !self.settings.is_in_sync,
             backlog: Backlog::NEW,
             truncations: Truncations::default(),
             is_awaited: false,

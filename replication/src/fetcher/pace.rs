@@ -65,6 +65,16 @@ impl Backlog {
         Some((turn_at.max(not_before.unwrap_or(turn_at)), PIECE_BYTES))
     }
 
+    /// Schedules the first fetch of a new replica, so that moves which start together do not fetch together.
+    /// `cost` is the time that the throttle needs for a piece.
+    pub(super) fn book_first_turn(&mut self, now: Instant, drive: &Drive, cost: Duration) {
+        let length = if now < drive.clients_until() { FIRST_TURN } else { cost };
+        let book = |length| drive.book_turn(Work::CatchUp, now, length);
+        if !length.is_zero() && book(Duration::ZERO) < now + FIRST_WAIT_MAX {
+            self.not_before = Some(book(length));
+        }
+    }
+
     /// Records that a piece has put the throttle `ahead` of its rate. The wait counts from the request, so
     /// that a long round trip does not lower the rate.
     pub(super) fn charged(&mut self, sent_at: Instant, ahead: Duration) {
@@ -86,11 +96,18 @@ impl Backlog {
             self.debt.saturating_add(produced.saturating_mul(2)).saturating_sub(copied).max(0);
         self.can_wait = self.debt == 0 && (high.0 - to.0) / LAST_PIECES > copied;
         self.asked_at = Some(asked_at);
+        // This piece has used the time that was set before its request.
+        self.not_before = self.not_before.filter(|at| *at > asked_at);
     }
 }
 
 /// The size of one paced fetch. An SSD writes this much in about a millisecond.
-const PIECE_BYTES: i32 = 512 << 10;
+pub(super) const PIECE_BYTES: i32 = 512 << 10;
+/// The turn of a first piece beside clients. It is long, because the leader reads four more pieces ahead.
+const FIRST_TURN: Duration = Duration::from_millis(20);
+/// Enough for the 16 copies that a plan starts on a broker. Thousands of new replicas may all be empty, and
+/// must not take a turn each.
+const FIRST_WAIT_MAX: Duration = Duration::from_millis(500);
 /// Pacing stops when the partition is within this many fetches of the high watermark.
 const LAST_PIECES: i64 = 4;
 
@@ -156,6 +173,20 @@ mod tests {
             assert_eq!(turn(&Arc::default(), at(13), &mut backlog), Some((at(40), i32::MAX)));
             assert_eq!(turn(&with_clients(), at(13), &mut backlog), Some((at(40), PIECE_BYTES)));
         }
+    }
+
+    #[test]
+    fn new_replicas_start_one_after_another_for_a_limited_time() {
+        let starts = |drive: Arc<Drive>, cost_ms| {
+            let turns = [Backlog::NEW; 100].map(|mut backlog| {
+                backlog.book_first_turn(at(10), &drive, Duration::from_millis(cost_ms));
+                turn(&drive, at(10), &mut backlog)
+            });
+            (turns[2], turns.iter().flatten().count())
+        };
+        assert_eq!(starts(with_clients(), 0), (Some((at(50), PIECE_BYTES)), 25));
+        assert_eq!(starts(Arc::default(), 10), (Some((at(30), i32::MAX)), 50));
+        assert_eq!(starts(Arc::default(), 0), (None, 0), "idle and not throttled");
     }
 
     #[test]

@@ -8,6 +8,7 @@ use engine::log::Drive;
 use engine::rt::Instant;
 
 use super::connection::{InFlightFetch, RESPONSE_TIMEOUT};
+use super::pace::PIECE_BYTES;
 use super::session::{Position, Positions, SessionRequest};
 use super::{Fetcher, resume_by};
 use crate::cores::PartitionKey;
@@ -18,6 +19,8 @@ pub trait Logs<L> {
     fn has_failed(&self, log: &L) -> bool;
     /// How long the follower throttle holds this replica back while it is outside the ISR.
     fn throttled_for(&self, key: PartitionKey, log: &L) -> Duration;
+    /// How long the follower throttle's rate needs for so many bytes; zero if this replica is not throttled.
+    fn throttle_cost(&self, key: PartitionKey, log: &L, bytes: i32) -> Duration;
     /// The budget of the drive that the log is on.
     fn drive(&self, log: &L) -> Arc<Drive>;
     fn state(&self, key: PartitionKey, log: &L) -> LogState;
@@ -155,6 +158,10 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             if followed.is_behind && self.connection.is_fetching(key, followed.epoch, log_end) {
                 self.connection.has_left_out = true;
                 continue;
+            }
+            if std::mem::take(&mut followed.may_be_new) && log_end == log_start {
+                let cost = logs.throttle_cost(key, &followed.log, PIECE_BYTES);
+                followed.backlog.book_first_turn(now, &logs.drive(&followed.log), cost);
             }
             let turn = followed.backlog.turn(now, || logs.drive(&followed.log));
             let (turn_at, max_bytes) = turn.unwrap_or((now, bytes_max));

@@ -29,6 +29,10 @@ impl Logs<u8> for View {
         self.throttled_for
     }
 
+    fn throttle_cost(&self, _: PartitionKey, _: &u8, _: i32) -> Duration {
+        Duration::ZERO
+    }
+
     fn drive(&self, _: &u8) -> std::sync::Arc<engine::log::Drive> {
         std::sync::Arc::default()
     }

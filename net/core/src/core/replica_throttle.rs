@@ -70,6 +70,11 @@ impl ReplicaThrottle {
         self.limit.account.owed(now).min(AHEAD)
     }
 
+    /// How long the rate needs for so many bytes.
+    pub fn cost(&self, bytes: f64) -> Duration {
+        self.limit.cost(bytes)
+    }
+
     /// Charges replicated bytes to the throttle.
     pub fn charge(&self, now: Instant, bytes: usize) {
         self.limit.account.charge(now, self.limit.cost(bytes as f64));

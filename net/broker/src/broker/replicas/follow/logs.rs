@@ -59,6 +59,13 @@ impl Logs<Log> for LogView<'_> {
         }
     }
 
+    fn throttle_cost(&self, key: PartitionKey, Log(partition): &Log, bytes: i32) -> Duration {
+        self.core
+            .replica_throttle(Side::Follower)
+            .filter(|it| it.names(&partition.config(), key.partition, self.core.node.id))
+            .map_or(Duration::ZERO, |it| it.cost(f64::from(bytes)))
+    }
+
     fn drive(&self, Log(partition): &Log) -> Arc<Drive> {
         Arc::clone(&partition.log_dir().contents().drive)
     }
