@@ -23,6 +23,7 @@ use crate::history::History;
 
 const BROKERS: u16 = 3;
 const PRODUCERS: u32 = 4;
+const PAUSE_MAX_MS: u64 = 3_000;
 
 /// The settings that a seed chooses at random.
 #[derive(Clone, Copy, Debug)]
@@ -165,7 +166,7 @@ pub(crate) fn run(seed: u64, plant: Option<Plant>) -> usize {
         match below(10) {
             0..4 => crash(&world, &nodes[at..=at], how, &watched, &start, below(1_500)),
             4..6 => crash(&world, &nodes, how, &watched, &start, below(300)),
-            6 => world.pause(nodes[at], CoreId(0), Duration::from_millis(below(3_000))),
+            6 => world.pause(nodes[at], CoreId(0), Duration::from_millis(below(PAUSE_MAX_MS))),
             7 => {
                 let slow = Duration::from_micros(200 + below(20_000));
                 world
@@ -179,6 +180,8 @@ pub(crate) fn run(seed: u64, plant: Option<Plant>) -> usize {
         world.set_disk(*node, std::path::Path::new("/"), |disk| disk.latency_max = fast);
     }
     cluster.quiet.set(true);
+    // A paused broker still appends the records of requests that have timed out.
+    watched(Duration::from_millis(PAUSE_MAX_MS));
     agree(&world, &cluster, &watched, seed);
     cluster.history.borrow().acked_count()
 }
@@ -235,7 +238,11 @@ fn agree(world: &World, cluster: &Rc<Cluster>, watched: &impl Fn(Duration), seed
         cluster.history.borrow().check(id, &log);
         logs.push(log);
     }
-    assert!(logs.windows(2).all(|pair| pair[0] == pair[1]), "seed {seed}: logs differ");
+    assert!(
+        logs.windows(2).all(|pair| pair[0] == pair[1]),
+        "seed {seed}: logs differ: {}",
+        state()
+    );
 }
 
 async fn read_all(broker: Rc<Broker>) -> Vec<u8> {
