@@ -578,7 +578,7 @@ async fn restart(rt: Rt, offset: i64) {
 fn a_crash_leaves_the_log_before_or_after_a_restart_and_no_gap() {
     for offset in [50, 3] {
         let mut seen = [0; 2];
-        for step in 0..60 {
+        for step in 0..90 {
             let (world, node) = world(step);
             let rt = world.rt(node, crate::ids::CoreId(0));
             rt.spawn("restart", restart(rt.clone(), offset)).detach();

@@ -191,13 +191,17 @@ mod tests {
 
     #[test]
     fn only_a_spinning_core_needs_a_timer_of_glommio() {
-        for spins in [true, false] {
+        let check = |spins: bool| {
             glommio::LocalExecutorBuilder::default().make().unwrap().run(async move {
                 let timers = Driver::IoUring.start_timers(spins);
                 assert_eq!(timers.uses_glommio(), spins || cfg!(plain_glommio));
                 timers.after(Duration::from_millis(2)).await;
                 assert_eq!(timers.next(), None);
             });
+        };
+        for spins in [true, false] {
+            // `odradek_ring` keeps an executor's state with its thread.
+            std::thread::spawn(move || check(spins)).join().unwrap();
         }
     }
 
