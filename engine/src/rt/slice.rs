@@ -161,9 +161,7 @@ impl Slice {
     /// no new pages.
     #[must_use]
     pub fn lend_under<'a>(&'a self, loan: &'a Loan) -> Option<Lent<'a>> {
-        static IS_OFF: std::sync::LazyLock<bool> =
-            std::sync::LazyLock::new(|| std::env::var("X_NO_LOANS").is_ok_and(|it| it == "1"));
-        if *IS_OFF || !self.is_lendable() || !self.token.is_loanable {
+        if !(self.is_lendable() && self.token.is_loanable) {
             return self.lend();
         }
         // SAFETY: as in `lend`.

@@ -223,7 +223,6 @@ impl<L: Clone + PartialEq> Fetcher<L> {
                 self.failures.end();
                 effects.apply = self.connection.responded(session, supports_synced_offset);
             }
-            Event::Charged { .. } if *BURSTS => {}
             Event::Charged { key, sent_at, ahead } => {
                 if let Some(followed) = self.partitions.get_mut(&key) {
                     followed.backlog.charged(sent_at, ahead);
@@ -263,7 +262,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             failures: Streak::default(),
             is_out_of_range: false,
             is_behind: !self.settings.is_in_sync,
-            may_be_new: !self.settings.is_in_sync && !*START_TOGETHER,
+            may_be_new: !self.settings.is_in_sync,
             backlog: Backlog::NEW,
             truncations: Truncations::default(),
             is_awaited: false,
@@ -319,11 +318,6 @@ impl<L: Clone + PartialEq> Fetcher<L> {
 fn resume_by(resumes_at: &mut Option<Instant>, at: Instant) {
     *resumes_at = Some(resumes_at.map_or(at, |first| first.min(at)));
 }
-
-static BURSTS: std::sync::LazyLock<bool> =
-    std::sync::LazyLock::new(|| std::env::var_os("X_BURSTS").is_some_and(|it| it == "1"));
-static START_TOGETHER: std::sync::LazyLock<bool> =
-    std::sync::LazyLock::new(|| std::env::var_os("X_START_TOGETHER").is_some_and(|it| it == "1"));
 
 /// The first backoff after an error; short, because a new leader may not know its role yet. It
 /// doubles up to `replica.fetch.backoff.ms`.

@@ -118,7 +118,7 @@ impl Frame {
 
     /// Prepares the entries for another core. All must be complete.
     pub(super) fn into_handed(mut self) -> Handed {
-        if self.len - FRAME_HEAD_BYTES >= COMBINED_MIN && !super::X[1] {
+        if self.len - FRAME_HEAD_BYTES >= COMBINED_MIN {
             self.sum_all();
         }
         let heap = match self.memory {
@@ -132,7 +132,7 @@ impl Frame {
 
     /// Appends the entries of another frame.
     pub(super) fn merge(&mut self, other: &Handed) {
-        if other.payload().len() >= COMBINED_MIN && !super::X[1] {
+        if other.payload().len() >= COMBINED_MIN {
             self.sum_all();
             self.sum.append(&other.sum);
         }
@@ -207,7 +207,7 @@ impl Heap {
     }
 
     fn is_written_in_place(&self) -> bool {
-        self.is_aligned && self.frame().len() >= IN_PLACE_MIN && !super::X[2]
+        self.is_aligned && self.frame().len() >= IN_PLACE_MIN
     }
 
     fn frame(&self) -> &[u8] {

@@ -255,7 +255,7 @@ impl Journal {
     }
 
     pub(crate) fn set_limits(&self, limits: JournalLimits) {
-        self.limits.set(if X[0] { JournalLimits { bypass_bytes: 0, ..limits } } else { limits });
+        self.limits.set(limits);
     }
 
     pub(super) fn limits(&self) -> JournalLimits {
@@ -413,7 +413,6 @@ impl State {
     /// Whether a frame that begins now will probably be written together with those of other cores.
     fn expects_handover(&self, shared: &Shared) -> bool {
         shared.cores() > 1
-            && !X[1]
             && match &self.writer {
                 Some(writer) => writer.has_pieces() || shared.has_requests(),
                 None => !shared.is_parked(),
@@ -467,11 +466,6 @@ impl ActiveLogs {
         self.now.max(self.before)
     }
 }
-
-static X: std::sync::LazyLock<[bool; 4]> = std::sync::LazyLock::new(|| {
-    ["X_NO_BYPASS", "X_NO_HANDOVER", "X_NO_FRAME_IN_PLACE", "X_NO_WINDOW"]
-        .map(|name| std::env::var_os(name).is_some())
-});
 
 /// The journal has the name of core 0's journal in earlier releases, so that they replay it too.
 const FILE: &str = "odradek-core-0.journal";

@@ -21,7 +21,7 @@ pub(super) struct Window {
 impl Window {
     /// Records that the write of a frame of `bytes` begins.
     pub(super) fn note(&mut self, bytes: usize, now: impl FnOnce() -> Instant) {
-        if bytes < FULL_BYTES || super::X[3] {
+        if bytes < FULL_BYTES {
             return;
         }
         if self.count == 0 {

@@ -170,7 +170,7 @@ impl ClosedSegment {
             let (cx, is_paced) = (&self.log.site.cx, self.is_paced());
             // This restarts the throttle's clock, so the wait since the last part does not count as I/O time.
             self.throttle.use_drive(&self.log.site.dir().contents().drive, Work::Upload);
-            self.throttle.set_stretch(if is_paced { stretch() } else { 1 });
+            self.throttle.set_stretch(if is_paced { PACED_STRETCH } else { 1 });
             let windows: Vec<u64> =
                 (bytes.start / WINDOW..bytes.end.div_ceil(WINDOW)).map(|it| it * WINDOW).collect();
             let mut slices = Vec::with_capacity(windows.len());
@@ -196,7 +196,7 @@ impl ClosedSegment {
     pub fn pace(&self) -> Option<Pace> {
         let drive = self.is_paced().then(|| Arc::clone(&self.log.site.dir().contents().drive))?;
         Some(Pace::new(&self.log.site.cx.rt, move |now, took| {
-            drive.book_turn(Work::Upload, now, took * stretch()).min(drive.clients_until())
+            drive.book_turn(Work::Upload, now, took * PACED_STRETCH).min(drive.clients_until())
         }))
     }
 
@@ -207,12 +207,6 @@ impl ClosedSegment {
         site.cx.rt.now() < site.dir().contents().drive.clients_until()
             && self.log.closed_segment(self.end).is_none()
     }
-}
-
-fn stretch() -> u32 {
-    static OLD: std::sync::LazyLock<bool> =
-        std::sync::LazyLock::new(|| std::env::var_os("X_FAST_UPLOAD").is_some());
-    if *OLD { 2 } else { PACED_STRETCH }
 }
 
 /// Reads of one upload that the disk has at a time. More would delay the syncs of producers.

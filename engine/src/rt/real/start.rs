@@ -230,7 +230,7 @@ impl Launch {
         drop(self.up);
         // Blocking is harmless here, because the executor has no other task yet.
         let Ok(main) = self.main.recv() else { return Ok(()) };
-        let spins = self.spec.spin.is_some() || std::env::var_os("X_GLOMMIO_TIMER").is_some();
+        let spins = self.spec.spin.is_some();
         let core = Core::start(self.id, driver, &self.common, self.spec.dma_idle_bytes_max, spins);
         let rt = Rt(RtForm::Real(Rc::clone(&core)));
         let (handle, task) = JoinHandle::pair("main", Box::pin(async { main(rt).await }), None);

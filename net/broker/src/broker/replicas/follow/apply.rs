@@ -60,10 +60,6 @@ impl FetcherTask {
         core: &Core,
         channel: &Channel,
     ) -> Result<PeerResponse, PeerError> {
-        static IS_OFF: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
-        if *IS_OFF.get_or_init(|| std::env::var_os("X_NO_ADOPT").is_some_and(|it| it == "1")) {
-            return channel.receive().await;
-        }
         let take = |topic: Uuid, partition: i32, len: usize| {
             let key = PartitionKey { topic: TopicId(topic), partition: PartitionId(partition) };
             self.state.borrow().log(key).and_then(|(Log(log), _)| log.records_buf(len))
