@@ -130,7 +130,6 @@ impl Journal {
     fn seal(&self, writer: &mut Writer, frame: Frame, senders: Senders) -> (Blocks, u64) {
         let len = frame.whole_len();
         let (position, at) = writer.place(len as u64, senders);
-        writer.window.note(len, || self.rt.now());
         let metrics = &self.member().metrics;
         metrics.device_writes.inc();
         metrics.device_bytes.add(len as u64);

@@ -42,7 +42,6 @@ mod frame;
 mod make;
 mod replay;
 mod shared;
-mod window;
 mod writer;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -472,7 +471,7 @@ const FILE: &str = "odradek-core-0.journal";
 /// Maximum frame size. A frame usually holds the appends that arrive during one sync.
 const FRAME_BYTES: usize = 256 << 10;
 /// Maximum frames in flight, so that one can be written while the responses for the previous one
-/// are sent. A fast drive gets more long ones ([`window`]).
+/// are sent.
 const FLYING_MAX: usize = 4;
 /// Entries that cores have handed over wait for the writes in flight, until there are this many bytes of them.
 const FULL_BYTES: usize = FRAME_BYTES / 2;

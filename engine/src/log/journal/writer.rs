@@ -12,8 +12,7 @@ use smallvec::SmallVec;
 use super::format::{FRAME_HEAD_BYTES, FramePosition, HEAD_BYTES};
 use super::make::Fresh;
 use super::shared::{Event, Mailbox, Piece, Request, Sender, Shared};
-use super::window::Window;
-use super::{FRAME_BYTES, FULL_BYTES};
+use super::{FLYING_MAX, FRAME_BYTES, FULL_BYTES};
 
 /// The state of the journal file.
 pub(super) struct Writer {
@@ -24,7 +23,6 @@ pub(super) struct Writer {
     /// The generation of the active half. It increases whenever a half is reused.
     pub(super) generation: u64,
     pub(super) fresh: Fresh,
-    pub(super) window: Window,
     /// Entries that are in no frame yet, in order of arrival.
     pieces: VecDeque<Piece>,
     piece_bytes: usize,
@@ -74,7 +72,6 @@ impl Writer {
             active: 0,
             generation,
             fresh,
-            window: Window::default(),
             pieces: VecDeque::new(),
             piece_bytes: 0,
             in_flight: VecDeque::new(),
@@ -169,8 +166,7 @@ impl Writer {
         let half = &self.halves[self.active];
         let fits = half.end > 0 && !half.is_sealed && half.end + bytes <= self.half_bytes;
         if !self.in_flight.is_empty() {
-            let has_room = self.in_flight.len() < self.window.frames_max(bytes);
-            let may_go = may_overlap && fits && half.has_head && has_room;
+            let may_go = may_overlap && fits && half.has_head && self.in_flight.len() < FLYING_MAX;
             return if may_go { Next::Frame } else { Next::Wait };
         }
         if !fits {

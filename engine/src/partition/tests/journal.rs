@@ -13,7 +13,6 @@ use super::restart::{on, world};
 use crate::cx::EngineLimits;
 use crate::ids::{CoreId, LeaderEpoch, Offset};
 use crate::log::dir::DirContents;
-use crate::log::journal::JournalLimits;
 use crate::partition::*;
 use crate::rt::Rt;
 use crate::rt::sim::{Crash, DiskOp, DiskOptions, NodeId, SimOptions, World};
@@ -543,44 +542,6 @@ fn frames_that_are_written_at_a_time_are_acknowledged_in_order() {
         kept[usize::from(found.get() > promised)] += 1;
     }
     assert!(kept.iter().all(|count| *count > 0), "frames under way were lost, and kept: {kept:?}");
-}
-
-#[test]
-fn a_fast_drive_gets_more_frames_at_a_time_and_a_crash_among_them_loses_nothing() {
-    const LOGS: i32 = 32;
-    let disk = DiskOptions { bytes_per_sec: 50 << 30, hiccup_one_in: 0, ..DiskOptions::default() };
-    let world = World::new(1, SimOptions { disk, ..SimOptions::default() });
-    let node = world.add_node(1);
-    let rounds = Rc::new(Cell::new(0_u64));
-    let reported = Rc::clone(&rounds);
-    world.start_core(node, CoreId(0), async move |rt: Rt| {
-        let kit = Kit::start(&rt).await;
-        kit.dir.set_journal(JournalLimits { bytes: 32 << 20, ..JOURNAL });
-        let mut partitions = Vec::new();
-        for number in 0..LOGS {
-            partitions.push(kit.lead_number(number, 0).await);
-        }
-        // Each round fills eight frames.
-        for tag in 0.. {
-            let batches = partitions.iter().map(|to| produce(to, batch(tag, 1, 60_000)));
-            futures_util::future::join_all(batches).await;
-            reported.set(tag + 1);
-        }
-    });
-    assert!(world.run_until(Duration::from_secs(60), || rounds.get() == 20));
-    world.run_for(Duration::from_micros(150));
-    crash(&world, node, Crash::PowerLoss);
-    on(&world, node, async move |rt| {
-        let file = rt.read_file(&Path::new(ROOT).join(FILE), 1 << 26).await.expect("there");
-        let heads = file.chunks(4096).filter(|block| block.starts_with(b"ODJF"));
-        let under_way = heads.map(|head| head[4]).max().expect("frames");
-        assert!((4..16).contains(&under_way), "{under_way} earlier frames in flight");
-        let kit = Kit::start(&rt).await;
-        for number in 0..LOGS {
-            let found = read_all(&kit.lead_number(number, 1).await, 0).await.len() as u64;
-            assert!(found >= rounds.get(), "partition {number} has {found} batches");
-        }
-    });
 }
 
 #[test]
