@@ -32,6 +32,10 @@ fn lose_tiering(broker: &mut Broker, more: &[(&str, &str)], later: impl FnOnce(&
     let at = log.windows(MARK.len()).position(|it| it == MARK.as_bytes()).expect("the change");
     log[at] ^= 1;
     fs::write(&path, log).expect("writable");
+    recover_and_restart(broker);
+}
+
+fn recover_and_restart(broker: &mut Broker) {
     let mut recover = Command::new(binary());
     recover.args(["quorum", "recover", "--others-are-lost", "--data"]).arg(broker.data());
     process::run(recover, b"", LIMIT).expect_success();
@@ -103,6 +107,47 @@ fn lost_remote_metadata_is_rebuilt_from_the_store() {
         assert!(out.contains(said), "{line}: {out}");
     }
     assert_records(address, "history", 0..250);
+}
+
+#[test]
+fn uploaded_records_that_an_old_backup_lacks_are_reported_and_can_be_restored() {
+    let (mut broker, bucket) = on_a_directory_with(&SETTINGS);
+    let (address, saved) = (&broker.address().to_owned(), home());
+    create_topic(address, "history", 1, &TIERED);
+    fill(address, "history", 0..150);
+    await_offload(&broker, "history");
+    assert!(broker.stop().success());
+    let (mut copy, backup) = (Command::new("cp"), saved.path().join("data"));
+    copy.arg("-a").arg(broker.data()).arg(&backup);
+    process::run(copy, b"", LIMIT).expect_success();
+    broker.restart();
+    fill(address, "history", 150..300);
+    let uploaded_end = await_offload(&broker, "history");
+    broker.kill();
+    fs::remove_dir_all(broker.data()).expect("writable");
+    fs::rename(&backup, broker.data()).expect("writable");
+    recover_and_restart(&mut broker);
+    let lacking = format!("uploaded records with offsets 150 to {},", uploaded_end - 1);
+    for line in ["tier rebuild --dry-run", "tier rebuild"] {
+        let run = eventually("the records are reported", LIMIT, || {
+            Some(odradek(address, line)).filter(|it| it.out.contains(&lacking))
+        });
+        assert!(!run.status.success(), "{line}: {}", run.out);
+    }
+    // The log's end offset no longer shows the loss.
+    fill(address, "history", 150..300);
+    let report = odradek(address, "tier check").expect_success();
+    assert!(report.contains(&lacking), "{report}");
+    let (drill, store) = on_a_directory_with(&[]);
+    for stem in report.split(' ').filter_map(|word| word.strip_suffix(".log")) {
+        for key in ["log", "indexes", "rsm-manifest"].map(|it| format!("{stem}.{it}")) {
+            let to = store.path().join(&key);
+            fs::create_dir_all(to.parent().expect("a folder")).expect("writable");
+            fs::copy(bucket.path().join(&key), to).expect("the object");
+        }
+    }
+    odradek(drill.address(), "tier restore --drill").expect_success();
+    assert_records(drill.address(), "history", 150..uploaded_end);
 }
 
 /// A controller and broker 1 with `more` settings, and broker 2, each on its store.

@@ -20,8 +20,10 @@ use engine::tier::record::{Custom, METADATA_TOPIC, RemoteSegment, SegmentId, Seg
 use futures_util::{StreamExt, TryStreamExt, stream};
 use replication::controller::restore::Restore;
 use replication::cores::PartitionKey;
+use wire::primitives::Uuid;
 
 use super::delete::ATTEMPTS;
+use super::diverged::find_diverged;
 use super::inventory::{self, Inventory, Sizes, StoredTopic};
 use super::ledger::{Ledger, Segment};
 use super::manage::Job;
@@ -70,6 +72,12 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     let remedy = "if that partition's records are lost, run `odradek tier rebuild`";
     ledgers.read(job).await.map_err(|why| format!("{why}; {remedy}"))?;
     let log_starts = find_gaps(job, &ledgers, &local_starts).await;
+    for (key, (name, catalog)) in ledgers.partitions() {
+        let Some(log_start) = log_starts.get(key) else { continue };
+        let (topic_id, partition) = (key.topic, key.partition.0);
+        let of = SegmentId { topic: name.clone(), topic_id, partition, id: Uuid::ZERO };
+        find_diverged(job, &of, catalog, Vec::new(), *log_start).await;
+    }
     find_undeleted(job, &ledgers);
     find_missing(job, &inventory, &mut ledgers).await?;
     find_unreadable(job, &ledgers).await?;

@@ -17,6 +17,7 @@ mod backup;
 mod check;
 mod delete;
 mod dispatch;
+mod diverged;
 mod feed;
 mod fence;
 mod folder;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use engine::ids::PartitionId;
 use engine::tier::catalog::Catalog;
 use engine::tier::names::{ObjectKind, ParsedName};
-use engine::tier::record::{SegmentId, SegmentState};
+use engine::tier::record::{RemoteSegment, SegmentId, SegmentState};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use replication::controller::restore::Undelete;
 use replication::controller::tiering::deleted_at;
@@ -27,6 +27,7 @@ use super::partition::{MANIFESTS_MAX, read_manifest};
 use crate::peer::offsets::{EARLIEST, EARLIEST_LOCAL};
 use crate::tier::backup;
 use crate::tier::check::{Ledgers, find_gaps};
+use crate::tier::diverged::find_diverged;
 use crate::tier::inventory::{Inventory, StoredSegments};
 use crate::tier::kept::Fate;
 use crate::tier::manage::Job;
@@ -57,7 +58,9 @@ pub(in crate::tier) async fn rebuild(job: Job<'_>) -> Result<String, String> {
             };
             let of = SegmentId { topic, topic_id, partition, id: Uuid::ZERO };
             let catalog = ledgers.catalog(topic_id, partition).unwrap_or(&empty);
-            rebuild_partition(job, &of, segments, catalog, *start..*local_start).await?;
+            let found =
+                rebuild_partition(job, &of, segments, catalog, *start..*local_start).await?;
+            find_diverged(job, &of, catalog, found, *start).await;
         }
     }
     rebuild_deleted(job, &inventory, &ledgers).await?;
@@ -99,14 +102,14 @@ async fn rebuild_deleted(
     Ok(())
 }
 
-/// `remote` are the offsets of the log that its leader's disk lacks.
+/// `remote` are the offsets of the log that its leader's disk lacks. Returns the segments that had no record.
 async fn rebuild_partition(
     job: Job<'_>,
     of: &SegmentId,
     stored: &StoredSegments,
     catalog: &Catalog,
     remote: Range<i64>,
-) -> Result<(), String> {
+) -> Result<Vec<RemoteSegment>, String> {
     let lost = stored
         .iter()
         .filter(|((_, id), sizes)| sizes.total().is_some() && is_lost(*id, catalog, &remote));
@@ -116,7 +119,7 @@ async fn rebuild_partition(
     });
     let read: Vec<_> = stream::iter(reads).buffered(MANIFESTS_MAX).try_collect().await?;
     let segments: Vec<_> = read.into_iter().flatten().filter(|it| it.end >= remote.start).collect();
-    let Some((first, last)) = segments.first().zip(segments.last()) else { return Ok(()) };
+    let Some((first, last)) = segments.first().zip(segments.last()) else { return Ok(Vec::new()) };
     if !job.request.is_dry_run {
         record_segments(job, of, &segments, |it| catalog.get(it.id).is_some()).await?;
     }
@@ -127,7 +130,7 @@ async fn rebuild_partition(
         first.start, last.end
     );
     job.report.note("unrecorded_segments", text);
-    Ok(())
+    Ok(segments)
 }
 
 /// Whether a segment that has all its objects lacks its COPY_FINISHED for good.
