@@ -26,7 +26,9 @@ impl Serve<BrokerCore> for MeasureLoads {
                 (key, Usage { bytes_in, bytes_out, appends, log_bytes })
             });
             let busy_us = u64::try_from(core.rt.busy().as_micros()).unwrap_or(u64::MAX);
-            Loads { busy_us, messages: core.mesh.sent().0, partitions: used.collect() }
+            // A simulated core has no thread of its own.
+            let waited_us = core.rt.backend().and_then(|_| thread_waited_us());
+            Loads { busy_us, waited_us, messages: core.mesh.sent().0, partitions: used.collect() }
         })
     }
 }
@@ -45,6 +47,7 @@ pub(crate) struct Meter {
 pub(crate) struct CoreCounters {
     at: Instant,
     busy_us: u64,
+    waited_us: Option<u64>,
     messages: u64,
     bytes_in: u64,
     bytes_out: u64,
@@ -111,8 +114,8 @@ impl Meter {
 
 impl CoreCounters {
     pub(crate) fn of(loads: &Loads, at: Instant) -> Self {
-        let mut sums =
-            Self { at, busy_us: loads.busy_us, messages: loads.messages, ..Self::default() };
+        let Loads { busy_us, waited_us, messages, .. } = *loads;
+        let mut sums = Self { at, busy_us, waited_us, messages, ..Self::default() };
         for (_, usage) in &loads.partitions {
             sums.bytes_in += usage.bytes_in;
             sums.bytes_out += usage.bytes_out;
@@ -134,6 +137,15 @@ impl CoreCounters {
             record_bytes: written.saturating_add(rate(|it| it.bytes_out)),
         }
     }
+
+    /// Like [`Self::since`], but a core that hardly sleeps also counts as busy while it waits for a CPU. Other
+    /// cores' waits do not count, because on a crowded machine every wake-up waits, even under a light load.
+    pub(crate) fn with_waits_since(self, before: Self) -> CoreLoad {
+        let waits = self.waited_us.zip(before.waited_us);
+        let waited_us = waits.map_or(0, |(now, then)| now.saturating_sub(then));
+        let awake = Self { busy_us: self.busy_us.saturating_add(waited_us), ..self }.since(before);
+        if awake.busy_us >= SATURATED_US { awake } else { self.since(before) }
+    }
 }
 
 impl Reading {
@@ -153,6 +165,15 @@ impl Reading {
         Self { usage, last, records: rate(bytes), average: self.average / 2 + last / 2 }
     }
 }
+
+/// The time that the calling thread has waited for a CPU. The file is in memory, so reading it does not block.
+fn thread_waited_us() -> Option<u64> {
+    let stat = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
+    Some(stat.split(' ').nth(1)?.parse::<u64>().ok()? / 1000)
+}
+
+/// A core that runs or waits for a CPU for so long per second has little room for more work.
+const SATURATED_US: u64 = 750_000;
 
 #[cfg(test)]
 mod tests {
@@ -178,6 +199,7 @@ mod tests {
         let after = CoreCounters {
             at,
             busy_us: 1_000_007,
+            waited_us: None,
             messages: 20,
             bytes_in: 40,
             bytes_out: 0,
@@ -187,6 +209,19 @@ mod tests {
             after.since(before),
             CoreLoad { busy_us: 500_000, messages: 10, record_bytes: 30 }
         );
+    }
+
+    #[test]
+    fn waits_for_a_cpu_count_only_for_a_core_that_hardly_sleeps() {
+        let before = CoreCounters { waited_us: Some(7), ..CoreCounters::default() };
+        let at = before.at + std::time::Duration::from_secs(1);
+        let saturated = CoreCounters { at, busy_us: 430_000, waited_us: Some(500_007), ..before };
+        assert_eq!(saturated.with_waits_since(before).busy_us, 930_000);
+        assert_eq!(saturated.since(before).busy_us, 430_000);
+        let light = CoreCounters { busy_us: 100_000, ..saturated };
+        assert_eq!(light.with_waits_since(before).busy_us, 100_000);
+        let unknown = CoreCounters { waited_us: None, ..before };
+        assert_eq!(saturated.with_waits_since(unknown).busy_us, 430_000);
     }
 
     #[test]

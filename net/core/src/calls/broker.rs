@@ -169,6 +169,8 @@ pub struct MeasureLoads;
 pub struct Loads {
     /// The CPU time that the core has used.
     pub busy_us: u64,
+    /// The time that its thread has waited for a CPU, if the kernel reports it.
+    pub waited_us: Option<u64>,
     /// The messages that it has sent to other cores.
     pub messages: u64,
     pub partitions: Vec<(PartitionKey, Usage)>,

@@ -42,7 +42,7 @@ impl Hosts {
             let Ok(response) = response else { continue };
             let counters = CoreCounters::of(&response, core.rt.now());
             if let Some(before) = before.get(host) {
-                let load = counters.since(*before);
+                let load = counters.with_waits_since(*before);
                 let record_bytes = if arrivals.contains(host) { 0 } else { load.record_bytes };
                 loads.push((*host, CoreLoad { record_bytes, ..load }));
             }
