@@ -14,7 +14,7 @@ pub(super) fn find(name: &str) -> Option<&'static Key> {
     }
 }
 
-/// Puts each key into the first free slot from that of its name on.
+/// Puts each key into the slot that its name hashes to, or into the next free slot.
 const fn build() -> [Option<&'static Key>; SLOTS] {
     let mut slots: [Option<&'static Key>; SLOTS] = [None; SLOTS];
     let (mut tables, mut count) = (BROKER_TABLES, 0);

@@ -258,7 +258,7 @@ fn walk(
     Ok(seen)
 }
 
-/// Decodes every record, and lists those that are rejected.
+/// Decodes every record, and lists the rejected records.
 #[inline(never)]
 fn walk_fully(
     batch: &BatchView<'_>,

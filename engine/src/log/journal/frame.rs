@@ -231,7 +231,7 @@ mod tests {
         Target { name: "t-3", topic_id: Uuid([7; 16]), partition: 3, base: 40, position: 0 };
     const POSITION: FramePosition = FramePosition { generation: 9, number: 5, under_way: 1 };
 
-    /// Adds entries of these sizes, each followed by one that is cancelled.
+    /// Adds entries of these sizes, each followed by a cancelled entry.
     fn filled(mut frame: Frame, sizes: &[usize]) -> Frame {
         for size in sizes {
             frame.begin_entry(TARGET, false);

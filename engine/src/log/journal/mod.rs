@@ -167,7 +167,7 @@ struct State {
     /// The frames that are being written or were handed over, in order, and their total length.
     in_flight: VecDeque<Sent>,
     sent_bytes: usize,
-    /// The length of the last of them, which predicts that of the next.
+    /// The length of the last frame sent, which predicts the next frame's length.
     last_sent_bytes: usize,
     halves: [Half; 2],
     /// The writer, while this core has it.
