@@ -205,10 +205,19 @@ fn kafka_and_we_keep_out_of_each_others_directories() {
     let command = broker::serve(&data_of(&home), "127.0.0.1:0");
     let said = process::run(command, b"", LIMIT).expect_failure();
     assert!(said.contains("lock"), "{said}");
+    let controller = kafka.controller().to_owned();
     kafka.stop();
     let broker = Broker::on(home, &[]);
-    let properties = broker.data().with_file_name("server.properties").display().to_string();
-    java.finish("kafka.Kafka", &[&properties], b"").expect_failure();
+    // Only a controller takes the lock first. With the broker role, Kafka would write to our metadata log
+    // before it does, and the outcome would depend on a race between the two writers.
+    let mut command = java.command("kafka.Kafka", "error");
+    command.arg(broker.data().with_file_name("server.properties"));
+    command.args(["--override", "process.roles=controller"]);
+    for key in ["listeners", "advertised.listeners"] {
+        command.arg("--override").arg(format!("{key}=CONTROLLER://{controller}"));
+    }
+    let said = process::run(command, b"", LIMIT).expect_failure();
+    assert!(said.contains("Failed to acquire lock"), "{said}");
     produce(broker.address(), &[], "kept", &[Record::of("still served").to(0)]);
 }
 
