@@ -55,13 +55,30 @@ impl Run {
     /// Lists the topics on each broker that has kept its disk, and that has to know those of `due`.
     pub(super) fn inspect_topics(&mut self, due: &BTreeMap<String, Uuid>) {
         for (machine, facts) in self.facts_of(&self.trusted_brokers(), section::CLUSTER) {
-            let listed = facts.cluster.topics.into_iter().map(|it| (it.name, it.id)).collect();
+            let (mut listed, deadline) = (topics_in(facts), self.now() + SESSION);
+            while self.lacks_only_new_topics(&listed, due) && self.now() < deadline {
+                self.wait(Duration::from_millis(100));
+                if let Some((_, facts)) = self.facts_of(&[machine], section::CLUSTER).pop() {
+                    listed = topics_in(facts);
+                }
+            }
             self.observe(Observation::Topics {
                 machine: id_of(machine).0,
                 listed,
                 due: due.clone(),
             });
         }
+    }
+
+    /// Whether a broker may only be behind. A topic is created once it is committed, and each broker publishes
+    /// it later. A topic that all brokers have listed before gets no such grace.
+    fn lacks_only_new_topics(
+        &self,
+        listed: &BTreeMap<String, Uuid>,
+        due: &BTreeMap<String, Uuid>,
+    ) -> bool {
+        let lacking: Vec<_> = due.keys().filter(|it| listed.get(*it) != due.get(*it)).collect();
+        !lacking.is_empty() && lacking.iter().all(|it| !self.episode.known_topics.contains_key(*it))
     }
 
     /// Looks for members whose ids strangers have.
@@ -154,4 +171,8 @@ impl Run {
         }
         all
     }
+}
+
+fn topics_in(facts: Facts) -> BTreeMap<String, Uuid> {
+    facts.cluster.topics.into_iter().map(|it| (it.name, it.id)).collect()
 }

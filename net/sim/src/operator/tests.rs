@@ -7,7 +7,8 @@ use wire::msg::manage_tier::{ManageTierRequest, ManageTierResponse, action};
 use wire::primitives::Uuid;
 
 use super::Run;
-use super::site::Layout;
+use super::site::{Layout, id_of};
+use crate::invariants;
 use crate::options::{Operator, Options};
 
 #[test]
@@ -43,6 +44,24 @@ fn the_only_voter_changes_the_store_after_a_restart_if_it_knows_the_other_broker
     });
     let last = responses.find(|it| it.is_done || it.error_code != 0).expect("the job ends");
     assert_eq!(last.error_code, 0, "{last:?}");
+}
+
+#[test]
+fn a_broker_has_a_session_to_list_a_new_topic() {
+    let (mut run, _) = grown(1);
+    for (name, heals) in [("late", true), ("missing", false)] {
+        run.world.cut(id_of(0), id_of(1));
+        let id = run.create(run.address(0), name, (1, 1), &[]).expect("the only voter commits");
+        let mut due = run.history.operator.topics.clone();
+        due.insert(name.to_owned(), id);
+        if heals {
+            run.world.heal_all();
+        }
+        run.inspect_topics(&due);
+        let violations = invariants::check(&run.history);
+        let lost = violations.iter().filter(|it| it.message.contains("has lost the topic"));
+        assert_eq!(lost.count(), usize::from(!heals), "{name}");
+    }
 }
 
 /// A tiered cluster that has grown from one node, and that node's disk from before.
