@@ -9,15 +9,16 @@
 //! |---|---|
 //! | a follower | compares its last committed batch with the leader's, and truncates nothing committed. It treats a leader that fails either test as gone |
 //! | a voter | loads no snapshot that has no trace of it |
-//! | the only voter | grants no vote, and stops when it learns of another leader |
+//! | the only voter | grants no vote, and stops when it learns of another leader. If its metadata has no trace of that leader, it does not start again |
 //! | `odradek quorum recover` | raises the epoch further than elections do. That tells the followers that an operator has accepted the loss |
 
 use engine::batch::header::BatchHeader;
-use engine::ids::Offset;
+use engine::ids::{BrokerId, Offset};
 
 use super::snapshot::Snapshot;
-use super::{ElectionState, Quorum, Request, State};
+use super::{Effect, ElectionState, Quorum, Request, State};
 use crate::controller::notes::Note;
+use crate::image::Image;
 use crate::record::ControlRecord;
 
 /// What a follower does when the leader's log ends, or diverges, at an offset.
@@ -74,6 +75,12 @@ impl ElectionState {
     pub fn recoveries(epoch: i32) -> i32 {
         epoch / RECOVERY_EPOCHS
     }
+
+    /// The leader that [has superseded](Quorum::supersede) the only voter `own`, which has this metadata.
+    #[must_use]
+    pub fn superseded_by(&self, own: BrokerId, image: &Image) -> Option<BrokerId> {
+        self.leader.filter(|leader| *leader != own && !has_trace_of(image, *leader))
+    }
 }
 
 impl Quorum {
@@ -109,11 +116,8 @@ impl Quorum {
             ControlRecord::KRaftVoters(set) => set.voters.iter().all(|it| it.voter_id != id.0),
             _ => false,
         });
-        let is_known = image.controllers().get(id).is_some()
-            || image.brokers().get(id).is_some()
-            || Note::Removed(id).is_set(image);
         let has_voted = self.is_voter() && self.committed() > Offset::ZERO;
-        has_voted && lacks_vote && !is_known && !self.was_recovered()
+        has_voted && lacks_vote && !has_trace_of(image, id) && !self.was_recovered()
     }
 
     /// Whether a committed voter set has only this node. No other node can then be elected in the
@@ -137,6 +141,36 @@ impl Quorum {
             && epoch.0 >= self.epoch
             && !receiver.directory.is_zero()
     }
+
+    /// The sender of a request, if it leads this cluster although this node decides alone and has no trace
+    /// of it in `image`. This node's metadata is then the incomplete one, unless an operator has chosen it by a
+    /// recovery. Otherwise epochs prove nothing, because the only voter begins one at each start.
+    #[must_use]
+    pub fn unknown_leader(&self, request: &Request, image: &Image) -> Option<BrokerId> {
+        let &Request::BeginEpoch { leader, epoch, receiver } = request else { return None };
+        // A follower may still be fetching the records that name its leader.
+        let is_unknown = self.decides_alone()
+            && !matches!(self.state, State::Follower(_))
+            && receiver.is_some_and(|it| it.directory.is_zero())
+            && leader != self.config.node
+            && !has_trace_of(image, leader)
+            && ElectionState::recoveries(epoch.0) >= ElectionState::recoveries(self.epoch);
+        is_unknown.then_some(leader)
+    }
+
+    /// Stores an [unknown leader](Self::unknown_leader) in `quorum-state`, where the next start finds it.
+    #[must_use]
+    pub fn supersede(&mut self, leader: BrokerId) -> Effect {
+        self.superseded_by = Some(leader);
+        self.persist()
+    }
+}
+
+/// Whether the metadata has a node's registration, or the note of its removal.
+fn has_trace_of(image: &Image, id: BrokerId) -> bool {
+    image.controllers().get(id).is_some()
+        || image.brokers().get(id).is_some()
+        || Note::Removed(id).is_set(image)
 }
 
 /// How far a recovery raises the epoch. It also keeps the new epochs apart from those that the lost

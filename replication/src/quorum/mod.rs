@@ -145,6 +145,8 @@ pub struct Quorum {
     nobody: VoterSet,
     /// Set while this node may have lost votes or records that it acknowledged.
     blank: Option<Blank>,
+    /// The leader for which this only voter stops. Every later `quorum-state` names it.
+    superseded_by: Option<BrokerId>,
 }
 
 /// This node's role in the current epoch.
@@ -530,7 +532,7 @@ impl Quorum {
 
     fn persist(&self) -> Effect {
         let dynamic = self.kraft_version() >= 1;
-        let leader = self.leader();
+        let leader = self.superseded_by.or(self.leader());
         let state = ElectionState {
             epoch: self.epoch,
             leader,

@@ -181,6 +181,7 @@ impl Quorum {
             now,
             nobody: VoterSet::default(),
             blank,
+            superseded_by: None,
         })
     }
 

@@ -18,7 +18,9 @@ use crate::boot_error::BootError;
 use crate::core::node::{Listening, endpoints, supported_features};
 use crate::dirs::{Found, METADATA_TOPIC, random_id};
 use crate::quorum::replay::{Checked, Replayed, Scan};
-use crate::quorum::{BlankMark, MetaFiles, SyncedEndFile, classify, damage, format, quorum_config};
+use crate::quorum::{
+    BlankMark, MetaFiles, SECOND_HISTORY, SyncedEndFile, classify, damage, format, quorum_config,
+};
 
 /// Rejects metadata that this node cannot start from. The quorum's only voter must have all of it;
 /// any other node loads what it has and fetches the rest.
@@ -113,6 +115,19 @@ fn reject_second_cluster(files: &MetaFiles, synced_end: &SyncedEndFile) -> Resul
     )))
 }
 
+/// Rejects an only voter that has met the leader of another history. That leader may be unreachable now.
+fn reject_superseded(config: &Config, replayed: &Replayed) -> Result<(), BootError> {
+    let (own, image) = (BrokerId(config.node_id), replayed.loader.image());
+    let election = replayed.quorum.election.as_ref().filter(|_| config.is_joinable());
+    let Some(leader) = election.and_then(|it| it.superseded_by(own, image)) else { return Ok(()) };
+    Err(BootError::Mismatch(format!(
+        "this node is the only voter by its own metadata, but node {leader}, which that metadata \
+         lacks, has called it as the active controller of the same cluster; {SECOND_HISTORY}. To \
+         keep this node's metadata instead, stop the other nodes, and run `odradek quorum recover` \
+         here"
+    )))
+}
+
 /// Checks the configured voters against the stored ones. Until the voter set is in the metadata log, all
 /// controllers need the same list, because two lists would allow two majorities.
 fn check_voters(config: &Config, replayed: &Replayed) -> Result<(), BootError> {
@@ -154,6 +169,7 @@ async fn check_alone(
     let mut loader = Loader::default();
     let mut kraft_version = NEW_KRAFT_VERSION;
     if let Some(replayed) = &replayed {
+        reject_superseded(config, replayed)?;
         loader = replayed.loader.clone();
         let mut recovered = replayed.quorum.clone();
         if replayed.is_only_formatted() {

@@ -168,7 +168,12 @@ impl MetadataReplica {
 
     /// Whether this node has another history than the sender of a request, and is stopping therefore. It does
     /// not respond then, because its epoch would unseat the sender.
-    pub(super) fn yields(&self, request: &Request) -> bool {
+    pub(super) async fn yields(self: &Rc<Self>, request: &Request) -> bool {
+        let unknown = self.committed(|it| self.quorum.borrow().unknown_leader(request, it.image()));
+        // With Kafka's settings, the sender's list of voters may be the mistake.
+        if let Some(leader) = unknown.filter(|_| self.core.node.config.is_joinable()) {
+            self.yield_for_good(leader).await;
+        }
         if let Request::BeginEpoch { leader, .. } = request
             && self.quorum.borrow().is_from_rival(request)
         {
@@ -206,11 +211,25 @@ impl MetadataReplica {
         self.follower_state.dispute.get().filter(|it| monotonic(&self.core) < it.last + DISPUTE_GAP)
     }
 
+    /// Stops this node, and keeps it from starting again. After a crash before the write, or if that fails, the
+    /// leader's next call has the same effect.
+    async fn yield_for_good(self: &Rc<Self>, leader: BrokerId) {
+        let _turn = self.turn.lock().await;
+        if self.follower_state.has_yielded.get() {
+            return;
+        }
+        let effect = self.quorum.borrow_mut().supersede(leader);
+        if let Err(why) = self.execute(vec![effect]).await {
+            logging::warn!("failed to store that node {leader} leads this cluster: {why}");
+        }
+        self.yield_to(leader);
+    }
+
     fn yield_to(&self, leader: BrokerId) {
         self.follower_state.has_yielded.set(true);
         self.stop_node(BootError::Mismatch(format!(
             "this node is the only voter by its own metadata, but node {leader} is the active \
-             controller of the same cluster, {}, and expects a voter at this address; {SECOND_HISTORY}",
+             controller of the same cluster, {}, and expects a node at this address; {SECOND_HISTORY}",
             self.core.node.cluster_id
         )));
     }

@@ -52,7 +52,10 @@ impl Serve<QuorumCore> for VoterRequest {
         Self { request, listener, leader_endpoints }: Self,
     ) -> impl Future<Output = VoterResponse> + 'static {
         cold::boxed(async move {
-            let replica = core.replica.get().filter(|replica| !replica.yields(&request))?;
+            let replica = core.replica.get()?;
+            if replica.yields(&request).await {
+                return None;
+            }
             let mut candidate = None;
             match &request {
                 Request::Vote(vote_request) => {

@@ -158,6 +158,45 @@ fn the_majority_keeps_its_metadata_when_the_first_node_returns_on_a_backup() {
 }
 
 #[test]
+fn an_emptied_founder_without_a_vote_stops_in_any_epoch_and_starts_only_after_a_recovery() {
+    // Each start is an epoch, so the founder's is behind the cluster's, or ahead.
+    for starts in [1, 6] {
+        let machines = Machines::new(1);
+        let empty = machines.back_up(0);
+        machines.boot(0, &[CLUSTER, ID]);
+        (1..3).for_each(|machine| machines.boot(machine, &[&machines.join(0)]));
+        machines.until_voters(&[1, 2, 3]);
+        machines.boot(3, &[&machines.join(2)]);
+        machines.until("the fourth serves", || id(3) == Some(4));
+        machines.remove_voter(0);
+        machines.until_voters(&[2, 3, 4]);
+        let isolate =
+            || (1..4).for_each(|it| machines.world.cut(machines.nodes[0], machines.nodes[it]));
+        isolate();
+        machines.restore(0, &empty);
+        for _ in 0..starts {
+            machines.kill(0);
+            machines.boot(0, &[CLUSTER, ID]);
+            machines.until("the second cluster serves", || id(0).is_some());
+        }
+        machines.world.heal_all();
+        let (code, why) = machines.exit(0);
+        assert!(code == ExitCode::Data && why.contains("is the active controller"), "{why}");
+
+        isolate();
+        let (code, why) = machines.rejection(0, &[CLUSTER, ID]);
+        assert!(code == ExitCode::Data && why.contains("odradek quorum recover"), "{why}");
+
+        machines.recover_quorum(0);
+        machines.world.heal_all();
+        machines.boot(0, &[CLUSTER, ID]);
+        machines.until("the recovered node serves", || id(0).is_some());
+        machines.pass(Duration::from_secs(5));
+        assert!(machines.errors.lock().expect("one thread").is_empty(), "no call stops it");
+    }
+}
+
+#[test]
 fn a_broker_gives_up_committed_metadata_only_after_a_recovery_and_sets_it_aside() {
     let machines = Machines::cluster(1, 1);
     let (join, role) = (machines.join(0), "process.roles=broker");

@@ -3,6 +3,8 @@
 use engine::batch::header::BatchHeader;
 
 use super::*;
+use crate::controller::notes::Note;
+use crate::image::Image;
 use crate::record::{self, BatchPlace};
 
 const NOW: Duration = Duration::ZERO;
@@ -95,4 +97,22 @@ fn the_only_voter_yields_to_a_leader_that_is_not_outdated() {
         assert!(!restarted().is_from_rival(&begins(9, directory)));
     }
     assert!(!alone().is_from_rival(&begins(9, Uuid::ZERO)), "a list of voters may be a mistake");
+}
+
+#[test]
+fn only_a_leader_that_the_metadata_lacks_supersedes_the_only_voter() {
+    let (own, other) = (BrokerId(1), BrokerId(2));
+    let receiver = Some(ReplicaKey { id: own, directory: Uuid::ZERO });
+    let invites = |leader| Request::BeginEpoch { leader, epoch: LeaderEpoch(0), receiver };
+    let (empty, mut complete) = (Image::default(), Image::default());
+    let removal = Note::Removed(other).record(&empty, Some("true")).expect("a change");
+    complete.replay(&removal).expect("a config");
+    assert_eq!(alone().unknown_leader(&invites(other), &empty), Some(other));
+    assert_eq!(alone().unknown_leader(&invites(other), &complete), None);
+    assert_eq!(alone().unknown_leader(&invites(own), &empty), None);
+    assert_eq!(restarted().unknown_leader(&invites(other), &empty), None);
+
+    let Effect::Persist { state, .. } = alone().supersede(other) else { panic!("not stored") };
+    assert_eq!(state.superseded_by(own, &empty), Some(other));
+    assert_eq!(state.superseded_by(own, &complete), None, "a leader that has removed itself");
 }
