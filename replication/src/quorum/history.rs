@@ -147,11 +147,10 @@ impl Quorum {
     /// recovery. Otherwise epochs prove nothing, because the only voter begins one at each start.
     #[must_use]
     pub fn unknown_leader(&self, request: &Request, image: &Image) -> Option<BrokerId> {
-        let &Request::BeginEpoch { leader, epoch, receiver } = request else { return None };
+        let &Request::BeginEpoch { leader, epoch, .. } = request else { return None };
         // A follower may still be fetching the records that name its leader.
         let is_unknown = self.decides_alone()
             && !matches!(self.state, State::Follower(_))
-            && receiver.is_some_and(|it| it.directory.is_zero())
             && leader != self.config.node
             && !has_trace_of(image, leader)
             && ElectionState::recoveries(epoch.0) >= ElectionState::recoveries(self.epoch);

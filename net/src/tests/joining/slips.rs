@@ -121,6 +121,23 @@ fn the_majority_keeps_its_metadata_when_the_first_node_returns_empty_with_the_cl
 }
 
 #[test]
+fn an_emptied_voter_that_has_met_the_leader_does_not_start_while_the_others_are_down() {
+    let mut machines = Machines::new(1);
+    machines.boot(0, &[CLUSTER, ID]);
+    (1..3).for_each(|machine| machines.boot(machine, &[&machines.join(0)]));
+    machines.until_voters(&[1, 2, 3]);
+    machines.create(0, "orders");
+    (1..3).for_each(|machine| machines.kill(machine));
+    machines.replace_disk(0, &[CLUSTER, ID]);
+    machines.until("the second cluster serves", || id(0).is_some());
+    (1..3).for_each(|machine| machines.boot(machine, &[&machines.join(0)]));
+    machines.exit(0);
+    (1..3).for_each(|machine| machines.kill(machine));
+    let (code, why) = machines.rejection(0, &[CLUSTER, ID]);
+    assert!(code == ExitCode::Data && why.contains("has called it"), "{why}");
+}
+
+#[test]
 fn the_majority_keeps_its_metadata_when_the_other_history_offers_only_a_snapshot() {
     let mut machines = Machines::new(1);
     machines.boot(0, &[CLUSTER, ID]);
