@@ -79,7 +79,7 @@ impl ElectionState {
     /// The leader that [has superseded](Quorum::supersede) the only voter `own`, which has this metadata.
     #[must_use]
     pub fn superseded_by(&self, own: BrokerId, image: &Image) -> Option<BrokerId> {
-        self.leader.filter(|leader| *leader != own && !has_trace_of(image, *leader))
+        self.leader.filter(|leader| *leader != own && is_unknown_node(image, *leader))
     }
 }
 
@@ -152,7 +152,7 @@ impl Quorum {
         let is_unknown = self.decides_alone()
             && !matches!(self.state, State::Follower(_))
             && leader != self.config.node
-            && !has_trace_of(image, leader)
+            && is_unknown_node(image, leader)
             && ElectionState::recoveries(epoch.0) >= ElectionState::recoveries(self.epoch);
         is_unknown.then_some(leader)
     }
@@ -170,6 +170,14 @@ fn has_trace_of(image: &Image, id: BrokerId) -> bool {
     image.controllers().get(id).is_some()
         || image.brokers().get(id).is_some()
         || Note::Removed(id).is_set(image)
+}
+
+/// Whether this is the id of a node that the metadata never had. UnregisterController, and Kafka's
+/// UnregisterBroker, write no note of the removal, but leave the node's other notes.
+fn is_unknown_node(image: &Image, id: BrokerId) -> bool {
+    id.0 >= 0
+        && !has_trace_of(image, id)
+        && Note::all(image).all(|(note, _)| note.node() != Some(id))
 }
 
 /// How far a recovery raises the epoch. It also keeps the new epochs apart from those that the lost

@@ -104,15 +104,18 @@ fn only_a_leader_that_the_metadata_lacks_supersedes_the_only_voter() {
     let (own, other) = (BrokerId(1), BrokerId(2));
     let receiver = Some(ReplicaKey { id: own, directory: Uuid::ZERO });
     let invites = |leader| Request::BeginEpoch { leader, epoch: LeaderEpoch(0), receiver };
-    let (empty, mut complete) = (Image::default(), Image::default());
-    let removal = Note::Removed(other).record(&empty, Some("true")).expect("a change");
-    complete.replay(&removal).expect("a config");
+    let empty = Image::default();
     assert_eq!(alone().unknown_leader(&invites(other), &empty), Some(other));
-    assert_eq!(alone().unknown_leader(&invites(other), &complete), None);
+    assert_eq!(alone().unknown_leader(&invites(BrokerId(-1)), &empty), None);
     assert_eq!(alone().unknown_leader(&invites(own), &empty), None);
     assert_eq!(restarted().unknown_leader(&invites(other), &empty), None);
 
     let Effect::Persist { state, .. } = alone().supersede(other) else { panic!("not stored") };
     assert_eq!(state.superseded_by(own, &empty), Some(other));
-    assert_eq!(state.superseded_by(own, &complete), None, "a leader that has removed itself");
+    for note in [Note::Removed(other), Note::Member(other), Note::NoVote(other)] {
+        let mut image = Image::default();
+        image.replay(&note.record(&empty, Some("true")).expect("a change")).expect("a config");
+        assert_eq!(alone().unknown_leader(&invites(other), &image), None);
+        assert_eq!(state.superseded_by(own, &image), None, "a leader that has removed itself");
+    }
 }
