@@ -169,10 +169,9 @@ impl MetadataReplica {
     /// Whether this node has another history than the sender of a request, and is stopping therefore. It does
     /// not respond then, because its epoch would unseat the sender.
     pub(super) async fn yields(self: &Rc<Self>, request: &Request) -> bool {
-        let unknown = self.committed(|it| self.quorum.borrow().unknown_leader(request, it.image()));
         // With Kafka's settings, the sender's list of voters may be the mistake.
-        if let Some(leader) = unknown.filter(|_| self.core.node.config.is_joinable()) {
-            self.yield_for_good(leader).await;
+        if self.core.node.config.is_joinable() && self.unknown_leader(request).is_some() {
+            self.yield_for_good(request).await;
         }
         if let Request::BeginEpoch { leader, .. } = request
             && self.quorum.borrow().is_from_rival(request)
@@ -211,13 +210,19 @@ impl MetadataReplica {
         self.follower_state.dispute.get().filter(|it| monotonic(&self.core) < it.last + DISPUTE_GAP)
     }
 
+    fn unknown_leader(&self, request: &Request) -> Option<BrokerId> {
+        self.committed(|it| self.quorum.borrow().unknown_leader(request, it.image()))
+    }
+
     /// Stops this node, and keeps it from starting again. After a crash before the write, or if that fails, the
     /// leader's next call has the same effect.
-    async fn yield_for_good(self: &Rc<Self>, leader: BrokerId) {
+    async fn yield_for_good(self: &Rc<Self>, request: &Request) {
         let _turn = self.turn.lock().await;
         if self.follower_state.has_yielded.get() {
             return;
         }
+        // The last holder of the lock may have applied records, or changed the voters.
+        let Some(leader) = self.unknown_leader(request) else { return };
         let effect = self.quorum.borrow_mut().supersede(leader);
         if let Err(why) = self.execute(vec![effect]).await {
             logging::warn!("failed to store that node {leader} leads this cluster: {why}");
