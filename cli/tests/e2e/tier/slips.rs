@@ -6,6 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 use engine::tier::record::METADATA_TOPIC;
+use rdkafka::message::Message as _;
+use rdkafka::topic_partition_list::Offset;
 
 use super::guards::{folder_of_history, on_a_directory_with};
 use super::restore::{BACKUPS, assert_rejected, kinds, tier};
@@ -14,7 +16,7 @@ use super::{
     watermarks,
 };
 use crate::support::broker::{Broker, binary, free_port, home};
-use crate::support::client::{LIMIT, create_topic};
+use crate::support::client::{self, ENDLESS, LIMIT, Record, create_topic};
 use crate::support::{eventually, process};
 
 /// Makes the topic `history` tiered, calls `later`, and then loses the cluster metadata from that change on.
@@ -109,23 +111,31 @@ fn lost_remote_metadata_is_rebuilt_from_the_store() {
     assert_records(address, "history", 0..250);
 }
 
-#[test]
-fn uploaded_records_that_an_old_backup_lacks_are_reported_and_can_be_restored() {
-    let (mut broker, bucket) = on_a_directory_with(&SETTINGS);
+/// Writes 300 records to `history`, and leaves the broker stopped on a backup of the first 150. Returns the offset
+/// after the uploaded ones.
+fn return_to_backup(broker: &mut Broker) -> i64 {
     let (address, saved) = (&broker.address().to_owned(), home());
     create_topic(address, "history", 1, &TIERED);
     fill(address, "history", 0..150);
-    await_offload(&broker, "history");
+    await_offload(broker, "history");
     assert!(broker.stop().success());
     let (mut copy, backup) = (Command::new("cp"), saved.path().join("data"));
     copy.arg("-a").arg(broker.data()).arg(&backup);
     process::run(copy, b"", LIMIT).expect_success();
     broker.restart();
     fill(address, "history", 150..300);
-    let uploaded_end = await_offload(&broker, "history");
+    let uploaded_end = await_offload(broker, "history");
     broker.kill();
     fs::remove_dir_all(broker.data()).expect("writable");
     fs::rename(&backup, broker.data()).expect("writable");
+    uploaded_end
+}
+
+#[test]
+fn uploaded_records_that_an_old_backup_lacks_are_reported_and_can_be_restored() {
+    let (mut broker, bucket) = on_a_directory_with(&SETTINGS);
+    let address = &broker.address().to_owned();
+    let uploaded_end = return_to_backup(&mut broker);
     recover_and_restart(&mut broker);
     let lacking = format!("uploaded records with offsets 150 to {},", uploaded_end - 1);
     for line in ["tier rebuild --dry-run", "tier rebuild"] {
@@ -148,6 +158,46 @@ fn uploaded_records_that_an_old_backup_lacks_are_reported_and_can_be_restored() 
     }
     odradek(drill.address(), "tier restore --drill").expect_success();
     assert_records(drill.address(), "history", 150..uploaded_end);
+}
+
+#[test]
+fn a_rebuild_replaces_no_record_that_was_written_on_an_old_backup() {
+    let (mut broker, _bucket) = on_a_directory_with(&SETTINGS);
+    let address = &broker.address().to_owned();
+    let uploaded_end = return_to_backup(&mut broker);
+    broker.restart();
+    let assert_left_out = |why: &str| {
+        let run = eventually(why, LIMIT, || {
+            Some(odradek(address, "tier rebuild")).filter(|it| it.out.contains(why))
+        });
+        assert!(!run.status.success() && !run.out.contains("had no record"), "{}", run.out);
+    };
+    assert_left_out("will use their offsets");
+    let records: Vec<_> = (150..300).map(|_| Record::of(b"new".to_vec()).to(0)).collect();
+    client::produce(address, &ENDLESS, "history", &records);
+    assert_left_out("the leader's log share offset");
+    fill(address, "history", 300..450);
+    eventually("only the store has the new records", LIMIT, || {
+        (await_offload(&broker, "history") >= 300).then_some(())
+    });
+    assert_left_out(".log share offset");
+    let read = client::consume(address, "history", 0, Offset::Offset(uploaded_end - 1), 1);
+    assert_eq!(read[0].payload(), Some(&b"new"[..]));
+}
+
+#[test]
+fn a_rebuild_records_the_segments_that_match_the_log() {
+    let (mut broker, _bucket) = on_a_directory_with(&[]);
+    let address = &broker.address().to_owned();
+    create_topic(address, METADATA_TOPIC, 1, &TIERED[3..]);
+    create_topic(address, "history", 1, &[TIERED[0], TIERED[1], TIERED[3]]);
+    fill(address, "history", 0..250);
+    await_status(address, &["2 segments uploaded"]);
+    assert!(broker.stop().success());
+    fs::remove_dir_all(broker.data().join(format!("{METADATA_TOPIC}-0"))).expect("it is there");
+    broker.restart();
+    await_status(address, &["if its records are lost: odradek tier rebuild"]);
+    assert!(odradek(address, "tier rebuild").expect_success().contains("the records of 2 "));
 }
 
 /// A controller and broker 1 with `more` settings, and broker 2, each on its store.

@@ -20,6 +20,7 @@ mod download;
 mod indexes;
 mod layout;
 mod lookup;
+mod single;
 #[cfg(test)]
 mod tests;
 mod walk;

@@ -62,7 +62,7 @@ pub(super) async fn find_diverged(
 }
 
 /// The end offsets of those of the segments' epochs that the leader's log has. `None` after an error.
-async fn epoch_ends(
+pub(super) async fn epoch_ends(
     Job { core, .. }: Job<'_>,
     of: &SegmentId,
     segments: &[RemoteSegment],

@@ -68,7 +68,11 @@ pub(in crate::tier) async fn read(
     Ok(Some(packer.log))
 }
 
-fn fetch(topic: &str, key: PartitionKey, fetch_offset: i64) -> FetchRequest<'_> {
+pub(in crate::tier) fn fetch(
+    topic: &str,
+    key: PartitionKey,
+    fetch_offset: i64,
+) -> FetchRequest<'_> {
     let partition = FetchPartition {
         partition: key.partition.0,
         fetch_offset,

@@ -10,6 +10,7 @@
 
 mod apply;
 mod compacted;
+mod conflicts;
 mod groups;
 mod losses;
 mod partition;

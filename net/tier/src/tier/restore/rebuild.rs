@@ -2,7 +2,7 @@
 //! while the cluster works.
 //!
 //! ```text
-//! list the store ─ read the topic ─ read the manifests that it lacks ─ write their records
+//! list the store ─ read the topic ─ read the manifests that it lacks ─ leave out conflicts ─ write their records
 //! ```
 //!
 //! An upload is recorded before its objects exist, and a deletion begins with the manifest. So in this order,
@@ -23,6 +23,7 @@ use wire::msg::describe_facts::kept;
 use wire::primitives::Uuid;
 
 use super::apply::record_segments;
+use super::conflicts::LiveLog;
 use super::partition::{MANIFESTS_MAX, read_manifest};
 use crate::peer::offsets::{EARLIEST, EARLIEST_LOCAL};
 use crate::tier::backup;
@@ -58,8 +59,10 @@ pub(in crate::tier) async fn rebuild(job: Job<'_>) -> Result<String, String> {
             };
             let of = SegmentId { topic, topic_id, partition, id: Uuid::ZERO };
             let catalog = ledgers.catalog(topic_id, partition).unwrap_or(&empty);
-            let found =
-                rebuild_partition(job, &of, segments, catalog, *start..*local_start).await?;
+            let lost = find_lost(job, &of, segments, catalog, *start..*local_start).await?;
+            let log = LiveLog { job, of: &of, catalog, start: *start, local_start: *local_start };
+            let found = log.without_conflicts(lost).await?;
+            record(job, &of, catalog, &found).await?;
             find_diverged(job, &of, catalog, found, *start).await;
         }
     }
@@ -96,14 +99,15 @@ async fn rebuild_deleted(
         for (&partition, segments) in &stored.partitions {
             let of = SegmentId { topic: stored.name.clone(), topic_id, partition, id: Uuid::ZERO };
             let catalog = ledgers.catalog(topic_id, partition).unwrap_or(&empty);
-            rebuild_partition(job, &of, segments, catalog, 0..0).await?;
+            let lost = find_lost(job, &of, segments, catalog, 0..0).await?;
+            record(job, &of, catalog, &lost).await?;
         }
     }
     Ok(())
 }
 
-/// `remote` are the offsets of the log that its leader's disk lacks. Returns the segments that had no record.
-async fn rebuild_partition(
+/// The segments that have no record. `remote` are the offsets of the log that its leader's disk lacks.
+async fn find_lost(
     job: Job<'_>,
     of: &SegmentId,
     stored: &StoredSegments,
@@ -118,10 +122,18 @@ async fn rebuild_partition(
         read_manifest(job, ParsedName { id, start, kind: ObjectKind::Manifest }, *sizes)
     });
     let read: Vec<_> = stream::iter(reads).buffered(MANIFESTS_MAX).try_collect().await?;
-    let segments: Vec<_> = read.into_iter().flatten().filter(|it| it.end >= remote.start).collect();
-    let Some((first, last)) = segments.first().zip(segments.last()) else { return Ok(Vec::new()) };
+    Ok(read.into_iter().flatten().filter(|it| it.end >= remote.start).collect())
+}
+
+async fn record(
+    job: Job<'_>,
+    of: &SegmentId,
+    catalog: &Catalog,
+    segments: &[RemoteSegment],
+) -> Result<(), String> {
+    let Some((first, last)) = segments.first().zip(segments.last()) else { return Ok(()) };
     if !job.request.is_dry_run {
-        record_segments(job, of, &segments, |it| catalog.get(it.id).is_some()).await?;
+        record_segments(job, of, segments, |it| catalog.get(it.id).is_some()).await?;
     }
     let (name, count) = (format!("{}-{}", of.topic, of.partition), segments.len());
     job.report.count("segments", count);
@@ -130,7 +142,7 @@ async fn rebuild_partition(
         first.start, last.end
     );
     job.report.note("unrecorded_segments", text);
-    Ok(segments)
+    Ok(())
 }
 
 /// Whether a segment that has all its objects lacks its COPY_FINISHED for good.
