@@ -38,7 +38,7 @@ pub(super) async fn find_diverged(
             "{name}: its leader does not report its epochs, so it is unknown whether the log has all \
              uploaded records; repeat the command"
         );
-        report.note("unknown_epochs", text);
+        report.add("unknown_epochs", request.action == action::REBUILD, text);
         return;
     };
     let (mut first, mut last) = (i64::MAX, -1_i64);
