@@ -200,6 +200,25 @@ fn a_rebuild_records_the_segments_that_match_the_log() {
     assert!(odradek(address, "tier rebuild").expect_success().contains("the records of 2 "));
 }
 
+#[test]
+fn a_sole_voter_that_is_held_back_is_at_risk_with_nothing_to_upload() {
+    let (mut broker, bucket) = on_a_directory_with(&[BACKUPS]);
+    let address = &broker.address().to_owned();
+    create_topic(address, "history", 1, &TIERED);
+    fill(address, "history", 0..150);
+    await_offload(&broker, "history");
+    assert!(broker.stop().success());
+    let mut folders = fs::read_dir(bucket.path().join("odradek")).expect("it is there").flatten();
+    let object = folders.next().expect("the cluster's folder").path().join("broker-9");
+    fs::write(&object, [0_u8]).expect("writable");
+    broker.restart();
+    await_status(address, &["at risk", "tiered storage fails for 1 replica", "lacks broker 9"]);
+    fs::remove_file(&object).expect("it is there");
+    eventually("the node may upload again", LIMIT, || {
+        odradek(address, "status").out.starts_with("well").then_some(())
+    });
+}
+
 /// A controller and broker 1 with `more` settings, and broker 2, each on its store.
 fn two_brokers(stores: [&Path; 2], more: &[&str]) -> (Broker, Broker) {
     let [first, second] = stores.map(|it| format!("odradek.tier.url=file://{}", it.display()));

@@ -30,6 +30,8 @@ pub struct CoreFacts {
     pub store_failure: Option<String>,
     /// Why the backup that this core writes is not up to date.
     pub backup_failure: Option<String>,
+    /// Why no core of this node may change the store, if its disk may be an old backup.
+    pub history_failure: Option<String>,
     /// The remote segments that this core's sweeper keeps.
     pub kept: Vec<KeptFacts>,
     /// A size limit was reached.

@@ -44,6 +44,8 @@ pub(crate) struct Fence {
     is_marked: Cell<bool>,
     /// On core 0: whether this node's history has passed its check. Only a restart can bring another disk.
     has_checked_history: Cell<bool>,
+    /// On core 0: the reason, while that check finds a broker that the metadata lacks.
+    pub(super) history_failure: RefCell<Option<String>>,
     looking: Mutex<()>,
     /// Ends the name of the object with which this core tries a write.
     probe: Cell<u64>,
@@ -56,6 +58,11 @@ impl TierCore {
         Box::pin(presence::check_shared(self)).await?;
         // That may have taken longer than a restore waits.
         self.check_restores().await
+    }
+
+    /// On core 0: why this node is held back, if its disk may be an old backup.
+    pub fn history_failure(&self) -> Option<String> {
+        self.fence.history_failure.borrow().clone()
     }
 
     /// Fails if a restore holds this cluster back: one from the store, or one of this node's disk.
@@ -199,6 +206,7 @@ async fn check_history_once(core: &TierCore, folder: Folder<'_>) -> Result<(), S
         Box::pin(presence::check_history(core, folder)).await?;
         core.fence.has_checked_history.set(true);
     }
+    core.fence.history_failure.take();
     Ok(())
 }
 

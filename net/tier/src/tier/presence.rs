@@ -43,7 +43,8 @@ pub(super) async fn run(core: Rc<TierCore>, tier: Rc<Tier>) {
         if is_due {
             // A versioned bucket keeps each write, and that of any broker shows that the cluster runs.
             let alive_ms = last_alive_ms(folder).await;
-            if known_ms.is_none() || alive_ms <= known_ms {
+            // A node that is held back must notice the remedy, even with nothing to upload.
+            if known_ms.is_none() || alive_ms <= known_ms || core.history_failure().is_some() {
                 fence::renew(&core).await;
             }
             (known_ms, due) = (alive_ms, core.rt.now() + period);
@@ -117,12 +118,14 @@ pub(super) async fn check_history(core: &TierCore, folder: Folder<'_>) -> Result
     let visit = |Object { key, .. }: Object| {
         let id = key.strip_prefix(prefix.as_str()).and_then(|it| it.parse().ok()).map(BrokerId);
         let Some(id) = id.filter(is_unknown) else { return Ok(()) };
-        Err(format!(
+        let reason = format!(
             "this node neither uploads nor deletes remote segments, because its metadata lacks broker \
              {id}, which has written {key}; this node's disk may be a backup. Start that broker, or \
              delete that object if it is gone for good. If it follows another active controller, see \
              \"A controller with another history\" in the manual"
-        ))
+        );
+        core.fence.history_failure.replace(Some(reason.clone()));
+        Err(reason)
     };
     folder::list(folder.tier, prefix, visit).await
 }

@@ -75,13 +75,7 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
         ages_ms,
         ..DescribeFactsResponse::default()
     };
-    for core in cores {
-        match core {
-            Some(core) => add_core(&viewer, *core, &mut response),
-            None => response.is_partial = true,
-        }
-        cx.core.rt.yield_now().await;
-    }
+    add_cores(&viewer, cores, &mut response).await;
     if wants(section::DIRS) {
         response.dirs.extend(offline_since_start(&cx.core));
     }
@@ -250,6 +244,22 @@ fn offline_since_start(core: &ApiCore) -> impl Iterator<Item = DirFacts> {
     })
 }
 
+async fn add_cores(
+    viewer: &Viewer<'_>,
+    cores: Vec<Option<Box<CoreFacts>>>,
+    response: &mut DescribeFactsResponse,
+) {
+    let held_back = cores.iter().flatten().find_map(|it| it.history_failure.clone());
+    for core in cores {
+        match core {
+            Some(core) => add_core(viewer, *core, response),
+            None => response.is_partial = true,
+        }
+        viewer.cx.core.rt.yield_now().await;
+    }
+    add_tier_problem(held_back.as_deref(), response);
+}
+
 fn add_core(viewer: &Viewer<'_>, core: CoreFacts, response: &mut DescribeFactsResponse) {
     let sees_topic = |name: &str| viewer.sees(ResourceKind::Topic, name);
     response.is_partial |= core.is_partial;
@@ -270,6 +280,15 @@ fn add_core(viewer: &Viewer<'_>, core: CoreFacts, response: &mut DescribeFactsRe
             group.commits.retain(|commit| sees_topic(&commit.topic));
             response.groups.push(group);
         }
+    }
+}
+
+/// Gives a `problem` of the whole node to its tiered replicas, which notice it only when they have work.
+fn add_tier_problem(problem: Option<&str>, response: &mut DescribeFactsResponse) {
+    let Some(problem) = problem else { return };
+    let tiered = response.replicas.iter_mut().filter_map(|it| it.tier.as_mut());
+    for tier in tiered.filter(|it| it.problem.is_none()).take(TIER_PROBLEMS_MAX) {
+        tier.problem = Some(problem.to_owned());
     }
 }
 
@@ -319,6 +338,7 @@ impl Serve<ApiCore, ColdApis> for GatherFacts {
                 facts.replicas = replicas::describe(&core, &topics, &mut room).await;
                 facts.is_partial |= room.is_exceeded;
                 facts.kept = core.tier.kept();
+                facts.history_failure = core.tier.history_failure().map(replicas::short);
             }
             if sections & (section::DIRS | section::REPLICAS) != 0
                 && let Some(tier) = core.engine.tier()
@@ -342,6 +362,8 @@ impl Serve<ApiCore, ColdApis> for GatherFacts {
     }
 }
 
+/// These texts are added after the size of their section is checked.
+const TIER_PROBLEMS_MAX: usize = 1_000;
 /// The size limits of the sections: about 350 000 partitions, 300 000 replicas and 100 000 committed
 /// offsets. The cores have equal shares of the last two.
 const CLUSTER_BYTES_MAX: usize = 48 << 20;
