@@ -8,6 +8,7 @@ use std::pin::pin;
 
 use cold::{BTreeMap, BTreeSet, Sort as _};
 use engine::batch::header::BatchHeader;
+use engine::batch::legacy;
 use engine::ids::PartitionId;
 use engine::rt::store::StoreErrorKind;
 use engine::tier::catalog::Catalog;
@@ -72,7 +73,9 @@ impl LiveLog<'_> {
             Some(image.topics().partition(of.topic_id, PartitionId(of.partition))?.leader_epoch.0)
         });
         let Some((epoch, ends)) = epoch.zip(epoch_ends(job, of, &all).await) else {
-            let text = format!("{name} is left out, because no leader reports its epochs");
+            let text = format!(
+                "{name} is left out, because no leader reports its epochs; repeat the command"
+            );
             job.report.problem("no_leader", text);
             return Ok(Vec::new());
         };
@@ -157,7 +160,7 @@ impl LiveLog<'_> {
         let data = data.ok_or_else(|| Failure::network("its leader's response leaves it out"))?;
         Failure::check(data.error_code)?;
         let header = match data.records {
-            Some(Records::Inline(bytes)) => BatchHeader::decode(bytes).ok(),
+            Some(Records::Inline(bytes)) => legacy::stored_header(bytes).ok(),
             _ => None,
         };
         header.ok_or_else(|| Failure::new(ErrorCode::INVALID_RECORD, "the leader returns no batch"))
