@@ -162,7 +162,7 @@ fn uploaded_records_that_an_old_backup_lacks_are_reported_and_can_be_restored() 
 
 #[test]
 fn a_rebuild_replaces_no_record_that_was_written_on_an_old_backup() {
-    let (mut broker, _bucket) = on_a_directory_with(&SETTINGS);
+    let (mut broker, bucket) = on_a_directory_with(&SETTINGS);
     let address = &broker.address().to_owned();
     let uploaded_end = return_to_backup(&mut broker);
     broker.restart();
@@ -183,6 +183,13 @@ fn a_rebuild_replaces_no_record_that_was_written_on_an_old_backup() {
     assert_left_out(".log share offset");
     let read = client::consume(address, "history", 0, Offset::Offset(uploaded_end - 1), 1);
     assert_eq!(read[0].payload(), Some(&b"new"[..]));
+
+    // A restore cannot know which history is the right one.
+    let ((drill, store), mut copy) = (on_a_directory_with(&[]), Command::new("cp"));
+    copy.arg("-a").arg(folder_of_history(&bucket)).arg(store.path());
+    process::run(copy, b"", LIMIT).expect_success();
+    let (is_ok, report) = tier(drill.address(), "restore --drill");
+    assert!(!is_ok && kinds(&report).contains(&"conflicting_segment"), "{report}");
 }
 
 #[test]

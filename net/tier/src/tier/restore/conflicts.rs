@@ -1,16 +1,17 @@
-//! Keeps a rebuild from recording segments that would replace other records.
+//! Keeps a rebuild from recording segments that would replace other records, and reports them in a restore.
 //!
 //! Readers choose a segment by its offsets and leader epochs, and a node on an old backup uses both again. So a
 //! segment must match every other copy of its offsets. Two histories do not meet again after they have parted,
 //! so only the last batch that two copies share is compared.
 
 use std::pin::pin;
+use std::time::Duration;
 
 use cold::{BTreeMap, BTreeSet, Sort as _};
 use engine::batch::header::BatchHeader;
 use engine::batch::legacy;
 use engine::ids::PartitionId;
-use engine::rt::store::StoreErrorKind;
+use engine::rt::store::{StoreError, StoreErrorKind};
 use engine::tier::catalog::Catalog;
 use engine::tier::names::ObjectNames;
 use engine::tier::record::{RemoteSegment, SegmentId, SegmentState};
@@ -88,21 +89,22 @@ impl LiveLog<'_> {
         all.retain(|it| it.end >= self.start && served(it, &ends, epoch) == Served::Now);
         all.cold_sort_by_key(|it| it.start);
         let compared = stream::iter(overlaps(&all, &accepted, self.local_start))
-            .map(|it| async move { (it, self.is_same(it).await) });
+            .map(|it| async move { (it, is_same(job, of, it).await) });
         let mut compared = pin!(compared.buffered(COMPARISONS_MAX));
-        while let Some((Overlap { segment, other, last_offset }, is_same)) = compared.next().await {
-            let (kind, why) = match is_same {
+        while let Some((Overlap { segment, other, last_offset }, outcome)) = compared.next().await {
+            let (kind, why) = match outcome {
                 Ok(true) => continue,
                 Ok(false) => (CONFLICT, format!("have different records there. {REMEDY}")),
                 // Each further comparison would wait for its timeout.
                 Err(failure) if failure.code == ErrorCode::NETWORK_EXCEPTION => {
                     return Err(format!("cannot compare the segments of {name}: {failure}"));
                 }
-                Err(failure) => ("unverified_segment", format!("cannot be compared: {failure}")),
+                Err(failure) => (UNVERIFIED, format!("cannot be compared: {failure}")),
             };
             for (one, rival) in [(Some(segment), other), (other, Some(segment))] {
                 let Some(one) = one.filter(|it| accepted.remove(&it.id)) else { continue };
-                let rival = rival.map_or_else(|| "the leader's log".to_owned(), |it| self.key(it));
+                let rival =
+                    rival.map_or_else(|| "the leader's log".to_owned(), |it| log_key(job, of, it));
                 self.report(
                     kind,
                     one,
@@ -114,67 +116,99 @@ impl LiveLog<'_> {
         Ok(lost)
     }
 
-    /// A header has the batch's producer and timestamps, and the checksum of its records.
-    async fn is_same(&self, overlap: Overlap<'_>) -> Result<bool, Failure> {
-        let Overlap { segment, other, last_offset } = overlap;
-        let own = self.stored_header(segment, last_offset).await?;
-        let other = match other {
-            Some(other) => self.stored_header(other, last_offset).await?,
-            None => Some(self.leader_header(last_offset).await?),
-        };
-        // A topic that was once compacted may have no batch there.
-        let has_offset = |it: &BatchHeader| it.base_offset.0 <= last_offset;
-        Ok(own.filter(has_offset) == other.filter(has_offset))
-    }
-
-    async fn stored_header(
-        &self,
-        segment: &RemoteSegment,
-        offset: i64,
-    ) -> Result<Option<BatchHeader>, Failure> {
-        let tier = self.job.core.tier().map_err(Failure::network)?;
-        let header = tier.batch_header(self.of, segment, offset).await;
-        header.map_err(|error| match error.kind {
-            StoreErrorKind::Transient => Failure::network(error),
-            _ => Failure::new(ErrorCode::INVALID_RECORD, error.to_string()),
-        })
-    }
-
-    async fn leader_header(&self, offset: i64) -> Result<BatchHeader, Failure> {
-        let (core, of) = (self.job.core, self.of);
-        let key = PartitionKey { topic: of.topic_id, partition: PartitionId(of.partition) };
-        let leader = core.with_image(|it| it.topics().partition(key.topic, key.partition)?.leader);
-        let leader = leader.ok_or(Failure::bare(ErrorCode::LEADER_NOT_AVAILABLE))?;
-        // The first batch is returned whatever its size.
-        let request = FetchRequest {
-            min_bytes: 1,
-            max_bytes: 1,
-            max_wait_ms: FETCH_WAIT_MS,
-            isolation_level: READ_UNCOMMITTED,
-            ..fetch(&of.topic, key, offset)
-        };
-        let frame = core.send(leader, &request).await?;
-        let response: FetchResponse<'_> = frame.read().map_err(Failure::network)?;
-        Failure::check(response.error_code)?;
-        let data = response.responses.first().and_then(|topic| topic.partitions.first());
-        let data = data.ok_or_else(|| Failure::network("its leader's response leaves it out"))?;
-        Failure::check(data.error_code)?;
-        let header = match data.records {
-            Some(Records::Inline(bytes)) => legacy::stored_header(bytes).ok(),
-            _ => None,
-        };
-        header.ok_or_else(|| Failure::new(ErrorCode::INVALID_RECORD, "the leader returns no batch"))
-    }
-
-    fn key(&self, segment: &RemoteSegment) -> String {
-        ObjectNames::of_id(&self.job.tier.config.prefix, self.of, segment).log
-    }
-
     fn report(&self, kind: &str, segment: &RemoteSegment, why: &str) {
-        let (key, first, last) = (self.key(segment), segment.start, segment.end);
+        let (key, first, last) = (log_key(self.job, self.of, segment), segment.start, segment.end);
         let text = format!("{key} with offsets {first} to {last} is left out, because {why}");
         self.job.report.problem(kind, text);
     }
+}
+
+/// Reports the segments that a restore or an undelete takes for one log, although their records differ. Each log's
+/// segments are sorted by their base offsets.
+pub(super) async fn find_mixed(job: Job<'_>, logs: &[(&SegmentId, &[RemoteSegment])]) {
+    let mut all: Vec<(&SegmentId, Overlap<'_>)> = Vec::new();
+    for &(of, segments) in logs {
+        let ids: BTreeSet<Uuid> = segments.iter().map(|it| it.id).collect();
+        all.extend(overlaps(segments, &ids, i64::MAX).into_iter().map(|it| (of, it)));
+    }
+    if all.is_empty() {
+        return;
+    }
+    job.report.progress("comparing the segments that overlap");
+    // The uploads of two brokers overlap after most changes of leader, so they come last.
+    all.cold_sort_by_key(|(_, it)| it.other.is_some_and(|other| other.broker != it.segment.broker));
+    let (mut unverified, mut why) = (all.len(), format!("the time limit is {MIXED_TIMEOUT:?}"));
+    let compared = stream::iter(all)
+        .map(|(of, it)| async move { (of, it, is_same(job, of, it).await) })
+        .buffer_unordered(COMPARISONS_MAX);
+    let mut compared = pin!(compared.take_until(job.core.rt.sleep(MIXED_TIMEOUT)));
+    while let Some((of, Overlap { segment, other, last_offset }, outcome)) = compared.next().await {
+        unverified -= usize::from(outcome.is_ok());
+        match (outcome, other) {
+            (Ok(false), Some(other)) => {
+                let [one, other] = [segment, other].map(|it| log_key(job, of, it));
+                let text = format!(
+                    "{one} and {other} have different records at offset {last_offset}, so consumers can \
+                     get a mix of both; see \"Two histories with the same epochs\" in the manual"
+                );
+                job.report.problem(CONFLICT, text);
+            }
+            (Err(failure), _) => why = failure.to_string(),
+            _ => {}
+        }
+    }
+    if unverified > 0 {
+        let text = format!("{unverified} pairs of overlapping segments are not compared: {why}");
+        job.report.note(UNVERIFIED, text);
+    }
+}
+
+/// A header has the batch's producer and timestamps, and the checksum of its records.
+async fn is_same(job: Job<'_>, of: &SegmentId, overlap: Overlap<'_>) -> Result<bool, Failure> {
+    let Overlap { segment, other, last_offset } = overlap;
+    let tier = job.core.tier().map_err(Failure::network)?;
+    let failed = |error: StoreError| match error.kind {
+        StoreErrorKind::Transient => Failure::network(error),
+        _ => Failure::new(ErrorCode::INVALID_RECORD, error.to_string()),
+    };
+    let own = tier.batch_header(of, segment, last_offset).await.map_err(failed)?;
+    let other = match other {
+        Some(other) => tier.batch_header(of, other, last_offset).await.map_err(failed)?,
+        None => Some(leader_header(job, of, last_offset).await?),
+    };
+    // A topic that was once compacted may have no batch there.
+    let has_offset = |it: &BatchHeader| it.base_offset.0 <= last_offset;
+    Ok(own.filter(has_offset) == other.filter(has_offset))
+}
+
+async fn leader_header(job: Job<'_>, of: &SegmentId, offset: i64) -> Result<BatchHeader, Failure> {
+    let core = job.core;
+    let key = PartitionKey { topic: of.topic_id, partition: PartitionId(of.partition) };
+    let leader = core.with_image(|it| it.topics().partition(key.topic, key.partition)?.leader);
+    let leader = leader.ok_or(Failure::bare(ErrorCode::LEADER_NOT_AVAILABLE))?;
+    // The first batch is returned whatever its size.
+    let request = FetchRequest {
+        min_bytes: 1,
+        max_bytes: 1,
+        max_wait_ms: FETCH_WAIT_MS,
+        isolation_level: READ_UNCOMMITTED,
+        ..fetch(&of.topic, key, offset)
+    };
+    let frame = core.send(leader, &request).await?;
+    let response: FetchResponse<'_> = frame.read().map_err(Failure::network)?;
+    Failure::check(response.error_code)?;
+    let data = response.responses.first().and_then(|topic| topic.partitions.first());
+    let data = data.ok_or_else(|| Failure::network("its leader's response leaves it out"))?;
+    Failure::check(data.error_code)?;
+    let header = match data.records {
+        Some(Records::Inline(bytes)) => legacy::stored_header(bytes).ok(),
+        _ => None,
+    };
+    header.ok_or_else(|| Failure::new(ErrorCode::INVALID_RECORD, "the leader returns no batch"))
+}
+
+fn log_key(job: Job<'_>, of: &SegmentId, segment: &RemoteSegment) -> String {
+    ObjectNames::of_id(&job.tier.config.prefix, of, segment).log
 }
 
 /// `ends` are the end offsets of the log's epochs. Only the segment's last epoch counts, because readers stop
@@ -210,8 +244,11 @@ fn overlaps<'a>(
 }
 
 const CONFLICT: &str = "conflicting_segment";
+const UNVERIFIED: &str = "unverified_segment";
 const REMEDY: &str = "Move the objects of the lost history to another store, and repeat the command; see \
      \"Two histories with the same epochs\" in the manual";
+/// Clients wait for a restore, and a large store can have very many overlaps.
+const MIXED_TIMEOUT: Duration = Duration::from_secs(30);
 /// Each holds a batch in memory.
 const COMPARISONS_MAX: usize = 8;
 /// The leader may have dropped the segment meanwhile, and then downloads the batch.

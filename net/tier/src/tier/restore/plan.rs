@@ -15,6 +15,7 @@ use wire::record::backup::{RestoredConfig, RestoredPartition, RestoredSetting, R
 use wire::record::metadata::MetadataRecord;
 
 use super::compacted;
+use super::conflicts::find_mixed;
 use super::losses::{self, Times};
 use super::partition::{Log, MANIFESTS_MAX};
 use super::source::Source;
@@ -242,13 +243,14 @@ pub(super) async fn read_logs(
             topic.partitions.get(partition as usize).map_or(0, |it| it.log_start_offset);
         let log = Log::read(job, &of, segments, log_start.max(0)).await?;
         job.report.count("unused_segments", segments.len() - log.segments.len());
-        Ok::<_, String>((topic.topic_id, partition, log))
+        Ok::<_, String>((of, log))
     });
+    let read: Vec<(SegmentId, Log)> = reads.buffered(PARTITIONS_AT_ONCE).try_collect().await?;
+    let segments: Vec<_> = read.iter().map(|(of, log)| (of, log.segments.as_slice())).collect();
+    find_mixed(job, &segments).await;
     let mut logs = BTreeMap::<Uuid, BTreeMap<i32, Log>>::new();
-    for (topic, partition, log) in
-        reads.buffered(PARTITIONS_AT_ONCE).try_collect::<Vec<_>>().await?
-    {
-        logs.entry(topic).or_default().insert(partition, log);
+    for (of, log) in read {
+        logs.entry(of.topic_id.0).or_default().insert(of.partition, log);
     }
     Ok(logs)
 }
