@@ -75,6 +75,12 @@ impl Minio {
         }
     }
 
+    /// Whether a key begins with `prefix`. Unlike [`Self::objects`], it takes one small request.
+    pub(crate) fn has_objects(&self, prefix: &str) -> bool {
+        let page = self.expect("GET", &format!("?list-type=2&max-keys=1&prefix={prefix}"), None);
+        String::from_utf8_lossy(&page).contains("<Key>")
+    }
+
     pub(crate) fn get(&self, key: &str) -> Vec<u8> {
         self.expect("GET", &format!("/{key}"), None)
     }

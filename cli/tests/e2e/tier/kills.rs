@@ -2,7 +2,7 @@
 //! `ODRADEK_KILL_ROUNDS` sets the number of kills.
 
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::{TIERED, borrowed, objects, odradek, settings};
 use crate::kill_brokers::{Load, PARTITIONS, TOPIC, number, rounds, verify};
@@ -48,7 +48,20 @@ fn no_record_is_lost_and_no_object_leaks_when_brokers_are_killed() {
     }
     // An object that no record of the metadata topic names would stay.
     odradek(&cluster.addresses(), &format!("topic delete {TOPIC}")).expect_success();
-    eventually("all objects are deleted", LIMIT * 2, || {
-        objects(&minio, TOPIC, "").is_empty().then_some(())
-    });
+    let began = Instant::now();
+    // Listing all objects again and again would take the CPU from their deletion.
+    while minio.has_objects(&format!("{TOPIC}-")) || !objects(&minio, TOPIC, "").is_empty() {
+        assert!(began.elapsed() < LIMIT * 2, "{}", describe_leftovers(&minio));
+        thread::sleep(Duration::from_millis(500));
+    }
+    println!("all objects are deleted after {:.0?}", began.elapsed());
+}
+
+/// Counts twice, which distinguishes a slow deletion from a leak.
+fn describe_leftovers(minio: &Minio) -> String {
+    let before = objects(minio, TOPIC, "").len();
+    thread::sleep(Duration::from_secs(10));
+    let left = objects(minio, TOPIC, "");
+    let (after, first) = (left.len(), &left[..left.len().min(10)]);
+    format!("{before} objects were not deleted in time; 10 s later {after} are left: {first:?}")
 }
