@@ -18,7 +18,7 @@
 //! partition.
 //!
 //! The state passes through core 0, which also publishes the metadata. So the new core has every image that the
-//! old core had. Partitions of the internal topics do not move: their coordinators live on the owner core.
+//! old core had. Partitions of the coordinators' topics do not move: a coordinator lives on the owner core.
 
 mod guests;
 mod hosts;
