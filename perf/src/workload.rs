@@ -316,7 +316,8 @@ impl Workload {
     /// Like [`Self::load`], with a driver file of the OpenMessaging Benchmark.
     pub(crate) fn load_with(name_or_path: &str, driver: Option<&Path>) -> Result<Self> {
         let path = Path::new(name_or_path);
-        if path.extension().is_some_and(|ending| ending == "yaml" || ending == "yml") {
+        let ending = path.extension().unwrap_or_default();
+        if ending.eq_ignore_ascii_case("yaml") || ending.eq_ignore_ascii_case("yml") {
             return omb::load(path, driver);
         }
         ensure!(driver.is_none(), "--driver is only for .yaml workloads, not for {name_or_path}");

@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use self::driver::Driver;
-use self::keys::Keys;
+use self::keys::{Keys, is_blank};
 use super::{Consume, Produce, Topic, Workload};
 use crate::stamp::STAMP_BYTES;
 use crate::units::{Bytes, Span};
@@ -100,16 +100,13 @@ impl FromStr for Generator {
 
 /// Loads a workload file, with the settings of a driver file.
 pub(super) fn load(path: &Path, driver: Option<&Path>) -> Result<Workload> {
-    let text = |path: &Path| {
-        read(path, TEXT_BYTES_MAX).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
-    };
     let driver = match driver {
         Some(it) => {
-            Driver::parse(&text(it)?).with_context(|| format!("driver {}", it.display()))?
+            Driver::parse(&read_text(it)?).with_context(|| format!("driver {}", it.display()))?
         }
         None => Driver::parse("")?,
     };
-    parse(path, &text(path)?, driver).with_context(|| format!("workload {}", path.display()))
+    parse(path, &read_text(path)?, driver).with_context(|| format!("workload {}", path.display()))
 }
 
 fn parse(path: &Path, text: &str, driver: Driver) -> Result<Workload> {
@@ -191,6 +188,15 @@ fn payload_file(name: Option<String>, workload: &Path, record: Bytes) -> Result<
     let (found, wanted) = (bytes.len(), record.len());
     ensure!(found == wanted, "{name} has {found} bytes, but messageSize is {wanted}");
     Ok(bytes)
+}
+
+fn read_text(path: &Path) -> Result<String> {
+    let text = config::text::decode_or_latin1(&read(path, TEXT_BYTES_MAX)?);
+    // In YAML, a carriage return alone ends a line too.
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    // Every key of a driver has a default, so an empty one would silently measure another load.
+    ensure!(!text.lines().all(is_blank), "{} has no keys: name another file", path.display());
+    Ok(text)
 }
 
 fn read(path: &Path, bytes_max: u64) -> Result<Vec<u8>> {

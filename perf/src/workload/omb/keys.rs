@@ -20,7 +20,7 @@ impl Keys {
     /// Parses the part of YAML that the benchmark's files use: one mapping of scalars and `|` blocks.
     pub(super) fn parse(text: &str) -> Result<Self> {
         let mut keys = Self::default();
-        let mut lines = text.trim_start_matches('\u{feff}').lines().zip(1_u32..).peekable();
+        let mut lines = text.lines().zip(1_u32..).peekable();
         while let Some((line, number)) = lines.next() {
             if is_blank(line) || line.trim_end() == "---" {
                 continue;
@@ -85,9 +85,12 @@ impl Keys {
         let text = self.text(key);
         let value = text.as_ref().map_or(default, |text| text.replace('_', "").parse().ok());
         value.filter(|value| range.contains(value)).unwrap_or_else(|| {
-            let (text, min, max) =
-                (text.as_deref().unwrap_or("missing"), range.start(), range.end());
-            self.reject(key, &format!("is {text}, but only {min} to {max} are supported"));
+            let (min, max) = (range.start(), range.end());
+            let why = match &text {
+                Some(text) => format!("is {text}, but only {min} to {max} are supported"),
+                None => format!("is missing: set it to a number from {min} to {max}"),
+            };
+            self.reject(key, &why);
             *min
         })
     }
@@ -123,7 +126,7 @@ impl Keys {
     }
 }
 
-fn is_blank(line: &str) -> bool {
+pub(super) fn is_blank(line: &str) -> bool {
     line.trim_start().chars().next().is_none_or(|first| first == '#')
 }
 

@@ -115,3 +115,22 @@ fn the_shares_of_generators_add_up() {
         assert_eq!(share("topics: 1", wrong), None, "{wrong}");
     }
 }
+
+#[test]
+fn files_are_read_as_editors_save_them() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (path, driver) = (folder.path().join("orders.YAML"), folder.path().join("driver.yaml"));
+    fs::write(&path, WORKLOAD).expect("writable");
+    let nodes = |bytes: Vec<u8>| {
+        fs::write(&driver, bytes).expect("writable");
+        Workload::load_with(&path.to_string_lossy(), Some(driver.as_path())).map(|it| it.nodes)
+    };
+    let text = format!("\u{feff}# A licence.\n{DRIVER}");
+    let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert_eq!(nodes(utf16).expect("UTF-16"), 2);
+    for end in ["\n", "\r\n", "\r"] {
+        assert_eq!(nodes(text.replace('\n', end).into_bytes()).expect("valid"), 2, "{end:?}");
+    }
+    let error = nodes(Vec::new()).expect_err("it is empty").to_string();
+    assert!(error.contains("driver.yaml has no keys"), "{error}");
+}
