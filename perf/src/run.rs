@@ -92,8 +92,7 @@ pub(crate) fn run_observed(
     let run = (clock.now() / 1000) as u32;
     let open = || Control::open(&options.bootstrap, &options.access);
     let mut control = open()?;
-    let name =
-        format!("perf-{}-{run:08x}", workload.name.replace(|c: char| !c.is_alphanumeric(), "-"));
+    let name = topic_name(&workload.name, run);
     let mut progress = Progress::new(options.progress);
     progress.say(&format!("{name}: {} partitions", workload.topic.partitions));
     let mut topics: Vec<TopicView> = Vec::new();
@@ -390,6 +389,11 @@ fn local_listeners(control: &Control, topics: &[TopicView]) -> Vec<u32> {
     pids
 }
 
+/// A workload is named after its file, but a topic's name may have only ASCII.
+fn topic_name(workload: &str, run: u32) -> String {
+    format!("perf-{}-{run:08x}", workload.replace(|c: char| !c.is_ascii_alphanumeric(), "-"))
+}
+
 /// The time that is left until `start_at`.
 fn time_until(start_at: Option<u64>, clock: Clock) -> Result<Option<Duration>> {
     let Some(at) = start_at else { return Ok(None) };
@@ -407,3 +411,13 @@ fn time_until(start_at: Option<u64>, clock: Clock) -> Result<Option<Duration>> {
 /// The connections are open meanwhile, and brokers close idle ones after ten minutes.
 const START_WAIT_MAX: Duration = Duration::from_secs(540);
 const PREFILL_LIMIT_NS: u64 = 3_600_000_000_000;
+
+#[cfg(test)]
+mod tests {
+    use super::topic_name;
+
+    #[test]
+    fn a_file_name_with_accents_gives_a_legal_topic_name() {
+        assert_eq!(topic_name("d\u{e9}bit 1", 10), "perf-d-bit-1-0000000a");
+    }
+}
