@@ -362,6 +362,7 @@ fn run_one(args: &RunArgs) -> Result<()> {
     if let Some(generator) = args.generator {
         generator.divide(&mut workload)?;
     }
+    args.output.check(args.hlog.as_deref())?;
     args.measure.apply(&mut workload);
     let options = RunOptions {
         bootstrap: args.bootstrap.clone(),
@@ -412,6 +413,7 @@ fn compare_all(args: &CompareArgs) -> Result<()> {
         .collect();
     let workloads = workloads?;
     let mut options = args.side_by_side.options()?;
+    args.side_by_side.output.check(None)?;
     options.measure_limits(&workloads, LIMIT_SPAN_SHORT);
     let shown = Comparison::of(&options);
     let mut comparison = compare(&workloads, &options, |done| {
@@ -424,6 +426,7 @@ fn compare_all(args: &CompareArgs) -> Result<()> {
 fn print_table(args: &TableArgs) -> Result<()> {
     let rounds = args.rounds();
     let mut options = CompareOptions { rounds, ..args.side_by_side.options()? };
+    args.side_by_side.output.check(args.markdown.as_deref())?;
     let wanted =
         |name: &&str| args.only.is_empty() || args.only.iter().any(|part| name.contains(part));
     let names: Vec<&str> = goals::workloads().into_iter().filter(wanted).collect();
@@ -568,6 +571,12 @@ impl BrokerArgs {
 }
 
 impl OutputArgs {
+    /// Checks the directories of these files, and of one that only some commands write.
+    fn check(&self, other: Option<&Path>) -> Result<()> {
+        let paths = [self.json.as_deref(), self.html.as_deref(), other];
+        paths.into_iter().flatten().try_for_each(check_directory)
+    }
+
     fn write(&self, comparison: &Comparison) -> Result<()> {
         if let Some(path) = &self.json {
             write(path, serde_json::to_vec_pretty(comparison)?)?;
@@ -589,6 +598,17 @@ fn verdict(faults: usize) -> Result<()> {
         0 => Ok(()),
         count => bail!("{count} faults, see above"),
     }
+}
+
+/// Fails now, and not after minutes of measuring, if a report's directory is missing.
+fn check_directory(report: &Path) -> Result<()> {
+    let directory = report.parent().filter(|parent| !parent.as_os_str().is_empty());
+    ensure!(
+        directory.is_none_or(Path::is_dir),
+        "{} cannot be written, because its directory does not exist: create it first",
+        report.display()
+    );
+    Ok(())
 }
 
 fn write(path: &Path, bytes: Vec<u8>) -> Result<()> {

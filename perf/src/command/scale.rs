@@ -1,6 +1,6 @@
 //! `odradek perf scale`: its options, and what it prints and writes.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -61,9 +61,7 @@ pub struct ScaleArgs {
 pub(super) fn run(args: &ScaleArgs) -> Result<()> {
     let cpus = Cpus::here()?;
     let plans = args.plans(&cpus)?;
-    for path in [&args.output.json, &args.output.html].into_iter().flatten() {
-        check_directory(path)?;
-    }
+    args.output.check(None)?;
     let options = args.options(cpus)?;
     let mut scaling = Scaling {
         command: command_line(),
@@ -126,17 +124,6 @@ impl ScaleArgs {
             progress: !self.quiet,
         })
     }
-}
-
-/// Fails now, and not after minutes of measuring, if a report's directory is missing.
-fn check_directory(report: &Path) -> Result<()> {
-    let directory = report.parent().filter(|parent| !parent.as_os_str().is_empty());
-    ensure!(
-        directory.is_none_or(Path::is_dir),
-        "{} cannot be written, because its directory does not exist: create it first",
-        report.display()
-    );
-    Ok(())
 }
 
 const fn seconds(seconds: u64) -> Span {

@@ -157,3 +157,19 @@ fn a_secured_workload_is_not_measured_in_plaintext() {
         assert!(error.contains(needs), "{error}");
     }
 }
+
+#[test]
+fn a_report_without_a_directory_fails_before_the_measurement() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let broker = FakeBroker::start(Lie::None, |_| Duration::ZERO);
+    let (file, data) = (workload(folder.path()), folder.path().display().to_string());
+    let (report, named) = (format!("{data}/missing/report"), format!("fake={}", broker.address));
+    for ran in [
+        execute(&["run", &file, "-b", &broker.address, "--hlog", &report]),
+        execute(&["compare", &file, "-b", &named, "--data", &data, "--html", &report]),
+        execute(&["table", "--only", "none", "-b", &named, "--data", &data, "--markdown", &report]),
+    ] {
+        let error = ran.expect_err("it cannot be written");
+        assert!(error.contains("its directory does not exist"), "{error}");
+    }
+}
