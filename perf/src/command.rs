@@ -351,7 +351,11 @@ fn merge(files: &[PathBuf]) -> Result<()> {
         .iter()
         .map(|path| std::fs::read(path).with_context(|| path.display().to_string()))
         .collect();
-    let merged = hlog::merge(texts?)?;
+    let texts = texts?;
+    for warning in hlog::warnings(files, &texts)? {
+        eprintln!("warning: {warning}");
+    }
+    let merged = hlog::merge(texts)?;
     let rows: Vec<_> = merged.iter().map(|(name, sum)| table::latency_row(name, sum)).collect();
     print!("{}", columns::render(table::LATENCY_HEAD, &rows));
     Ok(())

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow};
@@ -40,6 +41,34 @@ pub(crate) fn write<'a>(
             .map_err(|e| anyhow!("{e}"))?;
     }
     Ok(())
+}
+
+/// Says which files would make the sum misleading. Fails with the name of one that is no log.
+pub(crate) fn warnings(paths: &[PathBuf], texts: &[Vec<u8>]) -> Result<Vec<String>> {
+    let (mut warnings, mut starts) = (Vec::new(), Vec::new());
+    for (path, text) in paths.iter().zip(texts) {
+        let (name, mut is_empty) = (path.display(), true);
+        for entry in IntervalLogIterator::new(text) {
+            match entry
+                .map_err(|_| anyhow!("{name} is not a histogram log of `perf run --hlog`"))?
+            {
+                LogEntry::StartTime(start) => starts.push((start, path)),
+                LogEntry::Interval(_) => is_empty = false,
+                LogEntry::BaseTime(_) => {}
+            }
+        }
+        if is_empty {
+            warnings.push(format!("{name} has no histograms"));
+        }
+    }
+    if let (Some(first), Some(last)) = (starts.iter().min(), starts.iter().max()) {
+        let gap_s = last.0.saturating_sub(first.0).as_secs();
+        if gap_s > 0 {
+            let (first, last) = (first.1.display(), last.1.display());
+            warnings.push(format!("{last} began {gap_s} s after {first}, not together with it"));
+        }
+    }
+    Ok(warnings)
 }
 
 /// Merges the histograms of several log files, by tag.
@@ -115,6 +144,22 @@ mod tests {
         assert_eq!(sum.len(), 600);
         assert_eq!(sum.value_at_quantile(0.5) / 1000, 1000);
         assert_eq!(sum.max() / 10_000, 200);
+    }
+
+    #[test]
+    fn a_log_that_does_not_belong_to_the_run_is_named() {
+        let log = |start: &str| {
+            format!(
+                "#[StartTime: {start} (seconds since epoch)]\nTag=a,0.000,1.000,1.000,HISTFAAA\n"
+            )
+        };
+        let paths = ["one", "two"].map(PathBuf::from);
+        let with = |text: String| warnings(&paths, &[log("100.000"), text].map(String::into_bytes));
+        assert!(with(log("100.500")).expect("logs").is_empty());
+        assert!(with(log("160.000")).expect("logs")[0].starts_with("two began 60 s after one"));
+        assert_eq!(with(String::new()).expect("logs"), ["two has no histograms"]);
+        let error = with("{}\n".to_owned()).expect_err("JSON").to_string();
+        assert!(error.starts_with("two is not a histogram log"), "{error}");
     }
 
     #[test]
