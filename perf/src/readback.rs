@@ -104,6 +104,8 @@ fn read_topic<'a>(
     limit: u64,
     fetched: &mut dyn FnMut(u64),
 ) -> Result<Tally> {
+    // A leader may have changed during the run.
+    let topic = &control.wait_for_topic(&topic.name, topic.leaders.len() as u32)?;
     let Bounds { start, end } = bounds(control, topic)?;
     let mut tallies = Vec::new();
     let access = control.access().clone();

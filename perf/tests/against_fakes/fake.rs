@@ -53,6 +53,8 @@ pub(crate) enum Lie {
     HangUp,
     /// Stores the first 60 batches of each partition, then acknowledges and drops the rest.
     LoseTheEnd,
+    /// Names another port as the leader after the first batch, and lists offsets only there.
+    Move,
 }
 
 /// How long the broker delays its n-th Produce request.
@@ -65,6 +67,8 @@ pub(crate) struct FakeBroker {
 
 struct State {
     port: u16,
+    /// The port after [`Lie::Move`].
+    next_port: u16,
     lie: Lie,
     delay: Delay,
     produced: u64,
@@ -93,29 +97,39 @@ impl FakeBroker {
     }
 
     fn with(lie: Lie, delay: Delay, group: Group) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let port = listener.local_addr().expect("bound").port();
-        let state =
-            State { port, lie, delay, produced: 0, topic: String::new(), logs: vec![], group };
+        let listeners = ["127.0.0.1:0"; 2].map(|any| TcpListener::bind(any).expect("a free port"));
+        let [port, next_port] =
+            listeners.each_ref().map(|it| it.local_addr().expect("bound").port());
+        let (topic, logs) = (String::new(), Vec::new());
+        let state = State { port, next_port, lie, delay, produced: 0, topic, logs, group };
         let state = Arc::new(Mutex::new(state));
-        thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                let state = state.clone();
-                thread::spawn(move || serve(stream, &state));
-            }
-        });
+        for listener in listeners {
+            let state = state.clone();
+            thread::spawn(move || {
+                for stream in listener.incoming().flatten() {
+                    let state = state.clone();
+                    thread::spawn(move || serve(stream, &state));
+                }
+            });
+        }
         Self { address: format!("127.0.0.1:{port}") }
     }
 }
 
 fn serve(mut stream: TcpStream, state: &Mutex<State>) {
     stream.set_nodelay(true).expect("a socket");
+    let port = stream.local_addr().expect("a socket").port();
     let mut length = [0; 4];
     while stream.read_exact(&mut length).is_ok() {
         let mut body = vec![0; u32::from_be_bytes(length) as usize];
         stream.read_exact(&mut body).expect("a whole frame");
         let mut cursor = Cursor::new(&body);
         let header = RequestHeader::decode(&mut cursor).expect("a sound request");
+        if header.api == ApiKey::ListOffsets
+            && state.lock().expect("no panic holds it").port != port
+        {
+            return;
+        }
         let mut w = Writer::new();
         let frame = w.begin_frame();
         header.response().encode(&mut w, header.api, header.api_version);
@@ -246,6 +260,9 @@ fn list_offsets(state: &State, request: &ListOffsetsRequest<'_>, w: &mut Writer,
 
 fn produce(state: &mut State, request: &ProduceRequest<'_>, w: &mut Writer, version: i16) {
     state.produced += 1;
+    if state.lie == Lie::Move {
+        state.port = state.next_port;
+    }
     // Sleep with the lock held, so that the whole broker stalls.
     thread::sleep((state.delay)(state.produced));
     let topic = request.topic_data.first().expect("one topic");
@@ -287,7 +304,7 @@ impl Log {
         if self.taken.is_multiple_of(10) {
             let middle = bytes.len() - 20;
             match lie {
-                Lie::None | Lie::LoseTheEnd | Lie::HangUp => {}
+                Lie::None | Lie::LoseTheEnd | Lie::HangUp | Lie::Move => {}
                 Lie::Lose => return 0,
                 Lie::Repeat => self.keep(bytes.clone()),
                 Lie::Reorder => {

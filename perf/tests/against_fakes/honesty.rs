@@ -198,3 +198,9 @@ fn what_is_lost_with_its_connection_counts_with_the_time_it_was_waited_for() {
     assert_eq!((load.requests, load.unanswered, load.latency.count), (19, 3, 22), "{load:?}");
     assert!(load.latency.p90 >= 290_000_000, "{load:?}");
 }
+
+#[test]
+fn a_topic_is_read_back_from_its_new_leader() {
+    let truth = run(RAW, &FakeBroker::start(Lie::Move, no_delay)).truth.expect("read back");
+    assert!(truth.checked > 0 && truth.is_clean(), "{truth:?}");
+}
