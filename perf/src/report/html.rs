@@ -126,6 +126,10 @@ fn section(comparison: &Comparison, compared: &Compared) -> String {
         (second.latency.count > 0).then_some(second.latency.p99 as f64)
     });
     out += "</div>";
+    if compared.rounds.len() > 1 {
+        out += "<p class=soft>Bars and tables show the median of the rounds, and whiskers their \
+                range. Curves show only the last round.</p>";
+    }
     out += &figure_table(comparison, compared);
     if let Some(ceiling) = &compared.ceiling {
         for line in ceiling.to_string().lines() {
@@ -241,7 +245,8 @@ const STYLE: &str = "\
 *{box-sizing:border-box}body{margin:0;background:var(--bg);color:var(--fg);\
 font:16px/1.5 system-ui,sans-serif}main{max-width:1100px;margin:0 auto;padding:16px}\
 h1{font-size:1.6rem;line-height:1.2}h2{font-size:1.2rem;margin:2rem 0 .3rem}p{margin:.3rem 0}\
-.command{background:var(--card);padding:8px 12px;border-radius:6px;overflow-x:auto;font-size:.85rem}\
+.command{background:var(--card);padding:8px 12px;border-radius:6px;font-size:.85rem;\
+white-space:pre-wrap;overflow-wrap:anywhere}\
 .charts{display:grid;grid-template-columns:repeat(auto-fit,minmax(min(100%,340px),1fr));gap:12px}\
 figure{margin:0;background:var(--card);border-radius:8px;padding:10px}svg{display:block;width:100%;\
 height:auto}svg text{fill:var(--fg);font:13px system-ui,sans-serif}svg .tick{fill:var(--soft);\
@@ -295,6 +300,14 @@ mod tests {
         let page = page(&comparison(&[("odradek", 5)]));
         assert!(page.contains("odradek under load") && !page.contains("Goals"), "{page}");
         assert_eq!(page.matches("<polyline").count(), 3);
+    }
+
+    #[test]
+    fn a_page_of_several_rounds_says_which_one_its_curves_show() {
+        let mut comparison = comparison(&[("odradek", 5)]);
+        assert!(!page(&comparison).contains("last round"));
+        comparison.workloads[0].rounds.extend_from_within(..);
+        assert!(page(&comparison).contains("only the last round"));
     }
 
     #[test]
