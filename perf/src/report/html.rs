@@ -164,12 +164,20 @@ fn charted(compared: &Compared) -> impl Iterator<Item = Figure> {
 fn figure_bars(comparison: &Comparison, compared: &Compared, figure: Figure) -> String {
     let bar = |(number, name): (usize, &String)| {
         let Spread { median, min, max } = compared.figure(number, |run| figure.of(run))?;
-        let (name, text) = (name.chars().take(14).collect(), figure.show(median));
+        let (name, text) = (bar_label(name), figure.show(median));
         Some(Bar { name, colour: number, value: median, min, max, text })
     };
     let drawn: Vec<Bar> = comparison.brokers.iter().enumerate().filter_map(bar).collect();
     let better = if figure.higher_is_better() { "more is better" } else { "less is better" };
     figure_box(&bars(&format!("{} ({better})", figure.name()), &drawn))
+}
+
+/// Shortens a name to the room beside a bar. Its end stays, because ports and settings differ there.
+fn bar_label(name: &str) -> String {
+    match name.chars().count().saturating_sub(LABEL_LETTERS) {
+        0 => name.to_owned(),
+        excess => std::iter::once('…').chain(name.chars().skip(excess + 1)).collect(),
+    }
 }
 
 fn percentile_chart(compared: &Compared) -> String {
@@ -237,6 +245,7 @@ pub(super) fn date(unix: u64) -> String {
     }
 }
 
+const LABEL_LETTERS: usize = 12;
 const STYLE: &str = "\
 :root{color-scheme:light dark;--bg:#fff;--fg:#1a1c1e;--soft:#62686e;--grid:#e2e5e8;--card:#f6f7f8;\
 --c0:#0b6bcb;--c1:#d9680d;--c2:#2c8f47;--c3:#8a4bd1;--yes:#1f7a3a;--no:#b3261e}\
@@ -308,6 +317,11 @@ mod tests {
         assert!(!page(&comparison).contains("last round"));
         comparison.workloads[0].rounds.extend_from_within(..);
         assert!(page(&comparison).contains("only the last round"));
+    }
+
+    #[test]
+    fn a_long_name_keeps_its_end_beside_a_bar() {
+        assert_eq!(["kafka", "127.0.0.1:19092"].map(bar_label), ["kafka", "…0.0.1:19092"]);
     }
 
     #[test]
