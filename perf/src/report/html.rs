@@ -126,6 +126,10 @@ fn section(comparison: &Comparison, compared: &Compared) -> String {
         (second.latency.count > 0).then_some(second.latency.p99 as f64)
     });
     out += "</div>";
+    if compared.rounds.len() > 1 {
+        out += "<p class=soft>Bars and tables show the median of the rounds, and whiskers their \
+                range. Curves show only the last round.</p>";
+    }
     out += &figure_table(comparison, compared);
     if let Some(ceiling) = &compared.ceiling {
         for line in ceiling.to_string().lines() {
@@ -160,12 +164,20 @@ fn charted(compared: &Compared) -> impl Iterator<Item = Figure> {
 fn figure_bars(comparison: &Comparison, compared: &Compared, figure: Figure) -> String {
     let bar = |(number, name): (usize, &String)| {
         let Spread { median, min, max } = compared.figure(number, |run| figure.of(run))?;
-        let (name, text) = (name.chars().take(14).collect(), figure.show(median));
+        let (name, text) = (bar_label(name), figure.show(median));
         Some(Bar { name, colour: number, value: median, min, max, text })
     };
     let drawn: Vec<Bar> = comparison.brokers.iter().enumerate().filter_map(bar).collect();
     let better = if figure.higher_is_better() { "more is better" } else { "less is better" };
     figure_box(&bars(&format!("{} ({better})", figure.name()), &drawn))
+}
+
+/// Shortens a name to the room beside a bar. Its end stays, because ports and settings differ there.
+fn bar_label(name: &str) -> String {
+    match name.chars().count().saturating_sub(LABEL_LETTERS) {
+        0 => name.to_owned(),
+        excess => std::iter::once('…').chain(name.chars().skip(excess + 1)).collect(),
+    }
 }
 
 fn percentile_chart(compared: &Compared) -> String {
@@ -233,6 +245,7 @@ pub(super) fn date(unix: u64) -> String {
     }
 }
 
+const LABEL_LETTERS: usize = 12;
 const STYLE: &str = "\
 :root{color-scheme:light dark;--bg:#fff;--fg:#1a1c1e;--soft:#62686e;--grid:#e2e5e8;--card:#f6f7f8;\
 --c0:#0b6bcb;--c1:#d9680d;--c2:#2c8f47;--c3:#8a4bd1;--yes:#1f7a3a;--no:#b3261e}\
@@ -241,7 +254,8 @@ const STYLE: &str = "\
 *{box-sizing:border-box}body{margin:0;background:var(--bg);color:var(--fg);\
 font:16px/1.5 system-ui,sans-serif}main{max-width:1100px;margin:0 auto;padding:16px}\
 h1{font-size:1.6rem;line-height:1.2}h2{font-size:1.2rem;margin:2rem 0 .3rem}p{margin:.3rem 0}\
-.command{background:var(--card);padding:8px 12px;border-radius:6px;overflow-x:auto;font-size:.85rem}\
+.command{background:var(--card);padding:8px 12px;border-radius:6px;font-size:.85rem;\
+white-space:pre-wrap;overflow-wrap:anywhere}\
 .charts{display:grid;grid-template-columns:repeat(auto-fit,minmax(min(100%,340px),1fr));gap:12px}\
 figure{margin:0;background:var(--card);border-radius:8px;padding:10px}svg{display:block;width:100%;\
 height:auto}svg text{fill:var(--fg);font:13px system-ui,sans-serif}svg .tick{fill:var(--soft);\
@@ -295,6 +309,19 @@ mod tests {
         let page = page(&comparison(&[("odradek", 5)]));
         assert!(page.contains("odradek under load") && !page.contains("Goals"), "{page}");
         assert_eq!(page.matches("<polyline").count(), 3);
+    }
+
+    #[test]
+    fn a_page_of_several_rounds_says_which_one_its_curves_show() {
+        let mut comparison = comparison(&[("odradek", 5)]);
+        assert!(!page(&comparison).contains("last round"));
+        comparison.workloads[0].rounds.extend_from_within(..);
+        assert!(page(&comparison).contains("only the last round"));
+    }
+
+    #[test]
+    fn a_long_name_keeps_its_end_beside_a_bar() {
+        assert_eq!(["kafka", "127.0.0.1:19092"].map(bar_label), ["kafka", "…0.0.1:19092"]);
     }
 
     #[test]
