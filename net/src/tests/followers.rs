@@ -11,6 +11,7 @@ use engine::compress::Codecs;
 use engine::ids::{CoreId, LeaderEpoch, Offset};
 use engine::rt::sim::{Crash, DiskOptions, NodeId, SimOptions, World};
 use engine::rt::{Rt, Stream};
+use futures_util::future::join;
 use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
 use wire::error_code::ErrorCode;
@@ -26,7 +27,7 @@ use wire::primitives::Records;
 use wire::schema::{self, Message};
 use wire::writer::Writer;
 
-use super::replicas::{create, in_sync, join_other};
+use super::replicas::{create, create_named, in_sync, join_other, reassign};
 use super::secured::replicating_pair;
 use crate::testing::{Client, Lines, Whole};
 
@@ -251,6 +252,40 @@ fn a_follower_goes_where_its_leader_is() {
     // The follower's whole log is now below the leader's log start offset.
     *log.borrow_mut() = Log { start: 100, epochs: vec![0; 2], ..Log::default() };
     comes_to((102, 100));
+}
+
+#[test]
+fn a_reassigned_replica_does_not_fetch_while_another_core_opens_logs() {
+    const STEP: Duration = Duration::from_secs(2);
+    let mut node = Whole::new(1, 2, &[]);
+    let (log, _, leader) = fake_leader(&node);
+    let joined = node.probe(move |core| async move {
+        join_other(Rc::clone(&core), leader).await;
+        let rt = core.rt.clone();
+        let delay_core_0 = async move {
+            core.rt.sleep(STEP).await;
+            let _turn = core.partitions.change_lock.lock().await;
+            core.rt.sleep(STEP * 2).await;
+        };
+        rt.spawn("delay core 0", delay_core_0).detach();
+    });
+    node.boot();
+    node.taken(&joined);
+    let (seen, machine) = (Rc::clone(&log), node.world.rt(node.node, CoreId(0)));
+    node.run(move |rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        // Core 0 gets `u`, so core 1 gets `t`.
+        create_named(&mut client, "u", &[1], &[]).await;
+        create(&mut client, &[2], &[]).await;
+        rt.sleep(STEP).await;
+        let meanwhile = async {
+            rt.sleep(STEP / 2).await;
+            assert!(machine.exists(Path::new("/data/t-0")).await.expect("readable"));
+            assert_eq!(seen.borrow().asked.first(), None);
+        };
+        join(reassign(&mut client, &[1]), meanwhile).await;
+    });
+    reaches(&node, &log, (3, 0));
 }
 
 #[test]

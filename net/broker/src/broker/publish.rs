@@ -402,14 +402,19 @@ fn serve_log(
         return Err(reject(core, key, &topic, &error.to_string(), reopen));
     }
     let image = core.image();
+    let published = image.topics().partition(key.topic, key.partition);
     // The metadata may have changed while a log was reopened.
-    let states =
-        [topic.partition(key.partition), image.topics().partition(key.topic, key.partition)];
+    let states = [topic.partition(key.partition), published];
     let mut is_incomplete = false;
     if let Some(registered) = states.into_iter().flatten().max_by_key(|it| it.partition_epoch) {
         repair::note_opened(core, key, &partition, registered);
         is_incomplete = integrity::judge(core, key, &partition, registered);
         take_role(core, key, &partition, registered);
+    }
+    if published.is_some_and(|it| !it.replicas.contains(&core.node.id)) {
+        // A reassigned replica gets no leader change until all cores have opened their logs. If it joined the
+        // ISR before that, the partition could not commit. So `ApplyChange` starts its fetching.
+        core.followed.forget(core, key);
     }
     core.partitions.insert(key, Owned::Open(Rc::clone(&partition)));
     coordinators_follow(core, &partition);
