@@ -28,6 +28,11 @@ impl Backoff {
         self.pause = (self.pause * 2).min(self.max);
     }
 
+    /// Adds a quarter to the pause, and at least the first pause, up to the limit.
+    pub fn grow_slowly(&mut self) {
+        self.pause = (self.pause + (self.pause / 4).max(self.first)).min(self.max);
+    }
+
     /// Goes to the limit at once.
     pub fn saturate(&mut self) {
         self.pause = self.max;

@@ -303,7 +303,12 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             FetchOutcome::Failed | FetchOutcome::MetadataDiffers => {
                 followed.resume_at = now + followed.backoff.pause();
                 resume_by(&mut self.resumes_at, followed.resume_at);
-                followed.backoff.grow();
+                if self.settings.is_in_sync && outcome == FetchOutcome::MetadataDiffers {
+                    // Nothing signals that a late leader has its role, and `acks=all` waits for the retry.
+                    followed.backoff.grow_slowly();
+                } else {
+                    followed.backoff.grow();
+                }
                 return match outcome {
                     FetchOutcome::Failed => followed.backoff.pause() >= LOGGED_FROM,
                     _ => followed.failures.fail(now),
@@ -320,7 +325,7 @@ fn resume_by(resumes_at: &mut Option<Instant>, at: Instant) {
 }
 
 /// The first backoff after an error; short, because a new leader may not know its role yet. It
-/// doubles up to `replica.fetch.backoff.ms`.
+/// grows up to `replica.fetch.backoff.ms`.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 /// Errors are logged once the backoff has grown to this.
 const LOGGED_FROM: Duration = Duration::from_millis(300);

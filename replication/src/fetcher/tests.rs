@@ -246,6 +246,19 @@ fn a_failed_partition_backs_off_and_is_logged_when_it_keeps_failing() {
 }
 
 #[test]
+fn an_in_sync_follower_adds_little_to_the_delay_of_a_late_leader() {
+    let mut rig = Rig::with_session(true);
+    let began = rig.now;
+    for retry in 0..30 {
+        rig.applied(FetchOutcome::MetadataDiffers);
+        let Did::Wait(pause) = rig.step() else { panic!("retry {retry} has no backoff") };
+        assert!(pause <= rig.now.since(began) / 4 + ms(15), "retry {retry}: {pause:?}");
+        assert_eq!(pause == ms(1_000), retry >= 21, "retry {retry}: {pause:?}");
+        rig.now += pause;
+    }
+}
+
+#[test]
 fn what_a_change_of_leader_causes_is_logged_only_if_it_lasts() {
     let mut rig = Rig::with_session(true);
     let (mut partition, mut connection) = (Vec::new(), Vec::new());
