@@ -276,6 +276,9 @@ impl MetaLog {
         let start = snapshot.end;
         if !self.partition.is_leader() {
             self.wanted_start.set(start);
+            // The publisher waits for this, and the next Fetch response may be a whole long poll away. If the
+            // role is changing, this fails and that response moves the offset.
+            drop(self.partition.adopt_log_start(self.partition.leader_epoch(), start));
             return self.started_at(start).await;
         }
         let moved = self.partition.delete_records(start).await;
@@ -284,7 +287,7 @@ impl MetaLog {
         kept.map_err(|error| error.to_string())
     }
 
-    /// Waits until a follower's log starts at `start`. The next Fetch responses move it there.
+    /// Waits until a follower's log starts at `start`. A background task moves it there.
     async fn started_at(&self, start: Offset) -> Result<(), String> {
         for _ in 0..START_POLLS {
             if self.partition.offsets().log_start >= start {
@@ -337,7 +340,7 @@ pub(super) fn topic_config(config: &Config) -> TopicConfig {
 /// Name of the listener by which other controllers would reach this one.
 const CONTROLLER_LISTENER: &str = "CONTROLLER";
 /// How many times, and at which interval, a follower checks whether its log start offset has moved.
-const START_POLLS: usize = 100;
-const START_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const START_POLLS: usize = 2_500;
+const START_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Kafka's limit on a batch of the metadata log.
 const BATCH_BYTES_MAX: usize = 8 << 20;

@@ -71,6 +71,27 @@ fn a_leader_whose_disk_hangs_is_replaced_and_stops() {
     assert_ne!(controllers.leader().0, first);
 }
 
+/// The publisher deletes the old snapshot, and publishes no leader change until it has.
+#[test]
+fn a_follower_deletes_its_old_snapshot_without_waiting_for_a_fetch_response() {
+    let controllers = Controllers::start_with(1, 3, WITH_SNAPSHOTS);
+    let [_, follower, _] = controllers.settled();
+    let (mut before, mut changes) = (Vec::<String>::new(), 0);
+    // The leader of an idle log responds about once in five rounds.
+    for _ in 0..400 {
+        controllers.world.run_for(Duration::from_millis(100));
+        let listed = controllers.on_disk(follower, |rt| async move {
+            rt.list_dir(Path::new(DIR)).await.expect("listable")
+        });
+        let names = listed.iter().map(|entry| entry.name.to_string_lossy().into_owned());
+        let snapshots: Vec<String> = names.filter(|name| name.ends_with(".checkpoint")).collect();
+        assert!(before.len() < 2 || snapshots.len() < 2, "{before:?}, then {snapshots:?}");
+        changes += usize::from(snapshots.iter().any(|name| !before.contains(name)));
+        before = snapshots;
+    }
+    assert!(changes >= 3, "only {changes} snapshots");
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Damage {
     /// A flipped bit in this byte of the last batch.
