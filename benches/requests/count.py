@@ -80,6 +80,17 @@ def first_read(load: Load, cluster: Cluster, topic: bytes, batch: bytes) -> Roun
         yield 1, batches * len(batch)
 
 
+def repeated_read(load: Load, cluster: Cluster, topic: bytes, batch: bytes) -> Rounds:
+    connection, batches = cluster.connect(1), (1 << 20) // len(batch)
+    for _ in range(batches):
+        connection.send(client.produce(topic, 0, batch))
+        connection.receive_produce()
+    while True:
+        connection.send(client.fetch(topic, 0, 0))
+        connection.receive_fetch(batches * len(batch))
+        yield 1, batches * len(batch)
+
+
 SPREAD = ((1, 2, 3), (2, 3, 1), (3, 1, 2)) * 4
 LOADS = {
     "produce-4k": Load(produce, 4, 150, 150, connections=4, depth=8),
@@ -89,6 +100,7 @@ LOADS = {
     "produce-1m": Load(produce, 1000, 30, 60, replicas=((1,),) * 6),
     "produce-200k-tls": Load(produce, 200, 120, 120, replicas=((1,),) * 6, tls=True),
     "first-read-1m": Load(first_read, 65, 5, 40, settings={"odradek.cache.bytes": 192 << 20}),
+    "repeated-read-1m": Load(repeated_read, 65, 20, 200),
     "replicated-4k": Load(produce, 4, 100, 60, connections=2, depth=8, replicas=SPREAD, counted=(1, 2, 3)),
     "follower-64k": Load(produce, 66, 300, 180, replicas=((1, 2, 3),) * 6, counted=(2,)),
     "follower-200k": Load(produce, 200, 120, 180, replicas=((1, 2, 3),) * 6, counted=(2,)),
