@@ -113,6 +113,15 @@ impl Tail {
         self.budget.make_room();
     }
 
+    /// Whether this log's chunks take at least `bytes` of the budget.
+    pub(crate) fn holds(&self, bytes: usize) -> bool {
+        let mut sum = 0;
+        self.chunks.borrow().iter().rev().any(|cached| {
+            sum += cached.chunk.capacity();
+            sum >= bytes
+        })
+    }
+
     /// The newest chunk that holds the byte at `pos`.
     pub(crate) fn find(&self, segment: SegmentUid, pos: u64) -> Option<Rc<Chunk>> {
         let chunks = self.chunks.borrow();

@@ -28,7 +28,7 @@ pub(in crate::log) struct Write {
 
 /// Smallest write that uses `O_DSYNC`, which costs a sync and one more open file. By default the
 /// journal accepts appends up to this size.
-const THROUGH_MIN: u64 = 48 * 1024;
+pub(super) const THROUGH_MIN: u64 = 48 * 1024;
 /// Fewer bytes are copied, which costs less than having the kernel pin their pages.
 const GATHERED_MIN: u64 = 16 * 1024;
 

@@ -42,6 +42,7 @@ use std::time::Duration;
 
 use wire::plant::Plant;
 
+use self::device::THROUGH_MIN;
 pub(super) use self::device::Write;
 use self::stall::Stall;
 pub(super) use self::state::Growth;
@@ -576,7 +577,7 @@ impl Appender {
         let backlog = if state.is_held_back() { end - state.positions.submitted() } else { 0 };
         let stride = state.stride.max(backlog).max(state.bypass.chunk_bytes());
         let want = usize::try_from(stride).unwrap_or(CHUNK_MAX).max(head + need);
-        let size = want.min(CHUNK_MAX).next_power_of_two().max(BLOCK);
+        let size = want.min(CHUNK_MAX).next_power_of_two().max(self.chunk_bytes_min(&state));
         let chunk = match self.is_metadata {
             // It holds credentials, and cannot be fetched through a broker's listeners.
             true => self.cx.chunks.take(size, start),
@@ -592,12 +593,25 @@ impl Appender {
         state.open = Some(Rc::clone(&chunk));
         chunk
     }
+
+    /// The smallest chunk for the append in progress. One that spans two chunks takes two writes, so appends
+    /// of medium size share a chunk. Its free space counts against the cache, so a log gets it only if it
+    /// has several times as much cached, which few logs can have at once.
+    fn chunk_bytes_min(&self, state: &State) -> usize {
+        let bytes = state.positions.end() - state.positions.committed();
+        let is_medium = (THROUGH_MIN..=SHARED_CHUNK_BYTES as u64 / 4).contains(&bytes);
+        let shares = is_medium && !state.tees && self.tail.holds(4 * SHARED_CHUNK_BYTES);
+        if shares { SHARED_CHUNK_BYTES } else { BLOCK }
+    }
 }
 
 /// Maximum device writes in flight. Four of 256 KiB saturate the disks that this was measured on.
 pub(super) const WRITES_MAX: usize = 4;
 /// Largest chunk that appends are copied into, and so about the largest device write.
 const CHUNK_MAX: usize = 1 << 20;
+/// The chunk for appends of up to a quarter of this size: the most that a write leaves unused, so that the
+/// next append does not span two chunks.
+const SHARED_CHUNK_BYTES: usize = 512 << 10;
 /// A partly filled chunk is written while other writes are in flight only if it has this many new
 /// bytes. Smaller writes wait and are merged.
 const PARTIAL_WHILE_BUSY: u64 = 256 * 1024;

@@ -250,6 +250,25 @@ fn a_wait_that_begins_after_a_reelection_does_not_acknowledge_another_record() {
 }
 
 #[test]
+fn medium_batches_take_one_write_each_once_their_log_has_much_cached() {
+    sim::run(1, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(TopicConfig::default(), 0).await;
+        produce(&partition, batch(0, 1, 66_000)).await;
+        assert!(kit.cx.memory().tail_bytes <= 128 << 10, "a quiet log gets no larger chunk");
+        for tag in 1..40 {
+            produce(&partition, batch(tag, 1, 66_000)).await;
+        }
+        let before = kit.cx.metrics.device_writes.get();
+        for tag in 40..60 {
+            produce(&partition, batch(tag, 1, 66_000)).await;
+        }
+        assert_eq!(kit.cx.metrics.device_writes.get() - before, 20);
+        assert_eq!(read_all(&partition, 0).await.len(), 60);
+    });
+}
+
+#[test]
 fn a_batch_that_fills_most_of_a_chunk_takes_one_write() {
     sim::run(1, async |rt| {
         let kit = Kit::start(&rt).await;
