@@ -600,8 +600,15 @@ impl Appender {
     fn chunk_bytes_min(&self, state: &State) -> usize {
         let bytes = state.positions.end() - state.positions.committed();
         let is_medium = (THROUGH_MIN..=SHARED_CHUNK_BYTES as u64 / 4).contains(&bytes);
-        let shares = is_medium && !state.tees && self.tail.holds(4 * SHARED_CHUNK_BYTES);
-        if shares { SHARED_CHUNK_BYTES } else { BLOCK }
+        if !is_medium || state.tees {
+            BLOCK
+        } else if self.tail.holds(4 * SHARED_CHUNK_BYTES) {
+            SHARED_CHUNK_BYTES
+        } else {
+            // A chunk for only the rest of an append may be too short for a zero-copy send, and would
+            // divide the responses that include it.
+            usize::try_from(bytes).expect("less than a chunk").next_power_of_two()
+        }
     }
 }
 

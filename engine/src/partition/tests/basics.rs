@@ -269,6 +269,21 @@ fn medium_batches_take_one_write_each_once_their_log_has_much_cached() {
 }
 
 #[test]
+fn batches_that_span_chunks_leave_no_short_slice_inside_a_read() {
+    sim::run(1, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(TopicConfig::default(), 0).await;
+        for tag in 0..15 {
+            produce(&partition, batch(tag, 1, 66_000)).await;
+        }
+        let read = partition.read(from(0, 1 << 20)).await.expect("readable");
+        let lens: Vec<_> = read.slices.iter().map(|slice| slice.len()).collect();
+        assert_eq!(lens.len(), 8, "{lens:?}");
+        assert!(lens.iter().all(|len| *len >= 64 << 10), "{lens:?}");
+    });
+}
+
+#[test]
 fn a_batch_that_fills_most_of_a_chunk_takes_one_write() {
     sim::run(1, async |rt| {
         let kit = Kit::start(&rt).await;
