@@ -83,7 +83,6 @@ impl<F: Future<Output = Reply>> Lane<F> {
         assert!(self.admits(order), "the caller checked that the lane admits it");
         self.barrier = order == Order::Ordered;
         let mut future = self.spare.pop().unwrap_or_else(|| Box::pin(None));
-        // With nothing to drop first, the compiler builds the future in place.
         assert!(future.is_none(), "a spare allocation is empty");
         future.set(Some(request()));
         self.unpolled += 1;
