@@ -209,8 +209,9 @@ impl fmt::Debug for Slice {
 }
 
 /// Shorter slices are always copied, because a zero-copy send needs two system calls and would save too
-/// little.
-const LENT_BYTES_MIN: usize = 64 << 10;
+/// little. But a copied slice divides a zero-copy send, so this admits what a log puts into a chunk of 64 KiB:
+/// up to a quarter stays empty, and the first block may repeat the end of the previous chunk.
+const LENT_BYTES_MIN: usize = 44 << 10;
 
 /// How often a region's bytes are sent by copy before zero-copy sends without a loan begin. New pages cost
 /// about as much as this many zero-copy sends save, and most records have fewer consumers.

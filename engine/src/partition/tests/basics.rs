@@ -284,6 +284,22 @@ fn batches_that_span_chunks_leave_no_short_slice_inside_a_read() {
 }
 
 #[test]
+fn batches_that_nearly_fill_a_chunk_need_no_copy_in_a_repeated_read() {
+    sim::run(1, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(TopicConfig::default(), 0).await;
+        for tag in 0..16 {
+            produce(&partition, batch(tag, 1, 64_925)).await;
+        }
+        let read = partition.read(from(0, 1 << 20)).await.expect("readable");
+        assert!(read.slices[0].len() < 64 << 10);
+        for slice in read.slices.iter().rev().skip(1) {
+            assert!((0..10).any(|_| slice.lend().is_some()), "{slice:?}");
+        }
+    });
+}
+
+#[test]
 fn a_batch_that_fills_most_of_a_chunk_takes_one_write() {
     sim::run(1, async |rt| {
         let kit = Kit::start(&rt).await;
