@@ -75,17 +75,19 @@ impl Rings {
 
     /// Removes the entries that the kernel need not see from a ring's submission queue. `entries` is the
     /// circular queue, whose length is a power of two, and `time` reads a timer's duration. Returns the new
-    /// end of `requested`. Each removed entry gets exactly one synthesized completion.
+    /// end of `requested`. It also returns the number of synthesized completions: one for each removed entry
+    /// that has `user_data`.
     pub(super) fn filter(
         &mut self,
         fd: c_int,
         entries: &mut [Sqe],
         requested: Range<u32>,
         time: impl Fn(u64) -> Timespec,
-    ) -> u32 {
+    ) -> (u32, u32) {
         let Some(at) = self.rings.iter().position(|ring| ring.fd == fd) else {
-            return requested.end;
+            return (requested.end, 0);
         };
+        let earlier = self.rings[at].completions.len();
         let room = entries.len();
         let slot = |position: u32| position as usize & (room - 1);
         let (mut next, mut kept) = (requested.start, requested.start);
@@ -124,7 +126,7 @@ impl Rings {
                 }
             }
         }
-        kept
+        (kept, (self.rings[at].completions.len() - earlier) as u32)
     }
 
     /// The next synthesized completion that glommio has not seen.
@@ -168,7 +170,10 @@ impl Rings {
 
 impl Ring {
     fn complete(&mut self, user_data: u64, res: i32) {
-        self.completions.push_back(Cqe { user_data, res, flags: 0 });
+        // glommio would only discard a completion without `user_data`.
+        if user_data != 0 {
+            self.completions.push_back(Cqe { user_data, res, flags: 0 });
+        }
     }
 }
 
@@ -202,10 +207,12 @@ mod tests {
         }
         let end = start.wrapping_add(requested.len() as u32);
         let time = |at| Timespec { seconds: at as i64, nanos: 0 };
-        let left = rings.filter(fd, &mut entries, start..end, time).wrapping_sub(start);
+        let (end, completed) = rings.filter(fd, &mut entries, start..end, time);
+        let left = end.wrapping_sub(start);
         let completions = std::iter::from_fn(|| rings.next_completion(fd));
-        let completions =
+        let completions: Vec<_> =
             completions.map(|synthesized| (synthesized.user_data, synthesized.res)).collect();
+        assert_eq!(completions.len(), completed as usize);
         ((0..left as usize).map(|i| entries[slot(i)]).collect(), completions)
     }
 
@@ -217,7 +224,7 @@ mod tests {
         let (left, completions) = submit(&mut rings(), MAIN, &requested);
         assert_eq!(left, [first, second]);
         let cancelled = -libc::ECANCELED;
-        assert_eq!(completions, [(1, cancelled), (0, cancelled), (2, cancelled)]);
+        assert_eq!(completions, [(1, cancelled), (2, cancelled)]);
     }
 
     #[test]
@@ -242,7 +249,7 @@ mod tests {
             assert_eq!(submit(&mut rings, MAIN, &[watch]), (vec![], vec![(7, 0)]));
             let sleep = rings.sleep(MAIN).expect("it watches the other");
             let end = Sqe { addr: 7, ..entry(OP_ASYNC_CANCEL, 0) };
-            assert_eq!(submit(&mut rings, MAIN, &[end]), (vec![], vec![(0, 0)]));
+            assert_eq!(submit(&mut rings, MAIN, &[end]), (vec![], vec![]));
             // A second cancel passes through, because its user data may belong to another operation
             // by now.
             assert_eq!(submit(&mut rings, MAIN, &[end]), (vec![end], vec![]));

@@ -107,7 +107,8 @@ unsafe extern "C" fn __wrap___sys_io_uring_setup(entries: c_uint, params: *mut P
     ring
 }
 
-/// Submits the queue to the kernel: returns how many entries it took, or a negative error number.
+/// Submits the queue to the kernel: returns how many completions glommio has to expect for it, or a
+/// negative error number.
 ///
 /// # Safety
 /// `ring` is a ring of liburing's, which this thread alone uses.
@@ -115,28 +116,29 @@ unsafe extern "C" fn __wrap___sys_io_uring_setup(entries: c_uint, params: *mut P
 unsafe extern "C" fn __wrap_io_uring_submit(ring: *mut Uring) -> c_int {
     // SAFETY: guaranteed by the caller. The kernel reads entries only once they are submitted,
     // which has not happened yet, and a timer's timespec lives as long as its entry.
-    let (completed, left) = unsafe {
+    let (has_removed, completed, left) = unsafe {
         let (fd, sq) = ((*ring).ring_fd, &mut (*ring).sq);
         let entries = slice::from_raw_parts_mut(sq.sqes, *sq.kring_entries as usize);
         let requested = sq.sqe_head..sq.sqe_tail;
         gather::extend_writes(entries, requested.clone());
         let time = |at: u64| *(at as *const Timespec);
-        let left = RINGS.with_borrow_mut(|rings| rings.filter(fd, entries, requested, time));
-        let completed = mem::replace(&mut sq.sqe_tail, left).wrapping_sub(left);
+        let (left, completed) =
+            RINGS.with_borrow_mut(|rings| rings.filter(fd, entries, requested, time));
+        let has_removed = mem::replace(&mut sq.sqe_tail, left) != left;
         UNSEEN.set(UNSEEN.get() + u64::from(completed));
-        (completed as c_int, left.wrapping_sub(*sq.khead))
+        (has_removed, completed as c_int, left.wrapping_sub(*sq.khead))
     };
-    if completed > 0 && RINGS.with_borrow(Rings::has_timeout) {
+    if has_removed && RINGS.with_borrow(Rings::has_timeout) {
         alarm::fire_if_due();
     }
-    if completed > 0 && left == 0 {
+    if has_removed && left == 0 {
         return completed;
     }
     // SAFETY: guaranteed by the caller.
     match unsafe { __real_io_uring_submit(ring) } {
         taken if taken >= 0 => taken + completed,
         // Count the entries that we completed ourselves as submitted. The rest stay in the queue.
-        _ if completed > 0 => completed,
+        _ if has_removed => completed,
         error => error,
     }
 }
