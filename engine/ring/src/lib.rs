@@ -52,7 +52,8 @@ thread_local! {
     /// This thread's rings. A core creates and uses them only on its own thread.
     static RINGS: RefCell<Rings> = const { RefCell::new(Rings::new()) };
     /// At least the number of synthesized completions that wait in `RINGS`, which is slower to reach.
-    static UNSEEN: Cell<u64> = const { Cell::new(0) };
+    /// See [`with_unseen`].
+    static UNSEEN: [Cell<u64>; 8] = const { [const { Cell::new(0) }; 8] };
     /// The synthesized completion that glommio is currently reading.
     static SYNTHESIZED: UnsafeCell<Cqe> = const { UnsafeCell::new(Cqe::NONE) };
 }
@@ -125,7 +126,7 @@ unsafe extern "C" fn __wrap_io_uring_submit(ring: *mut Uring) -> c_int {
         let (left, completed) =
             RINGS.with_borrow_mut(|rings| rings.filter(fd, entries, requested, time));
         let has_removed = mem::replace(&mut sq.sqe_tail, left) != left;
-        UNSEEN.set(UNSEEN.get() + u64::from(completed));
+        with_unseen(fd, |unseen| unseen.set(unseen.get() + u64::from(completed)));
         (has_removed, completed as c_int, left.wrapping_sub(*sq.khead))
     };
     if has_removed && RINGS.with_borrow(Rings::has_timeout) {
@@ -152,7 +153,7 @@ unsafe extern "C" fn __wrap_rust_io_uring_peek_cqe(ring: *mut Uring, cqe: *mut *
     // SAFETY: guaranteed by the caller.
     unsafe {
         // Most calls find nothing.
-        if UNSEEN.get() == 0 && is_drained(ring) {
+        if with_unseen((*ring).ring_fd, Cell::get) == 0 && is_drained(ring) {
             cqe.write(std::ptr::null_mut());
             return -libc::EAGAIN;
         }
@@ -186,7 +187,7 @@ unsafe fn peek(ring: *mut Uring, cqe: *mut *mut Cqe) -> c_int {
         let mut looked = false;
         loop {
             if let Some(synthesized) = RINGS.with_borrow_mut(|rings| rings.next_completion(fd)) {
-                UNSEEN.set(UNSEEN.get() - 1);
+                with_unseen(fd, |unseen| unseen.set(unseen.get() - 1));
                 synthesized_slot().write(synthesized);
                 cqe.write(synthesized_slot());
                 return 0;
@@ -282,6 +283,12 @@ fn enter(ring: c_int, submit: c_uint, count: c_uint, max: Option<&Timespec>) -> 
     (result < 0).then(|| io::Error::last_os_error().raw_os_error().unwrap_or(libc::EIO))
 }
 
+/// Calls `f` with a ring's counter in `UNSEEN`. Rings that share a counter are only peeked at more often.
+#[inline]
+fn with_unseen<T>(fd: c_int, f: impl FnOnce(&Cell<u64>) -> T) -> T {
+    UNSEEN.with(|all| f(&all[fd as usize % all.len()]))
+}
+
 fn synthesized_slot() -> *mut Cqe {
     SYNTHESIZED.with(UnsafeCell::get)
 }
@@ -305,7 +312,8 @@ mod tests {
         core.run(async {
             for _ in 0..10 {
                 glommio::timer::sleep(std::time::Duration::from_millis(1)).await;
-                assert_eq!(UNSEEN.get(), RINGS.with_borrow(Rings::unseen));
+                let counted: u64 = UNSEEN.with(|all| all.iter().map(Cell::get).sum());
+                assert_eq!(counted, RINGS.with_borrow(Rings::unseen));
             }
         });
     }
