@@ -98,6 +98,12 @@ impl FrameBuf {
         self.0.slice(at, at + len)
     }
 
+    /// As [`Self::split_to`], for bytes that nobody needs.
+    #[inline]
+    pub fn skip(&mut self, len: usize) {
+        self.0.finish(len);
+    }
+
     /// The size of the whole buffer, including the parts that were split off.
     #[must_use]
     pub fn capacity(&self) -> usize {

@@ -1,6 +1,7 @@
 //! TCP streams and listeners.
 
-use std::{fmt, io, net::SocketAddr, rc::Rc};
+use std::task::{Context, Poll};
+use std::{fmt, io, net::SocketAddr, pin::pin, rc::Rc};
 
 use super::{Lent, Rt, RtForm, real, sim};
 
@@ -151,6 +152,20 @@ impl Stream {
         match &self.0 {
             StreamForm::Real(s) => s.recv(buf, expect).await,
             StreamForm::Sim(s) => s.recv(buf).await,
+        }
+    }
+
+    /// As [`Stream::recv_hint`], without a future.
+    pub fn poll_recv(
+        &self,
+        cx: &mut Context<'_>,
+        buf: &mut [u8],
+        expect: usize,
+    ) -> Poll<io::Result<usize>> {
+        match &self.0 {
+            StreamForm::Real(s) => s.poll_recv(cx, buf, expect),
+            // The socket keeps the waker, so the receive need not outlive this poll.
+            StreamForm::Sim(s) => pin!(s.recv(buf)).poll(cx),
         }
     }
 

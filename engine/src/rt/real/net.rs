@@ -277,17 +277,24 @@ impl Stream {
     /// backend registers for readiness as soon as a receive has drained the socket, and the next
     /// receive waits for that.
     pub(in crate::rt) async fn recv(&self, buf: &mut [u8], expect: usize) -> io::Result<usize> {
+        poll_fn(|cx| self.poll_recv(cx, buf, expect)).await
+    }
+
+    #[inline]
+    pub(in crate::rt) fn poll_recv(
+        &self,
+        cx: &mut Context<'_>,
+        buf: &mut [u8],
+        expect: usize,
+    ) -> Poll<io::Result<usize>> {
         if buf.is_empty() {
-            return Ok(0);
+            return Poll::Ready(Ok(0));
         }
-        poll_fn(|cx| {
-            let received = self.tcp.borrow_mut().poll_read(cx, buf);
-            if received.is_pending() {
-                self.set_low_water(expect.min(buf.len()));
-            }
-            received
-        })
-        .await
+        let received = self.tcp.borrow_mut().poll_read(cx, buf);
+        if received.is_pending() {
+            self.set_low_water(expect.min(buf.len()));
+        }
+        received
     }
 
     /// Sets SO_RCVLOWAT so that the kernel wakes us only once `wanted` bytes have arrived, if that

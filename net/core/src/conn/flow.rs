@@ -45,6 +45,7 @@ pub(super) async fn run<S: Service>(
         conn,
         stream,
         reader: Some(reader),
+        receiving: None,
         next: None,
         lane: Lane::new(IN_FLIGHT_MAX),
         ended: None,
@@ -53,6 +54,7 @@ pub(super) async fn run<S: Service>(
         unmuting: None,
     };
     let outcome = flow.run(S::Request::serve, Reader::fill).await;
+    drop(flow.receiving.take());
     let Flow { stream, lane, reader, .. } = flow;
     let reason = match (outcome, reader) {
         (Ok(to), Some(reader)) => {
@@ -88,6 +90,8 @@ struct Flow<'a, S: Service, F> {
     stream: Socket,
     /// `None` while a receive in progress owns the reader.
     reader: Option<Box<Reader>>,
+    /// The reader during a receive that needs no other buffer, and so no future.
+    receiving: Option<Box<Reader>>,
     /// A request that has arrived but may not start yet.
     next: Option<S::Request>,
     lane: Lane<F>,
@@ -222,6 +226,9 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
 
     fn may_start(&mut self, cx: &mut Context<'_>) -> bool {
         if self.next.is_none() {
+            if self.reader.as_deref().is_none_or(|reader| reader.pending().is_empty()) {
+                return false;
+            }
             self.next = self.arrived();
         }
         if self.next.as_ref().is_some_and(|next| !next.is_large()) && self.is_muted(cx) {
@@ -287,19 +294,30 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         G: Future<Output = (Box<Reader>, Result<bool, ReadEnd>)>,
     {
         let watch = &self.conn.watch;
-        if filling.is_none() {
+        if self.reader.is_some() {
             if self.ended.is_some() || self.settled_to_move() || self.is_muted(cx) {
                 return Poll::Pending;
             }
             let has_next = self.next.is_some();
-            let Some(reader) = self.reader.take_if(|reader| !has_next || reader.has_room()) else {
+            let Some(mut reader) = self.reader.take_if(|reader| !has_next || reader.has_room())
+            else {
                 return Poll::Pending;
             };
-            filling.set(Some(fill(reader, Rc::clone(watch))));
+            if reader.try_begin_receive(watch) {
+                self.receiving = Some(reader);
+            } else {
+                filling.set(Some(fill(reader, Rc::clone(watch))));
+            }
         }
-        let receive = filling.as_mut().as_pin_mut().expect("a receive is in progress");
-        let (mut reader, outcome) = ready!(receive.poll(cx));
-        filling.set(None);
+        let (mut reader, outcome) = if let Some(reader) = &mut self.receiving {
+            let outcome = ready!(reader.poll_receive(cx, watch));
+            (self.receiving.take().expect("it was polled just now"), outcome)
+        } else {
+            let receive = filling.as_mut().as_pin_mut().expect("a receive is in progress");
+            let filled = ready!(receive.poll(cx));
+            filling.set(None);
+            filled
+        };
         match outcome {
             Ok(true) => {}
             Ok(false) => {

@@ -15,9 +15,10 @@
 
 use std::cell::Cell;
 use std::fmt;
+use std::future::poll_fn;
 use std::io;
-use std::pin::pin;
 use std::rc::Rc;
+use std::task::{Context, Poll};
 
 use engine::buf::{FrameBuf, FramePool, Slice};
 
@@ -70,6 +71,8 @@ pub struct Reader {
     /// The last receive filled the connection's 256-byte inline buffer, so much more may be waiting.
     crowded: bool,
     buf: Option<Filling>,
+    /// What [`Self::missing`] returned when the current receive began.
+    awaited: Option<usize>,
     /// Size of the next buffer for small frames; adapts to the traffic.
     next_size: usize,
     /// The peer has sent a complete large frame before, so the next one may get its full buffer at once.
@@ -112,6 +115,7 @@ impl Reader {
             inline_len: 0,
             crowded: false,
             buf: None,
+            awaited: None,
             next_size: SMALL_MIN,
             proven: false,
             frame_bytes_max,
@@ -137,7 +141,7 @@ impl Reader {
             self.inline_len -= whole;
             return Ok(Some(Frame { bytes: copy.split_to(len), ticket: None }));
         };
-        let _prefix = buf.bytes.split_to(PREFIX);
+        buf.bytes.skip(PREFIX);
         let bytes = buf.bytes.split_to(len);
         buf.len -= whole;
         let ticket = if buf.kind == Kind::Large {
@@ -151,6 +155,7 @@ impl Reader {
     }
 
     /// Bytes received that are not handed out as frames yet.
+    #[inline]
     pub(crate) fn pending(&self) -> &[u8] {
         match &self.buf {
             Some(buf) => &buf.bytes[..buf.len],
@@ -220,7 +225,25 @@ impl Reader {
             buf.bytes[buf.len] = byte;
             buf.len += 1;
         }
+        self.begin_receive(self.missing(), watch);
+        poll_fn(|cx| self.poll_receive(cx, watch)).await
+    }
+
+    /// Begins a receive for [`Self::poll_receive`], unless it needs another buffer and so [`Self::fill`].
+    pub(super) fn try_begin_receive(&mut self, watch: &Watch) -> bool {
         let missing = self.missing();
+        let can_begin = !self.crowded && self.buffer_suffices(missing);
+        if can_begin {
+            self.begin_receive(missing, watch);
+        }
+        can_begin
+    }
+
+    #[inline]
+    fn begin_receive(&mut self, missing: Option<usize>, watch: &Watch) {
+        self.awaited = missing;
+        // An earlier interrupt was not meant for this receive.
+        watch.take_interrupt();
         if self.buf.is_some() || self.stream.has_spare_memory() {
             watch.note_spare_memory();
         }
@@ -233,6 +256,15 @@ impl Reader {
                 Kind::Large => Activity::Large,
             },
         });
+    }
+
+    /// Polls the receive that has begun. Its outcome is that of [`Self::fill`].
+    pub(super) fn poll_receive(
+        &mut self,
+        cx: &mut Context<'_>,
+        watch: &Watch,
+    ) -> Poll<Result<bool, ReadEnd>> {
+        let missing = self.awaited;
         let space = match &mut self.buf {
             // Read only this frame: it takes the whole buffer, and later bytes go into another.
             Some(buf) if buf.kind == Kind::Large => {
@@ -244,23 +276,25 @@ impl Reader {
         };
         let space_len = space.len();
         assert!(space_len > 0, "a receive of nothing would look like the peer's end");
-        let received = {
-            let receive = pin!(async {
-                match missing {
-                    Some(missing) if missing > HINT_MIN => {
-                        let expect = missing.min(space_len);
-                        self.stream.recv_hint(&mut space[..expect], expect).await
-                    }
-                    _ => self.stream.recv(space).await,
-                }
-            });
-            watch.unless_interrupted(receive).await
+        let (len, expect) = match missing {
+            Some(missing) if missing > HINT_MIN => (missing.min(space_len), missing.min(space_len)),
+            _ => (space_len, 1),
         };
-        let Some(received) = received else { return Ok(false) };
-        let received = received.map_err(ReadEnd::Broken)?;
-        if received == 0 {
-            return Err(ReadEnd::Closed);
-        }
+        let outcome = match self.stream.poll_recv(cx, &mut space[..len], expect) {
+            Poll::Pending if watch.take_interrupt() => Ok(false),
+            Poll::Pending => return Poll::Pending,
+            Poll::Ready(Err(error)) => Err(ReadEnd::Broken(error)),
+            Poll::Ready(Ok(0)) => Err(ReadEnd::Closed),
+            Poll::Ready(Ok(received)) => {
+                self.note_received(received, space_len, watch);
+                Ok(true)
+            }
+        };
+        watch.enter(Activity::Paused);
+        Poll::Ready(outcome)
+    }
+
+    fn note_received(&mut self, received: usize, space_len: usize, watch: &Watch) {
         watch.received(received);
         match &mut self.buf {
             Some(buf) => buf.len += received,
@@ -271,10 +305,27 @@ impl Reader {
         if filled && self.next_size < SMALL_MAX {
             self.next_size *= 4;
         }
-        Ok(true)
+    }
+
+    /// Whether the current buffer can take the next bytes of a frame that lacks `missing`.
+    #[inline]
+    fn buffer_suffices(&self, missing: Option<usize>) -> bool {
+        let (held, room) = (self.pending().len(), self.room());
+        let whole = missing.map_or(PREFIX, |missing| held + missing);
+        let nearly_full = self.buf.as_ref().is_some_and(|buf| {
+            let few = buf.bytes.capacity() / 4;
+            buf.kind == Kind::Small && held < few && room - held < few
+        });
+        held < room && (whole <= room || whole > SMALL_MAX) && !nearly_full
+    }
+
+    /// The size of the current buffer, without the frames that were handed out.
+    fn room(&self) -> usize {
+        self.buf.as_ref().map_or(INLINE, |buf| buf.bytes.len())
     }
 
     /// Bytes that the frame at the head lacks, once its length is known.
+    #[inline]
     fn missing(&self) -> Option<usize> {
         let pending = self.pending();
         match Prefix::read(pending, self.frame_bytes_max.get()) {
@@ -287,19 +338,12 @@ impl Reader {
     /// to check that the peer is still sending; it then returns that byte.
     async fn make_room(&mut self, watch: &Watch) -> Result<Option<u8>, ReadEnd> {
         let held = self.pending().len();
-        let whole = self.missing().map_or(PREFIX, |missing| held + missing);
-        let room = match &self.buf {
-            Some(buf) => buf.bytes.len(),
-            None => INLINE,
-        };
-        let nearly_full = self.buf.as_ref().is_some_and(|buf| {
-            let few = buf.bytes.capacity() / 4;
-            buf.kind == Kind::Small && held < few && room - held < few
-        });
-        if held < room && (whole <= room || whole > SMALL_MAX) && !nearly_full {
+        let missing = self.missing();
+        let whole = missing.map_or(PREFIX, |missing| held + missing);
+        if self.buffer_suffices(missing) {
             // Switch to a pooled buffer, so that many small frames arrive in one receive.
             if self.crowded
-                && whole <= room
+                && whole <= self.room()
                 && let Some(ticket) = self.memory.filling.try_acquire(self.next_size)
             {
                 self.replace(self.next_size, ticket, Kind::Small);

@@ -79,6 +79,20 @@ impl Socket {
         }
     }
 
+    /// As [`Stream::poll_recv`].
+    #[inline]
+    pub(super) fn poll_recv(
+        &self,
+        cx: &mut Context<'_>,
+        buf: &mut [u8],
+        expect: usize,
+    ) -> Poll<io::Result<usize>> {
+        match self {
+            Self::Plain(stream) => stream.poll_recv(cx, buf, expect),
+            Self::Tls(secured) => secured.poll_recv(cx, buf),
+        }
+    }
+
     /// Whether [`Self::rest`] has memory to release.
     pub(super) fn has_spare_memory(&self) -> bool {
         matches!(self, Self::Tls(secured) if secured.session.borrow().buffer_bytes() > IDLE_BYTES_MAX)

@@ -295,16 +295,9 @@ impl Watch {
         }
     }
 
-    /// Runs `f` to its end unless the connection is interrupted first.
-    pub(crate) async fn unless_interrupted<T>(&self, f: impl Future<Output = T>) -> Option<T> {
-        self.interrupted.set(false);
-        let mut f = pin!(f);
-        poll_fn(|cx| match f.as_mut().poll(cx) {
-            Poll::Ready(outcome) => Poll::Ready(Some(outcome)),
-            Poll::Pending if self.interrupted.take() => Poll::Ready(None),
-            Poll::Pending => Poll::Pending,
-        })
-        .await
+    /// Whether the connection was interrupted since the last call.
+    pub(crate) fn take_interrupt(&self) -> bool {
+        self.interrupted.take()
     }
 
     /// Runs `f` to its end unless the connection is killed first.

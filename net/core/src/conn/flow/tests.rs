@@ -133,6 +133,7 @@ async fn serve(core: Rc<ConnCore>, addr: SocketAddr, jobs: Vec<Job>) {
             Rc::clone(&conn.frame_bytes_max),
         )),
         stream,
+        receiving: None,
         next: None,
         lane: Lane::new(IN_FLIGHT_MAX),
         ended: None,
