@@ -355,9 +355,9 @@ impl Stream {
             let Attempt { offered, sent } = match pipe {
                 Some(pipe) => pipe.send(self.fd, pieces, rest.bytes())?,
                 None => {
-                    let mut copied = vectors(pieces.map(|piece| piece.bytes()));
+                    let copied = vectors(pieces.map(|piece| piece.bytes()));
                     let offered: usize = copied.iter().map(|vector| vector.iov_len).sum();
-                    let sent = self.send_now(&mut copied, offered < rest.bytes())?;
+                    let sent = self.send_now(&copied, offered < rest.bytes())?;
                     Attempt { offered, sent: sent.unwrap_or(0) }
                 }
             };
@@ -377,7 +377,7 @@ impl Stream {
         let mut rest = vectors(bufs);
         let mut first = 0;
         while first < rest.len() {
-            let sent = match self.send_now(&mut rest[first..], false)? {
+            let sent = match self.send_now(&rest[first..], false)? {
                 Some(sent) => sent,
                 None => {
                     let libc::iovec { iov_base, iov_len } = rest[first];
@@ -392,20 +392,22 @@ impl Stream {
     }
 
     pub(in crate::rt) fn try_send(&self, bufs: &[io::IoSlice<'_>]) -> io::Result<usize> {
-        let sent = self.send_now(&mut vectors(bufs.iter().map(|buf| &**buf)), false)?;
-        Ok(sent.unwrap_or(0))
+        // SAFETY: on Unix, `IoSlice` is guaranteed to have the layout of `iovec`.
+        let rest =
+            unsafe { std::slice::from_raw_parts(bufs.as_ptr().cast::<libc::iovec>(), bufs.len()) };
+        Ok(self.send_now(rest, false)?.unwrap_or(0))
     }
 
     /// Sends what fits into the socket now. Returns `None` if nothing fits. With `more`, the kernel may
     /// wait for further bytes before it sends a partial TCP segment.
-    fn send_now(&self, rest: &mut [libc::iovec], more: bool) -> io::Result<Option<usize>> {
+    fn send_now(&self, rest: &[libc::iovec], more: bool) -> io::Result<Option<usize>> {
         let count = rest.len().min(IOV_MAX);
         loop {
             // SAFETY: `msghdr` is plain data for which all zeros is a value. The vectors point to
             // the caller's slices, which the kernel only reads, before it returns.
             let sent = unsafe {
                 let mut message = std::mem::zeroed::<libc::msghdr>();
-                message.msg_iov = rest.as_mut_ptr();
+                message.msg_iov = rest.as_ptr().cast_mut();
                 message.msg_iovlen = count;
                 let more = if more { libc::MSG_MORE } else { 0 };
                 let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL | more;

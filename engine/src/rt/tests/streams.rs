@@ -140,6 +140,15 @@ behaviours! {
         reader.await.unwrap();
     }
 
+    async fn a_send_that_does_not_wait_reports_what_it_has_sent(rt: Rt, _dir: PathBuf) {
+        let (client, server) = pair(&rt).await;
+        let data = pattern(100);
+        let bufs = [&data[..0], &data[..30], &data[30..]].map(io::IoSlice::new);
+        let taken = server.try_send(&bufs).unwrap();
+        server.send(&[&data[taken..], &b"!"[..]]).await.unwrap();
+        assert_eq!(recv_exact(&client, 101).await.unwrap(), [&data[..], &b"!"[..]].concat());
+    }
+
     async fn a_slow_reader_gets_every_byte_of_a_vectored_send(rt: Rt, _dir: PathBuf) {
         let (client, server) = pair(&rt).await;
         let sent = pattern(3 << 20);

@@ -385,11 +385,14 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             // Start the disk read-ahead for the client's next fetch before sending this response.
             self.core.rt.begin_io().await;
         }
-        if !responses.is_empty() {
+        let taken =
+            write::try_send(&self.stream, &responses, bytes, &self.conn.watch, &self.conn.loans)?;
+        if taken < bytes {
             let next = self.next.as_ref().map(Request::keeps).unwrap_or_default();
             let parked = self.reader.as_deref().map(Reader::keeps).unwrap_or_default().and(next);
             let Self { stream, lane, conn, .. } = self;
-            let mut send = pin!(write::send(stream, &responses, &conn.watch, &conn.loans, parked));
+            let mut send =
+                pin!(write::send(stream, &responses, taken, &conn.watch, &conn.loans, parked));
             poll_fn(|cx| {
                 let sent = send.as_mut().poll(cx);
                 // Keep running later requests while the client is slow to read this response: one
@@ -400,8 +403,8 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
                 sent
             })
             .await?;
-            self.core.metrics.bytes_sent.add(bytes as u64);
         }
+        self.core.metrics.bytes_sent.add(bytes as u64);
         responses.drain(..).for_each(|spent| self.core.writers.give_back(spent));
         if let Some(reason) = close {
             return Err(reason);

@@ -1,5 +1,7 @@
 //! Writes responses to the socket: one vectored send for all that are ready.
 
+use std::io::IoSlice;
+
 use engine::rt::Outgoing;
 use smallvec::SmallVec;
 
@@ -9,11 +11,39 @@ use super::reply::Response;
 use super::socket::Socket;
 use super::watch::{Kinds, Watch};
 
-/// Sends the responses in order. `parked` is the memory that later requests hold meanwhile. The connection is
+/// Sends as much of short responses, `bytes` in all, as the socket takes without waiting. Returns the number
+/// of bytes sent. Unless that is all of them, [`send`] must follow.
+pub(super) fn try_send(
+    stream: &Socket,
+    responses: &[Response],
+    bytes: usize,
+    watch: &Watch,
+    loans: &Loans,
+) -> Result<usize, CloseReason> {
+    let (Socket::Plain(plain), 1..=SHORT_BYTES) = (stream, bytes) else { return Ok(0) };
+    if let Some(reason) = watch.killed() {
+        return Err(reason);
+    }
+    let mut bufs = SmallVec::<[IoSlice<'_>; USUAL_BUFS]>::new();
+    for response in responses {
+        response.pieces().for_each(|piece| bufs.push(IoSlice::new(piece.bytes())));
+    }
+    let taken = plain.try_send(&bufs).map_err(CloseReason::Broken)?;
+    if taken == bytes {
+        // Each send settles exactly one earlier loan, even if it lends nothing.
+        loans.begin_send();
+        watch.end_sending();
+    }
+    Ok(taken)
+}
+
+/// Sends the responses in order, except for the bytes that the socket has `taken` from [`try_send`].
+/// `parked` is the memory that later requests hold meanwhile. The connection is
 /// closed if the peer does not read each [`PIECE_BYTES`] within the response progress timeout.
 pub(crate) async fn send(
     stream: &Socket,
     responses: &[Response],
+    mut taken: usize,
     watch: &Watch,
     loans: &Loans,
     parked: Kinds,
@@ -22,7 +52,6 @@ pub(crate) async fn send(
     let loan = loans.begin_send();
     let mut later = responses.iter().flat_map(move |response| response.pieces_under(loan));
     let mut offered: Vec<Outgoing<'_>> = Vec::new();
-    let mut taken = 0_usize;
     // Only a send that waits has to show progress, so the socket first gets all that it has room for.
     if let Socket::Plain(plain) = stream
         && responses.iter().map(Response::len).sum::<usize>() > PIECE_BYTES
@@ -77,7 +106,49 @@ impl Piece<'_> {
 /// Bytes that a peer must read to count as making progress. With the timeout of 30 s, that is 9
 /// KB/s.
 const PIECE_BYTES: usize = 256 << 10;
+/// Responses of up to this many bytes have no slice that could be sent by reference.
+const SHORT_BYTES: usize = 32 << 10;
 /// Buffers per send: the kernel takes 1024 (`IOV_MAX`).
 const PIECE_BUFS: usize = 1024;
 /// Most large responses have no more buffers than this, so their list is allocated once.
 const USUAL_BUFS: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use engine::buf::Slice;
+    use engine::rt::{Stream, sim};
+    use futures_util::future::join;
+    use wire::writer::Writer;
+
+    use super::*;
+    use crate::conn::reply::Records;
+
+    fn response() -> Response {
+        let (mut records, mut writer) = (Records::default(), Writer::new());
+        let (token, _) = records.push([Slice::from_vec(b"abc".to_vec())]);
+        writer.bytes(b"<");
+        writer.splice(token, 3);
+        writer.bytes(b">");
+        Response::new(writer.finish(), records)
+    }
+
+    #[test]
+    fn a_send_continues_wherever_the_socket_was_full() {
+        sim::run(1, async |rt| {
+            let listener = rt.listen(([127, 0, 0, 1], 0).into(), 1).await.unwrap();
+            let (client, accepted) =
+                join(rt.connect(listener.local_addr()), listener.accept()).await;
+            let server = Socket::Plain(Stream::adopt(&rt, accepted.unwrap().0).unwrap());
+            let (client, watch, loans) = (client.unwrap(), Watch::new(), Loans::default());
+            let responses = [response(), response()];
+            for taken in 0..10 {
+                send(&server, &responses, taken, &watch, &loans, Kinds::default()).await.unwrap();
+                let (mut received, mut len) = ([0_u8; 16], 0);
+                while taken + len < 10 {
+                    len += client.recv(&mut received[len..]).await.unwrap();
+                }
+                assert_eq!(received[..len], b"<abc><abc>"[taken..]);
+            }
+        });
+    }
+}
