@@ -224,6 +224,10 @@ impl Reader {
         if let (Some(byte), Some(buf)) = (proof, &mut self.buf) {
             buf.bytes[buf.len] = byte;
             buf.len += 1;
+            // That byte may have been the frame's last.
+            if self.missing() == Some(0) {
+                return Ok(true);
+            }
         }
         self.begin_receive(self.missing(), watch);
         poll_fn(|cx| self.poll_receive(cx, watch)).await

@@ -192,6 +192,23 @@ fn a_large_frame_behind_requests_that_wait_is_left_whole() {
 }
 
 #[test]
+fn a_first_frame_near_the_size_of_each_buffer_is_served() {
+    for whole in [256_usize, 4 << 10, 64 << 10].into_iter().flat_map(|size| size - 1..size + 3) {
+        let shell = BareCores::start(17, 1);
+        let core = Rc::clone(&shell.cores[0]);
+        let addr = SocketAddr::new(shell.ip, 9093);
+        let jobs = vec![gated_job(&core.rt, &Rc::new(Cell::new(true)))];
+        core.rt.spawn("flow", serve(Rc::clone(&core), addr, jobs)).detach();
+        let request = padded(frame(ApiKey::Produce, 9, 1, &ProduceRequest::default()), whole - 4);
+        shell.run(move |rt| async move {
+            let client = Client::connect(&rt, addr).await;
+            client.send(&request).await.expect("sent");
+            assert!(client.recv_frame().await.is_some(), "{whole} bytes");
+        });
+    }
+}
+
+#[test]
 fn whole_frames_behind_a_request_that_waits_are_served_in_their_turn() {
     let produce = frame(ApiKey::Produce, 9, 1, &ProduceRequest::default());
     let fetch = frame(ApiKey::Fetch, 12, 2, &FetchRequest::default());
