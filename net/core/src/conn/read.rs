@@ -343,7 +343,8 @@ impl Reader {
     async fn make_room(&mut self, watch: &Watch) -> Result<Option<u8>, ReadEnd> {
         let held = self.pending().len();
         let missing = self.missing();
-        let whole = missing.map_or(PREFIX, |missing| held + missing);
+        // An invalid length is rejected only in its turn, so many bytes may be held behind it.
+        let whole = held + missing.unwrap_or(1);
         if self.buffer_suffices(missing) {
             // Switch to a pooled buffer, so that many small frames arrive in one receive.
             if self.crowded

@@ -209,6 +209,30 @@ fn a_first_frame_near_the_size_of_each_buffer_is_served() {
 }
 
 #[test]
+fn an_invalid_length_near_the_end_of_a_buffer_does_not_fail_earlier_requests() {
+    let shell = BareCores::start(18, 1);
+    let core = Rc::clone(&shell.cores[0]);
+    let addr = SocketAddr::new(shell.ip, 9093);
+    let gate = Rc::new(Cell::new(false));
+    let endless: Job = Box::pin(std::future::pending::<Reply>());
+    let jobs = vec![gated_job(&core.rt, &gate), endless];
+    core.rt.spawn("flow", serve(Rc::clone(&core), addr, jobs)).detach();
+    let mut bytes = frame(ApiKey::Produce, 9, 1, &ProduceRequest::default());
+    bytes.extend(padded(frame(ApiKey::Metadata, 9, 2, &MetadataRequest::default()), 50_000));
+    bytes.resize(60_000, 0xff);
+    shell.run(move |rt| async move {
+        let client = Client::connect(&rt, addr).await;
+        // No receive fills its buffer, so the next buffer would be the smallest.
+        for part in [&bytes[..200], &bytes[200..49_900], &bytes[49_900..]] {
+            client.send(part).await.expect("sent");
+            rt.sleep(Duration::from_secs(1)).await;
+        }
+        gate.set(true);
+        assert!(client.recv_frame().await.is_some());
+    });
+}
+
+#[test]
 fn whole_frames_behind_a_request_that_waits_are_served_in_their_turn() {
     let produce = frame(ApiKey::Produce, 9, 1, &ProduceRequest::default());
     let fetch = frame(ApiKey::Fetch, 12, 2, &FetchRequest::default());
