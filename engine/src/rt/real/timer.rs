@@ -13,13 +13,23 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The timers that tasks wait for, by deadline and a number that makes the key unique.
+/// The timers that tasks wait for.
 #[derive(Default)]
 pub(super) struct Timers {
-    waiting: RefCell<BTreeMap<(Instant, u64), Waker>>,
+    waiting: RefCell<Waiting>,
     created: Cell<u64>,
     /// `None` with epoll.
     alarm: Option<Alarm>,
+}
+
+/// A deadline, and a number that makes the key unique.
+type Key = (Instant, u64);
+
+/// A sorted map. A timeout is often dropped before the next timer is set, and then never enters the tree.
+#[derive(Default)]
+struct Waiting {
+    newest: Option<(Key, Waker)>,
+    older: BTreeMap<Key, Waker>,
 }
 
 /// Wakes the task that fires the timers. Either that task is ready, or no timer is due before `due`.
@@ -40,7 +50,7 @@ enum AlarmSource {
 /// Resolves by the executor's first poll after its deadline. Dropping it cancels it.
 pub(in crate::rt) struct Timer {
     timers: Rc<Timers>,
-    key: (Instant, u64),
+    key: Key,
     state: State,
 }
 
@@ -78,14 +88,14 @@ impl Timers {
     }
 
     pub(super) fn next(&self) -> Option<Instant> {
-        self.waiting.borrow().first_key_value().map(|((deadline, _), _)| *deadline)
+        self.waiting.borrow().first().map(|(deadline, _)| deadline)
     }
 
     /// Removes the timers that are due, and adds their tasks to `wakers` in order.
     pub(super) fn expire(&self, now: Instant, wakers: &mut Vec<Waker>) {
         let mut waiting = self.waiting.borrow_mut();
-        while let Some(first) = waiting.first_entry().filter(|first| first.key().0 <= now) {
-            wakers.push(first.remove());
+        while let Some(first) = waiting.first().filter(|first| first.0 <= now) {
+            wakers.extend(waiting.remove(&first));
         }
     }
 
@@ -102,6 +112,33 @@ impl Timers {
                 return Poll::Pending;
             }
         }
+    }
+}
+
+impl Waiting {
+    fn insert(&mut self, key: Key, waker: Waker) {
+        if let Some((key, waker)) = self.newest.replace((key, waker)) {
+            self.older.insert(key, waker);
+        }
+    }
+
+    fn remove(&mut self, key: &Key) -> Option<Waker> {
+        match self.newest.take_if(|newest| newest.0 == *key) {
+            Some((_, waker)) => Some(waker),
+            None => self.older.remove(key),
+        }
+    }
+
+    fn get_mut(&mut self, key: &Key) -> Option<&mut Waker> {
+        match &mut self.newest {
+            Some((newest, waker)) if *newest == *key => Some(waker),
+            _ => self.older.get_mut(key),
+        }
+    }
+
+    fn first(&self) -> Option<Key> {
+        let older = self.older.first_key_value().map(|(key, _)| *key);
+        self.newest.iter().map(|(key, _)| *key).chain(older).min()
     }
 }
 
@@ -188,6 +225,26 @@ mod tests {
 
     use super::*;
     use crate::rt::real::driver::Driver;
+
+    #[test]
+    fn the_newest_timer_takes_its_turn_without_entering_the_tree() {
+        let now = Instant::now();
+        let key = |secs: u64| (now + Duration::from_secs(secs), 0_u64);
+        for order in [[1, 2, 3], [3, 1, 2], [2, 3, 1]] {
+            let mut waiting = Waiting::default();
+            for secs in order {
+                waiting.insert(key(secs), futures_util::task::noop_waker());
+            }
+            assert_eq!(waiting.older.len(), 2);
+            for due in [1, 2, 3].map(key) {
+                assert_eq!(waiting.first(), Some(due));
+                assert!(waiting.get_mut(&due).is_some());
+                assert!(waiting.remove(&due).is_some());
+                assert!(waiting.get_mut(&due).is_none());
+            }
+            assert_eq!(waiting.first(), None);
+        }
+    }
 
     #[test]
     fn only_a_spinning_core_needs_a_timer_of_glommio() {
