@@ -68,6 +68,26 @@ impl Log {
         }
     }
 
+    /// Like [`Log::read_now`] with [`Log::note_read`], if the reader follows the log's end and takes all that it
+    /// may see of a segment from one chunk. That needs no batch header and no read-ahead.
+    pub(crate) fn read_tail(&self, range: ReadRange) -> Option<Slice> {
+        let segment = self.segments.at(range.from)?;
+        let (start, chunk) = self.expected_start(&segment, range.from)?;
+        let end = self.known_end(&segment, range.below)?;
+        if end <= start || end - start > range.max_bytes || end > chunk.end() {
+            return None;
+        }
+        let until = self.segments.next_base(&segment).unwrap_or(range.below).min(range.below);
+        self.segments.expect_read(&segment, until, end);
+        self.count_read(end - start);
+        Some(chunk.slice(start, end))
+    }
+
+    fn count_read(&self, bytes: u64) {
+        self.site.cx.metrics.reads.inc();
+        self.site.cx.metrics.read_bytes.add(bytes);
+    }
+
     /// Evicts cached records that are already in the segment files. Readers then get them from disk.
     pub(crate) fn forget_cached_tail(&self) {
         self.site.tail.forget_written();
@@ -75,10 +95,8 @@ impl Log {
 
     /// Updates the read metrics, and starts read-ahead for the reader's next request.
     pub(crate) fn note_read(self: &Rc<Self>, read: &Bytes, from_disk: bool) {
-        let metrics = &self.site.cx.metrics;
-        metrics.reads.inc();
-        metrics.read_bytes.add(read.bytes as u64);
-        metrics.reads_from_disk.add(u64::from(from_disk));
+        self.count_read(read.bytes as u64);
+        self.site.cx.metrics.reads_from_disk.add(u64::from(from_disk));
         if from_disk {
             self.site.note_clients(self.site.cx.rt.now());
         }
@@ -212,7 +230,11 @@ impl Log {
         if let Some(position) = self.segments.remembered_end(segment, offset) {
             return position;
         }
-        match self.find_batch(offset, &Windows::new()) {
+        if let Some((position, _)) = self.expected_start(segment, offset) {
+            self.segments.remember_end(segment, offset, position);
+            return position;
+        }
+        match self.look_up(offset, &Windows::new()) {
             Ok(Some(place)) if Rc::ptr_eq(&place.segment, segment) => {
                 self.segments.remember_end(segment, offset, place.position);
                 place.position
@@ -258,19 +280,27 @@ impl Log {
         }
     }
 
-    /// The batch that begins with `offset`, if it is at a remembered position in the tail cache. Bytes from
-    /// the disk may be damaged, and need the checks of a search.
     fn expected_batch(&self, offset: i64) -> Option<BatchPosition> {
-        let segment = self.segments.at(offset).filter(|it| !it.health.needs_care())?;
-        let position = self.segments.likely_start(&segment, offset)?;
-        let chunk = self.site.tail.find(segment.uid, position)?;
+        let segment = self.segments.at(offset)?;
+        let (position, chunk) = self.expected_start(&segment, offset)?;
         let header = BatchHeader::decode(chunk.bytes_from(position)).ok()?;
         let is_whole = position + header.size() as u64 <= segment.size();
-        (is_whole && header.base_offset.0 == offset).then_some(BatchPosition {
-            segment,
-            position,
-            header,
-        })
+        is_whole.then_some(BatchPosition { segment, position, header })
+    }
+
+    /// The position and chunk of the batch that begins with `offset`, if it is at a remembered batch boundary
+    /// in the tail cache. Bytes from the disk may be damaged, and need the checks of a search.
+    #[inline]
+    fn expected_start(&self, segment: &Segment, offset: i64) -> Option<(u64, Rc<Chunk>)> {
+        let position = self.segments.likely_start(segment, offset)?;
+        if segment.health.needs_care() || position >= segment.size() {
+            return None;
+        }
+        let chunk = self.site.tail.find(segment.uid, position)?;
+        // A header begins with the base offset.
+        let header = chunk.bytes_from(position).get(..HEADER_BYTES)?;
+        let is_there = header.starts_with(&offset.to_be_bytes());
+        is_there.then_some((position, chunk))
     }
 
     /// The batch that holds `offset`, or the next one after a gap; `None` at the log's end.
@@ -317,12 +347,7 @@ impl Log {
         offset: i64,
         windows: &Windows,
     ) -> Result<u64, Missing> {
-        if self.segments.next_base(segment).is_some_and(|next| next <= offset)
-            || offset >= self.log_end()
-        {
-            return Ok(segment.size());
-        }
-        if let Some(position) = self.segments.remembered_end(segment, offset) {
+        if let Some(position) = self.known_end(segment, offset) {
             return Ok(position);
         }
         let end = match self.look_up(offset, windows)? {
@@ -331,6 +356,16 @@ impl Log {
         };
         self.segments.remember_end(segment, offset, end);
         Ok(end)
+    }
+
+    /// Like [`Log::find_end`], if that needs no search.
+    #[inline]
+    fn known_end(&self, segment: &Segment, offset: i64) -> Option<u64> {
+        let is_passed = self.segments.next_base(segment).is_some_and(|next| next <= offset);
+        match is_passed || offset >= self.log_end() {
+            true => Some(segment.size()),
+            false => self.segments.remembered_end(segment, offset),
+        }
     }
 
     /// The last batch boundary at or before `limit`, searching from `first`.

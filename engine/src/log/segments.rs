@@ -20,6 +20,8 @@ pub(crate) struct Segments {
     by_base: RefCell<BTreeMap<i64, Rc<Segment>>>,
     /// The first key of `by_base`, which every read needs.
     first_base: Cell<i64>,
+    /// The last key of `by_base`.
+    active_base: Cell<i64>,
     /// Held while closed segments are removed or replaced; taken before `append_lock`.
     pub(crate) lock: FifoLock,
     /// Held by compaction and by repairs, which write their segments under the same names; taken before `lock`.
@@ -43,6 +45,7 @@ impl Segments {
         let segments = Self {
             by_base: RefCell::default(),
             first_base: Cell::new(0),
+            active_base: Cell::new(0),
             lock: FifoLock::default(),
             rewrite_lock: FifoLock::default(),
             ends: Cell::new([None; 2]),
@@ -93,11 +96,13 @@ impl Segments {
 
     /// Base offset of the segment after `segment`.
     pub(super) fn next_base(&self, segment: &Segment) -> Option<i64> {
+        if self.active_base.get() <= segment.base { None } else { self.base_after(segment.base) }
+    }
+
+    #[inline(never)]
+    fn base_after(&self, offset: i64) -> Option<i64> {
         let by_base = self.by_base.borrow();
-        if *by_base.last_key_value()?.0 <= segment.base {
-            return None;
-        }
-        let after = (Bound::Excluded(segment.base), Bound::Unbounded);
+        let after = (Bound::Excluded(offset), Bound::Unbounded);
         by_base.range(after).next().map(|(base, _)| *base)
     }
 
@@ -181,6 +186,7 @@ impl Segments {
     fn change(&self, change: impl FnOnce(&mut BTreeMap<i64, Rc<Segment>>)) {
         let mut by_base = self.by_base.borrow_mut();
         change(&mut by_base);
+        self.active_base.set(by_base.last_key_value().map_or(0, |(base, _)| *base));
         self.first_base.set(by_base.first_key_value().map_or(0, |(base, _)| *base));
     }
 }

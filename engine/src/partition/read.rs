@@ -101,6 +101,15 @@ impl Partition {
             }
             Err(error) => return Some(Err(error)),
         };
+        if spec.up_to != ReadBound::LastStable
+            && let Some(slice) = self.log.read_tail(range)
+        {
+            let mut read = ReadResult::empty(offsets);
+            read.bytes = slice.len();
+            read.slices.push(slice);
+            self.count_out(spec.up_to, read.bytes);
+            return Some(Ok(read));
+        }
         let read = match self.log.read_now(range)? {
             Ok(read) => read,
             Err(error) => return Some(Err(error.into())),
@@ -192,11 +201,15 @@ impl Partition {
         read: Bytes,
         aborted: Vec<AbortedTxn>,
     ) -> ReadResult {
-        self.traffic.bytes_out.add(read.bytes as u64);
-        if up_to == ReadBound::LogEnd {
-            self.traffic.replica_bytes_out.add(read.bytes as u64);
-        }
+        self.count_out(up_to, read.bytes);
         ReadResult { slices: read.slices, bytes: read.bytes, offsets, aborted }
+    }
+
+    fn count_out(&self, up_to: ReadBound, bytes: usize) {
+        self.traffic.bytes_out.add(bytes as u64);
+        if up_to == ReadBound::LogEnd {
+            self.traffic.replica_bytes_out.add(bytes as u64);
+        }
     }
 
     /// Bytes that a read from `from` could return, without any I/O: exact near the log's end, to

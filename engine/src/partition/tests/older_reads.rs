@@ -7,6 +7,7 @@ use config::TopicConfig;
 
 use super::kit::*;
 use super::restart::{on, world};
+use crate::batch::ReadRange;
 use crate::cache::WINDOW;
 use crate::cx::EngineLimits;
 use crate::partition::*;
@@ -18,6 +19,34 @@ async fn fetch(partition: &Rc<Partition>, offset: i64, max_bytes: usize) -> i64 
     let found = tags(&joined(&read));
     assert_eq!(found.first().map(|first| first.0), Some(offset));
     found[found.len() - 1].1 + 1
+}
+
+#[test]
+fn a_read_of_the_tail_returns_what_a_search_returns() {
+    let (world, node) = world(42);
+    on(&world, node, async |rt| {
+        let kit = Kit::start_with(&rt, EngineLimits::default()).await;
+        let partition = kit.lead(TopicConfig::default(), 0).await;
+        let (log, mut from_tail) = (&partition.log, 0);
+        for tag in 0..100 {
+            let from = log.log_end();
+            produce(&partition, batch(tag, 2, 100)).await;
+            let below = log.log_end();
+            let max_bytes = log.distance(from, below);
+            let range = ReadRange { from, below, max_bytes, at_least_one: false };
+            assert!(log.read_tail(ReadRange { max_bytes: max_bytes - 1, ..range }).is_none());
+            assert!(log.read_tail(ReadRange { below: from + 1, ..range }).is_none());
+            let tail = log.read_tail(range);
+            // No position is remembered for the middle of a batch.
+            let searched = log.read(ReadRange { from: from + 1, ..range }).await.expect("readable");
+            assert_eq!(searched.bytes as u64, max_bytes);
+            if let Some(tail) = tail {
+                assert!(tail.iter().eq(searched.slices.iter().flat_map(|slice| slice.iter())));
+                from_tail += 1;
+            }
+        }
+        assert!(from_tail > 50, "only {from_tail} reads needed no search");
+    });
 }
 
 #[test]
