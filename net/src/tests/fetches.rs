@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
 use engine::compress::Codecs;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
@@ -132,6 +132,28 @@ fn a_long_poll_ends_with_enough_data_wherever_it_comes() {
         let (.., outcome) = fetch(&mut client, &request).await;
         assert_eq!(outcome, [(0, ErrorCode::NONE, 0)]);
         assert!(rt.now().since(started) >= Duration::from_millis(500));
+    });
+}
+
+#[test]
+fn a_long_poll_of_one_partition_ends_with_the_batch_that_reaches_its_minimum() {
+    let node = Whole::start(13, 1, &[]);
+    node.run(|rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        let mut producer = Client::connect(&rt, addr).await;
+        assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
+        for (from, min_bytes, batches) in [(0, 1, 1), (3, 1_500, 2)] {
+            let request =
+                FetchRequest { max_wait_ms: 60_000, min_bytes, ..of("t", vec![part(0, from)]) };
+            let feed = async {
+                for _ in 0..3 {
+                    rt.sleep(Duration::from_secs(1)).await;
+                    produce(&mut producer, 0, 1000).await;
+                }
+            };
+            let ((.., outcome), ()) = join(fetch(&mut client, &request), feed).await;
+            assert_eq!(outcome[0].2 / 1000, batches);
+        }
     });
 }
 

@@ -37,6 +37,20 @@ impl Plan {
         watches: Option<&FetchWatches>,
         deadline: Instant,
     ) {
+        if watches.is_none()
+            && let Some(part) = self.only_idle_part(cx, found)
+        {
+            let partition = served_as(&cx.core, &part, self.bound, self.from_followers);
+            let Some(mut readable) = partition.map(|it| it.readable(part.end, self.bound)) else {
+                return;
+            };
+            let mut timer = cx.core.rt.sleep_until(deadline);
+            return poll_fn(|task| {
+                let has_ended = Pin::new(&mut readable).poll(task).is_ready() || cx.is_hurried();
+                if has_ended { Poll::Ready(()) } else { Pin::new(&mut timer).poll(task) }
+            })
+            .await;
+        }
         // A watch ends with the first new byte, so it would wake a large `min_bytes` for every record.
         let watches = watches.filter(|_| found.iter().flatten().all(|found| found.available == 0));
         let is_watched = |core: CoreId| watches.is_some_and(|it| it.covers(core));
@@ -57,6 +71,22 @@ impl Plan {
             if has_ended { Poll::Ready(()) } else { timer.as_mut().poll(task) }
         })
         .await;
+    }
+
+    /// The only partition, if it is on this core and its first new record ends the wait. There are then no
+    /// bytes to divide or to count.
+    fn only_idle_part(&self, cx: &Cx, found: &[Result<Found, ErrorCode>]) -> Option<WaitPart> {
+        let ([slot], [Ok(found)]) = (self.slots.as_slice(), found) else { return None };
+        let (core, part) = slot.place.as_ref().ok()?;
+        let is_idle = found.source == Source::Local && found.available == 0;
+        let takes_any = self.min_bytes <= 1 && part.want.max_bytes > 0;
+        (*core == cx.core.id() && is_idle && takes_any).then(|| WaitPart {
+            key: part.key,
+            epoch: part.want.epoch,
+            end: found.end(self.bound).max(part.want.from),
+            is_downloading: false,
+            room: part.want.max_bytes,
+        })
     }
 
     /// For each owner core without a watch, the partitions to wait for and its share of the missing bytes.
@@ -188,10 +218,19 @@ async fn await_partition(core: &ApiCore, wait: &FetchWait, part: &WaitPart, left
 
 /// The partition, if this broker still serves it at the leader epoch that the client knows.
 fn served(core: &ApiCore, wait: &FetchWait, part: &WaitPart) -> Option<Rc<Partition>> {
+    served_as(core, part, wait.bound, wait.from_followers)
+}
+
+fn served_as(
+    core: &ApiCore,
+    part: &WaitPart,
+    bound: ReadBound,
+    from_followers: bool,
+) -> Option<Rc<Partition>> {
     let access = Access {
         current_epoch: compared(core, part.epoch),
-        from_followers: wait.from_followers,
-        is_replica: wait.bound == ReadBound::LogEnd,
+        from_followers,
+        is_replica: bound == ReadBound::LogEnd,
         ..Access::LEADER
     };
     leadership::open(&core.broker, part.key, access).ok()
