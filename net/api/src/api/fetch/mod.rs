@@ -80,6 +80,9 @@ impl Plan {
             let charge = self.pinned(cx).try_acquire(self.max_bytes);
             self.locate(cx, found, over, charge.as_ref().map(Ticket::bytes)).await;
             let Some(until) = self.wait_until(cx, found, deadline, over) else {
+                if plan::has_records(found) {
+                    return charge;
+                }
                 return self.read(cx, found, charge).await;
             };
             drop(charge);

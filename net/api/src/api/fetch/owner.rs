@@ -41,9 +41,11 @@ pub(super) async fn serve_call(
     let exceeded = throttle.as_ref().filter(|(throttle, now)| !throttle.wait(*now).is_zero());
     locate_all(core, call, exceeded.map(|(throttle, _)| throttle), found);
     checked(found);
-    let from_disk = read_cached(core, call, found);
-    if !from_disk.is_empty() {
-        Box::pin(read_from_disk(core, from_disk, found)).await;
+    if found.iter().flatten().any(|found| found.available > 0) {
+        let from_disk = read_cached(core, call, found);
+        if !from_disk.is_empty() {
+            Box::pin(read_from_disk(core, from_disk, found)).await;
+        }
     }
     if let Some((throttle, now)) = &throttle {
         let read = call.parts.iter().zip(found.iter());
@@ -87,29 +89,31 @@ fn locate_all(
 /// Reads what `call.step` requires, as far as it is cached. Returns the other reads.
 fn read_cached(core: &ApiCore, call: &FetchCall, found: &mut Fetched) -> Vec<DiskRead> {
     let mut from_disk = Vec::new();
-    let grants = match &call.step {
+    let mut left = match &call.step {
         FetchStep::Look => return from_disk,
         FetchStep::LookAndRead(limits) => {
-            let seen = || call.parts.iter().copied().zip(found.iter());
-            if !has_enough(seen(), limits.min_bytes) {
+            if !has_enough(call.parts.iter().copied().zip(found.iter()), limits.min_bytes) {
                 return from_disk;
             }
-            grants(seen(), limits.max_bytes)
+            Grant { max_bytes: limits.max_bytes, at_least_one: true }
         }
-        FetchStep::Read(grants) => grants.clone(),
+        FetchStep::Read(_) => Grant::default(),
     };
-    for (slot, (part, grant)) in call.parts.iter().zip(grants).enumerate() {
-        let ready = |found: &Found| found.is_readable() && found.available > 0;
-        let ready = found[slot].as_ref().is_ok_and(ready);
+    for (slot, (part, result)) in call.parts.iter().zip(found.iter_mut()).enumerate() {
+        let grant = match &call.step {
+            FetchStep::Read(grants) => grants[slot],
+            _ => take_grant(&mut left, part, result),
+        };
+        let ready = result.as_ref().is_ok_and(|found| found.is_readable() && found.available > 0);
         if !ready || !grant.is_some() {
             continue;
         }
         let Grant { max_bytes, at_least_one } = grant;
         let spec = ReadSpec { from: part.want.from, max_bytes, at_least_one, up_to: call.bound };
         match core.partitions.open(part.key) {
-            Err(error) => found[slot] = Err(error.code()),
+            Err(error) => *result = Err(error.code()),
             Ok(partition) => match &mut partition.read_now(spec) {
-                Some(outcome) => take_read(core, outcome, &mut found[slot]),
+                Some(outcome) => take_read(core, outcome, result),
                 None => from_disk.push((slot, partition, spec)),
             },
         }
@@ -207,8 +211,8 @@ fn take_read(
     let Ok(found) = result else { return };
     match outcome {
         Ok(read) => {
-            found.slices = std::mem::take(&mut read.slices);
-            found.aborted = std::mem::take(&mut read.aborted);
+            std::mem::swap(&mut found.slices, &mut read.slices);
+            std::mem::swap(&mut found.aborted, &mut read.aborted);
             (found.bytes, found.available) = (read.bytes, read.bytes);
             found.offsets = Some(read.offsets);
         }
@@ -273,19 +277,19 @@ pub(super) fn grants<'a>(
     seen: impl IntoIterator<Item = (FetchPart, &'a Result<Found, ErrorCode>)>,
     max_bytes: usize,
 ) -> Parts<Grant> {
-    let mut left = max_bytes;
-    let mut first = true;
-    let grants = seen.into_iter().map(|(part, found)| {
-        let available = found.as_ref().map_or(0, |found| found.available);
-        if available == 0 {
-            return Grant::default();
-        }
-        let grant = Grant { max_bytes: part.want.max_bytes.min(left), at_least_one: first };
-        left -= available.min(grant.max_bytes);
-        first = false;
-        grant
-    });
-    grants.collect()
+    let mut left = Grant { max_bytes, at_least_one: true };
+    seen.into_iter().map(|(part, found)| take_grant(&mut left, &part, found)).collect()
+}
+
+/// Takes one partition's share of what is `left` for the whole response.
+fn take_grant(left: &mut Grant, part: &FetchPart, found: &Result<Found, ErrorCode>) -> Grant {
+    let available = found.as_ref().map_or(0, |found| found.available);
+    if available == 0 {
+        return Grant::default();
+    }
+    let max_bytes = part.want.max_bytes.min(left.max_bytes);
+    left.max_bytes -= available.min(max_bytes);
+    Grant { max_bytes, at_least_one: std::mem::take(&mut left.at_least_one) }
 }
 
 /// The most bytes that a read within the per-partition limits in `grants` returns, not counting a

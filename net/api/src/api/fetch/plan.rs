@@ -248,8 +248,13 @@ impl Plan {
         let limits = may_read.map(|max_bytes| FetchLimits { min_bytes, max_bytes });
         let step = limits.map_or(FetchStep::Look, FetchStep::LookAndRead);
         if self.is_all_on(cx.core.id()) {
-            let mut call = self.call(Parts::with_capacity(self.slots.len()), step);
-            call.parts.extend(self.parts().map(|(_, _, part)| *part));
+            let mut call = self.call(Parts::new(), step);
+            if self.slots.len() > 1 {
+                call.parts.reserve_exact(self.slots.len());
+            }
+            for (_, _, part) in self.parts() {
+                call.parts.push(*part);
+            }
             return serve_call(&cx.core, &call, found, |_| ()).await;
         }
         let mut scatter = Scatter::new();
@@ -278,7 +283,7 @@ impl Plan {
         found: &mut Fetched,
         charge: Option<Ticket>,
     ) -> Option<Ticket> {
-        if found.iter().flatten().any(|found| found.bytes > 0) {
+        if has_records(found) {
             return charge;
         }
         let places: Parts<_> = self.parts().collect();
@@ -363,6 +368,11 @@ impl Plan {
         }
         found
     }
+}
+
+/// Whether records have been read.
+pub(super) fn has_records(found: &[Result<Found, ErrorCode>]) -> bool {
+    found.iter().flatten().any(|found| found.bytes > 0)
 }
 
 fn pinned(cx: &Cx, replica: Option<FetchingReplica>) -> &Pinned {

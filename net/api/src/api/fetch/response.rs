@@ -179,6 +179,10 @@ impl Plan {
     }
 
     fn note_traffic(&self, cx: &Cx, found: &[Result<Found, ErrorCode>]) {
+        if self.is_all_on(cx.core.id()) {
+            let bytes = found.iter().flatten().map(|found| found.bytes).sum();
+            return cx.conn.traffic.note(cx.core.id(), bytes);
+        }
         let mut cores: Parts<(CoreId, usize)> = Parts::new();
         for (slot, core, _) in self.parts() {
             let bytes = found[slot].as_ref().map_or(0, |found| found.bytes);
