@@ -50,22 +50,26 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     if cx.conn.for_controllers {
         return quorum::handle(cx, frame).await;
     }
-    let request = match plan::Request::read(cx, &frame).await {
-        Ok(request) => request,
-        Err(error) => return Reply::Close(error),
-    };
-    drop(frame);
-    match &mut Plan::make(cx, request).await {
-        Ok(plan) => {
-            let mut found = Fetched::new();
-            let memory = match cx.core.cores() {
-                1 => plan.fetch(cx, &mut found).await,
-                _ => plan.fetch_from_cores(cx, &mut found).await,
-            };
-            plan.build_response(cx, &mut found, memory).await
+    let mut plan = Plan::empty();
+    // The request's lists are freed before the long poll.
+    {
+        let mut request = plan::Request::default();
+        if let Err(error) = request.read(cx, &frame, &mut plan).await {
+            return Reply::Close(error);
         }
-        Err(code) => response::error_response(cx, *code),
+        drop(frame);
+        match request.use_session(cx).await {
+            Ok(session) => plan.session = session,
+            Err(code) => return response::error_response(cx, code),
+        }
+        plan.add_partitions(cx, &request);
     }
+    let mut found = Fetched::new();
+    let memory = match cx.core.cores() {
+        1 => plan.fetch(cx, &mut found).await,
+        _ => plan.fetch_from_cores(cx, &mut found).await,
+    };
+    plan.build_response(cx, &mut found, memory).await
 }
 
 impl Plan {

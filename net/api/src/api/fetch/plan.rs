@@ -1,5 +1,6 @@
 //! The plan of a fetch: its partitions and limits, from the request and its fetch session, if any.
 
+use std::mem::take;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,28 +34,17 @@ use crate::conn::reply::RequestError;
 use crate::core::deadlines::millis;
 use crate::error_codes::Coded;
 
-/// The fields of a Fetch request, copied so that its buffer can be freed during the long poll.
+/// The fields of a Fetch request that determine its partitions, copied so that its buffer can be freed.
+#[derive(Default)]
 pub(super) struct Request {
     session_id: i32,
     session_epoch: i32,
     by_id: bool,
     requested: Parts<RequestedPartition>,
     forgotten: Vec<(TopicRef, i32)>,
-    terms: Terms,
     /// Whether the request has a follower's or the debugging replica id, and its principal has
     /// CLUSTER_ACTION.
     is_node: bool,
-}
-
-/// The fetch parameters that apply to all partitions.
-struct Terms {
-    bound: ReadBound,
-    replica: Option<FetchingReplica>,
-    rack: Option<Arc<str>>,
-    from_followers: bool,
-    min_bytes: usize,
-    max_bytes: usize,
-    max_wait: Duration,
 }
 
 /// A request ready to be served.
@@ -91,19 +81,24 @@ pub(super) enum SessionUse {
 }
 
 impl Request {
-    pub(super) async fn read(cx: &Cx, frame: &Frame) -> Result<Self, RequestError> {
+    /// Fills in a default request, and the parameters of `plan` that apply to all partitions.
+    pub(super) async fn read(
+        &mut self,
+        cx: &Cx,
+        frame: &Frame,
+        plan: &mut Plan,
+    ) -> Result<(), RequestError> {
         let by_id = cx.version >= BY_ID;
         let mut request = FetchRequest::default();
-        let mut requested = Parts::new();
-        let elements = usual::read(&frame.bytes, cx.version, &mut request, &mut requested);
+        let elements = usual::read(&frame.bytes, cx.version, &mut request, &mut self.requested);
         if let Some(elements) = elements.filter(|_| cx.core.rt.is_simulated()) {
-            usual::check_read(&frame.bytes, cx.version, &request, &requested, elements);
+            usual::check_read(&frame.bytes, cx.version, &request, &self.requested, elements);
         }
         if !elements.is_some_and(|elements| cx.try_claim(frame, elements)) {
             // The list must not wait for its own memory.
-            drop(requested);
+            self.requested = Parts::new();
             request = cx.decode::<FetchRequest<'_>>(frame).await?;
-            requested = requested_partitions(&request.topics, by_id);
+            self.requested = requested_partitions(&request.topics, by_id);
         }
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
         let (id, epoch) = match cx.version < 15 {
@@ -128,30 +123,45 @@ impl Request {
             if replica.is_some() { usize::MAX } else { cx.fetch_bytes_max() },
         ];
         let max_bytes = limits.into_iter().min().expect("there are four");
-        let rack = rack(cx, replica, request.rack_id);
-        let terms = Terms {
-            bound: match (replica, request.isolation_level) {
-                (Some(_), _) => ReadBound::LogEnd,
-                _ if is_node && request.to_log_end => ReadBound::LogEnd,
-                (_, 1) => ReadBound::LastStable,
-                _ => ReadBound::HighWatermark,
-            },
-            replica,
-            from_followers: rack.is_some() || id == DEBUGGING_REPLICA,
-            rack,
-            min_bytes: size(request.min_bytes).min(max_bytes),
-            max_bytes,
-            max_wait: millis(request.max_wait_ms.into()).min(MAX_WAIT),
+        plan.bound = match (replica, request.isolation_level) {
+            (Some(_), _) => ReadBound::LogEnd,
+            _ if is_node && request.to_log_end => ReadBound::LogEnd,
+            (_, 1) => ReadBound::LastStable,
+            _ => ReadBound::HighWatermark,
         };
-        Ok(Self {
-            session_id: request.session_id,
-            session_epoch: request.session_epoch,
-            by_id,
-            requested,
-            forgotten: forgotten(&request.forgotten_topics_data, by_id),
-            terms,
-            is_node,
-        })
+        plan.replica = replica;
+        plan.rack = rack(cx, replica, request.rack_id);
+        plan.from_followers = plan.rack.is_some() || id == DEBUGGING_REPLICA;
+        plan.min_bytes = size(request.min_bytes).min(max_bytes);
+        plan.max_bytes = max_bytes;
+        plan.max_wait = millis(request.max_wait_ms.into()).min(MAX_WAIT);
+        (self.session_id, self.session_epoch) = (request.session_id, request.session_epoch);
+        (self.by_id, self.is_node) = (by_id, is_node);
+        if !request.forgotten_topics_data.is_empty() {
+            self.forgotten = forgotten(&request.forgotten_topics_data, by_id);
+        }
+        Ok(())
+    }
+
+    /// Applies the request to its fetch session. An incremental fetch gets its partitions from there.
+    pub(super) async fn use_session(&mut self, cx: &Cx) -> Result<SessionUse, ErrorCode> {
+        let (id, epoch, by_id) = (self.session_id, self.session_epoch, self.by_id);
+        if matches!(epoch, OPENS | ENDS) {
+            // A full fetch request closes the session that it names.
+            session::close(&cx.core, id).await;
+            return Ok(if epoch == OPENS { SessionUse::Open { by_id } } else { SessionUse::None });
+        }
+        let holder = session::holder(cx, id, epoch).await.map_err(|error| error.code())?;
+        let (changed, forgotten) = (take(&mut self.requested), take(&mut self.forgotten));
+        let resuming = Resuming { id, epoch, by_id, changed, forgotten };
+        match session::ask(&cx.core, holder, SessionCall::Resume(resuming)).await {
+            Ok(SessionResponse::Resumed(Resumed::Goes(requested))) => self.requested = requested,
+            Ok(_) => return Ok(SessionUse::None),
+            Err(error) => return Err(error.code()),
+        }
+        // Reserve memory for the session's partitions, which the request does not list.
+        cx.claim(self.requested.len()).await;
+        Ok(SessionUse::Goes { id, epoch, holder })
     }
 }
 
@@ -178,52 +188,33 @@ fn forgotten(topics: &List<'_, ForgottenTopic<'_>>, by_id: bool) -> Vec<(TopicRe
 }
 
 impl Plan {
-    /// Determines the partitions to fetch. For an incremental fetch they come from the session.
-    pub(super) async fn make(cx: &Cx, request: Request) -> Result<Self, ErrorCode> {
-        let Request { session_id, session_epoch, by_id, requested, forgotten, terms, is_node } =
-            request;
-        let (requested, session) = match session_epoch {
-            OPENS | ENDS => {
-                // A full fetch request closes the session that it names.
-                session::close(&cx.core, session_id).await;
-                let opens = session_epoch == OPENS;
-                (requested, if opens { SessionUse::Open { by_id } } else { SessionUse::None })
-            }
-            epoch => {
-                let id = session_id;
-                let resuming = Resuming { id, epoch, by_id, changed: requested, forgotten };
-                let holder = session::holder(cx, id, epoch).await.map_err(|error| error.code())?;
-                match session::ask(&cx.core, holder, SessionCall::Resume(resuming)).await {
-                    Ok(SessionResponse::Resumed(Resumed::Goes(requested))) => {
-                        // Reserve memory for the session's partitions, which the request does not
-                        // list.
-                        cx.claim(requested.len()).await;
-                        (requested, SessionUse::Goes { id, epoch, holder })
-                    }
-                    Ok(_) => (Parts::new(), SessionUse::None),
-                    Err(error) => return Err(error.code()),
-                }
-            }
-        };
-        let mut slots = Parts::with_capacity(requested.len());
-        resolve(cx, &requested, terms.replica.is_some(), is_node, &mut slots);
-        let Terms { bound, replica, rack, from_followers, min_bytes, max_bytes, max_wait } = terms;
+    /// A plan is large, so [`Request::read`] and [`Plan::add_partitions`] fill it in place.
+    pub(super) fn empty() -> Self {
+        Self {
+            slots: Parts::new(),
+            bound: ReadBound::HighWatermark,
+            replica: None,
+            rack: None,
+            from_followers: false,
+            min_bytes: 0,
+            max_bytes: 0,
+            max_wait: Duration::ZERO,
+            session: SessionUse::None,
+        }
+    }
+
+    /// Adds the partitions of `request`, after [`Request::use_session`].
+    pub(super) fn add_partitions(&mut self, cx: &Cx, request: &Request) {
+        if request.requested.len() > 1 {
+            self.slots.reserve_exact(request.requested.len());
+        }
+        resolve(cx, &request.requested, self.replica.is_some(), request.is_node, &mut self.slots);
         // A consumer that knows the leader epoch has chosen a follower on purpose. One that sends
         // none learns of a new leader only from the error, and nodes that read a log rely on that.
         let has_epoch = |slot: &Slot| slot.requested.want.epoch != LeaderEpoch::NONE;
-        let from_followers = from_followers
-            || (replica.is_none() && cx.version >= FROM_FOLLOWERS && slots.iter().all(has_epoch));
-        Ok(Self {
-            slots,
-            bound,
-            replica,
-            rack,
-            from_followers,
-            min_bytes,
-            max_bytes,
-            max_wait,
-            session,
-        })
+        self.from_followers |= self.replica.is_none()
+            && cx.version >= FROM_FOLLOWERS
+            && self.slots.iter().all(has_epoch);
     }
 
     /// The requested partitions that are on this node, each with its index in `slots` and its owner core.
