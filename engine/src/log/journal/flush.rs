@@ -134,7 +134,7 @@ impl Journal {
         metrics.device_writes.inc();
         metrics.device_bytes.add(len as u64);
         metrics.syncs.inc();
-        (frame.seal(&self.rt, position), at)
+        (frame.seal(&self.rt, position, &mut self.spare.borrow_mut()), at)
     }
 
     /// The head of a half.
@@ -353,6 +353,7 @@ struct Guard(FailOnPanic);
 impl Drop for Guard {
     fn drop(&mut self) {
         self.0.0.state.borrow_mut().running = false;
+        *self.0.0.spare.borrow_mut() = None;
     }
 }
 

@@ -5,7 +5,10 @@
 //!
 //! Direct I/O gathers only whole blocks, so the writer copies the entries of several cores together. But if the first
 //! ones are long, it appends the others to them, and writes that memory.
+//!
+//! Under light load a frame is one block, which the next frame reuses together with its padding.
 
+use std::num::NonZeroUsize;
 use std::rc::Rc;
 
 use super::format::{self, FRAME_HEAD_BYTES, FramePosition, FrameSum, Target};
@@ -22,7 +25,7 @@ pub(super) struct Frame {
     /// The running checksum of the first entries.
     sum: FrameSum,
     /// The start of an entry that is not complete yet.
-    unfinished: Option<usize>,
+    unfinished: Option<NonZeroUsize>,
     /// The appenders to notify when the frame is durable, with their end positions.
     pub(super) owners: FrameOwners,
 }
@@ -41,8 +44,15 @@ pub(super) struct Blocks {
     pub(super) rest: Rc<DmaBuf>,
 }
 
+/// Memory that the device can write. It is shared only once its frame is sealed.
+pub(super) struct Buffer {
+    buf: Rc<DmaBuf>,
+    /// Apart from the frame itself, all bytes from here on are zero.
+    zero_from: usize,
+}
+
 enum Memory {
-    Device(DmaBuf),
+    Device(Buffer),
     Heap(Heap),
 }
 
@@ -57,7 +67,17 @@ struct Heap {
 impl Frame {
     /// A frame that this core expects to write.
     pub(super) fn new(rt: &Rt) -> Self {
-        Self::empty(Memory::Device(rt.alloc_once(FRAME_BYTES)))
+        Self::empty(Memory::Device(Buffer::new(rt, FRAME_BYTES)))
+    }
+
+    /// Like [`Frame::new`], for about `bytes` with the head. Call [`Frame::reserve`] before adding to it.
+    /// `spare` is what [`Frame::seal`] has left there.
+    pub(super) fn sized(rt: &Rt, bytes: usize, spare: &mut Option<Buffer>) -> Self {
+        // A frame that begins during a write will probably get more entries.
+        if bytes > BLOCK || spare.as_ref().is_some_and(|it| Rc::strong_count(&it.buf) > 1) {
+            return Self::new(rt);
+        }
+        Self::empty(Memory::Device(spare.take().unwrap_or_else(|| Buffer::new(rt, BLOCK))))
     }
 
     /// A frame that this core expects to hand over, with about `bytes`.
@@ -82,6 +102,16 @@ impl Frame {
         Self { memory, len: FRAME_HEAD_BYTES, entries: 0, sum, unfinished: None, owners }
     }
 
+    /// Makes room for `bytes` more.
+    #[inline]
+    pub(super) fn reserve(&mut self, rt: &Rt, bytes: usize) {
+        if let Memory::Device(buffer) = &mut self.memory
+            && self.len + bytes > buffer.buf.len()
+        {
+            buffer.grow(rt, self.len);
+        }
+    }
+
     pub(super) fn begin_entry(&mut self, target: Target<'_>, is_void: bool) {
         let at = self.len;
         if self.entries > 0 {
@@ -89,19 +119,21 @@ impl Frame {
         }
         self.set_end(at + format::entry_bytes(target.name));
         target.encode(is_void, &mut self.memory.bytes()[at..]);
-        self.unfinished = Some(at);
+        self.unfinished = NonZeroUsize::new(at);
     }
 
     pub(super) fn extend(&mut self, bytes: &[u8]) {
         match &mut self.memory {
-            Memory::Device(buf) => buf[self.len..][..bytes.len()].copy_from_slice(bytes),
+            Memory::Device(buffer) => {
+                buffer.bytes()[self.len..][..bytes.len()].copy_from_slice(bytes)
+            }
             Memory::Heap(heap) => heap.bytes.extend_from_slice(bytes),
         }
         self.len += bytes.len();
     }
 
     pub(super) fn finish_entry(&mut self) {
-        let at = self.unfinished.take().expect("an entry is begun");
+        let at = self.unfinished.take().expect("an entry is begun").get();
         // The heap would grow, but the writer never takes a longer piece, and a replay may miss a longer frame.
         assert!(self.len <= FRAME_BYTES, "an entry is longer than was reserved");
         let entry = &mut self.memory.bytes()[at..self.len];
@@ -110,10 +142,20 @@ impl Frame {
         self.entries += 1;
     }
 
+    #[inline]
     pub(super) fn drop_unfinished(&mut self) {
-        if let Some(at) = self.unfinished.take() {
-            self.set_end(at);
+        if let Some(at) = self.unfinished {
+            self.drop_from(at.get());
         }
+    }
+
+    #[cold]
+    fn drop_from(&mut self, at: usize) {
+        if let Memory::Device(buffer) = &mut self.memory {
+            buffer.zero_from = buffer.zero_from.max(self.len);
+        }
+        self.unfinished = None;
+        self.set_end(at);
     }
 
     /// Prepares the entries for another core. All must be complete.
@@ -123,7 +165,7 @@ impl Frame {
         }
         let heap = match self.memory {
             Memory::Heap(heap) => heap,
-            Memory::Device(buf) => {
+            Memory::Device(Buffer { buf, .. }) => {
                 Heap { bytes: buf[..self.len].to_vec(), start: 0, is_aligned: false }
             }
         };
@@ -140,16 +182,26 @@ impl Frame {
         self.entries += other.entries;
     }
 
-    /// Completes the frame, and returns its blocks.
-    pub(super) fn seal(self, rt: &Rt, position: FramePosition) -> Blocks {
+    /// Completes the frame, and returns its blocks. A buffer of one block is also left in `spare`.
+    pub(super) fn seal(
+        self,
+        rt: &Rt,
+        position: FramePosition,
+        spare: &mut Option<Buffer>,
+    ) -> Blocks {
         let whole = self.whole_len();
         let Self { mut memory, len, entries, sum, .. } = self;
         format::seal(memory.bytes(), position, len - FRAME_HEAD_BYTES, entries, sum);
         match memory {
-            Memory::Device(mut buf) => {
-                buf[len..whole].fill(0);
-                buf.truncate(whole);
-                Blocks { front: None, rest: Rc::new(buf) }
+            Memory::Device(mut buffer) => {
+                let zero_from = buffer.zero_from.clamp(len, whole);
+                buffer.bytes()[len..zero_from].fill(0);
+                if buffer.buf.len() == BLOCK {
+                    *spare = Some(Buffer { buf: Rc::clone(&buffer.buf), zero_from: len });
+                } else {
+                    buffer.bytes().truncate(whole);
+                }
+                Blocks { front: None, rest: buffer.buf }
             }
             Memory::Heap(heap) if heap.is_written_in_place() => {
                 let (start, last) = (heap.start, heap.start + whole - BLOCK);
@@ -186,10 +238,27 @@ impl Handed {
     }
 }
 
+impl Buffer {
+    fn new(rt: &Rt, len: usize) -> Self {
+        Self { buf: Rc::new(rt.alloc_once(len)), zero_from: len }
+    }
+
+    /// Moves the first `len` bytes to a buffer for the longest frame.
+    #[cold]
+    fn grow(&mut self, rt: &Rt, len: usize) {
+        let old = std::mem::replace(self, Self::new(rt, FRAME_BYTES));
+        self.bytes()[..len].copy_from_slice(&old.buf[..len]);
+    }
+
+    fn bytes(&mut self) -> &mut DmaBuf {
+        Rc::get_mut(&mut self.buf).expect("no write refers to an unsealed frame")
+    }
+}
+
 impl Memory {
     fn bytes(&mut self) -> &mut [u8] {
         match self {
-            Self::Device(buf) => &mut buf[..],
+            Self::Device(buffer) => &mut buffer.bytes()[..],
             Self::Heap(heap) => &mut heap.bytes[heap.start..],
         }
     }
@@ -245,7 +314,7 @@ mod tests {
     }
 
     fn written(rt: &Rt, frame: Frame) -> Vec<u8> {
-        let Blocks { front, rest } = frame.seal(rt, POSITION);
+        let Blocks { front, rest } = frame.seal(rt, POSITION, &mut None);
         [front.as_deref().unwrap_or_default(), &rest[..]].concat()
     }
 
@@ -270,6 +339,31 @@ mod tests {
     }
 
     #[test]
+    fn a_reused_block_keeps_nothing_of_earlier_frames() {
+        let world = World::new(1, SimOptions::default());
+        let (rt, mut spare) = (world.client_rt(), None);
+        for (number, size) in [3_000, 10, 500, 499, 1].into_iter().enumerate() {
+            assert_eq!(spare.is_some(), number > 0);
+            let frame = filled(Frame::sized(&rt, size, &mut spare), &[size]);
+            assert!(spare.is_none());
+            let block = frame.seal(&rt, POSITION, &mut spare).rest;
+            assert!(block.to_vec() == written(&rt, filled(Frame::new(&rt), &[size])), "{size}");
+            let mut during_write = Frame::sized(&rt, size, &mut spare);
+            assert_ne!(during_write.memory.bytes().as_ptr(), block.as_ptr());
+        }
+    }
+
+    #[test]
+    fn a_frame_outgrows_its_block() {
+        let world = World::new(1, SimOptions::default());
+        let rt = world.client_rt();
+        let mut frame = filled(Frame::sized(&rt, 1, &mut None), &[3_000]);
+        frame.reserve(&rt, 2_000);
+        let expected = written(&rt, filled(Frame::new(&rt), &[3_000, 1_900]));
+        assert!(written(&rt, filled(frame, &[1_900])) == expected);
+    }
+
+    #[test]
     fn a_long_frame_is_written_from_where_it_was_collected() {
         let world = World::new(1, SimOptions::default());
         let (rt, mut first) = (world.client_rt(), Frame::for_handover(IN_PLACE_MIN));
@@ -277,7 +371,7 @@ mod tests {
         let mut frame = Frame::starting_with(&rt, filled(first, &[IN_PLACE_MIN]).into_handed());
         let room = FRAME_BYTES - frame.len - format::entry_bytes(TARGET.name);
         frame.merge(&filled(Frame::new(&rt), &[room]).into_handed());
-        let front = frame.seal(&rt, POSITION).front.expect("not copied");
+        let front = frame.seal(&rt, POSITION, &mut None).front.expect("not copied");
         assert_eq!((front.as_ptr(), front.len()), (start, FRAME_BYTES - BLOCK));
         assert!(start.addr().is_multiple_of(BLOCK));
     }

@@ -56,7 +56,7 @@ use smallvec::SmallVec;
 use wire::primitives::Uuid;
 
 use self::format::{HEAD_BYTES, Head, Target};
-use self::frame::Frame;
+use self::frame::{Buffer, Frame};
 pub use self::replay::{Leftover, OnDamage, Replayed};
 pub(super) use self::replay::{replay_after_move, replay_before_open, set_unreplayed_aside};
 use self::shared::Mailbox;
@@ -126,6 +126,8 @@ pub(crate) struct Journal {
     /// Set when this core starts using the journal.
     member: OnceCell<Member>,
     state: RefCell<State>,
+    /// The block of the last short frame, while the flush task runs.
+    spare: RefCell<Option<Buffer>>,
     /// Signalled to wake the flush task when it has work.
     work: Signal,
     /// Woken when the file has been created, a write has completed, a half of the file has become reusable,
@@ -248,6 +250,7 @@ impl Journal {
             directory,
             limits: Cell::new(JournalLimits::OFF),
             state: RefCell::default(),
+            spare: RefCell::default(),
             work: Signal::default(),
             moved: Waiters::default(),
         })
@@ -374,7 +377,9 @@ impl JournalSlot {
     /// Appends bytes to the open entry.
     pub(crate) fn extend(&self, bytes: &[u8]) {
         let mut state = self.journal.state.borrow_mut();
-        state.open.as_mut().expect("an entry is begun").extend(bytes);
+        let frame = state.open.as_mut().expect("an entry is begun");
+        frame.reserve(&self.journal.rt, bytes.len());
+        frame.extend(bytes);
     }
 
     /// Completes the open entry, which ends at position `end` of `owner`'s segment. `owner` is notified when
@@ -403,10 +408,15 @@ impl State {
             self.begun += 1;
             self.open = Some(match self.expects_handover(&journal.shared) {
                 true => Frame::for_handover(need.max(self.last_sent_bytes)),
-                false => Frame::new(&journal.rt),
+                false => {
+                    let bytes = (format::FRAME_HEAD_BYTES + need).max(self.last_sent_bytes);
+                    Frame::sized(&journal.rt, bytes, &mut journal.spare.borrow_mut())
+                }
             });
         }
-        self.open.as_mut().expect("a frame is open")
+        let frame = self.open.as_mut().expect("a frame is open");
+        frame.reserve(&journal.rt, need);
+        frame
     }
 
     /// Whether a frame that begins now will probably be written together with those of other cores.
