@@ -21,7 +21,7 @@ use super::writer::{Next, Senders, Writer};
 use super::{Frame, HALF_AGE, HANDED_MAX, Journal, Sent, Stage, State};
 use crate::buf::BLOCK;
 use crate::error::is_full;
-use crate::rt::{DmaBuf, Instant, Timer};
+use crate::rt::{DmaBuf, File, Instant, Timer};
 
 impl Journal {
     /// Starts the flush task unless it runs.
@@ -42,7 +42,7 @@ impl Journal {
     }
 
     /// The next write to the journal file, if this core has the writer and one may start now.
-    fn next_write(self: &Rc<Self>) -> Option<impl Future<Output = io::Result<()>> + use<>> {
+    fn next_write(&self) -> Option<(File, Blocks, u64)> {
         let (state, me) = (&mut *self.state.borrow_mut(), self.member().mailbox.id);
         let has_frame = state.next_frame().is_some();
         if has_frame && state.writer.is_none() {
@@ -61,7 +61,7 @@ impl Journal {
             0 => writer.prepare(own? as u64, true, me),
             _ => writer.prepare(len.next_multiple_of(BLOCK) as u64, writer.has_full_frame(), me),
         };
-        let (Blocks { front, rest }, at) = match next {
+        let (blocks, at) = match next {
             Next::Wait => return None,
             Next::Head(at) => {
                 let head = self.head(writer.generation, true, writer.fresh.is_filled());
@@ -76,28 +76,29 @@ impl Journal {
                 self.seal(state.writer.as_mut()?, frame, smallvec![sender])
             }
         };
-        let (journal, file) = (Rc::clone(self), state.file());
-        Some(async move {
-            let mut wait = None;
-            loop {
-                let written = match &front {
-                    // Boxed, so that the future of every other write stays small.
-                    Some(front) => Box::pin(file.write_gathered(front, &rest, at)).await,
-                    None => file.write_at(Rc::clone(&rest), rest.len(), at).await,
-                };
-                match written {
-                    // A file system that copies on write needs space even for blocks that the file has.
-                    Err(error) if is_full(&error) => {
-                        let wait =
-                            wait.get_or_insert_with(|| Box::new(journal.rt.wait_in(&journal.path)));
-                        if !wait.pause(&error).await {
-                            return Err(error);
-                        }
+        Some((state.file(), blocks, at))
+    }
+
+    async fn write_blocks(&self, file: File, blocks: Blocks, at: u64) -> io::Result<()> {
+        let Blocks { front, rest } = &blocks;
+        let mut wait = None;
+        loop {
+            let written = match front {
+                // Boxed, so that the future of every other write stays small.
+                Some(front) => Box::pin(file.write_gathered(front, rest, at)).await,
+                None => file.write_at(Rc::clone(rest), rest.len(), at).await,
+            };
+            match written {
+                // A file system that copies on write needs space even for blocks that the file has.
+                Err(error) if is_full(&error) => {
+                    let wait = wait.get_or_insert_with(|| Box::new(self.rt.wait_in(&self.path)));
+                    if !wait.pause(&error).await {
+                        return Err(error);
                     }
-                    written => return written,
                 }
+                written => return written,
             }
-        })
+        }
     }
 
     /// Queues this core's frames, to be written with those of other cores.
@@ -274,8 +275,8 @@ async fn run(guard: Guard) {
             return;
         }
         let due = journal.switch_if_due();
-        while let Some(write) = journal.next_write() {
-            writes.push_back(write);
+        while let Some((file, blocks, at)) = journal.next_write() {
+            writes.push_back(journal.write_blocks(file, blocks, at));
         }
         journal.wake_filling(&mut generation);
         if writes.is_empty() {
