@@ -102,6 +102,7 @@ impl Journal {
     }
 
     /// Queues this core's frames, to be written with those of other cores.
+    #[inline(never)]
     fn hand_over(&self, state: &mut State) {
         let member = self.member();
         while state.sent_bytes < HANDED_MAX
@@ -114,6 +115,7 @@ impl Journal {
     }
 
     /// Makes one frame of the writer's first `count` pieces.
+    #[inline(never)]
     fn merge(&self, writer: &mut Writer, count: usize) -> (Frame, Senders) {
         let first = writer.take_piece().expect("a frame has a piece");
         let mut frame = Frame::starting_with(&self.rt, first.frame);
@@ -315,12 +317,14 @@ async fn run(guard: Guard) {
 
 impl State {
     /// This core's next frame to write.
+    #[inline]
     fn next_frame(&mut self) -> Option<&Frame> {
         self.drop_unfinished();
         self.ready.front().or(self.open.as_ref()).filter(|next| next.entries > 0)
     }
 
     /// Takes this core's next frame, which counts as in flight from now on.
+    #[inline]
     fn send_frame(&mut self, mailbox: &Arc<Mailbox>) -> Option<(Frame, Sender)> {
         self.next_frame()?;
         let mut frame = self.ready.pop_front().or_else(|| self.open.take())?;

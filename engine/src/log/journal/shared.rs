@@ -261,7 +261,8 @@ impl Mailbox {
     }
 
     pub(super) fn next_event(&self) -> Option<Event> {
-        self.events.pop()
+        // A pop from an empty queue costs a fence.
+        if self.events.is_empty() { None } else { self.events.pop() }
     }
 
     /// Whether there are events. The task is woken for the next one, and when the journal stops.

@@ -81,7 +81,25 @@ impl Writer {
     }
 
     /// Applies the queued requests, and switches halves if that is due. `holder` is the calling core.
+    #[inline]
     pub(super) fn receive(&mut self, shared: &Shared, holder: usize) {
+        if shared.has_requests() {
+            self.apply_requests(shared, holder);
+        }
+        let half = &self.halves[self.active];
+        let is_due = half.is_sealed || (self.wants_switch && half.frames > 0);
+        if is_due && self.in_flight.is_empty() && self.is_other_free() {
+            self.switch(holder);
+        }
+        let used = |index: usize| {
+            let half = &self.halves[index];
+            if index == self.active || !half.cores.is_empty() { half.end } else { 0 }
+        };
+        shared.set_used([used(0), used(1)], self.active);
+    }
+
+    #[inline(never)]
+    fn apply_requests(&mut self, shared: &Shared, holder: usize) {
         // Once all cores have left, the others learn from the journal's stage that it is closed.
         while !self.members.is_empty()
             && let Some(request) = shared.next_request()
@@ -105,16 +123,6 @@ impl Writer {
                 }
             }
         }
-        let half = &self.halves[self.active];
-        let is_due = half.is_sealed || (self.wants_switch && half.frames > 0);
-        if is_due && self.in_flight.is_empty() && self.is_other_free() {
-            self.switch(holder);
-        }
-        let used = |index: usize| {
-            let half = &self.halves[index];
-            if index == self.active || !half.cores.is_empty() { half.end } else { 0 }
-        };
-        shared.set_used([used(0), used(1)], self.active);
     }
 
     /// Whether all cores have left, so that nothing more is written.
@@ -239,6 +247,7 @@ impl Writer {
     }
 
     /// Switches to the other half, which must be free.
+    #[cold]
     fn switch(&mut self, holder: usize) {
         self.seal(holder);
         self.wants_switch = false;
