@@ -198,20 +198,27 @@ impl Journal {
         }
     }
 
-    /// The timer for `due`, when a half will be old. That time is the same for many frames, so `alarm` keeps
-    /// the timer while they are written.
+    /// The alarm for `due`, when a half will be old. That time is the same for many frames, so `alarm` is
+    /// kept while they are written. The caller has just seen that `due` has not come yet.
     fn set_alarm<'a>(
         &self,
-        alarm: &'a mut Option<(Instant, Timer)>,
+        alarm: &'a mut Option<Alarm>,
         due: Option<Instant>,
-    ) -> Option<&'a mut Timer> {
+    ) -> Option<&'a mut Alarm> {
         let since = self.state.borrow().halves.iter().find_map(|half| half.since);
         let kept = due.or(since.map(|since| since + HALF_AGE));
-        if alarm.as_ref().is_some_and(|(at, _)| Some(*at) != kept) {
+        if alarm.as_ref().is_some_and(|alarm| Some(alarm.due) != kept) {
             *alarm = None;
         }
         let due = due?;
-        Some(&mut alarm.get_or_insert_with(|| (due, self.rt.sleep_until(due))).1)
+        let alarm = alarm.get_or_insert_with(|| Alarm {
+            due,
+            timer: self.rt.sleep_until(due),
+            has_waker: false,
+            is_early: true,
+        });
+        alarm.is_early = true;
+        Some(alarm)
     }
 
     /// Parks the writer if this core has no more use for it.
@@ -300,7 +307,7 @@ async fn run(guard: Guard) {
             }
             let has_work = journal.work.poll_raised(cx).is_ready()
                 || journal.poll_others(cx, !writes.is_empty())
-                || timer.as_deref_mut().is_some_and(|timer| Pin::new(timer).poll(cx).is_ready());
+                || timer.as_deref_mut().is_some_and(|alarm| alarm.has_fired(cx));
             if has_work { Poll::Ready(None) } else { Poll::Pending }
         })
         .await;
@@ -349,6 +356,26 @@ impl State {
     pub(super) fn is_settled(&self) -> bool {
         let unused = self.open.as_ref().is_some_and(|open| open.entries == 0);
         self.written + u64::from(unused) == self.begun && !self.is_cleaning()
+    }
+}
+
+/// The flush task's timer.
+struct Alarm {
+    due: Instant,
+    timer: Timer,
+    has_waker: bool,
+    /// Whether the task has read a time before `due` since it last waited.
+    is_early: bool,
+}
+
+impl Alarm {
+    fn has_fired(&mut self, cx: &mut Context<'_>) -> bool {
+        // A poll would only read the clock again, and search for the waker.
+        if std::mem::take(&mut self.is_early) && self.has_waker {
+            return false;
+        }
+        self.has_waker = true;
+        Pin::new(&mut self.timer).poll(cx).is_ready()
     }
 }
 
