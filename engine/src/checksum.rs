@@ -28,6 +28,8 @@ pub fn crc32c_append(seed: u32, bytes: &[u8]) -> u32 {
     append_any(seed, bytes)
 }
 
+/// Not inlined, so that short inputs do not pay for its stack frame.
+#[inline(never)]
 fn append_any(seed: u32, bytes: &[u8]) -> u32 {
     if seed == 0 {
         return crc_fast::crc32_iscsi(bytes);

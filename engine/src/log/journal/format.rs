@@ -154,11 +154,13 @@ impl FrameSum {
         self.bytes += next.bytes;
     }
 
-    /// The checksum of `head` and the whole payload.
-    fn finish(mut self, head: &[u8], payload: &[u8]) -> u32 {
+    /// The checksum of `bytes`: the first 32 of the head, and then the whole payload.
+    fn finish(mut self, bytes: &[u8]) -> u32 {
         if self.bytes == 0 {
-            return checksum(head, payload);
+            self.hasher.update(bytes);
+            return self.hasher.finalize();
         }
+        let (head, payload) = bytes.split_at(32);
         self.follow(payload);
         let mut hasher = Hasher::new();
         hasher.update(head);
@@ -184,7 +186,9 @@ pub(super) fn seal(
     buf[16..24].copy_from_slice(&position.number.to_le_bytes());
     buf[24..28].copy_from_slice(&payload_bytes.to_le_bytes());
     buf[28..32].copy_from_slice(&entries.to_le_bytes());
-    let crc = sum.finish(&buf[..32], &buf[FRAME_HEAD_BYTES..FRAME_HEAD_BYTES + payload]);
+    // A copy of these fields directly before the payload lets one pass sum both.
+    buf.copy_within(..32, FRAME_HEAD_BYTES - 32);
+    let crc = sum.finish(&buf[FRAME_HEAD_BYTES - 32..FRAME_HEAD_BYTES + payload]);
     buf[32..36].copy_from_slice(&crc.to_le_bytes());
     buf[36..FRAME_HEAD_BYTES].fill(0);
 }
