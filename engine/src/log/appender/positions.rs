@@ -179,6 +179,9 @@ impl Positions {
 
     /// The end offset of the last append that ends at or before `position`, but at least `before`.
     fn offset_at(&self, position: u64, before: i64) -> i64 {
+        if let Some(last) = self.marks.back().filter(|last| last.position <= position) {
+            return last.offset.max(before);
+        }
         let passed = self.marks.partition_point(|mark| mark.position <= position);
         passed.checked_sub(1).map_or(before, |at| self.marks[at].offset.max(before))
     }

@@ -7,7 +7,7 @@ use std::{
     io,
     rc::{Rc, Weak},
     sync::{Arc, Mutex, PoisonError},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use futures_util::future::select;
@@ -151,11 +151,8 @@ impl Core {
     }
 
     pub(in crate::rt) fn wall_ms(&self) -> i64 {
-        let millis = |d: Duration| i64::try_from(d.as_millis()).unwrap_or(i64::MAX);
-        match SystemTime::now().duration_since(UNIX_EPOCH) {
-            Ok(since) => millis(since),
-            Err(before) => -millis(before.duration()),
-        }
+        // Linux's clock cannot be set to a time before 1970.
+        (clock_nanos(ClockId::Realtime) / 1_000_000).cast_signed()
     }
 
     pub(in crate::rt) fn fill_random(&self, mut bytes: &mut [u8]) {
