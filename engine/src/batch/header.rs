@@ -172,6 +172,7 @@ impl BatchHeader {
     ///
     /// # Errors
     /// If there are fewer than 61 bytes, the length is impossible, or the magic is not 2.
+    #[inline]
     pub fn decode(bytes: &[u8]) -> Result<Self, BatchError> {
         let have = bytes.len();
         if let Some(length) = bytes.first_chunk::<LENGTH_PREFIX_BYTES>() {

@@ -58,6 +58,9 @@ impl Cx {
     /// Whether the principal may do `operation` on the resource. Logs nothing: use it where a
     /// denied resource is just omitted from the response.
     pub fn may(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
+        if !self.core.authorizer.is_on() {
+            return true;
+        }
         let (authorizer, last) = (&self.core.authorizer, &mut self.conn.last_grant.borrow_mut());
         authorizer.remembering(last, (operation, kind, name), || {
             self.ask(|acls, requester| authorizer.allows(acls, requester, operation, kind, name))
