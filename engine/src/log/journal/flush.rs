@@ -21,7 +21,7 @@ use super::writer::{Next, Senders, Writer};
 use super::{Frame, HALF_AGE, HANDED_MAX, Journal, Sent, Stage, State};
 use crate::buf::BLOCK;
 use crate::error::is_full;
-use crate::rt::{DmaBuf, Instant, Timer};
+use crate::rt::{DmaBuf, File, Instant, Timer};
 
 impl Journal {
     /// Starts the flush task unless it runs.
@@ -42,7 +42,7 @@ impl Journal {
     }
 
     /// The next write to the journal file, if this core has the writer and one may start now.
-    fn next_write(self: &Rc<Self>) -> Option<impl Future<Output = io::Result<()>> + use<>> {
+    fn next_write(&self) -> Option<(File, Blocks, u64)> {
         let (state, me) = (&mut *self.state.borrow_mut(), self.member().mailbox.id);
         let has_frame = state.next_frame().is_some();
         if has_frame && state.writer.is_none() {
@@ -61,7 +61,7 @@ impl Journal {
             0 => writer.prepare(own? as u64, true, me),
             _ => writer.prepare(len.next_multiple_of(BLOCK) as u64, writer.has_full_frame(), me),
         };
-        let (Blocks { front, rest }, at) = match next {
+        let (blocks, at) = match next {
             Next::Wait => return None,
             Next::Head(at) => {
                 let head = self.head(writer.generation, true, writer.fresh.is_filled());
@@ -76,31 +76,33 @@ impl Journal {
                 self.seal(state.writer.as_mut()?, frame, smallvec![sender])
             }
         };
-        let (journal, file) = (Rc::clone(self), state.file());
-        Some(async move {
-            let mut wait = None;
-            loop {
-                let written = match &front {
-                    // Boxed, so that the future of every other write stays small.
-                    Some(front) => Box::pin(file.write_gathered(front, &rest, at)).await,
-                    None => file.write_at(Rc::clone(&rest), rest.len(), at).await,
-                };
-                match written {
-                    // A file system that copies on write needs space even for blocks that the file has.
-                    Err(error) if is_full(&error) => {
-                        let wait =
-                            wait.get_or_insert_with(|| Box::new(journal.rt.wait_in(&journal.path)));
-                        if !wait.pause(&error).await {
-                            return Err(error);
-                        }
+        Some((state.file(), blocks, at))
+    }
+
+    async fn write_blocks(&self, file: File, blocks: Blocks, at: u64) -> io::Result<()> {
+        let Blocks { front, rest } = &blocks;
+        let mut wait = None;
+        loop {
+            let written = match front {
+                // Boxed, so that the future of every other write stays small.
+                Some(front) => Box::pin(file.write_gathered(front, rest, at)).await,
+                None => file.write_at(Rc::clone(rest), rest.len(), at).await,
+            };
+            match written {
+                // A file system that copies on write needs space even for blocks that the file has.
+                Err(error) if is_full(&error) => {
+                    let wait = wait.get_or_insert_with(|| Box::new(self.rt.wait_in(&self.path)));
+                    if !wait.pause(&error).await {
+                        return Err(error);
                     }
-                    written => return written,
                 }
+                written => return written,
             }
-        })
+        }
     }
 
     /// Queues this core's frames, to be written with those of other cores.
+    #[inline(never)]
     fn hand_over(&self, state: &mut State) {
         let member = self.member();
         while state.sent_bytes < HANDED_MAX
@@ -113,6 +115,7 @@ impl Journal {
     }
 
     /// Makes one frame of the writer's first `count` pieces.
+    #[inline(never)]
     fn merge(&self, writer: &mut Writer, count: usize) -> (Frame, Senders) {
         let first = writer.take_piece().expect("a frame has a piece");
         let mut frame = Frame::starting_with(&self.rt, first.frame);
@@ -134,7 +137,7 @@ impl Journal {
         metrics.device_writes.inc();
         metrics.device_bytes.add(len as u64);
         metrics.syncs.inc();
-        (frame.seal(&self.rt, position), at)
+        (frame.seal(&self.rt, position, &mut self.spare.borrow_mut()), at)
     }
 
     /// The head of a half.
@@ -195,20 +198,27 @@ impl Journal {
         }
     }
 
-    /// The timer for `due`, when a half will be old. That time is the same for many frames, so `alarm` keeps
-    /// the timer while they are written.
+    /// The alarm for `due`, when a half will be old. That time is the same for many frames, so `alarm` is
+    /// kept while they are written. The caller has just seen that `due` has not come yet.
     fn set_alarm<'a>(
         &self,
-        alarm: &'a mut Option<(Instant, Timer)>,
+        alarm: &'a mut Option<Alarm>,
         due: Option<Instant>,
-    ) -> Option<&'a mut Timer> {
+    ) -> Option<&'a mut Alarm> {
         let since = self.state.borrow().halves.iter().find_map(|half| half.since);
         let kept = due.or(since.map(|since| since + HALF_AGE));
-        if alarm.as_ref().is_some_and(|(at, _)| Some(*at) != kept) {
+        if alarm.as_ref().is_some_and(|alarm| Some(alarm.due) != kept) {
             *alarm = None;
         }
         let due = due?;
-        Some(&mut alarm.get_or_insert_with(|| (due, self.rt.sleep_until(due))).1)
+        let alarm = alarm.get_or_insert_with(|| Alarm {
+            due,
+            timer: self.rt.sleep_until(due),
+            has_waker: false,
+            is_early: true,
+        });
+        alarm.is_early = true;
+        Some(alarm)
     }
 
     /// Parks the writer if this core has no more use for it.
@@ -274,8 +284,8 @@ async fn run(guard: Guard) {
             return;
         }
         let due = journal.switch_if_due();
-        while let Some(write) = journal.next_write() {
-            writes.push_back(write);
+        while let Some((file, blocks, at)) = journal.next_write() {
+            writes.push_back(journal.write_blocks(file, blocks, at));
         }
         journal.wake_filling(&mut generation);
         if writes.is_empty() {
@@ -297,7 +307,7 @@ async fn run(guard: Guard) {
             }
             let has_work = journal.work.poll_raised(cx).is_ready()
                 || journal.poll_others(cx, !writes.is_empty())
-                || timer.as_deref_mut().is_some_and(|timer| Pin::new(timer).poll(cx).is_ready());
+                || timer.as_deref_mut().is_some_and(|alarm| alarm.has_fired(cx));
             if has_work { Poll::Ready(None) } else { Poll::Pending }
         })
         .await;
@@ -314,12 +324,14 @@ async fn run(guard: Guard) {
 
 impl State {
     /// This core's next frame to write.
+    #[inline]
     fn next_frame(&mut self) -> Option<&Frame> {
         self.drop_unfinished();
         self.ready.front().or(self.open.as_ref()).filter(|next| next.entries > 0)
     }
 
     /// Takes this core's next frame, which counts as in flight from now on.
+    #[inline]
     fn send_frame(&mut self, mailbox: &Arc<Mailbox>) -> Option<(Frame, Sender)> {
         self.next_frame()?;
         let mut frame = self.ready.pop_front().or_else(|| self.open.take())?;
@@ -347,12 +359,33 @@ impl State {
     }
 }
 
+/// The flush task's timer.
+struct Alarm {
+    due: Instant,
+    timer: Timer,
+    has_waker: bool,
+    /// Whether the task has read a time before `due` since it last waited.
+    is_early: bool,
+}
+
+impl Alarm {
+    fn has_fired(&mut self, cx: &mut Context<'_>) -> bool {
+        // A poll would only read the clock again, and search for the waker.
+        if std::mem::take(&mut self.is_early) && self.has_waker {
+            return false;
+        }
+        self.has_waker = true;
+        Pin::new(&mut self.timer).poll(cx).is_ready()
+    }
+}
+
 /// Marks the flush task as ended.
 struct Guard(FailOnPanic);
 
 impl Drop for Guard {
     fn drop(&mut self) {
         self.0.0.state.borrow_mut().running = false;
+        *self.0.0.spare.borrow_mut() = None;
     }
 }
 
