@@ -83,8 +83,8 @@ enum Memory {
     /// A buffer that a file can write. It is shared while a write is in flight: the kernel may
     /// still read it after its owner has dropped it.
     Device(Rc<DmaBuffer>),
-    /// glommio's own memory, for a single write of the buffer's truncated length. It returns to
-    /// glommio afterwards.
+    /// glommio's own memory, for writes of the buffer's truncated length. It returns to glommio when it
+    /// is dropped.
     Once(Rc<DmaBuffer>),
     /// The result of a read, and the requested length. It is never written to.
     Read(ReadResult, usize),
