@@ -575,7 +575,7 @@ impl BrokerArgs {
 }
 
 impl OutputArgs {
-    /// Checks the directories of these files, and of one that only some commands write.
+    /// Checks the directories of the JSON report, the HTML report and the file `other`.
     fn check(&self, other: Option<&Path>) -> Result<()> {
         let paths = [self.json.as_deref(), self.html.as_deref(), other];
         paths.into_iter().flatten().try_for_each(check_directory)

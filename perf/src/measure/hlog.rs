@@ -43,7 +43,7 @@ pub(crate) fn write<'a>(
     Ok(())
 }
 
-/// Says which files would make the sum misleading. Fails with the name of one that is no log.
+/// Says which files would make the sum misleading. Fails if a file is not a histogram log.
 pub(crate) fn warnings(paths: &[PathBuf], texts: &[Vec<u8>]) -> Result<Vec<String>> {
     let (mut warnings, mut starts) = (Vec::new(), Vec::new());
     for (path, text) in paths.iter().zip(texts) {

@@ -594,7 +594,7 @@ impl Appender {
         chunk
     }
 
-    /// The smallest chunk for the append in progress. One that spans two chunks takes two writes, so appends
+    /// The smallest chunk for the append in progress. An append across two chunks takes two writes, so appends
     /// of medium size share a chunk. Its free space counts against the cache, so a log gets it only if it
     /// has several times as much cached, which few logs can have at once.
     fn chunk_bytes_min(&self, state: &State) -> usize {

@@ -262,7 +262,7 @@ impl Reader {
         });
     }
 
-    /// Polls the receive that has begun. Its outcome is that of [`Self::fill`].
+    /// Polls the receive that has begun. It returns the same results as [`Self::fill`].
     pub(super) fn poll_receive(
         &mut self,
         cx: &mut Context<'_>,
