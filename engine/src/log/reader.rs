@@ -18,6 +18,7 @@ use crate::cache::WINDOW;
 use crate::error::LogError;
 use crate::ids::Offset;
 use crate::producer::txn_index::AbortedTxn;
+use crate::rt::Compared;
 
 /// Why a lookup in memory could not complete.
 #[derive(Clone)]
@@ -78,9 +79,26 @@ impl Log {
             return None;
         }
         let until = self.segments.next_base(&segment).unwrap_or(range.below).min(range.below);
+        let slice = chunk.slice(start, end);
+        if self.site.cx.rt.is_simulated() {
+            self.check_tail(range, &slice, until);
+        }
         self.segments.expect_read(&segment, until, end);
         self.count_read(end - start);
-        Some(chunk.slice(start, end))
+        Some(slice)
+    }
+
+    /// Panics unless [`Log::read_now`] agrees with these results of [`Log::read_tail`]. The read's start must
+    /// still be remembered, because a search could use the cache of older data and so change the run.
+    #[cold]
+    pub(crate) fn check_tail(&self, range: ReadRange, bytes: &[u8], until: i64) {
+        // The header of a batch in an old format needs a search, which may need the disk.
+        let Some(expected) = self.read_now(range) else { return };
+        let expected = expected.expect("the general read accepts the batches of the tail");
+        let is_same = matches!(expected.slices.as_slice(), [only] if only[..] == *bytes);
+        assert!(is_same, "the general read returns other bytes for {range:?}");
+        assert_eq!(until, expected.until, "the general read ends elsewhere for {range:?}");
+        self.site.cx.rt.report(|| Compared("read_tail"));
     }
 
     fn count_read(&self, bytes: u64) {

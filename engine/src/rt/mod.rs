@@ -71,6 +71,10 @@ enum RtForm {
     Sim(Rc<sim::Core>),
 }
 
+/// The [report](Rt::report) that the named function has returned the same result as the general code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Compared(pub &'static str);
+
 /// Core, time and randomness.
 impl Rt {
     /// The core this runtime belongs to.

@@ -1,9 +1,12 @@
 //! Tests of Fetch against a complete simulated node.
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::time::Duration;
 
 use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
 use engine::compress::Codecs;
+use engine::rt::Compared;
 use futures_util::future::{join, join_all};
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
@@ -410,5 +413,25 @@ fn more_partitions_than_can_be_are_not_fetched() {
         assert_eq!(outcome.len(), 40_000);
         client.send(&frame(ApiKey::Fetch, 12, 1, &many(60_000))).await.expect("sent");
         assert!(client.is_closed().await);
+    });
+}
+
+#[test]
+fn the_wait_for_one_idle_partition_is_compared_with_the_general_wait() {
+    let node = Whole::start(12, 1, &[]);
+    let compared = Rc::new(Cell::new(false));
+    let sink = Rc::clone(&compared);
+    node.world.observe(move |_, fact: Compared| {
+        sink.set(sink.get() || fact == Compared("only_idle_part"));
+    });
+    node.run(|rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
+        produce(&mut client, 0, 100).await;
+        for min_bytes in [1, 2] {
+            let request = FetchRequest { min_bytes, max_wait_ms: 100, ..of("t", vec![part(0, 1)]) };
+            assert_eq!(fetch(&mut client, &request).await.2, [(0, ErrorCode::NONE, 0)]);
+            assert_eq!(compared.take(), min_bytes == 1);
+        }
     });
 }

@@ -1,5 +1,6 @@
 //! Tests of reads of older data: their cost in disk reads, and their effect on readers of the tail.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use crate::batch::ReadRange;
 use crate::cache::WINDOW;
 use crate::cx::EngineLimits;
 use crate::partition::*;
+use crate::rt::Compared;
 use crate::rt::sim::{DiskOp, SimOptions, World};
 
 /// Fetches at `offset` as a consumer does. Returns the next offset to fetch.
@@ -24,7 +26,10 @@ async fn fetch(partition: &Rc<Partition>, offset: i64, max_bytes: usize) -> i64 
 #[test]
 fn a_read_of_the_tail_returns_what_a_search_returns() {
     let (world, node) = world(42);
-    on(&world, node, async |rt| {
+    let compared = Rc::new(Cell::new(None));
+    let sink = Rc::clone(&compared);
+    world.observe(move |_, fact: Compared| sink.set(Some(fact)));
+    on(&world, node, move |rt| async move {
         let kit = Kit::start_with(&rt, EngineLimits::default()).await;
         let partition = kit.lead(TopicConfig::default(), 0).await;
         let (log, mut from_tail) = (&partition.log, 0);
@@ -37,6 +42,7 @@ fn a_read_of_the_tail_returns_what_a_search_returns() {
             assert!(log.read_tail(ReadRange { max_bytes: max_bytes - 1, ..range }).is_none());
             assert!(log.read_tail(ReadRange { below: from + 1, ..range }).is_none());
             let tail = log.read_tail(range);
+            assert_eq!(compared.take(), tail.is_some().then_some(Compared("read_tail")));
             // No position is remembered for the middle of a batch.
             let searched = log.read(ReadRange { from: from + 1, ..range }).await.expect("readable");
             assert_eq!(searched.bytes as u64, max_bytes);
@@ -46,6 +52,22 @@ fn a_read_of_the_tail_returns_what_a_search_returns() {
             }
         }
         assert!(from_tail > 50, "only {from_tail} reads needed no search");
+    });
+}
+
+#[test]
+#[should_panic(expected = "the general read returns other bytes")]
+fn a_wrong_byte_in_a_read_of_the_tail_fails_the_run() {
+    let (world, node) = world(42);
+    on(&world, node, async |rt| {
+        let kit = Kit::start_with(&rt, EngineLimits::default()).await;
+        let partition = kit.lead(TopicConfig::default(), 0).await;
+        produce(&partition, batch(0, 2, 100)).await;
+        let range = ReadRange { from: 0, below: 2, max_bytes: 1 << 20, at_least_one: false };
+        let read = partition.log.read(range).await.expect("readable");
+        let mut bytes = read.slices[0].to_vec();
+        bytes[100] ^= 1;
+        partition.log.check_tail(range, &bytes, read.until);
     });
 }
 

@@ -156,6 +156,7 @@ pub fn end_of(offsets: &Offsets, bound: ReadBound) -> Offset {
 }
 
 /// Waits for `need` more bytes over these partitions, or for a change of their state.
+#[derive(Debug, PartialEq, Eq)]
 pub struct FetchWait {
     pub parts: Parts<WaitPart>,
     pub bound: ReadBound,
@@ -165,7 +166,7 @@ pub struct FetchWait {
 }
 
 /// One partition to wait for.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WaitPart {
     pub key: PartitionKey,
     /// The leader epoch that the client knows.

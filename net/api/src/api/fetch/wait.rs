@@ -13,7 +13,7 @@ use std::task::Poll;
 
 use engine::ids::CoreId;
 use engine::partition::{Partition, ReadBound, ReadSpec};
-use engine::rt::Instant;
+use engine::rt::{Compared, Instant};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use wire::error_code::ErrorCode;
@@ -40,6 +40,9 @@ impl Plan {
         if watches.is_none()
             && let Some(part) = self.only_idle_part(cx, found)
         {
+            if cx.core.rt.is_simulated() {
+                self.check_idle_part(cx, found, part);
+            }
             let partition = served_as(&cx.core, &part, self.bound, self.from_followers);
             let Some(mut readable) = partition.map(|it| it.readable(part.end, self.bound)) else {
                 return;
@@ -87,6 +90,17 @@ impl Plan {
             is_downloading: false,
             room: part.want.max_bytes,
         })
+    }
+
+    /// Panics unless the general wait, too, would end with the first record of `part`.
+    #[cold]
+    fn check_idle_part(&self, cx: &Cx, found: &[Result<Found, ErrorCode>], part: WaitPart) {
+        let (bound, from_followers) = (self.bound, self.from_followers);
+        let wait = FetchWait { parts: Parts::from_buf([part]), bound, from_followers, need: 1 };
+        let expected = self.waits(found, |_| false);
+        assert_eq!(expected[..], [(cx.core.id(), wait)], "the general wait differs for {cx:?}");
+        assert!(takes_any(&part), "the general wait outlasts the first record for {cx:?}");
+        cx.core.rt.report(|| Compared("only_idle_part"));
     }
 
     /// For each owner core without a watch, the partitions to wait for and its share of the missing bytes.
@@ -147,7 +161,6 @@ async fn await_records(core: &ApiCore, wait: &FetchWait) {
     if let [only] = wait.parts.as_slice() {
         return await_partition(core, wait, only, &left).await;
     }
-    let takes_any = |part: &WaitPart| part.room > 0 && !part.is_downloading;
     if wait.need == 1
         && (2..=POLLED_MAX).contains(&wait.parts.len())
         && wait.parts.iter().all(takes_any)
@@ -157,6 +170,11 @@ async fn await_records(core: &ApiCore, wait: &FetchWait) {
     let mut waiting: FuturesUnordered<_> =
         wait.parts.iter().map(|part| await_partition(core, wait, part, &left)).collect();
     waiting.next().await;
+}
+
+/// Whether any new record of the partition counts towards the missing bytes.
+fn takes_any(part: &WaitPart) -> bool {
+    part.room > 0 && !part.is_downloading
 }
 
 /// Waits for any record or change of state, without an allocation and a waker for each partition.
