@@ -182,14 +182,14 @@ impl Stream {
     }
 
     /// Sends as much of `bufs` as the socket takes without waiting, and returns the number of bytes. That may
-    /// be 0, and in the simulator it always is: the caller sends the rest with [`Stream::send`].
+    /// be 0: the caller sends the rest with [`Stream::send`].
     ///
     /// # Errors
     /// When the connection is broken.
     pub fn try_send(&self, bufs: &[io::IoSlice<'_>]) -> io::Result<usize> {
         match &self.0 {
             StreamForm::Real(s) => s.try_send(bufs),
-            StreamForm::Sim(_) => Ok(0),
+            StreamForm::Sim(s) => s.try_send(bufs),
         }
     }
 
@@ -204,7 +204,7 @@ impl Stream {
         }
     }
 
-    /// As [`Stream::try_send`], but without copying lent bytes.
+    /// As [`Stream::try_send`], but without copying lent bytes. A simulated socket takes nothing.
     ///
     /// # Errors
     /// When the connection is broken.

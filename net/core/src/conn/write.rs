@@ -116,7 +116,7 @@ const USUAL_BUFS: usize = 32;
 #[cfg(test)]
 mod tests {
     use engine::buf::Slice;
-    use engine::rt::{Stream, sim};
+    use engine::rt::{Instant, Rt, Stream, sim};
     use futures_util::future::join;
     use wire::writer::Writer;
 
@@ -132,14 +132,55 @@ mod tests {
         Response::new(writer.finish(), records)
     }
 
+    async fn pair(rt: &Rt) -> (Stream, Socket) {
+        let listener = rt.listen(([127, 0, 0, 1], 0).into(), 1).await.unwrap();
+        let (client, accepted) = join(rt.connect(listener.local_addr()), listener.accept()).await;
+        (client.unwrap(), Socket::Plain(Stream::adopt(rt, accepted.unwrap().0).unwrap()))
+    }
+
+    /// What a client receives of two responses, and when, if its socket has `room` for only so many bytes.
+    async fn receive(rt: Rt, room: usize, tries_first: bool) -> (Vec<u8>, Instant) {
+        const WINDOW_BYTES: usize = 256 << 10;
+        let (client, server) = pair(&rt).await;
+        let (watch, loans) = (Watch::new(), Loans::default());
+        let (responses, earlier) = ([response(), response()], WINDOW_BYTES - room);
+        let mut received = vec![0_u8; earlier + 10];
+        server.send(&received[..earlier]).await.unwrap();
+        let sending = async {
+            let mut taken = 0;
+            if tries_first {
+                taken = try_send(&server, &responses, 10, &watch, &loans).unwrap();
+                assert_eq!(taken, room);
+            }
+            if taken < 10 {
+                send(&server, &responses, taken, &watch, &loans, Kinds::default()).await.unwrap();
+            }
+        };
+        let receiving = async {
+            let mut len = 0;
+            while len < received.len() {
+                len += client.recv(&mut received[len..]).await.unwrap();
+            }
+        };
+        join(sending, receiving).await;
+        (received.split_off(earlier), rt.now())
+    }
+
+    #[test]
+    fn a_send_without_a_future_delivers_the_same_bytes_at_the_same_time() {
+        for room in 0..=10 {
+            let run = |tries_first: bool| sim::run(1, move |rt| receive(rt, room, tries_first));
+            let (short, general) = (run(true), run(false));
+            assert_eq!(short.0, b"<abc><abc>");
+            assert_eq!(short, general, "room for {room} bytes");
+        }
+    }
+
     #[test]
     fn a_send_continues_wherever_the_socket_was_full() {
         sim::run(1, async |rt| {
-            let listener = rt.listen(([127, 0, 0, 1], 0).into(), 1).await.unwrap();
-            let (client, accepted) =
-                join(rt.connect(listener.local_addr()), listener.accept()).await;
-            let server = Socket::Plain(Stream::adopt(&rt, accepted.unwrap().0).unwrap());
-            let (client, watch, loans) = (client.unwrap(), Watch::new(), Loans::default());
+            let (client, server) = pair(&rt).await;
+            let (watch, loans) = (Watch::new(), Loans::default());
             let responses = [response(), response()];
             for taken in 0..10 {
                 send(&server, &responses, taken, &watch, &loans, Kinds::default()).await.unwrap();

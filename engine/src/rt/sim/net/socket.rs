@@ -215,29 +215,50 @@ impl Stream {
         Ok(())
     }
 
-    async fn send_some(&self, bytes: &[u8]) -> io::Result<usize> {
-        let room = poll_fn(|cx| {
-            let mut net = self.core.shared.net.borrow_mut();
-            let Some(end) = net.end(self.id) else {
-                return Poll::Ready(Err(io::Error::from(io::ErrorKind::BrokenPipe)));
-            };
-            if end.reset {
-                return Poll::Ready(Err(io::Error::from(io::ErrorKind::ConnectionReset)));
-            }
-            if end.closed {
-                return Poll::Ready(Err(io::Error::from(io::ErrorKind::BrokenPipe)));
-            }
-            match net.end(self.id.peer()).map_or(0, |peer| peer.room()) {
-                0 => {
-                    if let Some(end) = net.end(self.id) {
-                        end.writer = Some(cx.waker().clone());
-                    }
-                    Poll::Pending
+    /// Sends the same pieces as [`Self::send`] does before it first waits.
+    pub(in crate::rt) fn try_send(&self, bufs: &[io::IoSlice<'_>]) -> io::Result<usize> {
+        self.core.shared.net.borrow_mut().sends += 1;
+        let mut taken = 0;
+        for buf in bufs {
+            let mut rest: &[u8] = buf;
+            while !rest.is_empty() {
+                let sent = self.try_send_some(rest)?;
+                if sent == 0 {
+                    return Ok(taken);
                 }
-                room => Poll::Ready(Ok(room)),
+                taken += sent;
+                rest = &rest[sent..];
             }
+        }
+        Ok(taken)
+    }
+
+    async fn send_some(&self, bytes: &[u8]) -> io::Result<usize> {
+        poll_fn(|cx| match self.try_send_some(bytes) {
+            Ok(0) => {
+                if let Some(end) = self.core.shared.net.borrow_mut().end(self.id) {
+                    end.writer = Some(cx.waker().clone());
+                }
+                Poll::Pending
+            }
+            sent => Poll::Ready(sent),
         })
-        .await?;
+        .await
+    }
+
+    /// Sends one piece of `bytes`, and returns its length, or 0 if the peer has no room.
+    fn try_send_some(&self, bytes: &[u8]) -> io::Result<usize> {
+        let mut net = self.core.shared.net.borrow_mut();
+        match net.end(self.id) {
+            Some(end) if end.reset => return Err(io::ErrorKind::ConnectionReset.into()),
+            Some(end) if !end.closed => {}
+            _ => return Err(io::ErrorKind::BrokenPipe.into()),
+        }
+        let room = net.end(self.id.peer()).map_or(0, |peer| peer.room());
+        drop(net);
+        if room == 0 {
+            return Ok(0);
+        }
         let n = room.min(bytes.len()).min(self.piece_len());
         self.core.shared.send_piece(self.id.peer(), Piece::Data(bytes[..n].to_vec()));
         Ok(n)
