@@ -48,7 +48,7 @@ pub use dma::{DMA_ALIGN, DmaBuf};
 pub use file::{DirEntry, File, FileLock, OpenMode, Space};
 pub use hangs::{DirWatch, Hang};
 pub use hash::{HashState, Map, Set, WideHash};
-pub use in_place::pin_in_place;
+pub use in_place::{Arguments, pin_in_place};
 pub use inbox::{Inbox, InboxClosed, InboxSender, inbox};
 pub use instant::Instant;
 pub use lent::{Lent, Loan};

@@ -77,6 +77,7 @@ mod produce;
 mod share_acknowledge;
 mod share_fetch;
 
+use engine::rt::Arguments;
 use wire::api_key::ApiKey;
 
 pub use self::cx::Cx;
@@ -163,7 +164,8 @@ pub(crate) fn row_index(row: &'static Row) -> usize {
 #[macro_export]
 macro_rules! run_handler {
     ($module:ident whole $cx:ident $frame:ident) => {
-        $module::handle(&$cx, $frame).await
+        // A plain `await` would move the future first.
+        std::pin::pin!($module::handle(&$cx, $frame)).await
     };
     ($module:ident $request:ident $cx:ident $frame:ident) => {
         match $cx.decode::<wire::msg::$module::$request<'_>>(&$frame).await {
@@ -171,6 +173,12 @@ macro_rules! run_handler {
             Err(error) => Reply::Close(error),
         }
     };
+}
+
+#[inline]
+async fn run_fetch(arguments: Arguments<(Cx, Frame)>) -> Reply {
+    let (cx, frame) = arguments.into_inner();
+    run_handler!(fetch whole cx frame)
 }
 
 macro_rules! dispatch {
@@ -198,7 +206,7 @@ macro_rules! dispatch {
     };
     (@run hot serial fetch whole $cx:ident $frame:ident) => {{
         let core = std::rc::Rc::clone(&$cx.core);
-        core.spare_fetches.run(move || async move { fetch::handle(&$cx, $frame).await }).await
+        core.spare_fetches.run(move || run_fetch(Arguments::new(($cx, $frame)))).await
     }};
     (@run hot $order:ident $module:ident $input:ident $cx:ident $frame:ident) => {
         Box::pin(async move { run_handler!($module $input $cx $frame) }).await

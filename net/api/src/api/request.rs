@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
+use engine::rt::Arguments;
 use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
 use wire::error::DecodeFault;
@@ -138,24 +139,31 @@ impl Request for ApiRequest {
         })
     }
 
-    async fn serve(self) -> Reply {
-        if let Err(error) = self.cx.admitted() {
-            return Reply::Close(error);
-        }
-        let (core, row, started) = (Rc::clone(&self.cx.core), self.cx.row, self.cx.started);
-        let mut meter = core.quotas.is_on().then(|| Meter::new(&self.cx, &self.frame));
-        let mut served = pin!(super::dispatch(self.cx, self.frame));
-        let reply = poll_fn(|task| match &mut meter {
-            None => served.as_mut().poll(task),
-            Some(meter) => {
-                meter.enter();
-                let polled = served.as_mut().poll(task);
-                meter.leave(polled.is_ready());
-                polled
-            }
-        })
-        .await;
-        core.requests.answered(super::row_index(row), core.rt.now().since(started));
-        reply
+    #[inline]
+    fn serve(self) -> impl Future<Output = Reply> + 'static {
+        serve(Arguments::new((self.cx, self.frame)))
     }
+}
+
+#[inline]
+async fn serve(arguments: Arguments<(Cx, Frame)>) -> Reply {
+    let (cx, frame) = arguments.into_inner();
+    if let Err(error) = cx.admitted() {
+        return Reply::Close(error);
+    }
+    let (core, row, started) = (Rc::clone(&cx.core), cx.row, cx.started);
+    let mut meter = core.quotas.is_on().then(|| Meter::new(&cx, &frame));
+    let mut served = pin!(super::dispatch(cx, frame));
+    let reply = poll_fn(|task| match &mut meter {
+        None => served.as_mut().poll(task),
+        Some(meter) => {
+            meter.enter();
+            let polled = served.as_mut().poll(task);
+            meter.leave(polled.is_ready());
+            polled
+        }
+    })
+    .await;
+    core.requests.answered(super::row_index(row), core.rt.now().since(started));
+    reply
 }

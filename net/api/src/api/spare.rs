@@ -11,9 +11,15 @@ pub(super) struct SpareFutures(RefCell<Vec<Box<dyn Any>>>);
 type Place<F> = Pin<Box<Option<F>>>;
 
 impl SpareFutures {
-    /// Like `Box::pin(start()).await`.
-    pub(super) async fn run<F: Future + 'static>(&self, start: impl FnOnce() -> F) -> F::Output {
-        let mut place = self.filled(start);
+    /// Like `Box::pin(start())`.
+    pub(super) fn run<F: Future + 'static>(
+        &self,
+        start: impl FnOnce() -> F,
+    ) -> impl Future<Output = F::Output> {
+        self.finish(self.filled(start))
+    }
+
+    async fn finish<F: Future + 'static>(&self, mut place: Box<Place<F>>) -> F::Output {
         let output = Pin::as_mut(&mut *place).as_pin_mut().expect("it was filled").await;
         Pin::set(&mut *place, None);
         let mut spare = self.0.borrow_mut();
@@ -26,7 +32,6 @@ impl SpareFutures {
     fn filled<F: 'static>(&self, start: impl FnOnce() -> F) -> Box<Place<F>> {
         let spare = self.0.borrow_mut().pop().and_then(|it| it.downcast::<Place<F>>().ok());
         let mut place = spare.unwrap_or_else(|| Box::new(Box::pin(None)));
-        // With nothing to drop first, the compiler can build the future in place.
         assert!(place.is_none(), "a spare allocation is empty");
         Pin::set(&mut *place, Some(start()));
         place

@@ -23,6 +23,7 @@ fn a_small_request_is_cheap_to_move() {
     assert!(len <= 3 << 10, "{len} bytes are copied for each request");
     // A larger value is moved by a call of `memcpy`.
     assert!(size_of::<Reply>() <= 128 && size_of::<request::ApiRequest>() <= 128);
+    assert!(size_of::<Arguments<(Cx, Frame)>>() <= 128);
 }
 
 #[test]
