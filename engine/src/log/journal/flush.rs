@@ -285,7 +285,7 @@ async fn run(guard: Guard) {
         }
         let due = journal.switch_if_due();
         while let Some((file, blocks, at)) = journal.next_write() {
-            writes.push_back(journal.write_blocks(file, blocks, at));
+            writes.push_back(|| journal.write_blocks(file, blocks, at));
         }
         journal.wake_filling(&mut generation);
         if writes.is_empty() {

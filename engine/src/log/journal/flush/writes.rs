@@ -3,15 +3,19 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::task::Context;
-
-use futures_util::future::MaybeDone;
+use std::task::{Context, Poll};
 
 /// Futures that run concurrently, and return their results in order.
 pub(super) struct Writes<F: Future> {
-    running: VecDeque<Pin<Box<MaybeDone<F>>>>,
+    running: VecDeque<Running<F>>,
     /// The allocation of the last finished write.
-    spare: Option<Pin<Box<MaybeDone<F>>>>,
+    spare: Option<Pin<Box<Option<F>>>>,
+}
+
+/// Has either a future or its result. `MaybeDone` would move the future's memory to return the result.
+struct Running<F: Future> {
+    place: Pin<Box<Option<F>>>,
+    result: Option<F::Output>,
 }
 
 impl<F: Future> Writes<F> {
@@ -19,19 +23,25 @@ impl<F: Future> Writes<F> {
         Self { running: VecDeque::new(), spare: None }
     }
 
-    pub(super) fn push_back(&mut self, write: F) {
-        let mut place = self.spare.take().unwrap_or_else(|| Box::pin(MaybeDone::Gone));
-        place.set(MaybeDone::Future(write));
-        self.running.push_back(place);
+    /// Calls `start` only when its place is ready, which saves a move of the future.
+    pub(super) fn push_back(&mut self, start: impl FnOnce() -> F) {
+        let mut place = self.spare.take().unwrap_or_else(|| Box::pin(None));
+        assert!(place.is_none(), "a spare allocation is empty");
+        place.set(Some(start()));
+        self.running.push_back(Running { place, result: None });
     }
 
     /// Polls all writes. Returns the result of the oldest, if that has finished.
     pub(super) fn poll_oldest(&mut self, cx: &mut Context<'_>) -> Option<F::Output> {
         for write in &mut self.running {
-            let _ = write.as_mut().poll(cx);
+            let polled = write.place.as_mut().as_pin_mut().map(|future| future.poll(cx));
+            if let Some(Poll::Ready(result)) = polled {
+                write.place.set(None);
+                write.result = Some(result);
+            }
         }
-        let result = self.running.front_mut()?.as_mut().take_output()?;
-        self.spare = self.running.pop_front();
+        let result = self.running.front_mut()?.result.take()?;
+        self.spare = self.running.pop_front().map(|write| write.place);
         Some(result)
     }
 
@@ -44,7 +54,7 @@ impl<F: Future> Writes<F> {
 mod tests {
     use std::cell::Cell;
     use std::future::poll_fn;
-    use std::task::{Poll, Waker};
+    use std::task::Waker;
 
     use super::*;
 
@@ -60,15 +70,15 @@ mod tests {
         };
         let cx = &mut Context::from_waker(Waker::noop());
         let mut writes = Writes::new();
-        writes.push_back(write(0));
-        writes.push_back(write(1));
+        writes.push_back(|| write(0));
+        writes.push_back(|| write(1));
         assert_eq!(writes.poll_oldest(cx), None);
         finishing.set(0);
         for expected in [Some(0), Some(1), None] {
             assert_eq!(writes.poll_oldest(cx), expected);
         }
         assert!(writes.is_empty() && writes.spare.is_some());
-        writes.push_back(write(0));
+        writes.push_back(|| write(0));
         assert!(writes.spare.is_none());
         assert_eq!(writes.poll_oldest(cx), Some(0));
     }
