@@ -290,14 +290,13 @@ pub(in crate::rt) fn lock_file(path: &Path) -> io::Result<fs::File> {
 }
 
 impl OpenFile {
-    pub(in crate::rt) async fn write_at(
+    pub(in crate::rt) fn write_at(
         self: &Rc<Self>,
         buf: Rc<DmaBuf>,
         len: usize,
         pos: u64,
-    ) -> io::Result<()> {
-        let file = Rc::clone(self);
-        self.core.finish(async move { file.write_whole(&buf, len, pos).await }).await
+    ) -> impl Future<Output = io::Result<()>> {
+        self.core.finish(Rc::clone(self).write_whole(buf, len, pos))
     }
 
     pub(in crate::rt) async fn write_gathered(
@@ -310,7 +309,12 @@ impl OpenFile {
         self.core.finish(async move { file.write_both(&front, &last, pos).await }).await
     }
 
-    async fn write_both(&self, front: &Slice, last: &Rc<DmaBuf>, pos: u64) -> io::Result<()> {
+    async fn write_both(
+        self: &Rc<Self>,
+        front: &Slice,
+        last: &Rc<DmaBuf>,
+        pos: u64,
+    ) -> io::Result<()> {
         let len = front.len() + last.len();
         let written = match (&self.handle, last.device(last.len())) {
             (Handle::IoUring(dma), Some(last)) => super::gather::write(dma, front, last, pos).await,
@@ -328,10 +332,10 @@ impl OpenFile {
         let mut whole = self.core.alloc(len);
         whole[..front.len()].copy_from_slice(front);
         whole[front.len()..].copy_from_slice(last);
-        Box::pin(self.write_whole(&Rc::new(whole), len, pos)).await
+        Box::pin(Rc::clone(self).write_whole(Rc::new(whole), len, pos)).await
     }
 
-    async fn write_whole(&self, buf: &Rc<DmaBuf>, len: usize, pos: u64) -> io::Result<()> {
+    async fn write_whole(self: Rc<Self>, buf: Rc<DmaBuf>, len: usize, pos: u64) -> io::Result<()> {
         let mut done = 0;
         // A write may be short. The next attempt then reports the reason.
         while done < len {
@@ -342,7 +346,7 @@ impl OpenFile {
                     _ => dma.write_at(copy(&buf[done..len]), at).await,
                 }
                 .map_err(cause),
-                Handle::Epoll(file) => file.write_at(None, buf, done..len, at).await,
+                Handle::Epoll(file) => file.write_at(None, &buf, done..len, at).await,
             };
             match written {
                 Ok(0) => return Err(io::Error::from(io::ErrorKind::WriteZero)),
