@@ -296,7 +296,7 @@ impl OpenFile {
         len: usize,
         pos: u64,
     ) -> impl Future<Output = io::Result<()>> {
-        self.core.finish(Rc::clone(self).write_whole(buf, len, pos))
+        self.core.finish_write(Rc::clone(self).write_whole(buf, len, pos))
     }
 
     pub(in crate::rt) async fn write_gathered(
