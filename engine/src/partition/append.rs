@@ -255,7 +255,7 @@ impl Partition {
         let epoch = self.leader_for(&options)?.epoch;
         admitted.epoch = epoch;
         self.validate(records, epoch, options.origin, &mut admitted.validated)?;
-        admitted.placed = self.place(&admitted.validated, epoch, options.origin)?;
+        self.place(&admitted.validated, epoch, options.origin, &mut admitted.placed)?;
         Ok(match self.plan(records, options, admitted)? {
             Step::Append => ControlFlow::Continue(()),
             Step::Duplicate(known) => ControlFlow::Break(self.duplicate_result(&known, epoch)),
@@ -338,17 +338,18 @@ impl Partition {
         validate_into(records, &options, &mut self.cx.scratch.borrow_mut(), validated)
     }
 
-    /// Assigns offsets and the epoch. Returns the headers as they will be stored, except for
+    /// Assigns offsets and the epoch. Fills `placed` with the headers as they will be stored, except for
     /// checksums.
     pub(super) fn place(
         &self,
         validated: &Validated,
         epoch: LeaderEpoch,
         origin: Origin,
-    ) -> Result<SmallVec<[BatchHeader; 1]>, AppendError> {
+        placed: &mut SmallVec<[BatchHeader; 1]>,
+    ) -> Result<(), AppendError> {
         let end = Offset(self.log.log_end());
         let mut next = end;
-        let mut placed = SmallVec::new();
+        placed.clear();
         for batch in &validated.batches {
             let header = match origin {
                 Origin::Controller | Origin::Replica => batch.header_at(Placement::AsIs),
@@ -363,7 +364,7 @@ impl Partition {
         if placed.is_empty() {
             return Err(ValidateError::from(InvalidBatch::NoBatch).into());
         }
-        Ok(placed)
+        Ok(())
     }
 
     /// Checks the batches of `admitted` against the producer state, and fills in its plan.

@@ -181,9 +181,9 @@ impl Journal {
             sent.owners
         };
         let is_blocked = self.state.borrow().is_blocked;
-        for (owner, end) in owners {
+        for (owner, end) in &owners {
             owner.cx.metrics.journal_commits.inc();
-            owner.journaled(end);
+            owner.journaled(*end);
             if is_blocked {
                 owner.without_journal();
             }

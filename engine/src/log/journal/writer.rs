@@ -214,7 +214,7 @@ impl Writer {
         // Halves are switched only while no write is in flight.
         self.halves[self.active].has_head = true;
         let event = Event::Durable { half: self.active, generation: self.generation };
-        for sender in self.in_flight.pop_front().unwrap_or_default() {
+        for sender in &self.in_flight.pop_front().unwrap_or_default() {
             sender.mailbox.deliver(event, holder);
         }
     }

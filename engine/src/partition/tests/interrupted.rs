@@ -25,7 +25,8 @@ fn a_panic_half_way_through_an_append_stops_the_partition() {
         let origin = Origin::Coordinator;
         let mut validated = Validated::default();
         partition.validate(&both, LeaderEpoch(0), origin, &mut validated).expect("valid");
-        let placed = partition.place(&validated, LeaderEpoch(0), origin).expect("placed");
+        let mut placed = smallvec::SmallVec::new();
+        partition.place(&validated, LeaderEpoch(0), origin, &mut placed).expect("placed");
         let load =
             crate::log::Load { bytes: both.len() as u64, max_timestamp_ms: 0, last_offset: 2 };
         partition.log.prepare(load).await.expect("room");
