@@ -260,6 +260,7 @@ impl Signal {
     }
 
     /// Ready once after one or more calls of [`Signal::raise`].
+    #[inline(always)]
     pub(crate) fn poll_raised(&self, cx: &Context<'_>) -> Poll<()> {
         if self.raised.replace(false) {
             return Poll::Ready(());

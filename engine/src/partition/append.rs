@@ -230,6 +230,7 @@ impl Partition {
         self.put(records, &admitted, options.origin)
     }
 
+    #[inline(always)]
     fn end_append(
         &self,
         appends: FifoGuard<'_>,

@@ -15,6 +15,7 @@ use crate::rt::{File, Instant};
 impl Journal {
     /// Requests a switch of halves if this core's bytes in the active one are old, or hold memory that is
     /// needed. Otherwise returns when they will be old.
+    #[inline(always)]
     pub(super) fn switch_if_due(self: &Rc<Self>) -> Option<Instant> {
         let state = &mut *self.state.borrow_mut();
         if state.is_cleaning() {

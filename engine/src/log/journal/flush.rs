@@ -130,6 +130,7 @@ impl Journal {
     }
 
     /// Completes a frame, and returns its bytes with their position in the file.
+    #[inline(always)]
     fn seal(&self, writer: &mut Writer, frame: Frame, senders: Senders) -> (Blocks, u64) {
         let len = frame.whole_len();
         let (position, at) = writer.place(len as u64, senders);
@@ -222,6 +223,7 @@ impl Journal {
     }
 
     /// Parks the writer if this core has no more use for it.
+    #[inline(always)]
     fn park(&self) {
         let state = &mut *self.state.borrow_mut();
         if state.next_frame().is_none()
@@ -232,6 +234,7 @@ impl Journal {
     }
 
     /// Whether the writer or another core has something for the flush task. If not, they will wake it.
+    #[inline(always)]
     fn poll_others(&self, cx: &Context<'_>, is_writing: bool) -> bool {
         let serves = self.state.borrow().writer.as_ref().is_some_and(|it| !it.is_closing());
         self.member().mailbox.poll_events(cx)
@@ -331,7 +334,7 @@ impl State {
     }
 
     /// Takes this core's next frame, which counts as in flight from now on.
-    #[inline]
+    #[inline(always)]
     fn send_frame(&mut self, mailbox: &Arc<Mailbox>) -> Option<(Frame, Sender)> {
         self.next_frame()?;
         let mut frame = self.ready.pop_front().or_else(|| self.open.take())?;

@@ -122,6 +122,7 @@ impl Frame {
         self.unfinished = NonZeroUsize::new(at);
     }
 
+    #[inline(always)]
     pub(super) fn extend(&mut self, bytes: &[u8]) {
         match &mut self.memory {
             Memory::Device(buffer) => {
@@ -256,6 +257,7 @@ impl Buffer {
 }
 
 impl Memory {
+    #[inline(always)]
     fn bytes(&mut self) -> &mut [u8] {
         match self {
             Self::Device(buffer) => &mut buffer.bytes()[..],

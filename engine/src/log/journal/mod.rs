@@ -428,6 +428,7 @@ impl State {
             }
     }
 
+    #[inline(always)]
     fn finish_entry(&mut self) {
         self.open.as_mut().expect("an entry is begun").finish_entry();
     }

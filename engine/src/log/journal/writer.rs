@@ -81,7 +81,7 @@ impl Writer {
     }
 
     /// Applies the queued requests, and switches halves if that is due. `holder` is the calling core.
-    #[inline]
+    #[inline(always)]
     pub(super) fn receive(&mut self, shared: &Shared, holder: usize) {
         if shared.has_requests() {
             self.apply_requests(shared, holder);
@@ -170,6 +170,7 @@ impl Writer {
 
     /// Makes room for a frame of `bytes`. Unless it `may_overlap` earlier writes, or if it needs the other
     /// half, it waits until no write is in flight.
+    #[inline(always)]
     pub(super) fn prepare(&mut self, bytes: u64, may_overlap: bool, holder: usize) -> Next {
         let half = &self.halves[self.active];
         let fits = half.end > 0 && !half.is_sealed && half.end + bytes <= self.half_bytes;
@@ -210,6 +211,7 @@ impl Writer {
     }
 
     /// Marks the oldest write in flight as durable, and notifies the cores that have entries in it.
+    #[inline(always)]
     pub(super) fn landed(&mut self, holder: usize) {
         // Halves are switched only while no write is in flight.
         self.halves[self.active].has_head = true;
