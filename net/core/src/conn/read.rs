@@ -13,7 +13,7 @@
 //! connection that has completed a large frame before gets the next one's buffer at once if the
 //! budget has room, which saves copying the first 64 KiB.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::future::poll_fn;
 use std::io;
@@ -31,6 +31,7 @@ use super::watch::{Activity, Kinds, Watch};
 pub struct Memory {
     /// The pool of receive buffers.
     pub pool: FramePool,
+    pub(super) short_frames: ShortFrames,
     /// Budget for the buffers that small frames (up to 64 KiB) are received in.
     pub(crate) filling: Rc<Budget>,
     /// Budget for small frames while their requests are served.
@@ -42,6 +43,23 @@ pub struct Memory {
     pub large: Rc<Budget>,
     /// `socket.request.max.bytes`.
     pub frame_bytes_max: usize,
+}
+
+/// The buffer that a core's connections copy their inline frames into. Taking and returning one for each frame
+/// would cost far more than the copy, and would keep no less memory.
+#[derive(Default)]
+pub(super) struct ShortFrames(RefCell<Option<FrameBuf>>);
+
+impl ShortFrames {
+    fn copy(&self, pool: &FramePool, frame: &[u8]) -> Slice {
+        let mut current = self.0.borrow_mut();
+        if current.as_ref().is_some_and(|buf| buf.len() < INLINE) {
+            *current = None;
+        }
+        let buf = current.get_or_insert_with(|| pool.take(SMALL_MIN));
+        buf[..frame.len()].copy_from_slice(frame);
+        buf.split_to(frame.len())
+    }
 }
 
 /// One request as received, without its length prefix, and the memory reserved for it.
@@ -135,11 +153,11 @@ impl Reader {
             return Ok(None);
         }
         let Some(buf) = &mut self.buf else {
-            let mut copy = self.memory.pool.take(len);
-            copy[..len].copy_from_slice(&self.inline[PREFIX..whole]);
+            let Memory { pool, short_frames, .. } = &*self.memory;
+            let bytes = short_frames.copy(pool, &self.inline[PREFIX..whole]);
             self.inline.copy_within(whole..self.inline_len, 0);
             self.inline_len -= whole;
-            return Ok(Some(Frame { bytes: copy.split_to(len), ticket: None }));
+            return Ok(Some(Frame { bytes, ticket: None }));
         };
         buf.bytes.skip(PREFIX);
         let bytes = buf.bytes.split_to(len);
@@ -438,3 +456,20 @@ const SMALL_MIN: usize = 4 << 10;
 const SMALL_MAX: usize = 64 << 10;
 /// If a frame lacks more bytes than this, the socket wakes the task only when all of them have arrived.
 const HINT_MIN: usize = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_frames_share_buffers_and_keep_their_bytes() {
+        let (pool, short) = (FramePool::new(1 << 20), ShortFrames::default());
+        let frames: Vec<Slice> = (0..100_u8).map(|tag| short.copy(&pool, &[tag; 200])).collect();
+        for (frame, tag) in frames.iter().zip(0_u8..) {
+            assert_eq!(frame[..], [tag; 200]);
+            assert_eq!(frame.region_bytes(), SMALL_MIN);
+        }
+        let buffers = frames.chunk_by(|one, next| one.as_ptr_range().end == next.as_ptr());
+        assert_eq!(buffers.count(), 5);
+    }
+}

@@ -10,7 +10,7 @@ use slab::Slab;
 use super::Conn;
 use super::budget::{Budget, Pinned, Working};
 use super::fetch_watches::WatchViews;
-use super::read::Memory;
+use super::read::{Memory, ShortFrames};
 use super::slots::ConnectionSlots;
 use super::socket::TlsBuffer;
 use super::watch::Watch;
@@ -51,6 +51,7 @@ impl ConnCore {
         let share = node.config.core_memory(node.cores);
         let frame_bytes_max = size(node.config.socket_request_max_bytes);
         let memory = Memory {
+            short_frames: ShortFrames::default(),
             pool: FramePool::new(size(share.frames_kept)),
             filling: Budget::new(part(FILLING_BYTES, node.cores)),
             serving: Budget::new(part(SERVING_BYTES, node.cores)),
