@@ -1,0 +1,1 @@
+//! The schema registry's rules and ids, without I/O.
