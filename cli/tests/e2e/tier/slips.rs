@@ -8,6 +8,7 @@ use std::process::Command;
 use engine::tier::record::METADATA_TOPIC;
 use rdkafka::message::Message as _;
 use rdkafka::topic_partition_list::Offset;
+use wire::primitives::Uuid;
 
 use super::guards::{folder_of_history, on_a_directory_with};
 use super::restore::{BACKUPS, assert_rejected, kinds, tier};
@@ -184,12 +185,36 @@ fn a_rebuild_replaces_no_record_that_was_written_on_an_old_backup() {
     let read = client::consume(address, "history", 0, Offset::Offset(uploaded_end - 1), 1);
     assert_eq!(read[0].payload(), Some(&b"new"[..]));
 
+    let (_, report) = tier(address, "check --delete-unknown");
+    let found = kinds(&report);
+    assert!(found.contains(&"unknown_object") && !found.contains(&"deleted_object"), "{report}");
+
     // A restore cannot know which history is the right one.
     let ((drill, store), mut copy) = (on_a_directory_with(&[]), Command::new("cp"));
     copy.arg("-a").arg(folder_of_history(&bucket)).arg(store.path());
     process::run(copy, b"", LIMIT).expect_success();
     let (is_ok, report) = tier(drill.address(), "restore --drill");
     assert!(!is_ok && kinds(&report).contains(&"conflicting_segment"), "{report}");
+}
+
+#[test]
+fn a_check_deletes_an_object_without_a_manifest_only_if_a_segment_has_its_bytes() {
+    let (broker, bucket) = on_a_directory_with(&[]);
+    create_topic(broker.address(), "history", 1, &TIERED);
+    fill(broker.address(), "history", 0..150);
+    await_offload(&broker, "history");
+    let (folder, start) = (folder_of_history(&bucket).join("0"), "0".repeat(20));
+    let mut paths = fs::read_dir(&folder).expect("it is there").flatten().map(|it| it.path());
+    let log = paths.find(|it| {
+        it.to_string_lossy().contains(&start) && it.extension().is_some_and(|it| it == "log")
+    });
+    let mut bytes = fs::read(log.expect("the first segment")).expect("readable");
+    let [same, other] = [5, 6].map(|it| folder.join(format!("{start}-{}.log", Uuid([it; 16]))));
+    fs::write(&same, &bytes).expect("writable");
+    *bytes.last_mut().expect("records") ^= 1;
+    fs::write(&other, &bytes).expect("writable");
+    let (_, report) = tier(broker.address(), "check --delete-unknown");
+    assert!(!same.exists() && other.exists(), "{report}");
 }
 
 #[test]

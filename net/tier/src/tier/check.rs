@@ -27,6 +27,7 @@ use super::diverged::find_diverged;
 use super::inventory::{self, Inventory, Sizes, StoredTopic};
 use super::ledger::{Ledger, Segment};
 use super::manage::Job;
+use super::redundant::{has_same_batches, has_same_bytes};
 use super::{backup, folder};
 use crate::peer::offsets::{EARLIEST, EARLIEST_LOCAL};
 
@@ -328,9 +329,9 @@ async fn handle_unknown(
     // needed if the operator finds the missing records again.
     let is_left_out = core.with_image(Restore::of).is_some()
         && sizes.of(ObjectKind::Log).or(sizes.of(ObjectKind::Manifest)).is_some();
-    let offsets = (name.start, last_needed(job, &name).await?);
-    let is_kept = is_left_out
-        || may_be_needed(ledgers.catalog(topic, partition), offsets, log_start.copied());
+    let catalog = ledgers.catalog(topic, partition);
+    let is_kept =
+        is_left_out || !is_deletable(job, &name, sizes, catalog, log_start.copied()).await?;
     // The manifest goes first, as in every deletion.
     for kind in ObjectKind::ALL.into_iter().rev().filter(|it| sizes.of(*it).is_some()) {
         let key = &name.key(&tier.config.prefix, kind);
@@ -351,24 +352,43 @@ async fn handle_unknown(
         } else {
             report.problem(
                 "unknown_object",
-                format!("no record names {key}; --delete-unknown deletes it"),
+                format!("no record names {key}; --delete-unknown deletes it, unless it is the only copy of some records"),
             );
         }
     }
     Ok(())
 }
 
-/// The last offset for which replicas may count on an unknown segment. One without a manifest was never
-/// finished, so they count on none after its first.
-async fn last_needed(Job { tier, .. }: Job<'_>, name: &ParsedName) -> Result<i64, String> {
+/// Whether an unknown segment's records have expired, or are in recorded segments. A check that deletes nothing
+/// reads no records, so it compares only the offsets.
+async fn is_deletable(
+    job: Job<'_>,
+    name: &ParsedName,
+    sizes: Sizes,
+    catalog: Option<&Catalog>,
+    log_start: Option<i64>,
+) -> Result<bool, String> {
+    let Job { tier, request, .. } = job;
     let key = &name.key(&tier.config.prefix, ObjectKind::Manifest);
-    match tier.retry(ATTEMPTS, async |store| store.get(key, 0..Manifest::BYTES_MAX).await).await {
-        Ok(bytes) => {
-            let segment = Manifest::decode(&bytes).ok().and_then(|it| it.segment);
-            Ok(segment.map_or(i64::MAX, |(_, it)| it.end))
-        }
-        Err(error) if error.kind == StoreErrorKind::NotFound => Ok(name.start),
-        Err(error) => Err(folder::failed("read", key, &error)),
+    let read = tier.retry(ATTEMPTS, async |store| store.get(key, 0..Manifest::BYTES_MAX).await);
+    let segment = match read.await {
+        Ok(bytes) => match Manifest::decode(&bytes).ok().and_then(|it| it.segment) {
+            // A manifest under another name would have other objects compared.
+            Some((id, it)) if id == name.id && it.start == name.start => Some(it),
+            _ => return Ok(false),
+        },
+        Err(error) if error.kind == StoreErrorKind::NotFound => None,
+        Err(error) => return Err(folder::failed("read", key, &error)),
+    };
+    let offsets = (name.start, segment.as_ref().map_or(name.start, |it| it.end));
+    let covering = catalog.zip(log_start).filter(|_| !may_be_needed(catalog, offsets, log_start));
+    let Some((catalog, log_start)) = covering else { return Ok(false) };
+    if !request.deletes_unknown {
+        return Ok(true);
+    }
+    match segment {
+        Some(segment) => has_same_batches(job, &name.id, &segment, catalog, log_start).await,
+        None => has_same_bytes(job, name, sizes.of(ObjectKind::Log).unwrap_or(0), catalog).await,
     }
 }
 

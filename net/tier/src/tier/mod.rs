@@ -29,6 +29,7 @@ mod manage;
 mod metadata_log;
 mod presence;
 mod purge;
+mod redundant;
 mod report;
 mod restore;
 mod state;
