@@ -8,6 +8,7 @@ use engine::ids::{BrokerId, Offset, PartitionId, TopicId};
 use engine::partition::Partition;
 use engine::rt::Rt;
 use replication::controller::brokers::RegisterBroker;
+use replication::controller::notes::Note;
 use replication::controller::{Controller, ControllerOptions, Random, Turn};
 use replication::image::Loader;
 use replication::quorum::{ElectionState, Quorum};
@@ -118,13 +119,17 @@ fn reject_second_cluster(files: &MetaFiles, synced_end: &SyncedEndFile) -> Resul
 /// Rejects an only voter that has met the leader of another history. That leader may be unreachable now.
 fn reject_superseded(config: &Config, replayed: &Replayed) -> Result<(), BootError> {
     let (own, image) = (BrokerId(config.node_id), replayed.loader.image());
-    let election = replayed.quorum.election.as_ref().filter(|_| config.is_joinable());
+    // The note covers a start without `--cluster`, whose election would overwrite the stored leader. In other
+    // clusters, a rightful leader can have left without a trace.
+    let is_joinable = config.is_joinable() || Note::Joinable.is_set(image);
+    let election = replayed.quorum.election.as_ref().filter(|_| is_joinable);
     let Some(leader) = election.and_then(|it| it.superseded_by(own, image)) else { return Ok(()) };
     Err(BootError::Mismatch(format!(
         "this node is the only voter by its own metadata, but node {leader}, which that metadata \
          lacks, has called it as the active controller of the same cluster; {SECOND_HISTORY}. To \
          keep this node's metadata instead, stop the other nodes, and run `odradek quorum recover` \
-         here"
+         here. The other nodes then lose every topic, config and ACL that this metadata lacks, and set \
+         those partitions aside as *-stray"
     )))
 }
 

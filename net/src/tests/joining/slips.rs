@@ -196,11 +196,15 @@ fn an_emptied_founder_without_a_vote_stops_in_any_epoch_and_starts_only_after_a_
             machines.boot(0, &[CLUSTER, ID]);
             machines.until("the second cluster serves", || id(0).is_some());
         }
+        // The node notes `--cluster` in its metadata only after it has begun to serve.
+        machines.pass(Duration::from_secs(2));
         machines.world.heal_all();
         let (code, why) = machines.exit(0);
         assert!(code == ExitCode::Data && why.contains("is the active controller"), "{why}");
 
         isolate();
+        let (code, why) = machines.rejection(0, &[ID]);
+        assert!(code == ExitCode::Data && why.contains("then lose every topic"), "{why}");
         let (code, why) = machines.rejection(0, &[CLUSTER, ID]);
         assert!(code == ExitCode::Data && why.contains("odradek quorum recover"), "{why}");
 
