@@ -52,7 +52,9 @@ pub(super) async fn find_diverged(
     if first <= last {
         let text = format!(
             "{name}: the log lacks uploaded records with offsets {first} to {last}, and uses those \
-             offsets for other records. To read them, copy the three objects of each listed segment to \
+             offsets for other records. If producers wrote to an old backup before the quorum was \
+             recovered, the lost records can begin earlier. \
+             To read them, copy the three objects of each listed segment to \
              an empty store before retention deletes them, and run `odradek tier restore --drill` in a \
              new cluster on that store; see \"Records that the log lacks\" in the manual"
         );

@@ -149,7 +149,8 @@ pub(super) async fn find_mixed(job: Job<'_>, logs: &[(&SegmentId, &[RemoteSegmen
                 let [one, other] = [segment, other].map(|it| log_key(job, of, it));
                 let text = format!(
                     "{one} and {other} have different records at offset {last_offset}, so consumers can \
-                     get a mix of both; see \"Two histories with the same epochs\" in the manual"
+                     get a mix of both. The lost history can have more segments, which overlap none and are \
+                     not reported; see \"Two histories with the same epochs\" in the manual"
                 );
                 job.report.problem(CONFLICT, text);
             }
