@@ -139,3 +139,48 @@ fn read_varint(bytes: &mut &[u8]) -> Option<i32> {
     }
     None
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_wins_over_the_prefix() {
+        let data = [0, 0, 0, 1, 2, 0, 9];
+        let framed = Framed::new(&data, None).unwrap();
+        assert_eq!(framed.id, SchemaId::Id(258));
+        assert_eq!(framed.indexes_and_payload(Format::Protobuf), Ok((vec![0], &data[6..])));
+        let header = [&[1; 17][..], &[4, 2, 6]].concat();
+        let framed = Framed::new(&data, Some(&header)).unwrap();
+        assert_eq!(framed.id.to_string(), "01010101-0101-0101-0101-010101010101");
+        assert_eq!(framed.indexes_and_payload(Format::Protobuf), Ok((vec![1, 3], &data[..])));
+        assert!(Framed::new(&data, Some(&header[..16])).is_none());
+    }
+}
+
+#[cfg(test)]
+mod fuzz {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_prefix_is_read_as_written(id in any::<i32>(), indexes in vec(0..=i32::MAX, 1..5)) {
+            let mut bytes = Vec::new();
+            write_prefix(SchemaId::Id(id), &mut bytes);
+            write_indexes(&indexes, &mut bytes);
+            let (found, rest) = split(&bytes).unwrap();
+            prop_assert_eq!(found, SchemaId::Id(id));
+            prop_assert_eq!(read_indexes(rest), Some((indexes, &[][..])));
+        }
+
+        #[test]
+        fn both_readers_of_indexes_agree(bytes in vec(prop_oneof![0..5_u8, any::<u8>()], 0..12)) {
+            let indexes = read_indexes(&bytes).map(|(indexes, _)| indexes);
+            let is_valid = indexes.is_some();
+            prop_assert_eq!(has_indexes(&bytes, &indexes.unwrap_or(vec![0])), is_valid);
+        }
+    }
+}

@@ -12,7 +12,7 @@ use crate::Error;
 /// How deep arrays and objects may be nested.
 pub const MAX_DEPTH: usize = 256;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Json {
     #[default]
     Null,
@@ -159,4 +159,58 @@ pub fn quote(text: &str, out: &mut String) {
     }
     out.push_str(&text[start..]);
     out.push('"');
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn escapes_and_layout_are_printed_in_one_way() {
+        let json = Json::parse(r#" {"b": ["\ud83d\ude00\ud83d\u001f\/"], "a": {}} "#).unwrap();
+        assert_eq!(json.to_string(), "{\"b\":[\"\u{1f600}\u{fffd}\\u001F/\"],\"a\":{}}");
+        assert_eq!(Json::parse(r#"{"a":[1]}"#).unwrap().pretty(), "{\n  \"a\": [\n    1\n  ]\n}");
+    }
+
+    #[test]
+    fn a_repeated_key_keeps_its_place_and_takes_the_last_value() {
+        let members = |value| (0..40).map(|key| format!("\"{key}\":{value}")).collect::<Vec<_>>().join(",");
+        let json = Json::parse(&format!("{{{},{}}}", members(1), members(2))).unwrap();
+        assert_eq!(json.to_string(), format!("{{{}}}", members(2)));
+    }
+
+    #[test]
+    fn invalid_text_is_rejected_with_its_position() {
+        for text in ["", "01", "1.", "-", "1e", "[1,]", "[,1]", "{\"a\":1,}", "\"\n\"", "\"\\é\"", "nul"] {
+            assert!(Json::parse(text).is_err(), "{text}");
+        }
+        let message = Json::parse("[\n\"é\" x").unwrap_err().message;
+        assert_eq!(message, "invalid JSON at line 2, column 5: expected ',' or ']', found 'x'");
+    }
+}
+
+#[cfg(test)]
+mod fuzz {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use proptest::sample::select;
+
+    use super::Json;
+
+    const TOKENS: &[&str] = &["[", "]", "{", "}", "\"a\":", ",", "\"", "\\", "\\ud83d", "é", "0", "-1", ".", "e", "null"];
+
+    proptest! {
+        #[test]
+        fn what_parses_survives_printing(tokens in vec(select(TOKENS), 0..8)) {
+            if let Ok(json) = Json::parse(&tokens.concat()) {
+                prop_assert_eq!(Json::parse(&json.pretty()), Ok(json));
+            }
+        }
+
+        #[test]
+        fn any_string_survives_quoting(text in vec(any::<char>(), 0..20)) {
+            let json = Json::String(text.into_iter().collect());
+            prop_assert_eq!(Json::parse(&json.to_string()), Ok(json));
+        }
+    }
 }
