@@ -42,8 +42,12 @@ impl fmt::Display for SchemaId {
 #[inline]
 pub fn split(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
     match bytes {
-        [0, a, b, c, d, rest @ ..] => Some((SchemaId::Id(i32::from_be_bytes([*a, *b, *c, *d])), rest)),
-        [1, rest @ ..] => rest.split_first_chunk().map(|(guid, rest)| (SchemaId::Guid(*guid), rest)),
+        [0, a, b, c, d, rest @ ..] => {
+            Some((SchemaId::Id(i32::from_be_bytes([*a, *b, *c, *d])), rest))
+        }
+        [1, rest @ ..] => {
+            rest.split_first_chunk().map(|(guid, rest)| (SchemaId::Guid(*guid), rest))
+        }
         _ => None,
     }
 }
@@ -82,7 +86,9 @@ impl<'a> Framed<'a> {
 pub fn read_indexes(mut bytes: &[u8]) -> Option<(Vec<i32>, &[u8])> {
     let indexes = match read_varint(&mut bytes)? as usize {
         0 => vec![0],
-        count @ 1..=MAX_INDEXES => (0..count).map(|_| read_varint(&mut bytes)).collect::<Option<_>>()?,
+        count @ 1..=MAX_INDEXES => {
+            (0..count).map(|_| read_varint(&mut bytes)).collect::<Option<_>>()?
+        }
         _ => return None,
     };
     Some((indexes, bytes))
@@ -94,7 +100,10 @@ pub fn has_indexes(mut bytes: &[u8], indexes: &[i32]) -> bool {
     match read_varint(&mut bytes) {
         None => false,
         Some(0) => matches!(indexes, [0]),
-        Some(count) => count as usize == indexes.len() && indexes.iter().all(|index| read_varint(&mut bytes) == Some(*index)),
+        Some(count) => {
+            count as usize == indexes.len()
+                && indexes.iter().all(|index| read_varint(&mut bytes) == Some(*index))
+        }
     }
 }
 

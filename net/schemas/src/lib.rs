@@ -116,10 +116,16 @@ macro_rules! dispatch {
 impl Schema {
     /// Is lenient enough for what other registries have stored. `dependencies` are transitive,
     /// and each comes before those that refer to it.
-    pub fn parse(format: Format, text: &str, dependencies: &[Dependency<'_>]) -> Result<Self, Error> {
+    pub fn parse(
+        format: Format,
+        text: &str,
+        dependencies: &[Dependency<'_>],
+    ) -> Result<Self, Error> {
         Ok(Self(match format {
             Format::Avro => Parsed::Avro(avro::Schema::parse(text, dependencies)?.into()),
-            Format::Protobuf => Parsed::Protobuf(protobuf::Schema::parse(text, dependencies)?.into()),
+            Format::Protobuf => {
+                Parsed::Protobuf(protobuf::Schema::parse(text, dependencies)?.into())
+            }
             Format::Json => Parsed::Json(json_schema::Schema::parse(text, dependencies)?.into()),
         }))
     }
@@ -176,7 +182,11 @@ impl Schema {
             _ => vec![Incompatibility {
                 kind: "SCHEMA_TYPE_CHANGED",
                 path: String::new(),
-                reason: format!("the reader's format is {}, but the writer's is {}", self.format().name(), writer.format().name()),
+                reason: format!(
+                    "the reader's format is {}, but the writer's is {}",
+                    self.format().name(),
+                    writer.format().name()
+                ),
             }],
         }
     }

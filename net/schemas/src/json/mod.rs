@@ -174,14 +174,17 @@ mod tests {
 
     #[test]
     fn a_repeated_key_keeps_its_place_and_takes_the_last_value() {
-        let members = |value| (0..40).map(|key| format!("\"{key}\":{value}")).collect::<Vec<_>>().join(",");
+        let members =
+            |value| (0..40).map(|key| format!("\"{key}\":{value}")).collect::<Vec<_>>().join(",");
         let json = Json::parse(&format!("{{{},{}}}", members(1), members(2))).unwrap();
         assert_eq!(json.to_string(), format!("{{{}}}", members(2)));
     }
 
     #[test]
     fn invalid_text_is_rejected_with_its_position() {
-        for text in ["", "01", "1.", "-", "1e", "[1,]", "[,1]", "{\"a\":1,}", "\"\n\"", "\"\\é\"", "nul"] {
+        for text in
+            ["", "01", "1.", "-", "1e", "[1,]", "[,1]", "{\"a\":1,}", "\"\n\"", "\"\\é\"", "nul"]
+        {
             assert!(Json::parse(text).is_err(), "{text}");
         }
         let message = Json::parse("[\n\"é\" x").unwrap_err().message;
@@ -197,7 +200,9 @@ mod fuzz {
 
     use super::Json;
 
-    const TOKENS: &[&str] = &["[", "]", "{", "}", "\"a\":", ",", "\"", "\\", "\\ud83d", "é", "0", "-1", ".", "e", "null"];
+    const TOKENS: &[&str] = &[
+        "[", "]", "{", "}", "\"a\":", ",", "\"", "\\", "\\ud83d", "é", "0", "-1", ".", "e", "null",
+    ];
 
     proptest! {
         #[test]

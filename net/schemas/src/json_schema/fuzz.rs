@@ -22,7 +22,8 @@ fn object(value: BoxedStrategy<String>) -> impl Strategy<Value = String> {
 
 fn text() -> impl Strategy<Value = String> {
     let value = word(LEAVES).prop_recursive(3, 40, 3, |inner| {
-        let list = vec(object(inner.clone()), 0..4).prop_map(|items| format!("[{}]", items.join(",")));
+        let list =
+            vec(object(inner.clone()), 0..4).prop_map(|items| format!("[{}]", items.join(",")));
         prop_oneof![object(inner), list]
     });
     object(value.boxed())

@@ -22,10 +22,15 @@ const MAX_URI_BYTES: usize = 1024;
 const MAX_HOPS: usize = 64;
 
 /// The nodes, and the first error in a subschema that the root uses.
-pub(super) fn load(root: &Json, others: &[(&str, Json)]) -> Result<(Vec<Node>, Option<Error>), Error> {
+pub(super) fn load(
+    root: &Json,
+    others: &[(&str, Json)],
+) -> Result<(Vec<Node>, Option<Error>), Error> {
     let mut loader = Loader::default();
     let draft = declared_draft(root).unwrap_or(Draft::V7);
-    for (name, json) in [("", root)].into_iter().chain(others.iter().map(|(name, json)| (*name, json))) {
+    for (name, json) in
+        [("", root)].into_iter().chain(others.iter().map(|(name, json)| (*name, json)))
+    {
         let base = checked_uri("", uri::split(name).0)?;
         let scope = Scope { draft, base: base.as_str().into(), resource: loader.nodes.len() };
         let id = loader.enqueue(json, scope, format!("{base}#"))?;
@@ -78,7 +83,9 @@ struct Loader<'a> {
 impl<'a> Loader<'a> {
     fn add(&mut self, json: &'a Json, scope: Scope, path: String) -> Result<NodeId, Error> {
         if self.nodes.len() == MAX_NODES {
-            return Err(Error::too_large(format!("the schema with its references exceeds the limit of {MAX_NODES} subschemas")));
+            return Err(Error::too_large(format!(
+                "the schema with its references exceeds the limit of {MAX_NODES} subschemas"
+            )));
         }
         self.nodes.push(Node::default());
         self.sources.push(Source { json, scope, path, uses: Vec::new(), error: None });
@@ -95,7 +102,13 @@ impl<'a> Loader<'a> {
         Ok(id)
     }
 
-    fn child(&mut self, parent: NodeId, keyword: &str, name: &str, json: &'a Json) -> Result<NodeId, Error> {
+    fn child(
+        &mut self,
+        parent: NodeId,
+        keyword: &str,
+        name: &str,
+        json: &'a Json,
+    ) -> Result<NodeId, Error> {
         let Source { scope, path, .. } = &self.sources[parent];
         let id = self.enqueue(json, scope.clone(), uri::child_path(path, keyword, name))?;
         if !matches!(keyword, "definitions" | "$defs") {
@@ -106,7 +119,9 @@ impl<'a> Loader<'a> {
 
     fn reject(&mut self, id: NodeId, keyword: &str, reason: &str) {
         let Source { path, error, .. } = &mut self.sources[id];
-        error.get_or_insert_with(|| Error::new(format!("{} {reason}", uri::child_path(path, keyword, ""))));
+        error.get_or_insert_with(|| {
+            Error::new(format!("{} {reason}", uri::child_path(path, keyword, "")))
+        });
     }
 
     fn read(&mut self, id: NodeId) -> Result<(), Error> {
@@ -147,7 +162,8 @@ impl<'a> Loader<'a> {
         let Source { json, scope, .. } = &mut self.sources[id];
         let text = |keyword| json.get(keyword).and_then(Json::as_str).unwrap_or("");
         scope.draft = declared_draft(json).unwrap_or(scope.draft);
-        let (document, fragment) = uri::split(text(if scope.draft == Draft::V4 { "id" } else { "$id" }));
+        let (document, fragment) =
+            uri::split(text(if scope.draft == Draft::V4 { "id" } else { "$id" }));
         if !document.is_empty() {
             let base = checked_uri(&scope.base, document)?;
             if *base != *scope.base {
@@ -163,7 +179,14 @@ impl<'a> Loader<'a> {
         Ok(scope.draft)
     }
 
-    fn keyword(&mut self, id: NodeId, keyword: &str, takes: Takes, json: &'a Json, out: &mut Keywords) -> Result<(), Error> {
+    fn keyword(
+        &mut self,
+        id: NodeId,
+        keyword: &str,
+        takes: Takes,
+        json: &'a Json,
+        out: &mut Keywords,
+    ) -> Result<(), Error> {
         let value = match (takes, json) {
             _ if matches!(keyword, "default" | "title" | "description") => return Ok(()),
             (Takes::Anything, _) => Value::Set(vec![canonical(json)]),
@@ -179,7 +202,9 @@ impl<'a> Loader<'a> {
                 }
                 Value::List(list)
             }
-            (Takes::Schema | Takes::SchemaOrSchemas, _) => Value::Schema(self.child(id, keyword, "", json)?),
+            (Takes::Schema | Takes::SchemaOrSchemas, _) => {
+                Value::Schema(self.child(id, keyword, "", json)?)
+            }
             (_, Json::Object(members)) => {
                 let mut members: Vec<_> = members.iter().collect();
                 if keyword != "patternProperties" {
@@ -205,7 +230,9 @@ impl<'a> Loader<'a> {
             "definitions" | "$defs" => return Ok(()),
             "dependencies" => "dependentSchemas",
             "items" if json.as_array().is_some() => "prefixItems",
-            "items" if scope.draft == Draft::V2020 && parent.get("prefixItems").is_some() => "additionalItems",
+            "items" if scope.draft == Draft::V2020 && parent.get("prefixItems").is_some() => {
+                "additionalItems"
+            }
             _ => keyword,
         };
         out.values.push((name.to_owned(), value));
@@ -226,7 +253,18 @@ impl<'a> Loader<'a> {
                 }
             }
         }
-        for keyword in ["enum", "const", "allOf", "anyOf", "oneOf", "not", "if", "$ref", "$recursiveRef", "$dynamicRef"] {
+        for keyword in [
+            "enum",
+            "const",
+            "allOf",
+            "anyOf",
+            "oneOf",
+            "not",
+            "if",
+            "$ref",
+            "$recursiveRef",
+            "$dynamicRef",
+        ] {
             parts.push(match keywords.get(keyword) {
                 Some(Value::Set(_)) => Shape::Values(keyword),
                 Some(Value::List(list)) => Shape::Combined(keyword, list.clone()),
@@ -239,7 +277,12 @@ impl<'a> Loader<'a> {
         if parts.is_empty() { Ok(Shape::Anything) } else { self.combine(id, "allOf", parts) }
     }
 
-    fn combine(&mut self, id: NodeId, keyword: &'static str, mut parts: Vec<Shape>) -> Result<Shape, Error> {
+    fn combine(
+        &mut self,
+        id: NodeId,
+        keyword: &'static str,
+        mut parts: Vec<Shape>,
+    ) -> Result<Shape, Error> {
         if parts.len() == 1 {
             return Ok(parts.remove(0));
         }
@@ -264,7 +307,8 @@ impl<'a> Loader<'a> {
 
     fn link(&mut self, id: NodeId, target: &str) -> Result<(), Error> {
         if let Some((json, resource)) = self.find(id, target) {
-            let found = self.enqueue(json, self.sources[resource].scope.clone(), uri::shorten(target))?;
+            let found =
+                self.enqueue(json, self.sources[resource].scope.clone(), uri::shorten(target))?;
             self.nodes[id].shape = Shape::Reference(found);
             self.sources[id].uses.push(found);
         } else if Draft::from_uri(uri::split(target).0).is_none() {
@@ -290,7 +334,9 @@ impl<'a> Loader<'a> {
             let root = &self.sources[0].scope.base;
             let folder = root.trim_end_matches(|c| c != '/');
             let by_name = |name: &str| self.names.get(name).copied();
-            by_name(&absolute).or_else(|| by_name(&uri::resolve("", document))).or_else(|| by_name(absolute.strip_prefix(folder)?))?
+            by_name(&absolute)
+                .or_else(|| by_name(&uri::resolve("", document)))
+                .or_else(|| by_name(absolute.strip_prefix(folder)?))?
         };
         if !fragment.is_empty() && !fragment.starts_with('/') {
             let anchor = self.names.get(&format!("{resource}#{fragment}"))?;
@@ -298,7 +344,9 @@ impl<'a> Loader<'a> {
         }
         // Generators give subschemas an `$id`, and still mean the whole document by `#`.
         let resources = [resource, if document.is_empty() { 0 } else { resource }];
-        resources.into_iter().find_map(|resource| Some((self.follow(resource, fragment)?, resource)))
+        resources
+            .into_iter()
+            .find_map(|resource| Some((self.follow(resource, fragment)?, resource)))
     }
 
     fn follow(&mut self, resource: NodeId, pointer: &str) -> Option<&'a Json> {
@@ -325,7 +373,8 @@ impl<'a> Loader<'a> {
                 self.nodes[id].shape = Shape::Reference(further);
                 if hops == MAX_HOPS {
                     self.nodes[id].shape = Shape::Unresolved("$ref".to_owned());
-                    let reason = format!("is circular, or starts a chain of over {MAX_HOPS} references");
+                    let reason =
+                        format!("is circular, or starts a chain of over {MAX_HOPS} references");
                     self.reject(id, "$ref", &reason);
                 }
             }
@@ -353,13 +402,17 @@ fn declared_draft(json: &Json) -> Option<Draft> {
 fn checked_uri(base: &str, relative: &str) -> Result<String, Error> {
     let uri = uri::resolve(base, relative);
     if uri.len() > MAX_URI_BYTES {
-        return Err(Error::too_large(format!("an $id or a reference's name has {} bytes; the limit is {MAX_URI_BYTES}", uri.len())));
+        return Err(Error::too_large(format!(
+            "an $id or a reference's name has {} bytes; the limit is {MAX_URI_BYTES}",
+            uri.len()
+        )));
     }
     Ok(uri)
 }
 
 fn set(json: &Json, text: fn(&Json) -> String) -> Vec<String> {
-    let mut set: Vec<_> = json.as_array().unwrap_or(slice::from_ref(json)).iter().map(text).collect();
+    let mut set: Vec<_> =
+        json.as_array().unwrap_or(slice::from_ref(json)).iter().map(text).collect();
     set.cold_sort();
     set.dedup();
     set

@@ -81,7 +81,10 @@ impl Schema {
     }
 
     pub(crate) fn decode(&self, _indexes: &[i32], payload: &[u8]) -> Result<String, Error> {
-        compact(str::from_utf8(payload).map_err(|error| Error::new(format!("the payload is not JSON: {error}")))?)
+        compact(
+            str::from_utf8(payload)
+                .map_err(|error| Error::new(format!("the payload is not JSON: {error}")))?,
+        )
     }
 
     pub(crate) fn encode(&self, _indexes: &[i32], json: &str) -> Result<Vec<u8>, Error> {

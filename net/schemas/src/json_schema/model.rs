@@ -48,10 +48,26 @@ impl Shape {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Type { Null, Boolean, Integer, Number, String, Array, Object }
+pub(super) enum Type {
+    Null,
+    Boolean,
+    Integer,
+    Number,
+    String,
+    Array,
+    Object,
+}
 
 impl Type {
-    pub(super) const ALL: [Self; 7] = [Self::Null, Self::Boolean, Self::Integer, Self::Number, Self::String, Self::Array, Self::Object];
+    pub(super) const ALL: [Self; 7] = [
+        Self::Null,
+        Self::Boolean,
+        Self::Integer,
+        Self::Number,
+        Self::String,
+        Self::Array,
+        Self::Object,
+    ];
 
     pub(super) fn name(self) -> &'static str {
         ["null", "boolean", "integer", "number", "string", "array", "object"][self as usize]

@@ -64,10 +64,26 @@ fn a_looser_schema_reads_a_tighter_one_but_not_the_reverse() {
         ("'type':'object'", "'properties':{'a':false}", "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL"),
         ("'type':'object'", "'additionalProperties':false", "ADDITIONAL_PROPERTIES_REMOVED"),
         ("'type':'object'", "'dependencies':{'a':['b']}", "DEPENDENCY_ARRAY_ADDED"),
-        ("'properties':{'a':{}}", "'properties':{'a':{}},'required':['a']", "REQUIRED_ATTRIBUTE_ADDED"),
-        ("'properties':{'a':{}},'additionalProperties':false", "'additionalProperties':false", "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL"),
-        ("'patternProperties':{'^a':{'maximum':2}}", "'properties':{'ab':{'maximum':1}}", "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL"),
-        ("'anyOf':[{'maximum':9},{'maximum':2}]", "'anyOf':[{'maximum':1},{'maximum':8}]", "COMBINED_TYPE_SUBSCHEMAS_CHANGED"),
+        (
+            "'properties':{'a':{}}",
+            "'properties':{'a':{}},'required':['a']",
+            "REQUIRED_ATTRIBUTE_ADDED",
+        ),
+        (
+            "'properties':{'a':{}},'additionalProperties':false",
+            "'additionalProperties':false",
+            "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
+        ),
+        (
+            "'patternProperties':{'^a':{'maximum':2}}",
+            "'properties':{'ab':{'maximum':1}}",
+            "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
+        ),
+        (
+            "'anyOf':[{'maximum':9},{'maximum':2}]",
+            "'anyOf':[{'maximum':1},{'maximum':8}]",
+            "COMBINED_TYPE_SUBSCHEMAS_CHANGED",
+        ),
     ] {
         let (loose, tight) = (format!("{{{loose}}}"), format!("{{{tight}}}"));
         assert!(kinds(&loose, &tight).is_empty(), "{loose}");
@@ -82,7 +98,10 @@ fn a_change_in_a_dependency_is_reported_at_its_field() {
         Schema::parse(root, &[Dependency { name: "n.json", text }]).unwrap()
     };
     let found = with(r#"{"maximum":1}"#).can_read(&with(r#"{"maximum":2}"#));
-    assert_eq!(found[0].to_string(), "#/properties/n/maximum: the reader has 1, but the writer has 2 (MAXIMUM_DECREASED)");
+    assert_eq!(
+        found[0].to_string(),
+        "#/properties/n/maximum: the reader has 1, but the writer has 2 (MAXIMUM_DECREASED)"
+    );
 }
 
 #[test]

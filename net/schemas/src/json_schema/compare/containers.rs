@@ -26,21 +26,31 @@ struct Members {
 }
 
 const PROPERTIES: Members = Members {
- keyword: "properties",
- others: [("additionalProperties", "ADDITIONAL_PROPERTIES_REMOVED", "ADDITIONAL_PROPERTIES_NARROWED"), ("unevaluatedProperties", "UNEVALUATED_PROPERTIES_REMOVED", "UNEVALUATED_PROPERTIES_NARROWED")],
- added_to_open: "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
- added_uncovered: "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
- removed_from_closed: "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
- removed_uncovered: "PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
+    keyword: "properties",
+    others: [
+        ("additionalProperties", "ADDITIONAL_PROPERTIES_REMOVED", "ADDITIONAL_PROPERTIES_NARROWED"),
+        (
+            "unevaluatedProperties",
+            "UNEVALUATED_PROPERTIES_REMOVED",
+            "UNEVALUATED_PROPERTIES_NARROWED",
+        ),
+    ],
+    added_to_open: "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
+    added_uncovered: "PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
+    removed_from_closed: "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
+    removed_uncovered: "PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
 };
 
 const ITEMS: Members = Members {
- keyword: "items",
- others: [("additionalItems", "ADDITIONAL_ITEMS_REMOVED", "ADDITIONAL_ITEMS_NARROWED"), ("unevaluatedItems", "UNEVALUATED_ITEMS_REMOVED", "UNEVALUATED_ITEMS_NARROWED")],
- added_to_open: "ITEM_ADDED_TO_OPEN_CONTENT_MODEL",
- added_uncovered: "ITEM_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
- removed_from_closed: "ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL",
- removed_uncovered: "ITEM_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
+    keyword: "items",
+    others: [
+        ("additionalItems", "ADDITIONAL_ITEMS_REMOVED", "ADDITIONAL_ITEMS_NARROWED"),
+        ("unevaluatedItems", "UNEVALUATED_ITEMS_REMOVED", "UNEVALUATED_ITEMS_NARROWED"),
+    ],
+    added_to_open: "ITEM_ADDED_TO_OPEN_CONTENT_MODEL",
+    added_uncovered: "ITEM_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
+    removed_from_closed: "ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL",
+    removed_uncovered: "ITEM_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL",
 };
 
 /// What one side allows for a member.
@@ -73,7 +83,8 @@ impl<'a> Comparison<'a> {
             let other = find(theirs, name);
             let is_required = |by: &Keywords| by.set("required").binary_search(name).is_ok();
             let nodes = self.readers();
-            let has_default = [*id, target(nodes, *id)].iter().any(|id| nodes[*id].keywords.has_default);
+            let has_default =
+                [*id, target(nodes, *id)].iter().any(|id| nodes[*id].keywords.has_default);
             let is_demanded = is_required(reader) && !is_required(writer) && !has_default;
             let reason = "the reader requires it and has no default, but the writer may omit it";
             if let Some(other) = other {
@@ -108,9 +119,19 @@ impl<'a> Comparison<'a> {
         for at in 0..ours.len().max(theirs.len()) {
             let name = &at.to_string();
             if at >= theirs.len() {
-                self.added(&ITEMS, name, ours[at], Allows::undeclared(&ITEMS, self.writers(), writer));
+                self.added(
+                    &ITEMS,
+                    name,
+                    ours[at],
+                    Allows::undeclared(&ITEMS, self.writers(), writer),
+                );
             } else if at >= ours.len() {
-                self.removed(&ITEMS, name, Allows::undeclared(&ITEMS, self.readers(), reader), theirs[at]);
+                self.removed(
+                    &ITEMS,
+                    name,
+                    Allows::undeclared(&ITEMS, self.readers(), reader),
+                    theirs[at],
+                );
             } else {
                 self.require(("items", name), ours[at], theirs[at]);
             }
@@ -160,7 +181,9 @@ impl<'a> Comparison<'a> {
             match (ours, Allows::of(self.writers(), writer.schema(keyword))) {
                 (Allows::Anything, _) | (_, Allows::Nothing) => {}
                 (Allows::Nothing, _) => self.fail(place, forbidden, &"only the writer allows them"),
-                (_, Allows::Anything) => self.fail(place, restricted, &"only the reader restricts them"),
+                (_, Allows::Anything) => {
+                    self.fail(place, restricted, &"only the reader restricts them")
+                }
                 (Allows::Only(ours), Allows::Only(theirs)) => _ = self.require(place, ours, theirs),
             }
         }
@@ -188,15 +211,22 @@ impl<'a> Comparison<'a> {
     }
 
     /// `None` if the comparison has failed on a pattern or on its limit.
-    fn undeclared_property(&mut self, nodes: &[Node], keywords: &'a Keywords, name: &str) -> Option<Allows> {
+    fn undeclared_property(
+        &mut self,
+        nodes: &[Node],
+        keywords: &'a Keywords,
+        name: &str,
+    ) -> Option<Allows> {
         let patterns = keywords.named("patternProperties");
         for (pattern, id) in patterns {
             let compiling = if self.patterns.contains_key(&**pattern) { 0 } else { PATTERN_STEPS };
             if !self.spend(compiling + pattern.len() + 16 * name.len()) {
                 return None;
             }
-            let Some(regex) = self.patterns.entry(pattern).or_insert_with(|| compile(pattern)) else {
-                let reason = "the pattern is invalid, too large, or has lookaround or backreferences";
+            let Some(regex) = self.patterns.entry(pattern).or_insert_with(|| compile(pattern))
+            else {
+                let reason =
+                    "the pattern is invalid, too large, or has lookaround or backreferences";
                 self.fail(("patternProperties", pattern), "PATTERN_UNSUPPORTED", &reason);
                 return None;
             };

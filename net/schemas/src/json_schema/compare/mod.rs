@@ -81,7 +81,9 @@ struct Comparison<'a> {
 
 impl<'a> Comparison<'a> {
     fn solve(&mut self) {
-        while self.spend(1) && let Some((at, _)) = self.queue.pop_front() {
+        while self.spend(1)
+            && let Some((at, _)) = self.queue.pop_front()
+        {
             self.verdicts[at].is_queued = false;
             self.check(at);
             if !self.verdicts[at].is_compatible {
@@ -96,7 +98,9 @@ impl<'a> Comparison<'a> {
 
     fn explain(&mut self) {
         self.enqueue(0, "#".to_owned());
-        while self.spend(1) && let Some((at, path)) = self.queue.pop_front() {
+        while self.spend(1)
+            && let Some((at, path)) = self.queue.pop_front()
+        {
             if !self.verdicts[at].is_compatible {
                 self.path = Some(path);
                 self.check(at);
@@ -130,7 +134,12 @@ impl<'a> Comparison<'a> {
         let pair = Pair { reader, writer, is_swapped: self.is_swapped };
         let at = *self.by_pair.entry(pair).or_insert(self.verdicts.len());
         if at == self.verdicts.len() {
-            self.verdicts.push(Verdict { pair, is_compatible: true, is_queued: true, dependents: Vec::new() });
+            self.verdicts.push(Verdict {
+                pair,
+                is_compatible: true,
+                is_queued: true,
+                dependents: Vec::new(),
+            });
             // New pairs go first, so that one repeated check sees many failures.
             self.queue.push_front((at, String::new()));
             self.steps += PAIR_STEPS;
@@ -162,7 +171,9 @@ impl<'a> Comparison<'a> {
 
     fn fail(&mut self, place: Place<'_>, kind: &'static str, reason: &dyn fmt::Display) {
         self.verdicts[self.current].is_compatible = false;
-        if let Some(path) = &self.path && self.reasons.len() < MAX_REASONS {
+        if let Some(path) = &self.path
+            && self.reasons.len() < MAX_REASONS
+        {
             let path = child_path(path, place.0, place.1);
             let path = if path == "#" { path + "/" } else { path };
             self.reasons.push(Incompatibility { kind, path, reason: reason.to_string() });
@@ -172,7 +183,11 @@ impl<'a> Comparison<'a> {
     /// Fails with what each side has.
     fn differ(&mut self, place: Place<'_>, kind: &'static str, reader: &str, writer: &str) {
         let (reader, writer) = (shorten(reader), shorten(writer));
-        self.fail(place, kind, &format_args!("the reader has {reader}, but the writer has {writer}"));
+        self.fail(
+            place,
+            kind,
+            &format_args!("the reader has {reader}, but the writer has {writer}"),
+        );
     }
 
     fn check(&mut self, at: usize) {
@@ -182,21 +197,39 @@ impl<'a> Comparison<'a> {
         let (ours, theirs) = (&*reader.keywords, &*writer.keywords);
         self.steps += ours.steps() + theirs.steps();
         match (&reader.shape, &writer.shape) {
-            (Shape::Anything, _) | (_, Shape::Nothing) | (Shape::Conditional, Shape::Conditional) => {}
+            (Shape::Anything, _)
+            | (_, Shape::Nothing)
+            | (Shape::Conditional, Shape::Conditional) => {}
             (Shape::Unresolved(a), Shape::Unresolved(b)) if a == b => {}
             (Shape::Type(a), Shape::Type(b)) if a == b => self.same_type(*a, ours, theirs),
-            (Shape::Type(Type::Number), Shape::Type(Type::Integer)) => self.same_type(Type::Number, ours, theirs),
-            (Shape::Type(Type::Integer), Shape::Type(Type::Number)) => self.differ(HERE, "TYPE_NARROWED", "integer", "number"),
-            (Shape::Values(a), Shape::Values(b)) if a == b => self.values(a, ours.set(a), theirs.set(a)),
+            (Shape::Type(Type::Number), Shape::Type(Type::Integer)) => {
+                self.same_type(Type::Number, ours, theirs)
+            }
+            (Shape::Type(Type::Integer), Shape::Type(Type::Number)) => {
+                self.differ(HERE, "TYPE_NARROWED", "integer", "number")
+            }
+            (Shape::Values(a), Shape::Values(b)) if a == b => {
+                self.values(a, ours.set(a), theirs.set(a))
+            }
             (Shape::Not(a), Shape::Not(b)) => {
                 self.is_swapped = !self.is_swapped;
                 if !self.reads(*b, *a) {
-                    self.fail(("not", ""), "NOT_TYPE_EXTENDED", &"the reader excludes more than the writer");
+                    self.fail(
+                        ("not", ""),
+                        "NOT_TYPE_EXTENDED",
+                        &"the reader excludes more than the writer",
+                    );
                 }
             }
-            (Shape::Combined(a, readers), Shape::Combined(b, writers)) => self.combined((a, readers), (b, writers)),
-            (Shape::Combined(keyword, parts), _) if (*keyword != "allOf" || parts.len() == 1) && self.reads_any(parts, &[pair.writer]) => {}
-            (_, Shape::Combined(keyword, parts)) if (*keyword == "allOf" || parts.len() == 1) && self.reads_any(&[pair.reader], parts) => {}
+            (Shape::Combined(a, readers), Shape::Combined(b, writers)) => {
+                self.combined((a, readers), (b, writers))
+            }
+            (Shape::Combined(keyword, parts), _)
+                if (*keyword != "allOf" || parts.len() == 1)
+                    && self.reads_any(parts, &[pair.writer]) => {}
+            (_, Shape::Combined(keyword, parts))
+                if (*keyword == "allOf" || parts.len() == 1)
+                    && self.reads_any(&[pair.reader], parts) => {}
             _ if ours.is_connect_bytes && theirs.is_connect_bytes => {}
             (a, b) => self.differ(HERE, "TYPE_CHANGED", a.name(), b.name()),
         }
