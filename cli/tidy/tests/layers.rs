@@ -24,6 +24,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // What the operator's commands decide, without I/O.
     ("net/operations", &["config", "engine", "replication", "wire"]),
     ("net/logging", &[]),
+    // The schema registry's formats and rules, without I/O.
+    ("net/schemas", &[]),
+    ("net/registry", &["schemas"]),
     // The layers of a node. Each may also depend on those before it; see [`LAYERS`].
     ("net/core", BELOW_LAYERS),
     ("net/metadata", BELOW_LAYERS),
@@ -50,7 +53,16 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // None of these knows the broker, so an edit there does not compile them again.
     (
         "cli/client",
-        &["config", "coordinator", "engine", "operations", "replication", "security", "wire"],
+        &[
+            "config",
+            "coordinator",
+            "engine",
+            "operations",
+            "replication",
+            "schemas",
+            "security",
+            "wire",
+        ],
     ),
     (
         "cli/console",
@@ -197,7 +209,9 @@ fn is_workspace_crate(name: &str) -> bool {
             | "coordinator"
             | "engine"
             | "logging"
+            | "registry"
             | "replication"
+            | "schemas"
             | "security"
             | "net"
             | "wire"
