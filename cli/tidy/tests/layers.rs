@@ -58,6 +58,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "coordinator",
             "engine",
             "operations",
+            "registry",
             "replication",
             "schemas",
             "security",
