@@ -10,6 +10,7 @@
 mod admin_port;
 mod alarms;
 mod audit;
+mod avro_as_in_java;
 mod balance;
 mod certificates;
 mod client_metrics;

@@ -94,6 +94,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "engine",
             "replication",
             "net",
+            "schemas",
             "security",
             "sim",
             "store",

@@ -15,6 +15,8 @@ use super::runner;
 const VERSION: &str = "4.3.1";
 /// The newest Kafka release, whose nodes and clients must interoperate with ours.
 const NEWEST: &str = "4.4.0";
+/// The release of Apache Avro whose texts and verdicts are the reference.
+const AVRO: &str = "1.12.1";
 /// The timeout for one of Kafka's tools. It allows for a JVM that shares two cores with a build.
 const TOOL_LIMIT: Duration = Duration::from_secs(90);
 const FETCH_LIMIT: Duration = Duration::from_secs(600);
@@ -79,6 +81,20 @@ impl Java {
         process::run(command, b"", TOOL_LIMIT).expect_success()
     }
 
+    /// Runs a source file of this directory with Apache Avro's jars instead of Kafka's, and returns
+    /// its standard output. `None` as for `get`.
+    pub(crate) fn run_with_avro(source: &str, input: &[u8]) -> Option<String> {
+        if Need::Java.is_missing() {
+            return None;
+        }
+        let (folder, _lock) = locked_folder(&format!("avro-{AVRO}"));
+        let libs = fetch(&folder, &[["org.apache.avro", "avro", AVRO]]);
+        let mut command = Command::new("java");
+        command.arg("-Xmx512m").args(SHORT_LIFE).arg("-cp").arg(libs.join("*"));
+        command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/support").join(source));
+        Some(process::run(command, input, 3 * TOOL_LIMIT).expect_success())
+    }
+
     /// A JVM that runs a class that [`Self::compile`] has put into `classes`.
     pub(crate) fn own_command(&self, class: &str, classes: &Path, arguments: &[&str]) -> Command {
         // The archive is used only if the class path begins with the jars that it was made of.
@@ -107,14 +123,12 @@ impl Java {
 
     /// Sets up the jars and the class archive in the target directory, once for all test processes.
     fn prepare(version: &str) -> Self {
-        let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("tmp lies in target");
-        let folder = target.join(format!("kafka-programs-{version}"));
-        let lock = File::create(target.join(format!("kafka-programs-{version}.lock")))
-            .expect("a lock file");
-        lock.lock().expect("a lock");
+        let (folder, _lock) = locked_folder(&format!("kafka-programs-{version}"));
+        let artifacts = ["kafka_2.13", "kafka-tools", "kafka-streams"]
+            .map(|artifact| ["org.apache.kafka", artifact, version]);
         let is_reference = version == VERSION;
         let classes = folder.join("programs.jsa");
-        let java = Self { libs: fetch(&folder, version), classes, is_reference };
+        let java = Self { libs: fetch(&folder, &artifacts), classes, is_reference };
         // The archive pays off only for the reference release, which runs many programs.
         if is_reference && !java.classes.exists() {
             java.keep_classes();
@@ -152,12 +166,20 @@ fn log_level(level: &str) -> String {
     format!("-Dorg.slf4j.simpleLogger.defaultLogLevel={level}")
 }
 
-/// Copies the jars into `folder`, unless they are there.
-fn fetch(folder: &Path, version: &str) -> PathBuf {
+/// A folder in the target directory, and the lock that keeps other test processes out of it.
+fn locked_folder(name: &str) -> (PathBuf, File) {
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("tmp lies in target");
+    let lock = File::create(target.join(format!("{name}.lock"))).expect("a lock file");
+    lock.lock().expect("a lock");
+    (target.join(name), lock)
+}
+
+/// Copies the jars into `folder`, unless they are there. An artifact is a group, a name and a version.
+fn fetch(folder: &Path, artifacts: &[[&str; 3]]) -> PathBuf {
     if !folder.join("libs").exists() {
         let project = folder.join("fetch");
         fs::create_dir_all(&project).expect("a writable target directory");
-        fs::write(project.join("pom.xml"), pom(version)).expect("a writable target directory");
+        fs::write(project.join("pom.xml"), pom(artifacts)).expect("a writable target directory");
         process::run(maven(&project), b"", FETCH_LIMIT).expect_success();
         // Rename last, so that an interrupted download is repeated.
         fs::rename(project.join("libs"), folder.join("libs")).expect("one file system");
@@ -176,19 +198,15 @@ pub(crate) fn maven(project: &Path) -> Command {
     maven
 }
 
-fn pom(version: &str) -> String {
-    let dependency = |group: &str, artifact: &str, version: &str| {
+fn pom(artifacts: &[[&str; 3]]) -> String {
+    let dependency = |[group, artifact, version]: &[&str; 3]| {
         format!(
             "<dependency><groupId>{group}</groupId><artifactId>{artifact}</artifactId>\
              <version>{version}</version></dependency>"
         )
     };
-    let dependencies = [
-        dependency("org.apache.kafka", "kafka_2.13", version),
-        dependency("org.apache.kafka", "kafka-tools", version),
-        dependency("org.apache.kafka", "kafka-streams", version),
-        dependency("org.slf4j", "slf4j-simple", "1.7.36"),
-    ];
+    let logger = ["org.slf4j", "slf4j-simple", "1.7.36"];
+    let dependencies: Vec<String> = artifacts.iter().chain([&logger]).map(dependency).collect();
     format!(
         "<project xmlns=\"http://maven.apache.org/POM/4.0.0\"><modelVersion>4.0.0</modelVersion>\
          <groupId>odradek</groupId><artifactId>kafka-programs</artifactId><version>1</version>\
