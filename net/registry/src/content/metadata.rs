@@ -1,0 +1,114 @@
+//! A schema's metadata and rules. The registry stores and compares them, and only clients act on them.
+
+use cold::Sort;
+use md5::{Digest, Md5};
+use schemas::json::Json;
+
+use crate::error::{Error, Result};
+use crate::object::{self, Object, field, fields, items};
+
+pub(crate) const EMPTY: &str = "{}";
+/// A property in which Confluent's registry repeats the version's number.
+const VERSION: &str = "confluent:version";
+
+/// Prints metadata sorted and without empty parts, so that equal metadata has equal text.
+pub(super) fn read(json: &Json) -> Result<String> {
+    print(json).ok_or_else(|| {
+        Error::invalid_schema(
+            "in \"metadata\", \"properties\" must map names to strings, and \"tags\" paths to lists",
+        )
+    })
+}
+
+/// Whether they are equal apart from the version's number.
+pub(crate) fn is_same(a: Option<&str>, b: Option<&str>) -> bool {
+    with_version(a.unwrap_or(EMPTY), None) == with_version(b.unwrap_or(EMPTY), None)
+}
+
+/// Replaces or removes the version's number, if there is one.
+pub(crate) fn with_version(metadata: &str, version: Option<i32>) -> String {
+    if metadata.contains(VERSION)
+        && let Ok(Json::Object(mut parts)) = Json::parse(metadata)
+        && let Some((_, Json::Object(properties))) =
+            parts.iter_mut().find(|it| it.0 == "properties")
+        && let Some((_, value)) = properties.iter_mut().find(|it| it.0 == VERSION)
+    {
+        *value = version.map_or(Json::Null, |version| Json::String(version.to_string()));
+        return print(&Json::Object(parts)).expect("it was printed before");
+    }
+    metadata.to_owned()
+}
+
+pub(super) fn hash(metadata: Option<&str>, md5: &mut Md5) {
+    let Some(Ok(metadata)) = metadata.map(Json::parse) else { return };
+    md5.update([1]);
+    hash_fields(&metadata, "tags properties sensitive", md5);
+}
+
+pub(super) fn hash_rules(rules: Option<&str>, md5: &mut Md5) {
+    let Some(Ok(rules)) = rules.map(Json::parse) else { return };
+    md5.update([1]);
+    for list in ["migrationRules", "domainRules", "encodingRules"] {
+        for rule in rules.get(list).map(items).unwrap_or_default() {
+            let names = "name doc kind mode type tags params expr onSuccess onFailure disabled";
+            hash_fields(rule, names, md5);
+        }
+    }
+    hash_fields(&rules, "enableAt", md5);
+}
+
+fn hash_fields(object: &Json, names: &str, md5: &mut Md5) {
+    names.split(' ').filter_map(|name| object.get(name)).for_each(|value| hash_value(value, md5));
+}
+
+fn hash_value(value: &Json, md5: &mut Md5) {
+    match value {
+        Json::String(text) => md5.update(text.as_bytes()),
+        Json::Bool(true) => md5.update([1]),
+        Json::Array(items) => items.iter().for_each(|item| hash_value(item, md5)),
+        _ => {
+            for (name, value) in fields(value) {
+                md5.update(name.as_bytes());
+                hash_value(value, md5);
+            }
+        }
+    }
+}
+
+fn print(json: &Json) -> Option<String> {
+    json.as_object()?;
+    let mut out = Object::new();
+    for (name, read) in [("tags", string_set as fn(&Json) -> _), ("properties", string)] {
+        let Some(map) = field(json, name) else { continue };
+        let mut entries = Vec::new();
+        for (key, value) in map.as_object()? {
+            if !matches!(value, Json::Null) {
+                entries.push((key.clone(), read(value)?));
+            }
+        }
+        if !entries.is_empty() {
+            let mut map = Json::Object(entries);
+            object::sort(&mut map);
+            out.raw(name, &map);
+        }
+    }
+    if let Some(names) = field(json, "sensitive") {
+        out.raw("sensitive", &string_set(names)?);
+    }
+    Some(out.end())
+}
+
+fn string(value: &Json) -> Option<Json> {
+    match value {
+        Json::String(_) => Some(value.clone()),
+        Json::Number(_) | Json::Bool(_) => Some(Json::String(value.to_string())),
+        _ => None,
+    }
+}
+
+fn string_set(value: &Json) -> Option<Json> {
+    let mut strings: Vec<Json> = value.as_array()?.iter().map(string).collect::<Option<_>>()?;
+    strings.cold_sort_by(|a, b| a.as_str().cmp(&b.as_str()));
+    strings.dedup();
+    Some(Json::Array(strings))
+}

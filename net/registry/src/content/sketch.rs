@@ -1,0 +1,37 @@
+//! A hash of the set of words in a schema, which layout, order and comments do not change.
+//!
+//! It finds the few stored schemas that may be the same as a new one, so that only those are parsed.
+
+use schemas::Format;
+
+/// Words that a printer may add or drop.
+const OPTIONAL: [&[u8]; 4] = [b"type", b"namespace", b"syntax", b"proto2"];
+const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
+
+pub(super) fn of(format: Format, mut text: &[u8]) -> u64 {
+    let has_comments = format == Format::Protobuf;
+    // A Bloom filter, in which a repeated word changes nothing.
+    let mut filter = [0_u64; 128];
+    while !text.is_empty() {
+        let (start, mut hash) = (text, 0_u64);
+        while let [byte @ (b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9'), rest @ ..] = text {
+            hash = (hash ^ u64::from(*byte)).wrapping_mul(MULTIPLIER);
+            text = rest;
+        }
+        if hash != 0 && !OPTIONAL.contains(&&start[..start.len() - text.len()]) {
+            filter[(hash >> 57) as usize] |= 1 << (hash >> 51 & 63);
+            filter[(hash >> 44 & 127) as usize] |= 1 << (hash >> 38 & 63);
+        }
+        text = match text {
+            [b'/', b'/', rest @ ..] if has_comments => after(rest, b"\n"),
+            [b'/', b'*', rest @ ..] if has_comments => after(rest, b"*/"),
+            [_, rest @ ..] => rest,
+            [] => text,
+        };
+    }
+    filter.iter().fold(0, |hash, bits| (hash ^ bits).wrapping_mul(MULTIPLIER).rotate_left(29))
+}
+
+fn after<'a>(text: &'a [u8], end: &[u8]) -> &'a [u8] {
+    text.windows(end.len()).position(|it| it == end).map_or(&[], |at| &text[at + end.len()..])
+}

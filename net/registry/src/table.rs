@@ -1,0 +1,115 @@
+//! The registry as its shell sees it.
+
+use schemas::Strategy;
+use schemas::framing::SchemaId;
+
+use crate::access::{Access, Permissions};
+use crate::api::{Call, Step};
+use crate::batch::Batch;
+use crate::http::Request;
+use crate::parser::Parser;
+use crate::state::State;
+
+/// Everything that the topic's records describe.
+#[derive(Default)]
+pub struct Table {
+    pub(crate) state: State,
+    pub(crate) parser: Parser,
+}
+
+/// Which records of a topic may carry a schema's id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Allowed {
+    /// None, because the schema is not registered under this subject.
+    No {
+        subject: String,
+    },
+    All,
+    /// Those whose Protobuf message has one of these paths of indexes.
+    Messages(Vec<Vec<i32>>),
+}
+
+/// The size of a [`Table`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Includes the soft-deleted ones.
+    pub subjects: u64,
+    /// The ids in use.
+    pub schemas: u64,
+    /// Records that were skipped because they are damaged or did not fit.
+    pub unreadable: u64,
+    /// An estimate of the table's memory.
+    pub bytes: u64,
+}
+
+impl Table {
+    /// Applies the log's next record, and parses no schema. A batch must be applied whole before the
+    /// next call of another method.
+    pub fn apply(&mut self, offset: i64, key: Option<&[u8]>, value: Option<&[u8]>) {
+        let removals = self.state.removals;
+        self.state.apply(offset, key.unwrap_or_default(), value);
+        if self.state.removals != removals {
+            self.parser.clear();
+        }
+    }
+
+    /// Decides a REST call. `is_current` says that everything has been applied that was committed when
+    /// the request arrived. With it the result is never `CatchUp`, and without it never `Append`.
+    pub fn handle(
+        &mut self,
+        request: &Request,
+        permissions: &dyn Permissions,
+        is_current: bool,
+    ) -> Step {
+        let Self { state, parser } = self;
+        let (access, batch) = (Access(permissions), Batch::new(state));
+        Call { request, access, state, parser, batch }.handle(is_current)
+    }
+
+    /// Which records of a topic may carry this id, or `None` if it is unknown. Soft-deleted versions
+    /// count. Later records may allow more, so catch up before rejecting anything.
+    pub fn allowed(
+        &mut self,
+        id: SchemaId,
+        topic: &str,
+        is_key: bool,
+        strategy: Strategy,
+    ) -> Option<Allowed> {
+        let state = &self.state;
+        let ids = match id {
+            SchemaId::Id(id) => vec![id],
+            SchemaId::Guid(guid) => state.ids_by_guid(u128::from_be_bytes(guid)),
+        };
+        let first = *ids.first().filter(|id| state.has_id(**id))?;
+        let is_in = |subject: &str| ids.iter().any(|id| state.is_in_subject(*id, subject));
+        if let Some(subject) = strategy.subject(topic, is_key, None) {
+            return Some(if is_in(&subject) { Allowed::All } else { Allowed::No { subject } });
+        }
+        let subject_of =
+            |name: &str| strategy.subject(topic, is_key, Some(name)).unwrap_or_default();
+        let parsed = self.parser.get(state, first);
+        let names = parsed.schema().map(|schema| schema.record_names()).unwrap_or_default();
+        let registered = names.into_iter().filter(|(_, name)| is_in(&subject_of(name)));
+        let messages: Vec<Vec<i32>> = registered.map(|(indexes, _)| indexes).collect();
+        Some(match messages.first() {
+            // The producer sees this subject, and may not be allowed to read the id's schema.
+            None => Allowed::No { subject: subject_of("<record name>") },
+            Some(indexes) if indexes.is_empty() => Allowed::All,
+            Some(_) => Allowed::Messages(messages),
+        })
+    }
+
+    /// Grows whenever an id that was allowed may no longer be.
+    pub fn removals(&self) -> u64 {
+        self.state.removals
+    }
+
+    pub fn counts(&self) -> Counts {
+        Counts {
+            subjects: self.state.subject_count() as u64,
+            schemas: self.state.schema_count() as u64,
+            unreadable: self.state.unreadable,
+            bytes: self.state.bytes as u64,
+        }
+    }
+}
