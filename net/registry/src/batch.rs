@@ -72,10 +72,10 @@ impl<'a> Batch<'a> {
         self.null(&usual);
     }
 
-    /// Removes what is left of a subject without versions.
+    /// Removes what is left of a subject without versions. `DELETE_SUBJECT` stays: it affects no later
+    /// version, and Karapace takes a null for it as an error.
     pub(crate) fn remove_subject(&mut self, subject: &str) {
         self.remove_absent(subject, true);
-        self.remove(&Key::new(Kind::DeleteSubject, subject));
         for kind in [Kind::Config, Kind::Mode] {
             if self.state.settings(kind, subject).is_some() {
                 self.remove(&Key::new(kind, subject));

@@ -2,7 +2,6 @@
 
 use std::fmt::{Display, Write};
 
-use cold::Sort;
 use schemas::json::{Json, quote};
 
 /// Writes an object without spaces, with its fields in the order of the calls.
@@ -66,11 +65,7 @@ pub(crate) fn field<'a>(object: &'a Json, name: &str) -> Option<&'a Json> {
 }
 
 pub(crate) fn fields(object: &Json) -> &[(String, Json)] {
-    if let Json::Object(fields) = object { fields } else { &[] }
-}
-
-pub(crate) fn items(array: &Json) -> &[Json] {
-    if let Json::Array(items) = array { items } else { &[] }
+    object.as_object().unwrap_or_default()
 }
 
 pub(crate) fn is_empty(value: &Json) -> bool {
@@ -87,17 +82,5 @@ pub(crate) fn integer(value: &Json) -> Option<i32> {
     match value {
         Json::Number(text) | Json::String(text) => text.parse().ok(),
         _ => None,
-    }
-}
-
-/// Sorts the fields of all objects in `value`.
-pub(crate) fn sort(value: &mut Json) {
-    match value {
-        Json::Array(items) => items.iter_mut().for_each(sort),
-        Json::Object(fields) => {
-            fields.cold_sort_by(|a, b| a.0.cmp(&b.0));
-            fields.iter_mut().for_each(|(_, value)| sort(value));
-        }
-        _ => {}
     }
 }

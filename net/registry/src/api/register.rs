@@ -69,7 +69,7 @@ impl Call<'_> {
         self.require_compatible(subject, draft)?;
         let mut content = self.inherit(subject, draft);
         content.metadata = content.metadata.map(|it| metadata::with_version(&it, Some(number)));
-        // An id with other references could bring back one that is soft-deleted.
+        // A soft-deleted schema keeps its id, even if another id has the same content.
         let is_revivable = |it: &Version| {
             let old = &state.schema(it.id).content;
             it.is_deleted

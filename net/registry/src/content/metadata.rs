@@ -5,7 +5,7 @@ use md5::{Digest, Md5};
 use schemas::json::Json;
 
 use crate::error::{Error, Result};
-use crate::object::{self, Object, field, fields, items};
+use crate::object::{Object, field, fields};
 
 pub(crate) const EMPTY: &str = "{}";
 /// A property in which Confluent's registry repeats the version's number.
@@ -49,7 +49,7 @@ pub(super) fn hash_rules(rules: Option<&str>, md5: &mut Md5) {
     let Some(Ok(rules)) = rules.map(Json::parse) else { return };
     md5.update([1]);
     for list in ["migrationRules", "domainRules", "encodingRules"] {
-        for rule in rules.get(list).map(items).unwrap_or_default() {
+        for rule in rules.get(list).and_then(Json::as_array).unwrap_or_default() {
             let names = "name doc kind mode type tags params expr onSuccess onFailure disabled";
             hash_fields(rule, names, md5);
         }
@@ -88,7 +88,7 @@ fn print(json: &Json) -> Option<String> {
         }
         if !entries.is_empty() {
             let mut map = Json::Object(entries);
-            object::sort(&mut map);
+            map.sort_keys();
             out.raw(name, &map);
         }
     }

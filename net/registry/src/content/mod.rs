@@ -97,7 +97,7 @@ impl Content {
     pub(crate) fn is_reprint_of(&self, other: &Self) -> bool {
         let plain = |text: &str| match Json::parse(text) {
             Ok(mut json) => {
-                object::sort(&mut json);
+                json.sort_keys();
                 json.to_string()
             }
             Err(_) => text.split_ascii_whitespace().collect(),
