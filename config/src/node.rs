@@ -334,6 +334,12 @@ impl Config {
         self.inner.start.token_secret.as_ref()
     }
 
+    /// Whether this node serves the schema registry. Controllers may share the brokers' file.
+    #[must_use]
+    pub fn has_registry(&self) -> bool {
+        self.roles().broker && !self.odradek_registry_listener.is_empty()
+    }
+
     /// `odradek.admin.token`, if it is set.
     #[must_use]
     pub fn admin_token(&self) -> Option<&Secret> {

@@ -10,7 +10,7 @@ use crate::logins;
 use crate::notes::Notes;
 use crate::sasl::JAAS;
 use crate::secret::{self, redact};
-use crate::tls::{ADMIN_LISTENER, CONSOLE_LISTENER};
+use crate::tls::{ADMIN_LISTENER, CONSOLE_LISTENER, REGISTRY_LISTENER};
 
 pub(crate) const PREFIX: &str = "listener.name.";
 
@@ -111,6 +111,9 @@ fn misspelling(written: &str, settings: &Settings, names: &[String]) -> Option<S
     if dotted(written).eq_ignore_ascii_case(&dotted(CONSOLE_LISTENER)) {
         return Some("the console has no TLS; set odradek.console.tls=true".to_owned());
     }
+    if dotted(written).eq_ignore_ascii_case(&dotted(REGISTRY_LISTENER)) {
+        return Some("the schema registry has no TLS; set odradek.registry.tls=true".to_owned());
+    }
     let map = listener::parse_protocol_map(&settings.listener_security_protocol_map).ok()?;
     if map.iter().any(|(name, _)| dotted(name).eq_ignore_ascii_case(&dotted(written))) {
         return None;
@@ -169,6 +172,7 @@ mod tests {
             ("sasl_plaintext.plain.sasl.server.callback.handler.class=a.B", "Java classes"),
             ("sasl_plaintext.authorizer.class.name=a.B", "the supported per-listener keys"),
             ("odradek_admin.ssl.client.auth=required", "set odradek.admin.tls=true"),
+            ("odradek_registry.ssl.client.auth=required", "set odradek.registry.tls=true"),
         ] {
             let error = load(line).expect_err(line);
             assert!(error.contains(why), "{line}: {error}");

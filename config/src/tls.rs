@@ -84,6 +84,8 @@ fn read(
         // Metrics scrapers, health probes and browsers seldom have certificates, so their ports ignore the
         // broker-wide `ssl.client.auth`.
         _ if name == ADMIN_LISTENER || name == CONSOLE_LISTENER => reader.own("ssl.client.auth"),
+        // The registry adds what the listener that it stands for requires.
+        _ if name == REGISTRY_LISTENER => reader.own("ssl.client.auth"),
         _ => reader.text("ssl.client.auth"),
     };
     let client_auth = client_auth.unwrap_or_else(|| "none".to_owned()).to_ascii_lowercase();
@@ -252,6 +254,8 @@ const CHAIN: &str = "ssl.keystore.certificate.chain";
 pub const ADMIN_LISTENER: &str = "ODRADEK_ADMIN";
 /// The same for the console.
 pub const CONSOLE_LISTENER: &str = "ODRADEK_CONSOLE";
+/// The same for the schema registry.
+pub const REGISTRY_LISTENER: &str = "ODRADEK_REGISTRY";
 const PROTOCOLS: &str = "ssl.enabled.protocols";
 const NAMES: &str = "ssl.endpoint.identification.algorithm";
 /// Keys that can also be set for one listener.

@@ -644,6 +644,28 @@ keys! {
              limits on failed logins and for the log.";
     }
 
+    "The schema registry" {
+        "odradek.registry.listener" odradek_registry_listener: Text = "",
+            checked(admin_listener, ADMIN_LISTENER), fixed,
+            "Address of the schema registry, as `HOST:PORT`. The usual port is 8081, and port 0 \
+             means any free port. The registry is off while this is empty. On an address other \
+             than loopback it needs `odradek.registry.tls` and a listener with logins.";
+        "odradek.registry.broker.listener.name" odradek_registry_broker_listener_name: Text = "", fixed,
+            "Name of the listener whose logins and client certificates the registry requires. If \
+             it is empty, the registry chooses the strictest listener of the clients.";
+        "odradek.registry.tls" odradek_registry_tls: Bool = false, fixed,
+            "Whether the registry uses HTTPS, with the certificate in `ssl.keystore.location`. \
+             Use keys that begin with `listener.name.odradek_registry.ssl.` to set a different \
+             certificate.";
+        "odradek.registry.hosts" odradek_registry_hosts: List = "", fixed,
+            "Public host names by which browsers may read a registry without logins or TLS, \
+             besides those of its listener and of `advertised.listeners`. Other clients may use \
+             any name.";
+        "odradek.registry.allow.insecure" odradek_registry_allow_insecure: Bool = false, fixed,
+            "Whether the registry may listen on an address other than loopback without TLS or \
+             without logins. It still requires the logins that the clients' listener requires.";
+    }
+
     "Metrics and health" {
         "odradek.admin.listener" odradek_admin_listener: Text = "127.0.0.1:9644",
             checked(admin_listener, ADMIN_LISTENER), fixed,

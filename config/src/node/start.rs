@@ -137,7 +137,8 @@ impl Config {
 fn https_listeners(settings: &Settings) -> Vec<Listener> {
     let admin = settings.odradek_admin_tls.then_some(tls::ADMIN_LISTENER);
     let console = settings.odradek_console_tls.then_some(tls::CONSOLE_LISTENER);
-    admin.into_iter().chain(console).map(tls::http_listener).collect()
+    let registry = settings.odradek_registry_tls.then_some(tls::REGISTRY_LISTENER);
+    admin.into_iter().chain(console).chain(registry).map(tls::http_listener).collect()
 }
 
 /// An error at the place where its key is set.
