@@ -24,5 +24,6 @@ use net_api::api;
 use net_broker::{broker, coordinator};
 use net_core::{calls, conn, core, error_codes, mesh, peer};
 use net_metadata::{boot_error, controller, dirs, quorum};
+pub use net_schema_registry::schema_registry;
 use net_tier::tier;
 pub use node::{adopt, boot, serve};

@@ -13,8 +13,7 @@
 //! - **InitProducerId** 6 is unstable in 4.4 and not offered.
 //! - Keys 4–7 (LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown) were removed and are
 //!   reserved.
-//! - **DescribeFacts**, **JoinCluster**, **ShareInspect**, **ManageTier** and **RestoreMetadata** are
-//!   Odradek's own. Each is announced by a
+//! - The keys from **21000** on are Odradek's own. Each is announced by a
 //!   [capability](ApiKey::capability), so Kafka's clients never see its key.
 
 use std::fmt;
@@ -133,6 +132,8 @@ impl ApiKey {
             Self::ShareInspect => Some("queues"),
             Self::ManageTier => Some("tier"),
             Self::RestoreMetadata => Some("restore"),
+            Self::SchemaRegistry => Some("registry"),
+            Self::AppendSchemas => Some("append-schemas"),
             _ => None,
         }
     }
@@ -280,6 +281,8 @@ api_keys! {
     21002 ShareInspect 0..=0 flexible 0;
     21003 ManageTier 0..=0 flexible 0;
     21004 RestoreMetadata 0..=0 flexible 0;
+    21005 SchemaRegistry 0..=0 flexible 0;
+    21006 AppendSchemas 0..=0 flexible 0;
 }
 
 #[cfg(test)]
@@ -288,7 +291,7 @@ mod tests {
 
     #[test]
     fn keys_come_back() {
-        assert_eq!(ApiKey::ALL.len(), 96);
+        assert_eq!(ApiKey::ALL.len(), 98);
         for api in ApiKey::ALL {
             assert_eq!(ApiKey::from_key(api.key()), Some(*api));
             assert!(api.min_version() <= api.max_version(), "{api}");

@@ -250,6 +250,8 @@ apis! {
     share_inspect ShareInspect ShareInspectRequest<'a> => ShareInspectResponse;
     manage_tier ManageTier ManageTierRequest => ManageTierResponse;
     restore_metadata RestoreMetadata RestoreMetadataRequest => RestoreMetadataResponse;
+    schema_registry SchemaRegistry SchemaRegistryRequest<'a> => SchemaRegistryResponse<'b>;
+    append_schemas AppendSchemas AppendSchemasRequest<'a> => AppendSchemasResponse<'b>;
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ use crate::core::{Core, Floor};
 use crate::mesh::CallKind;
 use crate::peer::PeerCore;
 use crate::quorum::QuorumCore;
+use crate::schema_registry::Registry;
 use crate::share::ShareCore;
 use crate::tier::TierCore;
 
@@ -38,6 +39,7 @@ pub struct ApiCore {
     pub coordinator: Rc<CoordinatorCore>,
     pub share: Rc<ShareCore>,
     pub tier: Rc<TierCore>,
+    pub registry: Registry,
     /// The fetch sessions that this core holds.
     pub sessions: RefCell<Sessions>,
     /// The watches that connections keep on this core's partitions.
@@ -64,7 +66,7 @@ type ColdCall = LocalBoxFuture<'static, calls::Reply>;
 
 impl ApiCore {
     /// Builds every layer of the core's state on top of `base`.
-    pub fn new(base: Rc<Core>, cold: ColdCode) -> Rc<Self> {
+    pub fn new(base: Rc<Core>, registry: Registry, cold: ColdCode) -> Rc<Self> {
         let conns = ConnCore::new(&base);
         let peers = PeerCore::new(&base);
         let quorum = QuorumCore::new(&peers);
@@ -78,6 +80,7 @@ impl ApiCore {
             meter: Meter::new(base.rt.now()),
             denials: Denials::default(),
             tier: TierCore::new(&broker),
+            registry,
             spare_fetches: SpareFutures::default(),
             cold,
             base,

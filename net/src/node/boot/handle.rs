@@ -20,6 +20,7 @@ use crate::core::deadlines::millis;
 use crate::dirs::{Worker, Workers, metadata};
 use crate::mesh::Msg;
 use crate::node::adopt::Adoption;
+use crate::schema_registry::Registry;
 use logging::Loggers;
 
 /// A command to a running node from outside.
@@ -52,6 +53,7 @@ pub struct CoreStart {
     pub(super) port: MeshPort<Msg<Core>>,
     pub(super) role: Role,
     pub(super) watch: DirWatch,
+    pub(super) registry: Registry,
     /// A real core's way to the object store.
     pub(crate) store: Option<StorePort>,
 }
@@ -112,6 +114,7 @@ pub struct Handle {
     control: InboxSender<Control>,
     core_moves: InboxSender<ForcedMove>,
     pub(crate) admin: NodeChannel,
+    pub registry: Registry,
 }
 
 impl Handle {
@@ -187,10 +190,9 @@ fn with_handle(
     core_moves: InboxSender<ForcedMove>,
 ) -> (Vec<CoreStart>, Handle) {
     let (sender, admin_requests) = inbox(ADMIN_REQUESTS_CAPACITY);
-    (
-        core_starts_for(config, cores, purpose, admin_requests),
-        Handle { control, core_moves, admin: NodeChannel(sender) },
-    )
+    let starts = core_starts_for(config, cores, purpose, admin_requests);
+    let registry = starts[0].registry.clone();
+    (starts, Handle { control, core_moves, admin: NodeChannel(sender), registry })
 }
 
 /// As [`core_starts`], for a node that adopts partitions and then exits.
@@ -216,7 +218,14 @@ fn core_starts_for(
     let first = Role::First { config, purpose, admin_requests, workers };
     let roles = std::iter::once(first).chain(others.into_iter().map(Role::Other));
     let ports = mesh(cores, MESH_CAPACITY);
-    let start = |(port, role)| CoreStart { port, role, watch: watch.clone(), store: None };
+    let registry = Registry::default();
+    let start = |(port, role)| CoreStart {
+        port,
+        role,
+        watch: watch.clone(),
+        registry: registry.clone(),
+        store: None,
+    };
     ports.into_iter().zip(roles).map(start).collect()
 }
 

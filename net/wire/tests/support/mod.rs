@@ -51,6 +51,8 @@ pub const AHEAD: &[(ApiKey, i16)] = &[
     (ApiKey::ShareInspect, 0),
     (ApiKey::ManageTier, 0),
     (ApiKey::RestoreMetadata, 0),
+    (ApiKey::SchemaRegistry, 0),
+    (ApiKey::AppendSchemas, 0),
 ];
 
 /// A SplitMix64 generator. A failing test prints the seed, which is enough to reproduce it.
