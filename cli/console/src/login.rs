@@ -5,9 +5,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use base64::Engine;
 use client::cluster::Cluster;
 use config::client::ClientLogin;
+use http_server::LockedOut;
+use http_server::headers::basic;
 use hyper::StatusCode;
 use hyper::header::{self, HeaderMap};
 use maud::html;
@@ -50,7 +51,7 @@ pub(crate) fn admit(
         request.viewer = viewer;
     } else if let Some((user, password)) = basic(headers) {
         // A caller who is locked out must not learn that a guess is right.
-        console.sessions.attempts.check(peer, &user)?;
+        console.sessions.attempts.check(peer, &user).map_err(locked_out)?;
         request.viewer = match console.sessions.known(&user, &password) {
             Some(viewer) => viewer,
             None => log_in(console, peer, &user, &password)?,
@@ -103,7 +104,7 @@ fn log_in(console: &Console, peer: IpAddr, user: &str, password: &str) -> Result
         is_usable(user) && is_usable(password),
         "Give a user name and a password, each of up to {BYTES_MAX} bytes"
     );
-    console.sessions.attempts.begin(peer, user)?;
+    console.sessions.attempts.begin(peer, user).map_err(locked_out)?;
     let mut access = console.anonymous.access();
     for (rejections, mechanism) in console.mechanisms.for_user(user).into_iter().enumerate() {
         access.security.login = Some(ClientLogin {
@@ -131,12 +132,8 @@ fn log_in(console: &Console, peer: IpAddr, user: &str, password: &str) -> Result
     Err(Failure(StatusCode::UNAUTHORIZED, "The user name or password is wrong".to_owned()).into())
 }
 
-/// The user and password of HTTP Basic authentication.
-fn basic(headers: &HeaderMap) -> Option<(String, String)> {
-    let (scheme, encoded) = header_text(headers, header::AUTHORIZATION)?.split_once(' ')?;
-    let bytes = base64::engine::general_purpose::STANDARD.decode(encoded.trim()).ok()?;
-    let (user, password) = std::str::from_utf8(&bytes).ok()?.split_once(':')?;
-    scheme.eq_ignore_ascii_case("basic").then(|| (user.to_owned(), password.to_owned()))
+fn locked_out(why: LockedOut) -> Failure {
+    Failure(StatusCode::TOO_MANY_REQUESTS, why.to_string())
 }
 
 /// Sets the session's cookie, or removes it.

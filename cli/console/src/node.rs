@@ -2,8 +2,6 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
-use std::{io, thread};
 
 use anyhow::{Context, Error, Result, bail, ensure};
 use client::conn::Access;
@@ -76,7 +74,7 @@ impl NodeConsole {
             return stays_off(format!("the node uses the port of {address}; set {KEY} to another"));
         }
         let outcome = is_configured
-            .then(|| listen(address))
+            .then(|| http_server::listen_with_retries(address).and_then(Listener::new))
             .transpose()
             .map_err(|error| {
                 (Unusable::Address, format!("cannot listen: {KEY} = {address}: {error}"))
@@ -179,20 +177,9 @@ fn port_of(address: &str) -> Option<u16> {
 /// Whether the node is about to bind the console's default port for something else.
 fn uses_default_port(config: &Config) -> bool {
     let listeners = config.listeners().iter().chain(config.controller_listeners());
-    let mut ports =
-        listeners.map(|it| Some(it.port)).chain([port_of(&config.odradek_admin_listener)]);
+    let others = [&config.odradek_admin_listener, &config.odradek_registry_listener];
+    let mut ports = listeners.map(|it| Some(it.port)).chain(others.map(|it| port_of(it)));
     ports.any(|it| it == Some(DEFAULT_ADDRESS.port()))
-}
-
-/// The process that held a configured port before may still be exiting.
-fn listen(address: &str) -> io::Result<Listener> {
-    for _ in 0..BIND_TRIES {
-        match Listener::bind(address) {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => thread::sleep(BIND_RETRY),
-            outcome => return outcome,
-        }
-    }
-    Listener::bind(address)
 }
 
 /// The listener that the console connects to, and its mechanisms. It must admit nobody whom the clients'
@@ -254,8 +241,6 @@ fn trust(config: &Config, name: &str) -> Result<Option<Arc<security::tls::rustls
 
 const KEY: &str = "odradek.console.listener";
 const TARGET_KEY: &str = "odradek.console.broker.listener.name";
-const BIND_TRIES: u32 = 200;
-const BIND_RETRY: Duration = Duration::from_millis(10);
 
 #[cfg(test)]
 mod tests {
@@ -276,6 +261,7 @@ mod tests {
         assert_eq!(plain.odradek_console_listener, DEFAULT_ADDRESS.to_string());
         assert!(!uses_default_port(&plain));
         assert!(uses_default_port(&config("odradek.admin.listener=0.0.0.0:9645")));
+        assert!(uses_default_port(&config("odradek.registry.listener=:9645")));
         assert!(uses_default_port(&config("listeners=PLAINTEXT://h:9645")));
     }
 

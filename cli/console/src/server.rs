@@ -1,25 +1,18 @@
 //! HTTP/1.1 with optional TLS, one request per connection. Connections, threads and the bytes of
 //! bodies all have limits.
 
-use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{io, thread};
+use std::{fmt, io, thread};
 
-use bytes::Bytes;
-use config::listener::parse_host_port;
-use http_body_util::{BodyExt, Full, Limited};
+use http_server::{Bodies, BoxFuture, Eviction, Peer, Request, Response, Service};
 use hyper::StatusCode;
-use hyper::body::{Body, Incoming};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::{JoinHandle, spawn_blocking};
+use hyper::body::Bytes;
+use security::tls::rustls::ServerConfig;
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsAcceptor;
 
 use crate::dispatch::Limits;
 use crate::failure::Failure;
@@ -40,19 +33,19 @@ pub struct Listener {
 struct Server {
     console: Console,
     workers: Arc<Semaphore>,
-    /// In bytes, of requests and of responses.
-    bodies: Arc<Semaphore>,
+    bodies: Bodies,
 }
 
 impl Listener {
     pub fn bind(address: &str) -> io::Result<Self> {
-        let (host, port) = parse_host_port(address).map_err(io::Error::other)?;
-        let socket = TcpListener::bind((if host.is_empty() { "0.0.0.0" } else { &host }, port))?;
-        socket.set_nonblocking(true)?;
+        Self::new(http_server::listen(address)?)
+    }
+
+    pub(crate) fn new(socket: TcpListener) -> io::Result<Self> {
         Ok(Self { address: socket.local_addr()?, socket, yields: false })
     }
 
-    /// Makes the console stop when a node [claims](claim()) its port.
+    /// Makes the console stop when a node [claims](claim) its port.
     pub fn unless_claimed(self) -> Self {
         Self { yields: true, ..self }
     }
@@ -72,7 +65,7 @@ impl Listener {
         let server = Arc::new(Server {
             console: Console::new(settings, port),
             workers: Arc::new(Semaphore::new(WORKERS)),
-            bodies: Arc::new(Semaphore::new(BODIES_BYTES_MAX)),
+            bodies: Bodies::new(FREE_BYTES),
         });
         thread::Builder::new().name("console".to_owned()).spawn(move || {
             // SAFETY: plain numbers. On Linux this sets the priority of the calling thread, which the
@@ -105,71 +98,37 @@ async fn maintain(server: Arc<Server>) {
 }
 
 async fn accept(socket: tokio::net::TcpListener, server: Arc<Server>) {
-    let mut connections: Vec<(IpAddr, JoinHandle<_>)> = Vec::new();
-    loop {
-        // Accept fails when file descriptors run out; closing connections frees them.
-        let Ok((stream, peer)) = socket.accept().await else {
-            sleep(Duration::from_millis(100)).await;
-            continue;
-        };
-        connections.retain(|(_, task)| !task.is_finished());
-        if connections.len() >= CONNECTIONS_MAX {
-            // The oldest connection of the address that has the most makes room.
-            let of = |ip| connections.iter().filter(|it| it.0 == ip).count();
-            let busiest = (0..connections.len()).rev().max_by_key(|at| of(connections[*at].0));
-            let (_, oldest) = connections.remove(busiest.unwrap_or_default());
-            oldest.abort();
-            // Its descriptor must be free before the next accept.
-            drop(oldest.await);
-        }
-        let server = Arc::clone(&server);
-        let connection = async move {
-            let Some(https) = &server.console.settings.https else {
-                return serve(Box::new(stream), peer.ip(), server).await;
-            };
-            let handshake = TlsAcceptor::from(https.current()).accept(stream);
-            if let Ok(Ok(stream)) = timeout(HEAD_LIMIT, handshake).await {
-                serve(Box::new(stream), peer.ip(), server).await;
-            }
-        };
-        connections.push((peer.ip(), tokio::spawn(timeout(LIFE_LIMIT, connection))));
-    }
+    http_server::serve(&socket, LIMITS, server).await;
 }
 
-/// A connection with or without TLS, as a trait object, so that the server is compiled once.
-trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
-
-async fn serve(stream: Box<dyn Io>, peer: IpAddr, server: Arc<Server>) {
-    let service = service_fn(move |request: hyper::Request<Incoming>| {
-        let server = Arc::clone(&server);
-        async move {
+impl Service for Server {
+    fn respond(self: Arc<Self>, request: Request, peer: Peer) -> BoxFuture<'static, Response> {
+        Box::pin(async move {
             let is_json = wants_json(request.headers());
-            let limits = Limits::of(server.console.settings.proxy.local_path(request.uri().path()));
-            let outcome = respond(&server, request, peer, limits.body_bytes_max).await;
-            let outcome = outcome.and_then(|it| hold(&server, it));
-            let mut response = outcome.unwrap_or_else(|it| rejection(&it, is_json).map(Full::from));
+            let limits = Limits::of(self.console.settings.proxy.local_path(request.uri().path()));
+            let outcome = respond(&self, request, peer.ip, limits.body_bytes_max).await;
+            let outcome = outcome.and_then(|it| hold(&self, it));
+            let mut response =
+                outcome.unwrap_or_else(|it| rejection(&it, is_json).map(Bytes::from));
             guard::add_headers(response.headers_mut());
             let advice = guard::advice(response.status(), limits.takes_post);
             response.headers_mut().extend(advice);
-            Ok::<_, Infallible>(response)
-        }
-    });
-    let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_LIMIT)
-        .max_buf_size(HEAD_BYTES_MAX)
-        .keep_alive(false)
-        .serve_connection(TokioIo::new(stream), service);
-    if let Err(error) = connection.await {
-        tracing::debug!(target: "console", %peer, "a connection to the console failed: {error}");
+            response
+        })
+    }
+
+    fn tls(&self) -> Option<Arc<ServerConfig>> {
+        self.console.settings.https.as_ref().map(|it| it.current())
+    }
+
+    fn log_failure(&self, peer: IpAddr, why: &dyn fmt::Display) {
+        tracing::debug!(target: "console", %peer, "a connection to the console failed: {why}");
     }
 }
 
 async fn respond(
     server: &Arc<Server>,
-    request: hyper::Request<Incoming>,
+    request: Request,
     peer: IpAddr,
     body_bytes_max: usize,
 ) -> Result<HttpResponse, Failure> {
@@ -179,7 +138,7 @@ async fn respond(
     {
         return Ok(asset);
     }
-    let (head, body) = request.into_parts();
+    let (head, mut body) = request.into_parts();
     let head = hyper::Request::from_parts(head, Vec::<u8>::new());
     let too_large = || {
         let text = format!(
@@ -187,7 +146,7 @@ async fn respond(
         );
         Failure(StatusCode::PAYLOAD_TOO_LARGE, text)
     };
-    let length = body.size_hint().exact().map_or(body_bytes_max, |it| it as usize);
+    let length = http_server::announced_length(&body).unwrap_or(body_bytes_max);
     if length > body_bytes_max {
         return Err(too_large());
     }
@@ -199,12 +158,11 @@ async fn respond(
             return Ok(rejection);
         }
     }
-    let memory = claim(server, length)?;
-    let body = timeout(BODY_LIMIT, Limited::new(body, length).collect()).await;
-    let body = body.ok().and_then(Result::ok).ok_or_else(too_large)?.to_bytes();
+    let memory = server.bodies.claim(length).ok_or_else(busy)?;
+    let body = http_server::read_body(&mut body, length).await.ok_or_else(too_large)?;
     let work = move |console: &Console| {
         let _held = memory;
-        dispatch::respond(console, &head.map(|_| Vec::from(body)), peer)
+        dispatch::respond(console, &head.map(|_| body), peer)
     };
     on_worker(server, work).await
 }
@@ -225,28 +183,9 @@ async fn on_worker<T: Send + 'static>(
     spawn_blocking(work).await.map_err(|_| Failure(StatusCode::INTERNAL_SERVER_ERROR, bug))
 }
 
-/// A response's bytes, which count against the limit until they are sent.
-struct Held {
-    bytes: Vec<u8>,
-    _memory: OwnedSemaphorePermit,
-}
-
-impl AsRef<[u8]> for Held {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
-fn hold(server: &Server, response: HttpResponse) -> Result<hyper::Response<Full<Bytes>>, Failure> {
-    let memory = claim(server, response.body().len())?;
-    Ok(response.map(|bytes| Full::new(Bytes::from_owner(Held { bytes, _memory: memory }))))
-}
-
-/// Small bodies are free, so that large ones cannot keep anybody from a page, or hide that a change
-/// was made.
-fn claim(server: &Server, bytes: usize) -> Result<OwnedSemaphorePermit, Failure> {
-    let bytes = u32::try_from(bytes.saturating_sub(FREE_BYTES)).map_err(|_| busy())?;
-    Arc::clone(&server.bodies).try_acquire_many_owned(bytes).map_err(|_| busy())
+fn hold(server: &Server, response: HttpResponse) -> Result<Response, Failure> {
+    let (head, body) = response.into_parts();
+    Ok(Response::from_parts(head, server.bodies.hold(body).ok_or_else(busy)?))
 }
 
 fn busy() -> Failure {
@@ -262,16 +201,17 @@ fn rejection(Failure(status, text): &Failure, is_json: bool) -> HttpResponse {
     http_response(*status, content_type, (text + "\n").into())
 }
 
-const CONNECTIONS_MAX: usize = 64;
+const LIMITS: http_server::Limits = http_server::Limits {
+    connections_max: 64,
+    eviction: Eviction::OfBusiestAddress,
+    // Browsers send the cookies of every other program on the same host.
+    head_bytes_max: 32 << 10,
+    keeps_alive: false,
+    life: Duration::from_secs(120),
+};
 const WORKERS: usize = 8;
-/// Browsers send the cookies of every other program on the same host.
-const HEAD_BYTES_MAX: usize = 32 << 10;
-const BODIES_BYTES_MAX: usize = 64 << 20;
 const FREE_BYTES: usize = 256 << 10;
-const HEAD_LIMIT: Duration = Duration::from_secs(5);
-const BODY_LIMIT: Duration = Duration::from_secs(15);
 const QUEUE_LIMIT: Duration = Duration::from_secs(10);
-const LIFE_LIMIT: Duration = Duration::from_secs(120);
 const MAINTENANCE: Duration = Duration::from_secs(30);
 const NICENESS: i32 = 10;
 

@@ -10,12 +10,13 @@ pub(super) fn glommio(tree: &Tree) -> Vec<Finding> {
     named(outside, &["glommio"], "glommio is engine::rt's: use the seam")
 }
 
-/// Tokio and the crates built on it may be used only on the side thread, the store threads and the console's server,
+/// Tokio and the crates built on it may be used only on the side thread, the store threads and the HTTP ports,
 /// not on the cores.
 pub(super) fn tokio(tree: &Tree) -> Vec<Finding> {
     let users = [
         "net/src/node/side",
         "net/admin",
+        "net/http",
         "net/store",
         "cli/console/src/server",
         "cli/console/src/claim",

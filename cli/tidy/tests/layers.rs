@@ -17,8 +17,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("engine", &["config", "odradek-ring", "wire"]),
     ("engine/coordinator", &["config", "wire"]),
     ("replication", &["config", "engine", "wire"]),
+    ("net/http", &["config"]),
     // The admin port. It sees the node only as reports.
-    ("net/admin", &["config", "engine", "replication", "security"]),
+    ("net/admin", &["config", "engine", "http-server", "replication", "security"]),
     // The object store's client, behind `engine::rt::store`.
     ("net/store", &["config", "engine", "security"]),
     // What the operator's commands decide, without I/O.
@@ -38,6 +39,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "config",
             "coordinator",
             "engine",
+            "http-server",
             "logging",
             "operations",
             "replication",
@@ -54,7 +56,16 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "cli/console",
-        &["client", "config", "engine", "operations", "replication", "security", "wire"],
+        &[
+            "client",
+            "config",
+            "engine",
+            "http-server",
+            "operations",
+            "replication",
+            "security",
+            "wire",
+        ],
     ),
     ("cli/files", &["client", "engine", "wire"]),
     (
@@ -124,7 +135,7 @@ const FOR_ALL: &str = "cold";
 /// Restricted third-party crates, each with the folders whose manifest may depend on it.
 const HOMES: &[(&str, &[&str])] = &[
     ("glommio", &["engine", "engine/ring"]),
-    ("tokio", &["net", "net/admin", "net/store", "cli/console"]),
+    ("tokio", &["net", "net/admin", "net/http", "net/store", "cli/console"]),
     ("object_store", &["net/store"]),
     (
         "anyhow",
@@ -196,6 +207,7 @@ fn is_workspace_crate(name: &str) -> bool {
             | "config"
             | "coordinator"
             | "engine"
+            | "http-server"
             | "logging"
             | "replication"
             | "security"

@@ -1,7 +1,7 @@
 //! Access control for the admin port: TLS, a bearer token, and the names by which it is reached.
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use config::Config;
 use config::listener::parse_host_port;
 use config::logins::Secret;
 use config::tls::Tls;
-use hyper::header::{self, HeaderMap};
-use hyper::http::uri::Authority;
+use http_server::headers::bearer;
+use hyper::header::HeaderMap;
 use security::plain::is_same_secret;
-use tokio_rustls::rustls::ServerConfig;
+use security::tls::rustls::ServerConfig;
 
 /// The port's certificate. The node loads it like those of its listeners.
 pub trait Certificate: fmt::Debug + Send + Sync {
@@ -39,11 +39,7 @@ pub(super) async fn renew(certificates: Arc<dyn Certificate>, settings: Tls) {
 
 /// Whether the request carries the token.
 pub(super) fn has_token(headers: &HeaderMap, token: &Secret) -> bool {
-    let value = headers.get(header::AUTHORIZATION);
-    let value = value.and_then(|value| std::str::from_utf8(value.as_bytes()).ok());
-    value.and_then(|value| value.split_once(' ')).is_some_and(|(scheme, sent)| {
-        scheme.eq_ignore_ascii_case("bearer") && is_same_secret(sent.trim(), token.reveal())
-    })
+    bearer(headers).is_some_and(|sent| is_same_secret(sent, token.reveal()))
 }
 
 /// The names of a port that only its loopback address protects. `None` if any name will do.
@@ -58,31 +54,11 @@ pub(super) fn own_hosts(config: &Config, bound: SocketAddr) -> Option<Vec<String
     Some(hosts)
 }
 
-/// Whether a web site may have sent the request, by pointing its own name at this machine (DNS
-/// rebinding). Such a name is in the public DNS, and a browser always sends it.
-pub(super) fn is_foreign(headers: &HeaderMap, hosts: &[String]) -> bool {
-    // Prometheus and other scrapers in Go offer only gzip. Browsers offer more, and no script can set
-    // this header.
-    if headers.get(header::ACCEPT_ENCODING).is_some_and(|it| it.as_bytes() == b"gzip") {
-        return false;
-    }
-    let is_own = |authority: Authority| {
-        let name = authority.host().trim_matches(['[', ']']);
-        let is_private =
-            |last: &str| PRIVATE_DOMAINS.iter().any(|it| it.eq_ignore_ascii_case(last));
-        name.rsplit_once('.').is_none_or(|(_, last)| is_private(last))
-            || name.parse::<IpAddr>().is_ok()
-            || hosts.iter().any(|own| own.eq_ignore_ascii_case(name))
-    };
-    let sent = headers.get_all(header::HOST);
-    sent.iter().any(|host| !Authority::try_from(host.as_bytes()).is_ok_and(is_own))
-}
-
-/// Nobody can register a name in these, such as `host.docker.internal`.
-const PRIVATE_DOMAINS: [&str; 2] = ["internal", "localhost"];
-
 #[cfg(test)]
 mod tests {
+    use http_server::headers::is_foreign;
+    use hyper::header;
+
     use super::*;
 
     #[test]

@@ -1,7 +1,7 @@
 //! What the admin port responds to each request.
 
 use config::logins::Secret;
-use http_body_util::Full;
+use http_server::headers::is_foreign;
 use hyper::body::Bytes;
 use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::http::request::Parts;
@@ -49,11 +49,10 @@ impl Route {
 impl Routes {
     /// Rejects requests without the token, or for a foreign host name. Load balancers and orchestrators
     /// can seldom keep a secret, so health checks still return their status code, but no details.
-    pub(super) async fn respond(&self, request: &Parts) -> Response<Full<Bytes>> {
+    pub(super) async fn respond(&self, request: &Parts) -> Response<Bytes> {
         let route = Route::of(request.uri.path());
         let is_read = matches!(request.method, Method::GET | Method::HEAD);
-        let is_foreign =
-            self.hosts.as_ref().is_some_and(|own| guard::is_foreign(&request.headers, own));
+        let is_foreign = self.hosts.as_ref().is_some_and(|own| is_foreign(&request.headers, own));
         let is_check = route.is_some_and(Route::is_health_check);
         let is_admitted = !is_foreign
             && self.token.as_ref().is_none_or(|token| guard::has_token(&request.headers, token));
@@ -78,7 +77,7 @@ impl Routes {
         if request.method == Method::HEAD {
             response.body_mut().clear();
         }
-        response.map(Full::new)
+        response
     }
 
     async fn page(&self, route: Route, headers: &HeaderMap) -> Response<Bytes> {

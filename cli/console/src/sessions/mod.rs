@@ -1,17 +1,15 @@
 //! The users who are logged in, and their browsers' sessions.
 
-pub(crate) mod attempts;
-
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use client::conn::Access;
+use http_server::Attempts;
 use hyper::header::{self, HeaderMap};
 use security::client::random_text;
 use security::plain::is_same_secret;
 
-use self::attempts::Attempts;
 use crate::cache::lock;
 use crate::failure::unavailable;
 use crate::http::header_text;

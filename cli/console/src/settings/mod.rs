@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use client::conn::{Access, Conn};
-use config::listener::{host_port, parse_host_port};
+use config::listener::parse_host_port;
 use config::logins::MechanismKind;
 use wire::error_code::ErrorCode;
 use wire::msg::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
@@ -106,12 +106,7 @@ impl Settings {
     }
 
     pub(crate) fn url(&self, address: SocketAddr) -> String {
-        let scheme = if self.https.is_some() { "https" } else { "http" };
-        let host = match address.ip() {
-            ip if ip.is_unspecified() => "localhost".to_owned(),
-            ip => ip.to_string(),
-        };
-        format!("{scheme}://{}{}", host_port(&host, address.port()), self.proxy.prefix)
+        http_server::url(address, self.https.is_some()) + self.proxy.prefix.as_str()
     }
 
     pub(crate) fn read_only_remedy(&self) -> String {
