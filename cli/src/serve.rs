@@ -126,6 +126,9 @@ fn announce(ready: &Ready, console: Option<String>) {
     if let Some(url) = console {
         let _ = writeln!(out, "odradek console on {url}");
     }
+    if let Some(url) = &ready.registry {
+        let _ = writeln!(out, "odradek registry on {url}");
+    }
     let _ = out.flush();
 }
 

@@ -14,6 +14,7 @@ pub(super) fn glommio(tree: &Tree) -> Vec<Finding> {
 /// not on the cores.
 pub(super) fn tokio(tree: &Tree) -> Vec<Finding> {
     let users = [
+        "net/src/node/registry_port",
         "net/src/node/side",
         "net/admin",
         "net/http",

@@ -66,6 +66,14 @@ pub fn is_same_secret(one: &str, other: &str) -> bool {
     hash(one).as_ref().ct_eq(hash(other).as_ref()).into()
 }
 
+/// A hash by which a secret is recognized without keeping it. With a random `salt`, the time of a search
+/// among such hashes reveals nothing.
+#[must_use]
+pub fn fingerprint(salt: &str, secret: &[u8]) -> [u8; 32] {
+    let hash = digest(&SHA256, &[salt.as_bytes(), secret].concat());
+    hash.as_ref().try_into().expect("SHA-256 has 32 bytes")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -102,6 +102,22 @@ impl Hash {
         hmac::sign(&hmac::Key::new(self.hmac(), key), message).as_ref().to_vec()
     }
 
+    /// The mechanism's number in Kafka's metadata records.
+    #[must_use]
+    pub fn mechanism_id(self) -> i8 {
+        match self {
+            Self::Sha256 => 1,
+            Self::Sha512 => 2,
+        }
+    }
+
+    /// Whether a credential's stored key was derived from this salted password.
+    #[must_use]
+    pub fn matches_stored_key(self, salted_password: &[u8], stored_key: &[u8]) -> bool {
+        let derived = Credential::new(self, Vec::new(), 0, salted_password);
+        derived.stored_key.as_slice().ct_eq(stored_key).into()
+    }
+
     /// Derives the salted password with PBKDF2, which is what clients send when they set a
     /// password. Takes milliseconds.
     #[must_use]

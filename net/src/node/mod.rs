@@ -8,6 +8,7 @@ mod monitor;
 mod notify;
 mod placement;
 mod principals;
+mod registry_port;
 mod report;
 pub mod serve;
 mod side;

@@ -15,6 +15,7 @@ use crate::node::boot::{BootError, CoreStart, ExitCode, Ready};
 use crate::node::notify::{self, Notifier, Stage};
 use crate::node::placement;
 pub use crate::node::placement::PlacementError;
+use crate::node::registry_port::{self, Unusable};
 use crate::node::{limits, monitor, report, side, volume};
 use logging::Loggers;
 
@@ -31,9 +32,15 @@ pub enum ServeError {
     /// A problem with the data directories, the listeners or the cluster.
     #[error(transparent)]
     Boot(#[from] BootError),
-    /// The admin port cannot be bound.
+    /// The admin port or the schema registry's cannot be bound.
     #[error("cannot listen: {0}")]
-    Admin(String),
+    Port(String),
+    /// The schema registry cannot be served safely with these settings.
+    #[error("{0}")]
+    Registry(String),
+    /// The thread of its port could not be started.
+    #[error("cannot start the schema registry: {0}")]
+    RegistryThread(std::io::Error),
     /// The client of the object store cannot be set up.
     #[error("cannot start tiered storage: {0}")]
     Store(String),
@@ -56,10 +63,10 @@ impl ServeError {
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Machine(_) | Self::Placement(PlacementError::Offline { .. }) => ExitCode::Machine,
-            Self::Placement(_) | Self::Store(_) => ExitCode::Usage,
+            Self::Placement(_) | Self::Registry(_) | Self::Store(_) => ExitCode::Usage,
             Self::Boot(error) => error.exit_code(),
-            Self::Admin(_) => ExitCode::Bind,
-            Self::Side(_) | Self::Core { .. } => ExitCode::Failed,
+            Self::Port(_) => ExitCode::Bind,
+            Self::Side(_) | Self::RegistryThread(_) | Self::Core { .. } => ExitCode::Failed,
         }
     }
 }
@@ -81,20 +88,29 @@ pub fn serve(
     let cores = if cpus.is_empty() { config.core_count(available) } else { pinned(config, &cpus) };
     let config = &limits::fit_memory(config, cores, Path::new("/"));
     report::starting(config, cores, &cpus, available);
-    // Bind the admin port before anything is written, like the Kafka listeners.
-    let admin = admin::bind(config, monitor::certificates(config)?).map_err(ServeError::Admin)?;
+    // Bind the HTTP ports before anything is written, like the Kafka listeners.
+    let admin = admin::bind(config, monitor::certificates(config)?).map_err(ServeError::Port)?;
+    let registry = registry_port::bind(config).map_err(|unusable| match unusable {
+        Unusable::Address(why) => ServeError::Port(why),
+        Unusable::Settings(why) => ServeError::Registry(why),
+    })?;
+    let (registry, opener) = registry.unzip();
     placement::send_interrupts(config, Path::new("/"));
     let address = admin.as_ref().and_then(Port::address);
     let small_pages = SmallPages::for_start();
     let (notifier, stages) = Notifier::new();
     let on_ready = notifier.clone();
-    let ready = move |node| {
-        ready(Ready { admin: address, ..node });
+    let ready = move |node: Ready| {
+        let registry = opener.zip(node.node.upgrade()).map(|(opener, node)| opener.open(node));
+        ready(Ready { admin: address, registry, ..node });
         drop(small_pages);
         on_ready.enter(Stage::Ready);
     };
     let (starts, handle) = boot::core_starts_with(config.clone(), cores, Some(loggers), ready);
     let reports = handle.admin.clone();
+    if let Some(port) = registry {
+        port.start(handle.registry.clone()).map_err(ServeError::RegistryThread)?;
+    }
     side::start(handle, admin, notifier.clone()).map_err(ServeError::Side)?;
     // The caller may start threads here, such as the console's.
     starting(reports.clone());

@@ -115,6 +115,7 @@ pub enum Command {
     after_help = "A node also opens two HTTP ports. An empty value closes each, and HOST:PORT moves it:
   127.0.0.1:9644  metrics and health checks  --set odradek.admin.listener=
   127.0.0.1:9645  the web console            --set odradek.console.listener=
+The schema registry is off until you --set odradek.registry.listener=127.0.0.1:8081
 
 Exit codes: 0 clean shutdown, 1 failed, 2 bad options or config, 3 the data
 directory cannot be used, 4 the address cannot be listened on, 5 a system requirement is not met.

@@ -75,6 +75,7 @@ fn creation_pause(core: &ConnCore, listener: usize, own: &Pace) -> Duration {
 fn admit<S: Service>(service: &Rc<S>, listener: usize, stream: StreamHandoff, peer: SocketAddr) {
     let core = service.conns();
     let files = Descriptors::divide(core.rt.open_files_max(), core.node.cores);
+    let files = files.beside_registry(core.node.config.has_registry());
     let share = if is_exempt(core, listener) { files.connections } else { files.of_clients() };
     let share = share.saturating_sub(core.quotas.held.get());
     if core.quotas.is_on()

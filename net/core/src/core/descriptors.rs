@@ -6,6 +6,7 @@
 //! | 1/4, at most 1000 for each core | closed segments |
 //! | 1/16 | the second handles of large writes, and the segments that compaction reads |
 //! | a fixed number | the admin port, the console, the runtime, small files, and connections to others |
+//! | 1/16, at most 4096 | connections to the schema registry, if it is on |
 //! | the rest | connections to the Kafka listeners |
 
 use super::size;
@@ -34,12 +35,23 @@ impl Descriptors {
         Self { limit, active, closed, connections }
     }
 
+    pub(crate) fn beside_registry(self, is_on: bool) -> Self {
+        let taken = if is_on { of_registry(self.limit as u64) } else { 0 };
+        Self { connections: self.connections - taken, ..self }
+    }
+
     /// The connections that the listeners for clients may fill. The others are left for the cluster's nodes.
     pub(crate) fn of_clients(self) -> usize {
         self.connections - (self.connections / 8).min(OF_NODES_MAX)
     }
 }
 
+/// The connections of the schema registry's port. They are taken from the share of the Kafka listeners.
+pub fn of_registry(limit: u64) -> usize {
+    (size(limit) / 16).min(OF_REGISTRY_MAX)
+}
+
+const OF_REGISTRY_MAX: usize = 4_096;
 const CLOSED_MAX: usize = 1_000;
 /// A core's queues and timers, the small files that it has open, and its connections to other nodes.
 const OF_A_CORE: usize = 16;
@@ -62,5 +74,13 @@ mod tests {
             assert!(logs + shares.connections + OF_THE_NODE < shares.limit);
         }
         assert_eq!(Descriptors::divide(300, 2).of_clients(), 33);
+    }
+
+    #[test]
+    fn the_registry_takes_its_connections_from_the_listeners() {
+        for (limit, taken) in [(300, 18), (20_000, 1_250), (1 << 20, 4_096)] {
+            let left = |is_on| Descriptors::divide(limit, 2).beside_registry(is_on).connections;
+            assert_eq!((of_registry(limit), left(false) - left(true)), (taken, taken));
+        }
     }
 }

@@ -8,7 +8,7 @@ pub mod authorizer;
 pub mod busyness;
 pub mod certificates;
 pub mod deadlines;
-pub(crate) mod descriptors;
+pub mod descriptors;
 pub mod events;
 pub mod expiry;
 pub mod history;
@@ -140,6 +140,9 @@ impl Core {
 
     /// Replaces this core's metadata image and configuration.
     pub fn set_published(&self, published: Published) {
+        if self.id() == CoreId(0) && self.node.config.has_registry() {
+            self.node.publish_for_registry(&published);
+        }
         self.engine.set_producer_limits(producer_limits(&published.config));
         self.partitions.published(&published.image);
         let before = self.image();

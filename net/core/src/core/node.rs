@@ -1,7 +1,7 @@
 //! Facts that all cores of a node share from the start, and the metadata published to them later.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI16, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use config::Config;
 use config::listener::ListenerSecurity;
@@ -13,6 +13,7 @@ use replication::features::SUPPORTED;
 use replication::image::{Endpoint, LevelRange};
 use wire::api_key::ApiKey;
 
+use crate::calls::broker::Published;
 use crate::calls::share_partitions::SessionCount;
 use crate::core::busyness::Busyness;
 use crate::core::certificates::{Certificates, Outgoing};
@@ -90,12 +91,26 @@ pub struct OfClients {
     /// The metrics that they push.
     pub telemetry: Telemetry,
     pub share_sessions: SessionCount,
+    /// See [`Node::for_registry`]. The lock is held only briefly.
+    published: Mutex<Option<Published>>,
 }
 
 impl Node {
     /// Whether the listener of that number is for controllers.
     pub(crate) fn is_for_controllers(&self, index: usize) -> bool {
         index >= self.listeners.len()
+    }
+
+    /// Core 0's metadata, for the logins and limits of the schema registry's port. It stays empty on a node
+    /// without that port.
+    pub fn for_registry(&self) -> Published {
+        let last = self.of_clients.published.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        last.unwrap_or_else(|| Published { image: Arc::default(), config: self.config.clone() })
+    }
+
+    pub(crate) fn publish_for_registry(&self, published: &Published) {
+        let mut last = self.of_clients.published.lock().unwrap_or_else(PoisonError::into_inner);
+        *last = Some(published.clone());
     }
 
     /// Reloads changed certificate files, and refreshes the OAuth token keys. Blocks.

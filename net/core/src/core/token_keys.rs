@@ -12,7 +12,7 @@ use config::client::{ClientSecurity, ClientTls};
 use config::oauth::{KeysAt, OAuth};
 use engine::rt::Instant;
 use security::client::{Security, fetch};
-use security::oauth::KeySet;
+use security::oauth::{Bearer, Claims, KeySet, OAuthError, Proven};
 
 /// One listener's token keys; all cores share them.
 #[derive(Debug)]
@@ -89,6 +89,24 @@ impl TokenKeys {
     /// The keys to verify a token with.
     pub fn current(&self) -> Arc<KeySet> {
         Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Verifies a token by the listener's settings, at `now_s` in Unix seconds.
+    pub fn check(&self, bearer: &Bearer<'_>, now_s: i64) -> Result<Proven, OAuthError> {
+        let settings = &self.settings;
+        let claims = Claims {
+            audiences: &settings.audiences,
+            allows_any_audience: settings.allows_any_audience,
+            issuer: settings.issuer.as_deref(),
+            skew_s: settings.skew_s,
+            user: &settings.user_claim,
+            scope: &settings.scope_claim,
+        };
+        let proven = bearer.check(&self.current(), &claims, now_s);
+        if matches!(proven, Err(OAuthError::UnknownKey(_))) {
+            self.want();
+        }
+        proven
     }
 
     /// Requests an early refresh, because a token named an unknown key.

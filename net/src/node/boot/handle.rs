@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 #[cfg(test)]
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use admin::{NodeChannel, NodeRequest};
@@ -17,6 +17,7 @@ use crate::broker::core_moves::ForcedMove;
 use crate::core::Core;
 use crate::core::certificates::Certificates;
 use crate::core::deadlines::millis;
+use crate::core::node::Node;
 use crate::dirs::{Worker, Workers, metadata};
 use crate::mesh::Msg;
 use crate::node::adopt::Adoption;
@@ -42,6 +43,9 @@ pub struct Ready {
     pub certificates: Vec<(String, Arc<Certificates>)>,
     /// The address of the admin port, if there is one.
     pub admin: Option<SocketAddr>,
+    /// The URL of the schema registry, if it is on.
+    pub registry: Option<String>,
+    pub(crate) node: Weak<Node>,
     /// Partitions served, and partitions that could not be opened.
     pub partitions: (usize, usize),
     /// The time from the start of core 0 until the node was ready.

@@ -241,8 +241,10 @@ fn readiness(core: &Core, roles: &Roles, listeners: &[Listener], took: Duration)
             .iter()
             .filter_map(|it| Some((it.name.clone(), it.tls.clone()?)))
             .collect(),
-        // The admin port runs outside the cores; `serve` fills in its address.
+        // The HTTP ports run outside the cores; `serve` fills in their addresses.
         admin: None,
+        registry: None,
+        node: Arc::downgrade(&core.node),
         partitions: roles.broker.partitions(),
         took,
     }

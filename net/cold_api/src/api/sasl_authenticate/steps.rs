@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use config::logins::{Logins, Mechanism, MechanismKind};
-use security::oauth::{Bearer, Claims, OAuthError};
+use security::oauth::{Bearer, OAuthError};
 use security::plain::{Credentials, PlainError};
 use security::scram::{Challenge, ClientFirst, Credential, Hash, ScramError};
 
@@ -25,7 +25,7 @@ pub(super) async fn step(
         Exchange::Chosen(mechanism) => match mechanism.kind {
             MechanismKind::ScramSha256 => challenge(cx, mechanism, Hash::Sha256, message).await,
             MechanismKind::ScramSha512 => challenge(cx, mechanism, Hash::Sha512, message).await,
-            MechanismKind::OAuthBearer => bearer(cx, logins, mechanism, message),
+            MechanismKind::OAuthBearer => bearer(cx, mechanism, message),
             _ => plain(logins, mechanism, message),
         },
         Exchange::Challenged { mechanism, user, challenge, token } => {
@@ -52,31 +52,18 @@ fn rest(until_ms: i64, now_ms: i64) -> Duration {
 }
 
 /// OAUTHBEARER: checks the client's token, which an identity provider has signed.
-fn bearer(cx: &Cx, logins: &Logins, mechanism: Mechanism, message: &[u8]) -> Result<Step, Failed> {
-    let (Some(settings), Some(keys)) = (&logins.oauth, &cx.listener().token_keys) else {
-        unreachable!("a listener that offers OAUTHBEARER has both");
-    };
+fn bearer(cx: &Cx, mechanism: Mechanism, message: &[u8]) -> Result<Step, Failed> {
+    let keys = cx.listener().token_keys.as_ref().expect("a listener with OAUTHBEARER has keys");
     let failed = |error: OAuthError| Failed::new(String::new(), mechanism, &error);
     let bearer = Bearer::read(message).map_err(failed)?;
-    let claims = Claims {
-        audiences: &settings.audiences,
-        allows_any_audience: settings.allows_any_audience,
-        issuer: settings.issuer.as_deref(),
-        skew_s: settings.skew_s,
-        user: &settings.user_claim,
-        scope: &settings.scope_claim,
-    };
     let now_ms = cx.core.rt.wall_ms();
-    match bearer.check(&keys.current(), &claims, now_ms / 1000) {
+    match keys.check(&bearer, now_ms / 1000) {
         Ok(proven) => {
             let rest = Some(rest(proven.until_s.saturating_mul(1000), now_ms));
             let known = Authenticated { user: proven.user, mechanism, rest, by_token: false };
             Ok(Step::Done { known, message: Vec::new() })
         }
         Err(error) => {
-            if matches!(error, OAuthError::UnknownKey(_)) {
-                keys.want();
-            }
             let exchange = Exchange::Disbelieved { mechanism, why: error.to_string() };
             Ok(Step::Ask { exchange, message: INVALID_TOKEN.to_vec() })
         }
@@ -118,7 +105,7 @@ async fn challenge(
 /// unauthenticated client must not learn which users exist.
 fn credential(cx: &Cx, hash: Hash, user: &str) -> Credential {
     let image = cx.image();
-    let id = mechanism_id(hash);
+    let id = hash.mechanism_id();
     let own = |credential: &replication::image::ScramCredential| Credential {
         salt: credential.salt.clone(),
         iterations: u32::try_from(credential.iterations).unwrap_or_default(),
@@ -160,14 +147,6 @@ async fn delegated(
     let credential = credential.map_err(|_| failed("failed to check the token"))?;
     let owner = principal(&token.owner).1.to_owned();
     Ok((credential, Some(Box::new(Delegated { owner, expires_ms: token.expires_ms }))))
-}
-
-/// The mechanism's number in Kafka's metadata records.
-fn mechanism_id(hash: Hash) -> i8 {
-    match hash {
-        Hash::Sha256 => 1,
-        Hash::Sha512 => 2,
-    }
 }
 
 /// Kafka's error challenge for an invalid OAUTHBEARER token.

@@ -1,0 +1,172 @@
+//! Logins by Basic and Bearer authentication, as the users of a SASL listener.
+//!
+//! Every request carries its credentials, and to verify them takes milliseconds. So good ones are
+//! remembered by a salted hash, while they are in use and what they were verified against is unchanged.
+
+#[cfg(test)]
+mod tests;
+mod verify;
+
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use cold::BTreeMap;
+use config::logins::{Logins, MechanismKind};
+use http_server::{Attempts, LockedOut};
+use hyper::header::{self, HeaderMap, HeaderValue};
+use replication::image::Image;
+use security::client::random_text;
+use security::plain::fingerprint;
+
+use self::verify::{Credentials, Verified, Verifier};
+use super::off_thread;
+use crate::calls::broker::Published;
+use crate::core::deadlines::millis;
+use crate::core::token_keys::TokenKeys;
+use crate::schema_registry::Response;
+
+pub(super) struct Authenticator {
+    verifier: Verifier,
+    attempts: Attempts,
+    salt: String,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// With the time of the last use.
+    good: BTreeMap<Fingerprint, (Verified, Instant)>,
+    /// Those being verified, whose channel closes then. Each counts as an attempt, which limits them.
+    pending: BTreeMap<Fingerprint, flume::Receiver<()>>,
+}
+
+/// Of an `Authorization` header.
+type Fingerprint = [u8; 32];
+
+impl Authenticator {
+    pub(super) fn new(logins: Arc<Logins>, keys: Option<Arc<TokenKeys>>) -> Self {
+        Self {
+            verifier: Verifier { logins, keys },
+            attempts: Attempts::for_programs(),
+            salt: random_text(),
+            state: Mutex::default(),
+        }
+    }
+
+    /// The user that a request's credentials prove.
+    pub(super) async fn user(
+        self: &Arc<Self>,
+        headers: &HeaderMap,
+        peer: IpAddr,
+        published: Published,
+    ) -> Result<String, Response> {
+        let sent = headers.get(header::AUTHORIZATION).zip(Credentials::of(headers));
+        let (header, credentials) = sent.ok_or_else(|| Response::error(401, MISSING))?;
+        let key = fingerprint(&self.salt, header.as_bytes());
+        let is_password = credentials.user().is_some();
+        // A caller who is locked out must not learn that a guess is right. Tokens cannot be guessed.
+        if let Some(user) = credentials.user() {
+            self.attempts.check(peer, user).map_err(locked_out)?;
+        }
+        let mut user = self.remembered(&key, &published.image);
+        if user.is_none() {
+            let done = self.begin(key, credentials, peer, &published.image).map_err(locked_out)?;
+            let _ = done.recv_async().await;
+            user = self.remembered(&key, &published.image);
+        }
+        let Some(user) = user else {
+            let delay = millis(published.config.connection_failed_authentication_delay_ms);
+            tokio::time::sleep(delay).await;
+            return Err(Response::error(401, if is_password { WRONG } else { INVALID }));
+        };
+        if is_password {
+            self.attempts.succeed(peer, &user);
+        }
+        Ok(user)
+    }
+
+    /// Names the schemes that the listener's mechanisms stand for.
+    pub(super) fn add_challenges(&self, headers: &mut HeaderMap) {
+        let offered = &self.verifier.logins.mechanisms;
+        for (is_token, challenge) in [(false, "Basic realm=\"Odradek\""), (true, "Bearer")] {
+            if offered.iter().any(|it| (it.kind == MechanismKind::OAuthBearer) == is_token) {
+                headers.append(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
+            }
+        }
+    }
+
+    pub(super) fn expire(&self, now: Instant) {
+        self.state().good.retain(|_, it| now - it.1 < REMEMBERED);
+    }
+
+    fn remembered(&self, key: &Fingerprint, image: &Image) -> Option<String> {
+        let mut state = self.state();
+        let (verified, used) = state.good.get_mut(key)?;
+        if !self.verifier.still_holds(verified, image) {
+            return None;
+        }
+        *used = Instant::now();
+        Some(verified.user.clone())
+    }
+
+    /// Starts to verify credentials. Parallel requests with the same ones are one attempt. It counts at
+    /// once, because a caller could see from the wait alone that a guess is not remembered, and hang up.
+    fn begin(
+        self: &Arc<Self>,
+        key: Fingerprint,
+        credentials: Credentials,
+        peer: IpAddr,
+        image: &Arc<Image>,
+    ) -> Result<flume::Receiver<()>, LockedOut> {
+        let mut state = self.state();
+        if let Some(done) = state.pending.get(&key) {
+            return Ok(done.clone());
+        }
+        // A token's user is not known yet, so each token counts as a user of its own.
+        let name = credentials.user().map_or_else(|| format!("{:?}", &key[..8]), str::to_owned);
+        self.attempts.begin(peer, &name)?;
+        let (running, done) = flume::bounded::<()>(1);
+        state.pending.insert(key, done.clone());
+        let (this, image) = (Arc::clone(self), Arc::clone(image));
+        drop(off_thread(Box::new(move || {
+            let outcome = this.verifier.verify(&credentials, &image);
+            if let Err(why) = &outcome {
+                let user = credentials.user();
+                logging::info!(%peer, user, "a login at the schema registry failed: {}", why.escape_debug());
+            } else {
+                this.attempts.excuse(peer, &name);
+            }
+            this.finish(key, outcome.ok());
+            drop(running);
+        })));
+        Ok(done)
+    }
+
+    fn finish(&self, key: Fingerprint, verified: Option<Verified>) {
+        let mut state = self.state();
+        state.pending.remove(&key);
+        let Some(verified) = verified else { return };
+        if state.good.len() >= GOOD_MAX {
+            let oldest = state.good.values().map(|it| it.1).min();
+            state.good.retain(|_, it| Some(it.1) != oldest);
+        }
+        state.good.insert(key, (verified, Instant::now()));
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn locked_out(why: LockedOut) -> Response {
+    Response::error(429, &why.to_string())
+}
+
+const MISSING: &str = "Unauthorized: the cluster requires a login; send a user's name and password \
+    (Basic) or an OAuth token (Bearer)";
+const WRONG: &str = "Unauthorized: the user name or password is wrong";
+const INVALID: &str = "Unauthorized: the token is not valid; the node's log has the reason";
+const REMEMBERED: Duration = Duration::from_secs(60);
+/// One for each connection.
+const GOOD_MAX: usize = 4_096;
