@@ -257,8 +257,22 @@ fn dev_starts_without_a_node_that_was_removed() {
     dev.stop();
     let dev = site.serve(&command);
     dev.prints("Node 2 was removed from the cluster, and stays off.", 1);
+    dev.prints("For a schema registry, add --registry.", 1);
     let said = at(server, "quorum describe", "").expect_success();
     assert!(!said.contains("observer"), "{said}");
+    dev.stop();
+}
+
+#[test]
+fn dev_gives_each_node_a_registry() {
+    let (site, port) = (Site::new(), broker::free_port_pair());
+    let [first, second] = [port, port + 1].map(|port| format!("127.0.0.1:{port}"));
+    let line = format!("dev --nodes 2 --listen 127.0.56.1:0 --console= --registry {first}");
+    let mut dev = site.serve(&line.split(' ').collect::<Vec<_>>());
+    dev.prints(&format!("odradek registry on http://{first},http://{second}\n"), 1);
+    dev.type_in("restart 2");
+    dev.prints(&format!("Node 2 serves schemas on http://{second}\n"), 1);
+    assert!(TcpStream::connect(&second).is_ok() && !dev.said().contains("add --registry"));
     dev.stop();
 }
 

@@ -22,6 +22,10 @@ pub struct DevArgs {
     /// port if that is taken].
     #[arg(long, value_name = "HOST:PORT")]
     pub console: Option<String>,
+    /// Run the schema registry: the first node at this address, and further nodes on the following
+    /// ports. Port 0 picks free ports [without a value: 127.0.0.1:8081].
+    #[arg(long, value_name = "HOST:PORT", num_args = 0..=1, default_missing_value = "127.0.0.1:8081")]
+    pub registry: Option<String>,
     /// Set one configuration key on every node; may be repeated.
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,

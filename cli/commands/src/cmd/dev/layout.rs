@@ -14,6 +14,8 @@ pub(super) struct Layout {
     root: PathBuf,
     host: String,
     port: u16,
+    /// The first node's schema registry.
+    registry: Option<(String, u16)>,
     pub(super) nodes: u16,
     /// Whether no node has run here yet.
     pub(super) is_new: bool,
@@ -33,12 +35,16 @@ impl Layout {
         let nodes = args.nodes.max(last.unwrap_or(0));
         let port = match port {
             0 => free_ports(&host, 2 * nodes)?,
-            port => check_ports(&host, port, 2 * nodes).map(|()| port)?,
+            port => check_ports(&host, port, 2 * nodes, "--listen").map(|()| port)?,
+        };
+        let registry = match &args.registry {
+            Some(address) => Some(first_registry(address, nodes)?),
+            None => None,
         };
         fs::create_dir_all(&root)
             .and_then(|()| fs::write(root.join(ADDRESS_FILE), host_port(&host, port) + "\n"))
             .with_context(|| format!("cannot write to {shown}"))?;
-        Ok(Self { root, host, port, nodes, is_new: last.is_none() })
+        Ok(Self { root, host, port, registry, nodes, is_new: last.is_none() })
     }
 
     pub(super) fn data(&self, node: u16) -> PathBuf {
@@ -52,6 +58,12 @@ impl Layout {
     /// The node's `--listen`.
     pub(super) fn listen(&self, node: u16) -> String {
         host_port(&self.host, self.port_of(node))
+    }
+
+    /// The node's `odradek.registry.listener`.
+    pub(super) fn registry(&self, node: u16) -> Option<String> {
+        let (host, first) = self.registry.as_ref()?;
+        Some(host_port(host, if *first == 0 { 0 } else { *first + (node - 1) }))
     }
 
     /// The address at which a client on this machine reaches the node.
@@ -88,7 +100,16 @@ fn first_address(given: Option<&str>, stored: Option<&str>) -> Result<(String, u
     Ok(kept)
 }
 
-fn check_ports(host: &str, first: u16, count: u16) -> Result<()> {
+fn first_registry(address: &str, nodes: u16) -> Result<(String, u16)> {
+    let (host, port) = parse_host_port(address)
+        .map_err(|why| anyhow!("--registry {address}: {why}; write HOST:PORT"))?;
+    if port != 0 {
+        check_ports(&host, port, nodes, "--registry")?;
+    }
+    Ok((host, port))
+}
+
+fn check_ports(host: &str, first: u16, count: u16, option: &str) -> Result<()> {
     let last = first.checked_add(count - 1).with_context(|| {
         format!("the nodes need {count} ports from {first} on, but ports end at 65535")
     })?;
@@ -96,7 +117,7 @@ fn check_ports(host: &str, first: u16, count: u16) -> Result<()> {
         TcpListener::bind((bind_host(host), port)).with_context(|| {
             format!(
                 "the nodes need the ports {first} to {last}; stop what listens on {}, or choose \
-                 others with --listen",
+                 others with {option}",
                 host_port(host, port)
             )
         })?;
@@ -109,7 +130,7 @@ fn check_ports(host: &str, first: u16, count: u16) -> Result<()> {
 fn free_ports(host: &str, count: u16) -> Result<u16> {
     let offset = u16::try_from(std::process::id() % 1000).unwrap_or_default();
     let mut firsts = (0..1000).map(|step| 10_000 + (offset + step) % 1000 * 20);
-    let found = firsts.find(|first| check_ports(host, *first, count).is_ok());
+    let found = firsts.find(|first| check_ports(host, *first, count, "--listen").is_ok());
     found.with_context(|| {
         format!("{host} has no {count} free ports in a row, or is another machine")
     })

@@ -40,6 +40,7 @@ struct Node {
     child: Option<Child>,
     is_ready: bool,
     admin: Option<String>,
+    registry: Option<String>,
 }
 
 /// Prints a line. The nodes go on if nobody reads it.
@@ -130,13 +131,21 @@ impl Dev<'_> {
     fn introduce(&self, console: Option<String>) {
         let servers = self.servers();
         say!("odradek ready on {}\n", servers.replace(',', ", "));
+        let mut registries = Vec::new();
         for (id, node) in self.running() {
+            if let Some(url) = &node.registry {
+                registries.push(url.clone());
+            }
             let admin = node.admin.as_ref().map(|it| format!("  metrics http://{it}/metrics"));
             let (address, log) = (self.layout.address(id), self.layout.log(id));
             say!("  node {id}  {address}  log {}{}", log.display(), admin.unwrap_or_default());
         }
         if let Some(url) = console {
             say!("\nodradek console on {url}");
+        }
+        match registries.is_empty() {
+            true => say!("\nFor a schema registry, add --registry."),
+            false => say!("\n{REGISTRY_ON}{}", registries.join(",")),
         }
         say!("\nIn another terminal:  export ODRADEK_BOOTSTRAP_SERVER={servers}\n\n{COMMANDS}");
     }
@@ -148,6 +157,10 @@ impl Dev<'_> {
                 Ok(Event::Typed(line)) if matches!(line.trim(), "quit" | "exit" | "q") => return,
                 Ok(Event::Typed(line)) => self.obey(&line).unwrap_or_else(|why| say!("{why:#}")),
                 Ok(Event::Printed(id, line)) if self.note(id, &line) => say!("Node {id} is ready."),
+                // With port 0, a restarted node has another URL.
+                Ok(Event::Printed(id, line)) if line.starts_with(REGISTRY_ON) => {
+                    say!("Node {id} serves schemas on {}", &line[REGISTRY_ON.len()..]);
+                }
                 _ => {}
             }
             if let Some((id, status)) = self.exited() {
@@ -208,6 +221,9 @@ impl Dev<'_> {
         if let Some(admin) = line.strip_prefix("odradek admin on ") {
             node.admin = Some(admin.to_owned());
         }
+        if let Some(url) = line.strip_prefix(REGISTRY_ON) {
+            node.registry = Some(url.to_owned());
+        }
         is_ready
     }
 
@@ -250,6 +266,7 @@ fn reap(mut child: Child, deadline: Instant) {
 }
 
 const COMMANDS: &str = "Type kill N, stop N, start N, restart N, status or quit.";
+const REGISTRY_ON: &str = "odradek registry on ";
 const EVENTS_MAX: usize = 64;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the start waits for three voters. An operator may have removed some.

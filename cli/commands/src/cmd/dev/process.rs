@@ -29,6 +29,9 @@ pub(super) fn start(
     if layout.nodes > 1 {
         command.args(["--join", &layout.addresses(Some(node))]);
     }
+    if let Some(address) = layout.registry(node) {
+        command.args(["--set", &format!("odradek.registry.listener={address}")]);
+    }
     // The nodes share the machine's CPUs and ports. The console is the parent's, and outlives them.
     let shared =
         ["cores.count=1", "odradek.admin.listener=127.0.0.1:0", "odradek.console.listener="];
