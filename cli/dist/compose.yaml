@@ -23,12 +23,14 @@ x-settings: &settings
   KAFKA_DEFAULT_REPLICATION_FACTOR: "3"
   # The nodes share one machine.
   KAFKA_CORES_COUNT: "1"
+  # With true, the schema registry is on localhost:28081, 38081 and 48081, and on odradek-1:8081.
+  ODRADEK_REGISTRY_ENABLED: ${ODRADEK_REGISTRY_ENABLED:-false}
 
 services:
   odradek-1:
     <<: *node
     hostname: odradek-1
-    ports: ["127.0.0.1:29092:9092"]
+    ports: ["127.0.0.1:29092:9092", "127.0.0.1:28081:8081"]
     volumes: ["data-1:/var/lib/kafka/data"]
     environment:
       <<: *settings
@@ -38,7 +40,7 @@ services:
   odradek-2:
     <<: *node
     hostname: odradek-2
-    ports: ["127.0.0.1:39092:9092"]
+    ports: ["127.0.0.1:39092:9092", "127.0.0.1:38081:8081"]
     volumes: ["data-2:/var/lib/kafka/data"]
     environment:
       <<: *settings
@@ -48,7 +50,7 @@ services:
   odradek-3:
     <<: *node
     hostname: odradek-3
-    ports: ["127.0.0.1:49092:9092"]
+    ports: ["127.0.0.1:49092:9092", "127.0.0.1:48081:8081"]
     volumes: ["data-3:/var/lib/kafka/data"]
     environment:
       <<: *settings

@@ -14,6 +14,8 @@ replicas: 3
 config: {}
 # Of the listener for clients and nodes: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
 securityProtocol: PLAINTEXT
+# Whether the nodes serve the schema registry on port 8081, with that listener's TLS and logins.
+schemaRegistry: false
 # An existing Secret, whose files appear in /etc/kafka/secrets.
 secretName: ""
 # An existing Secret whose key `token` guards the metrics on port 9644. The probes need no token.

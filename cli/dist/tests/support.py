@@ -55,10 +55,10 @@ def archive():
     return prefix
 
 
-def http_get(url):
+def http_get(url, context=None):
     """The body of a successful response, or None."""
     try:
-        with urllib.request.urlopen(url, timeout=5) as response:
+        with urllib.request.urlopen(url, timeout=5, context=context) as response:
             return response.read().decode()
     except OSError:
         return None

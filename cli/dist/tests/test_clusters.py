@@ -22,9 +22,13 @@ class Compose(Case):
         for name, service in services.items():
             self.assertEqual(service["image"], f"${{ODRADEK_IMAGE:-{image_name()}}}")
             volumes = {volume.split(":")[1]: directory(USER) for volume in service["volumes"]}
-            node = Container(self, service["environment"], name=name, volumes=volumes, read_only=["/"])
+            switch = "ODRADEK_REGISTRY_ENABLED"
+            self.assertEqual(service["environment"][switch], f"${{{switch}:-false}}")
+            env = service["environment"] | {switch: "true"}
+            node = Container(self, env, name=name, volumes=volumes, read_only=["/"])
             host, outside, inside = service["ports"][0].split(":")
             node.publish(outside, inside)
+            node.publish(*service["ports"][1].split(":")[1:])
             node.start()
             checks[node] = service["healthcheck"]["test"][1:]
             servers.append(f"{host}:{outside}")
@@ -32,6 +36,7 @@ class Compose(Case):
         client, first = Client(",".join(servers)), next(iter(checks))
         client.write_and_read()
         self.assertEqual(isr(client), [1, 2, 3])
+        until("all serve schemas", lambda: all(http_get(f"http://127.0.0.1:{n}8081/subjects") == "[]" for n in "234"))
         first.execute("odradek", "node", "may-stop", "1", "--wait", "60", "--bootstrap-server", "odradek-1:19092")
         first.stop(signal.SIGKILL)
         client.write_and_read()
@@ -96,6 +101,16 @@ class Chart(Case):
         variable = self.specs["StatefulSet"]["template"]["spec"]["containers"][0]["env"][-1]
         self.assertEqual(variable["name"], "KAFKA_ODRADEK_ADMIN_TOKEN")
         self.assertEqual(variable["valueFrom"], {"secretKeyRef": {"name": "metrics", "key": "token"}})
+
+    def test_one_value_switches_the_schema_registry_on(self):
+        self.render("schemas")
+        self.assertNotIn("registry", json.dumps(self.specs))
+        self.render("schemas", schemaRegistry=True, securityProtocol="SASL_SSL")
+        self.assertIn("--set=odradek.registry.tls=true", self.spec["args"])
+        self.render("schemas", schemaRegistry=True, replicas=1)
+        self.assertIn({"name": "registry", "port": 8081}, self.specs["Service"]["ports"])
+        (pod,) = self.ready(self.pod(0))
+        until("it serves schemas", lambda: http_get(f"http://{pod.name}:8081/subjects") == "[]")
 
     def test_helm_accepts_it_and_rejects_wrong_values(self):
         run("helm", "lint", "--strict", self.chart)

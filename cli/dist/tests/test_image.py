@@ -2,11 +2,13 @@
 
 import json
 import signal
+import socket
+import ssl
 import statistics
 import time
 
 from container import DATA, SECRETS, USER, Container, image, image_name
-from support import Case, Client, attempt, certificate, directory, released, run
+from support import Case, Client, attempt, certificate, directory, http_get, released, run, until
 
 READY = "Kafka Server started"
 CONFIG = "/mnt/shared/config"
@@ -73,6 +75,20 @@ class Image(Case):
         container = Container(self)
         self.serve(container, "sh", "-c", "ulimit -l 0; exec /etc/kafka/docker/run", block_io_uring=False)
         self.assertEqual(container.process.log().count("using epoll"), 1)
+
+    def test_the_schema_registry_is_off_without_its_variable(self):
+        Container(self).start().wait_for(READY)
+        with self.assertRaises(ConnectionRefusedError):
+            socket.create_connection(("broker", 8081))
+        self.assertEqual(Container(self, {"ODRADEK_REGISTRY_ENABLED": "yes"}).start().exit_code(), 2)
+
+    def test_the_schema_registry_gets_the_key_store(self):
+        secrets = certificate("broker")
+        container = Container(self, TLS | {"ODRADEK_REGISTRY_ENABLED": "true"}, volumes={SECRETS: secrets})
+        container.start().wait_for("odradek registry on https://localhost:8081")
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(secrets / "ca.pem")
+        until("it serves schemas", lambda: http_get("https://broker:8081/subjects", context) == "[]")
 
     def test_any_user_of_group_0_can_run_it(self):
         self.serve(Container(self, user="123456:0"))

@@ -38,4 +38,12 @@ odradek.admin.listener: ":9644"
 log.dirs: /var/lib/kafka/data
 cores.count: $(POD_CPUS)
 default.replication.factor: {{ min 3 .Values.replicas }}
+{{- if .Values.schemaRegistry }}
+odradek.registry.listener: ":8081"
+# It is then as open as the clients' listener, whose logins and TLS it still requires.
+odradek.registry.allow.insecure: true
+{{- if hasSuffix "SSL" .Values.securityProtocol }}
+odradek.registry.tls: true
+{{- end }}
+{{- end }}
 {{- end }}

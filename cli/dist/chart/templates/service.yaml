@@ -13,3 +13,6 @@ spec:
     - {name: kafka, port: 9092}
     - {name: controller, port: 9093}
     - {name: admin, port: 9644}
+    {{- if .Values.schemaRegistry }}
+    - {name: registry, port: 8081}
+    {{- end }}

@@ -76,6 +76,9 @@ spec:
             - {name: kafka, containerPort: 9092}
             - {name: controller, containerPort: 9093}
             - {name: admin, containerPort: 9644}
+            {{- if .Values.schemaRegistry }}
+            - {name: registry, containerPort: 8081}
+            {{- end }}
           # An hour, for the recovery of large logs and the wait for the other pods.
           startupProbe:
             httpGet: {path: /healthz, port: admin, scheme: {{ $scheme }}}
