@@ -45,7 +45,7 @@ impl Listener {
         Ok(Self { address: socket.local_addr()?, socket, yields: false })
     }
 
-    /// Makes the console stop when a node [claims](claim) its port.
+    /// Makes the console stop when a node claims its port.
     pub fn unless_claimed(self) -> Self {
         Self { yields: true, ..self }
     }
