@@ -55,8 +55,9 @@ fn passwords_are_the_clusters_and_guesses_are_limited() {
     as_admin(&node, "user remove bob", "");
     gets(&user("bob:second"), "/subjects", 401);
 
-    let statuses: Vec<_> = (0..11).map(|_| user("alice:a-guess").call("/").0).collect();
-    assert_eq!(statuses, [&[401; 10][..], &[429]].concat());
+    assert!((0..11).all(|_| user("alice:outdated").call("/").0 == 401));
+    // The unit tests have the exact limit. Here, early guesses may expire during a stall.
+    assert!((0..20).any(|it| user(&format!("alice:a-guess-{it}")).call("/").0 == 429));
     assert_eq!((user("alice:hers").call("/").0, user("admin:boss").call("/").0), (429, 200));
     let log = node.log();
     assert!(log.contains("a login at the schema registry failed") && !log.contains("a-guess"));
@@ -122,8 +123,11 @@ fn a_token_counts_while_it_is_valid() {
         Issuer::new().token("alice", 600),
     ];
     assert_eq!(tokens.map(|it| bearer(it).register("t-value").0), [200, 403, 401, 401]);
-    let brief = bearer(issuer.token("alice", 5));
-    assert_eq!(brief.call("/subjects").0, 200);
+    // On a stalled machine, a token may expire before its first use.
+    let brief = eventually("a brief token is accepted", LIMIT, || {
+        let brief = bearer(issuer.token("alice", 3));
+        (brief.call("/subjects").0 == 200).then_some(brief)
+    });
     gets(&brief, "/subjects", 401);
 }
 

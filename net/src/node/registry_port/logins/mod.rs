@@ -8,7 +8,7 @@ mod tests;
 mod verify;
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use cold::BTreeMap;
@@ -29,6 +29,8 @@ use crate::schema_registry::Response;
 pub(super) struct Authenticator {
     verifier: Verifier,
     attempts: Attempts,
+    /// Invalid tokens lock nobody out. This only limits their lines in the log.
+    logged_tokens: Attempts,
     salt: String,
     state: Mutex<State>,
 }
@@ -37,7 +39,10 @@ pub(super) struct Authenticator {
 struct State {
     /// With the time of the last use.
     good: BTreeMap<Fingerprint, (Verified, Instant)>,
-    /// Those being verified, whose channel closes then. Each counts as an attempt, which limits them.
+    /// Passwords that have counted as an attempt, which limits them: when, and the metadata that they
+    /// were last tried with. A client that repeats an outdated one must not lock out the user's others.
+    tried: BTreeMap<Fingerprint, (Instant, Weak<Image>)>,
+    /// Those being verified, whose channel closes then.
     pending: BTreeMap<Fingerprint, flume::Receiver<()>>,
 }
 
@@ -49,6 +54,7 @@ impl Authenticator {
         Self {
             verifier: Verifier { logins, keys },
             attempts: Attempts::for_programs(),
+            logged_tokens: Attempts::default(),
             salt: random_text(),
             state: Mutex::default(),
         }
@@ -70,8 +76,9 @@ impl Authenticator {
             self.attempts.check(peer, user).map_err(locked_out)?;
         }
         let mut user = self.remembered(&key, &published.image);
-        if user.is_none() {
-            let done = self.begin(key, credentials, peer, &published.image).map_err(locked_out)?;
+        if user.is_none()
+            && let Some(done) = self.begin(key, credentials, peer, &published.image)?
+        {
             let _ = done.recv_async().await;
             user = self.remembered(&key, &published.image);
         }
@@ -97,7 +104,9 @@ impl Authenticator {
     }
 
     pub(super) fn expire(&self, now: Instant) {
-        self.state().good.retain(|_, it| now - it.1 < REMEMBERED);
+        let mut state = self.state();
+        state.good.retain(|_, it| now - it.1 < REMEMBERED);
+        state.tried.retain(|_, it| now - it.0 < REMEMBERED);
     }
 
     fn remembered(&self, key: &Fingerprint, image: &Image) -> Option<String> {
@@ -110,43 +119,57 @@ impl Authenticator {
         Some(verified.user.clone())
     }
 
-    /// Starts to verify credentials. Parallel requests with the same ones are one attempt. It counts at
-    /// once, because a caller could see from the wait alone that a guess is not remembered, and hang up.
+    /// Starts to verify credentials, unless they are known to be wrong. A new password counts at once,
+    /// because a caller could see from the wait alone that a guess is not remembered, and hang up.
     fn begin(
         self: &Arc<Self>,
         key: Fingerprint,
         credentials: Credentials,
         peer: IpAddr,
         image: &Arc<Image>,
-    ) -> Result<flume::Receiver<()>, LockedOut> {
+    ) -> Result<Option<flume::Receiver<()>>, Response> {
         let mut state = self.state();
         if let Some(done) = state.pending.get(&key) {
-            return Ok(done.clone());
+            return Ok(Some(done.clone()));
         }
-        // A token's user is not known yet, so each token counts as a user of its own.
-        let name = credentials.user().map_or_else(|| format!("{:?}", &key[..8]), str::to_owned);
-        self.attempts.begin(peer, &name)?;
+        if state.pending.len() >= PENDING_MAX {
+            return Err(Response::error(503, BUSY));
+        }
+        let (current, mut is_counted) = (Arc::downgrade(image), false);
+        if let Some((_, last)) = state.tried.get_mut(&key) {
+            if Weak::ptr_eq(last, &current) {
+                return Ok(None);
+            }
+            *last = current;
+        } else if let Some(user) = credentials.user() {
+            self.attempts.begin(peer, user).map_err(locked_out)?;
+            state.tried.insert(key, (Instant::now(), current));
+            is_counted = true;
+        }
         let (running, done) = flume::bounded::<()>(1);
         state.pending.insert(key, done.clone());
         let (this, image) = (Arc::clone(self), Arc::clone(image));
         drop(off_thread(Box::new(move || {
             let outcome = this.verifier.verify(&credentials, &image);
+            let user = credentials.user();
             if let Err(why) = &outcome {
-                let user = credentials.user();
-                logging::info!(%peer, user, "a login at the schema registry failed: {}", why.escape_debug());
-            } else {
-                this.attempts.excuse(peer, &name);
+                if is_counted || user.is_none() && this.logged_tokens.begin(peer, "").is_ok() {
+                    logging::info!(%peer, user, "a login at the schema registry failed: {}", why.escape_debug());
+                }
+            } else if let Some(user) = user.filter(|_| is_counted) {
+                this.attempts.excuse(peer, user);
             }
             this.finish(key, outcome.ok());
             drop(running);
         })));
-        Ok(done)
+        Ok(Some(done))
     }
 
     fn finish(&self, key: Fingerprint, verified: Option<Verified>) {
         let mut state = self.state();
         state.pending.remove(&key);
         let Some(verified) = verified else { return };
+        state.tried.remove(&key);
         if state.good.len() >= GOOD_MAX {
             let oldest = state.good.values().map(|it| it.1).min();
             state.good.retain(|_, it| Some(it.1) != oldest);
@@ -167,6 +190,8 @@ const MISSING: &str = "Unauthorized: the cluster requires a login; send a user's
     (Basic) or an OAuth token (Bearer)";
 const WRONG: &str = "Unauthorized: the user name or password is wrong";
 const INVALID: &str = "Unauthorized: the token is not valid; the node's log has the reason";
+const BUSY: &str = "The schema registry is busy with logins; try again in a moment";
+const PENDING_MAX: usize = 1_024;
 const REMEMBERED: Duration = Duration::from_secs(60);
 /// One for each connection.
 const GOOD_MAX: usize = 4_096;

@@ -83,3 +83,31 @@ fn guesses_count_even_if_their_sender_hangs_up() {
         assert_eq!([status(&logins, 1, RIGHT).await, status(&logins, 2, RIGHT).await], [429, 200]);
     });
 }
+
+#[test]
+fn an_outdated_password_and_invalid_tokens_lock_nobody_out() {
+    run(async {
+        let logins = offering(MechanismKind::Plain);
+        for round in 0..40 {
+            assert_eq!(status(&logins, 1, GUESS).await, 401);
+            assert_eq!(status(&logins, 1, &format!("Bearer a.b.{round}")).await, 401);
+        }
+        assert_eq!(status(&logins, 1, RIGHT).await, 200);
+        assert_eq!(logins.state().tried.len(), 1);
+        logins.expire(Instant::now() + REMEMBERED);
+        assert!(logins.state().tried.is_empty());
+    });
+}
+
+#[test]
+fn logins_that_wait_are_limited() {
+    run(async {
+        let (logins, _stalls) = (offering(MechanismKind::Plain), stall());
+        let (peer, image) = (IpAddr::from([10, 0, 0, 1]), Arc::<Image>::default());
+        let queued = (0..=PENDING_MAX).filter(|it| {
+            let key = fingerprint("", it.to_string().as_bytes());
+            logins.begin(key, Credentials::Token(String::new()), peer, &image).is_ok()
+        });
+        assert_eq!(queued.count(), PENDING_MAX);
+    });
+}
