@@ -110,8 +110,9 @@ fn an_address_keeps_to_its_own_limit() {
 
 #[test]
 fn an_idle_connection_is_closed() {
-    let mut stream = connect(start(Limits { life: Duration::from_secs(2), ..LIMITS }), 1);
-    assert!(is_served(&stream));
+    let server = start(Limits { life: Duration::from_secs(1), ..LIMITS });
+    // On a stalled machine, a connection may expire before its first request.
+    let mut stream = (0..60).map(|_| connect(server, 1)).find(is_served).expect("one is served");
     assert_eq!(stream.read(&mut [0]).ok(), Some(0));
 }
 

@@ -99,7 +99,10 @@ impl Dev<'_> {
             }
             if self.running().all(|(_, node)| node.is_ready) {
                 let deadline = *deadline.get_or_insert_with(|| Instant::now() + VOTERS_TIMEOUT);
-                if self.has_voters() || Instant::now() >= deadline {
+                // A node prints its registry's URL after its ready line.
+                let has_urls = self.layout.registry(1).is_none()
+                    || self.running().all(|(_, node)| node.registry.is_some());
+                if has_urls && self.has_voters() || Instant::now() >= deadline {
                     return Ok(true);
                 }
             }
