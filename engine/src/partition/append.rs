@@ -174,13 +174,15 @@ impl Partition {
         self: &Rc<Self>,
         records: Slice,
         end: Offset,
+        expected_epoch: Option<LeaderEpoch>,
     ) -> Option<Result<Appended, AppendError>> {
         let appends = self.log.append_lock.lock().await;
         self.begin_pending_role();
         if self.log.log_end() != end.0 {
             return None;
         }
-        let appended = self.append_admitted(&records, AppendOptions::default()).await;
+        let options = AppendOptions { expected_epoch, ..AppendOptions::default() };
+        let appended = self.append_admitted(&records, options).await;
         Some(self.end_append(appends, appended))
     }
 

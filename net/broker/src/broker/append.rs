@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::buf::Slice;
-use engine::ids::BrokerId;
+use engine::ids::{BrokerId, Offset};
 use engine::partition::{Acks, AppendOptions, Origin};
 use futures_util::future::{Either, select};
 use replication::cores::PartitionKey;
@@ -17,7 +17,7 @@ use wire::primitives::Records;
 use super::BrokerCore;
 use super::leadership::{self, Access};
 use crate::calls::Failure;
-use crate::calls::append::{AppendBatch, BatchAppended};
+use crate::calls::append::{AppendAt, AppendBatch, BatchAppended};
 use crate::core::{Floor, Serve};
 
 /// Returns the batch's first offset once it is committed. `name` is the name of the topic.
@@ -56,6 +56,29 @@ impl Serve<BrokerCore> for AppendBatch {
             match select(pin!(log.acked(end)), core.deadlines.at(core.rt.now() + TIMEOUT)).await {
                 Either::Left((acked, _)) => {
                     acked.map(|()| first).map_err(|error| Failure::from_error(&error))
+                }
+                Either::Right(_) => Err(Failure::bare(ErrorCode::REQUEST_TIMED_OUT)),
+            }
+        })
+    }
+}
+
+/// Runs on the core that owns the partition.
+impl Serve<BrokerCore> for AppendAt {
+    fn serve(
+        core: Rc<BrokerCore>,
+        Self { key, leader_epoch, end, batch }: Self,
+    ) -> impl Future<Output = Result<bool, Failure>> + 'static {
+        cold::boxed(async move {
+            let log = leadership::open(&core, key, Access::LEADER).map_err(Failure::bare)?;
+            let appended = log.append_at(Slice::from_vec(batch), Offset(end), leader_epoch).await;
+            let Some(appended) = appended else {
+                return Ok(false);
+            };
+            let end = appended.map_err(|error| Failure::from_error(&error))?.end();
+            match select(pin!(log.acked(end)), core.rt.sleep(TIMEOUT)).await {
+                Either::Left((acked, _)) => {
+                    acked.map(|()| true).map_err(|it| Failure::from_error(&it))
                 }
                 Either::Right(_) => Err(Failure::bare(ErrorCode::REQUEST_TIMED_OUT)),
             }

@@ -29,6 +29,7 @@ pub mod moves;
 pub(crate) mod publish;
 mod publisher;
 mod queues;
+pub mod read;
 mod register;
 mod reopen;
 pub mod repair;

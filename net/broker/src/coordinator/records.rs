@@ -1,10 +1,12 @@
-//! Reads a partition of a coordinator's internal topic from start to end.
+//! Reads the batches and records of the topics that brokers keep for themselves.
 
 use std::rc::Rc;
 
 use engine::batch::header::{BatchView, Batches};
 use engine::batch::legacy::to_format_2;
+use engine::batch::records::{Record, Records};
 use engine::compress::{Codec, Codecs};
+use engine::ids::LeaderEpoch;
 use engine::partition::{Partition, ReadBound, ReadSpec};
 use engine::rt::Rt;
 
@@ -45,6 +47,43 @@ pub(crate) async fn each_batch(
         }
     }
     Ok(())
+}
+
+/// Calls `visit` for each record in fetched `bytes` from offset `from` on, with its offset. Returns the offset
+/// after the last whole batch, and that batch's leader epoch. An error continues a sentence about the partition.
+pub fn each_record(
+    bytes: &[u8],
+    from: i64,
+    visit: &mut dyn FnMut(i64, &Record<'_>),
+) -> Result<(i64, Option<LeaderEpoch>), String> {
+    let (mut until, mut epoch) = (from, None);
+    let (mut codecs, mut opened) = (Codecs::default(), Vec::new());
+    let upgraded = to_format_2(bytes, &mut codecs, OPENED_BYTES_MAX);
+    let upgraded = upgraded.map_err(|error| format!("is damaged: {error}"))?;
+    for batch in Batches::new(&upgraded).map_while(Result::ok) {
+        let damaged = |why: String| format!("is damaged at offset {}: {why}", batch.base_offset);
+        until = until.max(batch.next_offset().0);
+        epoch = Some(batch.leader_epoch).filter(|it| *it != LeaderEpoch::NONE);
+        if batch.attributes.is_control() {
+            continue;
+        }
+        if !batch.checksum_holds() {
+            return Err(damaged("the batch does not match its checksum".to_owned()));
+        }
+        let payload = open(&batch, &mut codecs, &mut opened).map_err(damaged)?;
+        let all = Records::new(payload, batch.records_count);
+        for record in all.map_err(|error| damaged(error.to_string()))? {
+            let record = record.map_err(|error| damaged(error.to_string()))?;
+            let offset = record.offset(&batch).0;
+            if offset >= from {
+                visit(offset, &record);
+            }
+        }
+    }
+    match until == from && !bytes.is_empty() {
+        true => Err(format!("has no whole batch at offset {from}")),
+        false => Ok((until, epoch)),
+    }
 }
 
 /// The records of a batch, decompressed into `opened` where they are compressed.

@@ -1,5 +1,6 @@
-//! The call by which a broker writes to an ordinary topic.
+//! The calls by which a broker writes to an ordinary topic.
 
+use engine::ids::LeaderEpoch;
 use replication::cores::PartitionKey;
 
 use super::Failure;
@@ -12,3 +13,12 @@ pub struct AppendBatch {
 
 /// The batch's first offset.
 pub type BatchAppended = Result<i64, Failure>;
+
+/// Like [`AppendBatch`], but only if the log ends at `end`. The response is false if it does not.
+pub struct AppendAt {
+    pub key: PartitionKey,
+    /// If given, the append fails in any other leader epoch.
+    pub leader_epoch: Option<LeaderEpoch>,
+    pub end: i64,
+    pub batch: Vec<u8>,
+}

@@ -22,6 +22,7 @@ pub mod no_host;
 pub mod node;
 pub mod produce;
 pub mod quorum;
+pub mod read;
 pub mod sessions;
 pub mod share_groups;
 pub mod share_partitions;
@@ -47,7 +48,7 @@ use replication::controller::update_features::UpdateFeatures;
 use smallvec::SmallVec;
 
 use self::acls::GetAclState;
-use self::append::AppendBatch;
+use self::append::{AppendAt, AppendBatch};
 use self::broker::{
     ApplyChange, ChooseNewDirectories, DeletePartitions, FailDirectory, FinishAppends,
     GatherLogEnds, GatherPositions, MeasureLoads, MovePartitions, OpenPartitions, PartitionMoved,
@@ -79,6 +80,7 @@ use self::quorum::{
     AdmitNode, AwaitMetadataLog, ChangeVoters, DescribeLeader, ForeignRequest, GetQuorumLeader,
     ListControllers, ReadMetadataLog, ReadSnapshot, VoterRequest,
 };
+use self::read::ReadBatches;
 use self::sessions::SessionCall;
 use self::share_groups::{
     ChangeShareOffsets, DescribeShareGroups, ListSharePartitions, ShareGroupBeat,
@@ -88,10 +90,7 @@ use self::share_state::ShareStateCall;
 use self::streams::{
     BeginTopicCreation, DescribeStreamsGroups, EndTopicCreation, StreamsGroupBeat,
 };
-use self::tier::{
-    AppendRemoteMetadata, CheckFence, ManageTier, ReadRemoteMetadata, SubscribeCatalog,
-    TrimRemoteMetadata, UpdateCatalog,
-};
+use self::tier::{CheckFence, ManageTier, SubscribeCatalog, TrimRemoteMetadata, UpdateCatalog};
 use self::transactions::{
     AddToTxn, CommitTxnOffsets, DescribeTxns, EndTransactions, EndTxn, FindOpenTransactions,
     InitTxnProducer, ListTxns, MarkPartitions,
@@ -164,10 +163,10 @@ macro_rules! every_call {
                 EndTransactions -> bool;
                 InspectSharePartition -> share_partitions::Inspected;
                 AppendBatch -> append::BatchAppended;
+                AppendAt -> Result<bool, Failure>;
+                ReadBatches -> read::BatchesRead, cancellable;
                 SubscribeCatalog -> Result<(), String>;
                 UpdateCatalog -> bool;
-                ReadRemoteMetadata -> tier::RemoteMetadataRead, cancellable;
-                AppendRemoteMetadata -> Result<bool, Failure>;
                 TrimRemoteMetadata -> Result<(), Failure>;
                 CheckFence -> tier::FenceChecked;
                 ManageTier -> tier::TierManaged;

@@ -10,6 +10,7 @@ use futures_util::future::{Either, select};
 use replication::cores::PartitionKey;
 use replication::image::Image;
 use wire::error_code::ErrorCode;
+use wire::msg::fetch::DEBUGGING_REPLICA;
 use wire::msg::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
@@ -71,6 +72,17 @@ impl Leaders<'_> {
         listed.filter(|it| it.code.is_ok()).map(|it| it.offset)
     }
 
+    /// The log start or log end offset of any replica. `None` unless it is in the leader epoch of the image.
+    pub async fn of_replica(
+        &self,
+        replica: BrokerId,
+        key: PartitionKey,
+        timestamp: i64,
+    ) -> Option<i64> {
+        let listed = self.list_offsets(replica, &[key], timestamp, DEBUGGING_REPLICA).await.pop();
+        listed.filter(|it| it.code.is_ok() && it.offset >= 0).map(|it| it.offset)
+    }
+
     /// The offsets of `keys`, which are sorted, for one of ListOffsets' special timestamps. Partitions are
     /// left out if they have no such offset, or if their leader does not report it in time.
     pub async fn offsets(
@@ -110,7 +122,11 @@ impl Leaders<'_> {
         let topics = keys.chunk_by(|a, b| a.topic == b.topic).filter_map(|keys| {
             let partitions = keys.iter().map(|key| ListOffsetsPartition {
                 partition_index: key.partition.0,
-                current_leader_epoch: -1,
+                current_leader_epoch: match self.image.topics().partition(key.topic, key.partition)
+                {
+                    Some(it) if replica_id == DEBUGGING_REPLICA => it.leader_epoch.0,
+                    _ => -1,
+                },
                 timestamp,
             });
             let name = &self.image.topics().get(keys[0].topic)?.name;

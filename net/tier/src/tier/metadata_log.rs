@@ -1,35 +1,23 @@
 //! `__remote_log_metadata`: creates it, writes to it and reads it, as an ordinary client would. Its leaders
 //! may be Apache Kafka's.
 
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use engine::batch::builder::{BatchBuilder, BatchOptions, NewRecord};
-use engine::batch::header::Batches;
-use engine::batch::records::Records as BatchRecords;
-use engine::buf::Slice;
 use engine::compress::Codecs;
-use engine::error::ReadError;
-use engine::ids::{BrokerId, Offset, PartitionId, TopicId};
-use engine::partition::{ReadBound, ReadSpec};
+use engine::ids::{BrokerId, PartitionId, TopicId};
 use engine::tier::fact::TierFact;
 use engine::tier::record::{METADATA_TOPIC, MetadataRecord, metadata_partition};
-use futures_util::future::select;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
-use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
-use wire::primitives::Records;
 
 use super::TierCore;
 use crate::broker::append::append_batch;
-use crate::broker::leadership::{self, Access};
+use crate::broker::read::LeaderReader;
 use crate::calls::Failure;
-use crate::calls::tier::{ReadRemoteMetadata, RemoteMetadata, RemoteMetadataRead};
+use crate::calls::read::{Committed, ReadBatches};
 use crate::coordinator::{records, topic};
-use crate::core::{Floor, Serve};
-use crate::peer::Channel;
-use crate::peer::offsets::Leaders;
 
 /// The partition of the metadata topic that has the records of the partition `of`. Creates the topic if it
 /// is missing.
@@ -115,7 +103,7 @@ fn describe(verb: &str, key: PartitionKey, leader: BrokerId, failure: &Failure) 
 /// Reads one partition of the metadata topic, on a connection of its own.
 pub(super) struct Reader {
     key: PartitionKey,
-    connection: Option<Channel>,
+    batches: LeaderReader,
 }
 
 /// The result of a read.
@@ -128,7 +116,7 @@ pub(super) enum Read {
 
 impl Reader {
     pub(super) fn new(key: PartitionKey) -> Self {
-        Self { key, connection: None }
+        Self { key, batches: LeaderReader::default() }
     }
 
     /// Reads the next committed records. If it `waits`, an empty result takes some seconds. Cancel-safe.
@@ -139,104 +127,17 @@ impl Reader {
         waits: bool,
     ) -> Result<Read, String> {
         let (key, leader) = (self.key, leader_of(core, self.key)?);
-        let call = ReadRemoteMetadata { key, from, waits };
-        let read = match core.partitions.home(key).filter(|_| leader == core.node.id) {
-            Some(home) => core.call(home.core, call).await.map_err(|it| Failure::from_error(&it)),
-            None => Ok(self.fetch(core, leader, call).await),
-        };
-        match read.flatten().map_err(|failure| describe("read", key, leader, &failure))? {
-            RemoteMetadata::OutOfRange { log_start } => Ok(Read::OutOfRange { log_start }),
-            RemoteMetadata::Batches { bytes, high_watermark } => {
+        let call = ReadBatches { key, from, waits, leader_epoch: None, last_epoch: None };
+        let read = self.batches.read(&core.broker, METADATA_TOPIC, leader, call).await;
+        match read.map_err(|failure| describe("read", key, leader, &failure))? {
+            Committed::OutOfRange { log_start } => Ok(Read::OutOfRange { log_start }),
+            Committed::Diverged => Err(format!("broker {leader} reports a diverging epoch")),
+            Committed::Batches { bytes, high_watermark, .. } => {
                 let (records, until) = decode(core, key, &bytes, from)?;
                 records.iter().for_each(|(offset, record)| report(core, *offset, record));
                 Ok(Read::Records { records, until, high_watermark })
             }
         }
-    }
-
-    async fn fetch(
-        &mut self,
-        core: &TierCore,
-        leader: BrokerId,
-        ReadRemoteMetadata { key, from, waits }: ReadRemoteMetadata,
-    ) -> RemoteMetadataRead {
-        let peers = &core.broker.peers;
-        let endpoint = peers.broker_endpoint(leader);
-        let endpoint = endpoint.ok_or_else(|| Failure::network("it has no listener"))?;
-        // It is put back only after a success: a cancelled read leaves a response behind, and a rejection
-        // may come from another broker that has taken the leader's address.
-        let channel = match self.connection.take().filter(|it| *it.endpoint() == endpoint) {
-            Some(channel) => channel,
-            None => peers.brokers.open(&endpoint, TIMEOUT).await.map_err(Failure::network)?,
-        };
-        let partition = FetchPartition {
-            partition: key.partition.0,
-            fetch_offset: from,
-            partition_max_bytes: READ_BYTES as i32,
-            ..FetchPartition::default()
-        };
-        let (topic_id, partitions) = (key.topic.0, vec![partition].into());
-        let request = FetchRequest {
-            max_wait_ms: if waits { WAIT.as_millis() as i32 } else { 0 },
-            min_bytes: 1,
-            max_bytes: READ_BYTES as i32,
-            topics: vec![FetchTopic { topic: METADATA_TOPIC, topic_id, partitions }].into(),
-            ..FetchRequest::default()
-        };
-        let frame = channel.ask(&request, WAIT + TIMEOUT).await.map_err(Failure::network)?;
-        let response: FetchResponse<'_> = frame.read().map_err(Failure::network)?;
-        let data = response.responses.first().and_then(|topic| topic.partitions.first());
-        let data = data.ok_or(Failure::bare(ErrorCode(response.error_code)))?;
-        match (ErrorCode(data.error_code), data.records) {
-            (ErrorCode::NONE, records) => {
-                self.connection = Some(channel);
-                let bytes = match records {
-                    Some(Records::Inline(bytes)) => frame.keep(bytes),
-                    _ => Slice::empty(),
-                };
-                Ok(RemoteMetadata::Batches { bytes, high_watermark: data.high_watermark })
-            }
-            (ErrorCode::OFFSET_OUT_OF_RANGE, _) => {
-                let image = &core.image();
-                let leaders =
-                    Leaders { core: peers, image, peers: &peers.brokers, timeout: TIMEOUT };
-                let log_start = leaders.log_start(key).await;
-                let unknown = || Failure::network("it does not tell its log start offset");
-                Ok(RemoteMetadata::OutOfRange { log_start: log_start.ok_or_else(unknown)? })
-            }
-            (code, _) => Err(Failure::bare(code)),
-        }
-    }
-}
-
-/// Runs on the core that owns the partition.
-impl Serve<TierCore> for ReadRemoteMetadata {
-    fn serve(
-        core: Rc<TierCore>,
-        Self { key, from, waits }: Self,
-    ) -> impl Future<Output = RemoteMetadataRead> + 'static {
-        cold::boxed(async move {
-            let open =
-                || leadership::open(&core.broker, key, Access::LEADER).map_err(Failure::bare);
-            let (from, up_to) = (Offset(from), ReadBound::HighWatermark);
-            if waits {
-                let readable = open()?.readable(from, up_to);
-                select(readable, pin!(core.rt.sleep(WAIT))).await;
-            }
-            let spec = ReadSpec { from, max_bytes: READ_BYTES, at_least_one: true, up_to };
-            match open()?.read(spec).await {
-                Ok(read) => Ok(RemoteMetadata::Batches {
-                    bytes: Slice::from_vec(
-                        read.slices.iter().flat_map(|it| it.iter().copied()).collect(),
-                    ),
-                    high_watermark: read.offsets.high_watermark.0,
-                }),
-                Err(ReadError::OutOfRange { log_start, .. }) => {
-                    Ok(RemoteMetadata::OutOfRange { log_start: log_start.0 })
-                }
-                Err(error) => Err(Failure::from_error(&error)),
-            }
-        })
     }
 }
 
@@ -248,49 +149,25 @@ fn decode(
     bytes: &[u8],
     from: i64,
 ) -> Result<(Vec<(i64, MetadataRecord)>, i64), String> {
-    let (mut found, mut until) = (Vec::new(), from);
-    let (mut codecs, mut opened) = (Codecs::default(), Vec::new());
-    let name = format!("{METADATA_TOPIC}-{}", key.partition.0);
-    for batch in Batches::new(bytes).map_while(Result::ok) {
-        let damaged =
-            |why: String| format!("{name} is damaged at offset {}: {why}", batch.base_offset);
-        until = until.max(batch.next_offset().0);
-        if batch.attributes.is_control() {
-            continue;
-        }
-        if !batch.checksum_holds() {
-            return Err(damaged("the batch does not match its checksum".to_owned()));
-        }
-        let payload = records::open(&batch, &mut codecs, &mut opened).map_err(damaged)?;
-        let all = BatchRecords::new(payload, batch.records_count);
-        for record in all.map_err(|error| damaged(error.to_string()))? {
-            let record = record.map_err(|error| damaged(error.to_string()))?;
-            let offset = record.offset(&batch).0;
-            match MetadataRecord::decode(record.value.unwrap_or_default()) {
-                Ok(record) => {
-                    found.extend(record.filter(|_| offset >= from).map(|it| (offset, it)))
-                }
-                Err(error) => {
-                    if let Some(suppressed) = core.log_limit.pass(core.rt.now()) {
-                        logging::warn!(
-                            suppressed,
-                            "skipping the record at offset {offset} of {name}: {error}"
-                        );
-                    }
+    let (mut found, name) = (Vec::new(), format!("{METADATA_TOPIC}-{}", key.partition.0));
+    let visited =
+        records::each_record(bytes, from, &mut |offset, record| match MetadataRecord::decode(
+            record.value.unwrap_or_default(),
+        ) {
+            Ok(record) => found.extend(record.map(|it| (offset, it))),
+            Err(error) => {
+                if let Some(suppressed) = core.log_limit.pass(core.rt.now()) {
+                    logging::warn!(
+                        suppressed,
+                        "skipping the record at offset {offset} of {name}: {error}"
+                    );
                 }
             }
-        }
-    }
-    match until == from && !bytes.is_empty() {
-        true => Err(format!("{name} has no whole batch at offset {from}")),
-        false => Ok((found, until)),
-    }
+        });
+    let (until, _) = visited.map_err(|why| format!("{name} {why}"))?;
+    Ok((found, until))
 }
 
-const READ_BYTES: usize = 1 << 20;
-/// How long a read waits for records.
-const WAIT: Duration = Duration::from_secs(5);
-const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a new topic may take to reach this core's metadata, and how often that is checked.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 const PUBLISH_POLL: Duration = Duration::from_millis(10);

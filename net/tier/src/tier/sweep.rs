@@ -3,21 +3,17 @@
 //! It runs on core 0 of the leader of each partition of that topic, so it also sees segments whose replicas
 //! are gone. The [`Ledger`] and each topic's [`Fate`] decide. An object that no record names is never deleted.
 
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use cold::BTreeMap;
-use engine::buf::Slice;
 use engine::ids::{LeaderEpoch, Offset};
 use engine::tier::Tier;
 use engine::tier::record::{METADATA_TOPIC, RemoteSegment, SegmentState};
-use futures_util::future::{Either, select};
 use futures_util::{StreamExt, stream};
 use replication::controller::tiering::deletions;
 use replication::cores::PartitionKey;
 use replication::image::Image;
-use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 
 use super::delete::{DELETIONS_MAX, delete_objects, delete_segment, update};
@@ -26,7 +22,8 @@ use super::ledger::{Ledger, Segment};
 use super::{TierCore, fence, metadata_log};
 use crate::broker::leadership::{self, Access};
 use crate::calls::Failure;
-use crate::calls::tier::{AppendRemoteMetadata, TrimRemoteMetadata};
+use crate::calls::append::AppendAt;
+use crate::calls::tier::TrimRemoteMetadata;
 use crate::core::deadlines::millis;
 use crate::core::{Floor, Serve};
 
@@ -152,7 +149,8 @@ impl Sweeper {
             .collect();
         if !started.is_empty() {
             let (end, batch) = (self.ledger.next, metadata_log::batch_of(core, &started));
-            if !call_home(core, key, AppendRemoteMetadata { key, end, batch }).await? {
+            let append = AppendAt { key, leader_epoch: None, end, batch };
+            if !call_home(&core.broker, key, append).await? {
                 return Ok(Vec::new());
             }
             (end..).zip(&started).for_each(|(at, record)| metadata_log::report(core, at, record));
@@ -188,34 +186,13 @@ impl Sweeper {
 }
 
 /// Sends a call to the core that owns the partition.
-async fn call_home<T, C>(core: &Rc<TierCore>, key: PartitionKey, call: C) -> Result<T, String>
+async fn call_home<F: Floor, T, C>(core: &Rc<F>, key: PartitionKey, call: C) -> Result<T, String>
 where
-    C: Serve<TierCore, Answer = Result<T, Failure>>,
+    C: Serve<F, Answer = Result<T, Failure>>,
 {
     let home = core.partitions.home(key).ok_or("the partition has left this broker")?;
     let outcome = core.call(home.core, call).await.map_err(|error| error.to_string())?;
     outcome.map_err(|failure| failure.to_string())
-}
-
-impl Serve<TierCore> for AppendRemoteMetadata {
-    fn serve(
-        core: Rc<TierCore>,
-        Self { key, end, batch }: Self,
-    ) -> impl Future<Output = Result<bool, Failure>> + 'static {
-        cold::boxed(async move {
-            let log = leadership::open(&core.broker, key, Access::LEADER).map_err(Failure::bare)?;
-            let Some(appended) = log.append_at(Slice::from_vec(batch), Offset(end)).await else {
-                return Ok(false);
-            };
-            let end = appended.map_err(|error| Failure::from_error(&error))?.end();
-            match select(pin!(log.acked(end)), core.rt.sleep(COMMIT_TIMEOUT)).await {
-                Either::Left((acked, _)) => {
-                    acked.map(|()| true).map_err(|it| Failure::from_error(&it))
-                }
-                Either::Right(_) => Err(Failure::bare(ErrorCode::REQUEST_TIMED_OUT)),
-            }
-        })
-    }
 }
 
 impl Serve<TierCore> for TrimRemoteMetadata {
@@ -239,4 +216,3 @@ const SOON: Duration = Duration::from_secs(30);
 const BATCH_MAX: usize = 500;
 /// The batches of one sweep, including those that lost against another writer.
 const ROUNDS_MAX: usize = 100;
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
