@@ -38,3 +38,4 @@ pub mod volume;
 mod waiters;
 
 pub use log::cx;
+pub use waiters::{FifoGuard, FifoLock, FifoWait};

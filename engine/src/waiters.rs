@@ -129,7 +129,7 @@ impl Drop for Entry<'_> {
 
 /// A lock that is granted strictly in request order.
 #[derive(Default)]
-pub(crate) struct FifoLock {
+pub struct FifoLock {
     /// Ticket of the holder.
     holder: Cell<Option<NonZeroU64>>,
     /// The number of tickets issued.
@@ -142,14 +142,14 @@ pub(crate) struct FifoLock {
 type LockQueue = RefCell<VecDeque<(NonZeroU64, Waker)>>;
 
 /// Holds a [`FifoLock`] until dropped.
-pub(crate) struct FifoGuard<'a>(&'a FifoLock);
+pub struct FifoGuard<'a>(&'a FifoLock);
 
 /// Like [`FifoGuard`], but keeps the lock alive through an `Rc`.
 pub(crate) struct OwnedFifoGuard(Rc<FifoLock>);
 
 impl FifoLock {
     /// Waits until the lock is free. The place in the queue is taken at the first poll.
-    pub(crate) fn lock(&self) -> FifoWait<'_> {
+    pub fn lock(&self) -> FifoWait<'_> {
         FifoWait { lock: self, ticket: None }
     }
 
@@ -188,7 +188,7 @@ impl FifoLock {
 }
 
 /// A place in a [`FifoLock`]'s queue.
-pub(crate) struct FifoWait<'a> {
+pub struct FifoWait<'a> {
     lock: &'a FifoLock,
     ticket: Option<NonZeroU64>,
 }

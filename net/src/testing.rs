@@ -44,7 +44,11 @@ impl Shell {
             .into_iter()
             .map(|port| {
                 let rt = world.rt(sim_node, port.core());
-                ApiCore::new(Core::new(rt, Arc::clone(&node), Rc::new(port)), COLD_CODE)
+                ApiCore::new(
+                    Core::new(rt, Arc::clone(&node), Rc::new(port)),
+                    Default::default(),
+                    COLD_CODE,
+                )
             })
             .collect();
         for core in &cores {

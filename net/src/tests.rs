@@ -37,6 +37,7 @@ mod proposals;
 mod quorum_replica;
 mod quorums;
 mod quotas;
+mod registry_shell;
 mod replicas;
 mod responses;
 mod secured;

@@ -7,6 +7,9 @@ pub const NAME_LEN_MAX: usize = 249;
 pub const INTERNAL_TOPICS: [&str; 3] =
     ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
+/// The schema registry's topic. Other registries write it as clients, so it is not flagged as internal.
+pub const SCHEMAS: &str = "_schemas";
+
 /// The metadata log: not a topic that anyone may create.
 pub const CLUSTER_METADATA: &str = "__cluster_metadata";
 

@@ -12,6 +12,7 @@ pub(super) const SHELL: &[&str] = &[
     "net/metadata/src",
     "net/broker/src",
     "net/tier/src",
+    "net/schema_registry/src",
     "net/api/src",
     "net/cold_api/src",
     "net/src",
@@ -38,6 +39,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("share", &["calls", "core", "error_codes", "broker", "coordinator"]),
     ("tier", &["calls", "core", "error_codes", "peer", "controller", "broker", "coordinator"]),
     (
+        "schema_registry",
+        &["calls", "core", "peer", "quorum", "controller", "broker", "coordinator"],
+    ),
+    (
         "api",
         &[
             "mesh",
@@ -52,6 +57,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "coordinator",
             "share",
             "tier",
+            "schema_registry",
         ],
     ),
     (
@@ -71,6 +77,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "coordinator",
             "share",
             "tier",
+            "schema_registry",
             "api",
         ],
     ),

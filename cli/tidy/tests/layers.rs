@@ -29,6 +29,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("net/metadata", BELOW_LAYERS),
     ("net/broker", BELOW_LAYERS),
     ("net/tier", BELOW_LAYERS),
+    ("net/schema_registry", &["admin", "engine", "logging", "registry", "replication", "wire"]),
     ("net/api", BELOW_LAYERS),
     ("net/cold_api", BELOW_LAYERS),
     (
@@ -102,6 +103,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("net/metadata", "net-metadata"),
     ("net/broker", "net-broker"),
     ("net/tier", "net-tier"),
+    ("net/schema_registry", "net-schema-registry"),
     ("net/api", "net-api"),
     ("net/cold_api", "net-cold-api"),
     ("net", "net"),

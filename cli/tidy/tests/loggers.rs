@@ -12,8 +12,15 @@ const RENAMED: &str = "net/logging/src/renamed.rs";
 /// The crates that write to the broker's log.
 const CRATES: [&str; 5] = ["admin", "coordinator", "engine", "net", "replication"];
 /// The crates below `net` that hold its layers. They log as `net`, with the macros of `logging`.
-const LAYERS: [&str; 6] =
-    ["net/core", "net/metadata", "net/broker", "net/tier", "net/api", "net/cold_api"];
+const LAYERS: [&str; 7] = [
+    "net/core",
+    "net/metadata",
+    "net/broker",
+    "net/tier",
+    "net/schema_registry",
+    "net/api",
+    "net/cold_api",
+];
 const MACROS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
 pub(super) fn unlisted(tree: &Tree) -> Vec<Finding> {

@@ -108,6 +108,7 @@ fn page(
     let shared = shared.iter().map(|((group, topic), it)| (vec![&**group, &**topic], it));
     page.table(&shared.take(limits.lags).collect::<Vec<_>>());
     one(&mut page, all().map(|counts| &counts.transactions));
+    page.one(&report.registry);
     page.one(&controller(report).snapshot());
     page.one(&quorum(report).snapshot());
     page.one(&node(report).snapshot());

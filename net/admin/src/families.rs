@@ -215,6 +215,21 @@ engine::metrics! {
 }
 
 engine::metrics! {
+    /// This node's schema registry.
+    pub RegistryMetrics {
+        subjects: Gauge "Subjects, including soft-deleted ones",
+        schemas: Gauge "Schema ids in use",
+        memory_bytes: Gauge "Estimated memory used by the schemas",
+        unreadable_records: Gauge "Records of _schemas that were skipped, because they are damaged or did not fit",
+        failing: Gauge "1 if _schemas could not be followed for the last five seconds, else 0",
+        requests: Counter "Calls of the REST API, over HTTP or a Kafka listener",
+        requests_failed: Counter "Calls that got a status of 500 or above",
+        writes: Counter "Calls whose change was committed",
+        write_conflicts: Counter "Appends that were rejected because another write came first, and were decided again",
+    }
+}
+
+engine::metrics! {
     /// The cluster according to this node's metadata image.
     pub(crate) ControllerMetrics {
         active: Gauge "1 if this node is the active controller, else 0",
@@ -321,6 +336,7 @@ const FAMILIES: &[(&str, &[Description])] = &[
     ("Share partitions", ShareMetrics::DESCRIPTIONS),
     ("Deliveries of share groups", ShareGroupMetrics::DESCRIPTIONS),
     ("Transactions", TransactionMetrics::DESCRIPTIONS),
+    ("Schema registry", RegistryMetrics::DESCRIPTIONS),
     ("Metadata and controller", ControllerMetrics::DESCRIPTIONS),
     ("Quorum", QuorumMetrics::DESCRIPTIONS),
     ("Node", NodeMetrics::DESCRIPTIONS),

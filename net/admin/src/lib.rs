@@ -118,6 +118,8 @@ pub struct Report {
     pub lags: Vec<Lag>,
     /// The metrics that clients have pushed. Only in a report with counters.
     pub pushed: pushed::Pushed,
+    /// The schema registry's metrics.
+    pub registry: engine::meter::Snapshot,
 }
 
 /// The phase of a node's life cycle.

@@ -201,6 +201,7 @@ mod tests {
             disks: Vec::new(),
             lags: Vec::new(),
             pushed: Default::default(),
+            registry: Default::default(),
         };
         let mut cached = Cached::new(Renderer::new(Limits { topics: 0, lags: 0 }, 0));
         let mut first = report(vec![shot("a"), None]);

@@ -109,6 +109,7 @@ fn bare(phase: Phase, shots: Vec<Option<CoreReport>>) -> Report {
         disks: Vec::new(),
         lags: Vec::new(),
         pushed: Default::default(),
+        registry: Default::default(),
     }
 }
 

@@ -5,6 +5,7 @@ pub mod api;
 use net_broker::{broker, coordinator};
 use net_core::{calls, conn, core, error_codes, peer};
 use net_metadata::controller;
+use net_schema_registry::schema_registry;
 
 /// Marks the calls that this crate serves; see [`Serve`](core::Serve).
 pub enum ColdApis {}

@@ -89,6 +89,7 @@ const LOGGERS: &[&str] = &[
     "net.mesh",
     "net.node",
     "net.quorum",
+    "net.schema_registry",
     "net.share",
     "net.tier",
     "replication",

@@ -3,7 +3,7 @@
 use config::cordon::ALL;
 use engine::ids::BrokerId;
 use replication::balance::{self, Obstacle, Racks};
-use replication::controller::names::is_internal;
+use replication::controller::names::{SCHEMAS, is_internal};
 
 use crate::plan::{Move, Reassignment};
 use crate::survey::Survey;
@@ -104,7 +104,9 @@ impl Undo {
 fn shrink_internal_topics(model: &mut balance::Cluster, id: BrokerId) {
     let others = model.brokers.iter().filter(|it| it.id != id && !it.cordoned);
     let others: Vec<_> = others.map(|it| it.id).collect();
-    for it in model.partitions.iter_mut().filter(|it| is_internal(&it.topic)) {
+    for it in
+        model.partitions.iter_mut().filter(|it| is_internal(&it.topic) || &*it.topic == SCHEMAS)
+    {
         let is_everywhere = !others.is_empty() && others.iter().all(|other| it.isr.contains(other));
         if is_everywhere && it.replicas.contains(&id) && !it.is_reassigning() {
             it.removing.push(id);

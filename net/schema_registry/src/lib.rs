@@ -2,4 +2,6 @@
 
 pub mod schema_registry;
 
-use net_core::calls;
+use net_broker::{broker, coordinator};
+use net_core::{calls, core, peer};
+use net_metadata::{controller, quorum};

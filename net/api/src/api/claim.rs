@@ -62,7 +62,8 @@ impl Cx {
         self.claim_bytes(elements * ELEMENT_BYTES).await;
     }
 
-    async fn claim_bytes(&self, bytes: usize) {
+    /// Like [`Cx::claim`], for a response of a known size.
+    pub async fn claim_bytes(&self, bytes: usize) {
         // Release the old reservation first: a waiting request must not hold memory that others in
         // the queue wait for.
         drop(self.claimed.take());

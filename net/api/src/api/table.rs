@@ -112,6 +112,8 @@ macro_rules! every_api {
     ShareInspect: cold share_inspect(ShareInspectRequest) ordered, needs(each(Describe, Group)), budget(16 KiB);
     ManageTier: cold manage_tier(whole) ordered, needs(cluster(Describe)), budget(16 KiB);
     RestoreMetadata: cold restore_metadata(whole) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(64 KiB);
+    SchemaRegistry: cold schema_registry(SchemaRegistryRequest) ordered, needs(each(Describe, Topic)), budget(16 KiB);
+    AppendSchemas: cold append_schemas(AppendSchemasRequest) ordered, needs(cluster(ClusterAction)), budget(4 KiB);
     } };
 }
 

@@ -9,6 +9,7 @@ use engine::tier::record::METADATA_TOPIC;
 use replication::controller::agreement::accepts_replicas;
 use replication::controller::create::NewTopic;
 use replication::image::Image;
+use replication::names::SCHEMAS;
 
 /// The internal topic that stores groups and their offsets.
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
@@ -37,6 +38,8 @@ pub fn new_topic(name: &str, config: &Config, image: &Image, uptime: Duration) -
             let wanted = config.transaction_state_log_replication_factor;
             Some(transaction_state(config, replicas(key, wanted)))
         }
+        // A client that auto-creates it must not give it another shape.
+        SCHEMAS if config.has_registry() => Some(schemas(config, image, uptime)),
         _ => None,
     }
 }
@@ -85,6 +88,28 @@ pub fn remote_log_metadata(
             set("remote.storage.enable", &false),
             set("unclean.leader.election.enable", &false),
             set("min.insync.replicas", &topic.min_isr.min(replicas.into())),
+        ],
+        ..NewTopic::default()
+    }
+}
+
+/// The definition of `_schemas`.
+pub fn schemas(config: &Config, image: &Image, uptime: Duration) -> NewTopic {
+    let (key, wanted) =
+        ("offsets.topic.replication.factor", config.offsets_topic_replication_factor);
+    let replicas = replicas(key, wanted, config, image, uptime);
+    let min_isr = config.transaction_state_log_min_isr.min(u32::try_from(replicas).unwrap_or(1));
+    NewTopic {
+        name: SCHEMAS.to_owned(),
+        partitions: 1,
+        replication_factor: replicas,
+        configs: vec![
+            set("cleanup.policy", &"compact"),
+            // Twice the registry's largest request, whatever the cluster's default is.
+            set("max.message.bytes", &(4 << 20)),
+            set("min.insync.replicas", &min_isr),
+            set("remote.storage.enable", &false),
+            set("unclean.leader.election.enable", &false),
         ],
         ..NewTopic::default()
     }

@@ -115,6 +115,7 @@ fn with_one_code(cx: &Cx, code: ErrorCode) -> Option<Reply> {
         JoinCluster: join_cluster::JoinClusterResponse { throttle_time_ms, error_message },
         ManageTier: manage_tier::ManageTierResponse { throttle_time_ms },
         RestoreMetadata: restore_metadata::RestoreMetadataResponse { throttle_time_ms },
+        AppendSchemas: append_schemas::AppendSchemasResponse { throttle_time_ms, error_message },
         UpdateRaftVoter: update_raft_voter::UpdateRaftVoterResponse { throttle_time_ms },
         UnregisterController: unregister_controller::UnregisterControllerResponse { throttle_time_ms, error_message },
     }

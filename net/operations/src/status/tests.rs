@@ -692,6 +692,16 @@ fn kept_segments_are_a_warning_unless_they_only_await_the_end_of_their_grace_per
 }
 
 #[test]
+fn a_registry_that_cannot_follow_its_topic_is_one_failure() {
+    let mut survey = healthy();
+    for id in [1, 2] {
+        facts_of(&mut survey, id).registry_failure = Some("_schemas has 2 partitions".into());
+        let status = judge(&survey);
+        assert_eq!((status.verdict(), kinds(&status)), ("failing", vec!["registry-fails"]));
+    }
+}
+
+#[test]
 fn a_retention_of_the_remote_metadata_is_a_risk_if_a_broker_may_apply_it() {
     let mut survey = healthy();
     for (id, verdict) in [(1, "at risk"), (2, "at risk"), (3, "well")] {

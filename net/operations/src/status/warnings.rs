@@ -19,6 +19,7 @@ pub(super) fn of(survey: &Survey, nodes: &[Node], counts: &Counts, now_ms: i64) 
         problems.extend(failed_replicas(survey, facts));
         problems.extend(certificate(facts, now_ms));
     }
+    problems.extend(registry(survey));
     problems.extend(versions(survey));
     problems.extend(ignored_settings(survey));
     problems.extend(clocks(survey));
@@ -34,6 +35,17 @@ pub(super) fn of(survey: &Survey, nodes: &[Node], counts: &Counts, now_ms: i64) 
         }
     }
     problems
+}
+
+fn registry(survey: &Survey) -> Option<Problem> {
+    let failing = || survey.nodes.values().flatten().filter(|it| it.registry_failure.is_some());
+    let why = failing().next()?.registry_failure.as_ref()?;
+    let text = format!(
+        "the schema registry fails on node {}: {why}",
+        some(failing().map(|it| it.node_id))
+    );
+    let fix = "give _schemas one compacted partition, and a leader that the brokers can read from";
+    Some(Level::Failing.problem("registry-fails", text, fix))
 }
 
 fn cordon(survey: &Survey, id: i32) -> Problem {

@@ -1,17 +1,23 @@
 //! The handle by which any thread reaches the registry: `ApiCore::registry` and `boot::Handle::registry`.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use admin::families::RegistryMetrics;
+use engine::meter::{Metrics, Snapshot};
+use futures_channel::oneshot;
 use futures_util::future::BoxFuture;
-use registry::{Allowed, Request, Response, SchemaId, Strategy};
+use registry::{Allowed, Request, Response, SchemaId, Step, Strategy};
 
+use super::budget::{BYTES_MAX, Budget, Permit, REQUESTS_MAX};
+use super::leader::Turns;
+use super::worker::{Decision, Denial, Job, Position, Worker};
 use crate::calls::connections::Principal;
 
 /// A node's schema registry. It exists before the cores start, and also while the registry is off.
-#[derive(Clone, Debug, Default)]
-pub struct Registry(Arc<AtomicU64>);
+#[derive(Clone, Default)]
+pub struct Registry(Arc<Shared>);
 
 /// The client whose ACLs apply to a call.
 #[derive(Clone, Debug)]
@@ -40,21 +46,180 @@ pub enum Verdict {
     Behind,
 }
 
+#[derive(Default)]
+struct Shared {
+    state: Mutex<State>,
+    removals: AtomicU64,
+    /// Each kind of request has its own budget, so that those that wait leave room for known ids.
+    at_table: Budget,
+    at_table_with_body: Budget,
+    waiting_reads: Budget,
+    waiting_writes: Budget,
+    checks: Budget,
+}
+
+/// What the threads share. The lock is held only to read or set a field.
+#[derive(Default)]
+pub(super) struct State {
+    /// Both are `None` before the start and after the shutdown. The budgets bound them.
+    pub(super) to_core: Option<flume::Sender<(Message, Permit)>>,
+    pub(super) to_table: Option<flume::Sender<Job>>,
+    /// Only the worker changes it.
+    pub(super) position: Position,
+    /// Why the topic cannot be followed, once that has lasted.
+    pub(super) failure: Option<String>,
+    pub(super) metrics: RegistryMetrics,
+    pub(super) turns: Turns,
+}
+
+/// A REST call.
+pub(super) struct Call {
+    pub(super) request: Request,
+    pub(super) caller: Caller,
+}
+
+/// Work for core 0.
+pub(super) enum Message {
+    Call(Arc<Call>, oneshot::Sender<Response>),
+    Check(IdCheck, oneshot::Sender<Verdict>),
+    Denied(Denial),
+}
+
 impl Registry {
-    /// Handles a REST call, within 20 s: 503 until the schemas are loaded. Checks the ACLs, and logs
-    /// denials and changes.
-    pub fn call(&self, _request: Request, _caller: Caller) -> BoxFuture<'static, Response> {
-        Box::pin(std::future::ready(Response::error(503, "The schemas are not loaded yet")))
+    /// Handles a REST call: 503 until the schemas are loaded. It waits less than 20 s for other nodes. Checks
+    /// the ACLs, and logs denials and changes. Cancel-safe, but a write may still take effect.
+    pub fn call(&self, request: Request, caller: Caller) -> BoxFuture<'static, Response> {
+        let (registry, call) = (self.clone(), Arc::new(Call { request, caller }));
+        Box::pin(async move {
+            let response = registry.respond(call).await.unwrap_or_else(|error| error);
+            let state = registry.state();
+            state.metrics.requests.inc();
+            state.metrics.requests_failed.add(u64::from(response.status >= 500));
+            response
+        })
     }
 
     /// Looks up an id for validation, within 5 s. The first check starts a registry that is off, read-only.
-    pub fn check(&self, _check: IdCheck) -> BoxFuture<'static, Verdict> {
-        Box::pin(std::future::ready(Verdict::Behind))
+    pub fn check(&self, check: IdCheck) -> BoxFuture<'static, Verdict> {
+        let (sender, verdict) = oneshot::channel();
+        if let Some(permit) = self.0.checks.admit(0) {
+            self.on_core(Message::Check(check, sender), permit);
+        }
+        Box::pin(async move { verdict.await.unwrap_or(Verdict::Behind) })
     }
 
     /// Grows when a good id may have become bad. Read it before the check whose verdict is to be cached.
     #[inline]
     pub fn removals(&self) -> u64 {
-        self.0.load(Ordering::Acquire)
+        self.0.removals.load(Ordering::Acquire)
+    }
+
+    /// Why the registry cannot follow its topic, once that has lasted for some seconds.
+    pub fn failure(&self) -> Option<String> {
+        self.state().failure.clone()
+    }
+
+    /// All are zero while the registry is off.
+    pub fn metrics(&self) -> Snapshot {
+        let state = self.state();
+        state.metrics.failing.set(i64::from(state.failure.is_some()));
+        state.metrics.snapshot()
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn position(&self) -> Position {
+        self.state().position
+    }
+
+    pub(super) fn note_removal(&self) {
+        self.0.removals.fetch_add(1, Ordering::Release);
+    }
+
+    /// Runs `work` on the table's thread, unless the receiver is dropped first. That fails if the work panics,
+    /// or the thread does not run.
+    pub(super) fn on_table<T: Send + 'static>(
+        &self,
+        is_heavy: bool,
+        work: impl FnOnce(&mut Worker) -> T + Send + 'static,
+    ) -> oneshot::Receiver<T> {
+        let (sender, result) = oneshot::channel();
+        let run = Box::new(move |worker: &mut Worker| {
+            if !sender.is_canceled() {
+                drop(sender.send(work(worker)));
+            }
+        });
+        let to_table = self.state().to_table.clone();
+        drop(to_table.map(|it| it.send(Job { is_heavy, run })));
+        result
+    }
+
+    /// Has the table handle a call.
+    pub(super) async fn decide(
+        &self,
+        call: &Arc<Call>,
+        is_current: bool,
+    ) -> Result<Decision, Response> {
+        let (call, has_body) = (Arc::clone(call), !call.request.body.is_empty());
+        let budget = if has_body { &self.0.at_table_with_body } else { &self.0.at_table };
+        let permit = call.admit(budget)?;
+        let decided = self.on_table(has_body, move |worker| {
+            drop(permit);
+            worker.decide(&call, is_current)
+        });
+        decided.await.map_err(|_| self.abandoned())
+    }
+
+    /// Has core 0 count and log a denial, unless it is overloaded.
+    pub(super) fn report(&self, denial: Denial) {
+        if let Some(permit) = self.0.waiting_reads.admit(denial.name.len()) {
+            self.on_core(Message::Denied(denial), permit);
+        }
+    }
+
+    async fn respond(&self, call: Arc<Call>) -> Result<Response, Response> {
+        if self.position().is_loaded
+            && let Step::Respond(response) = self.decide(&call, false).await?.step
+        {
+            return Ok(response);
+        }
+        let permit = match call.request.may_write() {
+            true => call.admit(&self.0.waiting_writes)?,
+            false => call.admit(&self.0.waiting_reads)?,
+        };
+        let (sender, response) = oneshot::channel();
+        self.on_core(Message::Call(call, sender), permit);
+        response.await.map_err(|_| self.abandoned())
+    }
+
+    fn on_core(&self, message: Message, permit: Permit) {
+        let to_core = self.state().to_core.clone();
+        drop(to_core.map(|it| it.send((message, permit))));
+    }
+
+    /// The response to a call that was dropped.
+    fn abandoned(&self) -> Response {
+        match self.state().to_core.is_some() {
+            true => Response::error(500, "Internal Server Error; the node's log has the details"),
+            false => Response::error(503, "The node is starting or stopping; try again"),
+        }
+    }
+}
+
+impl std::fmt::Debug for Registry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Registry")
+    }
+}
+
+impl Call {
+    fn admit(&self, budget: &Budget) -> Result<Permit, Response> {
+        let Request { method, target, body, .. } = &self.request;
+        budget.admit(method.len() + target.len() + body.len()).ok_or_else(|| {
+            let limit = format!("{REQUESTS_MAX} requests or {} MiB", BYTES_MAX >> 20);
+            Response::error(503, &format!("The registry's queue is full with {limit}; try again"))
+        })
     }
 }

@@ -1,7 +1,26 @@
 //! The schema registry's shell.
+//!
+//! ```text
+//!  any thread   handle ──── what the table knows ────▶ worker: the table, on its own thread
+//!                 │ the rest                              ▲ records, decisions
+//!  core 0       shell ─▶ follow (catch up) ─▶ write ──────┘
+//!                            ▲ Fetch            │ AppendSchemas
+//!  the leader            _schemas ◀────────── leader
+//! ```
+//!
+//! The table changes only by committed records, even for this node's own writes.
 
+mod budget;
+mod follow;
 mod handle;
+mod leader;
+mod shell;
+mod worker;
+mod write;
 
 pub use registry::{Allowed, MAX_BODY_BYTES, Request, Response, SchemaId, Strategy};
 
 pub use self::handle::{Caller, IdCheck, Registry, Verdict};
+pub use self::leader::append;
+pub use self::shell::{CountDenial, open};
+pub use self::worker::Denial;

@@ -57,6 +57,7 @@ use crate::mesh::Msg;
 use crate::node::dispatch::COLD_CODE;
 use crate::node::{adopt, monitor};
 use crate::quorum::replay::Checked;
+use crate::schema_registry::{self, Denial, Registry};
 
 /// Runs one core from startup to shutdown.
 ///
@@ -68,18 +69,19 @@ pub fn run(rt: Rt, start: CoreStart) -> LocalBoxFuture<'static, Result<(), BootE
 }
 
 async fn run_core(rt: Rt, start: CoreStart) -> Result<(), BootError> {
-    let CoreStart { port, role, watch, store } = start;
+    let CoreStart { port, role, watch, registry, store } = start;
     rt.watch_dirs(watch);
     let store = store.map(Store::real).or_else(|| rt.simulated_store());
+    let threads = Threads { store, registry };
     match role {
         Role::Other(worker) => {
             worker.serve(&rt).await;
-            follow(rt, port, store).await
+            follow(rt, port, threads).await
         }
         Role::First { config, purpose, admin_requests, workers } => {
             let port = Rc::new(port);
             let others = 1..port.cores();
-            let outcome = lead(rt, &port, store, config, purpose, admin_requests, workers).await;
+            let outcome = lead(rt, &port, threads, config, purpose, admin_requests, workers).await;
             for core in others {
                 let core = CoreId(u16::try_from(core).expect("cores are numbered by a u16"));
                 // Ignore a core that has already stopped.
@@ -91,12 +93,24 @@ async fn run_core(rt: Rt, start: CoreStart) -> Result<(), BootError> {
 }
 
 /// Runs a core other than core 0.
-async fn follow(rt: Rt, port: MeshPort<Msg<Core>>, store: Option<Store>) -> Result<(), BootError> {
+async fn follow(rt: Rt, port: MeshPort<Msg<Core>>, threads: Threads) -> Result<(), BootError> {
     let Some((_, Msg::Notice(Notice::Begin(node)))) = port.recv().await else { return Ok(()) };
-    let core = ApiCore::new(with_tier(Core::new(rt, node, Rc::new(port)), store), COLD_CODE);
+    let core = threads.attach(Core::new(rt, node, Rc::new(port)));
     start_tasks(&core);
     receive::from_mesh(core).await;
     Ok(())
+}
+
+/// A core's ways to the threads that work for it.
+struct Threads {
+    store: Option<Store>,
+    registry: Registry,
+}
+
+impl Threads {
+    fn attach(self, core: Rc<Core>) -> Rc<ApiCore> {
+        ApiCore::new(with_tier(core, self.store), self.registry, COLD_CODE)
+    }
 }
 
 /// Gives a core its tiered storage, if the node has it. Core 0 tries the store in the background.
@@ -115,7 +129,7 @@ fn with_tier(core: Rc<Core>, store: Option<Store>) -> Rc<Core> {
 async fn lead(
     rt: Rt,
     port: &Rc<MeshPort<Msg<Core>>>,
-    store: Option<Store>,
+    threads: Threads,
     config: Config,
     purpose: Purpose,
     admin_requests: Inbox<NodeRequest>,
@@ -130,8 +144,7 @@ async fn lead(
     let prepared = prepare(&rt, config, &purpose, &listeners, workers).await;
     let Some((node, dirs, checked)) = unless_stopped(prepared)? else { return Ok(()) };
     begin_others(port, &node).await;
-    let core =
-        ApiCore::new(with_tier(Core::new(rt.clone(), node, Rc::clone(port)), store), COLD_CODE);
+    let core = threads.attach(Core::new(rt.clone(), node, Rc::clone(port)));
     start_tasks(&core);
     rt.spawn("mesh", receive::from_mesh(Rc::clone(&core))).detach();
     // Serve the admin port during log recovery too.
@@ -162,11 +175,12 @@ async fn lead(
             #[cfg(test)]
             probe.into_iter().for_each(|probe| probe(Rc::clone(&core)));
             moves::resume(&core.broker).await;
+            let registry = open_registry(&core, &roles);
             serving.set(true);
             ready(readiness(&core, &roles, &listeners, rt.now().since(started)));
             match is_to_stop {
                 true => Ok(()),
-                false => serve(&core, &roles, &listeners, control, core_moves).await,
+                false => serve(&core, &roles, &listeners, control, core_moves, registry).await,
             }
         }
         Purpose::Adopt(adoption) => {
@@ -248,6 +262,16 @@ fn readiness(core: &Core, roles: &Roles, listeners: &[Listener], took: Duration)
     }
 }
 
+/// Returns the future that starts the schema registry when it is needed, and never ends.
+fn open_registry(core: &Rc<ApiCore>, roles: &Roles) -> LocalBoxFuture<'static, ()> {
+    let own = Rc::clone(core);
+    let count = move |it: &Denial| {
+        let client = (&*it.caller.principal.name, it.caller.host);
+        own.denials.count(own.rt.wall_ms(), client, Some((it.operation, it.kind)), &it.name);
+    };
+    schema_registry::open(&core.broker, &roles.replica, &core.registry, Box::new(count))
+}
+
 /// Accepts connections until a shutdown is requested, or the metadata role fails.
 async fn serve(
     core: &Rc<ApiCore>,
@@ -255,6 +279,7 @@ async fn serve(
     listeners: &[Listener],
     control: Inbox<Control>,
     move_requests: Inbox<core_moves::ForcedMove>,
+    registry: LocalBoxFuture<'static, ()>,
 ) -> Result<(), BootError> {
     let (stop, stopped) = flume::bounded(0);
     let moving = core_moves::run(Rc::clone(&core.broker), move_requests, stopped.clone());
@@ -279,7 +304,9 @@ async fn serve(
             std::future::pending::<()>().await;
         }
     };
-    let served = match select(pin!(stop_requested), pin!(roles.replica.failed())).await {
+    let stop_requested = pin!(stop_requested);
+    let served = match select(select(stop_requested, registry), pin!(roles.replica.failed())).await
+    {
         Either::Left(_) => Ok(()),
         Either::Right((why @ BootError::Removed(_), _)) => {
             logging::info!("stopping: {why}");

@@ -126,6 +126,7 @@ async fn report(core: &Rc<ApiCore>, counts: bool, serving: bool) -> Report {
         disks: Vec::new(),
         lags: Vec::new(),
         pushed: Default::default(),
+        registry: core.registry.metrics(),
     }
 }
 

@@ -21,19 +21,19 @@ use crate::core::authorizer::{CLUSTER, Operation, ResourceKind};
 use crate::node::boot::{self, Handle};
 use crate::testing::Client;
 
-pub(super) const BOTH: &str = "broker,controller";
-pub(super) const BROKER: &str = "broker";
-pub(super) const CONTROLLER: &str = "controller";
+pub(crate) const BOTH: &str = "broker,controller";
+pub(crate) const BROKER: &str = "broker";
+pub(crate) const CONTROLLER: &str = "controller";
 /// The setting with which the nodes are not super users.
-pub(super) const ONLY_ADMIN: &str = "super.users=User:admin";
+pub(crate) const ONLY_ADMIN: &str = "super.users=User:admin";
 const CORES: usize = 2;
 
-pub(super) struct Cluster {
-    world: World,
+pub(crate) struct Cluster {
+    pub(crate) world: World,
     nodes: Vec<Node>,
     users: Vec<String>,
     /// The settings for the next start of each node.
-    pub(super) settings: Vec<String>,
+    pub(crate) settings: Vec<String>,
 }
 
 struct Node {
@@ -45,8 +45,12 @@ struct Node {
 
 impl Cluster {
     /// Nodes of these roles that have not started. `admin` and `node` are super users.
-    pub(super) fn new(roles: &[&'static str], users: &[impl AsRef<str>]) -> Self {
-        let world = World::new(50, SimOptions::default());
+    pub(crate) fn new(roles: &[&'static str], users: &[impl AsRef<str>]) -> Self {
+        Self::seeded(50, roles, users)
+    }
+
+    pub(crate) fn seeded(seed: u64, roles: &[&'static str], users: &[impl AsRef<str>]) -> Self {
+        let world = World::new(seed, SimOptions::default());
         let node = |roles: &&'static str| Node {
             machine: world.add_node(CORES),
             roles,
@@ -58,23 +62,23 @@ impl Cluster {
         Self { world, nodes, users: users.collect(), settings: Vec::new() }
     }
 
-    pub(super) fn broker(&self, node: usize) -> SocketAddr {
+    pub(crate) fn broker(&self, node: usize) -> SocketAddr {
         SocketAddr::new(self.world.ip(self.nodes[node].machine), 9092)
     }
 
-    pub(super) fn controller(&self, node: usize) -> SocketAddr {
+    pub(crate) fn controller(&self, node: usize) -> SocketAddr {
         SocketAddr::new(self.world.ip(self.nodes[node].machine), 9093)
     }
 
     /// Starts all nodes, and waits until they serve.
-    pub(super) fn start_all(&mut self) {
+    pub(crate) fn start_all(&mut self) {
         (0..self.nodes.len()).for_each(|node| self.start(node));
         let are_ready = || self.nodes.iter().all(|node| node.is_ready.load(Ordering::Relaxed));
         assert!(self.world.run_until(Duration::from_secs(50), are_ready), "all nodes start");
         self.pass(Duration::from_secs(2));
     }
 
-    pub(super) fn start(&mut self, node: usize) {
+    pub(crate) fn start(&mut self, node: usize) {
         let is_ready = Arc::<AtomicBool>::default();
         self.nodes[node].is_ready = Arc::clone(&is_ready);
         let ready = move |_| is_ready.store(true, Ordering::Relaxed);
@@ -87,39 +91,49 @@ impl Cluster {
         }
     }
 
-    pub(super) fn kill_all(&mut self) {
-        for node in &mut self.nodes {
-            self.world.crash(node.machine, Crash::Kill);
-            self.world.restart(node.machine);
-            node.handle = None;
-        }
+    pub(crate) fn kill_all(&mut self) {
+        (0..self.nodes.len()).for_each(|node| self.crash(node, Crash::Kill));
+    }
+
+    pub(crate) fn crash(&mut self, node: usize, kind: Crash) {
+        self.world.crash(self.machine(node), kind);
+        self.world.restart(self.machine(node));
+        self.nodes[node].handle = None;
+    }
+
+    pub(crate) fn machine(&self, node: usize) -> NodeId {
+        self.nodes[node].machine
+    }
+
+    pub(crate) fn handle(&self, node: usize) -> &Handle {
+        self.nodes[node].handle.as_ref().expect("the node runs")
     }
 
     /// Removes the metadata log of a node that does not run.
-    pub(super) fn lose_metadata_log(&self, node: usize) {
+    pub(crate) fn lose_metadata_log(&self, node: usize) {
         let rt = self.world.rt(self.nodes[node].machine, CoreId(0));
         let task = async move { rt.remove_dir_all(Path::new("/data/__cluster_metadata-0")).await };
         self.world.block_on(Duration::from_secs(60), task).expect("in time").expect("removed");
     }
 
-    pub(super) fn has_vote(&self, node: usize) -> bool {
+    pub(crate) fn has_vote(&self, node: usize) -> bool {
         let rt = self.world.rt(self.nodes[node].machine, CoreId(0));
         let task = async move { rt.exists(Path::new("/data/odradek-no-vote")).await };
         !self.world.block_on(Duration::from_secs(60), task).expect("in time").expect("readable")
     }
 
-    pub(super) fn pass(&self, time: Duration) {
+    pub(crate) fn pass(&self, time: Duration) {
         self.run(async move |rt| rt.sleep(time).await);
     }
 
-    pub(super) fn run<T: 'static>(&self, client: impl AsyncFnOnce(Rt) -> T + 'static) -> T {
+    pub(crate) fn run<T: 'static>(&self, client: impl AsyncFnOnce(Rt) -> T + 'static) -> T {
         let rt = self.world.client_rt();
         let task = async move { client(rt).await };
         self.world.block_on(Duration::from_secs(600), task).expect("the client ends in time")
     }
 
     /// Creates ACLs as the admin through a broker, and waits until all nodes have them.
-    pub(super) fn create_acls(&self, node: usize, acls: Vec<Acl>) {
+    pub(crate) fn create_acls(&self, node: usize, acls: Vec<Acl>) {
         let addr = self.broker(node);
         self.run(async move |rt| {
             let creations = acls.iter().map(|acl| AclCreation {
@@ -187,17 +201,17 @@ impl Cluster {
 }
 
 /// An ACL for all hosts.
-pub(super) struct Acl {
+pub(crate) struct Acl {
     principal: String,
-    pub(super) allows: bool,
+    pub(crate) allows: bool,
     /// The operation; `None` for all.
     operation: Option<Operation>,
     kind: ResourceKind,
-    pub(super) name: &'static str,
+    pub(crate) name: &'static str,
 }
 
 /// Allows an operation, or all, on every resource of a kind.
-pub(super) fn allow(
+pub(crate) fn allow(
     user: &str,
     operation: impl Into<Option<Operation>>,
     kind: ResourceKind,
@@ -206,7 +220,7 @@ pub(super) fn allow(
     Acl { principal: format!("User:{user}"), allows: true, operation: operation.into(), kind, name }
 }
 
-pub(super) async fn log_in(rt: &Rt, addr: SocketAddr, user: &str) -> Client {
+pub(crate) async fn log_in(rt: &Rt, addr: SocketAddr, user: &str) -> Client {
     let mut client = Client::connect(rt, addr).await;
     let handshake = SaslHandshakeRequest { mechanism: "PLAIN" };
     client.ask(ApiKey::SaslHandshake, 1, &handshake, |_| ()).await.expect("a response");
@@ -221,7 +235,7 @@ pub(super) async fn log_in(rt: &Rt, addr: SocketAddr, user: &str) -> Client {
 
 /// The node id of the coordinator of `t`, a group for `key_type` 0 and a transactional id for 1.
 /// The broker creates the coordinator's internal topic if needed.
-pub(super) async fn find_coordinator(rt: &Rt, client: &mut Client, key_type: i8) -> i32 {
+pub(crate) async fn find_coordinator(rt: &Rt, client: &mut Client, key_type: i8) -> i32 {
     let request = FindCoordinatorRequest { key: "t", key_type, ..Default::default() };
     let mut last = ErrorCode::NONE;
     for _ in 0..100 {

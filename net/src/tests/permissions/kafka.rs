@@ -183,6 +183,8 @@ fn needs(api: Api, version: i16, route: Route) -> Vec<Need> {
         }
         Api::StreamsGroupDescribe => vec![need(Describe, Group)],
         Api::GetTelemetrySubscriptions | Api::PushTelemetry => Vec::new(),
+        // Odradek's own. It denies with an HTTP status, which `registry_shell` tests.
+        Api::SchemaRegistry => Vec::new(),
         Api::FindCoordinator | Api::DescribeGroups | Api::ConsumerGroupDescribe => {
             vec![need(Describe, Group)]
         }

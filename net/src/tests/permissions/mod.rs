@@ -1,6 +1,6 @@
 //! Tests of authorization in clusters with SASL and an authorizer.
 
-mod cluster;
+pub(super) mod cluster;
 mod kafka;
 mod nodes;
 mod requests;

@@ -143,6 +143,8 @@ wire! {
         /// The config by which `__remote_log_metadata` would lose records while a topic is tiered, as
         /// `KEY=VALUE`. A node that reports it does not apply it. It comes with `store`.
         remote_metadata_expiry: Option<String> [0.., tag 10] = None,
+        /// Why the node's schema registry cannot follow `_schemas`. It comes with `dirs` or `replicas`.
+        registry_failure: Option<String> [0.., tag 11] = None,
     }
 
     /// Remote segments that belong to no tiered topic.

@@ -15,6 +15,7 @@ use crate::controller::configs::{AlterConfigs, AlterResource, ConfigsChange};
 use crate::controller::notes::Note;
 use crate::controller::{Decision, activate};
 use crate::image::{ConfigResource, Image};
+use crate::names::SCHEMAS;
 
 /// A reason to move replicas that somebody has asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +66,7 @@ impl Goal {
             partitions.any(|(_, it)| it.leader.is_some() && it.replicas.len() < wanted)
         };
         (lacks(OFFSETS, offsets)
+            || lacks(SCHEMAS, offsets)
             || lacks(TRANSACTIONS, transactions)
             || lacks(SHARE_STATE, share_state)
             || lacks(METADATA_TOPIC, tier))
@@ -95,7 +97,7 @@ impl Goal {
         let plan = match self {
             &Self::InternalTopics { offsets, transactions, share_state, tier } => {
                 let wanted = |partition: &Partition| match &*partition.topic {
-                    OFFSETS => offsets,
+                    OFFSETS | SCHEMAS => offsets,
                     TRANSACTIONS => transactions,
                     SHARE_STATE => share_state,
                     METADATA_TOPIC => tier,
@@ -162,6 +164,7 @@ impl Controller {
             ),
             (SHARE_STATE, "share.coordinator.state.topic.min.isr", share_state),
             (METADATA_TOPIC, "rlmm.config.remote.log.metadata.topic.min.isr", tier),
+            (SCHEMAS, "transaction.state.log.min.isr", self.config.transaction_state_log_min_isr),
         ];
         all.into_iter().find(|&(name, _, wanted)| {
             let topic = self.image.topics().named(name);

@@ -1,0 +1,17 @@
+//! AppendSchemas (21006), v0, Odradek's own: another node's schema registry appends to `_schemas`.
+
+use wire::msg::append_schemas::{AppendSchemasRequest, AppendSchemasResponse};
+
+use super::Cx;
+use crate::calls::Failure;
+use crate::conn::reply::Reply;
+use crate::schema_registry::append;
+
+pub(super) async fn handle(cx: &Cx, request: AppendSchemasRequest<'_>) -> Reply {
+    let failure = append(&cx.core.broker, &cx.core.registry, &request).await.err();
+    cx.reply(&AppendSchemasResponse {
+        throttle_time_ms: cx.throttle_ms(),
+        error_code: Failure::code_of(failure.as_ref()),
+        error_message: Failure::message_of(failure.as_ref()),
+    })
+}
