@@ -105,8 +105,8 @@ pub fn schemas(config: &Config, image: &Image, uptime: Duration) -> NewTopic {
         replication_factor: replicas,
         configs: vec![
             set("cleanup.policy", &"compact"),
-            // Twice the registry's largest request, whatever the cluster's default is.
-            set("max.message.bytes", &(4 << 20)),
+            // Holds the registry's largest batch, whatever the cluster's default is.
+            set("max.message.bytes", &(1 << 20)),
             set("min.insync.replicas", &min_isr),
             set("remote.storage.enable", &false),
             set("unclean.leader.election.enable", &false),

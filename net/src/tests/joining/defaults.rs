@@ -7,6 +7,7 @@ use wire::primitives::Uuid;
 use super::{CLUSTER, Machines, id, serving};
 use crate::testing::Client;
 use crate::tests::metadata::metadata;
+use crate::tests::registry_shell::{REGISTRY, register};
 
 #[test]
 fn an_automatic_topic_gets_each_default_that_its_broker_sets() {
@@ -29,4 +30,22 @@ fn an_automatic_topic_gets_each_default_that_its_broker_sets() {
         let found: Vec<usize> = partitions.map(|(_, it)| it.replicas.len()).collect();
         assert_eq!(found, replicas, "{own}");
     }
+}
+
+#[test]
+fn the_schemas_gain_replicas_when_nodes_join() {
+    let machines = Machines::new(1);
+    machines.boot(0, &[CLUSTER, REGISTRY]);
+    machines.until("it serves", || id(0).is_some());
+    let registry = serving()[0].registry.clone();
+    let registering = async move { register(&registry, "a").await };
+    assert_eq!(machines.world.block_on(Duration::from_secs(60), registering), Some(Ok(1)));
+    (1..3).for_each(|machine| machines.boot(machine, &[&machines.join(0)]));
+    machines.until_voters(&[1, 2, 3]);
+    machines.until("two of three replicas must have each schema", || {
+        let (image, config) = (serving()[0].image(), serving()[0].config());
+        let mut partitions = image.topics().named("_schemas").expect("it exists").partitions();
+        partitions.all(|(_, it)| it.isr.len() == 3)
+            && image.configs().of_topic(&config, "_schemas").min_insync_replicas == 2
+    });
 }
