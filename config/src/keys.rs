@@ -48,11 +48,13 @@ pub use topic::TopicConfig;
 
 use crate::table::{Key, Scope, Standing};
 
-/// Defines a table of keys and, if a struct name is given, a struct that holds their values.
+/// Defines a table of keys and, if a struct name is given, a struct that holds their values. The struct may
+/// have one more field, which its owner derives from other keys.
 macro_rules! keys {
     (
         $(#[$table_doc:meta])* table $TABLE:ident;
-        $(#[$struct_doc:meta])* struct $Struct:ident;
+        $(#[$struct_doc:meta])* struct $Struct:ident
+            $({ $(#[$derived_doc:meta])* $derived:ident: $Derived:ty })?;
         $( $group:literal { $(
             $name:literal $field:ident: $column:ident $(= $default:literal)?
                 $(, $word:ident $(($($arg:expr),* $(,)?))?)*, $doc:literal;
@@ -70,7 +72,7 @@ macro_rules! keys {
         pub struct $Struct { $( $(
             #[doc = concat!("`", $name, "`: ", $doc)]
             pub $field: $crate::value::rust_type!($column),
-        )+ )+ }
+        )+ )+ $( $(#[$derived_doc])* pub $derived: $Derived, )? }
 
         impl $Struct {
             /// Builds the struct from the value of each row.
@@ -88,7 +90,7 @@ macro_rules! keys {
                 let mut values = $TABLE.iter().map(value);
                 Self { $( $(
                     $field: $crate::value::read_next::<$crate::keys::columns::$column>(&mut values),
-                )+ )+ }
+                )+ )+ $( $derived: Default::default(), )? }
             }
         }
     };
@@ -272,8 +274,8 @@ pub(crate) fn hint(name: &str, keys: impl Iterator<Item = &'static Key>) -> Opti
     let keys: Vec<_> = keys.collect();
     if let Some(why) = foreign::why(name) {
         // Some reasons cover all names with a prefix, and so the typos of our own keys too.
-        let meant =
-            keys.iter().find(|key| name.starts_with("remote.") && is_typo_of(key.name, name));
+        let may_be_ours = name.starts_with("remote.") || name.starts_with("confluent.");
+        let meant = keys.iter().find(|key| may_be_ours && is_typo_of(key.name, name));
         return Some(meant.map_or(why.to_owned(), |key| format!("did you mean {}?", key.name)));
     }
     // A name this long is not a typo, and comparing costs the product of the two lengths.

@@ -61,6 +61,7 @@ mod per_listener;
 mod providers;
 mod quorum;
 mod sasl;
+mod schema_validation;
 mod stores;
 mod table;
 mod topic;
@@ -87,6 +88,7 @@ pub use load::ConfigBuilder;
 pub use memory::CoreMemory;
 pub use node::{Config, validate_broker_dynamic};
 pub use quorum::Roles;
+pub use schema_validation::{SchemaValidation, SubjectStrategy};
 pub use stores::listener_of_store;
 pub use table::{DefaultValue, Key, Scope, Standing, Synonym, Unit};
 pub use topic::{

@@ -7,6 +7,7 @@ use cold::BTreeMap;
 use crate::error::ConfigError;
 use crate::keys::{self, TopicConfig};
 use crate::node::{self, Config};
+use crate::schema_validation::SchemaValidation;
 use crate::table::{Key, Standing};
 use crate::value::Value;
 
@@ -32,7 +33,17 @@ impl TopicConfig {
         if let Some(Value::Int(bytes)) = internal {
             topic.segment_bytes = bytes.unsigned_abs();
         }
+        topic.schema_validation = Self::schema_validation_of(overrides);
         topic
+    }
+
+    /// The schema validation of a topic with these overrides. Brokers have no default for it.
+    #[must_use]
+    pub fn schema_validation_of(overrides: &BTreeMap<String, String>) -> SchemaValidation {
+        SchemaValidation::read(&|name| {
+            let text = overrides.get(name)?;
+            keys::topic_key(name)?.parse(text).ok()
+        })
     }
 
     /// The errors for the overrides that [`TopicConfig::effective`] ignores, for logging.

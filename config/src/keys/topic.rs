@@ -3,6 +3,7 @@
 use super::keys;
 use crate::choice::{BatchValidation, CleanupPolicy, CompressionType, Durability, TimestampType};
 use crate::error::Problem;
+use crate::schema_validation::{SchemaValidation, SubjectStrategy};
 use crate::table::Synonym;
 use crate::value::Value;
 
@@ -13,7 +14,10 @@ keys! {
     /// The complete configuration of one topic, with every default filled in.
     ///
     /// Milliseconds are `i64`, as timestamps are; bytes are `u64`; `None` is "no limit".
-    struct TopicConfig;
+    struct TopicConfig {
+        /// What Confluent's and Redpanda's keys for schema validation amount to.
+        schema_validation: SchemaValidation
+    };
 
     "Retention" {
         "cleanup.policy" cleanup_policy: CleanupPolicy = "delete",
@@ -194,6 +198,29 @@ keys! {
     /// Keys that DescribeConfigs lists only for a topic that sets them.
     table UNLISTED;
 
+    "Schema validation" {
+        "confluent.key.schema.validation": Bool = false,
+            "Whether every key that is not null must carry the id of a schema that is registered under its \
+             subject. The broker then decompresses every produced batch.";
+        "confluent.key.subject.name.strategy": Text = "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+            checked(strategy, STRATEGIES),
+            "How the subject of a key is named: `TOPIC-key`, the full name of its record type, or `TOPIC-NAME`.";
+        "confluent.value.schema.validation": Bool = false,
+            "Whether every value that is not null must carry the id of a schema that is registered under its \
+             subject. The broker then decompresses every produced batch.";
+        "confluent.value.subject.name.strategy": Text = "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+            checked(strategy, STRATEGIES),
+            "How the subject of a value is named: `TOPIC-value`, the full name of its record type, or `TOPIC-NAME`.";
+        "redpanda.key.schema.id.validation": Bool = false,
+            "Redpanda's name for `confluent.key.schema.validation`. Either one switches validation on.";
+        "redpanda.key.subject.name.strategy": Text = "TopicNameStrategy", checked(strategy, STRATEGIES),
+            "Redpanda's name for `confluent.key.subject.name.strategy`, which wins if both are set.";
+        "redpanda.value.schema.id.validation": Bool = false,
+            "Redpanda's name for `confluent.value.schema.validation`. Either one switches validation on.";
+        "redpanda.value.subject.name.strategy": Text = "TopicNameStrategy", checked(strategy, STRATEGIES),
+            "Redpanda's name for `confluent.value.subject.name.strategy`, which wins if both are set.";
+    }
+
     "Internal and former keys" {
         "internal.segment.bytes": IntBytes, min(1),
             "Overrides `segment.bytes`, and may be below 1 MiB. It is meant for tests. A batch \
@@ -214,6 +241,15 @@ pub(super) const HOUR_MS: i64 = 3_600_000;
 
 pub(super) const GROWS_BY_STEPS: &str = "segment files grow in steps of at most 8 MiB";
 const REPLICA_LIST: &str = "`*`, or a list of `partition:broker`";
+const STRATEGIES: &str =
+    "TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy, with or without a package";
+
+fn strategy(value: &Value) -> Result<(), Problem> {
+    match SubjectStrategy::of(value) {
+        Some(_) => Ok(()),
+        None => Err(Problem::Text(format!("The strategy must be {STRATEGIES}"))),
+    }
+}
 
 fn throttled_leader(value: &Value) -> Result<(), Problem> {
     replica_list("leader.replication.throttled.replicas", value)

@@ -233,3 +233,41 @@ fn internal_and_former_keys_are_described_only_where_they_are_set() {
         config.describe_topic(&[].into()).len() + 2
     );
 }
+
+#[test]
+fn schema_validation_has_the_keys_of_confluent_and_of_redpanda() {
+    use crate::SubjectStrategy::{Record, Topic, TopicRecord};
+
+    let (config, mut overrides) = (Config::default(), BTreeMap::new());
+    for (key, value, expected) in [
+        ("redpanda.key.subject.name.strategy", "RecordNameStrategy", (None, None)),
+        ("confluent.value.schema.validation", "TRUE", (None, Some(Topic))),
+        ("redpanda.value.schema.id.validation", "false", (None, Some(Topic))),
+        ("redpanda.value.subject.name.strategy", "RecordNameStrategy", (None, Some(Record))),
+        ("confluent.value.subject.name.strategy", "a.TopicNameStrategy", (None, Some(Topic))),
+        ("confluent.key.schema.validation", "false", (None, Some(Topic))),
+        ("redpanda.key.schema.id.validation", "true", (Some(Record), Some(Topic))),
+        (
+            "confluent.key.subject.name.strategy",
+            "a.b.TopicRecordNameStrategy",
+            (Some(TopicRecord), Some(Topic)),
+        ),
+    ] {
+        overrides.insert(key.to_owned(), value.to_owned());
+        validate_topic_overrides(&config, &overrides).unwrap();
+        let validation = TopicConfig::effective(&config, &overrides).schema_validation;
+        assert_eq!((validation.key, validation.value), expected, "{key}");
+        let described = config.describe_topic(&overrides).len();
+        assert_eq!(described, keys::topic::TOPIC.len() + overrides.len());
+    }
+    for (key, text) in [
+        ("confluent.key.subject.name.strategy", "must be TopicNameStrategy"),
+        ("confluent.key.schema.validaton", "Unknown topic config"),
+    ] {
+        let overrides = [(key.to_owned(), "a.OwnStrategy".to_owned())].into();
+        let error = validate_topic_overrides(&config, &overrides).unwrap_err().to_string();
+        assert!(error.contains(text), "{error}");
+    }
+    let hint = keys::hint("confluent.key.schema.validaton", keys::topic_keys());
+    assert_eq!(hint.unwrap(), "did you mean confluent.key.schema.validation?");
+}
