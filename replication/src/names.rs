@@ -17,6 +17,13 @@ pub fn is_internal(name: &str) -> bool {
     INTERNAL_TOPICS.contains(&name)
 }
 
+/// Whether schema validation may apply to a topic. It would lock out the brokers or the schema registry from
+/// their own topics.
+#[must_use]
+pub fn can_be_validated(name: &str) -> bool {
+    !is_internal(name) && name != config::tier::METADATA_TOPIC && name != "_schemas"
+}
+
 /// Why a topic name is invalid, in Kafka's words; `None` if it is legal.
 #[must_use]
 pub fn refusal(name: &str) -> Option<String> {

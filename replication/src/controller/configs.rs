@@ -103,6 +103,7 @@ impl Controller {
         drop_emptied_throttles(change, &mut after);
         check_lengths(&after)?;
         self.allow_tiering(&resource.name, &before, &after)?;
+        self.allow_schema_validation(&resource.name, &before, &after)?;
         config::validate_topic_change(&self.config, &before, &after).map_err(invalid)?;
         self.keep_remote_metadata_records(&resource.name, &before, &after)?;
         if self.image.topics().named(&resource.name).is_none() {

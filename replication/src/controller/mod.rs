@@ -49,6 +49,7 @@ pub mod reassign;
 pub mod recovery;
 mod refusal;
 pub mod restore;
+mod schema_validation;
 mod sessions;
 pub mod tiering;
 pub mod tokens;

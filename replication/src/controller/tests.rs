@@ -5,6 +5,7 @@ mod joining;
 mod leave;
 mod recovery;
 mod restore;
+mod schema_validation;
 mod tiering;
 
 use super::adopt::{AdoptPartition, AdoptTopic, AdoptTopics};
