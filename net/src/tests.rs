@@ -39,6 +39,7 @@ mod quorums;
 mod quotas;
 mod replicas;
 mod responses;
+mod schema_validation;
 mod secured;
 mod sequences;
 mod share_partitions;

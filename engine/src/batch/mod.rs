@@ -12,6 +12,7 @@ pub mod header;
 pub mod legacy;
 mod range;
 pub mod records;
+pub mod schema_ids;
 mod scratch;
 pub mod search;
 pub mod validate;

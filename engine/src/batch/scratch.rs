@@ -35,7 +35,7 @@ impl Scratch {
     }
 
     /// Frees the buffer if an unusually large batch has grown it.
-    pub(super) fn trim(&mut self) {
+    pub(crate) fn trim(&mut self) {
         if self.opened.capacity() > KEPT_BYTES_MAX {
             self.opened = Vec::new();
         }

@@ -4,6 +4,7 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 
 use crate::batch::Scratch;
+use crate::batch::schema_ids::SchemaIds;
 use crate::buf::{ChunkPool, PoolUsage};
 use crate::cache::{Cold, SegmentUid, TailBudget};
 use crate::log::open_files::OpenFiles;
@@ -67,6 +68,7 @@ pub struct EngineCx {
     pub(crate) alarm: Rc<Alarm>,
     /// Scratch memory for decompressing batches, one at a time.
     pub(crate) scratch: RefCell<Scratch>,
+    pub(crate) schema_ids: OnceCell<Box<dyn SchemaIds>>,
     producer_limits: Cell<ProducerLimits>,
     next_uid: Cell<u64>,
     rejected_appends: Cell<u64>,
@@ -147,6 +149,7 @@ impl EngineCx {
             open_files: OpenFiles::new(limits.open_files),
             alarm: Rc::default(),
             scratch: RefCell::default(),
+            schema_ids: OnceCell::new(),
             producer_limits: Cell::default(),
             next_uid: Cell::new(0),
             rejected_appends: Cell::new(0),
@@ -167,6 +170,14 @@ impl EngineCx {
     /// If it has one already.
     pub fn set_tier(&self, tier: Rc<Tier>) {
         assert!(self.tier.set(tier).is_ok(), "a core has one object store");
+    }
+
+    /// Gives this core its schema registry, which topics with schema validation need.
+    ///
+    /// # Panics
+    /// If it has one already.
+    pub fn set_schema_ids(&self, ids: Box<dyn SchemaIds>) {
+        assert!(self.schema_ids.set(ids).is_ok(), "a core has one schema registry");
     }
 
     /// How many appends have failed so far because a disk was full or returned an error.

@@ -24,6 +24,7 @@ use crate::error::{AppendError, LogError};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::Load;
 use crate::producer::{AppendPlan, AppendedBatch, PlanRules, ProducerError, Step};
+use crate::rt::Instant;
 use crate::waiters::FifoGuard;
 
 /// A producer's `acks` setting.
@@ -136,9 +137,10 @@ impl Partition {
         records: Slice,
         options: AppendOptions,
     ) -> Result<Appended, AppendError> {
+        let arrival = self.cx.rt.coarse_now();
         let appends = self.log.append_lock.lock().await;
         self.begin_pending_role();
-        let appended = self.append_admitted(&records, options).await;
+        let appended = self.append_admitted(&records, options, arrival).await;
         self.end_append(appends, appended)
     }
 
@@ -154,10 +156,11 @@ impl Partition {
         let has_begun = Rc::new(Cell::new(false));
         let (me, begins) = (Rc::clone(self), Rc::clone(&has_begun));
         let mut append = Box::pin(async move {
+            let arrival = me.cx.rt.coarse_now();
             let appends = me.log.append_lock.lock().await;
             begins.set(true);
             me.begin_pending_role();
-            let appended = me.append_admitted(&records, options).await;
+            let appended = me.append_admitted(&records, options, arrival).await;
             me.end_append(appends, appended)
         });
         let appended = self.log.unless_stalled(&mut append).await;
@@ -175,18 +178,19 @@ impl Partition {
         records: Slice,
         end: Offset,
     ) -> Option<Result<Appended, AppendError>> {
+        let arrival = self.cx.rt.coarse_now();
         let appends = self.log.append_lock.lock().await;
         self.begin_pending_role();
         if self.log.log_end() != end.0 {
             return None;
         }
-        let appended = self.append_admitted(&records, AppendOptions::default()).await;
+        let appended = self.append_admitted(&records, AppendOptions::default(), arrival).await;
         Some(self.end_append(appends, appended))
     }
 
     /// Like [`Partition::append_as_leader`], but never waits. Returns `None`, having done nothing,
     /// if the append would have to wait for a new segment, file growth, a full device queue,
-    /// another append, or a search of the log.
+    /// another append, the schema registry, or a search of the log.
     pub fn append_now(
         self: &Rc<Self>,
         records: &Slice,
@@ -195,7 +199,8 @@ impl Partition {
         let appends = self.log.append_lock.try_lock()?;
         self.begin_pending_role();
         let mut admitted = Admitted::empty();
-        let appended = match self.admit(records, options, &mut admitted) {
+        let appended = match self.admit(records, options, true, &mut admitted) {
+            Err(AppendError::Batch(ValidateError::UncheckedSchemaIds)) => return None,
             Err(_) if self.retry_to_search(records, options.origin).is_some() => return None,
             Err(error) => Err(error),
             Ok(ControlFlow::Break(known)) => Ok(known),
@@ -213,15 +218,29 @@ impl Partition {
         self: &Rc<Self>,
         records: &Slice,
         options: AppendOptions,
+        arrival: Instant,
     ) -> Result<Appended, AppendError> {
         let mut admitted = Box::new(Admitted::empty());
+        let mut checks_ids = true;
         loop {
-            let (retry, below) = match self.admit(records, options, &mut admitted) {
+            let (retry, below) = match self.admit(records, options, checks_ids, &mut admitted) {
                 Ok(ControlFlow::Continue(())) => break,
                 Ok(ControlFlow::Break(known)) => return Ok(known),
+                Err(AppendError::Batch(ValidateError::UncheckedSchemaIds)) => {
+                    checks_ids = false;
+                    continue;
+                }
                 Err(error) => self.retry_to_search(records, options.origin).ok_or(error)?,
             };
             self.remember_older_batches(&retry, below).await?;
+            // The topic's config may have changed meanwhile.
+            checks_ids = true;
+        }
+        if !checks_ids {
+            self.check_schema_ids(records, arrival).await?;
+            // The partition may have failed or lost its role meanwhile.
+            self.check_open()?;
+            self.leader_for(&options)?;
         }
         self.log.prepare(admitted.load()).await?;
         if self.leader()?.epoch != admitted.epoch {
@@ -250,12 +269,13 @@ impl Partition {
         &self,
         records: &Slice,
         options: AppendOptions,
+        checks_ids: bool,
         admitted: &mut Admitted,
     ) -> Result<ControlFlow<Appended>, AppendError> {
         self.check_open()?;
         let epoch = self.leader_for(&options)?.epoch;
         admitted.epoch = epoch;
-        self.validate(records, epoch, options.origin, &mut admitted.validated)?;
+        self.validate(records, epoch, options.origin, checks_ids, &mut admitted.validated)?;
         self.place(&admitted.validated, epoch, options.origin, &mut admitted.placed)?;
         Ok(match self.plan(records, options, admitted)? {
             Step::Append => ControlFlow::Continue(()),
@@ -312,10 +332,15 @@ impl Partition {
         records: &Slice,
         epoch: LeaderEpoch,
         origin: Origin,
+        checks_ids: bool,
         validated: &mut Validated,
     ) -> Result<(), ValidateError> {
         let config = self.log.config();
         let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+        // Without branches, because every append passes here.
+        let [in_keys, in_values] = config.schema_validation.parts();
+        let checks_ids = checks_ids & (origin == Origin::Client);
+        let checks_records = config.odradek_batch_validation == config::BatchValidation::Records;
         let options = ValidateOptions {
             origin,
             now: self.cx.rt.wall_ms(),
@@ -333,10 +358,12 @@ impl Partition {
             retention_ms: config.retention_ms.unwrap_or(i64::MAX),
             compression: compression(&config),
             compacted: config.cleanup_policy.compact,
-            open_compressed: config.odradek_batch_validation == config::BatchValidation::Records,
+            open_compressed: checks_records | in_keys | in_values,
+            schema_ids: [in_keys & checks_ids, in_values & checks_ids],
             position: self.log.position(),
         };
-        validate_into(records, &options, &mut self.cx.scratch.borrow_mut(), validated)
+        let known = |is_key: bool, prefix: &[u8]| self.known_schema_id(is_key, prefix);
+        validate_into(records, &options, &known, &mut self.cx.scratch.borrow_mut(), validated)
     }
 
     /// Assigns offsets and the epoch. Fills `placed` with the headers as they will be stored, except for

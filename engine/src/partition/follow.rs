@@ -143,7 +143,7 @@ impl Partition {
             return Ok(None);
         }
         let mut validated = Validated::default();
-        self.validate(records, epoch, Origin::Replica, &mut validated)?;
+        self.validate(records, epoch, Origin::Replica, false, &mut validated)?;
         let segment_bytes = self.log.config().segment_bytes;
         let (mut rest, mut gapped_end) = (&validated.batches[..], None);
         while !rest.is_empty() {

@@ -33,6 +33,7 @@ mod read;
 mod remote;
 mod repair;
 mod role;
+mod schema_ids;
 mod sequences;
 mod state;
 mod traffic;

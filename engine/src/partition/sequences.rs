@@ -6,6 +6,7 @@ use futures_util::future::LocalBoxFuture;
 
 use super::{Origin, Partition, ReadBound, ReadSpec, TxnCheckId};
 use crate::batch::header::{BatchHeader, Batches};
+use crate::batch::validate::ValidateError;
 use crate::error::{AppendError, ReadError};
 use crate::ids::{Offset, ProducerId};
 use crate::producer::{GapVerdict, MARKS, ProducerError};
@@ -55,7 +56,10 @@ impl Partition {
     pub fn note_rejection(&self, error: &AppendError) {
         if matches!(
             error,
-            AppendError::NotLeader | AppendError::NotEnoughReplicas { .. } | AppendError::Log(_)
+            AppendError::NotLeader
+                | AppendError::NotEnoughReplicas { .. }
+                | AppendError::Log(_)
+                | AppendError::Batch(ValidateError::UncheckedSchemaIds)
         ) {
             self.log.producers_mut(|producers| producers.restart_gaps());
         }

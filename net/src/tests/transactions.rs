@@ -81,7 +81,7 @@ fn record_of(producer: Producer, sequence: i32) -> Vec<u8> {
     builder.build(&mut Codecs::default())
 }
 
-async fn produce(
+pub(super) async fn produce(
     client: &mut Client,
     version: i16,
     transactional_id: Option<&str>,

@@ -4,6 +4,7 @@ use super::append::AppendBatch;
 use super::error::{
     InvalidBatch, RECORD_ERRORS_MAX, RecordErrors, RejectedRecord, RejectionReason, ValidateError,
 };
+use super::prefixes::{Accepted, KnownPrefix, Prefixes};
 use super::skim::skim;
 use super::{Origin, RECORD_BYTES_UNLIMITED, ValidateOptions, Validated, header_slack_ms};
 use crate::batch::builder::{BatchBuilder, BatchOptions, NewRecord};
@@ -22,6 +23,7 @@ pub(super) fn admit(
     batch: &BatchView<'_>,
     start: usize,
     options: &ValidateOptions,
+    known_ids: KnownPrefix<'_>,
     scratch: &mut Scratch,
     validated: &mut Validated,
 ) -> Result<(), ValidateError> {
@@ -30,13 +32,7 @@ pub(super) fn admit(
     let codec = batch.attributes.codec();
     let known = codec.ok_or(ValidateError::UnsupportedCompressionType { id });
     let target = codec.and_then(|codec| recompression(batch, codec, options));
-    let open = codec != Some(Codec::None)
-        && (target.is_some()
-            || options.compacted
-            || options.open_compressed
-            || limits_records(options)
-            || max_timestamp_is_invalid(batch)
-            || claims_too_many(batch, codec, options.opened_bytes_max));
+    let open = codec != Some(Codec::None) && (target.is_some() || must_open(batch, codec, options));
     let trail = check_checksum(batch, options.position + start as u64)?;
     if options.origin == Origin::Client {
         check_shape(batch)?;
@@ -60,6 +56,9 @@ pub(super) fn admit(
         ((codec == Codec::None).then(|| batch.payload()), scratch.codecs())
     };
     let seen = match payload {
+        Some(payload) if options.schema_ids != [false; 2] => {
+            walk_with_ids(batch, payload, options, known_ids)?
+        }
         Some(payload) => walk(batch, payload, options)?,
         None => glance(batch, options)?,
     };
@@ -95,6 +94,16 @@ pub(super) fn check_size(
 ) -> Result<(), ValidateError> {
     let (size, limit) = (batch.size(), options.message_bytes_max);
     if size > limit { Err(ValidateError::MessageTooLarge { size, limit }) } else { Ok(()) }
+}
+
+/// Whether the records of a compressed batch must be checked.
+#[inline]
+fn must_open(batch: &BatchView<'_>, codec: Option<Codec>, options: &ValidateOptions) -> bool {
+    options.compacted
+        || options.open_compressed
+        || limits_records(options)
+        || max_timestamp_is_invalid(batch)
+        || claims_too_many(batch, codec, options.opened_bytes_max)
 }
 
 fn limits_records(options: &ValidateOptions) -> bool {
@@ -244,18 +253,45 @@ fn walk(
     payload: &[u8],
     options: &ValidateOptions,
 ) -> Result<Seen, ValidateError> {
+    match walk_quickly(batch, payload, options, |_| true) {
+        Some(seen) => Ok(seen),
+        None => walk_fully(batch, payload, options),
+    }
+}
+
+/// Like [`walk`], with the schema ids in the same pass. Accepts only what [`skim`] does.
+#[inline(never)]
+fn walk_with_ids<'a>(
+    batch: &BatchView<'_>,
+    payload: &'a [u8],
+    options: &ValidateOptions,
+    known: KnownPrefix<'a>,
+) -> Result<Seen, ValidateError> {
+    let [in_keys, in_values] = options.schema_ids;
+    let (mut keys, mut values) = (Accepted::new(known, true), Accepted::new(known, false));
+    let seen = walk_quickly(batch, payload, options, move |it| {
+        (!in_keys || keys.accepts(it.key)) && (!in_values || values.accepts(it.value))
+    });
+    seen.ok_or(ValidateError::UncheckedSchemaIds)
+}
+
+#[inline(always)]
+fn walk_quickly<'a>(
+    batch: &BatchView<'_>,
+    payload: &'a [u8],
+    options: &ValidateOptions,
+    accepts_ids: impl FnMut(Prefixes<'a>) -> bool,
+) -> Option<Seen> {
     let mut max_timestamp = NO_TIMESTAMP;
-    let skimmed = skim(payload, batch.records_count, options.compacted, |delta| {
+    let accepts_time = |delta| {
         let timestamp = create_time(batch, delta);
         max_timestamp = max_timestamp.max(timestamp);
         misdated(batch, timestamp, options).is_none()
-    });
-    if skimmed.is_none() {
-        return walk_fully(batch, payload, options);
-    }
+    };
+    skim(payload, batch.records_count, options.compacted, accepts_time, accepts_ids)?;
     let seen = Seen { max_timestamp, misplaced: false };
     debug_assert_eq!(walk_fully(batch, payload, options).ok().as_ref(), Some(&seen));
-    Ok(seen)
+    Some(seen)
 }
 
 /// Decodes every record, and lists the rejected records.

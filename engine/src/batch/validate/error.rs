@@ -67,6 +67,11 @@ pub enum ValidateError {
         /// 0 or 1.
         magic: i8,
     },
+    /// NOT_ENOUGH_REPLICAS, which every client retries: the schema ids are not known to be valid or invalid.
+    #[error(
+        "The records' schema ids are not validated yet, because the broker's schema registry is loading, busy or cannot read the topic _schemas. Retry, and check that _schemas has a leader."
+    )]
+    UncheckedSchemaIds,
 }
 
 impl ValidateError {
@@ -95,6 +100,7 @@ impl ValidateError {
                 };
                 errors.listed.iter().map(convert).collect()
             }
+            Self::InvalidRecord(InvalidBatch::SchemaIds(rejected)) => rejected.listed.clone(),
             _ => Vec::new(),
         }
     }
@@ -176,6 +182,9 @@ pub enum InvalidBatch {
     /// Individual records are invalid.
     #[error(transparent)]
     Records(RecordErrors),
+    /// Individual records lack a valid schema id.
+    #[error("{0}")]
+    SchemaIds(Box<RejectedIds>),
     /// A controller's batch does not carry the current leader epoch.
     #[error(
         "Append from Raft leader did not set the batch epoch correctly, expected {expected} but the batch has {found}"
@@ -224,18 +233,33 @@ impl RecordErrors {
     /// A message with the first three errors. `place` names the partition, and is appended where
     /// Kafka's texts do so.
     fn summary(&self, place: &str) -> String {
-        let convert = |rejected: &RejectedRecord| {
-            let (index, message) = (rejected.index, rejected.message(place));
-            format!("RecordError(batchIndex={index}, message='{message}')")
-        };
-        let listed: Vec<_> = self.listed.iter().take(3).map(convert).collect();
-        format!(
-            "One or more records have been rejected due to {} record errors in total, and only \
-             showing the first three errors at most: [{}]",
-            self.total,
-            listed.join(", ")
-        )
+        summary(self.total, &mut self.listed.iter().map(|it| (it.index, it.message(place))))
     }
+}
+
+/// Like [`RecordErrors`], for records without a valid schema id.
+#[derive(Debug, Default)]
+pub struct RejectedIds {
+    pub total: usize,
+    pub listed: Vec<RecordError>,
+}
+
+impl fmt::Display for RejectedIds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut listed = self.listed.iter().map(|it| (it.index, it.message.clone()));
+        f.write_str(&summary(self.total, &mut listed))
+    }
+}
+
+fn summary(total: usize, listed: &mut dyn Iterator<Item = (i32, String)>) -> String {
+    let listed = listed
+        .take(3)
+        .map(|(index, message)| format!("RecordError(batchIndex={index}, message='{message}')"));
+    format!(
+        "One or more records have been rejected due to {total} record errors in total, and only \
+         showing the first three errors at most: [{}]",
+        listed.collect::<Vec<_>>().join(", ")
+    )
 }
 
 impl fmt::Display for RecordErrors {

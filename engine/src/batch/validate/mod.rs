@@ -20,6 +20,7 @@
 mod admit;
 mod append;
 mod error;
+mod prefixes;
 mod skim;
 #[cfg(test)]
 mod tests;
@@ -28,9 +29,10 @@ use smallvec::SmallVec;
 
 pub use append::{AppendBatch, Placement};
 pub use error::{
-    InvalidBatch, RECORD_ERRORS_MAX, RecordError, RecordErrors, RejectedRecord, RejectionReason,
-    ValidateError,
+    InvalidBatch, RECORD_ERRORS_MAX, RecordError, RecordErrors, RejectedIds, RejectedRecord,
+    RejectionReason, ValidateError,
 };
+pub(crate) use prefixes::{KnownPrefix, Prefixes};
 
 use super::header::{BatchError, BatchView, Batches, TimestampType};
 use super::scratch::Scratch;
@@ -78,8 +80,11 @@ pub struct ValidateOptions {
     pub compression: Option<Compression>,
     /// Whether `cleanup.policy` holds `compact`: every record needs a key.
     pub compacted: bool,
-    /// `odradek.batch.validation=records`: also check the records of compressed batches.
+    /// `odradek.batch.validation=records`, or schema validation: also check the records of compressed batches.
     pub open_compressed: bool,
+    /// Whether keys, and whether values, need a schema id that is known to be valid. It requires
+    /// `open_compressed`.
+    pub schema_ids: [bool; 2],
     /// The maximum decompressed size of a batch.
     pub opened_bytes_max: usize,
     /// `max.decompressed.message.bytes`: largest record in a client's compressed batch.
@@ -105,6 +110,7 @@ impl Default for ValidateOptions {
             compression: None,
             compacted: false,
             open_compressed: false,
+            schema_ids: [false; 2],
             opened_bytes_max: OPENED_BYTES_MAX,
             record_bytes_max: RECORD_BYTES_UNLIMITED,
             position: 0,
@@ -155,7 +161,7 @@ pub fn validate(
     scratch: &mut Scratch,
 ) -> Result<Validated, ValidateError> {
     let mut validated = Validated::default();
-    validate_into(bytes, options, scratch, &mut validated)?;
+    validate_into(bytes, options, &|_, _| None, scratch, &mut validated)?;
     Ok(validated)
 }
 
@@ -164,13 +170,14 @@ pub fn validate(
 pub(crate) fn validate_into(
     bytes: &[u8],
     options: &ValidateOptions,
+    known_ids: KnownPrefix<'_>,
     scratch: &mut Scratch,
     validated: &mut Validated,
 ) -> Result<(), ValidateError> {
     validated.batches.clear();
     let checked = match options.origin {
-        Origin::Client => client(bytes, options, scratch, validated),
-        Origin::Coordinator => coordinator(bytes, options, scratch, validated),
+        Origin::Client => client(bytes, options, known_ids, scratch, validated),
+        Origin::Coordinator => coordinator(bytes, options, known_ids, scratch, validated),
         Origin::Controller | Origin::Replica => placed(bytes, options, validated),
     };
     scratch.trim();
@@ -185,6 +192,7 @@ pub(crate) fn validate_into(
 fn client(
     bytes: &[u8],
     options: &ValidateOptions,
+    known_ids: KnownPrefix<'_>,
     scratch: &mut Scratch,
     validated: &mut Validated,
 ) -> Result<(), ValidateError> {
@@ -211,13 +219,14 @@ fn client(
             InvalidBatch::BaseOffset { base_offset: batch.base_offset }.into(),
         ));
     }
-    let admitted = admit::admit(&batch, 0, options, scratch, validated);
+    let admitted = admit::admit(&batch, 0, options, known_ids, scratch, validated);
     admitted.map_err(|error| unless_corrupt(&batch, error))
 }
 
 fn coordinator(
     bytes: &[u8],
     options: &ValidateOptions,
+    known_ids: KnownPrefix<'_>,
     scratch: &mut Scratch,
     validated: &mut Validated,
 ) -> Result<(), ValidateError> {
@@ -225,7 +234,7 @@ fn coordinator(
     loop {
         let start = batches.position();
         let Some(batch) = batches.next() else { break };
-        admit::admit(&batch?, start, options, scratch, validated)?;
+        admit::admit(&batch?, start, options, known_ids, scratch, validated)?;
     }
     if validated.batches.is_empty() {
         return Err(InvalidBatch::NoBatch.into());

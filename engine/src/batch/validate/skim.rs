@@ -2,15 +2,19 @@
 //! Whatever it does not accept is left to the full check in `admit`. With debug assertions, that also confirms
 //! every batch that is accepted here.
 
+use super::prefixes::Prefixes;
+
 /// Succeeds only if `payload` is `count` valid records with consecutive offset deltas, and with keys if
-/// `needs_keys`. `accepts_time` sees each distinct timestamp delta at least once.
+/// `needs_keys`. `accepts_time` sees each distinct timestamp delta at least once, and `accepts_ids` each
+/// record. What that does not use is not computed.
 // Not inlined, so that the loop has the registers to itself.
 #[inline(never)]
-pub(super) fn skim(
-    mut payload: &[u8],
+pub(super) fn skim<'a>(
+    mut payload: &'a [u8],
     count: i32,
     needs_keys: bool,
     mut accepts_time: impl FnMut(i64) -> bool,
+    mut accepts_ids: impl FnMut(Prefixes<'a>) -> bool,
 ) -> Option<()> {
     let mut last_time = usize::MAX;
     for index in 0..usize::try_from(count).ok()? {
@@ -26,36 +30,40 @@ pub(super) fn skim(
         if zigzag(&mut rest)? != 2 * index {
             return None;
         }
-        if !skip_nullable(&mut rest)? && needs_keys {
+        let key = nullable(&mut rest)?;
+        if key.is_none() && needs_keys {
             return None;
         }
-        skip_nullable(&mut rest)?;
+        let mut prefixes = Prefixes { key, value: nullable(&mut rest)? };
         if !matches!(rest, [0]) {
-            skim_headers(rest)?;
+            skim_headers(rest, &mut prefixes)?;
+        }
+        if !accepts_ids(prefixes) {
+            return None;
         }
     }
     payload.is_empty().then_some(())
 }
 
-fn skim_headers(mut rest: &[u8]) -> Option<()> {
+#[inline(always)]
+fn skim_headers<'a>(mut rest: &'a [u8], prefixes: &mut Prefixes<'a>) -> Option<()> {
     for _ in 0..length(&mut rest)? {
-        let key = length(&mut rest)?;
-        rest = rest.get(key..)?;
-        skip_nullable(&mut rest)?;
+        let name = nullable(&mut rest)??;
+        prefixes.apply_header(name, nullable(&mut rest)?);
     }
     rest.is_empty().then_some(())
 }
 
-/// Skips a key or a value. Returns false if it is null.
+/// Reads a key or a value. Returns `Some(None)` if it is null.
 #[inline(always)]
-fn skip_nullable(bytes: &mut &[u8]) -> Option<bool> {
+fn nullable<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     let len = zigzag(bytes)?;
-    let is_present = len & 1 == 0;
-    if is_present {
-        let rest = *bytes;
-        *bytes = rest.get(len / 2..)?;
+    if len & 1 != 0 {
+        return Some(None);
     }
-    Some(is_present)
+    let (data, rest) = bytes.split_at_checked(len / 2)?;
+    *bytes = rest;
+    Some(Some(data))
 }
 
 #[inline(always)]
@@ -103,10 +111,11 @@ mod tests {
 
     fn skimmed_times(payload: &[u8], needs_keys: bool) -> Option<Vec<i64>> {
         let mut times = Vec::new();
-        skim(payload, 4, needs_keys, |time| {
+        let accepts_time = |time| {
             times.push(time);
             true
-        })?;
+        };
+        skim(payload, 4, needs_keys, accepts_time, |_| true)?;
         Some(times)
     }
 
@@ -114,9 +123,9 @@ mod tests {
     fn accepts_only_what_the_record_decoder_accepts() {
         let valid = payload();
         assert_eq!(skimmed_times(&valid, true), Some(vec![0, -70, 9_000]));
-        assert_eq!(skim(&valid, 4, false, |time| time >= 0), None);
+        assert_eq!(skim(&valid, 4, false, |time| time >= 0, |_| true), None);
         for count in [-1, 0, 3, 5] {
-            assert_eq!(skim(&valid, count, false, |_| true), None);
+            assert_eq!(skim(&valid, count, false, |_| true, |_| true), None);
         }
         for at in 0..valid.len() {
             assert_eq!(skimmed_times(&valid[..at], false), None);

@@ -58,6 +58,7 @@ pub mod permission;
 pub mod receive;
 pub mod request;
 pub mod scatter;
+mod schema_ids;
 pub mod share_plan;
 mod share_sessions;
 mod spare;

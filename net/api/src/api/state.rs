@@ -12,6 +12,7 @@ use super::facts::denials::Denials;
 use super::facts::meter::Meter;
 use super::fetch::session::cache::Sessions;
 use super::fetch::watch::owner::Watches;
+use super::schema_ids::Validator;
 use super::spare::SpareFutures;
 use crate::broker::BrokerCore;
 use crate::calls;
@@ -67,6 +68,7 @@ type ColdCall = LocalBoxFuture<'static, calls::Reply>;
 impl ApiCore {
     /// Builds every layer of the core's state on top of `base`.
     pub fn new(base: Rc<Core>, registry: Registry, cold: ColdCode) -> Rc<Self> {
+        base.engine.set_schema_ids(Box::new(Validator::new(base.rt.clone(), registry.clone())));
         let conns = ConnCore::new(&base);
         let peers = PeerCore::new(&base);
         let quorum = QuorumCore::new(&peers);

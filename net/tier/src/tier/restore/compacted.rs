@@ -1,5 +1,6 @@
 //! Writes the records of compacted topics from the backup, as an idempotent producer would.
 
+use config::SchemaValidation;
 use engine::batch::header::{BatchHeader, BatchView, Batches, HEADER_BYTES, seal};
 use engine::ids::{Offset, PartitionId, ProducerEpoch, ProducerId, TopicId};
 use replication::controller::restore::{Restore, RestoreStep};
@@ -46,7 +47,13 @@ pub(super) fn plan(
         let text = format!("{name}-{index}: an open transaction hid the last {count} records");
         report.note("never_uploaded", text);
     }
-    for (key, value) in WHILE_WRITING.into_iter().filter(|_| !old.logs.is_empty()) {
+    // The schemas may come back later than the records, which may also be older than the validation.
+    let is_set = |key: &&str| topic.new.configs.iter().any(|it| it.name == *key);
+    let unvalidated: Vec<_> =
+        SchemaValidation::SWITCHES.into_iter().filter(is_set).map(|key| (key, "false")).collect();
+    for (key, value) in
+        WHILE_WRITING.into_iter().chain(unvalidated).filter(|_| !old.logs.is_empty())
+    {
         let configs = &mut topic.new.configs;
         let own = configs.iter().position(|it| it.name == key).map(|at| configs.remove(at).value);
         configs.push(config(key, value));
