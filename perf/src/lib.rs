@@ -47,6 +47,7 @@ mod setup;
 mod stamp;
 pub mod start;
 mod startup;
+mod subject;
 mod tier;
 pub mod units;
 mod verify;

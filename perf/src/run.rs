@@ -110,7 +110,11 @@ pub(crate) fn run_observed(
     if !options.keep {
         // Use a new connection, because a broker restart may have closed the old one.
         let deleted = open().and_then(|mut control| {
-            topics.iter().try_for_each(|topic| control.delete_topic(topic))
+            topics.iter().try_for_each(|topic| control.delete_topic(topic))?;
+            match workload.produce.iter().any(|load| load.framed) {
+                true => crate::subject::delete(&mut control, &name),
+                false => Ok(()),
+            }
         });
         if outcome.is_ok() {
             deleted?;

@@ -98,7 +98,11 @@ impl Setup<'_> {
         threads: &mut [Vec<Part>],
     ) -> Result<()> {
         let version = self.control.versions().of::<ProduceRequest<'_>>()?;
-        let mold = BatchTemplate::new(spec, (self.clock.now() / 1_000_000) as i64)?;
+        let schema_id = match spec.framed {
+            true => crate::subject::register(self.control, &self.topic.name)?,
+            false => Vec::new(),
+        };
+        let mold = BatchTemplate::framed(spec, (self.clock.now() / 1_000_000) as i64, &schema_id)?;
         let brokers = brokers(self.topic);
         let mut templates = Vec::new();
         let mut of_broker = Vec::new();

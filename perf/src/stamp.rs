@@ -66,6 +66,8 @@ impl Stamp {
 
 /// Length of a stamp.
 pub(crate) const STAMP_BYTES: usize = 32;
+/// Length of the schema id before the stamp of a `framed` load, with its magic byte.
+pub(crate) const SCHEMA_ID_BYTES: usize = 5;
 
 const TO_BATCH_END: u32 = 1 << 31;
 

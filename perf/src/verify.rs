@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use serde::{Deserialize, Serialize};
 
 use crate::batch::BatchView;
-use crate::stamp::{STAMP_BYTES, Stamp};
+use crate::stamp::{SCHEMA_ID_BYTES, STAMP_BYTES, Stamp};
 
 /// What producers sent, by lane. A lane is one connection's stream to one partition.
 #[derive(Debug, Default)]
@@ -109,9 +109,12 @@ impl Checker {
             self.tally.corrupted += 1;
             return;
         }
-        // A raw batch has one stamp, in its first record, that covers the whole batch.
+        // A raw batch has one stamp, in its first record, that covers the whole batch. A schema id may
+        // precede it.
         if let Some((at, len)) = batch.first_value()
-            && let Some(stamp) = Stamp::decode(&batch.bytes()[at..at + len])
+            && let Some((at, stamp)) = [at, at + SCHEMA_ID_BYTES]
+                .into_iter()
+                .find_map(|from| Some((from, Stamp::decode(batch.bytes().get(from..at + len)?)?)))
             && stamp.to_batch_end
         {
             let rest = crc_fast::crc32_iscsi(&batch.bytes()[at + STAMP_BYTES..]);

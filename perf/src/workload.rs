@@ -22,7 +22,7 @@ pub use self::queue::{Acknowledge, Queue};
 pub use self::transact::Transact;
 use crate::batch::{BATCH_OVERHEAD, RECORD_OVERHEAD};
 pub use crate::codec::Codec;
-use crate::stamp::STAMP_BYTES;
+use crate::stamp::{SCHEMA_ID_BYTES, STAMP_BYTES};
 use crate::units::{Bytes, Span};
 
 /// A whole workload.
@@ -213,6 +213,9 @@ pub struct Produce {
     /// For raw loads: the number of partitions that one request writes to.
     #[serde(default = "one")]
     pub partitions_per_request: u32,
+    /// For raw loads: whether each value begins with the id of a schema that is registered for the topic.
+    #[serde(default)]
+    pub framed: bool,
     /// The `acks` setting of the requests.
     #[serde(default)]
     pub acks: Acks,
@@ -415,6 +418,11 @@ impl Produce {
             "a record holds {STAMP_BYTES} bytes of stamp, so it must be at least that long"
         );
         ensure!(self.partitions_per_request > 0, "partitions-per-request must be at least 1");
+        if self.framed {
+            let least = SCHEMA_ID_BYTES + STAMP_BYTES;
+            ensure!(self.kind == Kind::Raw, "only raw loads are framed");
+            ensure!(self.record.len() >= least, "a framed record needs at least {least} bytes");
+        }
         if self.kind == Kind::Raw {
             ensure!(self.compression == Codec::None, "only client loads compress");
             ensure!(self.keys == 0, "only client loads have keys");
@@ -609,6 +617,7 @@ mod tests {
             ("about = \"x\"\n[[produce]]\nrate = 0.0", "rate"),
             ("about = \"x\"\n[[produce]]\ndepth = 1\nrecord = 10", "stamp"),
             ("about = \"x\"\n[[produce]]\ndepth = 1\nkeys = 5", "client"),
+            ("about = \"x\"\n[[produce]]\ndepth = 1\nrecord = 36\nframed = true", "37 bytes"),
             ("about = \"x\"\n[[consume]]\nfetch = \"12 miles\"", "miles"),
             ("about = \"x\"\n[[group]]\nmembers = 2", "partitions"),
             ("about = \"x\"\n[[group]]\nmeasure = \"commit\"", "how often"),

@@ -90,16 +90,23 @@ impl BatchTemplate {
     /// Builds a load's batch from records with random values. The first record has room for the
     /// stamp.
     pub(crate) fn new(load: &Produce, timestamp_ms: i64) -> Result<Self> {
+        Self::framed(load, timestamp_ms, &[])
+    }
+
+    /// Like [`Self::new`], with `schema_id` at the start of each value, and so before the stamp.
+    pub(crate) fn framed(load: &Produce, timestamp_ms: i64, schema_id: &[u8]) -> Result<Self> {
         let mut builder = BatchBuilder::new(timestamp_ms, None);
         let mut noise = Noise(0x9e37_79b9_7f4a_7c15);
         for _ in 0..load.records_per_batch() {
             let at = builder.push(None, load.record.len());
             noise.fill(&mut builder.bytes_mut()[at..at + load.record.len()]);
+            builder.bytes_mut()[at..at + schema_id.len()].copy_from_slice(schema_id);
         }
         let records = u32::try_from(builder.count()).context("too many records for one batch")?;
         let mut bytes = builder.finish(Codec::None, 0)?;
         let batch = next_batch(&mut &bytes[..])?.context("a whole batch")?;
-        let (stamp_at, _) = batch.first_value().context("an uncompressed batch")?;
+        let (value_at, _) = batch.first_value().context("an uncompressed batch")?;
+        let stamp_at = value_at + schema_id.len();
         let stamp_end = stamp_at + STAMP_BYTES;
         bytes[stamp_at..stamp_end].fill(0);
         let body: Arc<[u8]> = bytes[stamp_end..].into();
