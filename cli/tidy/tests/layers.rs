@@ -17,18 +17,23 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("engine", &["config", "odradek-ring", "wire"]),
     ("engine/coordinator", &["config", "wire"]),
     ("replication", &["config", "engine", "wire"]),
+    ("net/http", &["config"]),
     // The admin port. It sees the node only as reports.
-    ("net/admin", &["config", "engine", "replication", "security"]),
+    ("net/admin", &["config", "engine", "http-server", "replication", "security"]),
     // The object store's client, behind `engine::rt::store`.
     ("net/store", &["config", "engine", "security"]),
     // What the operator's commands decide, without I/O.
     ("net/operations", &["config", "engine", "replication", "wire"]),
     ("net/logging", &[]),
+    // The schema registry's formats and rules, without I/O.
+    ("net/schemas", &[]),
+    ("net/registry", &["schemas"]),
     // The layers of a node. Each may also depend on those before it; see [`LAYERS`].
     ("net/core", BELOW_LAYERS),
     ("net/metadata", BELOW_LAYERS),
     ("net/broker", BELOW_LAYERS),
     ("net/tier", BELOW_LAYERS),
+    ("net/schema_registry", &["admin", "engine", "logging", "registry", "replication", "wire"]),
     ("net/api", BELOW_LAYERS),
     ("net/cold_api", BELOW_LAYERS),
     (
@@ -38,6 +43,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "config",
             "coordinator",
             "engine",
+            "http-server",
             "logging",
             "operations",
             "replication",
@@ -50,11 +56,30 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // None of these knows the broker, so an edit there does not compile them again.
     (
         "cli/client",
-        &["config", "coordinator", "engine", "operations", "replication", "security", "wire"],
+        &[
+            "config",
+            "coordinator",
+            "engine",
+            "operations",
+            "registry",
+            "replication",
+            "schemas",
+            "security",
+            "wire",
+        ],
     ),
     (
         "cli/console",
-        &["client", "config", "engine", "operations", "replication", "security", "wire"],
+        &[
+            "client",
+            "config",
+            "engine",
+            "http-server",
+            "operations",
+            "replication",
+            "security",
+            "wire",
+        ],
     ),
     ("cli/files", &["client", "engine", "wire"]),
     (
@@ -102,6 +127,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("net/metadata", "net-metadata"),
     ("net/broker", "net-broker"),
     ("net/tier", "net-tier"),
+    ("net/schema_registry", "net-schema-registry"),
     ("net/api", "net-api"),
     ("net/cold_api", "net-cold-api"),
     ("net", "net"),
@@ -124,7 +150,7 @@ const FOR_ALL: &str = "cold";
 /// Restricted third-party crates, each with the folders whose manifest may depend on it.
 const HOMES: &[(&str, &[&str])] = &[
     ("glommio", &["engine", "engine/ring"]),
-    ("tokio", &["net", "net/admin", "net/store", "cli/console"]),
+    ("tokio", &["net", "net/admin", "net/http", "net/store", "cli/console"]),
     ("object_store", &["net/store"]),
     (
         "anyhow",
@@ -196,8 +222,11 @@ fn is_workspace_crate(name: &str) -> bool {
             | "config"
             | "coordinator"
             | "engine"
+            | "http-server"
             | "logging"
+            | "registry"
             | "replication"
+            | "schemas"
             | "security"
             | "net"
             | "wire"

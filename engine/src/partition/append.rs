@@ -177,6 +177,7 @@ impl Partition {
         self: &Rc<Self>,
         records: Slice,
         end: Offset,
+        expected_epoch: Option<LeaderEpoch>,
     ) -> Option<Result<Appended, AppendError>> {
         let arrival = self.cx.rt.coarse_now();
         let appends = self.log.append_lock.lock().await;
@@ -184,7 +185,8 @@ impl Partition {
         if self.log.log_end() != end.0 {
             return None;
         }
-        let appended = self.append_admitted(&records, AppendOptions::default(), arrival).await;
+        let options = AppendOptions { expected_epoch, ..AppendOptions::default() };
+        let appended = self.append_admitted(&records, options, arrival).await;
         Some(self.end_append(appends, appended))
     }
 
