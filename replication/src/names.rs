@@ -24,7 +24,7 @@ pub fn is_internal(name: &str) -> bool {
 /// their own topics.
 #[must_use]
 pub fn can_be_validated(name: &str) -> bool {
-    !is_internal(name) && name != config::tier::METADATA_TOPIC && name != "_schemas"
+    !is_internal(name) && name != config::tier::METADATA_TOPIC && name != SCHEMAS
 }
 
 /// Why a topic name is invalid, in Kafka's words; `None` if it is legal.

@@ -140,6 +140,7 @@ const BELOW_LAYERS: &[&str] = &[
     "logging",
     "operations",
     "replication",
+    "schemas",
     "security",
     "wire",
 ];
