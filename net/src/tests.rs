@@ -40,6 +40,7 @@ mod quotas;
 mod registry_shell;
 mod replicas;
 mod responses;
+mod schema_validation;
 mod secured;
 mod sequences;
 mod share_partitions;
