@@ -7,6 +7,9 @@ pub const NAME_LEN_MAX: usize = 249;
 pub const INTERNAL_TOPICS: [&str; 3] =
     ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
+/// The schema registry's topic. Other registries write it as clients, so it is not flagged as internal.
+pub const SCHEMAS: &str = "_schemas";
+
 /// The metadata log: not a topic that anyone may create.
 pub const CLUSTER_METADATA: &str = "__cluster_metadata";
 
@@ -15,6 +18,13 @@ pub const CLUSTER_METADATA: &str = "__cluster_metadata";
 #[inline]
 pub fn is_internal(name: &str) -> bool {
     INTERNAL_TOPICS.contains(&name)
+}
+
+/// Whether schema validation may apply to a topic. It would lock out the brokers or the schema registry from
+/// their own topics.
+#[must_use]
+pub fn can_be_validated(name: &str) -> bool {
+    !is_internal(name) && name != config::tier::METADATA_TOPIC && name != SCHEMAS
 }
 
 /// Why a topic name is invalid, in Kafka's words; `None` if it is legal.
