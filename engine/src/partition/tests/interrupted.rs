@@ -24,7 +24,7 @@ fn a_panic_half_way_through_an_append_stops_the_partition() {
         let both = Slice::from_vec([&first[..], &second[..]].concat());
         let origin = Origin::Coordinator;
         let mut validated = Validated::default();
-        partition.validate(&both, LeaderEpoch(0), origin, &mut validated).expect("valid");
+        partition.validate(&both, LeaderEpoch(0), origin, false, &mut validated).expect("valid");
         let mut placed = smallvec::SmallVec::new();
         partition.place(&validated, LeaderEpoch(0), origin, &mut placed).expect("placed");
         let load =
