@@ -105,6 +105,7 @@ fn keys_and_values_need_an_id_of_their_subject() {
             (&b"__value_schema_id"[..], Some(&guid[..])),
             (&b"__key_schema_id"[..], Some(TWO.as_bytes())),
         ];
+        let nulled = [headers[1], (headers[1].0, None)];
         let valid = [
             record(Some(TWO), Some(ONE)),
             NewRecord { headers: &headers[..1], ..record(None, None) },
@@ -121,6 +122,7 @@ fn keys_and_values_need_an_id_of_their_subject() {
                 (record(Some(ONE), None), "id 1, which is not registered", "t-key"),
                 (record(None, Some(NINE)), "id 9, which the cluster's", "t-value"),
                 (NewRecord { headers: &headers[..1], ..valid[0] }, "id 9", "t-value"),
+                (NewRecord { headers: &nulled, ..record(None, Some(NINE)) }, "id 9", "t-value"),
             ] {
                 let (index, error) =
                     record_error(client, &build(options, &[valid[0], invalid])).await;

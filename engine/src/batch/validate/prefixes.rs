@@ -14,21 +14,21 @@ pub(crate) type KnownPrefix<'a> = &'a dyn Fn(bool, &[u8]) -> Option<usize>;
 
 impl<'a> Prefixes<'a> {
     pub(crate) fn of(record: &Record<'a>) -> Self {
-        let mut prefixes = Self { key: record.key, value: record.value };
+        let data = Self { key: record.key, value: record.value };
+        let mut prefixes = data;
         for header in record.headers {
-            prefixes.apply_header(header.key, header.value);
+            prefixes.apply_header(data, header.key, header.value);
         }
         prefixes
     }
 
-    /// An id in a header wins, and the last of several. A header without a value does not count.
+    /// Deserializers read only the last header of a name. It wins over the record's `data`, unless it is null.
     #[inline(always)]
-    pub(super) fn apply_header(&mut self, name: &[u8], value: Option<&'a [u8]>) {
-        let Some(value) = value else { return };
+    pub(super) fn apply_header(&mut self, data: Self, name: &[u8], value: Option<&'a [u8]>) {
         if name == b"__value_schema_id" {
-            self.value = self.value.and(Some(value));
+            self.value = data.value.map(|own| value.unwrap_or(own));
         } else if name == b"__key_schema_id" {
-            self.key = self.key.and(Some(value));
+            self.key = data.key.map(|own| value.unwrap_or(own));
         }
     }
 }

@@ -47,9 +47,10 @@ pub(super) fn skim<'a>(
 
 #[inline(always)]
 fn skim_headers<'a>(mut rest: &'a [u8], prefixes: &mut Prefixes<'a>) -> Option<()> {
+    let data = *prefixes;
     for _ in 0..length(&mut rest)? {
         let name = nullable(&mut rest)??;
-        prefixes.apply_header(name, nullable(&mut rest)?);
+        prefixes.apply_header(data, name, nullable(&mut rest)?);
     }
     rest.is_empty().then_some(())
 }
