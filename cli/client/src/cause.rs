@@ -65,6 +65,11 @@ impl Cause {
         }
     }
 
+    /// Like [`Cause::error`], with a `source` that can still be downcast.
+    pub(crate) fn wrap(self, source: Error, message: impl Into<String>) -> Error {
+        source.context(Caused(self, message.into()))
+    }
+
     /// An error of this cause.
     pub fn error(self, message: impl Into<String>) -> Error {
         Caused(self, message.into()).into()

@@ -5,7 +5,7 @@
 //! `reset` plans offset resets; `member` is a group membership, and `reader` consumes as a member.
 //! `share` does that for share groups, and inspects their records.
 //! `transactions`, `users`, `acls` and `quotas` administer what their names say, and `facts` asks
-//! all nodes for their state.
+//! all nodes for their state. `registry` calls a schema registry, and decodes and encodes records.
 //!
 //! Above those, `lines` and `consume` are the loops of the producing and consuming commands, and `queue`
 //! releases and replays the records of share groups. `observer`, `drain` and `balance` collect what the
@@ -47,6 +47,7 @@ pub mod queue;
 pub mod quorum;
 pub mod quotas;
 pub mod reader;
+pub mod registry;
 mod rejected;
 pub mod reset;
 pub mod share;

@@ -1,10 +1,12 @@
-//! A blocking HTTP client that fetches a small document from a configured URL: the JWKS with the
-//! keys that sign OAuth tokens.
+//! A blocking HTTP client for configured URLs: the JWKS with the keys that sign OAuth tokens, and
+//! the REST API of a schema registry.
 
 use std::time::Duration;
 
+use config::secret::Secret;
+use ureq::http::Request;
 use ureq::unversioned::resolver::DefaultResolver;
-use ureq::{Agent, Error};
+use ureq::{Agent, AsSendBody as _, Error, SendBody};
 
 use super::Security;
 use super::https::Connections;
@@ -36,7 +38,65 @@ fn fetch_within(timeout: Duration, url: &str, security: &Security) -> Result<Vec
         200 => response.body_mut().with_config().limit(BODY_BYTES_MAX).read_to_vec(),
         status => Err(Error::StatusCode(status)),
     });
-    body.map_err(|error| match error {
+    body.map_err(|error| explain(error, timeout))
+}
+
+/// Calls a REST API over connections that it keeps. It follows no redirect and uses no proxy, so its
+/// credentials reach only the server that the caller names.
+pub struct RestClient {
+    agent: Agent,
+    headers: Vec<(&'static str, Secret)>,
+    timeout: Duration,
+}
+
+impl RestClient {
+    /// Every request has these `headers`, and ends within `timeout`.
+    #[must_use]
+    pub fn new(
+        security: &Security,
+        headers: Vec<(&'static str, Secret)>,
+        timeout: Duration,
+    ) -> Self {
+        let config = Agent::config_builder()
+            .timeout_global(Some(timeout))
+            .max_redirects(0)
+            .http_status_as_error(false)
+            .proxy(None)
+            .user_agent("odradek")
+            .accept("application/json")
+            .build();
+        let connections = Connections::new(security.tls.clone());
+        let agent = Agent::with_parts(config, connections, DefaultResolver::default());
+        Self { agent, headers, timeout }
+    }
+
+    /// Returns the response's status and body.
+    ///
+    /// # Errors
+    /// A message that says why there is no complete response within `bytes_max`.
+    pub fn send(
+        &self,
+        method: &str,
+        url: &str,
+        mut body: &str,
+        bytes_max: u64,
+    ) -> Result<(u16, Vec<u8>), String> {
+        let mut request = Request::builder().method(method).uri(url);
+        for (name, value) in &self.headers {
+            request = request.header(*name, value.reveal());
+        }
+        let body = if body.is_empty() { SendBody::none() } else { body.as_body() };
+        let received = request.body(body).map_err(Error::Http).and_then(|request| {
+            let mut response = self.agent.run(request)?;
+            let bytes = response.body_mut().with_config().limit(bytes_max).read_to_vec()?;
+            Ok((response.status().as_u16(), bytes))
+        });
+        received.map_err(|error| explain(error, self.timeout))
+    }
+}
+
+fn explain(error: Error, timeout: Duration) -> String {
+    match error {
         Error::StatusCode(status) => format!("the response has the status {status} instead of 200"),
         Error::Timeout(_) => format!("no complete response within {timeout:?}"),
         Error::BodyExceedsLimit(max) => format!("the response is longer than {max} bytes"),
@@ -44,7 +104,7 @@ fn fetch_within(timeout: Duration, url: &str, security: &Security) -> Result<Vec
         Error::RequireHttpsOnly(to) => format!("a redirect from https to {to} is not followed"),
         Error::Io(error) => error.to_string(),
         error => error.to_string(),
-    })
+    }
 }
 
 /// Limit on the response body. A JWKS has a few kilobytes.
@@ -175,6 +235,22 @@ mod tests {
             }
             let slow = fetch_within(Duration::from_millis(200), &format!("{base}/slow"), &security);
             assert_eq!(slow, Err("no complete response within 200ms".to_owned()));
+        }
+    }
+
+    #[test]
+    fn a_rest_call_has_limits_and_follows_no_redirect() {
+        let security = trusting("ca.pem");
+        for base in providers() {
+            let get = |path: &str, timeout| {
+                let client = RestClient::new(&security, Vec::new(), timeout);
+                client.send("GET", &format!("{base}{path}"), "", 5000)
+            };
+            assert_eq!(get("/chunks", TIMEOUT), Ok((200, b"hello".to_vec())));
+            assert_eq!(get("/none", TIMEOUT), Ok((404, Vec::new())));
+            assert_eq!(get("/to?/chunks", TIMEOUT), Ok((302, Vec::new())));
+            assert!(get("/endless", TIMEOUT).unwrap_err().contains("longer than 5000 bytes"));
+            assert!(get("/slow", Duration::from_millis(200)).unwrap_err().contains("within 200ms"));
         }
     }
 

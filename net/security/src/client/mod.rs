@@ -18,7 +18,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 
-pub use self::http::fetch;
+pub use self::http::{RestClient, fetch};
 #[cfg(feature = "options")]
 pub use self::options::{Options, OptionsError, PASSWORD};
 pub use self::stores::{load_identity, load_trusted, trust_warnings};

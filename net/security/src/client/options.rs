@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cold::BTreeMap;
 use config::client::{ClientLogin, ClientSecurity, ClientTls, mechanism};
 use config::tls::StoreAt;
 
@@ -54,6 +55,15 @@ impl Options {
         Security::load(&settings).map_err(|error| OptionsError(error.to_string()))
     }
 
+    /// All properties of `--command-config`.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn properties(&self) -> Result<BTreeMap<String, String>, OptionsError> {
+        let pairs = self.command_config.as_deref().map(properties).transpose();
+        Ok(pairs.map_err(OptionsError)?.unwrap_or_default())
+    }
+
     /// Merges the options with the properties file. Options take precedence.
     fn settings<E: Display>(
         &self,
@@ -92,6 +102,12 @@ impl Options {
 
 /// Reads the security settings from a file of Kafka client properties.
 fn read(path: &Path) -> Result<ClientSecurity, String> {
+    let pairs = properties(path)?;
+    let value = |key: &str| Some(pairs.get(key)?.trim().to_owned());
+    config::client::read(value).map_err(|why| format!("{}: {why}", path.display()))
+}
+
+fn properties(path: &Path) -> Result<BTreeMap<String, String>, String> {
     let place = path.display();
     let bytes = fs::read(path).map_err(|error| format!("cannot read {place}: {error}"))?;
     config::file_kind::check_settings(path, &bytes)
@@ -100,8 +116,7 @@ fn read(path: &Path) -> Result<ClientSecurity, String> {
         .map_err(|error| format!("{place}, line {}: {error}", error.line))?;
     let mut pairs = pairs.into_iter().map(|pair| (pair.key, pair.value)).collect();
     config::client::resolve(&mut pairs).map_err(|why| format!("{place}: {why}"))?;
-    let value = |key: &str| Some(pairs.get(key)?.trim().to_owned());
-    config::client::read(value).map_err(|why| format!("{place}: {why}"))
+    Ok(pairs)
 }
 
 /// The environment variable from which commands read the user's password.

@@ -1,0 +1,111 @@
+//! Turns keys and values into JSON, by the schemas that they name.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use cold::BTreeMap;
+use schemas::framing::{Framed, SchemaId, header_name};
+use schemas::{Format, Schema};
+
+use super::calls::{Registry, error_code};
+use crate::format::RecordView;
+
+/// A key or a value after decoding.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Decoded {
+    /// It is null, or names no schema.
+    Plain,
+    /// `json` is compact, and its numbers are exact.
+    Json { id: SchemaId, format: Format, json: String },
+    /// The schema is unknown or invalid, or the bytes do not match it.
+    Failed { id: SchemaId, reason: String },
+}
+
+/// It caches what one user may read, so users must not share one.
+pub struct Decoder {
+    registry: Registry,
+    schemas: BTreeMap<SchemaId, Schema>,
+    /// The size of the texts of `schemas`.
+    bytes: usize,
+    /// Why an id is of no use, and since when. Binary keys can look like any number of ids, so these
+    /// must not displace schemas.
+    failures: BTreeMap<SchemaId, (String, Instant)>,
+}
+
+impl Decoder {
+    pub fn new(registry: Registry) -> Self {
+        Self { registry, schemas: BTreeMap::new(), bytes: 0, failures: BTreeMap::new() }
+    }
+
+    pub fn registry(&mut self) -> &mut Registry {
+        &mut self.registry
+    }
+
+    /// Decodes the key or the value. An error is never the record's fault: the registry is off, is
+    /// unreachable, or denies the schema to this user.
+    pub fn decode(&mut self, record: &RecordView<'_>, is_key: bool) -> Result<Decoded> {
+        let header = record.headers.iter().rfind(|(name, _)| name == header_name(is_key));
+        let data = if is_key { record.key } else { record.value };
+        let framed = data.and_then(|data| Framed::new(data, header.and_then(|it| it.1.as_deref())));
+        let Some(framed) = framed else { return Ok(Decoded::Plain) };
+        let id = framed.id;
+        if let Some(reason) = self.load(id)? {
+            return Ok(Decoded::Failed { id, reason });
+        }
+        let schema = &self.schemas[&id];
+        let format = schema.format();
+        let parts = framed.indexes_and_payload(format);
+        Ok(match parts.and_then(|(indexes, payload)| schema.decode(&indexes, payload)) {
+            Ok(json) => Decoded::Json { id, format, json },
+            Err(why) => {
+                Decoded::Failed { id, reason: format!("it does not match schema {id}: {why}") }
+            }
+        })
+    }
+
+    /// Puts the schema into the cache, or returns why it is of no use.
+    fn load(&mut self, id: SchemaId) -> Result<Option<String>> {
+        if self.schemas.contains_key(&id) {
+            return Ok(None);
+        }
+        if let Some((reason, _)) =
+            self.failures.get(&id).filter(|it| it.1.elapsed() < FAILURE_AGE_MAX)
+        {
+            return Ok(Some(reason.clone()));
+        }
+        let error = match self.registry.definition(id).and_then(|it| self.registry.parse(&it)) {
+            Ok((schema, bytes)) => {
+                if self.schemas.len() >= ENTRIES_MAX || self.bytes + bytes > CACHE_BYTES_MAX {
+                    self.schemas.clear();
+                    self.bytes = 0;
+                }
+                self.schemas.insert(id, schema);
+                self.bytes += bytes;
+                return Ok(None);
+            }
+            Err(error) => error,
+        };
+        let reason = match (error_code(&error), id) {
+            // Older registries have no route for GUIDs, or for negative ids.
+            (Some(40403), _) | (Some(400 | 404), SchemaId::Guid(_) | SchemaId::Id(..=0)) => {
+                format!("the registry has no schema {id}")
+            }
+            (code, _) if matches!(code, Some(40401 | 40402)) || error.is::<schemas::Error>() => {
+                format!("schema {id} cannot be used: {error:#}")
+            }
+            _ => return Err(error.context(format!("cannot fetch schema {id}"))),
+        };
+        if self.failures.len() >= ENTRIES_MAX {
+            self.failures.clear();
+        }
+        self.failures.insert(id, (reason.clone(), Instant::now()));
+        Ok(Some(reason))
+    }
+}
+
+/// The default of Confluent's clients.
+pub(super) const ENTRIES_MAX: usize = 1000;
+/// Parsed schemas are several times as large, and the console keeps them in a broker's process.
+const CACHE_BYTES_MAX: usize = 8 << 20;
+/// An unknown id may be imported at any time.
+const FAILURE_AGE_MAX: Duration = Duration::from_secs(5);

@@ -1,0 +1,84 @@
+//! Turns JSON into keys or values, as Confluent's serializers write them.
+
+use anyhow::{Context, Result, bail, ensure};
+use operations::words::printable;
+use schemas::framing::{SchemaId, write_indexes, write_prefix};
+use schemas::{Format, Schema};
+
+use super::calls::Registry;
+
+/// Encodes by one version of a subject, which it fetches once.
+#[derive(Debug)]
+pub struct Encoder {
+    schema: Schema,
+    indexes: Vec<i32>,
+    prefix: Vec<u8>,
+}
+
+impl Encoder {
+    /// The defaults are the latest version, and the first message of a Protobuf file.
+    pub fn new(
+        registry: &mut Registry,
+        subject: &str,
+        version: Option<i32>,
+        message: Option<&str>,
+    ) -> Result<Self> {
+        let context = || format!("cannot encode by subject {subject:?}");
+        let entry = registry.entry(subject, version, false).with_context(context)?;
+        ensure!(
+            entry.definition.rule_set.is_none(),
+            "subject {subject:?} has rules, which may encrypt fields; only Confluent's serializers apply them"
+        );
+        let (schema, _) = registry.parse(&entry.definition).with_context(context)?;
+        let (mut prefix, mut indexes) = (Vec::new(), Vec::new());
+        write_prefix(SchemaId::Id(entry.id), &mut prefix);
+        if schema.format() == Format::Protobuf {
+            indexes = find_message(&schema.record_names(), message).with_context(context)?;
+            write_indexes(&indexes, &mut prefix);
+        } else if message.is_some() {
+            bail!(
+                "subject {subject:?} is {}, and only Protobuf has messages",
+                schema.format().name()
+            );
+        }
+        Ok(Self { schema, indexes, prefix })
+    }
+
+    /// The error names the field.
+    pub fn encode(&self, json: &str) -> Result<Vec<u8>> {
+        let payload = self.schema.encode(&self.indexes, json)?;
+        Ok([self.prefix.as_slice(), payload.as_slice()].concat())
+    }
+}
+
+/// Finds a message by its full name, or by an end of it that no other has.
+fn find_message(messages: &[(Vec<i32>, String)], name: Option<&str>) -> Result<Vec<i32>> {
+    ensure!(!messages.is_empty(), "its schema has no message");
+    let Some(name) = name.map(|it| it.trim_start_matches('.')) else { return Ok(vec![0]) };
+    let suffix = format!(".{name}");
+    let mut similar = messages.iter().filter(|it| it.1.ends_with(&suffix));
+    match (messages.iter().find(|it| it.1 == name), similar.next(), similar.next()) {
+        (Some(found), ..) | (None, Some(found), None) => Ok(found.0.clone()),
+        (None, first, _) => {
+            let count = if first.is_some() { "more than one" } else { "no" };
+            let names: Vec<_> = messages.iter().map(|it| it.1.as_str()).collect();
+            bail!("it has {count} message {name:?}; name one of {}", printable(&names.join(", ")))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::find_message;
+
+    #[test]
+    fn a_message_is_found_by_an_unambiguous_name() {
+        let messages = [(vec![0], "p.A"), (vec![1], "p.B"), (vec![1, 0], "p.B.A")];
+        let messages = messages.map(|(indexes, name)| (indexes, name.to_owned()));
+        let find = |name| find_message(&messages, name).map_err(|it| it.to_string());
+        assert_eq!((find(None), find(Some(".p.A"))), (Ok(vec![0]), Ok(vec![0])));
+        assert_eq!((find(Some("B")), find(Some("B.A"))), (Ok(vec![1]), Ok(vec![1, 0])));
+        assert!(find(Some("A")).unwrap_err().contains("more than one"));
+        assert!(find(Some("C")).unwrap_err().contains("p.A, p.B, p.B.A"));
+    }
+}
