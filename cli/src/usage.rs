@@ -116,6 +116,7 @@ const MEANT: &[(&str, &[&str])] = &[
     ("perf", &["kafka-producer-perf-test", "kafka-consumer-perf-test"]),
     ("queue", &["kafka-share-groups"]),
     ("quorum", &["kafka-metadata-quorum"]),
+    ("schema", &["registry", "schema-registry", "subject"]),
     ("topic elect", &["kafka-leader-election"]),
     ("txn", &["kafka-transactions"]),
 ];
@@ -150,6 +151,36 @@ mod tests {
                 let line = format!("{option} {broker} perf {command} x");
                 assert_eq!(parsed(&line).expect(option), usual);
             }
+        }
+    }
+
+    #[test]
+    fn no_option_for_schemas_is_ignored() {
+        for line in [
+            "consume --decode t --registry http://r",
+            "consume t --decode=value",
+            "produce t --encode --encode-key -K : --registry http://r",
+            "produce t --encode-key --json --key-subject s --key-schema-version 1",
+            "schema show s --version latest",
+            "schema compatibility s --set full_transitive",
+            "schema register s - --format PROTOBUF --reference a.proto=a:1",
+            "schema import --to http://r",
+        ] {
+            parsed(line).expect(line);
+        }
+        for line in [
+            "consume t --registry http://r",
+            "produce t --registry http://r",
+            "produce t --subject s",
+            "produce t --encode-key",
+            "schema show",
+            "schema show --id 1 --version 1",
+            "schema delete s --version 0",
+            "schema compatibility --reset",
+            "schema import",
+            "schema import --from http://r --to http://q",
+        ] {
+            parsed(line).expect_err(line);
         }
     }
 

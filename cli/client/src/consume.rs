@@ -69,6 +69,11 @@ impl Read {
     }
 }
 
+/// Why `write` has printed nothing of a record. Reading fails, and a group resumes at that record.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Unprinted(pub(crate) String);
+
 /// Passes records to `write` until a limit is reached or a signal arrives. Then leaves the group,
 /// if there is one.
 pub fn read(
@@ -99,13 +104,16 @@ pub fn read(
         let wait = left.map_or(WAIT, |left| left.min(WAIT)).as_millis() as i32;
         let mut skipped: BTreeMap<TopicPartition, i64> = BTreeMap::new();
         let polled = source.poll(wait.max(1), &mut |record| {
-            // Records past the end offsets noted at the start are left for the next run.
-            if limits.ends.as_ref().is_some_and(|ends| ends.is_past(record)) {
+            let mut skip = || {
                 let at = TopicPartition::new(record.topic, record.partition);
                 skipped.entry(at).or_insert(record.offset);
+            };
+            // Records past the end offsets noted at the start are left for the next run.
+            if limits.ends.as_ref().is_some_and(|ends| ends.is_past(record)) {
+                skip();
                 return Ok(ControlFlow::Continue(()));
             }
-            write(&mut out, record).map_err(output_error)?;
+            write(&mut out, record).inspect_err(|_| skip()).map_err(output_error)?;
             (records, last) = (records + 1, Instant::now());
             let full = limits.records.is_some_and(|most| records >= most);
             Ok(if full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
@@ -115,13 +123,19 @@ pub fn read(
         }
         // Flush before the next poll commits the offsets of these records.
         let flushed = out.flush().map_err(output_error);
-        if let Err(error) = polled.map(|_| ()).and(flushed) {
-            break Err(error);
+        match (polled, flushed) {
+            (Err(error), Err(unflushed)) if error.is::<Unprinted>() => break Err(unflushed),
+            (Err(error), _) | (_, Err(error)) => break Err(error),
+            _ => {}
         }
         if let Source::Share(reader) = &mut source {
             reader.confirm();
         }
     };
+    Ok(Read { records, stop: finish(source, stop)? })
+}
+
+fn finish(source: Source, stop: Result<Stop>) -> Result<Stop> {
     let stop = match stop {
         Err(error) if error.is::<OutputGone>() => Ok(Stop::Done),
         // Only kafka-console-consumer allows `auto.offset.reset=none`; it then exits cleanly.
@@ -132,10 +146,11 @@ pub fn read(
         stop => stop,
     };
     // Records that could not be printed are not committed, so the group reads them again.
-    let left = source.leave(stop.is_ok());
+    // Without any commit, a new group would begin its next run at the end, behind an unprinted record.
+    let left = source.leave(stop.as_ref().err().is_none_or(|error| error.is::<Unprinted>()));
     let stop = stop?;
     left?;
-    Ok(Read { records, stop })
+    Ok(stop)
 }
 
 impl Source {
@@ -189,6 +204,10 @@ impl Ends {
 /// A broken pipe means that the process reading our output has seen enough. Other errors are converted to
 /// plain text, or they would be mistaken for a broken broker connection and retried.
 fn output_error(error: io::Error) -> anyhow::Error {
+    let error = match error.downcast::<Unprinted>() {
+        Ok(unprinted) => return unprinted.into(),
+        Err(error) => error,
+    };
     match error.kind() {
         io::ErrorKind::BrokenPipe => OutputGone.into(),
         io::ErrorKind::InvalidData => anyhow!("{error}"),

@@ -152,11 +152,13 @@ fn bytes_json(bytes: Option<&[u8]>) -> serde_json::Value {
     match bytes.map(|b| (b, std::str::from_utf8(b))) {
         None => serde_json::Value::Null,
         Some((_, Ok(text))) => text.into(),
-        Some((raw, Err(_))) => {
-            let hex: String = raw.iter().map(|b| format!("{b:02x}")).collect();
-            json!({ "base16": hex })
-        }
+        Some((raw, Err(_))) => base16_json(raw),
     }
+}
+
+pub(crate) fn base16_json(bytes: &[u8]) -> serde_json::Value {
+    let hex: String = bytes.iter().map(|b| format!("{b:02x}")).collect();
+    json!({ "base16": hex })
 }
 
 /// Encodes bytes in base64, as Kafka's JSON does.

@@ -90,7 +90,7 @@ fn json_text(line: &[u8]) -> Option<&[u8]> {
 }
 
 /// Names the way of saving a file that makes this line invalid, and the remedy.
-fn why_not_json(line: &[u8]) -> &'static str {
+pub(crate) fn why_not_json(line: &[u8]) -> &'static str {
     match line.trim_ascii() {
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, ..] | [_, 0, ..] => {
             "it is UTF-16 or UTF-32; save the file as UTF-8"
@@ -168,9 +168,19 @@ pub fn send_json(
     producer: &mut Producer,
     pace: Pace<'_>,
 ) -> Result<()> {
+    send_parsed(input, producer, pace, &Content::from_json)
+}
+
+/// Sends the records that `parse` makes of lines. Skips blank lines, and stops at an invalid one.
+pub(crate) fn send_parsed(
+    input: Box<dyn BufRead + Send>,
+    producer: &mut Producer,
+    pace: Pace<'_>,
+    parse: &dyn Fn(&[u8]) -> Result<Content>,
+) -> Result<()> {
     push_lines(input, producer, pace, &mut |producer, number, line| {
         let Some(line) = json_text(line) else { return Ok(()) };
-        let content = match Content::from_json(line) {
+        let content = match parse(line) {
             Ok(content) => content,
             Err(error) => {
                 producer.flush()?;
@@ -262,7 +272,7 @@ pub fn unless_null<'l>(text: Option<&'l [u8]>, marker: Option<&[u8]>) -> Option<
 }
 
 /// Splits a line into key and value. A line without the separator has no key.
-fn split<'a>(line: &'a [u8], separator: Option<&[u8]>) -> (Option<&'a [u8]>, &'a [u8]) {
+pub(crate) fn split<'a>(line: &'a [u8], separator: Option<&[u8]>) -> (Option<&'a [u8]>, &'a [u8]) {
     let Some(separator) = separator else { return (None, line) };
     match line.windows(separator.len()).position(|w| w == separator) {
         Some(at) => (Some(&line[..at]), &line[at + separator.len()..]),

@@ -4,7 +4,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Error, Result};
+use anyhow::{Context, Error, Result, ensure};
 use cold::{BTreeMap, Sort as _};
 use operations::words::printable;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -72,13 +72,24 @@ impl Registry {
     pub fn subjects(&mut self, deleted: bool) -> Result<Vec<String>> {
         let mut names =
             texts(&self.get(&format!("/subjects?deleted={deleted}"))?).context(MALFORMED)?;
-        names.cold_sort_by(Ord::cmp);
+        names.cold_sort();
         Ok(names)
     }
 
     /// A subject's versions in order; with `deleted` also the soft-deleted ones.
     pub fn versions(&mut self, subject: &str, deleted: bool) -> Result<Vec<i32>> {
         numbers(&self.get(&format!("{}/versions?deleted={deleted}", subject_path(subject)))?)
+    }
+
+    /// All versions of a subject in order, each with whether it is soft-deleted.
+    pub(super) fn history(&mut self, subject: &str) -> Result<Vec<(i32, bool)>> {
+        // In this order, a version that is registered meanwhile is not taken for a deleted one.
+        let all = self.versions(subject, true)?;
+        let live = match self.versions(subject, false) {
+            Err(error) if error_code(&error) == Some(40401) => Vec::new(),
+            live => live?,
+        };
+        Ok(all.into_iter().map(|it| (it, live.binary_search(&it).is_err())).collect())
     }
 
     /// With `deleted`, the version may be soft-deleted.
@@ -135,7 +146,7 @@ impl Registry {
         let target = format!("{}/versions", subject_path(&entry.subject));
         let response = self.call("POST", &target, &entry.definition.to_json(place).to_string())?;
         let id = response.get("id").and_then(as_i32).context(MALFORMED)?;
-        anyhow::ensure!(id == entry.id, "the registry gave it id {id} instead of {}", entry.id);
+        ensure!(id == entry.id, "the registry gave it id {id} instead of {}", entry.id);
         Ok(())
     }
 
@@ -175,6 +186,13 @@ impl Registry {
     /// The compatibility level; `None` if the subject follows the global one.
     pub fn level(&mut self, subject: Option<&str>) -> Result<Option<String>> {
         Ok(self.config(subject)?.and_then(|it| text_at(&it, "compatibilityLevel")))
+    }
+
+    /// The level that applies to a subject. Unlike the global one, it needs no right on the cluster.
+    pub fn effective_level(&mut self, subject: Option<&str>) -> Result<String> {
+        let config = self.get(&format!("{}?defaultToGlobal=true", path("config", subject)))?;
+        let level = text_at(&config, "compatibilityLevel");
+        level.map_or_else(|| self.level(None)?.context(MALFORMED), Ok)
     }
 
     /// `None` removes the level, and with it the other settings.
@@ -218,7 +236,7 @@ impl Registry {
 
     /// Retries through a restart or a failover. A delete is sent only once, because a second one would
     /// report that there is nothing to delete.
-    pub(super) fn call(&mut self, method: &str, target: &str, body: &str) -> Result<Json> {
+    fn call(&mut self, method: &str, target: &str, body: &str) -> Result<Json> {
         let (deadline, mut pause) = (Instant::now() + self.retry_for, Duration::from_millis(50));
         loop {
             let response = self.transport.send(method, target, body);
@@ -242,7 +260,7 @@ impl Registry {
 }
 
 /// `None` if the registry has no such thing.
-pub(super) fn unless_missing<T>(outcome: Result<T>) -> Result<Option<T>> {
+fn unless_missing<T>(outcome: Result<T>) -> Result<Option<T>> {
     match outcome {
         Err(error) if Cause::of(&error) == Cause::Missing => Ok(None),
         other => other.map(Some),
@@ -294,7 +312,7 @@ fn texts(json: &Json) -> Option<Vec<String>> {
 fn numbers(json: &Json) -> Result<Vec<i32>> {
     let numbers: Option<Vec<i32>> = json.as_array().and_then(|it| it.iter().map(as_i32).collect());
     let mut numbers = numbers.context(MALFORMED)?;
-    numbers.cold_sort_by(Ord::cmp);
+    numbers.cold_sort();
     Ok(numbers)
 }
 
@@ -303,3 +321,35 @@ const MALFORMED: &str = "the response is not that of a schema registry; check it
 const RETRY_FOR: Duration = Duration::from_secs(15);
 /// Confluent quotes whole schemas in its errors.
 const MESSAGE_CHARS_MAX: usize = 4000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::registry::testing::Server;
+
+    #[test]
+    fn an_error_keeps_its_code_and_cause() {
+        let error =
+            read_response(404, br#"{"error_code":40401,"message":"No\u001b."}"#).unwrap_err();
+        let error = error.context("a call");
+        assert_eq!((error_code(&error), Cause::of(&error)), (Some(40401), Cause::Missing));
+        assert_eq!(format!("{error:#}"), r"a call: No\u{1b}: error code 40401");
+        for status in [200, 302, 404] {
+            let error = read_response(status, b"<html>").unwrap_err();
+            assert!(error_code(&error).is_none() && error.to_string().contains("check its URL"));
+        }
+    }
+
+    #[test]
+    fn neither_the_first_call_nor_a_delete_is_repeated() {
+        let server = Server::default();
+        server.add("s", "\"int\"", &[]);
+        let mut registry = Registry::over(Box::new(server.clone()), RETRY_FOR);
+        server.fail(0..1);
+        assert!(registry.probe().is_err());
+        registry.probe().unwrap();
+        server.fail(0..2);
+        assert!(registry.delete("s", None, false).is_err());
+        assert_eq!(registry.subjects(false).unwrap(), ["s"]);
+    }
+}

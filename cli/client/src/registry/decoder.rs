@@ -104,8 +104,49 @@ impl Decoder {
 }
 
 /// The default of Confluent's clients.
-pub(super) const ENTRIES_MAX: usize = 1000;
+const ENTRIES_MAX: usize = 1000;
 /// Parsed schemas are several times as large, and the console keeps them in a broker's process.
 const CACHE_BYTES_MAX: usize = 8 << 20;
 /// An unknown id may be imported at any time.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::registry::testing::{Server, avro, record};
+
+    #[test]
+    fn references_are_fetched_once_even_if_soft_deleted() {
+        let server = Server::default();
+        server.add("A", &avro("A", "long"), &[]);
+        server.add("B", &avro("B", "A"), &["A"]);
+        server.add("c/d %", &avro("C", "B"), &["B"]);
+        for subject in ["c/d %", "B", "A"] {
+            server.client().delete(subject, None, false).unwrap();
+        }
+        let (mut decoder, before) = (Decoder::new(server.client()), server.calls());
+        let json = r#"{"amount":{"amount":{"amount":7}}}"#.to_owned();
+        let expected = Decoded::Json { id: SchemaId::Id(3), format: Format::Avro, json };
+        assert_eq!(decoder.decode(&record(b"", &[0, 0, 0, 0, 3, 14]), false).unwrap(), expected);
+        let headers = [("__key_schema_id".to_owned(), Some(vec![0, 0, 0, 0, 3]))];
+        let in_header = RecordView { headers: &headers, ..record(&[14], &[0, 0, 0, 0, 3]) };
+        assert_eq!(decoder.decode(&in_header, true).unwrap(), expected);
+        assert!(matches!(decoder.decode(&in_header, false), Ok(Decoded::Failed { .. })));
+        assert_eq!(server.calls() - before, 3);
+    }
+
+    #[test]
+    fn unknown_ids_displace_no_schema_and_an_outage_is_not_cached() {
+        let server = Server::default();
+        server.add("s", "\"null\"", &[]);
+        let mut decoder = Decoder::new(server.client());
+        let mut decode = |id: u64| decoder.decode(&record(b"", &id.to_be_bytes()[3..]), false);
+        server.fail(0..1);
+        assert!(decode(1).is_err());
+        for id in (1..=1200).chain([1200, 1]) {
+            assert_eq!(matches!(decode(id).unwrap(), Decoded::Json { .. }), id == 1);
+        }
+        assert_eq!(server.calls(), 1201);
+        assert!(decoder.failures.len() <= ENTRIES_MAX);
+    }
+}

@@ -92,14 +92,15 @@ impl Definition {
     /// Parses it with all that it refers to, and also returns the size of those texts. Unless
     /// `lookup` fails, an error is a [`schemas::Error`].
     pub(super) fn parse(&self, lookup: &mut Lookup<'_>) -> Result<(Schema, usize)> {
-        let (mut seen, mut done) = (Vec::new(), Vec::<(String, String)>::new());
+        let (mut seen, mut done) = (Vec::<String>::new(), Vec::<(String, String)>::new());
         let mut bytes = self.text.len();
         // Depth first, so that each text is done before those that refer to it.
         let mut path = vec![(String::new(), String::new(), self.references.clone().into_iter())];
         while let Some((_, _, references)) = path.last_mut() {
             match references.next() {
                 None => done.extend(path.pop().map(|(name, text, _)| (name, text))),
-                Some(reference) if seen.contains(&reference) => {}
+                // As in the registry, the first reference with a name counts. That also ends a circle.
+                Some(reference) if seen.contains(&reference.name) => {}
                 Some(reference) => {
                     let Reference { name, subject, version } = &reference;
                     let found = lookup(&reference).with_context(|| {
@@ -113,7 +114,7 @@ impl Definition {
                         ))
                     );
                     path.push((name.clone(), found.text, found.references.into_iter()));
-                    seen.push(reference);
+                    seen.push(reference.name);
                 }
             }
         }

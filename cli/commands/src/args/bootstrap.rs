@@ -4,6 +4,7 @@ use anyhow::Result;
 use clap::Args;
 use client::cluster::Cluster;
 use client::conn::Access;
+use client::registry::Registry;
 use security::client::Options;
 
 use crate::password;
@@ -41,6 +42,22 @@ impl Bootstrap {
     /// Connects for a command that only reads, and that should end soon on an ill cluster.
     pub(crate) fn connect_briefly(&self) -> Result<Cluster> {
         Cluster::connect_briefly(self.access()?)
+    }
+
+    /// The schema registry at `url`, or else the cluster's own.
+    pub(crate) fn registry(&self, url: Option<&str>) -> Result<Registry> {
+        match url {
+            Some(url) => Registry::at(url, &self.security.properties()?),
+            None => Ok(Registry::of_cluster(self.access()?)),
+        }
+    }
+
+    /// Like [`Bootstrap::registry`], but does not prompt for the password a second time.
+    pub(crate) fn registry_with(&self, url: Option<&str>, access: &Access) -> Result<Registry> {
+        match url {
+            Some(_) => self.registry(url),
+            None => Ok(Registry::of_cluster(access.clone())),
+        }
     }
 
     /// The bootstrap servers, the client id and the security settings.

@@ -12,6 +12,7 @@ mod node;
 mod queue;
 mod quorum;
 mod reset;
+mod schema;
 mod scrub;
 mod security;
 mod status;
@@ -21,7 +22,7 @@ mod units;
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use client::member::Protocol;
 use client::times;
 
@@ -39,6 +40,8 @@ pub(crate) use self::queue::Acknowledge;
 pub use self::queue::{Queue, QueueCommand, ReleaseArgs, ReplayArgs};
 pub use self::quorum::QuorumCommand;
 pub use self::reset::ResetTo;
+pub(crate) use self::schema::{DecodeArgs, EncodeArgs};
+pub use self::schema::{ImportArgs, RegistryArgs, SchemaCommand, SchemaFile};
 pub use self::scrub::ScrubArgs;
 pub(crate) use self::security::AclAction;
 pub use self::security::{AclCommand, QuotaCommand, Rule, SecureCommand, UserCommand};
@@ -60,6 +63,9 @@ pub enum Command {
     Produce(ProduceArgs),
     /// Print records of a topic.
     Consume(ConsumeArgs),
+    /// List, show, register, check, delete and import the schemas of a registry.
+    #[command(subcommand)]
+    Schema(SchemaCommand),
     /// List, describe, reset and delete groups of any type.
     #[command(subcommand)]
     Group(GroupCommand),
@@ -249,8 +255,9 @@ pub struct AlterArgs {
 /// `odradek produce`.
 #[derive(Debug, Args)]
 #[command(after_help = "Each line is sent unchanged, with its spaces, quotes and byte order mark.
-Only the line ending, LF or CRLF, is removed. With --json, blank lines and a byte order mark are
-skipped. The broker may create a missing topic, which is reported on standard error.")]
+Only the line ending, LF or CRLF, is removed. With --json or --encode, blank lines and a byte order
+mark are skipped. The broker may create a missing topic, which is reported on standard error.")]
+#[command(group = ArgGroup::new("keyed").multiple(true).args(["key_separator", "json"]))]
 pub struct ProduceArgs {
     #[command(flatten)]
     pub bootstrap: Bootstrap,
@@ -289,6 +296,8 @@ pub struct ProduceArgs {
     /// Show progress on standard error.
     #[arg(long)]
     pub progress: bool,
+    #[command(flatten)]
+    pub(crate) encoding: EncodeArgs,
 }
 
 /// Compression codecs of record batches.
@@ -375,6 +384,8 @@ pub struct ConsumeArgs {
     /// How a member of a share group acknowledges the records that it prints.
     #[arg(long, value_name = "TYPE", default_value = "accept", requires = "share_group")]
     pub(crate) acknowledge: Acknowledge,
+    #[command(flatten)]
+    pub(crate) decoding: DecodeArgs,
 }
 
 /// Which records of transactions a consumer reads.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use client::cluster::Cluster;
+use client::conn::Access;
 use client::consume::{Ends, Limits, Source, read};
 use client::fetcher::{Fetcher, Reset};
 use client::format::Format;
@@ -26,18 +27,21 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<ExitCode> {
         Format::parse(args.format.as_deref().unwrap_or("%v\\n"))?
     };
     let interrupt = Interrupt::watch();
+    let access = args.bootstrap.access()?;
+    // Before the group is joined, so that a wrong registry costs no rebalance and no delivery.
+    let mut printer = args.decoding.printer(&args.bootstrap, &access)?;
     let reset = if args.from_beginning { Reset::Earliest } else { Reset::Latest };
     let mut limits = Limits { records: args.max_messages, idle: None, ends: None };
     let source = match (&args.group, &args.share_group) {
-        (_, Some(group)) => Source::Share(Box::new(join_share_group(args, group)?)),
+        (_, Some(group)) => Source::Share(Box::new(join_share_group(args, access, group)?)),
         (Some(group), None) => {
             if args.exit_at_end {
                 limits.ends = Some(Ends::default());
             }
-            Source::Group(Box::new(join(args, group, reset)?))
+            Source::Group(Box::new(join(args, access, group, reset)?))
         }
         (None, None) => {
-            let mut cluster = args.bootstrap.connect()?;
+            let mut cluster = Cluster::connect(access)?;
             cluster.read_committed = reads_committed(args);
             let mut fetcher = Fetcher::new(cluster, reset);
             fetcher.read_committed(reads_committed(args));
@@ -46,7 +50,13 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<ExitCode> {
             Source::Alone(Box::new(fetcher))
         }
     };
-    let read = read(source, limits, &interrupt, &mut |out, record| format.write(out, record))?;
+    let read = read(source, limits, &interrupt, &mut |out, record| match &mut printer {
+        Some(printer) => printer.write(&format, out, record),
+        None => format.write(out, record),
+    })?;
+    if let Some(printer) = printer.filter(|_| interrupt.asked().is_none()) {
+        printer.finish()?;
+    }
     Ok(read.exit_code())
 }
 
@@ -54,7 +64,7 @@ fn reads_committed(args: &ConsumeArgs) -> bool {
     args.isolation_level == IsolationLevel::Committed
 }
 
-fn join(args: &ConsumeArgs, group: &str, reset: Reset) -> Result<GroupReader> {
+fn join(args: &ConsumeArgs, access: Access, group: &str, reset: Reset) -> Result<GroupReader> {
     let alone = [
         ("--partition", !args.partition.is_empty()),
         ("--offset", args.offset.is_some()),
@@ -63,7 +73,7 @@ fn join(args: &ConsumeArgs, group: &str, reset: Reset) -> Result<GroupReader> {
     if let Some((flag, _)) = alone.iter().find(|(_, given)| *given) {
         bail!("{flag} cannot be used with --group: the group decides the partitions and offsets");
     }
-    let member = member_options(args, group, args.group_protocol.into())?;
+    let member = member_options(args, access, group, args.group_protocol.into());
     // Check that the topic exists: a group member would wait silently for a misspelt topic.
     Cluster::connect(member.access.clone())?.find(&args.topic)?;
     let commit_every = Some(Duration::from_millis(args.commit_interval_ms));
@@ -73,20 +83,25 @@ fn join(args: &ConsumeArgs, group: &str, reset: Reset) -> Result<GroupReader> {
     )
 }
 
-fn join_share_group(args: &ConsumeArgs, group: &str) -> Result<ShareReader> {
+fn join_share_group(args: &ConsumeArgs, access: Access, group: &str) -> Result<ShareReader> {
     let options = ShareOptions {
         acknowledge: args.acknowledge as u8,
         records: args.max_messages,
         from_beginning: args.from_beginning,
         has_end: args.exit_at_end,
     };
-    ShareReader::join(member_options(args, group, Protocol::Share)?, &args.topic, options)
+    ShareReader::join(member_options(args, access, group, Protocol::Share), &args.topic, options)
 }
 
-fn member_options(args: &ConsumeArgs, group: &str, protocol: Protocol) -> Result<MemberOptions> {
+fn member_options(
+    args: &ConsumeArgs,
+    access: Access,
+    group: &str,
+    protocol: Protocol,
+) -> MemberOptions {
     let session = Duration::from_millis(args.session_timeout_ms.into());
-    Ok(MemberOptions {
-        access: args.bootstrap.access()?,
+    MemberOptions {
+        access,
         group: group.to_owned(),
         protocol,
         wanted: Wanted::Topics(vec![args.topic.clone()]),
@@ -96,7 +111,7 @@ fn member_options(args: &ConsumeArgs, group: &str, protocol: Protocol) -> Result
         heartbeat_interval: (session / 3).min(HEARTBEAT_INTERVAL),
         strategies: Strategy::DEFAULT.to_vec(),
         assignor: None,
-    })
+    }
 }
 
 /// Seeks each partition to its start offset, and returns the current end offsets.

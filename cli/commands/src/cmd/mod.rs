@@ -18,6 +18,7 @@ mod quota;
 mod recover;
 mod replication_factor;
 mod report;
+mod schema;
 mod scrub;
 mod secure;
 mod status;
@@ -49,6 +50,7 @@ pub fn run(command: Command, program: &Program) -> Result<ExitCode> {
         Command::Topic(command) => topic::run(command),
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => return consume::run(&args),
+        Command::Schema(command) => return schema::run(&command),
         Command::Group(command) => group::run(command),
         Command::Queue(command) => queue::run(command),
         Command::Txn(command) => txn::run(command),

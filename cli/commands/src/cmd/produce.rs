@@ -7,9 +7,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use client::cluster::{Cluster, missing};
 use client::configs::key_values;
+use client::conn::Access;
 use client::escape::unescape;
 use client::lines::{Pace, send_json, send_text};
 use client::producer::{Producer, ProducerOptions};
+use client::registry::{Encoder, Encoding};
 use engine::compress::{Codec as BatchCodec, Compression};
 
 use crate::args::{Acks, Codec, ProduceArgs};
@@ -45,9 +47,14 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<()> {
         progress: args.progress,
     };
     let mut cluster = args.bootstrap.connect()?;
+    // First, so that a misspelt name creates no topic.
+    let encoding = encoding(args, cluster.access())?;
     create_if_missing(&mut cluster, &args.topic)?;
     let mut producer = Producer::new(cluster, &args.topic, options)?;
-    if args.json {
+    if let Some(encoding) = encoding {
+        let encoding = Encoding { separator: separator.as_deref(), null, ..encoding };
+        encoding.send(input, &mut producer, pace)?;
+    } else if args.json {
         send_json(input, &mut producer, pace)?;
     } else {
         send_text(input, &mut producer, pace, separator.as_deref(), null)?;
@@ -56,6 +63,30 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<()> {
         eprintln!("\r{} records sent", producer.records_sent());
     }
     Ok(())
+}
+
+/// Fetches the schemas, if keys or values are to be encoded.
+fn encoding(args: &ProduceArgs, access: &Access) -> Result<Option<Encoding<'static>>> {
+    let options = &args.encoding;
+    if !options.encode && !options.encode_key {
+        return Ok(None);
+    }
+    let mut registry = args.bootstrap.registry_with(options.registry.as_deref(), access)?;
+    let mut encoder =
+        |part: &str, subject: &Option<String>, version: Option<i32>, message: &Option<String>| {
+            let subject = subject.clone().unwrap_or_else(|| format!("{}-{part}", args.topic));
+            Encoder::new(&mut registry, &subject, version, message.as_deref()).map(Some)
+        };
+    let mut encoding = Encoding { has_envelope: args.json, ..Encoding::default() };
+    if options.encode_key {
+        encoding.key =
+            encoder("key", &options.key_subject, options.key_schema_version, &options.key_message)?;
+    }
+    if options.encode {
+        encoding.value =
+            encoder("value", &options.subject, options.schema_version, &options.message)?;
+    }
+    Ok(Some(encoding))
 }
 
 /// Lets the broker create the topic, and reports that, because the name may be misspelt.

@@ -1,0 +1,126 @@
+//! All that a registry holds, as its API shows it.
+
+use anyhow::{Context, Result, ensure};
+use cold::BTreeMap;
+use schemas::Schema;
+use schemas::json::Json;
+
+use crate::registry::calls::Registry;
+use crate::registry::entry::{Definition, Entry, Reference, is_empty, text_at};
+
+/// A subject and a version.
+pub(super) type Place = (String, i32);
+
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Snapshot {
+    pub(super) versions: BTreeMap<Place, Version>,
+    /// Of every subject. `None` has the global ones.
+    pub(super) settings: BTreeMap<Option<String>, Settings>,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) struct Version {
+    pub(super) entry: Entry,
+    pub(super) is_deleted: bool,
+}
+
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Settings {
+    pub(super) level: Option<String>,
+    pub(super) normalize: Option<bool>,
+    pub(super) mode: Option<String>,
+    /// The names of those that only Confluent's registry has.
+    pub(super) others: Vec<String>,
+}
+
+impl Snapshot {
+    /// `progress` gets the number of subjects that are read, and of all. Its error ends the reading.
+    pub(super) fn read(
+        registry: &mut Registry,
+        is_wanted: &dyn Fn(&str) -> bool,
+        progress: &mut dyn FnMut(usize, usize) -> Result<()>,
+    ) -> Result<Self> {
+        let (mut snapshot, mut bytes) = (Self::default(), 0);
+        let mut subjects = registry.subjects(true)?;
+        subjects.retain(|it| is_wanted(it));
+        snapshot.settings.insert(None, Settings::read(registry, None)?);
+        for (done, subject) in subjects.iter().enumerate() {
+            let context = || format!("subject {subject:?}");
+            for (version, is_deleted) in registry.history(subject).with_context(context)? {
+                progress(done, subjects.len())?;
+                let entry = registry.entry(subject, Some(version), true).with_context(context)?;
+                bytes += size_of::<Version>() + entry.to_json().to_string().len();
+                ensure!(bytes <= BYTES_MAX, "it has more than {BYTES_MAX} bytes of schemas");
+                snapshot.versions.insert((subject.clone(), version), Version { entry, is_deleted });
+            }
+            let settings =
+                Settings::read(registry, Some(subject.as_str())).with_context(context)?;
+            snapshot.settings.insert(Some(subject.clone()), settings);
+        }
+        Ok(snapshot)
+    }
+
+    pub(super) fn parse(&self, definition: &Definition) -> Result<Schema> {
+        let parsed = definition.parse(&mut |reference| {
+            let found =
+                self.versions.get(&place_of(reference)).context("that is missing or excluded")?;
+            Ok(found.entry.definition.clone())
+        });
+        Ok(parsed?.0)
+    }
+
+    /// The versions, each after those that it refers to. Otherwise a subject's are in their order.
+    pub(super) fn in_order(&self) -> Vec<&Version> {
+        let mut left: BTreeMap<&Place, &Version> = self.versions.iter().collect();
+        let (mut order, mut path) = (Vec::new(), Vec::<&Version>::new());
+        while let Some(version) = path.pop().or_else(|| Some(left.pop_first()?.1)) {
+            let first = version
+                .references()
+                .find_map(|place| left.remove(&self.versions.get_key_value(&place)?.0));
+            match first {
+                Some(first) => path.extend([version, first]),
+                None => order.push(version),
+            }
+        }
+        order
+    }
+}
+
+impl Version {
+    pub(super) fn place(&self) -> Place {
+        (self.entry.subject.clone(), self.entry.version)
+    }
+
+    pub(super) fn references(&self) -> impl Iterator<Item = Place> {
+        self.entry.definition.references.iter().map(place_of)
+    }
+}
+
+impl Settings {
+    fn read(registry: &mut Registry, subject: Option<&str>) -> Result<Self> {
+        let config = registry.config(subject)?.unwrap_or_default();
+        let others = config.as_object().unwrap_or_default().iter().filter(|(name, value)| {
+            !matches!(name.as_str(), "compatibilityLevel" | "normalize")
+                && !is_empty(value)
+                && *value != Json::Bool(false)
+        });
+        Ok(Self {
+            level: text_at(&config, "compatibilityLevel"),
+            normalize: config.get("normalize").and_then(Json::as_bool),
+            mode: registry.mode(subject)?,
+            others: others.map(|it| it.0.clone()).collect(),
+        })
+    }
+
+    /// The mode, if it rejects changes.
+    pub(super) fn read_only(&self) -> Option<&str> {
+        self.mode.as_deref().filter(|it| it.starts_with("READONLY"))
+    }
+}
+
+fn place_of(Reference { subject, version, .. }: &Reference) -> Place {
+    (subject.strip_prefix(":.:").unwrap_or(subject.as_str()).to_owned(), *version)
+}
+
+/// Four times what the cluster's registry accepts.
+const BYTES_MAX: usize = 1 << 30;
