@@ -208,7 +208,7 @@ impl Admin {
             return error;
         }
         let mut names = self.registry.subjects(false).unwrap_or_default();
-        names.retain(|it| it.starts_with(subject) || strsim::damerau_levenshtein(it, subject) <= 2);
+        names.retain(|it| it.starts_with(subject) || strsim::osa_distance(it, subject) <= 2);
         let hint = match names.is_empty() {
             true => "see odradek schema list --deleted".to_owned(),
             false => format!("did you mean {}?", printable(&some(&names))),

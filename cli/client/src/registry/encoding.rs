@@ -111,7 +111,12 @@ fn encode(encoder: &Encoder, text: &[u8]) -> Result<Vec<u8>> {
 }
 
 fn parse(text: &[u8]) -> Result<Json> {
-    Json::parse(utf8(text)?).with_context(|| why_not_json(text))
+    Json::parse(utf8(text)?).with_context(|| match text {
+        [first, ..] if first.is_ascii_alphanumeric() => {
+            "it is not JSON, in which a string needs quotes"
+        }
+        _ => why_not_json(text),
+    })
 }
 
 fn utf8(text: &[u8]) -> Result<&str> {
@@ -171,6 +176,7 @@ mod tests {
         for (has_envelope, line, why) in [
             (false, r#"k:{"amount":"x"}"#, "amount"),
             (false, "{\0}\0", "UTF-16"),
+            (false, "anna", "needs quotes"),
             (false, "{", "one object on each line"),
             (true, r#"{"amount":7}"#, "the member value"),
             (true, r#"{"key":"a","key_schema_id":1,"value":null}"#, "--encode-key"),

@@ -44,7 +44,7 @@ impl Printer {
         record: &RecordView<'_>,
     ) -> io::Result<()> {
         let place = || format!("offset {} of {}-{}", record.offset, record.topic, record.partition);
-        let mut decode = |piece| {
+        let mut decode = |piece: Piece| {
             let part = self.decode(format, &piece, record);
             part.map_err(|error| {
                 io::Error::other(Unprinted(format!("stopped before {}: {error:#}", place())))

@@ -297,7 +297,7 @@ pub struct ProduceArgs {
     #[arg(long)]
     pub progress: bool,
     #[command(flatten)]
-    pub(crate) encoding: EncodeArgs,
+    pub(crate) encoding: Box<EncodeArgs>,
 }
 
 /// Compression codecs of record batches.
@@ -385,7 +385,7 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "TYPE", default_value = "accept", requires = "share_group")]
     pub(crate) acknowledge: Acknowledge,
     #[command(flatten)]
-    pub(crate) decoding: DecodeArgs,
+    pub(crate) decoding: Box<DecodeArgs>,
 }
 
 /// Which records of transactions a consumer reads.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use config::secret::Secret;
 use ureq::http::Request;
 use ureq::unversioned::resolver::DefaultResolver;
-use ureq::{Agent, AsSendBody as _, Error, SendBody};
+use ureq::{Agent, Error};
 
 use super::Security;
 use super::https::Connections;
@@ -78,16 +78,19 @@ impl RestClient {
         &self,
         method: &str,
         url: &str,
-        mut body: &str,
+        body: &str,
         bytes_max: u64,
     ) -> Result<(u16, Vec<u8>), String> {
         let mut request = Request::builder().method(method).uri(url);
         for (name, value) in &self.headers {
             request = request.header(*name, value.reveal());
         }
-        let body = if body.is_empty() { SendBody::none() } else { body.as_body() };
-        let received = request.body(body).map_err(Error::Http).and_then(|request| {
-            let mut response = self.agent.run(request)?;
+        let sent = match body {
+            "" => request.body(()).map(|it| self.agent.run(it)),
+            _ => request.body(body).map(|it| self.agent.run(it)),
+        };
+        let received = sent.map_err(Error::Http).and_then(|response| {
+            let mut response = response?;
             let bytes = response.body_mut().with_config().limit(bytes_max).read_to_vec()?;
             Ok((response.status().as_u16(), bytes))
         });

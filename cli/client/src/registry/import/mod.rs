@@ -15,7 +15,7 @@ use operations::words::{count, printable};
 use schemas::json::Json;
 
 use self::plan::{Plan, Write, name};
-use self::snapshot::Snapshot;
+use self::snapshot::{Settings, Snapshot};
 use super::admin::strings;
 use super::calls::Registry;
 use super::entry::object;
@@ -48,7 +48,7 @@ impl Import<'_> {
             &mut progress(operator, "subjects of the source read"),
         );
         let from = from.context("cannot read the source")?;
-        let to = read_target(target, operator)?;
+        let to = read_target(&from, target, operator)?;
         let mut plan = Plan::new(&from, &to);
         if target.url.is_none() {
             plan.conflicts.extend(rejections(&from, &to, operator)?);
@@ -117,10 +117,24 @@ impl Import<'_> {
 }
 
 /// Leaves out other contexts, which have ids of their own.
-fn read_target(target: &mut Registry, operator: &dyn Operator) -> Result<Snapshot> {
+fn read_target(
+    source: &Snapshot,
+    target: &mut Registry,
+    operator: &dyn Operator,
+) -> Result<Snapshot> {
+    const FAILED: &str = "cannot read the target";
+    let is_wanted = |subject: &str| !subject.starts_with(":.");
     let mut progress = progress(operator, "subjects of the target read");
-    Snapshot::read(target, &|it| !it.starts_with(":."), &mut progress)
-        .context("cannot read the target")
+    let mut snapshot = Snapshot::read(target, &is_wanted, &mut progress).context(FAILED)?;
+    // A subject without versions is not listed, but may have a level or a mode.
+    for (done, subject) in source.settings.keys().enumerate() {
+        if !snapshot.settings.contains_key(subject) && subject.as_deref().is_some_and(is_wanted) {
+            progress(done, source.settings.len())?;
+            let settings = Settings::read(target, subject.as_deref()).context(FAILED)?;
+            snapshot.settings.insert(subject.clone(), settings);
+        }
+    }
+    Ok(snapshot)
 }
 
 /// Why the cluster's registry would reject versions that it lacks.
@@ -167,7 +181,7 @@ fn write(plan: &Plan<'_>, target: &mut Registry, operator: &dyn Operator) -> Res
 
 /// A registry may accept a version and store something else, such as a schema without its rules.
 fn verify(source: &Snapshot, target: &mut Registry, operator: &dyn Operator) -> Result<()> {
-    let now = read_target(target, operator)?;
+    let now = read_target(source, target, operator)?;
     let Plan { writes, conflicts: mut differences, .. } = Plan::new(source, &now);
     differences.extend(writes.iter().map(|(subject, write)| describe(*subject, write)));
     ensure!(

@@ -97,7 +97,7 @@ impl Version {
 }
 
 impl Settings {
-    fn read(registry: &mut Registry, subject: Option<&str>) -> Result<Self> {
+    pub(super) fn read(registry: &mut Registry, subject: Option<&str>) -> Result<Self> {
         let config = registry.config(subject)?.unwrap_or_default();
         let others = config.as_object().unwrap_or_default().iter().filter(|(name, value)| {
             !matches!(name.as_str(), "compatibilityLevel" | "normalize")

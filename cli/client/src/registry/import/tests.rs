@@ -98,6 +98,14 @@ fn modes_are_put_back_whenever_the_user_cancels() {
 }
 
 #[test]
+fn a_subject_without_versions_keeps_its_mode() {
+    let target = Server::default();
+    target.client().set_mode(Some("t"), Some("READWRITE")).unwrap();
+    run(EXECUTE, &source(), &target).unwrap();
+    assert_eq!(target.client().mode(Some("t")).unwrap().as_deref(), Some("READWRITE"));
+}
+
+#[test]
 fn all_conflicts_are_found_before_anything_is_written() {
     let (source, target) = (source(), Server::default());
     target.add("u", "\"int\"", &[]);
