@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use client::interrupt::Interrupt;
 use commands::args::{ConsoleArgs, DevArgs};
 use config::{LogFormat, LogLevel};
-use console::{Alone, DEFAULT_ADDRESS, Listener, Settings};
+use console::{Alone, DEFAULT_ADDRESS, Listener, RegistrySettings, Settings};
 
 use crate::loggers::Levels;
 
@@ -24,6 +24,12 @@ pub(crate) fn run(args: &ConsoleArgs) -> Result<()> {
         https: args.https.as_deref(),
         path_prefix: args.path_prefix.as_deref().unwrap_or_default(),
         trusted_proxies: &args.trusted_proxy,
+        registry: RegistrySettings::new(
+            args.registry.as_deref().unwrap_or_default(),
+            args.registry_ca.as_deref().unwrap_or_default(),
+            args.registry_send_login,
+        )
+        .context("--registry")?,
         read_only: args.read_only,
         allow_changes: args.allow_changes,
         allow_insecure: args.allow_insecure,

@@ -104,7 +104,7 @@ impl<T: Send + Sync + 'static> Cache<T> {
 }
 
 /// Without a type parameter, because the start of a thread is much code.
-fn spawn(work: Box<dyn FnOnce() + Send>) -> std::io::Result<()> {
+pub(super) fn spawn(work: Box<dyn FnOnce() + Send>) -> std::io::Result<()> {
     thread::Builder::new().spawn(work).map(drop)
 }
 

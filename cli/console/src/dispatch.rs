@@ -20,7 +20,7 @@ use crate::route::SMALL_BODY_BYTES;
 use crate::snapshot::Snapshot;
 use crate::state::Console;
 use crate::view::Page;
-use crate::{login, pages, url};
+use crate::{login, pages, registry, url};
 
 /// What the table says about a path, for the checks that precede a request's body.
 pub(crate) struct Limits {
@@ -101,6 +101,7 @@ fn serve(request: &mut Request<'_>) -> Result<HttpResponse> {
     if route.right == Right::Status {
         request.viewer.cached::<Snapshot>()?.value.status()?;
     }
+    registry::probe(request);
     let checker = Checker::default();
     let response = (route.handler)(request, &names).or_else(|error| {
         // Brokers do not name the missing right, but a page may have done so.

@@ -15,7 +15,9 @@ use crate::claim::Claim;
 use crate::own_broker::{CertificatesOf, OwnBroker, WhyStarting};
 use crate::proxy::Proxy;
 use crate::server::Listener;
-use crate::settings::{CLIENT_ID, DEFAULT_ADDRESS, Https, Settings, with_passwords};
+use crate::settings::{
+    CLIENT_ID, DEFAULT_ADDRESS, Https, RegistrySettings, Settings, with_passwords,
+};
 
 /// A node's console, from the binding of its port until the node starts.
 pub struct NodeConsole {
@@ -102,6 +104,13 @@ impl NodeConsole {
         hosts.extend(config.advertised().iter().map(|it| it.host.clone()));
         let security = Security { tls: trust(config, &target.name)?, login: None };
         let plain_users = config.logins(&target.name).into_iter().flat_map(|it| it.users.keys());
+        let mut registry = RegistrySettings::new(
+            &config.odradek_console_registry_url,
+            &config.odradek_console_registry_ca_location,
+            config.odradek_console_registry_send_login,
+        )
+        .context("odradek.console.registry.url")?;
+        registry.is_configured |= !config.odradek_registry_listener.is_empty();
         let settings = Settings {
             access: Access { client_id: CLIENT_ID.to_owned(), security, ..Access::default() },
             mechanisms,
@@ -114,6 +123,7 @@ impl NodeConsole {
             )?,
             hosts,
             https: config.tls(CONSOLE_LISTENER).cloned().map(Https::new).transpose()?,
+            registry,
             is_in_node: true,
         };
         let address = port.as_ref().map_or(DEFAULT_ADDRESS, |it| it.address);

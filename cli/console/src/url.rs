@@ -54,6 +54,14 @@ impl Url {
         Self::of(&["groups", name])
     }
 
+    pub(crate) fn subject(name: &str) -> Self {
+        Self::of(&["schemas", name])
+    }
+
+    pub(crate) fn version(subject: &str, version: i32) -> Self {
+        Self::of(&["schemas", subject, "versions", &version.to_string()])
+    }
+
     pub(crate) fn node(id: i32) -> Self {
         Self::of(&["nodes", &id.to_string()])
     }

@@ -1,5 +1,6 @@
 //! A user of the console. All sessions with the same credentials share one.
 
+use std::any::Any;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -68,6 +69,12 @@ impl Viewer {
         *lock(&self.used) = Instant::now();
         let viewer = Arc::clone(self);
         self.caches.get::<Cache<T>>().get(T::elements, move || T::collect(&viewer))
+    }
+
+    /// This user's one value of a type, which is freed with the caches.
+    pub(super) fn own<T: Any + Default + Send + Sync>(&self) -> Arc<T> {
+        *lock(&self.used) = Instant::now();
+        self.caches.get()
     }
 
     /// Makes the next page wait for new data.

@@ -63,6 +63,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "http-server",
             "operations",
             "replication",
+            "schemas",
             "security",
             "wire",
         ],

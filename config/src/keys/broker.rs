@@ -642,6 +642,15 @@ keys! {
             checked(crate::proxy::check_networks, crate::proxy::NETWORKS), fixed,
             "Reverse proxies whose `X-Forwarded-For` header gives the browser's address, for the \
              limits on failed logins and for the log.";
+        "odradek.console.registry.url" odradek_console_registry_url: Text = "", fixed,
+            "URL of another schema registry that the console reads, without a login in it. If it \
+             is empty, the console reads the cluster's own.";
+        "odradek.console.registry.ca.location" odradek_console_registry_ca_location: Text = "", fixed,
+            "File with the CA that the console trusts for `odradek.console.registry.url`. If it \
+             is empty, the console trusts the system's CAs.";
+        "odradek.console.registry.send.login" odradek_console_registry_send_login: Bool = false, fixed,
+            "Whether the console logs in at `odradek.console.registry.url` with each user's own \
+             name and password. That needs HTTPS or a loopback address.";
     }
 
     "The schema registry" {

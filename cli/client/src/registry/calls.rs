@@ -14,7 +14,7 @@ use schemas::json::Json;
 
 use super::brokers::{Brokers, is_off};
 use super::entry::{Definition, Entry, as_i32, number, object, string, text_at};
-use super::remote::Remote;
+use super::remote::{Remote, TIMEOUT};
 use super::transport::Transport;
 use crate::cause::Cause;
 use crate::conn::Access;
@@ -51,9 +51,23 @@ impl Registry {
 
     /// Another registry. `properties` are a client's, with Confluent's names.
     pub fn at(url: &str, properties: &BTreeMap<String, String>) -> Result<Self> {
-        let remote = Remote::new(url, properties)?;
+        Self::remote(url, properties, TIMEOUT, RETRY_FOR)
+    }
+
+    /// Like [`Registry::at`], but a silent registry costs only a few seconds.
+    pub fn at_briefly(url: &str, properties: &BTreeMap<String, String>) -> Result<Self> {
+        Self::remote(url, properties, Duration::from_secs(3), Duration::from_secs(1))
+    }
+
+    fn remote(
+        url: &str,
+        properties: &BTreeMap<String, String>,
+        timeout: Duration,
+        retry_for: Duration,
+    ) -> Result<Self> {
+        let remote = Remote::new(url, properties, timeout)?;
         let url = Some(remote.url.clone());
-        Ok(Self { url, ..Self::over(Box::new(remote), RETRY_FOR) })
+        Ok(Self { url, ..Self::over(Box::new(remote), retry_for) })
     }
 
     pub(super) fn over(transport: Box<dyn Transport>, retry_for: Duration) -> Self {
@@ -108,6 +122,13 @@ impl Registry {
         let list = self.get(&format!("/schemas/ids/{id}/versions?deleted=true"))?;
         let pair = |it: &Json| Some((text_at(it, "subject")?, as_i32(it.get("version")?)?));
         list.as_array().context(MALFORMED)?.iter().map(|it| pair(it).context(MALFORMED)).collect()
+    }
+
+    /// The subject's version that has this schema, soft-deleted or not.
+    pub fn find(&mut self, subject: &str, definition: &Definition) -> Result<Entry> {
+        let target = format!("{}?deleted=true", subject_path(subject));
+        let found = self.call("POST", &target, &definition.to_json(Vec::new()).to_string())?;
+        Entry::from_json(&found).context(MALFORMED)
     }
 
     /// The ids of the schemas that refer to this version.
@@ -193,6 +214,12 @@ impl Registry {
         let config = self.get(&format!("{}?defaultToGlobal=true", path("config", subject)))?;
         let level = text_at(&config, "compatibilityLevel");
         level.map_or_else(|| self.level(None)?.context(MALFORMED), Ok)
+    }
+
+    /// The subject's level, or else the global one. It needs no right on the cluster.
+    pub fn level_in_force(&mut self, subject: Option<&str>) -> Result<Option<String>> {
+        let target = format!("{}?defaultToGlobal=true", path("config", subject));
+        Ok(unless_missing(self.get(&target))?.and_then(|it| text_at(&it, "compatibilityLevel")))
     }
 
     /// `None` removes the level, and with it the other settings.

@@ -21,7 +21,7 @@ pub(super) struct Remote {
 }
 
 impl Remote {
-    pub(super) fn new(url: &str, properties: &Properties) -> Result<Self> {
+    pub(super) fn new(url: &str, properties: &Properties, timeout: Duration) -> Result<Self> {
         let (url, user_info) = split_url(url)?;
         let headers = headers(&url, user_info, properties)?;
         let settings = config::client::read(|key| match key {
@@ -30,7 +30,7 @@ impl Remote {
         });
         let security = Security::load(&settings.map_err(|why| anyhow!("{PREFIX}{why}"))?);
         let security = security.map_err(|why| anyhow!("{PREFIX}ssl.*: {why}"))?;
-        Ok(Self { url, client: RestClient::new(&security, headers, TIMEOUT) })
+        Ok(Self { url, client: RestClient::new(&security, headers, timeout) })
     }
 }
 
@@ -117,7 +117,7 @@ const PREFIX: &str = "schema.registry.";
 const STORES: &str = "; a registry's stores are schema.registry.ssl.truststore.location and \
                       schema.registry.ssl.keystore.location in --command-config";
 /// For one call, from the DNS lookup to the last byte.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// A list of 100 000 subjects has a few megabytes.
 const RESPONSE_BYTES_MAX: u64 = 32 << 20;
 

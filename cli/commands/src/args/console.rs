@@ -30,6 +30,15 @@ pub struct ConsoleArgs {
     /// The path at which a reverse proxy serves the console, such as /kafka.
     #[arg(long, value_name = "PATH")]
     pub path_prefix: Option<String>,
+    /// Read schemas from the registry at this URL instead of the cluster's own.
+    #[arg(long, value_name = "URL")]
+    pub registry: Option<String>,
+    /// Trust the CA in this file for --registry, instead of the system's CAs.
+    #[arg(long, value_name = "FILE", requires = "registry", help_heading = "Security")]
+    pub registry_ca: Option<String>,
+    /// Log in at --registry with each user's own name and password.
+    #[arg(long, requires = "registry", help_heading = "Security")]
+    pub registry_send_login: bool,
     /// A reverse proxy whose X-Forwarded-For header is trusted; may be repeated.
     #[arg(long, value_name = "IP[/BITS]", help_heading = "Security")]
     pub trusted_proxy: Vec<String>,

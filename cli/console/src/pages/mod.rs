@@ -13,6 +13,7 @@ mod nodes;
 mod overview;
 mod records;
 mod security;
+mod subjects;
 mod tier;
 mod topics;
 
@@ -108,7 +109,7 @@ const ROUTES: &[Route] = &[
             "equals",
             "download",
         ])
-        .flags(&["regex", "tail", "all"]),
+        .flags(&["regex", "tail", "all", "decode"]),
     Route::page("/topics/TOPIC/records/PARTITION/OFFSET", Topic(&[Read]), |it, at| {
         records::show(it, at[0], at[1], at[2])
     })
@@ -130,6 +131,14 @@ const ROUTES: &[Route] = &[
         records::resend(it, at[0], at[1], at[2])
     })
     .values(&["to", "partition"]),
+    // Schemas. The registry checks the rights.
+    Route::page("/schemas", Login, |it, _| subjects::list(it)),
+    Route::page("/schemas/SUBJECT", Login, |it, at| subjects::show(it, at[0], None)),
+    Route::page("/schemas/SUBJECT/versions/VERSION", Login, |it, at| {
+        subjects::show(it, at[0], Some(at[1]))
+    }),
+    Route::page("/schemas/SUBJECT/diff", Login, |it, at| subjects::compare(it, at[0]))
+        .values(&["old", "new"]),
     // Groups and queues.
     Route::page("/groups", Login, |it, _| groups::list(it)),
     Route::page("/groups/GROUP", Group(&[Describe]), |it, at| groups::show(it, at[0])),

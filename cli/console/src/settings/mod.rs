@@ -1,6 +1,7 @@
 //! How a console is set up: inside a node, by its configuration, or alone, by options.
 
 mod https;
+mod registry;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -14,6 +15,8 @@ use wire::error_code::ErrorCode;
 use wire::msg::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 
 pub(crate) use self::https::Https;
+pub use self::registry::RegistrySettings;
+pub(crate) use self::registry::SEND_LOGIN;
 use crate::proxy::Proxy;
 
 pub struct Settings {
@@ -31,6 +34,7 @@ pub struct Settings {
     /// The names that the `Host` header may have, besides IP addresses and `localhost`.
     pub(crate) hosts: Vec<String>,
     pub(crate) https: Option<Https>,
+    pub(crate) registry: RegistrySettings,
     pub(crate) is_in_node: bool,
 }
 
@@ -45,6 +49,7 @@ pub struct Alone<'a> {
     pub https: Option<&'a Path>,
     pub path_prefix: &'a str,
     pub trusted_proxies: &'a [String],
+    pub registry: RegistrySettings,
     pub read_only: bool,
     pub allow_changes: bool,
     pub allow_insecure: bool,
@@ -68,6 +73,7 @@ impl Settings {
             proxy,
             hosts,
             https,
+            registry: args.registry,
             is_in_node: false,
         };
         if let Some(lacks) = settings.lacks_at(address).filter(|_| !args.allow_insecure) {
@@ -90,6 +96,7 @@ impl Settings {
             proxy: Proxy::default(),
             hosts: Vec::new(),
             https: None,
+            registry: RegistrySettings::default(),
             is_in_node: false,
         }
     }

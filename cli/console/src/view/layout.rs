@@ -4,6 +4,7 @@ use maud::{DOCTYPE, Markup, html};
 
 use super::cell::{shown, time};
 use super::{Page, command_line};
+use crate::registry::is_present;
 use crate::request::Request;
 
 pub(crate) fn document(request: &Request<'_>, page: &Page) -> Markup {
@@ -48,12 +49,14 @@ pub(crate) fn document(request: &Request<'_>, page: &Page) -> Markup {
 
 fn side(request: &Request<'_>, is_outside: bool) -> Markup {
     let first = request.path.first().map_or("", String::as_str);
+    let has_schemas = first == "schemas" || is_present(request);
+    let sections = SECTIONS.into_iter().filter(|it| has_schemas || it.0 != "Schemas");
     html! {
         header.side {
             a.brand href="/" { img src="/icon.svg" alt="" width="26" height="26"; "Odradek" }
             @if !is_outside {
                 nav aria-label="Main" {
-                    @for (label, paths, icon) in SECTIONS {
+                    @for (label, paths, icon) in sections {
                         a href={ "/" (paths[0]) }
                             aria-current=[paths.contains(&first).then_some("page")] {
                             svg viewBox="0 0 20 20" aria-hidden="true" { path d=(icon) {} }
@@ -131,10 +134,11 @@ fn notices(request: &Request<'_>) -> Markup {
 }
 
 /// Each with its label, the first segments of its paths, and its icon.
-const SECTIONS: [(&str, &[&str], &str); 7] = [
+const SECTIONS: [(&str, &[&str], &str); 8] = [
     ("Overview", &[""], "M2 10h4l2.5-6 3 12 2.5-6h4"),
     ("Nodes", &["nodes", "map", "moves"], "M3 3.5h14v5H3zM3 11.5h14v5H3zM6 6h1M6 14h1"),
     ("Topics", &["topics", "create-topic"], "M3 5h14M3 10h9M3 15h12"),
+    ("Schemas", &["schemas"], "M7 3H5v5l-2 2 2 2v5h2M13 3h2v5l2 2-2 2v5h-2"),
     ("Groups", &["groups"], "M2 10h5l4-6h7M7 10h11M7 10l4 6h7"),
     ("Clients", &["clients", "transactions"], "M3 4h14v9H3zM7 17h6M10 13v4"),
     ("Security", &["security"], "M10 2l6 2.5V10c0 3.5-2.5 6-6 8-3.5-2-6-4.5-6-8V4.5z"),

@@ -38,7 +38,7 @@ fn go_through(logins: bool) {
     });
     let _unchanged = network::keep_unchanged();
     let changes = format!("odradek.console.allow.changes={}", !logins);
-    let (nodes, console) = cluster(logins, &[&changes]);
+    let (nodes, console) = cluster(logins, &[&changes, "odradek.registry.listener=127.0.0.1:0"]);
     let mut node = Command::new("node");
     node.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/console/run.js"));
     node.args([&chromium(), &console.url]).arg(binary()).args(if logins { AS_ADMIN } else { &[] });
@@ -46,5 +46,5 @@ fn go_through(logins: bool) {
     node.env("ODRADEK_BOOTSTRAP_SERVER", nodes[0].address());
     let out = process::run(node, b"", 6 * LIMIT).expect_success();
     println!("{out}");
-    assert_eq!(out.lines().filter(|line| line.starts_with("passed: ")).count(), 6, "{out}");
+    assert_eq!(out.lines().filter(|line| line.starts_with("passed: ")).count(), 7, "{out}");
 }

@@ -6,7 +6,7 @@ mod connecting;
 mod figures;
 mod forms;
 mod guards;
-mod routes;
+pub(crate) mod routes;
 
 use std::process::Command;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl Console {
         (console, format!("odradek.console.listener={address}"))
     }
 
-    fn with(&self, options: &[&str]) -> Self {
+    pub(crate) fn with(&self, options: &[&str]) -> Self {
         let mut console = self.clone();
         console.options.extend(options.iter().map(|&it| it.to_owned()));
         console
@@ -55,7 +55,7 @@ impl Console {
         (status, serde_json::from_str(&body).unwrap_or_else(|_| panic!("{status}: {body}")))
     }
 
-    fn post(&self, path: &str, body: &Value) -> (u16, Value) {
+    pub(crate) fn post(&self, path: &str, body: &Value) -> (u16, Value) {
         let kind = "Content-Type: application/json";
         self.with(&["--header", kind, "--data", &body.to_string()]).get(path)
     }

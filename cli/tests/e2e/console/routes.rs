@@ -6,7 +6,7 @@ use rdkafka::consumer::Consumer;
 use serde_json::json;
 
 use super::{AS_ADMIN, COMMON, Console, LIMIT, LOGINS, odradek};
-use crate::support::broker::{Broker, free_port};
+use crate::support::broker::{self, Broker, free_port};
 use crate::support::client::consumer;
 use crate::support::eventually;
 use crate::support::needs::Need;
@@ -16,7 +16,7 @@ const HIDDEN_GROUP: &str = "hr-payroll";
 
 /// One node, on which `alice` and `bob` may read the topic `shop` and describe the group `billing`.
 /// That group and the hidden one have offsets in both topics.
-fn node(more: &[&str]) -> (Broker, Console) {
+pub(crate) fn node(more: &[&str]) -> (Broker, Console) {
     let (console, listener) = Console::reserve();
     let [out, inside, controller] = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
     let listeners = format!("listeners=OUT://{out},IN://{inside},C://{controller}");
@@ -28,6 +28,7 @@ fn node(more: &[&str]) -> (Broker, Console) {
         "inter.broker.listener.name=IN",
         "offsets.topic.replication.factor=1",
         "group.initial.rebalance.delay.ms=0",
+        "odradek.registry.listener=127.0.0.1:0",
         &listener,
         &listeners,
         &voters,
@@ -48,20 +49,20 @@ fn node(more: &[&str]) -> (Broker, Console) {
     (node, console)
 }
 
-fn run(node: &Broker, line: &str) {
+pub(crate) fn run(node: &Broker, line: &str) {
     odradek(node, AS_ADMIN, &line.split(' ').collect::<Vec<_>>());
 }
 
-fn as_user(console: &Console, user: &str) -> Console {
+pub(crate) fn as_user(console: &Console, user: &str) -> Console {
     console.with(&["--user", &format!("{user}:{user}")])
 }
 
 /// The URL of a route for these names. A change's URL shows its preview.
 fn url(route: &str, topic: &str, group: &str) -> String {
     let segments = route.split('/').map(|segment| match segment {
-        "TOPIC" => topic,
+        "TOPIC" | "SUBJECT" => topic,
         "GROUP" => group,
-        "ID" => "1",
+        "ID" | "VERSION" => "1",
         "PARTITION" | "OFFSET" => "0",
         other => {
             assert!(!other.starts_with(char::is_uppercase), "give {other} of {route} a value");
@@ -147,15 +148,37 @@ fn check_assignments(node: &Broker, console: &Console) {
     assert!(found.is_empty(), "an assignment shows at {found:?}");
 }
 
+/// Each topic gets a subject of its name, and the hidden one refers to the other.
+fn register_schemas(node: &Broker) {
+    let home = broker::home();
+    let file = home.path().join("schema.avsc");
+    for (subject, schema, options) in [
+        ("shop", r#"{"type":"fixed","name":"F","size":1}"#, ""),
+        (HIDDEN_TOPIC, r#"["null","F"]"#, " --reference F=shop:1"),
+    ] {
+        std::fs::write(&file, schema).expect("it is written");
+        run(node, &format!("schema register {subject} {}{options}", file.display()));
+    }
+}
+
 fn check_nothing_is_revealed(node: &Broker, console: &Console, users: &[&str]) {
     let admin = as_user(console, "admin");
     for topic in ["shop", HIDDEN_TOPIC] {
         let (status, body) = admin.post(&format!("/topics/{topic}/send"), &json!({"value": "x"}));
         assert_eq!(status, 200, "{body}");
     }
+    register_schemas(node);
     eventually("the walk finds the names where they are allowed", LIMIT, || {
         let found = revealing(&admin);
-        let expected = ["/map", "/topics", "/topics/TOPIC", "/groups", "/groups/GROUP"];
+        let expected = [
+            "/map",
+            "/topics",
+            "/topics/TOPIC",
+            "/groups",
+            "/groups/GROUP",
+            "/schemas",
+            "/schemas/SUBJECT",
+        ];
         expected.iter().all(|it| found.contains(it)).then_some(())
     });
     for user in users {

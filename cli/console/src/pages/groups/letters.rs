@@ -20,10 +20,12 @@ use cold::{BTreeMap, Sort as _};
 use hyper::StatusCode;
 use maud::html;
 use operations::words::{count, some};
+use schemas::framing::header_name;
 use wire::error_code::ErrorCode;
 
 use super::{below, change_heading, command, connect, heading, option};
 use crate::action::{self, Done, Plan};
+use crate::decoding::{Decoded, Decoder};
 use crate::failure::{status_of, unavailable};
 use crate::readers::Turn;
 use crate::request::Request;
@@ -39,6 +41,8 @@ struct Row {
     origin: (TopicPartition, i64),
     deliveries: Option<i64>,
     cause: Option<String>,
+    /// The start of the copy's key and value, if they name a schema.
+    decoded: [Option<Decoded>; 2],
 }
 
 /// The offsets of each partition of a dead-letter topic.
@@ -147,11 +151,12 @@ fn newest(request: &Request<'_>, name: &str, extents: &Extents) -> Result<Vec<Ro
     let each = (RECORDS_MAX / filled.len().clamp(1, PARTITIONS_MAX)) as i64;
     let mut fetcher = Fetcher::new(request.cluster()?, Reset::Refuse);
     let (mut rows, until) = (Vec::new(), Instant::now() + READ_LIMIT);
+    let mut decoder = Decoder::new(request, "");
     let mut is_cut = filled.len() > PARTITIONS_MAX;
     for (at, extent) in filled.into_iter().take(PARTITIONS_MAX) {
         let last = extent.start.max(extent.end - each)..extent.end;
         let read = read::ranges(&mut fetcher, at, std::slice::from_ref(&last), &mut |record| {
-            rows.extend(row(record, name));
+            rows.extend(row(record, name, &mut decoder));
             Ok(if Instant::now() > until {
                 ControlFlow::Break(())
             } else {
@@ -177,11 +182,18 @@ fn newest(request: &Request<'_>, name: &str, extents: &Extents) -> Result<Vec<Ro
     Ok(rows)
 }
 
-fn row(record: &RecordView<'_>, group: &str) -> Option<Row> {
+fn row(record: &RecordView<'_>, group: &str, decoder: &mut Decoder) -> Option<Row> {
     // Anyone who may write to the topic can write any header.
     header(record, "topic").filter(|topic| topic.len() <= TOPIC_BYTES_MAX)?;
     let letter = Letter::of(record, group)?;
+    decoder.topic.clone_from(&letter.origin.0.topic);
+    let decoded = [(true, record.key), (false, record.value)].map(|(is_key, data)| {
+        let named = record.headers.iter().rfind(|it| it.0 == header_name(is_key));
+        let decoded = decoder.decode(is_key, data?, named.and_then(|it| it.1.as_deref()))?;
+        Some(decoded.shortened(DECODED_LETTERS_MAX))
+    });
     Some(Row {
+        decoded,
         at: TopicPartition::new(record.topic, record.partition),
         offset: letter.offset,
         time_ms: record.timestamp_ms,
@@ -195,6 +207,10 @@ fn table(rows: Vec<Row>, replayed: Option<Replayed>) -> Table<'static, Row> {
     let record = |at: &TopicPartition, offset: i64| -> Cell {
         cell::plain(offset).link(&Url::record(&at.topic, at.partition, offset))
     };
+    let label = |part: usize, label: &'static str| {
+        if rows.iter().any(|it| it.decoded[part].is_some()) { label } else { "" }
+    };
+    let (key, value) = (label(0, "Key"), label(1, "Value"));
     Table::new("letters", "Newest dead letters", rows)
         .column("time_ms", "Time", |it| cell::time(it.time_ms))
         .column("origin_topic", "Topic", |it| cell::topic(&it.origin.0.topic))
@@ -202,6 +218,8 @@ fn table(rows: Vec<Row>, replayed: Option<Replayed>) -> Table<'static, Row> {
         .number("origin_offset", "Record", move |it| record(&it.origin.0, it.origin.1))
         .number("deliveries", "Deliveries", |it| cell::count(it.deliveries))
         .column("cause", "Cause", |it| cell::maybe(it.cause.as_deref(), cell::text))
+        .column("key_decoded", key, |it| cell::maybe(it.decoded[0].as_ref(), decoded_cell))
+        .column("value_decoded", value, |it| cell::maybe(it.decoded[1].as_ref(), decoded_cell))
         .column("is_replayed", "Replayed", move |it| {
             cell::maybe(replayed.as_ref(), |replayed| {
                 cell::yes_no(replayed.get(&it.at).is_some_and(|next| it.offset < *next))
@@ -209,10 +227,18 @@ fn table(rows: Vec<Row>, replayed: Option<Replayed>) -> Table<'static, Row> {
         })
         .number("partition", "", |it| cell::plain(i64::from(it.at.partition)))
         .number("offset", "Letter", move |it| record(&it.at, it.offset))
-        .filtered_by(|it| format!("{} {}", it.origin.0, it.cause.as_deref().unwrap_or_default()))
+        .filtered_by(|it| {
+            let texts: String = it.decoded.iter().flatten().filter_map(Decoded::text).collect();
+            format!("{} {} {texts}", it.origin.0, it.cause.as_deref().unwrap_or_default())
+        })
         .empty(html! {
             "None. A record becomes one when it is rejected or reaches the delivery limit."
         })
+}
+
+fn decoded_cell(decoded: &Decoded) -> Cell {
+    let text = cell::shown(decoded.text().unwrap_or_default());
+    Cell::new(decoded.to_json(), html! { span.bytes { (text) } (decoded.caption()) })
 }
 
 pub(crate) fn replay(request: &Request<'_>, name: &str) -> Result<Response> {
@@ -323,6 +349,7 @@ const PARTITIONS_MAX: usize = 32;
 const READ_LIMIT: Duration = Duration::from_secs(2);
 const TOPIC_BYTES_MAX: usize = 249;
 const CAUSE_LETTERS_MAX: usize = 1_000;
+const DECODED_LETTERS_MAX: usize = 240;
 const REPLAY_DEFAULT: u64 = 1_000;
 const REPLAY_MAX: u64 = 10_000;
 /// No further chunk of letters is begun after this time.

@@ -28,6 +28,10 @@ type Reader<'a> = dyn FnMut(&mut Scan, &mut [Lane]) -> Result<Vec<Row>> + 'a;
 
 pub(super) fn download(params: &Params, log: &mut Log, format: &str) -> Result<Response> {
     let (mut query, mut download) = (Query::of(params)?, Download::new(format)?);
+    if format == "csv" && params.flag("decode") {
+        download.bytes = export::decoded_csv_head()?;
+        download.line = export::decoded_csv_line;
+    }
     let wants_all = params.flag("all");
     download.is_partial = query.first_partition > 0 && query.partition.is_none();
     loop {
@@ -42,6 +46,7 @@ pub(super) fn download(params: &Params, log: &mut Log, format: &str) -> Result<R
             false
         };
         download.is_partial |= lanes.iter().any(|it| it.error.is_some());
+        download.is_partial |= query.filter.is_set() && log.decoding_gap().is_some();
         match next_partition {
             // A cursor has no offsets of further partitions.
             Some(next) if may_go_on && !query.has_cursor() => query.first_partition = next,

@@ -5,6 +5,7 @@ use client::format::base64;
 use serde_json::{Value, json};
 
 use super::row::{Field, Row};
+use crate::decoding::Decoded;
 use crate::response::Response;
 
 pub(super) const RESPONSE_BYTES_MAX: usize = 16 << 20;
@@ -30,7 +31,24 @@ pub(super) fn json_size(row: &Row) -> usize {
         Some(_) => escaped_size(&it.bytes),
         None => it.bytes.len().div_ceil(3) * 4,
     };
-    600 + row.fields().map(|it| size(it) + 40).sum::<usize>()
+    let decoded: usize = row.decoded_texts().map(|it| escaped_size(it.as_bytes()) + 100).sum();
+    600 + decoded + row.fields().map(|it| size(it) + 40).sum::<usize>()
+}
+
+/// Adds the decoded key and value. They never push the record's bytes out of a response.
+pub(super) fn with_decoded(mut row: Row, decoded: [Option<Decoded>; 2], is_exact: bool) -> Row {
+    if row.error.is_some() || decoded.iter().all(Option::is_none) {
+        return row;
+    }
+    row.decoded = decoded.map(|it| if is_exact { it } else { it.map(|it| it.shortened(240)) });
+    if json_size(&row) > RESPONSE_BYTES_MAX {
+        for it in row.decoded.iter_mut().flatten() {
+            it.json = Err(format!(
+                "A response may have {RESPONSE_BYTES_MAX} bytes. Use odradek consume --decode"
+            ));
+        }
+    }
+    row
 }
 
 /// Null, a string, or `{"base64": …}`, as `odradek produce --json` reads it.
@@ -84,6 +102,11 @@ pub(super) fn record_json(row: &Row) -> Result<Value> {
             json["key"] = field_json(row.key.as_ref());
             json["value"] = field_json(row.value.as_ref());
             json["headers"] = headers_json(row);
+            for (name, decoded) in ["key_decoded", "value_decoded"].into_iter().zip(&row.decoded) {
+                if let Some(decoded) = decoded {
+                    json[name] = decoded.to_json();
+                }
+            }
         }
     }
     Ok(json)
@@ -125,6 +148,27 @@ pub(super) fn csv_line(row: &Row) -> Result<Vec<u8>> {
     ])
 }
 
+pub(super) fn decoded_csv_head() -> Result<Vec<u8>> {
+    extended(csv_head()?, &["key_json", "key_error", "value_json", "value_error"])
+}
+
+pub(super) fn decoded_csv_line(row: &Row) -> Result<Vec<u8>> {
+    let mut line = csv_line(row)?;
+    for decoded in &row.decoded {
+        let json = decoded.as_ref().and_then(Decoded::text).unwrap_or_default();
+        let error = decoded.as_ref().and_then(|it| it.json.as_ref().err());
+        line = extended(line, &[&inert(json.to_owned()), error.map_or("", String::as_str)])?;
+    }
+    Ok(line)
+}
+
+fn extended(mut line: Vec<u8>, cells: &[&str]) -> Result<Vec<u8>> {
+    line.pop();
+    line.push(b',');
+    line.extend(csv_of(cells)?);
+    Ok(line)
+}
+
 fn csv_of(cells: &[&str]) -> Result<Vec<u8>> {
     // Quotes keep a cell whole in a spreadsheet that splits at semicolons or tabs.
     let mut csv = csv::WriterBuilder::new()
@@ -134,17 +178,22 @@ fn csv_of(cells: &[&str]) -> Result<Vec<u8>> {
     Ok(csv.into_inner().map_err(csv::IntoInnerError::into_error)?)
 }
 
-/// The cell and its encoding. What a spreadsheet would run as a formula gets a leading apostrophe, and
-/// so does a leading apostrophe, so that removing one always gives the original.
+/// The cell and its encoding.
 pub(super) fn csv_cell(field: Option<&Field>) -> (String, &'static str) {
     let Some(field) = field else { return (String::new(), "null") };
     let (text, encoding) = match as_string(&field.bytes).filter(|it| !it.contains('\0')) {
         Some(text) => (text.to_owned(), "text"),
         None => (base64(&field.bytes), "base64"),
     };
+    (inert(text), encoding)
+}
+
+/// What a spreadsheet would run as a formula gets a leading apostrophe, and so does a leading
+/// apostrophe, so that removing one always gives the original.
+fn inert(text: String) -> String {
     let is_formula = text.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
     match is_formula || text.starts_with(['\'', '\t', '\r', '\n']) {
-        true => (format!("'{text}"), encoding),
-        false => (text, encoding),
+        true => format!("'{text}"),
+        false => text,
     }
 }

@@ -4,7 +4,8 @@ use anyhow::{Context, Result, ensure};
 use engine::batch::Record;
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::json_field::JsonField;
+use super::json_field::{JsonField, text_of};
+use crate::decoding::Decoded;
 
 #[derive(Debug, Default, Clone)]
 pub(super) struct Filter {
@@ -26,19 +27,27 @@ impl Filter {
         self.key.is_some() || self.field.is_some() || self.pattern.is_some()
     }
 
-    pub(super) fn matches(&mut self, record: &Record<'_>) -> bool {
-        if self.key.is_some() && self.key.as_deref() != record.key {
+    pub(super) fn matches(&mut self, record: &Record<'_>, decoded: &[Option<Decoded>; 2]) -> bool {
+        let [key, value] = decoded.each_ref().map(|it| it.as_ref().and_then(Decoded::text));
+        if let Some(wanted) = self.key.as_deref()
+            && record.key != Some(wanted)
+            && key.is_none_or(|it| it.as_bytes() != wanted && text_of(it).as_bytes() != wanted)
+        {
             return false;
         }
-        if self.field.as_ref().is_some_and(|it| !it.matches(record.value.unwrap_or_default())) {
+        let (key, value) = (key.map(str::as_bytes), value.map(str::as_bytes));
+        if let Some(field) = &self.field
+            && ![value.or(record.value), key].into_iter().flatten().any(|it| field.matches(it))
+        {
             return false;
         }
         let Some((pattern, searched_max)) = &self.pattern else { return true };
         // The headers share one limit, so that their number does not multiply the time.
         let headers = record.headers.flat_map(|it| [Some(it.key), it.value]);
         let mut left = *searched_max;
-        for (nth, field) in [record.key, record.value].into_iter().chain(headers).enumerate() {
-            if nth <= 2 {
+        let parts = [key, value, record.key, record.value];
+        for (nth, field) in parts.into_iter().chain(headers).enumerate() {
+            if nth <= parts.len() {
                 left = *searched_max;
             }
             let Some(field) = field else { continue };

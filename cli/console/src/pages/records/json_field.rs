@@ -96,7 +96,7 @@ fn skip(first: &str, rest: &mut &str) -> Option<()> {
 }
 
 /// The content of a string, and any other token as it is written.
-fn text_of(token: &str) -> Cow<'_, str> {
+pub(super) fn text_of(token: &str) -> Cow<'_, str> {
     match token.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
         Some(text) if text.contains('\\') => {
             serde_json::from_str::<String>(token).map_or(Cow::Borrowed(text), Cow::Owned)

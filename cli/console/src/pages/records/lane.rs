@@ -14,6 +14,7 @@ use engine::batch::control::EndTxnMarker;
 use engine::batch::legacy::to_format_2;
 use engine::batch::{BatchView, Batches, Record, Records};
 
+use super::export::with_decoded;
 use super::row::{Row, State};
 use super::scan::Scan;
 
@@ -227,12 +228,14 @@ impl Lane {
 
     fn examine(&mut self, scan: &mut Scan, batch: &BatchView<'_>, state: State, it: &Record<'_>) {
         let header = batch.header();
+        let decoded = if state.is_control() { [None, None] } else { scan.decode(it) };
         let is_selected = match state.is_control() {
             true => !scan.filter.is_set(),
-            false => scan.filter.matches(it),
+            false => scan.filter.matches(it, &decoded),
         };
         if is_selected {
             let row = Row::of_batch(self.partition, header, state).with(header, it, scan.is_exact);
+            let row = with_decoded(row, decoded, scan.is_exact);
             self.select(scan, row);
         }
         scan.records_read += 1;

@@ -14,9 +14,12 @@ use super::log::Log;
 use super::query::{LANES_MAX, Query, STARTS, Start};
 use super::row::Row;
 use super::scan::Scan;
+use super::show::decode_options;
 use super::table::table;
+use crate::decoding::Decoder;
 use crate::failure::status_of;
 use crate::pages::topics::frame;
+use crate::registry::is_present;
 use crate::request::Request;
 use crate::response::Response;
 use crate::url::Url;
@@ -37,6 +40,7 @@ struct Found {
 pub(crate) fn list(request: &Request<'_>, topic: &str) -> Result<Response> {
     let page = frame(topic).button("Send a record", Url::of(&["topics", topic, "send"]));
     let mut log = Log::open(request, topic)?;
+    log.decoder = Some(Decoder::new(request, topic));
     if let Some(format) = request.params.get("download") {
         return download(&request.params, &mut log, format);
     }
@@ -64,6 +68,9 @@ fn read(request: &Request<'_>, log: &mut Log, is_exact: bool) -> Result<Found> {
     }
     let rows = log.read(&mut scan, &mut lanes)?.into_iter().map(export::listed).collect();
     log.missing.extend(lanes.iter().filter_map(|it| Some((it.partition, it.error.clone()?))));
+    if let Some(why) = log.decoding_gap().filter(|_| scan.filter.is_set()) {
+        request.gap(format!("Some records were searched only as bytes. {why}"));
+    }
     let mut by_cause: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (partition, why) in &log.missing {
         by_cause.entry(why.as_str()).or_default().push(*partition);
@@ -159,6 +166,10 @@ impl Found {
             false => base(request).with("after", &before),
         };
         let all = request.url_without(&["first_partition", "before", "after"]).with("all", true);
+        let csv = |url: Url| match is_present(request) {
+            true => url.with("download", "csv").with("decode", true),
+            false => url.with("download", "csv"),
+        };
         page.html(html! {
             .buttons.records-bar {
                 @if is_live {
@@ -171,10 +182,10 @@ impl Found {
                     a.button href=(base(request).with("offset", 0)) { "Oldest" }
                     @if self.scan.filter.is_set() {
                         a.button href=(all.clone().with("download", "jsonl")) { "All matches as JSON lines" }
-                        a.button href=(all.with("download", "csv")) { "All matches as CSV" }
+                        a.button href=(csv(all)) { "All matches as CSV" }
                     } @else if !self.rows.is_empty() {
                         a.button href=(same.clone().with("download", "jsonl")) { "Download JSON lines" }
-                        a.button href=(same.with("download", "csv")) { "Download CSV" }
+                        a.button href=(csv(same)) { "Download CSV" }
                     }
                 }
             }
@@ -229,7 +240,9 @@ impl Found {
         if let Some(partitions) = self.key_partitions() {
             return Some(html! {
                 "The search covers only the partitions that Java clients and librdkafka choose for this key: "
-                (some(partitions)) ". If producers choose otherwise, or partitions were added, "
+                (some(partitions)) ". If producers choose otherwise, "
+                @if is_present(request) { "the key has a schema, " }
+                "or partitions were added, "
                 a href=(url.with("key_in", "all")) { "search all partitions" } "."
             });
         }
@@ -311,7 +324,8 @@ impl Found {
         };
         let partition = self.query.partition.map(|it| format!("--partition {it}"));
         let options = format!("{} {options} --json", partition.unwrap_or_default());
-        let options: Vec<_> = options.split_whitespace().collect();
+        let mut options: Vec<_> = options.split_whitespace().collect();
+        options.extend(decode_options(request, &self.rows));
         Some(request.command_on(&["consume"], topic, &options))
     }
 }

@@ -17,6 +17,7 @@ use super::filter::Filter;
 use super::lane::{FETCH_BYTES_MAX, Fetched, Lane};
 use super::row::Row;
 use super::scan::Scan;
+use crate::decoding::Decoder;
 use crate::failure::{not_found, unavailable};
 use crate::readers::Turn;
 use crate::request::Request;
@@ -25,6 +26,8 @@ pub(super) struct Log {
     pub(super) topic: Topic,
     /// The partitions whose offsets are not known, and why.
     pub(super) missing: BTreeMap<i32, String>,
+    /// Without it, rows have only their bytes.
+    pub(super) decoder: Option<Decoder>,
     cluster: Cluster,
     _turn: Turn,
 }
@@ -33,7 +36,13 @@ impl Log {
     pub(super) fn open(request: &Request<'_>, topic: &str) -> Result<Self> {
         let turn = Turn::take(request.shared())?;
         let mut cluster = request.cluster()?;
-        Ok(Self { topic: cluster.find(topic)?, missing: BTreeMap::new(), cluster, _turn: turn })
+        Ok(Self {
+            topic: cluster.find(topic)?,
+            missing: BTreeMap::new(),
+            decoder: None,
+            cluster,
+            _turn: turn,
+        })
     }
 
     /// The offset for a timestamp in each partition that responds.
@@ -120,7 +129,15 @@ impl Log {
     }
 
     pub(super) fn read(&mut self, scan: &mut Scan, lanes: &mut [Lane]) -> Result<Vec<Row>> {
-        scan.run(lanes, |scan, lanes| self.fetch(scan, lanes))
+        scan.decoder = self.decoder.take();
+        let rows = scan.run(lanes, |scan, lanes| self.fetch(scan, lanes));
+        self.decoder = scan.decoder.take();
+        rows
+    }
+
+    /// Why some of the records that were read are not decoded.
+    pub(super) fn decoding_gap(&self) -> Option<&str> {
+        self.decoder.as_ref()?.gap.as_deref()
     }
 
     fn fetch(&mut self, scan: &mut Scan, lanes: Vec<&mut Lane>) -> Result<()> {

@@ -24,3 +24,4 @@ mod value;
 pub(crate) use self::list::list;
 pub(crate) use self::send::{resend, send};
 pub(crate) use self::show::show;
+pub(crate) use self::value::{indented, lines};

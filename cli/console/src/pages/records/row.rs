@@ -3,6 +3,8 @@
 use engine::batch::{BatchHeader, Record, TimestampType};
 use engine::compress::Codec;
 
+use crate::decoding::Decoded;
+
 /// A key, a value or a part of a header.
 #[derive(Debug)]
 pub(super) struct Field {
@@ -59,6 +61,8 @@ pub(super) struct Row {
     pub(super) state: State,
     pub(super) key: Option<Field>,
     pub(super) value: Option<Field>,
+    /// The key and the value, if they name a schema.
+    pub(super) decoded: [Option<Decoded>; 2],
     pub(super) headers: Vec<(Field, Option<Field>)>,
     pub(super) header_count: usize,
     /// Why it has no key, value and headers.
@@ -79,6 +83,7 @@ impl Row {
             state,
             key: None,
             value: None,
+            decoded: [None, None],
             headers: Vec::new(),
             header_count: 0,
             error: None,
@@ -113,9 +118,14 @@ impl Row {
         [self.key.as_ref(), self.value.as_ref()].into_iter().chain(headers).flatten()
     }
 
+    pub(super) fn decoded_texts(&self) -> impl Iterator<Item = &str> {
+        self.decoded.iter().flatten().flat_map(Decoded::texts)
+    }
+
     /// About how much memory it takes.
     pub(super) fn weight(&self) -> usize {
-        size_of::<Self>() + self.fields().map(|it| it.bytes.len() + 64).sum::<usize>()
+        let decoded: usize = self.decoded_texts().map(str::len).sum();
+        size_of::<Self>() + decoded + self.fields().map(|it| it.bytes.len() + 64).sum::<usize>()
     }
 }
 

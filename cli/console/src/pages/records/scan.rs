@@ -3,12 +3,14 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use engine::batch::Record;
 use engine::compress::Codecs;
 
 use super::export::{RESPONSE_BYTES_MAX, json_size};
 use super::filter::Filter;
 use super::lane::{FETCH_BYTES_MAX, Lane};
 use super::row::Row;
+use crate::decoding::{Decoded, Decoder};
 
 pub(super) struct Scan {
     pub(super) filter: Filter,
@@ -18,8 +20,9 @@ pub(super) struct Scan {
     pub(super) is_exact: bool,
     pub(super) is_backward: bool,
     pub(super) codecs: Codecs,
+    pub(super) decoder: Option<Decoder>,
     pub(super) records_read: i64,
-    /// After decompression.
+    /// After decompression and decoding.
     pub(super) bytes_read: usize,
     pub(super) bytes_max: usize,
     pub(super) bytes_held: usize,
@@ -36,6 +39,7 @@ impl Scan {
             is_exact,
             is_backward,
             codecs: Codecs::default(),
+            decoder: None,
             records_read: 0,
             bytes_read: 0,
             bytes_max: BYTES_MAX,
@@ -43,6 +47,14 @@ impl Scan {
             is_cut: false,
             deadline: Instant::now() + TIME_MAX,
         }
+    }
+
+    /// The key and the value, whose JSON counts as read.
+    pub(super) fn decode(&mut self, record: &Record<'_>) -> [Option<Decoded>; 2] {
+        let decoded = self.decoder.as_mut().map(|it| it.record(record)).unwrap_or_default();
+        let texts = decoded.iter().flatten().filter_map(Decoded::text);
+        self.bytes_read += texts.map(str::len).sum::<usize>();
+        decoded
     }
 
     /// Whether to stop even within a batch.

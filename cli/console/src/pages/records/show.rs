@@ -7,6 +7,7 @@ use operations::words::size;
 use super::log::Log;
 use super::row::{Field, Row};
 use super::{export, value};
+use crate::decoding::{Decoded, Decoder};
 use crate::failure::not_found;
 use crate::pages::topics::below;
 use crate::request::Request;
@@ -21,6 +22,7 @@ pub(crate) fn show(
     offset: &str,
 ) -> Result<Response> {
     let mut log = Log::open(request, topic)?;
+    log.decoder = request.params.get("download").is_none().then(|| Decoder::new(request, topic));
     let row = log.record(partition, offset)?;
     let (partition, offset) = (row.partition.to_string(), row.offset.to_string());
     if let Some(part) = request.params.get("download") {
@@ -67,12 +69,31 @@ pub(super) fn consume_command(request: &Request<'_>, topic: &str, row: &Row) -> 
     let (partition, offset) = (row.partition.to_string(), row.offset.to_string());
     let options =
         ["--partition", partition.as_str(), "--offset", offset.as_str(), "-n", "1", "--json"];
-    request.command_on(&["consume"], topic, &options)
+    request.command_on(
+        &["consume"],
+        topic,
+        &[options.to_vec(), decode_options(request, std::slice::from_ref(row))].concat(),
+    )
+}
+
+/// The options with which `odradek consume` shows these rows as the page does.
+pub(super) fn decode_options<'a>(request: &'a Request<'_>, rows: &[Row]) -> Vec<&'a str> {
+    if !rows.iter().flat_map(|it| &it.decoded).flatten().any(|it| it.json.is_ok()) {
+        return Vec::new();
+    }
+    [vec!["--decode"], request.console.settings.registry.options()].concat()
 }
 
 fn content(request: &Request<'_>, page: Page, row: &Row, view: Option<&str>) -> Page {
-    let page = page.html(card(request, ("key", "Key"), row.key.as_ref(), view));
-    let page = page.html(card(request, ("value", "Value"), row.value.as_ref(), view));
+    let page =
+        page.html(card(request, ("key", "Key"), row.key.as_ref(), row.decoded[0].as_ref(), view));
+    let page = page.html(card(
+        request,
+        ("value", "Value"),
+        row.value.as_ref(),
+        row.decoded[1].as_ref(),
+        view,
+    ));
     if row.headers.is_empty() {
         return page;
     }
@@ -87,9 +108,10 @@ fn card(
     request: &Request<'_>,
     (name, title): (&str, &str),
     field: Option<&Field>,
+    decoded: Option<&Decoded>,
     view: Option<&str>,
 ) -> Markup {
-    let Some(field) = field.filter(|it| it.size > 0) else {
+    let Some(field) = field.filter(|it| it.size > 0 || decoded.is_some()) else {
         let text = match (field, name) {
             (Some(_), _) => "Empty: it has no bytes, but is not null.",
             (None, "value") => "Null. In a compacted topic this is a tombstone for its key.",
@@ -98,13 +120,17 @@ fn card(
         return html! { section.card #(name) { header { h2 { (title) } } .body.faint { (text) } } };
     };
     let text = value::text_of(field, TEXT_BYTES_MAX);
-    let json = text.filter(|it| it.len() == field.size).and_then(value::indented);
+    let (json, json_size) = match decoded.and_then(Decoded::text) {
+        Some(json) => (Some(decoded_text(json)), json.len()),
+        None => (text.filter(|it| it.len() == field.size).and_then(value::indented), field.size),
+    };
     let has_json = json.is_some();
     let (kind, shown, most) = match (view, json, text) {
         (None, Some(json), _) => ("JSON", value::lines(&json), TEXT_BYTES_MAX),
         (None | Some("text"), _, Some(text)) => ("Text", value::lines(text), TEXT_BYTES_MAX),
         _ => ("Hex", value::hex_dump(&field.bytes[..field.size.min(HEX_BYTES_MAX)]), HEX_BYTES_MAX),
     };
+    let is_cut = most < if kind == "JSON" { json_size } else { field.size };
     let url = request.path_url();
     let views = [
         ("JSON", url.clone(), has_json),
@@ -123,14 +149,21 @@ fn card(
                 }
             }
             .body {
+                @if let Some(decoded) = decoded { (decoded.caption()) }
                 // A parser drops one line end at the start of this element.
-                pre.value.hex[kind == "Hex"] { "\n" (shown) }
-                @if field.size > most {
+                pre.value.hex[kind == "Hex"] tabindex="0" { "\n" (shown) }
+                @if is_cut {
                     p.faint { "These are the first " (size(most as i64)) ". The download has all." }
                 }
             }
         }
     }
+}
+
+fn decoded_text(json: &str) -> String {
+    let end = (0..=TEXT_BYTES_MAX.min(json.len())).rfind(|at| json.is_char_boundary(*at));
+    let start = &json[..end.unwrap_or(0)];
+    value::indented(start).unwrap_or_else(|| start.to_owned())
 }
 
 const TEXT_BYTES_MAX: usize = 256 << 10;

@@ -35,10 +35,10 @@ fn content(row: &Row) -> Markup {
                 (value::state(row.state).html) span.faint { " of producer " (row.producer_id) }
             }
         } @else {
-            td.record-key { (value::brief(row.key.as_ref())) }
+            td.record-key { (value::listed(row.key.as_ref(), row.decoded[0].as_ref())) }
             td.record-value {
                 @if row.state.name().is_some() { (value::state(row.state).html) " " }
-                (value::brief(row.value.as_ref()))
+                (value::listed(row.value.as_ref(), row.decoded[1].as_ref()))
                 @if row.header_count > 0 {
                     .record-headers {
                         @for (name, content) in &row.headers {

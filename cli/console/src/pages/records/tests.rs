@@ -13,7 +13,10 @@ use super::query::Query;
 use super::row::{Field, Row, State};
 use super::scan::Scan;
 use super::{export, send, value};
+use crate::decoding::Decoder;
 use crate::params::Params;
+
+const SCHEMA: &str = r#"{"type":"record","name":"R","fields":[{"name":"total","type":"long"}]}"#;
 
 /// A partition in memory.
 #[derive(Default)]
@@ -77,6 +80,7 @@ fn read_all(log: &[Partition], filter: &Filter, is_backward: bool) -> (Vec<Row>,
         let mut lanes: Vec<_> = (0..log.len()).map(lane).collect();
         let mut scan = Scan::new(filter.clone(), 7, false, is_backward);
         scan.bytes_max = 1 << 20;
+        scan.decoder = Some(Decoder::of_schema(SCHEMA));
         let found = scan.run(&mut lanes, |scan, lanes| {
             lanes.into_iter().for_each(|lane| log[lane.partition as usize].serve(scan, lane));
             Ok(())
@@ -125,6 +129,24 @@ fn a_search_stops_at_its_limit_and_goes_on_from_there() {
         assert_eq!(offsets, [1, 30, 59]);
         assert!(requests > 2, "{requests}");
     }
+}
+
+#[test]
+fn decoded_values_are_searched_and_exported_beside_their_bytes() {
+    let mut log = [Partition::default()];
+    for value in [&[0_u8, 0, 0, 0, 1, 14][..], &[0, 0, 0, 0, 1, 16], &[0, 0, 0, 0, 1]] {
+        log[0].append(BatchOptions::default(), &[(0, value)]);
+    }
+    let find =
+        |query: &str| read_all(&log, &Query::of(&params(query)).expect("valid").filter, false).0;
+    assert_eq!(["field=total&equals=8", "search=TOTAL", ""].map(|it| find(it).len()), [1, 2, 3]);
+    let rows = find("");
+    let [good, cut] = [&rows[0], &rows[2]].map(|it| export::record_json(it).expect("small"));
+    assert_eq!(good["value_decoded"]["json"], r#"{"total":7}"#);
+    assert!(good.to_string().len() <= export::json_size(&rows[0]));
+    assert!(cut["value"] == "\0\0\0\0\x01" && cut["value_decoded"]["error"].is_string(), "{cut}");
+    let line = export::decoded_csv_line(&rows[0]).expect("a line");
+    assert!(line.trim_ascii_end().ends_with(br#""[]","","","","{""total"":7}","""#));
 }
 
 #[test]

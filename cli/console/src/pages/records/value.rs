@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use operations::words::{printable, size};
 
 use super::row::{Field, State};
+use crate::decoding::Decoded;
 use crate::view::{Cell, Tone, cell};
 
 /// The first `most` bytes as text, unless they are binary. A character that the limit cuts is dropped.
@@ -37,8 +38,17 @@ pub(super) fn brief(field: Option<&Field>) -> Markup {
     }
 }
 
+/// A key or a value in a list: as JSON if it is decoded, and else its bytes.
+pub(super) fn listed(field: Option<&Field>, decoded: Option<&Decoded>) -> Markup {
+    html! {
+        @if let Some(json) = decoded.and_then(Decoded::text) { span.bytes { (printable(json)) } }
+        @else { (brief(field)) }
+        @if let Some(decoded) = decoded { (decoded.caption()) }
+    }
+}
+
 /// Text with its lines, in which other control characters are visible.
-pub(super) fn lines(text: &str) -> String {
+pub(crate) fn lines(text: &str) -> String {
     let line = |line: &str| line.split('\t').map(printable).collect::<Vec<_>>().join("\t");
     text.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
@@ -59,7 +69,7 @@ pub(super) fn hex_dump(bytes: &[u8]) -> String {
 
 /// Indents what has the form of a JSON object or array. Only white space between tokens changes, so
 /// numbers, escapes, repeated keys and their order stay as they are.
-pub(super) fn indented(text: &str) -> Option<String> {
+pub(crate) fn indented(text: &str) -> Option<String> {
     let mut rest = text.trim_ascii();
     let (mut out, mut open) = (String::new(), Vec::new());
     let mut last = ',';
