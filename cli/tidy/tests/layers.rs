@@ -77,6 +77,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "http-server",
             "operations",
             "replication",
+            "schemas",
             "security",
             "wire",
         ],
