@@ -1,0 +1,104 @@
+//! The short JSON of Google's well-known types. A time that is out of range stays an object.
+
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use crate::Error;
+use crate::json::Json;
+use crate::protobuf::limits::excerpt;
+
+/// `members` are those of a message of the type `name`.
+pub(super) fn shorten(name: &str, mut members: Vec<(String, Json)>) -> Json {
+    let name = name.strip_prefix(PACKAGE).unwrap_or_default();
+    match (name, members.first().map(|first| first.0.as_str())) {
+        ("Value", None | Some("null_value" | super::UNKNOWN)) => Json::Null,
+        ("Value", _) | ("Struct", Some("fields")) | ("ListValue", Some("values")) => {
+            members.swap_remove(0).1
+        }
+        (_, Some("value")) if is_wrapper(name) && members.len() == 1 => members.swap_remove(0).1,
+        ("Timestamp" | "Duration", Some("seconds")) if members.len() == 2 => {
+            let format = if name == "Timestamp" { format_timestamp } else { format_duration };
+            let parts = members[0].1.as_i64().zip(members[1].1.as_i64());
+            parts
+                .and_then(|(seconds, nanos)| format(seconds, nanos))
+                .map_or(Json::Object(members), Json::String)
+        }
+        _ => Json::Object(members),
+    }
+}
+
+/// The inverse of [`shorten`].
+pub(super) fn expand(name: &str, json: Json) -> Result<Json, Error> {
+    let name = name.strip_prefix(PACKAGE).unwrap_or_default();
+    let number = |key: &str, value: i64| (key.to_owned(), Json::Number(value.to_string()));
+    let key = match (name, &json) {
+        ("Timestamp" | "Duration", Json::String(text)) => {
+            let (parsed, example) = match name {
+                "Timestamp" => (parse_timestamp(text), "2024-01-31T12:00:00Z"),
+                _ => (parse_duration(text), "1.5s"),
+            };
+            let (seconds, nanos) = parsed.ok_or_else(|| {
+                Error::new(format!(
+                    "expected a {name} such as {example:?}, but found {:?}",
+                    excerpt(text)
+                ))
+            })?;
+            return Ok(Json::Object(vec![number("seconds", seconds), number("nanos", nanos)]));
+        }
+        ("Value", Json::Null) => return Ok(Json::Object(vec![number("null_value", 0)])),
+        ("Value", Json::Bool(_)) => "bool_value",
+        ("Value", Json::Number(_)) => "number_value",
+        ("Value", Json::String(_)) => "string_value",
+        ("Value", Json::Array(_)) => "list_value",
+        ("Value", Json::Object(_)) => "struct_value",
+        ("Struct", _) => "fields",
+        ("ListValue", _) => "values",
+        (_, Json::Bool(_) | Json::Number(_) | Json::String(_)) if is_wrapper(name) => "value",
+        _ => return Ok(json),
+    };
+    Ok(Json::Object(vec![(key.to_owned(), json)]))
+}
+
+fn is_wrapper(name: &str) -> bool {
+    let wrapped =
+        ["Double", "Float", "Int64", "UInt64", "Int32", "UInt32", "Bool", "String", "Bytes"];
+    name.strip_suffix("Value").is_some_and(|name| wrapped.contains(&name))
+}
+
+fn format_timestamp(seconds: i64, nanos: i64) -> Option<String> {
+    let time = OffsetDateTime::from_unix_timestamp(seconds).ok()?;
+    let ((year, month, day), (hour, minute, second)) = (time.to_calendar_date(), time.to_hms());
+    let (month, fraction) = (u8::from(month), fraction(nanos.try_into().ok()?)?);
+    (1..=9999).contains(&year).then(|| {
+        format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z")
+    })
+}
+
+fn parse_timestamp(text: &str) -> Option<(i64, i64)> {
+    let time = OffsetDateTime::parse(text, &Rfc3339).ok()?;
+    Some((time.unix_timestamp(), time.nanosecond().into()))
+}
+
+fn format_duration(seconds: i64, nanos: i64) -> Option<String> {
+    let sign = if seconds < 0 || nanos < 0 { "-" } else { "" };
+    let text = format!("{sign}{}{}s", seconds.checked_abs()?, fraction(nanos.unsigned_abs())?);
+    (seconds.signum() * nanos.signum() >= 0).then_some(text)
+}
+
+fn parse_duration(text: &str) -> Option<(i64, i64)> {
+    let text = text.strip_suffix('s')?;
+    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
+    if fraction.len() > 9 || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let nanos: i64 = format!("{fraction:0<9}").parse().ok()?;
+    Some((seconds.parse().ok()?, if text.starts_with('-') { -nanos } else { nanos }))
+}
+
+/// With 0, 3, 6 or 9 digits.
+fn fraction(nanos: u64) -> Option<String> {
+    (nanos < 1_000_000_000)
+        .then(|| format!(".{nanos:09}").trim_end_matches("000").trim_end_matches('.').to_owned())
+}
+
+const PACKAGE: &str = "google.protobuf.";
