@@ -10,8 +10,8 @@ use crate::record::{GLOBAL, HIGHEST_ID, Key, Kind, Record};
 use crate::state::{State, Stray, Version};
 
 /// Confluent's registry writes nulls to the usual `NOOP` key, and compaction then drops our value. So
-/// the highest id is also kept under a spelling that nobody else uses, whenever an id may disappear.
-const SPARE_NOOP: &[u8] = br#"{"keytype":"NOOP", "magic":0}"#;
+/// every batch writes the highest id under a spelling that nobody else uses.
+const OWN_NOOP: &[u8] = br#"{"keytype":"NOOP", "magic":0}"#;
 
 pub(crate) struct Batch<'a> {
     state: &'a State,
@@ -90,10 +90,11 @@ impl<'a> Batch<'a> {
         let mut changes = std::mem::take(&mut self.records);
         let value = Object::new().raw(HIGHEST_ID, &self.highest_id).end();
         let noop = Key::new(Kind::Noop, GLOBAL).record(value);
+        self.push(Record { key: OWN_NOOP.to_vec(), value: noop.value.clone() });
+        // When a schema's record goes, this is the second copy of its id, in case one is damaged.
         if changes.iter().any(|record| record.value.is_none()) {
-            self.push(Record { key: SPARE_NOOP.to_vec(), value: noop.value.clone() });
+            self.push(noop);
         }
-        self.push(noop);
         self.restore_overwritten();
         self.remove_conflicts();
         if self.bytes > MAX_BATCH_BYTES {

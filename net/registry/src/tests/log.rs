@@ -32,7 +32,7 @@ fn records_have_confluents_format() {
         let expected = Some(Record { key: key.into(), value: value.map(Vec::from) });
         assert_eq!(registry.log.last(), Some(&expected), "{line}");
     }
-    assert_eq!(registry.log[0].as_ref().unwrap().key, br#"{"keytype":"NOOP","magic":0}"#);
+    assert_eq!(registry.log[0].as_ref().unwrap().key, br#"{"keytype":"NOOP", "magic":0}"#);
 }
 
 #[test]
@@ -42,6 +42,24 @@ fn a_deleted_id_is_not_reused_even_after_a_foreign_noop() {
     registry.run(HARD_DELETE);
     registry.write(r#"{"keytype":"NOOP","magic":0}"#, "");
     assert_eq!(registry.compacted().register("b", &primitive("long")), 8);
+}
+
+#[test]
+fn an_id_that_another_registry_deletes_is_not_reused() {
+    let mut registry = Registry::default();
+    registry.register("a", &primitive("int"));
+    registry.write(r#"{"keytype":"NOOP","magic":0}"#, "");
+    registry.write(&key("a", 1), "");
+    assert_eq!(registry.compacted().register("b", &primitive("long")), 2);
+}
+
+#[test]
+fn a_deleted_id_survives_damage_to_one_noop() {
+    let mut registry = Registry::default();
+    registry.register("a", &primitive("int"));
+    registry.run(HARD_DELETE);
+    registry.write(r#"{"keytype":"NOOP", "magic":0}"#, "?");
+    assert_eq!(registry.compacted().register("b", &primitive("long")), 2);
 }
 
 #[test]
