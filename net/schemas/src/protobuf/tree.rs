@@ -22,7 +22,9 @@ impl File {
             "proto2" => "proto2",
             "proto3" => "proto3",
             "editions" => {
-                return Err(Error::new("Protobuf editions are not supported; use proto2 or proto3"));
+                return Err(Error::new(
+                    "Protobuf editions are not supported; use proto2 or proto3",
+                ));
             }
             _ => return Err(Error::new("the syntax must be proto2 or proto3")),
         });

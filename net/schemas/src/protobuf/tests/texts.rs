@@ -195,3 +195,10 @@ fn huge_and_deep_schemas_exceed_a_limit() {
         assert!(error.is_too_large && error.message.contains(unit), "{error}");
     }
 }
+
+#[test]
+fn a_default_of_bytes_may_lack_its_quotes() {
+    let schema = parse("message A { optional bytes a = 1 [default = abc]; }");
+    schema.validate().unwrap();
+    assert!(schema.normalized().contains("[default = \"abc\"]"));
+}
