@@ -15,6 +15,7 @@ config: {}
 # Of the listener for clients and nodes: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
 securityProtocol: PLAINTEXT
 # Whether the nodes serve the schema registry on port 8081, with that listener's TLS and logins.
+# SASL_PLAINTEXT also needs odradek.registry.allow.insecure in config: passwords travel in clear text.
 schemaRegistry: false
 # An existing Secret, whose files appear in /etc/kafka/secrets.
 secretName: ""

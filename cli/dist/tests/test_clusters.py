@@ -107,6 +107,13 @@ class Chart(Case):
         self.assertNotIn("registry", json.dumps(self.specs))
         self.render("schemas", schemaRegistry=True, securityProtocol="SASL_SSL")
         self.assertIn("--set=odradek.registry.tls=true", self.spec["args"])
+        for values in [
+            {"securityProtocol": "SASL_PLAINTEXT"},
+            {"config": {"listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT"}},
+            {"securityProtocol": "SSL", "config": {"ssl.client.auth": "required"}},
+        ]:
+            self.render("schemas", schemaRegistry=True, **values)
+            self.assertNotIn("registry.allow.insecure", json.dumps(self.specs))
         self.render("schemas", schemaRegistry=True, replicas=1)
         self.assertIn({"name": "registry", "port": 8081}, self.specs["Service"]["ports"])
         (pod,) = self.ready(self.pod(0))

@@ -82,6 +82,14 @@ class Image(Case):
             socket.create_connection(("broker", 8081))
         self.assertEqual(Container(self, {"ODRADEK_REGISTRY_ENABLED": "yes"}).start().exit_code(), 2)
 
+    def test_only_the_user_allows_registry_passwords_in_clear_text(self):
+        waiver = "KAFKA_ODRADEK_REGISTRY_ALLOW_INSECURE"
+        sasl = {"KAFKA_LISTENERS": "SASL_PLAINTEXT://:9092"}
+        script = f". /etc/kafka/docker/configure; echo ${{{waiver}:-unset}}"
+        for env, expected in [({}, "true"), (sasl, "unset"), (sasl | {waiver: "true"}, "true")]:
+            container = Container(self, env | {"ODRADEK_REGISTRY_ENABLED": "true"})
+            self.assertEqual(container.execute("bash", "-c", script).strip(), expected)
+
     def test_the_schema_registry_gets_the_key_store(self):
         secrets = certificate("broker")
         container = Container(self, TLS | {"ODRADEK_REGISTRY_ENABLED": "true"}, volumes={SECRETS: secrets})

@@ -40,8 +40,11 @@ cores.count: $(POD_CPUS)
 default.replication.factor: {{ min 3 .Values.replicas }}
 {{- if .Values.schemaRegistry }}
 odradek.registry.listener: ":8081"
-# It is then as open as the clients' listener, whose logins and TLS it still requires.
+# It is then as open as the clients' listener. Only the user may allow passwords in clear text.
+{{- $settings := list .Values.securityProtocol .Values.config .Values.env | toYaml | lower }}
+{{- if not (regexMatch "sasl_(plaintext|ssl)|client.auth.*(requ|[$])|(listeners|protocol.map).*[$][{]" $settings) }}
 odradek.registry.allow.insecure: true
+{{- end }}
 {{- if hasSuffix "SSL" .Values.securityProtocol }}
 odradek.registry.tls: true
 {{- end }}
