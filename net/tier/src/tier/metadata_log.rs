@@ -150,10 +150,9 @@ fn decode(
     from: i64,
 ) -> Result<(Vec<(i64, MetadataRecord)>, i64), String> {
     let (mut found, name) = (Vec::new(), format!("{METADATA_TOPIC}-{}", key.partition.0));
-    let visited =
-        records::each_record(bytes, from, &mut |offset, record| match MetadataRecord::decode(
-            record.value.unwrap_or_default(),
-        ) {
+    let visited = records::each_record(bytes, from, &mut |offset, record| {
+        let value = record.value.unwrap_or_default();
+        match MetadataRecord::decode(value) {
             Ok(record) => found.extend(record.map(|it| (offset, it))),
             Err(error) => {
                 if let Some(suppressed) = core.log_limit.pass(core.rt.now()) {
@@ -163,7 +162,8 @@ fn decode(
                     );
                 }
             }
-        });
+        }
+    });
     let (until, _) = visited.map_err(|why| format!("{name} {why}"))?;
     Ok((found, until))
 }
