@@ -56,6 +56,7 @@ impl Import<'_> {
         if from.settings.values().next().is_some_and(|global| global.read_only().is_none()) {
             plan.warnings.push(WRITABLE.to_owned());
         }
+        plan.warnings.extend(self.exclude.map(|_| EXCLUDED.to_owned()));
         plan.warnings.iter().for_each(|it| operator.note(&format!("warning: {}", printable(it))));
         if !plan.conflicts.is_empty() {
             if self.as_json {
@@ -192,7 +193,7 @@ fn verify(source: &Snapshot, target: &mut Registry, operator: &dyn Operator) -> 
     Ok(())
 }
 
-/// The global mode comes last, since READONLY_OVERRIDE may block the others.
+/// The global mode comes last, since it lets clients register again.
 fn restore_modes(plan: &Plan<'_>, target: &mut Registry, operator: &dyn Operator) -> Result<()> {
     for &(subject, mode) in plan.modes.iter().rev() {
         // A user who may not change a mode has not changed it.
@@ -242,6 +243,8 @@ fn progress(operator: &dyn Operator, what: &'static str) -> impl FnMut(usize, us
 const LISTED_MAX: usize = 50;
 const WRITABLE: &str =
     "the source is not read-only; if both registries get new schemas, their ids conflict";
+const EXCLUDED: &str =
+    "the target may give the ids of excluded subjects to other schemas, which misread old records";
 const INCOMPLETE: &str =
     "the import is incomplete; run it again before clients register schemas in the target";
 const STILL_IMPORTING: &str = "warning: the target may still be in the mode IMPORT, and reject new \

@@ -110,6 +110,12 @@ impl<'a> Plan<'a> {
 
     /// The global mode IMPORT keeps clients from taking an id that is yet to be copied.
     fn add_modes(&mut self, source: &'a Snapshot, target: &'a Snapshot) {
+        if source.hides_modes() {
+            self.warnings.push(HIDDEN_IN_SOURCE.to_owned());
+        }
+        if target.hides_modes() && !self.writes.is_empty() {
+            self.conflicts.push(HIDDEN_IN_TARGET.to_owned());
+        }
         let written: BTreeSet<_> = self.writes.iter().flat_map(|it| [it.0, None]).collect();
         for (key, from) in &source.settings {
             let subject = key.as_deref();
@@ -181,3 +187,8 @@ fn prune(json: &mut Json) {
         _ => {}
     }
 }
+
+const HIDDEN_IN_SOURCE: &str =
+    "the subjects' modes are not copied, because the source's mode READONLY_OVERRIDE hides them";
+const HIDDEN_IN_TARGET: &str =
+    "the target's mode READONLY_OVERRIDE hides the subjects' modes; set it to READONLY first";

@@ -53,11 +53,20 @@ impl Snapshot {
                 ensure!(bytes <= BYTES_MAX, "it has more than {BYTES_MAX} bytes of schemas");
                 snapshot.versions.insert((subject.clone(), version), Version { entry, is_deleted });
             }
-            let settings =
+            let mut settings =
                 Settings::read(registry, Some(subject.as_str())).with_context(context)?;
+            if snapshot.hides_modes() {
+                settings.mode = None;
+            }
             snapshot.settings.insert(Some(subject.clone()), settings);
         }
         Ok(snapshot)
+    }
+
+    /// Whether the API shows the global mode in place of the subjects' own.
+    pub(super) fn hides_modes(&self) -> bool {
+        let global = self.settings.values().next();
+        global.is_some_and(|it| it.mode.as_deref() == Some("READONLY_OVERRIDE"))
     }
 
     pub(super) fn parse(&self, definition: &Definition) -> Result<Schema> {
@@ -69,10 +78,13 @@ impl Snapshot {
         Ok(parsed?.0)
     }
 
-    /// The versions, each after those that it refers to. Otherwise a subject's are in their order.
+    /// The versions, each after those that it refers to. The highest id comes first, so that a target
+    /// gives out none of these ids after an incomplete import. Otherwise a subject's are in their order.
     pub(super) fn in_order(&self) -> Vec<&Version> {
         let mut left: BTreeMap<&Place, &Version> = self.versions.iter().collect();
         let (mut order, mut path) = (Vec::new(), Vec::<&Version>::new());
+        let highest = self.versions.iter().rev().max_by_key(|it| it.1.entry.id);
+        path.extend(highest.and_then(|it| left.remove(&it.0)));
         while let Some(version) = path.pop().or_else(|| Some(left.pop_first()?.1)) {
             let first = version
                 .references()

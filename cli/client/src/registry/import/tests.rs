@@ -133,3 +133,30 @@ fn another_layout_is_no_conflict_but_a_rule_set_is() {
     let found = rejections(&from, &Snapshot::default(), &CancelsAfter(usize::MAX.into())).unwrap();
     assert!(matches!(&found[..], [only] if only.contains("ruleSet")), "{found:?}");
 }
+
+#[test]
+fn an_incomplete_import_leaves_no_id_to_clients() {
+    let source = source();
+    let highest = source.add("z", "\"int\"", &[]).id;
+    for checks in 0..usize::MAX {
+        let (target, operator) = (Server::default(), CancelsAfter(checks.into()));
+        EXECUTE.run(&mut source.client(), &mut target.client(), &operator).unwrap_err();
+        if !content(&target).versions.is_empty() {
+            assert_eq!(target.add("new", "\"long\"", &[]).id, highest + 1);
+            break;
+        }
+        assert!(checks < 100, "nothing is ever written");
+    }
+}
+
+#[test]
+fn an_overriding_mode_does_not_become_that_of_a_subject() {
+    let (source, target) = (source(), Server::default());
+    source.client().set_mode(Some("t"), Some("READWRITE")).unwrap();
+    source.client().set_mode(None, Some("READONLY_OVERRIDE")).unwrap();
+    run(EXECUTE, &source, &target).unwrap();
+    assert_eq!(target.client().mode(Some("t")).unwrap(), None);
+    target.add("new", "\"int\"", &[]);
+    let error = run(EXECUTE, &target, &source).unwrap_err();
+    assert!(error.to_string().contains("READONLY_OVERRIDE"), "{error}");
+}
