@@ -174,7 +174,8 @@ impl DecodeArgs {
 #[command(next_help_heading = "Schemas")]
 #[command(group = ArgGroup::new("encodes").multiple(true).args(["encode", "encode_key"]))]
 pub(crate) struct EncodeArgs {
-    /// Read each value as JSON, and encode it by a registered schema.
+    /// Read each value as JSON, and encode it by a registered schema. It is not checked against a JSON
+    /// Schema: any JSON is sent.
     #[arg(long)]
     pub(crate) encode: bool,
     /// Subject of the values' schema [default: TOPIC-value].
@@ -186,7 +187,8 @@ pub(crate) struct EncodeArgs {
     /// Protobuf message of the values [default: the first].
     #[arg(long, value_name = "NAME", requires = "encode")]
     pub(crate) message: Option<String>,
-    /// Read each key as JSON, and encode it by a registered schema.
+    /// Read each key as JSON, and encode it by a registered schema. It is not checked against a JSON
+    /// Schema: any JSON is sent.
     #[arg(long, requires = "keyed")]
     pub(crate) encode_key: bool,
     /// Subject of the keys' schema [default: TOPIC-key].
