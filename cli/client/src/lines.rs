@@ -36,6 +36,13 @@ impl Content {
     pub fn from_json(line: &[u8]) -> Result<Self> {
         let json: Value = serde_json::from_slice(line).with_context(|| why_not_json(line))?;
         ensure!(!json.is_array(), "{ARRAY}");
+        // Otherwise a decoded string would lose its schema, and a decoded null become a tombstone.
+        for (id, option) in [("key_schema_id", "--encode-key"), ("value_schema_id", "--encode")] {
+            ensure!(
+                json.get(id).is_none(),
+                "it has {id}, so it was decoded; produce it with {option}"
+            );
+        }
         // Otherwise any other JSON would become a tombstone.
         let value =
             find_member(&json, "value")?.context("it is not an object with the member value")?;

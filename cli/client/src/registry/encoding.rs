@@ -90,11 +90,11 @@ fn take_part(
     let has = |suffix: &str| envelope.get(&format!("{name}_{suffix}")).is_some();
     let (was_decoded, has_failed) = (has("schema_id"), has("error"));
     let Json::Object(members) = envelope else { return Ok(None) };
+    if encoder.is_some() {
+        members.retain(|(key, _)| key.strip_suffix("_schema_id") != Some(name));
+    }
     let member = members.iter_mut().find(|(key, _)| key.trim().eq_ignore_ascii_case(name));
     match (encoder, member) {
-        (None, _) if was_decoded => {
-            bail!("it was decoded by a schema; give both --encode and --encode-key")
-        }
         (Some(_), _) if has_failed => {
             bail!("it holds bytes that could not be decoded, as {name}_error says")
         }
@@ -169,6 +169,14 @@ mod tests {
         assert_eq!(encoding(false).content(br#""\":":-"#).unwrap(), tombstone);
         assert_eq!(encoding(true).content(br#"{"key":"\":","value":null}"#).unwrap(), tombstone);
         assert_eq!(encoding(false).content(br#"{"amount":7}"#).unwrap().key, None);
+    }
+
+    #[test]
+    fn a_decoded_line_is_sent_only_encoded() {
+        let line = br#"{"key":"a","key_schema_id":1,"value":null}"#;
+        assert_eq!(encoding(true).content(line).unwrap().key.unwrap(), b"\0\0\0\0\x01\x02a");
+        assert!(Content::from_json(line).is_err());
+        assert!(Content::from_json(br#"{"value":null,"value_schema_id":1}"#).is_err());
     }
 
     #[test]
