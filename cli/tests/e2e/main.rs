@@ -52,6 +52,7 @@ mod power_loss;
 mod produce_over_restarts;
 mod quorum;
 mod quotas;
+mod registry;
 mod replicas;
 mod restart_time;
 mod same_responses;

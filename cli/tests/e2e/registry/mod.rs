@@ -1,0 +1,10 @@
+//! The schema registry: its port, its commands, real serializers, and failing nodes.
+
+mod commands;
+mod connection;
+mod console;
+mod figures;
+mod kills;
+mod logins;
+mod serializers;
+mod support;
