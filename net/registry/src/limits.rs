@@ -37,3 +37,5 @@ pub(crate) const MAX_CACHE_COST: usize = 2 << 20;
 pub(crate) const MAX_SEARCH_COST: usize = 2 << 20;
 /// For all pairs of one compatibility check.
 pub(crate) const MAX_CHECK_COST: usize = 32 << 20;
+/// After this many steps, a check begins no further version. Small schemas can take many steps.
+pub(crate) const MAX_CHECK_STEPS: usize = 16_000_000;

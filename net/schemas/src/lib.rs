@@ -175,10 +175,16 @@ impl Schema {
 
     /// Why this schema cannot read the data of `writer`. Empty if it can.
     pub fn can_read(&self, writer: &Self) -> Vec<Incompatibility> {
+        self.compare(writer, &mut 0)
+    }
+
+    /// Like [`Self::can_read`], and adds the steps that the verdict took to `spent`. One comparison
+    /// has its own limit; this lets the caller limit a series of them.
+    pub fn compare(&self, writer: &Self, spent: &mut usize) -> Vec<Incompatibility> {
         match (&self.0, &writer.0) {
-            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.can_read(writer),
-            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.can_read(writer),
-            (Parsed::Json(reader), Parsed::Json(writer)) => reader.can_read(writer),
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.compare(writer, spent),
+            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.compare(writer, spent),
+            (Parsed::Json(reader), Parsed::Json(writer)) => reader.compare(writer, spent),
             _ => vec![Incompatibility {
                 kind: "SCHEMA_TYPE_CHANGED",
                 path: String::new(),

@@ -4,7 +4,7 @@ use super::search::Draft;
 use super::{Call, Path};
 use crate::error::{Error, Result};
 use crate::http::shorten;
-use crate::limits::{MAX_CHECK_COST, MAX_INCOMPATIBILITIES};
+use crate::limits::{MAX_CHECK_COST, MAX_CHECK_STEPS, MAX_INCOMPATIBILITIES};
 use crate::object::{self, Object};
 use crate::state::Version;
 
@@ -57,16 +57,17 @@ impl Call<'_> {
         let level = self.state.level(subject);
         let count =
             if level.ends_with("_TRANSITIVE") { usize::MAX } else { (level != "NONE").into() };
-        let (mut messages, mut cost) = (Vec::new(), 0);
+        let (mut messages, mut cost, mut steps) = (Vec::new(), 0, 0);
         for &Version { number, id, .. } in
             versions.iter().rev().filter(|it| !it.is_deleted).take(count)
         {
             let parsed = self.parser.get(self.state, id);
             cost += parsed.cost + draft.parsed.cost;
-            if cost > MAX_CHECK_COST {
+            if cost > MAX_CHECK_COST || steps > MAX_CHECK_STEPS {
                 return Err(Error::too_large(&format!(
-                    "The level {level} would compare more than {MAX_CHECK_COST} bytes of schemas. \
-                     Delete the versions up to {number}, or use a level that is not transitive."
+                    "The level {level} would compare more than {MAX_CHECK_COST} bytes of schemas, \
+                     or take more than {MAX_CHECK_STEPS} steps. Delete the versions up to {number}, \
+                     or use a level that is not transitive."
                 )));
             }
             let old = parsed.schema().map_err(|error| self.unusable(subject, number, &error))?;
@@ -77,10 +78,16 @@ impl Call<'_> {
                 }
             };
             if !level.starts_with("FORWARD") {
-                report(new.can_read(old), &format!("the new schema must read version {number}"));
+                report(
+                    new.compare(old, &mut steps),
+                    &format!("the new schema must read version {number}"),
+                );
             }
             if !level.starts_with("BACKWARD") {
-                report(old.can_read(new), &format!("version {number} must read the new schema"));
+                report(
+                    old.compare(new, &mut steps),
+                    &format!("version {number} must read the new schema"),
+                );
             }
             if !messages.is_empty() {
                 break;

@@ -48,6 +48,20 @@ fn the_work_in_a_long_subject_is_bounded() {
 }
 
 #[test]
+fn the_versions_of_a_check_share_one_limit_of_steps() {
+    let mut registry = Registry::default();
+    let rest = r#""type":"object","additionalProperties":false,"patternProperties":{"^x":{}}"#;
+    // Matching this name counts as about a million steps.
+    let old = format!(r#"{{{rest},"properties":{{"{}":{{}}}}}}"#, "x".repeat(60_000));
+    let (old, new) = (typed("JSON", &old), typed("JSON", &format!("{{{rest}}}")));
+    registry.call(r#"PUT /config {"compatibility":"BACKWARD_TRANSITIVE"}"#);
+    for (subject, versions, expected) in [("few", 5, 2), ("many", 20, 42209)] {
+        (1..=versions).for_each(|version| registry.store(subject, version, 1, &old));
+        assert_eq!(registry.register(subject, &new), expected);
+    }
+}
+
+#[test]
 fn large_requests_are_rejected() {
     let mut registry = Registry::default();
     let metadata =

@@ -20,9 +20,10 @@ const PAIR_STEPS: usize = 16;
 const MAX_LEVELS: usize = 2 * MAX_DEPTH;
 const MAX_REASONS: usize = 100;
 
-pub(super) fn check(reader: &Schema, writer: &Schema) -> Vec<Incompatibility> {
+pub(super) fn check(reader: &Schema, writer: &Schema, spent: &mut usize) -> Vec<Incompatibility> {
     let mut check = Check { readers: &reader.types, writers: &writer.types, ..Check::default() };
     check.reads(reader.root, writer.root);
+    *spent += check.steps.min(MAX_STEPS);
     if check.steps > MAX_STEPS {
         let reason = format!(
             "comparing the schemas exceeds the limit of {MAX_STEPS} steps or {MAX_LEVELS} levels"

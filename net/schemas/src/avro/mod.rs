@@ -74,8 +74,13 @@ impl Schema {
         self.record_name(&[]).map_or_else(Vec::new, |name| vec![(Vec::new(), name)])
     }
 
-    pub(crate) fn can_read(&self, writer: &Self) -> Vec<Incompatibility> {
-        compatibility::check(self, writer)
+    #[cfg(test)]
+    fn can_read(&self, writer: &Self) -> Vec<Incompatibility> {
+        self.compare(writer, &mut 0)
+    }
+
+    pub(crate) fn compare(&self, writer: &Self, spent: &mut usize) -> Vec<Incompatibility> {
+        compatibility::check(self, writer, spent)
     }
 
     pub(crate) fn decode(&self, _indexes: &[i32], payload: &[u8]) -> Result<String, Error> {

@@ -76,8 +76,13 @@ impl Schema {
         self.title.iter().map(|title| (Vec::new(), title.clone())).collect()
     }
 
-    pub(crate) fn can_read(&self, writer: &Self) -> Vec<Incompatibility> {
-        compare::can_read(&self.nodes, &writer.nodes)
+    #[cfg(test)]
+    fn can_read(&self, writer: &Self) -> Vec<Incompatibility> {
+        self.compare(writer, &mut 0)
+    }
+
+    pub(crate) fn compare(&self, writer: &Self, spent: &mut usize) -> Vec<Incompatibility> {
+        compare::can_read(&self.nodes, &writer.nodes, spent)
     }
 
     pub(crate) fn decode(&self, _indexes: &[i32], payload: &[u8]) -> Result<String, Error> {

@@ -15,7 +15,7 @@ pub(super) const FINDINGS_MAX: usize = 100;
 /// Fields and messages that are compared. Only messages of one name in many packages take as many.
 const STEPS_MAX: usize = 1_000_000;
 
-pub(super) fn check(reader: &Pool, writer: &Pool) -> Vec<Incompatibility> {
+pub(super) fn check(reader: &Pool, writer: &Pool, spent: &mut usize) -> Vec<Incompatibility> {
     let mut check =
         Check { reader, writer, pairs: Vec::new(), seen: BTreeSet::new(), found: Vec::new() };
     let (read, written) = (&reader.files[0], &writer.files[0]);
@@ -53,6 +53,7 @@ pub(super) fn check(reader: &Pool, writer: &Pool) -> Vec<Incompatibility> {
         check.nested(&pair.read.messages, &pair.written.messages);
         next += 1;
     }
+    *spent += steps;
     check.found
 }
 

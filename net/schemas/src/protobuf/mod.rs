@@ -90,8 +90,13 @@ impl Schema {
         names
     }
 
-    pub(crate) fn can_read(&self, writer: &Self) -> Vec<Incompatibility> {
-        compatibility::check(&self.0.pool, &writer.0.pool)
+    #[cfg(test)]
+    fn can_read(&self, writer: &Self) -> Vec<Incompatibility> {
+        self.compare(writer, &mut 0)
+    }
+
+    pub(crate) fn compare(&self, writer: &Self, spent: &mut usize) -> Vec<Incompatibility> {
+        compatibility::check(&self.0.pool, &writer.0.pool, spent)
     }
 
     pub(crate) fn decode(&self, indexes: &[i32], payload: &[u8]) -> Result<String, Error> {

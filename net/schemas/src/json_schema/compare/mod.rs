@@ -23,10 +23,15 @@ const MAX_STEPS: usize = 4_000_000;
 const PAIR_STEPS: usize = 16;
 const MAX_REASONS: usize = 100;
 
-pub(super) fn can_read(reader: &[Node], writer: &[Node]) -> Vec<Incompatibility> {
+pub(super) fn can_read(
+    reader: &[Node],
+    writer: &[Node],
+    spent: &mut usize,
+) -> Vec<Incompatibility> {
     let mut comparison = Comparison { schemas: [reader, writer], ..Comparison::default() };
     comparison.reads(0, 0);
     comparison.solve();
+    *spent += comparison.steps;
     if comparison.spend(0) {
         if comparison.verdicts[0].is_compatible {
             return Vec::new();
