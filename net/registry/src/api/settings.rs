@@ -67,7 +67,8 @@ pub(super) fn delete_config(call: &mut Call<'_>, path: &Path) -> Result<String> 
 }
 
 pub(super) fn get_mode(call: &mut Call<'_>, path: &Path) -> Result<String> {
-    if !call.has(Kind::Mode, &path.subject) && !call.request.flag("defaultToGlobal") {
+    let has_mode = call.has(Kind::Mode, &path.subject) || call.state.is_mode_overridden();
+    if !has_mode && !call.request.flag("defaultToGlobal") {
         return Err(not_configured(40409, &path.subject, "mode"));
     }
     Ok(Object::new().string("mode", &call.state.mode(&path.subject)).end())

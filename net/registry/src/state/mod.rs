@@ -160,7 +160,14 @@ impl State {
         level.as_ref().and_then(Json::as_str).unwrap_or("BACKWARD").to_owned()
     }
 
+    /// Whether the global mode beats those of the subjects.
+    pub(crate) fn is_mode_overridden(&self) -> bool {
+        let mode = self.setting(Kind::Mode, GLOBAL, "mode");
+        mode.as_ref().and_then(Json::as_str) == Some("READONLY_OVERRIDE")
+    }
+
     pub(crate) fn mode(&self, subject: &str) -> String {
+        let subject = if self.is_mode_overridden() { GLOBAL } else { subject };
         let mode = self.effective(Kind::Mode, subject, "mode");
         mode.as_ref().and_then(Json::as_str).unwrap_or("READWRITE").to_owned()
     }

@@ -302,6 +302,19 @@ fn read_only_modes_reject_changes() {
 }
 
 #[test]
+fn a_global_override_beats_the_mode_of_a_subject() {
+    Registry::default().run(
+        r#"PUT /mode {"mode":"READONLY_OVERRIDE"} => {"mode":"READONLY_OVERRIDE"}
+        PUT /mode/a {"mode":"READWRITE"} => {"mode":"READWRITE"}
+        GET /mode/a => {"mode":"READONLY_OVERRIDE"}
+        GET /mode/b => {"mode":"READONLY_OVERRIDE"}
+        POST /subjects/a/versions <int> => !42205
+        PUT /mode {"mode":"READONLY"} => {"mode":"READONLY"}
+        POST /subjects/a/versions <int> => {"id":1}"#,
+    );
+}
+
+#[test]
 fn an_import_keeps_ids_versions_and_text() {
     filled().run(
         r#"PUT /mode {"mode":"IMPORT"} => !42205 Cannot import
