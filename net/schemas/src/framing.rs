@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use crate::{Error, Format};
+use crate::{Error, Format, Parsed, Schema};
 
 pub const KEY_HEADER: &str = "__key_schema_id";
 pub const VALUE_HEADER: &str = "__value_schema_id";
@@ -68,6 +68,30 @@ impl<'a> Framed<'a> {
     pub fn new(data: &'a [u8], header: Option<&'a [u8]>) -> Option<Self> {
         let (id, rest) = split(header.unwrap_or(data))?;
         Some(Self { id, rest, unprefixed: header.map(|_| data) })
+    }
+
+    /// The payload as compact JSON.
+    ///
+    /// The registry client of kafkajs writes no Protobuf indexes. Such a record is decoded only if
+    /// the file has one top-level message, and the bytes are not also valid with indexes.
+    pub fn decode(&self, schema: &Schema) -> Result<String, Error> {
+        let parts = self.indexes_and_payload(schema.format());
+        let indexed = parts.and_then(|(indexes, payload)| schema.decode(&indexes, payload));
+        let Parsed::Protobuf(file) = &schema.0 else { return indexed };
+        // No field's tag is below 8, and a count of up to three indexes is.
+        if self.unprefixed.is_some() || matches!(self.rest, [0..8, ..]) {
+            return indexed;
+        }
+        match (indexed, file.decode(&[0], self.rest)) {
+            (indexed, Err(_)) => indexed,
+            (Err(_), bare) if file.has_one_top_message() => bare,
+            (Err(_), _) => Err(Error::new(
+                "the record has no valid message indexes, and the schema has several messages",
+            )),
+            (Ok(_), _) => {
+                Err(Error::new("the record is valid both with and without message indexes"))
+            }
+        }
     }
 
     /// The arguments of [`crate::Schema::decode`].
@@ -152,6 +176,27 @@ fn read_varint(bytes: &mut &[u8]) -> Option<i32> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn protobuf_without_indexes_is_decoded_only_if_it_is_unambiguous() {
+        let decode = |inside: &str, after: &str, rest: &[u8]| {
+            let text = format!("syntax = 'proto3'; message A {{ int32 n = 1; {inside} }} {after}");
+            let schema = Schema::parse(Format::Protobuf, &text, &[]).unwrap();
+            Framed::new(&[&[0; 5], rest].concat(), None).unwrap().decode(&schema)
+        };
+        for rest in [&[0, 8, 2][..], &[8, 2], &[8, 0, 8, 0, 8, 2]] {
+            assert_eq!(decode("", "", rest).unwrap(), r#"{"n":2}"#);
+        }
+        assert_eq!(decode("", "", &[]).unwrap(), r#"{"n":0}"#);
+        assert!(decode("", "", &[2, 2, 8, 2]).unwrap_err().message.contains("no message at"));
+        assert!(decode("", "message B {}", &[8, 2]).unwrap_err().message.contains("several"));
+        let deep = "message B { message C { message D {} } } message E {} message F {} \
+            message G {} message H {} message I { message J {} message K { message L {} } }";
+        assert_eq!(decode(deep, "", &[8, 0, 0, 0, 0]).unwrap(), "{}");
+        // The indexes [0, 5, 1, 0] and a field, or six fields.
+        let both = [8, 0, 10, 2, 0, 10, 8, 8, 8, 8, 8, 8, 8, 0x88, 1];
+        assert!(decode(deep, "", &both).unwrap_err().message.contains("both"));
+    }
 
     #[test]
     fn a_header_wins_over_the_prefix() {

@@ -54,8 +54,7 @@ impl Decoder {
         }
         let schema = &self.schemas[&id];
         let format = schema.format();
-        let parts = framed.indexes_and_payload(format);
-        Ok(match parts.and_then(|(indexes, payload)| schema.decode(&indexes, payload)) {
+        Ok(match framed.decode(schema) {
             Ok(json) => Decoded::Json { id, format, json },
             Err(why) => {
                 Decoded::Failed { id, reason: format!("it does not match schema {id}: {why}") }

@@ -101,8 +101,7 @@ impl Decoder {
         };
         let format = known.schema.format();
         let json = framed
-            .indexes_and_payload(format)
-            .and_then(|(indexes, payload)| known.schema.decode(&indexes, payload))
+            .decode(&known.schema)
             .map_err(|why| shown(&format!("It does not match its schema: {why}")));
         let topic = Some(self.topic.as_str());
         let own = known.versions.iter().rfind(|it| it.0.strip_suffix(suffix) == topic);

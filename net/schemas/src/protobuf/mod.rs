@@ -107,6 +107,10 @@ impl Schema {
         record::encode(&self.0.pool, self.message(indexes)?, json)
     }
 
+    pub(crate) fn has_one_top_message(&self) -> bool {
+        self.top_messages().len() == 1
+    }
+
     fn top_messages(&self) -> &[Id] {
         &self.0.pool.files[self.0.records].messages
     }
