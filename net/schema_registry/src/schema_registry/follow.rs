@@ -148,9 +148,20 @@ impl Shell {
     /// Returns once the table has all that was acknowledged before this call. It fails only if the topic has
     /// the wrong shape, so the caller sets a deadline.
     pub(super) async fn catch_up(&self) -> Result<(), String> {
+        self.catch_up_unless(Box::pin(std::future::pending())).await
+    }
+
+    /// Also fails if `abandoned` ends before this call's turn. To interrupt a round would cost its connection.
+    pub(super) async fn catch_up_unless(
+        &self,
+        abandoned: LocalBoxFuture<'_, ()>,
+    ) -> Result<(), String> {
         let following = &self.following;
         let (too_early, mut backoff) = (following.rounds_begun.get(), BACKOFF);
-        let _turn = following.lock.lock().await;
+        let Either::Right((_turn, _)) = select(abandoned, Box::pin(following.lock.lock())).await
+        else {
+            return Err("the request was abandoned".to_owned());
+        };
         while following.last_good_round.get() <= too_early {
             self.check_shape()?;
             let (round, led) = (following.rounds_begun.get() + 1, self.leadership());

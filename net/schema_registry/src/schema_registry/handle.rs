@@ -38,7 +38,7 @@ pub struct IdCheck {
 /// The result of an [`IdCheck`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Anything but [`Allowed::All`] is returned only after catching up with the leader, or trying to.
+    /// Anything but [`Allowed::All`] is returned only after catching up with the leader.
     Known(Allowed),
     /// No schema has the id, even after catching up.
     Unknown,

@@ -107,10 +107,11 @@ impl Shell {
             Message::Call(call, sender) => {
                 drop(sender.send(self.respond(&call).await.unwrap_or_else(|error| error)));
             }
-            Message::Check(check, sender) => {
-                let (deadline, mut verdict) = (self.core.rt.now() + READ_TIMEOUT, Verdict::Behind);
-                self.until(deadline, Box::pin(self.check(&check, &mut verdict))).await;
-                drop(sender.send(verdict));
+            Message::Check(check, mut sender) => {
+                let deadline = self.core.rt.now() + READ_TIMEOUT;
+                let checking = Box::pin(self.check(&check, Box::pin(sender.cancellation())));
+                let verdict = self.until(deadline, checking).await.flatten();
+                drop(sender.send(verdict.unwrap_or(Verdict::Behind)));
             }
             Message::Denied(denial) => {
                 (self.count_denial)(&denial);
@@ -139,21 +140,24 @@ impl Shell {
         }
     }
 
-    /// Improves `verdict` step by step, because the time may run out.
-    async fn check(&self, check: &IdCheck, verdict: &mut Verdict) -> Option<()> {
+    /// Stops waiting when `abandoned` ends, so that producers' retries do not fill the queue.
+    async fn check(
+        &self,
+        check: &IdCheck,
+        mut abandoned: LocalBoxFuture<'_, ()>,
+    ) -> Option<Verdict> {
         let look_up = || {
             let check = check.clone();
             self.registry.on_table(false, move |worker| worker.allowed(&check))
         };
-        self.loaded().await;
-        if let Some(known @ (Allowed::All | Allowed::Messages(_))) = look_up().await.ok()?? {
-            *verdict = Verdict::Known(known);
+        if matches!(select(&mut abandoned, Box::pin(self.loaded())).await, Either::Left(_)) {
+            return None;
         }
-        if *verdict != Verdict::Known(Allowed::All) {
-            self.catch_up().await.ok()?;
-            *verdict = look_up().await.ok()??.map_or(Verdict::Unknown, Verdict::Known);
+        if look_up().await.ok()?? == Some(Allowed::All) {
+            return Some(Verdict::Known(Allowed::All));
         }
-        Some(())
+        self.catch_up_unless(abandoned).await.ok()?;
+        Some(look_up().await.ok()??.map_or(Verdict::Unknown, Verdict::Known))
     }
 
     async fn loaded(&self) {

@@ -11,6 +11,7 @@ use wire::msg::schema_registry::{SchemaRegistryRequest, SchemaRegistryResponse};
 
 use super::*;
 use crate::core::authorizer::{Operation, ResourceKind};
+use crate::schema_registry::{Allowed, IdCheck, SchemaId, Strategy, Verdict};
 use crate::tests::permissions::cluster::{BROKER, CONTROLLER, Cluster, ONLY_ADMIN, allow, log_in};
 use crate::tests::replicas::create_named;
 
@@ -195,6 +196,25 @@ fn known_ids_outlast_the_leader_but_not_an_unclean_election() {
     cluster.run(async move |rt| {
         until_status(&rt, &registry, 2, 404).await;
         assert_eq!(by_id(&registry, 1).await.status, 200);
+    });
+}
+
+#[test]
+fn abandoned_checks_leave_room_for_known_ids() {
+    let mut cluster = with_topic(&[2], ("min.insync.replicas", "1"));
+    let [_, registry, _] = registries(&cluster);
+    cluster.crash(1, Crash::Kill);
+    cluster.run(async move |rt| {
+        let check = |id| {
+            let (id, topic) = (SchemaId::Id(id), "t".to_owned());
+            registry.check(IdCheck { id, topic, is_key: false, strategy: Strategy::Topic })
+        };
+        let waiting: Vec<_> = (2..3000).map(check).collect();
+        rt.sleep(Duration::from_secs(1)).await;
+        assert_eq!(check(1).await, Verdict::Behind);
+        drop(waiting);
+        rt.sleep(Duration::from_secs(1)).await;
+        assert_eq!(check(1).await, Verdict::Known(Allowed::All));
     });
 }
 
