@@ -11,7 +11,7 @@ use crate::state::{State, Stray, Version};
 
 /// Confluent's registry writes nulls to the usual `NOOP` key, and compaction then drops our value. So
 /// every batch writes the highest id under a spelling that nobody else uses.
-const OWN_NOOP: &[u8] = br#"{"keytype":"NOOP", "magic":0}"#;
+pub(crate) const OWN_NOOP: &[u8] = br#"{"keytype":"NOOP", "magic":0}"#;
 
 pub(crate) struct Batch<'a> {
     state: &'a State,

@@ -5,9 +5,11 @@ use schemas::framing::SchemaId;
 
 use crate::access::{Access, Permissions};
 use crate::api::{Call, Step};
-use crate::batch::Batch;
+use crate::batch::{Batch, OWN_NOOP};
 use crate::http::Request;
+use crate::object::Object;
 use crate::parser::Parser;
+use crate::record::{HIGHEST_ID, Record};
 use crate::state::State;
 
 /// Everything that the topic's records describe.
@@ -96,6 +98,20 @@ impl Table {
             None => Allowed::No { subject: subject_of("<record name>") },
             Some(indexes) if indexes.is_empty() => Allowed::All,
             Some(_) => Allowed::Messages(messages),
+        })
+    }
+
+    /// Forgets all records, but not the highest id: other topics may still carry the ids.
+    pub fn clear(&mut self) {
+        *self = Self { state: self.state.successor(), ..Self::default() };
+    }
+
+    /// The record that reserves the ids from before [`Table::clear`], if the log lacks them. Every write
+    /// includes it.
+    pub fn reservation(&self) -> Option<Record> {
+        self.state.has_lost_ids().then(|| {
+            let value = Object::new().raw(HIGHEST_ID, &self.state.highest_id()).end();
+            Record { key: OWN_NOOP.to_vec(), value: Some(value.into_bytes()) }
         })
     }
 

@@ -33,6 +33,8 @@ pub(crate) struct State {
     highest_id: i32,
     /// Damaged schemas since the last record of the highest id. Each may have had the next id.
     doubtful_ids: i32,
+    /// The highest id before the log was read anew. The log may have lost it.
+    earlier_id: i32,
     /// Whether a record was skipped for lack of memory.
     is_incomplete: bool,
     pub(crate) bytes: usize,
@@ -105,7 +107,17 @@ impl State {
 
     /// No id above this was ever given out.
     pub(crate) fn highest_id(&self) -> i32 {
-        self.highest_id.saturating_add(self.doubtful_ids)
+        self.highest_id.saturating_add(self.doubtful_ids).max(self.earlier_id)
+    }
+
+    /// An empty state that gives out none of this one's ids.
+    pub(crate) fn successor(&self) -> Self {
+        Self { earlier_id: self.highest_id(), ..Self::default() }
+    }
+
+    /// Whether the log alone would let an id be given out again.
+    pub(crate) fn has_lost_ids(&self) -> bool {
+        self.earlier_id > self.highest_id
     }
 
     pub(crate) fn has_id(&self, id: i32) -> bool {

@@ -8,7 +8,7 @@ use admin::families::RegistryMetrics;
 use engine::meter::{Metrics, Snapshot};
 use futures_channel::oneshot;
 use futures_util::future::BoxFuture;
-use registry::{Allowed, Request, Response, SchemaId, Step, Strategy};
+use registry::{Allowed, Record, Request, Response, SchemaId, Step, Strategy};
 
 use super::budget::{BYTES_MAX, Budget, Permit, REQUESTS_MAX};
 use super::leader::Turns;
@@ -66,6 +66,8 @@ pub(super) struct State {
     pub(super) to_table: Option<flume::Sender<Job>>,
     /// Only the worker changes it.
     pub(super) position: Position,
+    /// The record of the highest id, if the topic lacks that id up to `position`.
+    pub(super) reservation: Option<Record>,
     /// Why the topic cannot be followed, once that has lasted.
     pub(super) failure: Option<String>,
     pub(super) metrics: RegistryMetrics,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use engine::FifoLock;
 use engine::rt::Instant;
-use futures_util::future::{Either, LocalBoxFuture, join, select};
+use futures_util::future::{Either, LocalBoxFuture, join3, select};
 use futures_util::{StreamExt, stream};
 use registry::{Allowed, Response, Step, TOPIC};
 
@@ -91,7 +91,7 @@ impl Shell {
     async fn run(self, first: Option<(Message, Permit)>, rest: flume::Receiver<(Message, Permit)>) {
         let messages = stream::iter(first).chain(rest.into_stream());
         let serving = messages.for_each_concurrent(None, |(it, permit)| self.serve(it, permit));
-        let working = pin!(join(self.follow(), serving));
+        let working = pin!(join3(self.follow(), self.reserve_lost_ids(), serving));
         let stopped = pin!(async {
             while !self.core.is_draining() {
                 self.core.rt.sleep(STOP_CHECK).await;

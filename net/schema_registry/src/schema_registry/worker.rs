@@ -167,11 +167,12 @@ impl Worker {
         if from != self.registry.position() {
             return;
         }
-        let schemas = std::mem::take(&mut self.table).counts().schemas;
+        let schemas = self.table.counts().schemas;
+        self.table.clear();
         if schemas > 0 {
             logging::warn!(
                 "{TOPIC} {why}. The schema registry drops its {schemas} schemas and loads what the \
-                 topic has now. Import any that are missing, before their ids are given out again"
+                 topic has now. Import any that are missing, or records with their ids cannot be read"
             );
             self.registry.note_removal();
         }
@@ -181,6 +182,7 @@ impl Worker {
     fn publish(&self, position: Position) {
         let (counts, mut state) = (self.table.counts(), self.registry.state());
         state.position = position;
+        state.reservation = self.table.reservation();
         state.metrics.subjects.set(counts.subjects as i64);
         state.metrics.schemas.set(counts.schemas as i64);
         state.metrics.unreadable_records.set(counts.unreadable as i64);

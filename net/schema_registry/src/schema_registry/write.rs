@@ -68,6 +68,22 @@ impl Shell {
         Ok(response)
     }
 
+    /// Writes the highest id back whenever the topic has lost it, so that it outlasts this process. It does
+    /// not create the topic, which would be in the way of a restore.
+    pub(super) async fn reserve_lost_ids(&self) {
+        while self.core.node.config.has_registry() {
+            self.core.rt.sleep(RESERVATION_CHECK).await;
+            let (position, reservation) = {
+                let state = self.registry.state();
+                (state.position, state.reservation.clone())
+            };
+            if let Some(record) = reservation.filter(|_| position.is_loaded) {
+                // After a failure the reservation is still due.
+                drop(Box::pin(self.attempt(position, &[record], 0)).await);
+            }
+        }
+    }
+
     /// Retries until the write is committed. `Err` is any response without a write. `why` gets the last error.
     async fn commit(
         &self,
@@ -106,7 +122,7 @@ impl Shell {
                 *why = self.create_topic().await.err();
                 continue;
             }
-            match self.attempt(&proposal, conflicts).await {
+            match self.attempt(position, &proposal.records, conflicts).await {
                 Ok(Attempt::Committed) => return Ok(proposal.response),
                 Ok(Attempt::Rejected(response)) => return Err(response),
                 Ok(Attempt::Conflict) => {
@@ -120,12 +136,17 @@ impl Shell {
     }
 
     /// After an error the records may still be committed.
-    async fn attempt(&self, proposal: &Proposal, conflicts: i32) -> Result<Attempt, String> {
-        let led = self.leadership().filter(|it| it.has_served(proposal.position));
+    async fn attempt(
+        &self,
+        position: Position,
+        records: &[Record],
+        conflicts: i32,
+    ) -> Result<Attempt, String> {
+        let led = self.leadership().filter(|it| it.has_served(position));
         let led = led.ok_or_else(leader_changed)?;
         let (leader, timestamp) = (led.broker()?, self.core.rt.wall_ms());
         let mut builder = BatchBuilder::new(BatchOptions::default());
-        for record in &proposal.records {
+        for record in records {
             let (key, value) = (Some(&record.key[..]), record.value.as_deref());
             builder.push(&NewRecord { timestamp, key, value, ..NewRecord::default() });
         }
@@ -134,7 +155,7 @@ impl Shell {
             broker_id: self.core.node.id.0,
             topic_id: led.key.topic.0,
             leader_epoch: led.epoch.0,
-            end_offset: proposal.position.next,
+            end_offset: position.next,
             // The first conflict is often with the same schema, and then no second attempt follows.
             keep_turn_ms: conflicts.saturating_mul(KEEP_TURN_MS),
             batch: &batch,
@@ -219,6 +240,7 @@ fn outcome(leader: BrokerId, sent: Result<(), Failure>) -> Result<Attempt, Strin
 
 /// The time to catch up and decide again. It grows with each conflict, because a decision may be slow.
 const KEEP_TURN_MS: i32 = 200;
+const RESERVATION_CHECK: Duration = Duration::from_secs(1);
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -196,6 +196,7 @@ fn known_ids_outlast_the_leader_but_not_an_unclean_election() {
     cluster.run(async move |rt| {
         until_status(&rt, &registry, 2, 404).await;
         assert_eq!(by_id(&registry, 1).await.status, 200);
+        assert_eq!(register(&registry, "next").await, Ok(3));
     });
 }
 

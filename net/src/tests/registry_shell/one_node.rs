@@ -112,8 +112,8 @@ fn a_topic_of_another_shape_is_one_incident_until_it_is_replaced() {
 }
 
 #[test]
-fn a_recreated_topic_replaces_the_table() {
-    let node = Whole::start(4, 2, &[REGISTRY]);
+fn a_recreated_topic_replaces_the_table_but_repeats_no_id() {
+    let mut node = Whole::start(4, 2, &[REGISTRY]);
     let registry = node.handle().registry;
     node.run(|rt, addr| async move {
         assert_eq!(register(&registry, "a").await, Ok(1));
@@ -123,6 +123,17 @@ fn a_recreated_topic_replaces_the_table() {
         assert_eq!(call(&registry, "GET /subjects", "").await.body, "[]");
         assert_eq!(by_id(&registry, 1).await.status, 404);
         assert!(registry.removals() > removals);
+        rt.sleep(Duration::from_secs(5)).await;
+        assert_eq!(fetch(client, "_schemas", 0, 0, 0).await.1, 1);
+    });
+    assert!(node.stop().iter().all(Result::is_ok));
+    node.boot();
+    let registry = node.handle().registry;
+    node.run(|rt, addr| async move {
+        assert_eq!(register(&registry, "b").await, Ok(2));
+        delete_topic(&mut Client::connect(&rt, addr).await).await;
+        until_status(&rt, &registry, 2, 404).await;
+        assert_eq!(register(&registry, "c").await, Ok(3));
     });
 }
 
