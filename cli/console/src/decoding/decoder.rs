@@ -17,8 +17,8 @@ use crate::view::cell::shown;
 pub(crate) struct Decoder {
     /// Of several subjects with the same schema, this topic's is named.
     pub(crate) topic: String,
-    /// Why some schemas were not looked up.
-    pub(crate) gap: Option<String>,
+    /// The first reason why a value was not decoded, and why a key was not.
+    gaps: [Option<String>; 2],
     lookup: Lookup,
     cache: Arc<Mutex<Schemas>>,
     /// The failed lookups for values and for keys, so that binary keys leave the values readable.
@@ -46,7 +46,7 @@ impl Schemas {
         let (key, bytes) = match &**found {
             Found::Schema(known) => (Some(id), known.bytes),
             Found::Unusable(why) => (Some(id), why.len()),
-            Found::Outage(_) | Found::NoRegistry => (None, 0),
+            Found::Outage(_) | Found::MaybeNoRegistry(_) | Found::NoRegistry => (None, 0),
         };
         self.bytes += bytes;
         self.since.get_or_insert_with(Instant::now);
@@ -65,7 +65,13 @@ impl Decoder {
             *schemas = Schemas::default();
         }
         drop(schemas);
-        Self { topic: topic.to_owned(), gap: None, lookup, cache, failures: [0; 2] }
+        Self { topic: topic.to_owned(), gaps: [None, None], lookup, cache, failures: [0; 2] }
+    }
+
+    /// Why a search of the keys, or of the values too, may have missed records.
+    pub(crate) fn gap(&self, with_values: bool) -> Option<&str> {
+        let [value, key] = &self.gaps;
+        value.as_deref().filter(|_| with_values).or(key.as_deref())
     }
 
     /// The key and the value.
@@ -86,16 +92,17 @@ impl Decoder {
         // Ids count from 1, and every small 64-bit number looks like the id 0.
         let framed = Framed::new(data, header).filter(|it| !matches!(it.id, SchemaId::Id(..=0)))?;
         let (id, suffix) = (framed.id, if is_key { "-key" } else { "-value" });
-        let failed = |why: &str| {
-            Some(Decoded { id, format: None, version: None, json: Err(why.to_owned()) })
-        };
         let found = self.find(id, is_key, suffix);
+        let gap = &mut self.gaps[usize::from(is_key)];
         let known = match &*found {
             Found::Schema(known) => known,
-            Found::Unusable(why) => return failed(why),
-            Found::Outage(why) => {
-                self.gap.get_or_insert_with(|| why.clone());
-                return failed(why);
+            Found::Unusable(why) | Found::Outage(why) => {
+                gap.get_or_insert_with(|| why.clone());
+                return Some(Decoded { id, format: None, version: None, json: Err(why.clone()) });
+            }
+            Found::MaybeNoRegistry(why) => {
+                gap.get_or_insert_with(|| why.clone());
+                return None;
             }
             Found::NoRegistry => return None,
         };
@@ -107,6 +114,9 @@ impl Decoder {
         let topic = Some(self.topic.as_str());
         let own = known.versions.iter().rfind(|it| it.0.strip_suffix(suffix) == topic);
         let version = own.or(known.versions.first()).cloned();
+        if json.is_err() {
+            gap.get_or_insert_with(|| format!("At least one does not match schema {id}"));
+        }
         Some(Decoded { id, format: Some(format), version, json })
     }
 
@@ -159,7 +169,7 @@ mod tests {
         let mut decoder = Decoder::of_schema("\"int\"");
         assert!(decoder.decode(true, &7_i64.to_be_bytes(), None).is_none());
         assert_eq!(decode_keys(&mut decoder), 100);
-        assert!(decoder.failures == [0, FAILURES_MAX] && decoder.gap.is_some());
+        assert!(decoder.failures == [0, FAILURES_MAX] && decoder.gap(false).is_some());
         let value = decoder.decode(false, &[14], Some(&[0, 0, 0, 0, 1])).expect("it has an id");
         assert_eq!((value.text(), value.texts()[1]), (Some("7"), "t-value"));
         let cut = decoder.decode(true, &[0, 0, 0, 0, 1], None).expect("it has an id");
@@ -168,12 +178,28 @@ mod tests {
     }
 
     #[test]
+    fn every_value_that_is_not_decoded_is_a_gap_in_a_search_of_values() {
+        let gaps = |mut decoder: Decoder, value: &[u8]| {
+            decoder.decode(false, value, None);
+            [true, false].map(|with_values| decoder.gap(with_values).is_some())
+        };
+        let ints = || Decoder::of_schema("\"int\"");
+        assert_eq!(gaps(ints(), b"plain"), [false, false]);
+        assert_eq!(gaps(ints(), &[0, 0, 0, 0, 1, 14]), [false, false]);
+        assert_eq!(gaps(ints(), &[0, 0, 0, 0, 2, 14]), [true, false]);
+        assert_eq!(gaps(ints(), &[0, 0, 0, 0, 1]), [true, false]);
+        let lookup = Box::new(|_: SchemaId, _: &str| Found::MaybeNoRegistry("down".to_owned()));
+        let unsure = Decoder::over(lookup, Arc::default(), "t");
+        assert_eq!(gaps(unsure, &[0, 0, 0, 0, 1, 14]), [true, false]);
+    }
+
+    #[test]
     fn a_missing_registry_costs_one_lookup_until_the_cache_expires() {
         let cache = Arc::<Mutex<Schemas>>::default();
         let lookups = || {
             let lookup = Box::new(|_: SchemaId, _: &str| Found::NoRegistry);
             let mut decoder = Decoder::over(lookup, Arc::clone(&cache), "t");
-            assert!(decode_keys(&mut decoder) == 0 && decoder.gap.is_none());
+            assert!(decode_keys(&mut decoder) == 0 && decoder.gap(true).is_none());
             decoder.failures[1]
         };
         assert_eq!([lookups(), lookups()], [1, 0]);

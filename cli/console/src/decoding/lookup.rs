@@ -16,6 +16,8 @@ pub(super) enum Found {
     Unusable(String),
     /// Why no id can be looked up now.
     Outage(String),
+    /// A broker is down, and none of the others has a registry. Only a search mentions it.
+    MaybeNoRegistry(String),
     NoRegistry,
 }
 
@@ -48,8 +50,10 @@ pub(super) fn as_user(request: &Request<'_>) -> Lookup {
                 (_, Cause::Denied) => format!("You may not read schema {id}"),
                 (Some(_), Cause::Missing | Cause::Invalid) => unusable(id, &error),
                 _ if error.is::<schemas::Error>() => unusable(id, &error),
-                // A broker is down, and none of the others has a registry.
-                (None, _) if !is_expected => return Found::NoRegistry,
+                (None, _) if !is_expected => {
+                    let why = format!("No schema registry was reached: {error:#}");
+                    return Found::MaybeNoRegistry(shown(&why));
+                }
                 _ => return Found::Outage(shown(&format!("{:#}", explained(&settings, error)))),
             }),
         };

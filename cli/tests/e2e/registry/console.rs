@@ -92,6 +92,10 @@ fn check_rights(admin: &Console, alice: &Console) {
     let denied = found[1].to_string();
     assert!(denied.contains("may not read") && !denied.contains("hr-"), "{denied}");
     assert_eq!([admin, alice].map(|it| records(it, "search=true").len()), [1, 0]);
+    eventually("a search says what it could not decode", LIMIT, || {
+        let (_, page) = alice.text("/topics/shop/records?offset=0&search=true");
+        page.contains("searched only as bytes. You may not read").then_some(())
+    });
     assert_eq!([admin, alice].map(|it| it.get("/schemas/hr-salaries-value").0), [200, 403]);
 }
 

@@ -46,7 +46,7 @@ pub(super) fn download(params: &Params, log: &mut Log, format: &str) -> Result<R
             false
         };
         download.is_partial |= lanes.iter().any(|it| it.error.is_some());
-        download.is_partial |= query.filter.is_set() && log.decoding_gap().is_some();
+        download.is_partial |= log.decoding_gap(&query.filter).is_some();
         match next_partition {
             // A cursor has no offsets of further partitions.
             Some(next) if may_go_on && !query.has_cursor() => query.first_partition = next,

@@ -24,7 +24,11 @@ impl Filter {
     }
 
     pub(super) fn is_set(&self) -> bool {
-        self.key.is_some() || self.field.is_some() || self.pattern.is_some()
+        self.key.is_some() || self.reads_values()
+    }
+
+    pub(super) fn reads_values(&self) -> bool {
+        self.field.is_some() || self.pattern.is_some()
     }
 
     pub(super) fn matches(&mut self, record: &Record<'_>, decoded: &[Option<Decoded>; 2]) -> bool {

@@ -68,7 +68,7 @@ fn read(request: &Request<'_>, log: &mut Log, is_exact: bool) -> Result<Found> {
     }
     let rows = log.read(&mut scan, &mut lanes)?.into_iter().map(export::listed).collect();
     log.missing.extend(lanes.iter().filter_map(|it| Some((it.partition, it.error.clone()?))));
-    if let Some(why) = log.decoding_gap().filter(|_| scan.filter.is_set()) {
+    if let Some(why) = log.decoding_gap(&scan.filter) {
         request.gap(format!("Some records were searched only as bytes. {why}"));
     }
     let mut by_cause: BTreeMap<&str, Vec<i32>> = BTreeMap::new();

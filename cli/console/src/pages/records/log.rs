@@ -135,9 +135,9 @@ impl Log {
         rows
     }
 
-    /// Why some of the records that were read are not decoded.
-    pub(super) fn decoding_gap(&self) -> Option<&str> {
-        self.decoder.as_ref()?.gap.as_deref()
+    /// Why this filter may have missed records that were not decoded.
+    pub(super) fn decoding_gap(&self, filter: &Filter) -> Option<&str> {
+        self.decoder.as_ref().filter(|_| filter.is_set())?.gap(filter.reads_values())
     }
 
     fn fetch(&mut self, scan: &mut Scan, lanes: Vec<&mut Lane>) -> Result<()> {
