@@ -156,8 +156,8 @@ pub(super) fn decoded_csv_line(row: &Row) -> Result<Vec<u8>> {
     let mut line = csv_line(row)?;
     for decoded in &row.decoded {
         let json = decoded.as_ref().and_then(Decoded::text).unwrap_or_default();
-        let error = decoded.as_ref().and_then(|it| it.json.as_ref().err());
-        line = extended(line, &[&inert(json.to_owned()), error.map_or("", String::as_str)])?;
+        let error = decoded.as_ref().and_then(|it| it.json.as_ref().err().cloned());
+        line = extended(line, &[&inert(json.to_owned()), &inert(error.unwrap_or_default())])?;
     }
     Ok(line)
 }
