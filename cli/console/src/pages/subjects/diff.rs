@@ -6,13 +6,17 @@ type Line<'a> = (char, &'a str);
 pub(super) fn diff<'a>(old: &'a str, new: &'a str) -> Vec<Line<'a>> {
     let (old, new): (Vec<_>, Vec<_>) = (old.lines().collect(), new.lines().collect());
     let (mut old, mut new, mut lines) = (&old[..], &new[..], Vec::new());
+    let mut windows = std::iter::repeat_n(WINDOW, WINDOWS_MAX);
     while !old.is_empty() || !new.is_empty() {
         let (old_used, new_used) = match (old.first(), new.first()) {
             (Some(a), Some(b)) if is_same(a, b) => {
                 lines.push((' ', *b));
                 (1, 1)
             }
-            _ => align(&old[..old.len().min(WINDOW)], &new[..new.len().min(WINDOW)], &mut lines),
+            _ => {
+                let window = windows.next().unwrap_or(SMALL_WINDOW);
+                align(&old[..old.len().min(window)], &new[..new.len().min(window)], &mut lines)
+            }
         };
         (old, new) = (&old[old_used..], &new[new_used..]);
     }
@@ -70,6 +74,9 @@ pub(super) fn excerpt(lines: &[Line<'_>], most: usize) -> Vec<String> {
 
 /// It keeps the work linear. A longer insertion may be shown as a larger change than it is.
 const WINDOW: usize = 512;
+/// A window costs 1 000 comparisons for each line, so after this many they are small.
+const WINDOWS_MAX: usize = if cfg!(test) { 8 } else { 100 };
+const SMALL_WINDOW: usize = 16;
 const CONTEXT: usize = 10;
 
 #[cfg(test)]
