@@ -96,7 +96,7 @@ impl Registry {
     }
 
     /// All versions of a subject in order, each with whether it is soft-deleted.
-    pub(super) fn history(&mut self, subject: &str) -> Result<Vec<(i32, bool)>> {
+    pub fn history(&mut self, subject: &str) -> Result<Vec<(i32, bool)>> {
         // In this order, a version that is registered meanwhile is not taken for a deleted one.
         let all = self.versions(subject, true)?;
         let live = match self.versions(subject, false) {
@@ -211,15 +211,9 @@ impl Registry {
 
     /// The level that applies to a subject. Unlike the global one, it needs no right on the cluster.
     pub fn effective_level(&mut self, subject: Option<&str>) -> Result<String> {
-        let config = self.get(&format!("{}?defaultToGlobal=true", path("config", subject)))?;
-        let level = text_at(&config, "compatibilityLevel");
+        let config = self.get(&format!("{}?defaultToGlobal=true", path("config", subject)));
+        let level = unless_missing(config)?.and_then(|it| text_at(&it, "compatibilityLevel"));
         level.map_or_else(|| self.level(None)?.context(MALFORMED), Ok)
-    }
-
-    /// The subject's level, or else the global one. It needs no right on the cluster.
-    pub fn level_in_force(&mut self, subject: Option<&str>) -> Result<Option<String>> {
-        let target = format!("{}?defaultToGlobal=true", path("config", subject));
-        Ok(unless_missing(self.get(&target))?.and_then(|it| text_at(&it, "compatibilityLevel")))
     }
 
     /// `None` removes the level, and with it the other settings.

@@ -44,9 +44,8 @@ impl Decoder {
     /// Decodes the key or the value. An error is never the record's fault: the registry is off, is
     /// unreachable, or denies the schema to this user.
     pub fn decode(&mut self, record: &RecordView<'_>, is_key: bool) -> Result<Decoded> {
-        let header = record.headers.iter().rfind(|(name, _)| name == header_name(is_key));
         let data = if is_key { record.key } else { record.value };
-        let framed = data.and_then(|data| Framed::new(data, header.and_then(|it| it.1.as_deref())));
+        let framed = data.and_then(|data| Framed::new(data, id_header(record, is_key)));
         let Some(framed) = framed else { return Ok(Decoded::Plain) };
         let id = framed.id;
         if let Some(reason) = self.load(id)? {
@@ -103,9 +102,14 @@ impl Decoder {
     }
 }
 
+/// The value of the header that names the schema of the key or the value. The last one counts.
+pub fn id_header<'a>(record: &'a RecordView<'_>, is_key: bool) -> Option<&'a [u8]> {
+    record.headers.iter().rfind(|(name, _)| name == header_name(is_key))?.1.as_deref()
+}
+
 /// The default of Confluent's clients.
 const ENTRIES_MAX: usize = 1000;
-/// Parsed schemas are several times as large, and the console keeps them in a broker's process.
+/// Parsed schemas are several times as large.
 const CACHE_BYTES_MAX: usize = 8 << 20;
 /// An unknown id may be imported at any time.
 const FAILURE_AGE_MAX: Duration = Duration::from_secs(5);

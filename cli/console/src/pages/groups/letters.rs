@@ -16,11 +16,11 @@ use client::partitions::TopicPartition;
 use client::queue::replay::letter::{Letter, header};
 use client::queue::replay::{Job, Report, TOPIC_KEY, progress_group, topic_of};
 use client::queue::{read, share_group};
+use client::registry::id_header;
 use cold::{BTreeMap, Sort as _};
 use hyper::StatusCode;
 use maud::html;
 use operations::words::{count, some};
-use schemas::framing::header_name;
 use wire::error_code::ErrorCode;
 
 use super::{below, change_heading, command, connect, heading, option};
@@ -188,8 +188,7 @@ fn row(record: &RecordView<'_>, group: &str, decoder: &mut Decoder) -> Option<Ro
     let letter = Letter::of(record, group)?;
     decoder.topic.clone_from(&letter.origin.0.topic);
     let decoded = [(true, record.key), (false, record.value)].map(|(is_key, data)| {
-        let named = record.headers.iter().rfind(|it| it.0 == header_name(is_key));
-        let decoded = decoder.decode(is_key, data?, named.and_then(|it| it.1.as_deref()))?;
+        let decoded = decoder.decode(is_key, data?, id_header(record, is_key))?;
         Some(decoded.shortened(DECODED_LETTERS_MAX))
     });
     Some(Row {

@@ -38,11 +38,9 @@ pub(super) struct Versions {
 
 impl Versions {
     pub(super) fn of(registry: &mut Registry, subject: &str) -> Result<Self> {
-        let all = registry.versions(subject, true)?;
-        let live = match registry.versions(subject, false) {
-            Err(error) if Cause::of(&error) == Cause::Missing => Vec::new(),
-            live => live?,
-        };
+        let history = registry.history(subject)?;
+        let all = history.iter().map(|it| it.0).collect();
+        let live = history.iter().filter(|(_, is_deleted)| !is_deleted).map(|it| it.0).collect();
         Ok(Self { all, live })
     }
 
@@ -75,12 +73,12 @@ pub(super) fn version_cell(subject: &str, version: i32) -> Cell {
 
 /// The compatibility level in force. It needs a right that readers of schemas often lack.
 pub(super) fn level(request: &Request<'_>, registry: &mut Registry, subject: Option<&str>) -> Cell {
-    match registry.level_in_force(subject) {
+    match registry.effective_level(subject) {
         Err(error) if Cause::of(&error) == Cause::Denied => {
             cell::unknown().note("needs DESCRIBE_CONFIGS")
         }
         level => {
-            let level = request.optional("The compatibility level", level).flatten();
+            let level = request.optional("The compatibility level", level);
             cell::maybe(level.as_deref(), cell::text)
         }
     }
