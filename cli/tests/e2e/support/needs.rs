@@ -60,7 +60,7 @@ impl Need {
         match self {
             Self::Chromium => ("Chromium", "Run `apt-get install chromium fonts-liberation`."),
             Self::Curl => ("curl", "Run `apt-get install curl`."),
-            Self::Go => ("Go 1.24 or newer", "Install it from https://go.dev/dl."),
+            Self::Go => ("Go 1.26 or newer", "Install it from https://go.dev/dl."),
             Self::Java => ("a JDK and Maven", "Run `apt-get install default-jdk-headless maven`."),
             Self::Kcat => ("kcat", "Run `apt-get install kcat`."),
             Self::Minio => (
