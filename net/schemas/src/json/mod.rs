@@ -11,6 +11,8 @@ use crate::Error;
 
 /// How deep arrays and objects may be nested.
 pub const MAX_DEPTH: usize = 256;
+/// Deeper values stay on one line, or their spaces could take hundreds of times their size.
+const MAX_INDENT: usize = 32;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Json {
@@ -85,6 +87,7 @@ impl Json {
     }
 
     fn print(&self, indent: Option<usize>, out: &mut String) {
+        let indent = indent.filter(|levels| *levels < MAX_INDENT);
         let inner = indent.map(|levels| levels + 1);
         match self {
             Self::Null => out.push_str("null"),

@@ -20,13 +20,20 @@ const MAX_NODES: usize = 50_000;
 const MAX_URI_BYTES: usize = 1024;
 /// How many references may lead straight to further ones. It also ends circles.
 const MAX_HOPS: usize = 64;
+/// A `$ref` into a `const` or an `enum` copies the values below it again. Without such references
+/// they grow at most fivefold, as `1e19` does.
+const MAX_VALUE_GROWTH: usize = 8;
+/// Each `allOf`, `anyOf` and `oneOf` reads all that is below it, to find repeated subschemas.
+const MAX_COMBINED_BYTES: usize = 32 << 20;
 
 /// The nodes, and the first error in a subschema that the root uses.
 pub(super) fn load(
     root: &Json,
     others: &[(&str, Json)],
+    text_bytes: usize,
 ) -> Result<(Vec<Node>, Option<Error>), Error> {
-    let mut loader = Loader::default();
+    let mut loader =
+        Loader { value_bytes_left: text_bytes * MAX_VALUE_GROWTH, ..Loader::default() };
     let draft = declared_draft(root).unwrap_or(Draft::V7);
     for (name, json) in
         [("", root)].into_iter().chain(others.iter().map(|(name, json)| (*name, json)))
@@ -78,6 +85,8 @@ struct Loader<'a> {
     members: HashMap<*const Json, HashMap<String, usize>>,
     unread: Vec<NodeId>,
     references: Vec<(NodeId, String)>,
+    value_bytes_left: usize,
+    combined_bytes: usize,
 }
 
 impl<'a> Loader<'a> {
@@ -189,14 +198,14 @@ impl<'a> Loader<'a> {
     ) -> Result<(), Error> {
         let value = match (takes, json) {
             _ if matches!(keyword, "default" | "title" | "description") => return Ok(()),
-            (Takes::Anything, _) => Value::Set(vec![canonical(json)]),
-            (Takes::Array, _) => Value::Set(set(json, canonical)),
+            (Takes::Anything, _) => self.values(vec![canonical(json)])?,
+            (Takes::Array, _) => self.values(set(json, canonical))?,
             (Takes::Strings | Takes::Types, _) => Value::Set(set(json, string)),
             (Takes::Schemas | Takes::SchemaOrSchemas, Json::Array(items)) => {
                 let (mut list, mut seen) = (Vec::new(), HashSet::new());
                 let is_set = keyword.ends_with("Of") && items.len() > 1;
                 for (at, item) in items.iter().enumerate() {
-                    if !is_set || seen.insert(item) {
+                    if !is_set || seen.insert(self.combined_text(item)?) {
                         list.push(self.child(id, keyword, &at.to_string(), item)?);
                     }
                 }
@@ -237,6 +246,29 @@ impl<'a> Loader<'a> {
         };
         out.values.push((name.to_owned(), value));
         Ok(())
+    }
+
+    fn values(&mut self, texts: Vec<String>) -> Result<Value, Error> {
+        let bytes = texts.iter().map(String::len).sum();
+        self.value_bytes_left = self.value_bytes_left.checked_sub(bytes).ok_or_else(|| {
+            Error::too_large(format!(
+                "the values of const and enum exceed the limit of {MAX_VALUE_GROWTH} times the \
+                 schema's size; remove each $ref that points into them"
+            ))
+        })?;
+        Ok(Value::Set(texts))
+    }
+
+    fn combined_text(&mut self, subschema: &Json) -> Result<String, Error> {
+        let text = subschema.to_string();
+        self.combined_bytes += text.len();
+        if self.combined_bytes > MAX_COMBINED_BYTES {
+            return Err(Error::too_large(format!(
+                "counted at each level, allOf, anyOf and oneOf exceed the limit of \
+                 {MAX_COMBINED_BYTES} bytes; move their subschemas to definitions"
+            )));
+        }
+        Ok(text)
     }
 
     fn shape(&mut self, id: NodeId) -> Result<Shape, Error> {

@@ -41,7 +41,7 @@ impl Schema {
             let named = |error| Error { message: format!("reference {name}: {error}"), ..error };
             others.push((*name, Json::parse(text).map_err(named)?));
         }
-        let (nodes, error) = load::load(&root, &others)?;
+        let (nodes, error) = load::load(&root, &others, size)?;
         let title = root.get("title").and_then(Json::as_str).map(str::to_owned);
         Ok(Self { text: root.to_string(), title, nodes, error })
     }

@@ -226,7 +226,7 @@ impl<'a> Comparison<'a> {
             let Some(regex) = self.patterns.entry(pattern).or_insert_with(|| compile(pattern))
             else {
                 let reason =
-                    "the pattern is invalid, too large, or has lookaround or backreferences";
+                    "the pattern is invalid, too large, or has flags, lookaround or backreferences";
                 self.fail(("patternProperties", pattern), "PATTERN_UNSUPPORTED", &reason);
                 return None;
             };
@@ -243,12 +243,19 @@ impl<'a> Comparison<'a> {
 }
 
 fn compile(pattern: &str) -> Option<Regex> {
-    if pattern.len() > MAX_PATTERN_BYTES {
+    // Ignoring case visits each character of a class, and in Unicode a few bytes name a million.
+    // The flag `u` would switch Unicode on, and `x` would hide further flags behind spaces.
+    let has_flag = |flag: u8| {
+        pattern.split("(?").skip(1).any(|group| {
+            group.bytes().take_while(u8::is_ascii_alphabetic).any(|letter| letter == flag)
+        })
+    };
+    if pattern.len() > MAX_PATTERN_BYTES || has_flag(b'u') || has_flag(b'x') {
         return None;
     }
     let mut builder = RegexBuilder::new(pattern);
     builder.size_limit(MAX_COMPILED_BYTES).dfa_size_limit(MAX_COMPILED_BYTES);
     builder.nest_limit(MAX_PATTERN_DEPTH);
     // In JSON Schema, `\w` and `\d` are ASCII.
-    [false, true].into_iter().find_map(|unicode| builder.unicode(unicode).build().ok())
+    [false, !has_flag(b'i')].into_iter().find_map(|unicode| builder.unicode(unicode).build().ok())
 }
