@@ -3,6 +3,7 @@
 use std::mem::replace;
 
 use super::failure::{Failure, Outcome, deeper, expected, invalid, list, too_large};
+use super::java;
 use super::logical::whole_number;
 use super::model::{Field, Id, Kind, Logical, Schema, Shape, Type};
 use crate::Error;
@@ -74,6 +75,7 @@ impl<'a> Encoder<'a> {
             }
             (Kind::Array(inner), Json::Array(items)) => self.array(*inner, items, deeper(depth)?),
             (Kind::Map(inner), Json::Object(members)) => self.map(*inner, members, deeper(depth)?),
+            (Kind::Bytes | Kind::Fixed(_), Json::Number(_)) => self.decimal(ty, value),
             _ => self.scalar(ty, value).ok_or_else(|| self.mismatch(ty, value)),
         }
     }
@@ -142,7 +144,7 @@ impl<'a> Encoder<'a> {
     }
 
     /// Tries the branch that a wrapper names, then those of the value's shape, and then those that
-    /// have a second form, such as a timestamp for a number.
+    /// have a second form, such as a timestamp for a number, or that would round it.
     fn union(&mut self, union: &Type, branches: &[Id], value: &Json, depth: usize) -> Outcome<()> {
         let (types, shape, is_input) = (self.types, Shape::of(value), self.source == Source::Input);
         let mut failures = Vec::new();
@@ -161,6 +163,7 @@ impl<'a> Encoder<'a> {
                     ty.logical.is_some() || matches!(ty.kind, Kind::Float | Kind::Double);
                 // A default belongs to the first branch that fits, whatever its logical type.
                 let fits_shape = ty.shape() == shape || !is_input && ty.logical.is_some();
+                let fits_shape = fits_shape && !(is_input && self.rounds(union, ty, value)?);
                 if fits_shape != is_usual || !(is_usual || has_two_forms) {
                     continue;
                 }
@@ -180,6 +183,25 @@ impl<'a> Encoder<'a> {
             failures.swap_remove(0)
         } else {
             self.mismatch(union, value)
+        })
+    }
+
+    /// Whether a branch would lose digits that another one may keep.
+    fn rounds(&mut self, union: &Type, branch: &Type, value: &Json) -> Outcome<bool> {
+        let (Kind::Float | Kind::Double, Kind::Union { shapes, .. }, Json::Number(digits)) =
+            (&branch.kind, &union.kind, value)
+        else {
+            return Ok(false);
+        };
+        if shapes[Shape::Number as usize] == 1 {
+            return Ok(false);
+        }
+        self.spend(digits.len())?;
+        let double = value.as_f64().unwrap_or_default();
+        let is_wide = value.as_i64().is_some_and(|whole| i128::from(whole) != double as i128);
+        Ok(match branch.kind {
+            Kind::Float => is_wide || java::float(double as f32).as_f64() != Some(double),
+            _ => is_wide && union.members.position("long").is_some(),
         })
     }
 
@@ -203,6 +225,14 @@ impl<'a> Encoder<'a> {
             }
             outcome => outcome.map(|()| None),
         }
+    }
+
+    /// A change of base takes quadratic time, even for the few bytes of `1e300`.
+    fn decimal(&mut self, ty: &Type, value: &Json) -> Outcome<()> {
+        let start = self.out.len();
+        self.scalar(ty, value).ok_or_else(|| self.mismatch(ty, value))?;
+        let padding = self.out[start..].iter().take_while(|byte| matches!(byte, 0 | 0xff)).count();
+        self.spend(padding + (self.out.len() - start - padding).pow(2))
     }
 
     fn scalar(&mut self, ty: &Type, value: &Json) -> Option<()> {
