@@ -237,7 +237,7 @@ fn scaled(text: &str, scale: usize) -> Option<Vec<u8>> {
 }
 
 /// Accepts `5.0` and `1e3` too, which some JSON writers make of integers.
-pub(super) fn whole_number(text: &str) -> Option<i64> {
+pub(crate) fn whole_number(text: &str) -> Option<i64> {
     match text.strip_prefix('-') {
         Some(rest) => fixed_point(rest, 0).map(|it| -it),
         None => fixed_point(text, 0),

@@ -129,9 +129,11 @@ impl<'a> Linker<'a> {
             let mut member = Member { oneof, ..self.member(id, field, file)? };
             let symbol = &mut self.pool.symbols[id];
             member.omits_zero &= oneof.is_none() && !symbol.is_map_entry;
-            if member.omits_zero || member.is_repeated() {
+            // Another registry may have stored a number twice. The first field counts.
+            let is_first = !symbol.by_number.contains_key(&member.number);
+            if is_first && (member.omits_zero || member.is_repeated()) {
                 symbol.implicit.push(symbol.members.len());
-            } else if member.label == Label::Required {
+            } else if is_first && member.label == Label::Required {
                 symbol.required.push(symbol.members.len());
             }
             self.add(id, member);

@@ -1,5 +1,6 @@
 //! Gives one form to all spellings of a file. Types keep their order, because records count them.
 
+use std::cell::RefCell;
 use std::mem::take;
 
 use cold::{BTreeMap, Sort};
@@ -12,7 +13,8 @@ use super::tree::{Block, Enum, Field, File, Label, Message, Ranges, Setting, Val
 pub(super) fn file(file: &File, pool: &Pool) -> File {
     let mut file = file.clone();
     let is_proto3 = file.is_proto3();
-    let normalizer = Normalizer { pool, scope: pool.files[0].package, is_proto3 };
+    let budget = &RefCell::new(Budget::tokens());
+    let normalizer = Normalizer { pool, budget, scope: pool.files[0].package, is_proto3 };
     file.syntax = file.syntax.filter(|_| is_proto3);
     file.imports.cold_sort();
     file.imports.dedup();
@@ -31,6 +33,8 @@ pub(super) fn file(file: &File, pool: &Pool) -> File {
 
 struct Normalizer<'a> {
     pool: &'a Pool,
+    /// Merging can turn one digit into two long names. Options beyond this keep their spelling.
+    budget: &'a RefCell<Budget>,
     scope: Id,
     is_proto3: bool,
 }
@@ -130,10 +134,12 @@ impl Normalizer<'_> {
     }
 
     fn ranges(&self, statements: &mut Vec<Ranges>) {
-        for Ranges { items, mut options } in take(statements) {
-            self.options(&mut options, "ExtensionRange");
+        for Ranges { items, options } in take(statements) {
             for item in items {
-                statements.push(Ranges { items: vec![item], options: options.clone() });
+                // Each copy counts against the budget.
+                let mut options = options.clone();
+                self.options(&mut options, "ExtensionRange");
+                statements.push(Ranges { items: vec![item], options });
             }
         }
         statements.cold_sort_by(|a, b| a.items[0].cmp(&b.items[0]));
@@ -165,7 +171,7 @@ impl Normalizer<'_> {
                 None => kept.push(option),
             }
         }
-        kept.append(&mut declared.decode(&bytes, &mut Budget::tokens()).ok()?);
+        kept.append(&mut declared.decode(&bytes, &mut self.budget.borrow_mut()).ok()?);
         Some(kept)
     }
 }

@@ -1,6 +1,7 @@
 //! The scalar types, and their numbers as text and as bits on the wire.
 
 use super::wire::WireType;
+use crate::avro::whole_number;
 
 /// Numbered as in descriptors.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -122,12 +123,9 @@ pub(super) fn integer_literal(text: &str) -> Option<i128> {
     Some(sign * i128::from(u64::from_str_radix(digits, radix).ok()?))
 }
 
-/// Also takes `1e3` and `1.0`, as far as a double holds every integer.
+/// Also takes `1e3` and `1.0`, but never rounds.
 fn whole(text: &str) -> Option<i128> {
-    text.parse().ok().or_else(|| {
-        let value: f64 = text.parse().ok()?;
-        (value.fract() == 0.0 && value.abs() < (1u64 << 53) as f64).then_some(value as i128)
-    })
+    text.parse().ok().or_else(|| whole_number(text).map(i128::from))
 }
 
 const NAMES: &[(Scalar, &str)] = &[

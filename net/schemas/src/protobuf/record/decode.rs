@@ -12,7 +12,7 @@ use crate::protobuf::limits::{
 };
 use crate::protobuf::pool::{Id, Member, Pool, Symbol, Type};
 use crate::protobuf::scalar::Scalar;
-use crate::protobuf::wire::Raw;
+use crate::protobuf::wire::{Raw, Writer};
 
 pub(in crate::protobuf) fn decode(
     pool: &Pool,
@@ -47,22 +47,28 @@ impl<'a> Decoder<'a> {
         }
         self.values.spend(found.values.len() - present)?;
         let mut members = Vec::with_capacity(found.values.len());
+        let mut unknown = Writer(found.unknown);
         for (index, raws) in found.values {
             let member = &message.members[index];
             self.path.push(&member.name);
-            members.push((self.text(&member.name)?, self.field(member, &raws)?));
+            members.push((self.text(&member.name)?, self.field(member, &raws, &mut unknown)?));
             self.path.pop();
         }
-        if !found.unknown.is_empty() {
-            members
-                .push((UNKNOWN.to_owned(), self.scalar(Scalar::Bytes, Raw::of(&found.unknown))?));
+        if !unknown.0.is_empty() {
+            members.push((UNKNOWN.to_owned(), self.scalar(Scalar::Bytes, Raw::of(&unknown.0))?));
         }
+        well_known::check(&message.name, &members)?;
         Ok(well_known::shorten(&message.name, members))
     }
 
-    fn field(&mut self, member: &Member, raws: &[Raw<'_>]) -> Result<Json, Error> {
+    fn field(
+        &mut self,
+        member: &Member,
+        raws: &[Raw<'_>],
+        unknown: &mut Writer,
+    ) -> Result<Json, Error> {
         if let Some(entry) = self.pool.map_entry(member) {
-            self.map(entry, raws)
+            self.map(member.number, entry, raws, unknown)
         } else if member.is_repeated() {
             raws.chunks(1)
                 .map(|raw| self.value(member.of, raw))
@@ -73,13 +79,24 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    fn map(&mut self, entry: &Symbol, raws: &[Raw<'_>]) -> Result<Json, Error> {
+    fn map(
+        &mut self,
+        number: i32,
+        entry: &Symbol,
+        raws: &[Raw<'_>],
+        unknown: &mut Writer,
+    ) -> Result<Json, Error> {
         let mut members: Vec<(String, Json)> = Vec::new();
         let mut places = BTreeMap::new();
         for raw in raws.chunks(1) {
-            let mut found = entry.gather(raw, &mut self.values)?.values;
+            let mut found = entry.gather(raw, &mut self.values)?;
+            if !found.unknown.is_empty() {
+                // Else a key or a value of another type would appear as zero.
+                unknown.bytes(number, raw[0].bytes);
+                continue;
+            }
             let mut part = |at: usize| {
-                self.value(entry.members[at].of, &found.remove(&at).unwrap_or_default())
+                self.value(entry.members[at].of, &found.values.remove(&at).unwrap_or_default())
             };
             let (key, value) = (part(0)?, part(1)?);
             let key = if let Json::String(key) = key { key } else { key.to_string() };

@@ -54,6 +54,12 @@ impl<'a> Encoder<'a> {
             if matches!(value, Json::Null) && !holds_null {
                 continue;
             }
+            if message.by_number[&member.number] != index {
+                return Err(Error::new(format!(
+                    "the field {} has the number of another field; leave it out",
+                    member.name
+                )));
+            }
             if fields.insert(member.number, (member, value)).is_some() {
                 return Err(Error::new(format!("the field {} is given twice", member.name)));
             }

@@ -7,11 +7,22 @@ use crate::Error;
 use crate::json::Json;
 use crate::protobuf::limits::excerpt;
 
+/// Every JSON value already has a meaning for these types, so none is left for such members.
+pub(super) fn check(name: &str, members: &[(String, Json)]) -> Result<(), Error> {
+    let Some("Value" | "Struct" | "ListValue") = name.strip_prefix(PACKAGE) else { return Ok(()) };
+    let what = match members.last() {
+        Some((key, _)) if key == super::UNKNOWN => "unknown fields",
+        Some((key, Json::String(word))) if key == "number_value" => excerpt(word),
+        _ => return Ok(()),
+    };
+    Err(Error::new(format!("a {name} with {what} has no JSON form")))
+}
+
 /// `members` are those of a message of the type `name`.
 pub(super) fn shorten(name: &str, mut members: Vec<(String, Json)>) -> Json {
     let name = name.strip_prefix(PACKAGE).unwrap_or_default();
     match (name, members.first().map(|first| first.0.as_str())) {
-        ("Value", None | Some("null_value" | super::UNKNOWN)) => Json::Null,
+        ("Value", None | Some("null_value")) => Json::Null,
         ("Value", _) | ("Struct", Some("fields")) | ("ListValue", Some("values")) => {
             members.swap_remove(0).1
         }
@@ -76,6 +87,12 @@ fn format_timestamp(seconds: i64, nanos: i64) -> Option<String> {
 
 fn parse_timestamp(text: &str) -> Option<(i64, i64)> {
     let time = OffsetDateTime::parse(text, &Rfc3339).ok()?;
+    // The parser rounds a leap second, and what is finer than a nanosecond.
+    let fraction = text.get(19..)?.strip_prefix('.').unwrap_or_default();
+    let mut finer = fraction.bytes().take_while(u8::is_ascii_digit).skip(9);
+    if text.get(17..19) == Some("60") || finer.any(|digit| digit != b'0') {
+        return None;
+    }
     Some((time.unix_timestamp(), time.nanosecond().into()))
 }
 
