@@ -9,6 +9,8 @@ pub mod json;
 mod json_schema;
 mod protobuf;
 mod strategy;
+#[cfg(test)]
+mod tests;
 
 use std::fmt;
 
@@ -208,7 +210,6 @@ impl Schema {
     }
 }
 
-// A derived one would link the `Debug` of every Protobuf descriptor.
 impl fmt::Debug for Schema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.format().name(), self.text())
