@@ -24,6 +24,7 @@ use replication::controller::restore;
 use replication::cores::PartitionKey;
 use replication::fact::Fact;
 use replication::image::{self, ConfigResource, Delta, Image, ResourceKind, Topic, directory};
+use replication::names::SCHEMAS;
 
 use super::BrokerCore;
 use super::copies::{Copies, NOT_IN_SNAPSHOT};
@@ -208,6 +209,9 @@ pub(crate) fn effective(published: &Published, topic: &Topic) -> TopicConfig {
         // A record is needed for as long as its segment exists, so only the sweeper trims the topic.
         (config.retention_ms, config.retention_bytes) = (None, None);
         config.cleanup_policy.compact = false;
+    } else if &*topic.name == SCHEMAS {
+        // Producers keep using an id that a power loss has freed for another schema.
+        config.odradek_durability = Durability::Sync;
     }
     config
 }

@@ -2,6 +2,7 @@
 
 use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
 use engine::compress::Codecs;
+use engine::rt::sim::Crash;
 use futures_util::future::join_all;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
@@ -148,4 +149,19 @@ fn a_registry_that_is_off_starts_for_a_check_and_creates_no_topic() {
         let found = fetch(&mut Client::connect(&rt, addr).await, "_schemas", 0, 0, 0).await;
         assert_eq!(found.0, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     });
+}
+
+#[test]
+fn a_brokers_write_cache_loses_no_schema() {
+    let settings = [REGISTRY, "odradek.durability=write-cache", "odradek.write-cache.max.ms=60000"];
+    let mut node = Whole::start(6, 1, &settings);
+    for id in 1..=6_i32 {
+        let registry = node.handle().registry;
+        assert_eq!(
+            node.run(|_, _| async move { register(&registry, &id.to_string()).await }),
+            Ok(id)
+        );
+        node.crash(Crash::PowerLoss);
+        node.boot();
+    }
 }
