@@ -17,6 +17,8 @@ use crate::state::State;
 pub struct Table {
     pub(crate) state: State,
     pub(crate) parser: Parser,
+    /// The offset after the last record.
+    next_offset: i64,
 }
 
 /// Which records of a topic may carry a schema's id.
@@ -48,6 +50,7 @@ impl Table {
     /// Applies the log's next record, and parses no schema. A batch must be applied whole before the
     /// next call of another method.
     pub fn apply(&mut self, offset: i64, key: Option<&[u8]>, value: Option<&[u8]>) {
+        self.next_offset = offset + 1;
         let removals = self.state.removals;
         self.state.apply(offset, key.unwrap_or_default(), value);
         if self.state.removals != removals {
@@ -63,7 +66,7 @@ impl Table {
         permissions: &dyn Permissions,
         is_current: bool,
     ) -> Step {
-        let Self { state, parser } = self;
+        let Self { state, parser, .. } = self;
         let (access, batch) = (Access(permissions), Batch::new(state));
         Call { request, access, state, parser, batch }.handle(is_current)
     }
@@ -106,8 +109,15 @@ impl Table {
         *self = Self { state: self.state.successor(), ..Self::default() };
     }
 
-    /// The record that reserves the ids from before [`Table::clear`], if the log lacks them. Every write
-    /// includes it.
+    /// Notes that the log was read up to `end`. If its last offsets have no records, as after damaged ones
+    /// were discarded, each may have had the next id. A later write accounts for earlier gaps.
+    pub fn finish_loading(&mut self, end: i64) {
+        if end > self.next_offset {
+            self.state.skip_ids(i32::try_from(end - self.next_offset).unwrap_or(i32::MAX));
+        }
+    }
+
+    /// The record that reserves the ids which the log has lost, if any. Every write includes it.
     pub fn reservation(&self) -> Option<Record> {
         self.state.has_lost_ids().then(|| {
             let value = Object::new().raw(HIGHEST_ID, &self.state.highest_id()).end();

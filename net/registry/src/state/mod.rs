@@ -33,7 +33,7 @@ pub(crate) struct State {
     highest_id: i32,
     /// Damaged schemas since the last record of the highest id. Each may have had the next id.
     doubtful_ids: i32,
-    /// The highest id before the log was read anew. The log may have lost it.
+    /// The highest id that the log may have lost.
     earlier_id: i32,
     /// Whether a record was skipped for lack of memory.
     is_incomplete: bool,
@@ -113,6 +113,12 @@ impl State {
     /// An empty state that gives out none of this one's ids.
     pub(crate) fn successor(&self) -> Self {
         Self { earlier_id: self.highest_id(), ..Self::default() }
+    }
+
+    /// Gives out none of the `count` ids after those in the log.
+    pub(crate) fn skip_ids(&mut self, count: i32) {
+        let last = self.highest_id.saturating_add(self.doubtful_ids).saturating_add(count);
+        self.earlier_id = self.earlier_id.max(last);
     }
 
     /// Whether the log alone would let an id be given out again.

@@ -200,3 +200,19 @@ fn references_may_come_late_change_or_form_a_circle() {
     registry.acls.0 = Some(Vec::new());
     assert_eq!(registry.call(read).status, 403);
 }
+
+#[test]
+fn the_ids_of_records_that_are_missing_at_the_end_are_not_given_out() {
+    let mut whole = Registry::default();
+    for (id, name) in [(1, "int"), (2, "long"), (3, "float")] {
+        assert_eq!(whole.register(name, &primitive(name)), id);
+    }
+    for (kept, next_id) in [(6, 4), (4, 5), (0, 7)] {
+        let mut registry = Registry::default();
+        whole.log[..kept].iter().flatten().for_each(|record| registry.append(record.clone()));
+        registry.log.resize(6, None);
+        registry.table.finish_loading(6);
+        assert_eq!(registry.table.reservation().is_some(), kept < 6);
+        assert_eq!(registry.register("new", &primitive("string")), next_id);
+    }
+}

@@ -152,6 +152,7 @@ impl Worker {
             );
         }
         if to.is_loaded && !from.is_loaded {
+            self.table.finish_loading(to.next);
             let (subjects, schemas) = (counts.subjects, counts.schemas);
             logging::info!(subjects, schemas, "the schema registry has loaded {TOPIC}");
         }
