@@ -106,6 +106,7 @@ impl Controller {
         self.allow_schema_validation(&resource.name, &before, &after)?;
         config::validate_topic_change(&self.config, &before, &after).map_err(invalid)?;
         self.keep_remote_metadata_records(&resource.name, &before, &after)?;
+        self.keep_schema_records(&resource.name, &before, &after)?;
         if self.image.topics().named(&resource.name).is_none() {
             return Err(Refusal::new(
                 ErrorKind::UnknownTopicOrPartition,

@@ -74,6 +74,7 @@ impl Controller {
         let present = topic.partition_count();
         let added = self.added(topic, request)?;
         self.keep_remote_metadata(&topic.name, "get more partitions")?;
+        self.keep_schemas(&topic.name, "one partition, or its schemas could not be loaded")?;
         if added + records.len() > NEW_PARTITIONS_MAX {
             return Err(Refusal::new(ErrorKind::PolicyViolation, TOO_MANY));
         }

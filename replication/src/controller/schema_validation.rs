@@ -1,9 +1,10 @@
 //! When a topic's schema validation may be switched on: only while every broker would enforce it.
+//! And which changes of `_schemas` are rejected, because they cannot be undone.
 
 use config::TopicConfig;
 
 use super::{Controller, ErrorKind, Refusal};
-use crate::features::VALIDATES_SCHEMAS;
+use crate::features::{SERVES_REGISTRY, VALIDATES_SCHEMAS};
 use crate::image::ConfigMap;
 use crate::names;
 
@@ -35,5 +36,36 @@ impl Controller {
             None => return Ok(()),
         };
         Err(Refusal::new(ErrorKind::InvalidConfig, why))
+    }
+
+    /// Rejects a change of configs with which retention would begin to delete schemas.
+    pub(super) fn keep_schema_records(
+        &self,
+        topic: &str,
+        before: &ConfigMap,
+        after: &ConfigMap,
+    ) -> Result<(), Refusal> {
+        let deletes =
+            |it: &ConfigMap| TopicConfig::effective(&self.config, it).cleanup_policy.delete;
+        match topic == names::SCHEMAS && deletes(after) && !deletes(before) {
+            true => self
+                .keep_schemas(topic, "cleanup.policy=compact, or retention would delete schemas"),
+            false => Ok(()),
+        }
+    }
+
+    /// Rejects a change that takes from `topic` what a broker's schema registry `needs`.
+    pub(super) fn keep_schemas(&self, topic: &str, needs: &str) -> Result<(), Refusal> {
+        let serving =
+            self.image.brokers().iter().find(|it| it.features.contains_key(SERVES_REGISTRY));
+        let Some(broker) = serving.filter(|_| topic == names::SCHEMAS) else {
+            return Ok(());
+        };
+        let why = format!(
+            "{topic} must keep {needs}. The schema registry of broker {} uses it. To change it anyway, \
+             first remove odradek.registry.listener from every broker.",
+            broker.id
+        );
+        Err(Refusal::new(ErrorKind::PolicyViolation, why))
     }
 }

@@ -15,7 +15,9 @@ use engine::ids::PartitionId;
 use replication::controller::agreement;
 use replication::controller::brokers::RegisterBroker;
 use replication::fact::Fact;
-use replication::features::{GUARDED_TIERS, SERVES_ALL_GROUPS, SERVES_TIERS, VALIDATES_SCHEMAS};
+use replication::features::{
+    GUARDED_TIERS, SERVES_ALL_GROUPS, SERVES_REGISTRY, SERVES_TIERS, VALIDATES_SCHEMAS,
+};
 use replication::image::{self, Image, directory};
 use wire::plant::Plant;
 
@@ -164,8 +166,9 @@ impl Broker {
         let node = &self.core.node;
         let tiers = if node.config.tier().is_some() { GUARDED_TIERS } else { 0 };
         let own = [(SERVES_ALL_GROUPS, 1), (SERVES_TIERS, tiers), (VALIDATES_SCHEMAS, 1)];
+        let own = own.into_iter().chain(node.config.has_registry().then_some((SERVES_REGISTRY, 1)));
         let own = own.map(|(name, max)| (name.to_owned(), image::LevelRange { min: 0, max }));
-        let own = own.into_iter().chain([agreement::listed_defaults(&node.config)]);
+        let own = own.chain([agreement::listed_defaults(&node.config)]);
         RegisterBroker {
             id: node.id,
             cluster_id: node.cluster_id.clone(),

@@ -13,6 +13,7 @@ use wire::primitives::Uuid;
 use super::*;
 use crate::schema_registry::{IdCheck, SchemaId, Strategy, Verdict};
 use crate::testing::{Client, Lines, Whole};
+use crate::tests::configs::alter;
 use crate::tests::replicas::create_named;
 use crate::tests::{fetch, produce_batch};
 
@@ -163,5 +164,26 @@ fn a_brokers_write_cache_loses_no_schema() {
         );
         node.crash(Crash::PowerLoss);
         node.boot();
+    }
+}
+
+#[test]
+fn retention_cannot_be_switched_on_under_a_registry() {
+    for (settings, code) in
+        [(&[REGISTRY][..], ErrorCode::POLICY_VIOLATION), (&[][..], ErrorCode::NONE)]
+    {
+        Whole::start(7, 1, settings).run(|rt, addr| async move {
+            let client = &mut Client::connect(&rt, addr).await;
+            assert_eq!(client.create("_schemas", 1, &[]).await, ErrorCode::NONE);
+            let (topic, set, reset, add) = ((2, "_schemas"), 0, 1, 2);
+            for (op, value) in [(set, Some("delete")), (reset, None), (add, Some("delete"))] {
+                let compact = ("cleanup.policy", set, Some("compact"));
+                assert_eq!(alter(client, topic, compact, false).await.0, ErrorCode::NONE);
+                assert_eq!(
+                    alter(client, topic, ("cleanup.policy", op, value), false).await.0,
+                    code
+                );
+            }
+        });
     }
 }
