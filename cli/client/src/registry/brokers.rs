@@ -20,7 +20,7 @@ pub(super) struct Brokers {
 #[derive(Debug, thiserror::Error)]
 enum Off {
     #[error(
-        "the cluster's schema registry is off; start a broker with \
+        "the cluster's schema registry is off, or the brokers that serve it are down; start a broker with \
          odradek.registry.listener=HOST:PORT, or give the command another registry with --registry URL"
     )]
     Disabled,
