@@ -2,6 +2,7 @@
 
 use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
 use engine::compress::Codecs;
+use engine::rt::sim::Crash;
 use futures_util::future::join_all;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
@@ -12,6 +13,7 @@ use wire::primitives::Uuid;
 use super::*;
 use crate::schema_registry::{IdCheck, SchemaId, Strategy, Verdict};
 use crate::testing::{Client, Lines, Whole};
+use crate::tests::configs::alter;
 use crate::tests::replicas::create_named;
 use crate::tests::{fetch, produce_batch};
 
@@ -148,4 +150,40 @@ fn a_registry_that_is_off_starts_for_a_check_and_creates_no_topic() {
         let found = fetch(&mut Client::connect(&rt, addr).await, "_schemas", 0, 0, 0).await;
         assert_eq!(found.0, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     });
+}
+
+#[test]
+fn a_brokers_write_cache_loses_no_schema() {
+    let settings = [REGISTRY, "odradek.durability=write-cache", "odradek.write-cache.max.ms=60000"];
+    let mut node = Whole::start(6, 1, &settings);
+    for id in 1..=6_i32 {
+        let registry = node.handle().registry;
+        assert_eq!(
+            node.run(|_, _| async move { register(&registry, &id.to_string()).await }),
+            Ok(id)
+        );
+        node.crash(Crash::PowerLoss);
+        node.boot();
+    }
+}
+
+#[test]
+fn retention_cannot_be_switched_on_under_a_registry() {
+    for (settings, code) in
+        [(&[REGISTRY][..], ErrorCode::POLICY_VIOLATION), (&[][..], ErrorCode::NONE)]
+    {
+        Whole::start(7, 1, settings).run(|rt, addr| async move {
+            let client = &mut Client::connect(&rt, addr).await;
+            assert_eq!(client.create("_schemas", 1, &[]).await, ErrorCode::NONE);
+            let (topic, set, reset, add) = ((2, "_schemas"), 0, 1, 2);
+            for (op, value) in [(set, Some("delete")), (reset, None), (add, Some("delete"))] {
+                let compact = ("cleanup.policy", set, Some("compact"));
+                assert_eq!(alter(client, topic, compact, false).await.0, ErrorCode::NONE);
+                assert_eq!(
+                    alter(client, topic, ("cleanup.policy", op, value), false).await.0,
+                    code
+                );
+            }
+        });
+    }
 }
