@@ -47,15 +47,25 @@ pub(crate) fn halves(
 pub(crate) fn message(response: &PartitionProduceResponse<'_>) -> String {
     let code = ErrorCode(response.error_code);
     let mut text = response.error_message.unwrap_or_else(|| code.message()).to_owned();
+    // Kafka's summary quotes the same errors, as a list of Java objects.
+    if text.contains("[RecordError(")
+        && response.record_errors.iter().any(|it| it.batch_index_error_message.is_some())
+    {
+        text = String::from("the batch was rejected:");
+    }
     let errors = response.record_errors.iter().take(RECORD_ERRORS_MAX);
     for error in errors.filter_map(|it| it.batch_index_error_message) {
-        // The message for invalid records already quotes the first ones.
         if !text.contains(error) {
             text = format!("{text}\n  {error}");
         }
     }
     if response.record_errors.len() > RECORD_ERRORS_MAX {
         text.push_str("\n  More records have errors");
+    }
+    if text.contains("value has no schema id") {
+        text.push_str("\n  For JSON lines, use odradek produce --encode");
+    } else if text.contains("key has no schema id") {
+        text.push_str("\n  For JSON lines, use odradek produce --encode-key");
     }
     if code == ErrorCode::INVALID_TIMESTAMP {
         text.push_str(
@@ -114,5 +124,20 @@ mod tests {
         });
         assert!(text.contains("1 is not in [7, 9]") && text.contains("clocks"), "{text}");
         assert!(text.contains("More records") && !text.contains("4 is not"), "{text}");
+    }
+
+    #[test]
+    fn equal_record_errors_are_shown_once() {
+        let errors = [0, 1].map(|batch_index| BatchIndexAndErrorMessage {
+            batch_index,
+            batch_index_error_message: Some("No key"),
+        });
+        let text = message(&PartitionProduceResponse {
+            error_code: ErrorCode::INVALID_RECORD.0,
+            error_message: Some("2 errors: [RecordError(batchIndex=0, message='No key')]"),
+            record_errors: (&errors).into(),
+            ..Default::default()
+        });
+        assert_eq!(text, "the batch was rejected:\n  No key");
     }
 }

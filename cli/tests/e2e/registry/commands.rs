@@ -87,6 +87,15 @@ fn json_lines_come_back_in_all_three_formats() {
 }
 
 #[test]
+fn usual_mistakes_get_a_remedy() {
+    let (node, _) = start();
+    output(&node, "topic create v --config confluent.value.schema.validation=true", "");
+    assert_fails(&node, "produce v", "a\n", &["rejected:", "produce --encode "]);
+    output(&node, "topic create k --config confluent.key.schema.validation=true", "");
+    assert_fails(&node, "produce k -K :", "a:b\n", &["produce --encode-key"]);
+}
+
+#[test]
 fn schemas_are_checked_deleted_and_moved_in_and_out() {
     let ((old, url), (new, _)) = (start(), start());
     let changed = ORDER.replace("long", "string");
