@@ -79,7 +79,7 @@ impl Admin {
                 ensure!(!reasons.is_empty(), error);
                 bail!("nothing was registered. {}", explain(subject, &reasons))
             }
-            entry => entry?,
+            entry => entry.map_err(with_reference_hint)?,
         };
         let (version, id) = (entry.version, entry.id);
         let text =
@@ -97,11 +97,10 @@ impl Admin {
         version: Option<i32>,
         definition: &Definition,
     ) -> Result<(bool, String)> {
-        let reasons = self.registry.check(subject, version, definition)?;
+        let reasons =
+            self.registry.check(subject, version, definition).map_err(with_reference_hint)?;
         // Every schema is compatible with a misspelt subject.
-        if self.registry.versions(subject, false).is_err_and(|it| error_code(&it) == Some(40401)) {
-            note(&format!("odradek: subject {subject:?} has no version to compare with"));
-        }
+        self.warn_if_missing(subject, "has no version to compare with");
         let is_compatible = reasons.is_empty();
         let text = match is_compatible {
             true => format!("The schema is compatible with {}.", printable(subject)),
@@ -170,6 +169,10 @@ impl Admin {
             self.registry.set_level(subject, new.map(str::to_ascii_uppercase).as_deref())?;
         }
         let own = self.registry.level(subject)?;
+        // A level may precede the first version, so a misspelt subject is no error.
+        if let Some(subject) = subject {
+            self.warn_if_missing(subject, "has no version yet");
+        }
         let is_inherited = own.is_none();
         let level = own.map_or_else(|| self.registry.effective_level(subject), Ok)?;
         let text = printable(&level) + if is_inherited { " (the global level)" } else { "" };
@@ -202,19 +205,45 @@ impl Admin {
         if self.as_json { object(members).to_string() } else { text }
     }
 
-    /// Suggests subjects in place of a missing one, which is often a topic's name.
     fn with_hint(&mut self, subject: &str, error: anyhow::Error) -> anyhow::Error {
         if error_code(&error) != Some(40401) {
             return error;
         }
-        let mut names = self.registry.subjects(false).unwrap_or_default();
-        names.retain(|it| it.starts_with(subject) || strsim::osa_distance(it, subject) <= 2);
-        let hint = match names.is_empty() {
-            true => "see odradek schema list --deleted".to_owned(),
-            false => format!("did you mean {}?", printable(&some(&names))),
-        };
+        let hint = subject_hint(&mut self.registry, subject);
         Cause::Missing.error(format!("{error:#}; {hint}"))
     }
+
+    fn warn_if_missing(&mut self, subject: &str, warning: &str) {
+        if self.registry.versions(subject, false).is_err_and(|it| error_code(&it) == Some(40401)) {
+            let hint = subject_hint(&mut self.registry, subject);
+            note(&format!("odradek: subject {subject:?} {warning}; {hint}"));
+        }
+    }
+}
+
+/// Suggests subjects in place of a missing one. Either of them is often just a topic's name.
+pub(super) fn subject_hint(registry: &mut Registry, subject: &str) -> String {
+    let topic = subject.strip_suffix("-value");
+    let mut names = registry.subjects(false).unwrap_or_default();
+    names.retain(|it| {
+        it.starts_with(subject)
+            || topic == Some(it.as_str())
+            || strsim::osa_distance(it, subject) <= 2
+    });
+    match names.is_empty() {
+        true => "see odradek schema list --deleted".to_owned(),
+        false => format!("did you mean {}?", printable(&some(&names))),
+    }
+}
+
+/// The registry's message is for any client, and so names no option.
+fn with_reference_hint(error: anyhow::Error) -> anyhow::Error {
+    let text = format!("{error:#}");
+    if error_code(&error) != Some(42201) || !text.contains("a reference") {
+        return error;
+    }
+    let hint = "To refer to another schema, register it first, and add --reference NAME=SUBJECT";
+    Cause::of(&error).error(format!("{text}\n  {hint}"))
 }
 
 pub(super) fn strings(texts: &[String]) -> Json {

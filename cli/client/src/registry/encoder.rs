@@ -5,7 +5,8 @@ use operations::words::printable;
 use schemas::framing::{SchemaId, write_indexes, write_prefix};
 use schemas::{Format, Schema};
 
-use super::calls::Registry;
+use super::admin::subject_hint;
+use super::calls::{Registry, error_code};
 
 /// Encodes by one version of a subject, which it fetches once.
 #[derive(Debug)]
@@ -24,7 +25,14 @@ impl Encoder {
         message: Option<&str>,
     ) -> Result<Self> {
         let context = || format!("cannot encode by subject {subject:?}");
-        let entry = registry.entry(subject, version, false).with_context(context)?;
+        let entry = match registry.entry(subject, version, false) {
+            Err(error) if error_code(&error) == Some(40401) => bail!(
+                "there is no subject {subject:?} to encode by; {}\n  Add it with odradek schema \
+                 register, or name another with --subject or --key-subject",
+                subject_hint(registry, subject)
+            ),
+            entry => entry.with_context(context)?,
+        };
         ensure!(
             entry.definition.rule_set.is_none(),
             "subject {subject:?} has rules, which may encrypt fields; only Confluent's serializers apply them"

@@ -93,6 +93,16 @@ fn usual_mistakes_get_a_remedy() {
     assert_fails(&node, "produce v", "a\n", &["rejected:", "produce --encode "]);
     output(&node, "topic create k --config confluent.key.schema.validation=true", "");
     assert_fails(&node, "produce k -K :", "a:b\n", &["produce --encode-key"]);
+
+    output(&node, "schema register orders -", ORDER);
+    assert_fails(&node, "produce orders --encode", "", &["mean orders?", "schema register"]);
+    for (line, input) in [("check order -", ORDER), ("compatibility order --set FULL", "")] {
+        let Finished { status, err, .. } = run(&node, &format!("schema {line}"), input);
+        assert!(status.success() && err.contains("mean orders?"), "{line}: {err}");
+    }
+    for line in ["schema check orders -", "schema register orders -"] {
+        assert_fails(&node, line, &ORDER.replace("long", "Money"), &["Money", "--reference"]);
+    }
 }
 
 #[test]
