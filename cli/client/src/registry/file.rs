@@ -65,9 +65,24 @@ fn definition(bytes: &[u8], format: Option<Format>) -> Result<Definition> {
         (None, Err(why)) if text.trim_start().starts_with(['{', '[', '"']) => {
             return Err(why.into());
         }
+        (None, Err(_)) if after_comments(&text).starts_with(['{', '[', '"']) => {
+            bail!("it is JSON with a comment; remove that, or for Avro add --format avro")
+        }
         (None, Err(_)) => Format::Protobuf,
     };
     Ok(Definition::new(format, text))
+}
+
+fn after_comments(mut text: &str) -> &str {
+    loop {
+        text = text.trim_start();
+        let end = match text.get(..2) {
+            Some("//") => "\n",
+            Some("/*") => "*/",
+            _ => return text,
+        };
+        text = text[2..].split_once(end).map_or("", |it| it.1);
+    }
 }
 
 /// `None` for what both languages have, such as `{"type":"string"}`.
@@ -117,7 +132,8 @@ mod tests {
                 Definition::new(format, text.to_owned())
             );
         }
-        let wrong: [(&[u8], &str); 4] = [
+        let wrong: [(&[u8], &str); 5] = [
+            (b"// a\n/* b */ {}", "JSON with a comment"),
             (b" \n", "empty"),
             (b"{\n\xfc", "line 2"),
             (b"Obj\x01", "Avro data"),
