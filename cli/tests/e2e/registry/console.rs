@@ -63,6 +63,8 @@ fn each_user_decodes_with_the_schemas_that_acls_allow() {
     let text = |rest: &str| alice.text(&format!("/topics/shop/records{rest}")).1;
     assert_eq!(text("/0/0?download=value").as_bytes(), [0, 0, 0, 0, open, 14]);
     assert!(text("?download=csv&decode=true&offset=0").contains(r#"{""total"":7}"#));
+    assert!(text("/0/0").contains("JSON, decoded from 6"));
+    assert!(admin.text("/topics/shop/send").1.contains("produce --encode"));
     let page = text("/0/2");
     for part in ["does not match", "00 00 00 00", "/schemas/shop-value/versions/1"] {
         assert!(page.contains(part), "{part}: {page}");

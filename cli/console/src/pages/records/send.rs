@@ -27,6 +27,7 @@ pub(crate) fn send(request: &Request<'_>, topic: &str) -> Result<Response> {
         .text("key", "Key")
         .hint("Leave it empty for a record without a key.")
         .lines("value", "Value")
+        .hint("It is sent as it is. To encode JSON by a schema, use odradek produce --encode.")
         .checkbox("tombstone", "Send a null value (a tombstone)")
         .lines("header_lines", "Headers")
         .hint("One KEY=VALUE on each line.")

@@ -131,6 +131,9 @@ fn card(
         _ => ("Hex", value::hex_dump(&field.bytes[..field.size.min(HEX_BYTES_MAX)]), HEX_BYTES_MAX),
     };
     let is_cut = most < if kind == "JSON" { json_size } else { field.size };
+    // The size and the download are those of the original bytes.
+    let is_decoded = kind == "JSON" && decoded.and_then(Decoded::text).is_some();
+    let before_size = if is_decoded { ", decoded from " } else { ", " };
     let url = request.path_url();
     let views = [
         ("JSON", url.clone(), has_json),
@@ -140,7 +143,7 @@ fn card(
     html! {
         section.card #(name) {
             header {
-                h2 { (title) " " span.faint { (kind) ", " (size(field.size as i64)) } }
+                h2 { (title) " " span.faint { (kind) (before_size) (size(field.size as i64)) } }
                 .buttons {
                     @for (label, link, is_possible) in &views {
                         @if *is_possible && *label != kind { a.button.small href=(link) { (label) } }
