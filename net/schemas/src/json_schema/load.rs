@@ -1,11 +1,10 @@
 //! Turns documents into nodes. It works off queues, so references cannot exhaust the stack.
 
-use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::{mem, ptr, slice};
 
-use cold::Sort;
+use cold::{BTreeMap, BTreeSet, Sort};
 
 use super::decimal::{self, Decimal};
 use super::keywords::{Draft, Takes, implied_type, is_schema};
@@ -78,11 +77,11 @@ struct Source<'a> {
 struct Loader<'a> {
     nodes: Vec<Node>,
     sources: Vec<Source<'a>>,
-    by_address: HashMap<*const Json, NodeId>,
+    by_address: BTreeMap<*const Json, NodeId>,
     /// Documents by URI, and anchors as `RESOURCE#NAME`.
-    names: HashMap<String, NodeId>,
+    names: BTreeMap<String, NodeId>,
     /// The positions of the members of the objects that pointers have passed through.
-    members: HashMap<*const Json, HashMap<String, usize>>,
+    members: BTreeMap<*const Json, BTreeMap<String, usize>>,
     unread: Vec<NodeId>,
     references: Vec<(NodeId, String)>,
     value_bytes_left: usize,
@@ -202,7 +201,7 @@ impl<'a> Loader<'a> {
             (Takes::Array, _) => self.values(set(json, canonical))?,
             (Takes::Strings | Takes::Types, _) => Value::Set(set(json, string)),
             (Takes::Schemas | Takes::SchemaOrSchemas, Json::Array(items)) => {
-                let (mut list, mut seen) = (Vec::new(), HashSet::new());
+                let (mut list, mut seen) = (Vec::new(), BTreeSet::new());
                 let is_set = keyword.ends_with("Of") && items.len() > 1;
                 for (at, item) in items.iter().enumerate() {
                     if !is_set || seen.insert(self.combined_text(item)?) {

@@ -8,9 +8,10 @@ mod combined;
 mod containers;
 mod scalars;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::{fmt, mem};
 
+use cold::BTreeMap;
 use regex::bytes::Regex;
 
 use super::model::{Node, NodeId, Shape, Type};
@@ -48,7 +49,7 @@ pub(super) fn can_read(
     comparison.reasons
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Pair {
     reader: NodeId,
     writer: NodeId,
@@ -73,14 +74,14 @@ struct Comparison<'a> {
     /// Inside `not`, the two schemas swap their roles.
     is_swapped: bool,
     verdicts: Vec<Verdict>,
-    by_pair: HashMap<Pair, usize>,
+    by_pair: BTreeMap<Pair, usize>,
     /// Verdicts to check, with their paths in the last pass.
     queue: VecDeque<(usize, String)>,
     current: usize,
     /// The current path, in the last pass only.
     path: Option<String>,
     reasons: Vec<Incompatibility>,
-    patterns: HashMap<&'a str, Option<Regex>>,
+    patterns: BTreeMap<&'a str, Option<Regex>>,
     steps: usize,
 }
 
