@@ -64,8 +64,7 @@ pub(in crate::tier) async fn read(
             return Err(Failure::network(format!("its leader returns no batch at offset {from}")));
         }
     }
-    packer.close_batch();
-    Ok(Some(packer.log))
+    Ok(Some(packer.finish()))
 }
 
 pub(in crate::tier) fn fetch(
@@ -90,7 +89,7 @@ pub(in crate::tier) fn fetch(
 
 /// Collects the records from offset `next` up to `end`.
 #[derive(Default)]
-struct Packer {
+pub(in crate::tier) struct Packer {
     log: BackupLog,
     batch: Option<BatchBuilder>,
     next: i64,
@@ -134,17 +133,30 @@ impl Packer {
             if !(self.next..self.end).contains(&offset) || self.is_too_large() {
                 continue;
             }
-            let base_offset = Offset(self.log.offsets.len() as i64);
-            let options = BatchOptions { base_offset, ..BatchOptions::default() };
-            let builder = self.batch.get_or_insert_with(|| BatchBuilder::new(options));
             let headers = &record.headers.map(|it| (it.key, it.value)).collect::<Vec<_>>();
-            builder.push(&NewRecord { timestamp, key: record.key, value: record.value, headers });
-            self.log.offsets.push(offset);
-            if builder.size() >= BATCH_BYTES {
-                self.close_batch();
-            }
+            self.push(
+                offset,
+                &NewRecord { timestamp, key: record.key, value: record.value, headers },
+            );
         }
         Ok(())
+    }
+
+    /// Adds the record that was at `offset`.
+    pub(in crate::tier) fn push(&mut self, offset: i64, record: &NewRecord<'_>) {
+        let base_offset = Offset(self.log.offsets.len() as i64);
+        let options = BatchOptions { base_offset, ..BatchOptions::default() };
+        let builder = self.batch.get_or_insert_with(|| BatchBuilder::new(options));
+        builder.push(record);
+        self.log.offsets.push(offset);
+        if builder.size() >= BATCH_BYTES {
+            self.close_batch();
+        }
+    }
+
+    pub(in crate::tier) fn finish(mut self) -> BackupLog {
+        self.close_batch();
+        self.log
     }
 
     fn close_batch(&mut self) {

@@ -6,6 +6,7 @@ use engine::ids::{Offset, PartitionId, ProducerEpoch, ProducerId, TopicId};
 use replication::controller::restore::{Restore, RestoreStep};
 use replication::cores::PartitionKey;
 use replication::image::ResourceKind;
+use replication::names::SCHEMAS;
 use wire::error_code::ErrorCode;
 use wire::record::backup::{BackupLog, BackupTopic, RestoredSetting, phase};
 use wire::record::metadata::{ConfigRecord, MetadataRecord};
@@ -13,6 +14,7 @@ use wire::record::metadata::{ConfigRecord, MetadataRecord};
 use super::apply::{commit, leader, persist};
 use super::losses::Times;
 use super::plan::{Plan, Topic, config};
+use super::schema_log;
 use crate::broker::append::append_batch;
 use crate::calls::Failure;
 use crate::tier::backup::{is_tiered, records};
@@ -63,7 +65,19 @@ pub(super) fn plan(
         let record = MetadataRecord::from(record).to_bytes(0).map_err(|error| error.to_string())?;
         topic.later.push(RestoredSetting { record });
     }
-    Ok(Topic { saved: old.logs, ..topic })
+    let mut saved = old.logs;
+    if name == SCHEMAS && saved.len() == 1 {
+        match schema_log::adapt(&saved[0]) {
+            Ok(log) => saved[0] = log,
+            Err(why) => {
+                let text = format!(
+                    "a registry may skip schemas of {name} or repeat their ids, because {why}; check them before clients start"
+                );
+                report.problem("renumbered_schemas", text);
+            }
+        }
+    }
+    Ok(Topic { saved, ..topic })
 }
 
 pub(super) async fn restore(job: Job<'_>, restore: &Restore, plan: &Plan) -> Result<(), String> {

@@ -16,6 +16,7 @@ mod losses;
 mod partition;
 mod plan;
 mod rebuild;
+mod schema_log;
 mod source;
 #[cfg(test)]
 mod tests;

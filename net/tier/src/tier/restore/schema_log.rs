@@ -1,0 +1,109 @@
+//! Adds `NOOP` records, which every schema registry accepts, to the saved records of `_schemas`.
+//!
+//! Redpanda's records are valid only at the offset in their key, so the gaps before them are filled. And
+//! restored segments can carry ids that are newer than the backup, so the last record reserves the next ids.
+
+use engine::batch::builder::NewRecord;
+use engine::batch::header::Batches;
+use engine::batch::records::Records;
+use wire::record::backup::BackupLog;
+
+use crate::tier::backup::records::Packer;
+
+/// The result depends only on `log`, so that a repeated restore recognizes its batches.
+pub(super) fn adapt(log: &BackupLog) -> Result<BackupLog, String> {
+    let mut last_fixed = 0;
+    each(log, &mut |offset, record| {
+        if number(record.key, "\"seq\"").is_some() {
+            last_fixed = offset;
+        }
+    })?;
+    if last_fixed > FIXED_OFFSET_MAX {
+        return Err(format!(
+            "a record of Redpanda needs offset {last_fixed}, and the limit is {FIXED_OFFSET_MAX}"
+        ));
+    }
+    let (mut packer, mut next, mut highest, mut timestamp) = (Packer::default(), 0_i64, 0_i32, 0);
+    each(log, &mut |offset, record| {
+        timestamp = record.timestamp;
+        for gap in next..offset.min(last_fixed) {
+            packer.push(gap, &NewRecord { timestamp, key: Some(FILLER), ..NewRecord::default() });
+        }
+        packer.push(offset, record);
+        next = offset + 1;
+        let id = number(record.value, "\"id\"").max(number(record.value, "\"highestId\""));
+        highest = highest.max(id.unwrap_or(0));
+    })?;
+    let value =
+        format!("{{\"highestId\":{}}}", highest.checked_add(RESERVED_IDS).unwrap_or(highest));
+    let (key, value) = (Some(RESERVATION), Some(value.as_bytes()));
+    packer.push(next, &NewRecord { timestamp, key, value, ..NewRecord::default() });
+    Ok(packer.finish())
+}
+
+/// Visits the records, which a backup never compresses, with their original offsets.
+fn each(log: &BackupLog, visit: &mut dyn FnMut(i64, &NewRecord<'_>)) -> Result<(), String> {
+    let mut offsets = log.offsets.iter();
+    for batch in Batches::new(&log.batches) {
+        let batch = batch.map_err(|error| error.to_string())?;
+        if !batch.checksum_holds() {
+            return Err("a batch does not match its checksum".to_owned());
+        }
+        let records = Records::new(batch.payload(), batch.records_count);
+        for record in records.map_err(|error| error.to_string())? {
+            let record = record.map_err(|error| error.to_string())?;
+            let offset = *offsets.next().ok_or("a record has no offset")?;
+            let timestamp = record.timestamp(&batch);
+            let headers = &record.headers.map(|it| (it.key, it.value)).collect::<Vec<_>>();
+            visit(offset, &NewRecord { timestamp, key: record.key, value: record.value, headers });
+        }
+    }
+    Ok(())
+}
+
+/// The first number in a field of this quoted name. A schema's text cannot match: its quotes are escaped.
+fn number(json: Option<&[u8]>, name: &str) -> Option<i32> {
+    str::from_utf8(json?).ok()?.split(name).skip(1).find_map(|rest| {
+        let rest = rest.trim_start().strip_prefix(':')?.trim_start();
+        rest.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
+    })
+}
+
+const FILLER: &[u8] = br#"{"keytype":"NOOP","magic":0}"#;
+/// The spelling under which our registry keeps the highest id.
+const RESERVATION: &[u8] = br#"{"keytype":"NOOP", "magic":0}"#;
+const RESERVED_IDS: i32 = 10_000;
+/// Limits the memory for fillers.
+const FIXED_OFFSET_MAX: i64 = 1_000_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn saved(records: &[(i64, &str, &str)]) -> BackupLog {
+        let mut packer = Packer::default();
+        for (offset, key, value) in records {
+            let (key, value) = (Some(key.as_bytes()), Some(value.as_bytes()));
+            packer.push(*offset, &NewRecord { key, value, ..NewRecord::default() });
+        }
+        packer.finish()
+    }
+
+    #[test]
+    fn redpandas_records_keep_their_offsets() {
+        let log = saved(&[(1, "{}", ""), (4, r#"{"subject":"seq","seq":4}"#, ""), (9, "{}", "")]);
+        assert_eq!(adapt(&log).expect("a valid log").offsets, [0, 1, 2, 3, 4, 9, 10]);
+        assert!(adapt(&saved(&[(FIXED_OFFSET_MAX + 1, r#"{"seq":1}"#, "")])).is_err());
+    }
+
+    #[test]
+    fn the_ids_after_the_backup_are_reserved() {
+        let key = str::from_utf8(RESERVATION).expect("ASCII");
+        for value in [r#"{"schema":"{\"id\":99}","id": 7}"#, r#"{"highestId":7}"#] {
+            let records =
+                [(2, "a", value), (5, "b", r#"{"id":3}"#), (6, key, r#"{"highestId":10007}"#)];
+            let log = adapt(&saved(&records[..2])).expect("a valid log");
+            assert_eq!(log.batches, saved(&records).batches);
+        }
+    }
+}
