@@ -21,6 +21,15 @@ use crate::cluster::Cluster;
 use crate::conn::{Refusal, check_with};
 use crate::partitions::{TopicPartition, by_topic};
 
+/// What else is lost with the records of a topic, if it is the schema registry's.
+#[must_use]
+pub fn schema_loss(topic: &str) -> Option<&'static str> {
+    (topic == "_schemas").then_some(
+        "_schemas is the schema registry's topic. Without its schemas, records that use them cannot be \
+         decoded, and their ids may be given to other schemas.",
+    )
+}
+
 /// A topic to create.
 #[derive(Debug, Clone, Copy)]
 pub struct NewTopic<'a> {

@@ -80,6 +80,9 @@ fn delete(cluster: &mut Cluster, names: &[String], if_exists: bool) -> Result<()
             outcome => {
                 outcome.map_err(|error| missing::explain(cluster, name, error))?;
                 println!("Deleted topic {name}.");
+                if let Some(loss) = topics::schema_loss(name) {
+                    eprintln!("odradek: warning: {loss} Import them before a broker restarts.");
+                }
             }
         }
     }

@@ -121,3 +121,20 @@ fn records_stay_readable_without_a_registry() {
     let (status, page) = other.text("/topics/shop/records/0/0");
     assert!(status == 200 && page.contains("00 01 0e") && page.contains("cannot reach"), "{page}");
 }
+
+#[test]
+fn deleting_the_schemas_says_what_is_lost() {
+    if Need::Curl.is_missing() {
+        return;
+    }
+    let (console, listener) = Console::reserve();
+    let node = Broker::own(&[&listener]);
+    create_topic(node.address(), "_schemas", 1, &[]);
+    for action in ["delete", "empty"] {
+        let (_, body) = console.post(&format!("/topics/_schemas/{action}"), &json!({}));
+        assert!(body.to_string().contains("cannot be decoded"), "{body}");
+    }
+    let mut command = Command::new(binary());
+    command.args(["topic", "delete", "_schemas", "--bootstrap-server", node.address()]);
+    assert!(process::run(command, b"", LIMIT).err.contains("cannot be decoded"));
+}

@@ -150,6 +150,7 @@ pub(crate) fn delete(request: &Request<'_>, topic: &str) -> Result<Response> {
             true => "This topic is internal. Groups or transactions may lose their state for good.",
             false => "All records of this topic will be deleted. This cannot be undone.",
         };
+        let danger = topics::schema_loss(topic).unwrap_or(danger);
         let plan = Plan::new(command(request, "delete", topic, &[]), move || {
             topics::delete_exactly(&mut cluster, topic, id)?;
             settle(&mut cluster, |it| !it.find_without_hint(topic).is_ok_and(|it| it.id == id));

@@ -1,6 +1,6 @@
 //! Deletes a topic's records, and keeps the topic.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use client::cluster::Cluster;
 use client::offsets::{EARLIEST, LATEST};
 use client::partitions::TopicPartition;
@@ -31,6 +31,9 @@ pub(crate) fn empty(request: &Request<'_>, topic: &str) -> Result<Response> {
             !is_internal(topic),
             "topic {topic} is internal, and the cluster needs its records"
         );
+        if let Some(loss) = topics::schema_loss(topic) {
+            bail!("{loss} Delete subjects instead");
+        }
         let starts = offsets_at(&mut cluster, &found, EARLIEST)?;
         let mut ends = offsets_at(&mut cluster, &found, LATEST)?;
         if let Some(text) = request.params.raw("plan") {
