@@ -702,6 +702,16 @@ fn a_registry_that_cannot_follow_its_topic_is_one_failure() {
 }
 
 #[test]
+fn a_warning_about_schemas_is_shown_once() {
+    let mut survey = healthy();
+    facts_of(&mut survey, 1).registry_failure = Some("warning: a; fix: b".into());
+    facts_of(&mut survey, 2).registry_failure =
+        Some("warning: c; fix: d\nwarning: a; fix: b".into());
+    let status = judge(&survey);
+    assert_eq!((status.verdict(), kinds(&status)), ("well", vec!["schemas", "schemas"]));
+}
+
+#[test]
 fn a_retention_of_the_remote_metadata_is_a_risk_if_a_broker_may_apply_it() {
     let mut survey = healthy();
     for (id, verdict) in [(1, "at risk"), (2, "at risk"), (3, "well")] {

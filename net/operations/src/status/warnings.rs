@@ -20,6 +20,7 @@ pub(super) fn of(survey: &Survey, nodes: &[Node], counts: &Counts, now_ms: i64) 
         problems.extend(certificate(facts, now_ms));
     }
     problems.extend(registry(survey));
+    problems.extend(schema_warnings(survey));
     problems.extend(versions(survey));
     problems.extend(ignored_settings(survey));
     problems.extend(clocks(survey));
@@ -38,7 +39,9 @@ pub(super) fn of(survey: &Survey, nodes: &[Node], counts: &Counts, now_ms: i64) 
 }
 
 fn registry(survey: &Survey) -> Option<Problem> {
-    let failing = || survey.nodes.values().flatten().filter(|it| it.registry_failure.is_some());
+    let fails =
+        |it: &Facts| it.registry_failure.as_ref().is_some_and(|why| !why.starts_with(WARNING));
+    let failing = || survey.nodes.values().flatten().filter(|it| fails(it));
     let why = failing().next()?.registry_failure.as_ref()?;
     let text = format!(
         "the schema registry fails on node {}: {why}",
@@ -46,6 +49,21 @@ fn registry(survey: &Survey) -> Option<Problem> {
     );
     let fix = "give _schemas one compacted partition, and a leader that the brokers can read from";
     Some(Level::Failing.problem("registry-fails", text, fix))
+}
+
+/// Begins each line of a `registry_failure` that is only a warning.
+const WARNING: &str = "warning: ";
+
+fn schema_warnings(survey: &Survey) -> Vec<Problem> {
+    let mut problems: Vec<Problem> = Vec::new();
+    let reports = survey.nodes.values().flatten().filter_map(|it| it.registry_failure.as_deref());
+    let lines = reports.flat_map(str::lines);
+    for (text, fix) in lines.filter_map(|it| it.strip_prefix(WARNING)?.split_once("; fix: ")) {
+        if problems.iter().all(|it| it.text != text) {
+            problems.push(Level::Warning.problem("schemas", text.to_owned(), fix));
+        }
+    }
+    problems
 }
 
 fn cordon(survey: &Survey, id: i32) -> Problem {

@@ -11,6 +11,7 @@ mod cluster;
 mod groups;
 mod past;
 mod replicas;
+mod schema_warnings;
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -102,7 +103,7 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
     if wants(section::DIRS | section::REPLICAS) {
         response.store = cx.core.engine.tier().map(|tier| tier.config.place());
         response.remote_metadata_expiry = cx.core.tier.metadata_expiry();
-        response.registry_failure = cx.core.registry.failure();
+        response.registry_failure = schema_warnings::or_failure(&viewer);
     }
     cx.core.rt.yield_now().await;
     response.throttle_time_ms = cx.throttle_ms();
