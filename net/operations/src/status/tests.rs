@@ -704,9 +704,10 @@ fn a_registry_that_cannot_follow_its_topic_is_one_failure() {
 #[test]
 fn a_warning_about_schemas_is_shown_once() {
     let mut survey = healthy();
-    facts_of(&mut survey, 1).registry_failure = Some("warning: a; fix: b".into());
-    facts_of(&mut survey, 2).registry_failure =
-        Some("warning: c; fix: d\nwarning: a; fix: b".into());
+    let led =
+        |topic: &str| wire::msg::describe_facts::OlderLeader { topic: topic.into(), broker_id: 3 };
+    facts_of(&mut survey, 1).older_leaders = vec![led("t")];
+    facts_of(&mut survey, 2).older_leaders = vec![led("_schemas"), led("t")];
     let status = judge(&survey);
     assert_eq!((status.verdict(), kinds(&status)), ("well", vec!["schemas", "schemas"]));
 }

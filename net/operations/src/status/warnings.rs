@@ -20,7 +20,7 @@ pub(super) fn of(survey: &Survey, nodes: &[Node], counts: &Counts, now_ms: i64) 
         problems.extend(certificate(facts, now_ms));
     }
     problems.extend(registry(survey));
-    problems.extend(schema_warnings(survey));
+    problems.extend(older_leaders(survey));
     problems.extend(versions(survey));
     problems.extend(ignored_settings(survey));
     problems.extend(clocks(survey));
@@ -39,9 +39,7 @@ pub(super) fn of(survey: &Survey, nodes: &[Node], counts: &Counts, now_ms: i64) 
 }
 
 fn registry(survey: &Survey) -> Option<Problem> {
-    let fails =
-        |it: &Facts| it.registry_failure.as_ref().is_some_and(|why| !why.starts_with(WARNING));
-    let failing = || survey.nodes.values().flatten().filter(|it| fails(it));
+    let failing = || survey.nodes.values().flatten().filter(|it| it.registry_failure.is_some());
     let why = failing().next()?.registry_failure.as_ref()?;
     let text = format!(
         "the schema registry fails on node {}: {why}",
@@ -51,16 +49,19 @@ fn registry(survey: &Survey) -> Option<Problem> {
     Some(Level::Failing.problem("registry-fails", text, fix))
 }
 
-/// Begins each line of a `registry_failure` that is only a warning.
-const WARNING: &str = "warning: ";
-
-fn schema_warnings(survey: &Survey) -> Vec<Problem> {
+fn older_leaders(survey: &Survey) -> Vec<Problem> {
     let mut problems: Vec<Problem> = Vec::new();
-    let reports = survey.nodes.values().flatten().filter_map(|it| it.registry_failure.as_deref());
-    let lines = reports.flat_map(str::lines);
-    for (text, fix) in lines.filter_map(|it| it.strip_prefix(WARNING)?.split_once("; fix: ")) {
+    for leader in survey.nodes.values().flatten().flat_map(|it| &it.older_leaders) {
+        let (id, topic) = (leader.broker_id, leader.topic.as_str());
+        let effect = match topic {
+            replication::names::SCHEMAS => "schemas can only be read",
+            _ => "its schema ids are not validated",
+        };
+        let text =
+            format!("broker {id} runs Kafka or an older release and leads {topic}, so {effect}");
         if problems.iter().all(|it| it.text != text) {
-            problems.push(Level::Warning.problem("schemas", text.to_owned(), fix));
+            let fix = format!("upgrade it, or run odradek node drain {id}");
+            problems.push(Level::Warning.problem("schemas", text, fix));
         }
     }
     problems

@@ -145,6 +145,15 @@ wire! {
         remote_metadata_expiry: Option<String> [0.., tag 10] = None,
         /// Why the node's schema registry cannot follow `_schemas`. It comes with `dirs` or `replicas`.
         registry_failure: Option<String> [0.., tag 11] = None,
+        /// `_schemas` and one validated topic, if Kafka or an older release leads them. It comes with
+        /// `dirs` or `replicas`.
+        older_leaders: Vec<OlderLeader> [0.., tag 12],
+    }
+
+    /// A leader that neither appends schemas nor validates their ids.
+    struct OlderLeader {
+        topic: String,
+        broker_id: i32,
     }
 
     /// Remote segments that belong to no tiered topic.

@@ -9,9 +9,9 @@ mod causes;
 mod clients;
 mod cluster;
 mod groups;
+mod older_leaders;
 mod past;
 mod replicas;
-mod schema_warnings;
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -103,7 +103,8 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
     if wants(section::DIRS | section::REPLICAS) {
         response.store = cx.core.engine.tier().map(|tier| tier.config.place());
         response.remote_metadata_expiry = cx.core.tier.metadata_expiry();
-        response.registry_failure = schema_warnings::or_failure(&viewer);
+        response.registry_failure = cx.core.registry.failure();
+        response.older_leaders = older_leaders::of(&viewer);
     }
     cx.core.rt.yield_now().await;
     response.throttle_time_ms = cx.throttle_ms();
