@@ -23,6 +23,7 @@ use futures_util::stream::FuturesUnordered;
 use replication::controller::restore;
 use replication::cores::PartitionKey;
 use replication::fact::Fact;
+use replication::features::SERVES_REGISTRY;
 use replication::image::{self, ConfigResource, Delta, Image, ResourceKind, Topic, directory};
 use replication::names::SCHEMAS;
 
@@ -212,6 +213,10 @@ pub(crate) fn effective(published: &Published, topic: &Topic) -> TopicConfig {
     } else if &*topic.name == SCHEMAS {
         // Producers keep using an id that a power loss has freed for another schema.
         config.odradek_durability = Durability::Sync;
+        // The controller guards the topic's own policy, but not one that it inherits.
+        if published.image.brokers().iter().any(|it| it.features.contains_key(SERVES_REGISTRY)) {
+            (config.retention_ms, config.retention_bytes) = (None, None);
+        }
     }
     config
 }

@@ -187,3 +187,19 @@ fn retention_cannot_be_switched_on_under_a_registry() {
         });
     }
 }
+
+#[test]
+fn an_inherited_retention_deletes_no_schema_under_a_registry() {
+    let settings = ["log.retention.ms=1000", "log.retention.check.interval.ms=5000", REGISTRY];
+    for (settings, code) in
+        [(&settings[..], ErrorCode::NONE), (&settings[..2], ErrorCode::OFFSET_OUT_OF_RANGE)]
+    {
+        Whole::start(8, 1, settings).run(|rt, addr| async move {
+            let client = &mut Client::connect(&rt, addr).await;
+            create_named(client, "_schemas", &[1], &[]).await;
+            assert_eq!(produce_batch(client, "_schemas", 0, &noop()).await, (ErrorCode::NONE, 0));
+            rt.sleep(Duration::from_secs(120)).await;
+            assert_eq!(fetch(client, "_schemas", 0, 0, 0).await.0, code);
+        });
+    }
+}
