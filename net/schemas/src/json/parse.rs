@@ -5,11 +5,11 @@ use cold::BTreeMap;
 use super::{Json, MAX_DEPTH};
 use crate::Error;
 
-/// Up to this many keys, a search for a repeated one is cheaper than a hash table.
+/// Up to this many keys, a search for a repeated one is cheaper than a map.
 const FEW_KEYS: usize = 16;
 
 pub(super) fn document(text: &str) -> Result<Json, Error> {
-    let mut parser = Parser { text, at: 0, unescaped: String::new() };
+    let mut parser = Parser { text, at: 0, unescaped: Vec::new() };
     let value = parser.value(0)?;
     match parser.skip_spaces() {
         None => Ok(value),
@@ -22,7 +22,7 @@ struct Parser<'a> {
     /// Always at the start of a character.
     at: usize,
     /// Is reused, so that each string is allocated at its exact size.
-    unescaped: String,
+    unescaped: Vec<u8>,
 }
 
 impl Parser<'_> {
@@ -151,29 +151,30 @@ impl Parser<'_> {
     fn string(&mut self) -> Result<String, Error> {
         self.at += 1;
         self.unescaped.clear();
-        let bytes = self.text.as_bytes();
         loop {
-            let mut end = self.at;
-            while end < bytes.len() && !matches!(bytes[end], b'"' | b'\\' | ..0x20) {
-                end += 1;
+            // A schema within a string has an escaped quote every few bytes, so to copy runs would be slower.
+            let mut text = &self.text.as_bytes()[self.at..];
+            while let [byte @ (b' ' | b'!' | b'#'..=b'[' | b']'..), rest @ ..]
+            | [b'\\', byte @ b'"', rest @ ..] = text
+            {
+                self.unescaped.push(*byte);
+                text = rest;
             }
-            let plain = &self.text[self.at..end];
-            self.at = end;
+            self.at = self.text.len() - text.len();
             if self.take(b'"') {
-                return Ok([&self.unescaped, plain].concat());
+                return Ok(str::from_utf8(&self.unescaped).expect("whole characters").to_owned());
             }
             if !self.take(b'\\') {
                 return Err(self.expected("a closing quote"));
             }
             let escaped = self.escape()?;
-            self.unescaped.push_str(plain);
-            self.unescaped.push(escaped);
+            self.unescaped.extend_from_slice(escaped.encode_utf8(&mut [0; 4]).as_bytes());
         }
     }
 
     fn escape(&mut self) -> Result<char, Error> {
         let byte = match self.peek() {
-            Some(byte @ (b'"' | b'\\' | b'/')) => byte,
+            Some(byte @ (b'\\' | b'/')) => byte,
             Some(b'n') => b'\n',
             Some(b'r') => b'\r',
             Some(b't') => b'\t',
