@@ -218,6 +218,35 @@ fn a_check_deletes_an_object_without_a_manifest_only_if_a_segment_has_its_bytes(
 }
 
 #[test]
+fn a_check_keeps_the_duplicate_of_a_damaged_segment() {
+    let (broker, bucket) = on_a_directory_with(&[]);
+    create_topic(broker.address(), "history", 1, &TIERED);
+    fill(broker.address(), "history", 0..150);
+    await_offload(&broker, "history");
+    // Fills the cache.
+    assert_records(broker.address(), "history", 0..150);
+    let (folder, start) = (folder_of_history(&bucket).join("0"), format!("{:020}-", 0));
+    let old = fs::read_dir(&folder).expect("it is there").flatten().find_map(|it| {
+        Some(it.file_name().to_str()?.strip_prefix(&start)?.strip_suffix(".log")?.to_owned())
+    });
+    let (old, new) = (&old.expect("the first segment"), &Uuid([5; 16]).to_string());
+    let path = |id: &str, kind: &str| folder.join(format!("{start}{id}.{kind}"));
+    for kind in ["log", "indexes"] {
+        fs::copy(path(old, kind), path(new, kind)).expect("writable");
+    }
+    let manifest = fs::read_to_string(path(old, "rsm-manifest")).expect("readable");
+    fs::write(path(new, "rsm-manifest"), manifest.replace(old, new)).expect("writable");
+    let whole = fs::read(path(old, "log")).expect("readable");
+    let mut flipped = whole.clone();
+    flipped[100] ^= 1;
+    for (bytes, is_kept) in [(&whole[..100], true), (&flipped[..], true), (&whole[..], false)] {
+        fs::write(path(old, "log"), bytes).expect("writable");
+        let (_, report) = tier(broker.address(), "check --delete-unknown");
+        assert_eq!(path(new, "log").exists(), is_kept, "{report}");
+    }
+}
+
+#[test]
 fn a_rebuild_records_the_segments_that_match_the_log() {
     let (mut broker, _bucket) = on_a_directory_with(&[]);
     let address = &broker.address().to_owned();

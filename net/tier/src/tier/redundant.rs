@@ -1,9 +1,10 @@
 //! Proves that recorded segments have the records of an unknown one. Equal offsets and leader epochs do not,
 //! because a node on an old backup uses both again.
 
-use engine::batch::header::LENGTH_PREFIX_BYTES;
+use engine::batch::header::{Batches, LENGTH_PREFIX_BYTES};
 use engine::rt::store::{StoreError, StoreErrorKind};
 use engine::tier::catalog::Catalog;
+use engine::tier::manifest::{Manifest, unpack};
 use engine::tier::names::{ObjectKind, ObjectNames, ParsedName};
 use engine::tier::record::{RemoteSegment, SegmentId};
 
@@ -26,12 +27,52 @@ pub(super) async fn has_same_batches(
         let last = segment.end.min(other.end);
         let own = readable(of, tier.batch_header(of, segment, last).await)?.flatten();
         let copy = readable(of, tier.batch_header(of, &other, last).await)?.flatten();
-        if own.is_none() || own != copy {
+        if own.is_none() || own != copy || !is_intact(job, of, &other).await? {
             return Ok(false);
         }
         next = last + 1;
     }
     Ok(true)
+}
+
+/// Whether the store has the objects of `segment`, and every batch matches its checksum. This bypasses the
+/// cache, which can still hold what the store has lost.
+async fn is_intact(
+    Job { tier, .. }: Job<'_>,
+    of: &SegmentId,
+    segment: &RemoteSegment,
+) -> Result<bool, String> {
+    let names =
+        &ObjectNames::of(&tier.config.prefix, &of.topic, of.topic_id, of.partition, segment);
+    let read = tier
+        .retry(ATTEMPTS, async |store| store.get(&names.manifest, 0..Manifest::BYTES_MAX).await);
+    let Some(manifest) = readable(of, read.await)?.and_then(|it| Manifest::decode(&it).ok()) else {
+        return Ok(false);
+    };
+    let size = tier.retry(ATTEMPTS, async |store| store.head(&names.indexes).await).await;
+    if readable(of, size)?.is_none_or(|it| it < manifest.indexes.end()) {
+        return Ok(false);
+    }
+    let (mut from, mut unchecked) = (0, Vec::<u8>::new());
+    while from < manifest.chunks.file_bytes() && unchecked.len() <= BATCH_BYTES_MAX {
+        let (original, stored) = manifest.chunks.covering(from..from + STEP_BYTES);
+        let read = tier.retry(ATTEMPTS, async |store| store.get(&names.log, stored.clone()).await);
+        let Some(bytes) = readable(of, read.await)? else { return Ok(false) };
+        let len = (original.end - original.start) as usize;
+        match manifest.is_compressed.then(|| unpack(&bytes, len)) {
+            Some(Ok(plain)) => unchecked.extend(plain),
+            None if bytes.len() == len => unchecked.extend_from_slice(&bytes),
+            _ => return Ok(false),
+        }
+        let mut batches = Batches::new(&unchecked);
+        if batches.any(|it| it.is_ok_and(|batch| !batch.checksum_holds())) {
+            return Ok(false);
+        }
+        let checked = batches.position();
+        unchecked.drain(..checked);
+        from = original.end;
+    }
+    Ok(unchecked.is_empty())
 }
 
 /// Whether a finished segment begins with all `size` bytes of an unknown `.log` object, as after a repeated
@@ -78,3 +119,5 @@ fn readable<T>(of: &SegmentId, read: Result<T, StoreError>) -> Result<Option<T>,
 }
 
 const STEP_BYTES: u64 = 1 << 20;
+/// Limits the memory for a damaged length. A segment with a larger batch may count as damaged.
+const BATCH_BYTES_MAX: usize = 8 << 20;
