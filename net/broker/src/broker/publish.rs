@@ -473,6 +473,14 @@ fn reconfigure(core: &Rc<BrokerCore>, image: &Arc<Image>, delta: &Delta, has_new
             change.resource.kind == ResourceKind::Topic && *change.resource.name == *topic.name
         })
     };
+    // The retention of `_schemas` also depends on whether another broker has the registry on.
+    if !delta.brokers_changed.is_empty()
+        && let Some(topic) = image.topics().named(SCHEMAS)
+        && let Some(Owned::Open(partition)) =
+            core.partitions.owned(PartitionKey { topic: topic.id, partition: PartitionId(0) })
+    {
+        partition.set_config(&Rc::new(effective(&core.published(), topic)));
+    }
     if !all && delta.configs_changed.is_empty() {
         return;
     }

@@ -7,6 +7,7 @@ use cold::BTreeMap;
 use engine::rt::sim::{Crash, DiskOp};
 use futures_util::future::{join, join_all};
 use wire::api_key::ApiKey;
+use wire::error_code::ErrorCode;
 use wire::msg::schema_registry::{SchemaRegistryRequest, SchemaRegistryResponse};
 
 use super::*;
@@ -14,6 +15,7 @@ use crate::core::authorizer::{Operation, ResourceKind};
 use crate::schema_registry::{Allowed, IdCheck, SchemaId, Strategy, Verdict};
 use crate::tests::permissions::cluster::{BROKER, CONTROLLER, Cluster, ONLY_ADMIN, allow, log_in};
 use crate::tests::replicas::create_named;
+use crate::tests::{fetch, produce_batch};
 
 fn started(seed: u64) -> Cluster {
     let mut cluster = Cluster::seeded(seed, &[CONTROLLER, BROKER, BROKER, BROKER], &["alice"]);
@@ -248,4 +250,26 @@ fn calls_have_the_acls_of_their_connection_and_nodes_need_only_cluster_action() 
         assert_eq!(status(node, "DELETE", "/subjects/t-value"), 403);
         assert_eq!(status(node, "GET", "/config"), 403);
     }
+}
+
+#[test]
+fn a_registry_at_another_broker_ends_the_retention_of_an_open_log() {
+    let mut cluster = Cluster::seeded(1, &[CONTROLLER, BROKER, BROKER], &["alice"]);
+    cluster.settings.push("log.retention.check.interval.ms=5000".to_owned());
+    cluster.start_all();
+    let addr = cluster.broker(1);
+    cluster.run(async move |rt| {
+        let admin = &mut log_in(&rt, addr, "admin").await;
+        create_named(admin, "_schemas", &[2], &[("retention.ms", "1000")]).await;
+    });
+    cluster.crash(2, Crash::Kill);
+    cluster.settings.push(REGISTRY.to_owned());
+    cluster.start(2);
+    cluster.pass(Duration::from_secs(30));
+    cluster.run(async move |rt| {
+        let (admin, batch) = (&mut log_in(&rt, addr, "admin").await, one_node::noop());
+        assert_eq!(produce_batch(admin, "_schemas", 0, &batch).await, (ErrorCode::NONE, 0));
+        rt.sleep(Duration::from_secs(20)).await;
+        assert_eq!(fetch(admin, "_schemas", 0, 0, 0).await.0, ErrorCode::NONE);
+    });
 }

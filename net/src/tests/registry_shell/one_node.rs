@@ -19,7 +19,7 @@ use crate::tests::{fetch, produce_batch};
 
 const COMPACT: &[(&str, &str)] = &[("cleanup.policy", "compact")];
 
-fn noop() -> Vec<u8> {
+pub(super) fn noop() -> Vec<u8> {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     let key = Some(&br#"{"keytype":"NOOP","magic":0}"#[..]);
     builder.push(&NewRecord { timestamp: 1_700_000_000_000, key, ..NewRecord::default() });
