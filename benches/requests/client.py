@@ -59,9 +59,9 @@ class Connection:
         return body
 
 
-def produce(topic: bytes, partition: int, records: bytes) -> bytes:
+def produce(topic: bytes, partition: int, records: bytes, acks: int = -1) -> bytes:
     topics = structs(topic + structs(pack(">i", partition) + compact(records)))
-    return frame(0, 13, NULL + pack(">hi", -1, 30_000) + topics)
+    return frame(0, 13, NULL + pack(">hi", acks, 30_000) + topics)
 
 
 def fetch(topic: bytes, partition: int, offset: int, wait_ms: int = 500) -> bytes:
