@@ -5,7 +5,7 @@ mod settings;
 
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -199,6 +199,13 @@ fn certify(dir: &Path, node: &str) -> Result<()> {
     // Replace the file atomically, because a running broker reloads it when it changes.
     let next = dir.join(format!("{node}.pem.new"));
     write(&next, &format!("{}{}", key.serialize_pem(), certificate.pem()), false)?;
+    // A service that runs as another user must be able to read the renewed file too.
+    if let Ok(old) = fs::metadata(&pem) {
+        chown(&next, Some(old.uid()), Some(old.gid())).with_context(|| {
+            format!("cannot keep the owner and group of {}; renew it as root", pem.display())
+        })?;
+        fs::set_permissions(&next, old.permissions())?;
+    }
     fs::rename(&next, &pem)?;
     println!("{}: certificate and key of {node}, for two years", pem.display());
     Ok(())
@@ -347,6 +354,21 @@ mod tests {
         fs::write(dir.join(CA_KEY), new_key().expect("a key").serialize_pem()).expect("writable");
         let error = format!("{:#}", certify(dir, "c").expect_err("another key"));
         assert!(error.contains("ca-key.pem: the private key belongs to another"), "{error}");
+    }
+
+    #[test]
+    fn a_renewed_certificate_keeps_its_group_and_mode() {
+        let home = tempfile::tempdir().expect("a directory");
+        init(home.path(), vec!["a".to_owned()], 9093).expect("made");
+        let pem = home.path().join("a.pem");
+        fs::set_permissions(&pem, Permissions::from_mode(0o640)).expect("ours");
+        // Only root may give the file to any group.
+        chown(&pem, None, Some(4242)).ok();
+        let old = fs::metadata(&pem).expect("made");
+        certify(home.path(), "a").expect("renewed");
+        let new = fs::metadata(&pem).expect("renewed");
+        assert_ne!(new.ino(), old.ino());
+        assert_eq!((new.gid(), new.mode() & 0o777), (old.gid(), 0o640));
     }
 
     #[test]
