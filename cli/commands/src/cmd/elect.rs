@@ -167,6 +167,11 @@ fn report(cluster: &mut Cluster, all: &[TopicPartition], rejected: &Rejected, un
         }
         if let Some(Ok(end)) = ends.as_ref().and_then(|ends| ends.get(at)) {
             println!("{at} continues at offset {}.", end.offset);
+        } else if wanted.contains_key(at) {
+            note(&format!(
+                "warning: the new leader of {at} has not reported at which offset it continues; \
+                 try odradek kafka-get-offsets later"
+            ));
         }
     }
 }
