@@ -125,6 +125,7 @@ fn a_cluster_whose_disks_were_deleted_is_restored() {
         kinds(&report),
         ["aborted_transaction", tail, tail, "offsets_cut", "untiered_topic"]
     );
+    assert!(report.to_string().contains("with no records in 1 untiered"), "{report}");
     assert_eq!(report["counts"]["segments"], before.len() / 3);
     assert_eq!(watermarks(address, "history", 0), (0, end));
     assert_records(address, "history", 0..end);

@@ -63,6 +63,9 @@ pub(super) async fn run(job: Job<'_>) -> Result<String, String> {
     if let unsaved @ 1.. = report.count("unsaved_topic", 0) {
         what += &format!(", and with older or no records in {unsaved} compacted topics");
     }
+    if let untiered @ 1.. = report.count("untiered_topic", 0) {
+        what += &format!(", and with no records in {untiered} untiered topics");
+    }
     match apply::validate_topics(job, &restore, &plan).await {
         Err(reason) if !request.is_dry_run => return Err(reason),
         Err(reason) if report.count("rejected", 0) == 0 => report.problem("rejected", reason),
