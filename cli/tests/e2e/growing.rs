@@ -178,6 +178,8 @@ fn one_node_becomes_three_and_survives_new_disks() {
     assert_eq!(at(&two, read, "").expect_success(), "meanwhile\n");
     fs::remove_dir_all(site.data(1)).expect("it is there");
     let mut replace = site.commands("Replace a disk").remove(0);
+    // The harder case: the operator repeats the node's first command, which had no `--join`.
+    replace.truncate(replace.iter().position(|it| it == "--join").expect("the manual has it"));
     // The others must call in time on a busy machine too.
     replace.extend(["--set", "odradek.cluster.listen.ms=60000"].map(str::to_owned));
     let first = site.serve(&replace);
