@@ -106,7 +106,9 @@ impl Call<'_> {
             state.versions(subject).iter().rev().copied().filter(admits).collect();
         let similar: BTreeSet<i32> = state.ids_by_sketch(inherited.sketch()).into_iter().collect();
         let mut identical = state.ids_by_guid(inherited.guid());
-        identical.append(&mut state.ids_by_guid(draft.content.guid()));
+        if inherited != draft.content {
+            identical.append(&mut state.ids_by_guid(draft.content.guid()));
+        }
         let identical: BTreeSet<i32> = identical.into_iter().collect();
         versions.cold_sort_by_cached_key(|it| {
             let has_other_text = state.schema(it.id).content.text != draft.sent_text;

@@ -152,8 +152,7 @@ impl Parser<'_> {
         self.at += 1;
         self.unescaped.clear();
         loop {
-            // A schema within a string has an escaped quote every few bytes, so to copy runs would be slower.
-            let mut text = &self.text.as_bytes()[self.at..];
+            let mut text = unescape_quickly(&self.text.as_bytes()[self.at..], &mut self.unescaped);
             while let [byte @ (b' ' | b'!' | b'#'..=b'[' | b']'..), rest @ ..]
             | [b'\\', byte @ b'"', rest @ ..] = text
             {
@@ -209,5 +208,63 @@ impl Parser<'_> {
             self.at += 1;
         }
         Ok(unit)
+    }
+}
+
+/// Appends a string's plain bytes and escaped quotes, eight bytes at a time, and returns the text that is left.
+///
+/// A schema within a string has an escaped quote every few bytes, so a `memcpy` for each run would be slower.
+fn unescape_quickly<'a>(mut text: &'a [u8], out: &mut Vec<u8>) -> &'a [u8] {
+    loop {
+        let (mut piece, mut len) = ([0_u8; 128], 0);
+        while let (Some(word), Some(room)) =
+            (text.first_chunk::<8>(), piece[len..].first_chunk_mut::<9>())
+        {
+            let plain = plain_bytes(*word);
+            *room.first_chunk_mut().expect("it has nine bytes") = *word;
+            (len, text) = (len + plain, &text[plain..]);
+            if let [b'\\', b'"', rest @ ..] = text {
+                room[plain] = b'"';
+                (len, text) = (len + 1, rest);
+            } else if plain < word.len() {
+                break;
+            }
+        }
+        out.extend_from_slice(&piece[..len]);
+        if len + 9 <= piece.len() {
+            return text;
+        }
+    }
+}
+
+/// The number of bytes before the first control character, quote or backslash.
+fn plain_bytes(word: [u8; 8]) -> usize {
+    let (word, each) = (u64::from_le_bytes(word), |byte: u8| u64::from_le_bytes([byte; 8]));
+    // Sets the top bit of the first byte that is below the limit. Later bits may be wrong.
+    let below = |word: u64, limit| word.wrapping_sub(each(limit)) & !word & each(0x80);
+    let special = below(word, b' ') | below(word ^ each(b'"'), 1) | below(word ^ each(b'\\'), 1);
+    special.trailing_zeros() as usize / 8
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn escapes_and_control_characters_are_found_at_every_position() {
+        for before in 0..300 {
+            for after in ["", "b", "a tail of over eight bytes"] {
+                let around = |middle: &str| format!("{}{middle}{after}", "a".repeat(before));
+                let parse = |middle| document(&format!("\"{}\"", around(middle))).ok();
+                for (written, meant) in
+                    [("\\\"\\\"", "\"\""), ("\\\\", "\\"), ("\\n", "\n"), ("¢\u{700}", "¢\u{700}")]
+                {
+                    assert_eq!(parse(written), Some(Json::String(around(meant))));
+                }
+                for wrong in ["\0", "\u{1f}", "\""] {
+                    assert_eq!(parse(wrong), None, "{wrong:?} after {before} bytes");
+                }
+            }
+        }
     }
 }
