@@ -2,6 +2,8 @@
 //!
 //! The counts come from the nodes' metrics and from a client's metadata, not from the planner.
 
+use std::fs::{self, File};
+use std::io::Write;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::thread;
@@ -12,7 +14,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use super::application::{Application, Client, Load};
 use super::{Cluster, is_wanted};
 use crate::admin_port::scrape;
-use crate::support::broker::Broker;
+use crate::support::broker::{Broker, home};
 use crate::support::client::{self, LIMIT, Producer, Record};
 use crate::support::eventually;
 
@@ -84,6 +86,7 @@ fn a_fourth_node_takes_its_share_and_is_removed() {
     let (mut placement, _) = at_rest(&probe, |_| true);
 
     let changes = [join(&mut cluster, &probe, &mut admins), remove(&mut cluster, &probe, &admins)];
+    let plain = write_plainly(&changes[1]);
     application.finish(&servers);
     let mut misses = Vec::new();
     for change in &changes {
@@ -103,7 +106,36 @@ fn a_fourth_node_takes_its_share_and_is_removed() {
         }
         placement.clone_from(&change.placement);
     }
+    let history = application.history.lock();
+    let [before, during] = [plain.start - BASELINE..plain.start, plain]
+        .map(|it| history.p99(&history.acked, &it, |_| true));
+    let ratio = during.as_secs_f64() / before.as_secs_f64();
+    println!("only the writes: p99 {before:.1?} before, {during:.1?} meanwhile: {ratio:.2}");
     assert!(misses.is_empty(), "{misses:#?}");
+}
+
+/// Writes the bytes and directories of a change at an even pace, while the cluster rests. The clients' p99
+/// meanwhile is what the shared disk alone costs them. Returns the period.
+fn write_plainly(change: &Change) -> Range<Instant> {
+    const PIECES: u32 = 4;
+    let logs = change.placement.len() as u32 * 3 / 4;
+    let piece = vec![b' '; (change.necessary / f64::from(logs * PIECES)) as usize];
+    let pace = (change.period.end - change.period.start) / (logs * PIECES);
+    thread::sleep(BASELINE);
+    let (home, began) = (home(), Instant::now());
+    for log in 0..logs {
+        let dir = home.path().join(log.to_string());
+        fs::create_dir(&dir).expect("a directory");
+        let mut file = File::create(dir.join("segment")).expect("a file");
+        for dir in [&dir, home.path()] {
+            File::open(dir).and_then(|it| it.sync_all()).expect("synced");
+        }
+        for nth in log * PIECES..(log + 1) * PIECES {
+            thread::sleep((pace * nth).saturating_sub(began.elapsed()));
+            file.write_all(&piece).and_then(|()| file.sync_data()).expect("written");
+        }
+    }
+    began..Instant::now()
 }
 
 /// For each partition of the load, whether it has the same leader in both placements.
