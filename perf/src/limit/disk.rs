@@ -124,6 +124,8 @@ impl TestFile {
             "io_uring is refused; a container needs --security-opt seccomp=unconfined, or a profile \
              that allows it",
         )?;
+        // Otherwise the first sync would also flush what the last pattern left in the disk's cache.
+        self.file.sync_data()?;
         let mut buffers: Vec<Aligned> = (0..case.depth).map(|_| Aligned::new(case.block)).collect();
         let mut begun = vec![Instant::now(); case.depth];
         let mut latency = histogram();
