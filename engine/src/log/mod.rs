@@ -86,6 +86,7 @@ pub(crate) use open::LogSpec;
 pub(crate) use reader::Bytes;
 use recovery::Leftover;
 pub use recovery::Report as RecoveryReport;
+pub(crate) use recovery::UnconfirmedBatch;
 use relocate::CurrentMove;
 pub(crate) use repair::Alarm;
 use repair::Repair;

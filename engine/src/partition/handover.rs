@@ -13,10 +13,10 @@ use super::{Partition, PartitionSpec, RecoveryReport};
 use crate::cx::EngineCx;
 use crate::error::LogError;
 use crate::ids::PartitionId;
-use crate::log::Log;
 use crate::log::dir::LogDir;
 pub use crate::log::handover::Flushed;
 use crate::log::handover::LogHandover;
+use crate::log::{Log, UnconfirmedBatch};
 
 /// A partition between two cores. If it is dropped, the partition is not served until the next start.
 #[must_use]
@@ -27,6 +27,7 @@ pub struct PartitionHandover {
     owes_checkpoint: bool,
     acked_unsynced: i64,
     unconfirmed_end: i64,
+    doubted: Option<UnconfirmedBatch>,
     /// The counters of [`Traffic`](super::Traffic), which must not go back.
     traffic: [u64; 4],
     remote: Box<RemoteState>,
@@ -93,6 +94,7 @@ impl Partition {
             owes_checkpoint: self.owes_checkpoint.get(),
             acked_unsynced: self.acked_unsynced.get(),
             unconfirmed_end: self.unconfirmed_end.get(),
+            doubted: self.doubted.get(),
             traffic: self.traffic.totals(),
             remote: Box::new(self.remote.hand_over()),
         })
@@ -116,6 +118,7 @@ impl Partition {
             owes_checkpoint: Cell::new(from.owes_checkpoint),
             acked_unsynced: Cell::new(from.acked_unsynced),
             unconfirmed_end: Cell::new(from.unconfirmed_end),
+            doubted: Cell::new(from.doubted),
             remote: Remote::take_over(*from.remote),
             ..Self::without_role(cx, &log, RecoveryReport::default(), spec)
         });

@@ -75,7 +75,7 @@ use crate::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use crate::log::checkpoint::Entry;
 use crate::log::dir::{LogDir, TopicPartition};
 use crate::log::relocate::Note;
-use crate::log::{Log, LogSpec};
+use crate::log::{Log, LogSpec, UnconfirmedBatch};
 use crate::rt::Rt;
 use crate::waiters::Waiters;
 use log_start::LogStart;
@@ -124,6 +124,8 @@ pub struct Partition {
     /// The log end offset at the start, until a leader confirms the log. The high watermark may have been
     /// anywhere up to there before a crash, even if a clean shutdown has followed that.
     unconfirmed_end: Cell<i64>,
+    /// The last batch at the start, until it has been compared with a leader's.
+    doubted: Cell<Option<UnconfirmedBatch>>,
     remote: Remote,
 }
 
@@ -272,6 +274,7 @@ impl Partition {
             durable: Waiters::default(),
             acked_unsynced: Cell::new(0),
             unconfirmed_end: Cell::new(0),
+            doubted: Cell::new(None),
             remote: Remote::default(),
             traffic: Traffic::default(),
             changes: Cell::new(0),

@@ -8,9 +8,10 @@ use futures_util::future::LocalBoxFuture;
 
 use super::Partition;
 use crate::batch::ReadRange;
-use crate::error::{LogError, ReadError, RemoteError};
+use crate::batch::header::BatchHeader;
+use crate::error::{FollowError, LogError, ReadError, RemoteError};
 use crate::ids::{LeaderEpoch, Offset};
-use crate::log::{Fetched, OtherReplicas, Throttle};
+use crate::log::{Fetched, OtherReplicas, Throttle, UnconfirmedBatch};
 
 impl Partition {
     /// Whether damage is known or suspected.
@@ -37,13 +38,13 @@ impl Partition {
         self.log.repair.finished()
     }
 
-    /// Sets the last batch aside if it begins a leader epoch that may be wrong. No checksum covers that field.
+    /// Sets the last batch aside if it begins a leader epoch that must be wrong. No checksum covers that field.
     /// Call this before the partition has a role.
     ///
     /// With an epoch above the partition's `current` one, the log would seem the most recent in every election, yet
     /// could neither lead nor follow. With the epoch of the next leader, an uncommitted batch would pass for that
-    /// leader's, and never be truncated. Nothing proves such damage, so that batch goes only if the replica
-    /// `can_refill` its log from others.
+    /// leader's, and never be truncated. Nothing proves such damage, and this may be the last copy. So a replica
+    /// that `can_refill` its log keeps that batch until [`Partition::compare_last_batch`] has seen the leader's.
     ///
     /// # Errors
     /// When the log cannot be truncated.
@@ -53,26 +54,21 @@ impl Partition {
         can_refill: bool,
     ) -> LocalBoxFuture<'_, Result<(), LogError>> {
         Box::pin(async move {
-            let Some((epoch, offset)) = self.recovery.unconfirmed_epoch else { return Ok(()) };
-            let before = self.log.epochs(|epochs| epochs.at(offset - 1)).unwrap_or(0);
-            // Clearing the lowest bit gives the highest epoch from which one flipped bit leads to this one.
-            let may_be_flipped = epoch > 0 && epoch & (epoch - 1) >= before;
-            if epoch > current.0 {
-                self.cx.metrics.damage_found.inc();
-                tracing::error!(
-                    partition = &*self.name(),
-                    "the last batch, at offset {offset}, is damaged and set aside: it has leader epoch {epoch}, and the \
-                     partition's is {current}"
-                );
-            } else if can_refill && may_be_flipped && offset >= self.log.high_watermark.get() {
-                tracing::info!(
-                    partition = &*self.name(),
-                    "the last batch, at offset {offset}, is set aside and fetched again: nothing confirms its leader \
-                     epoch {epoch}"
-                );
-            } else {
+            let Some(batch) = self.recovery.unconfirmed_epoch else { return Ok(()) };
+            let UnconfirmedBatch { offset, epoch, .. } = batch;
+            if epoch <= current.0 {
+                let before = self.log.epochs(|epochs| epochs.at(offset - 1)).unwrap_or(0);
+                // Clearing the lowest bit gives the highest epoch from which one flipped bit leads to this one.
+                let may_be_flipped = epoch > 0 && epoch & (epoch - 1) >= before;
+                self.doubted.set((can_refill && may_be_flipped).then_some(batch));
                 return Ok(());
             }
+            self.cx.metrics.damage_found.inc();
+            tracing::error!(
+                partition = &*self.name(),
+                "the last batch, at offset {offset}, is damaged and set aside: it has leader epoch {epoch}, and the \
+                 partition's is {current}"
+            );
             let _segments = self.log.segments.lock.lock().await;
             let _appends = self.log.append_lock.lock().await;
             self.log.truncate_aside(offset).await?;
@@ -82,11 +78,61 @@ impl Partition {
         })
     }
 
+    fn doubted_batch(&self) -> Option<UnconfirmedBatch> {
+        self.doubted.get().filter(|it| {
+            let end = self.log.log_end();
+            end == self.unconfirmed_end.get()
+                && (self.log.high_watermark.get()..end).contains(&it.offset)
+        })
+    }
+
+    /// Whether a Fetch response must pass [`Partition::compare_last_batch`] before it is appended.
+    #[must_use]
+    pub fn doubts_last_batch(&self) -> bool {
+        self.doubted_batch().is_some()
+    }
+
+    /// A follower's fetch offset and last fetched epoch: those of the log's end, or of the start of a doubted batch.
+    #[must_use]
+    pub fn fetch_position(&self) -> (Offset, Option<LeaderEpoch>) {
+        let from = self.doubted_batch().map_or(self.log.log_end(), |it| it.offset);
+        let last = (from > self.log.log_start()).then_some(from - 1);
+        (Offset(from), last.and_then(|at| self.log.epochs(|it| it.at(at))).map(LeaderEpoch))
+    }
+
+    /// Keeps a doubted batch if the leader's `records` at its offset begin with the same, and otherwise sets it aside.
+    ///
+    /// # Errors
+    /// As [`Partition::truncate_to`].
+    pub fn compare_last_batch(
+        self: &Rc<Self>,
+        epoch: LeaderEpoch,
+        records: &[u8],
+    ) -> LocalBoxFuture<'_, Result<(), FollowError>> {
+        let leaders = BatchHeader::decode(records).ok().map(|it| UnconfirmedBatch {
+            offset: it.base_offset.0,
+            epoch: it.leader_epoch.0,
+            crc: it.crc,
+        });
+        Box::pin(async move {
+            if let Some(own) = self.doubted_batch().filter(|own| Some(*own) != leaders) {
+                self.truncate_damaged(epoch, Offset(own.offset)).await?;
+                tracing::info!(
+                    partition = &*self.name(),
+                    "the last batch, at offset {}, is set aside: the leader has another or none",
+                    own.offset
+                );
+            }
+            self.doubted.set(None);
+            Ok(())
+        })
+    }
+
     /// Whether bytes were removed from the log's end when it was opened, or may have been lost with a part of
     /// the journal.
     #[must_use]
     pub fn was_cut(&self) -> bool {
-        let is_gone = |(_, offset): (i32, i64)| offset >= self.log.log_end();
+        let is_gone = |it: UnconfirmedBatch| it.offset >= self.log.log_end();
         let (dir, spec) = (self.log_dir(), &self.spec);
         let was_there = dir.contents().holds(&spec.topic, spec.partition.0);
         self.recovery.cut_bytes > 0

@@ -6,6 +6,7 @@ use super::Recovery;
 use crate::batch::header::BatchHeader;
 use crate::error::{LogError, OpenError};
 use crate::log::FileKind;
+use crate::log::UnconfirmedBatch;
 use crate::log::relearn::replay;
 use crate::log::repair::recover::{Stop, is_contradicted, is_doubtful_gap, skip_hole};
 use crate::log::scan::{End, Found, Scanner};
@@ -195,7 +196,8 @@ impl Recovery<'_> {
         }
         // Ask the directory: the log's checkpoint may be damaged too.
         let is_new = self.epochs.assign(epoch, base) && self.spec.dir.is_ours();
-        self.report.unconfirmed_epoch = is_new.then_some((epoch, base));
+        self.report.unconfirmed_epoch =
+            is_new.then_some(UnconfirmedBatch { offset: base, epoch, crc: header.crc });
         self.next = header.next_offset().0;
         if base >= self.producers_from {
             let now = self.site.cx.rt.wall_ms();

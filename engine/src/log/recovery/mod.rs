@@ -51,11 +51,18 @@ pub struct Report {
     pub lost: Vec<(i64, i64)>,
     /// The base offset of the last segment, if its file is missing.
     pub(crate) missing_segment: Option<i64>,
-    /// The leader epoch and offset of the last batch, if that batch starts a new epoch. No later
-    /// batch confirms such an epoch.
-    pub(crate) unconfirmed_epoch: Option<(i32, i64)>,
+    /// The last batch, if it starts a new leader epoch. No later batch confirms such an epoch.
+    pub(crate) unconfirmed_epoch: Option<UnconfirmedBatch>,
     /// Records below this offset were not read.
     pub(crate) rescanned_from: i64,
+}
+
+/// What identifies a last batch whose leader epoch may be damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct UnconfirmedBatch {
+    pub(crate) offset: i64,
+    pub(crate) epoch: i32,
+    pub(crate) crc: u32,
 }
 
 /// Invalid bytes after the log end that could not be set aside because the disk was full.

@@ -608,7 +608,27 @@ fn a_last_batch_with_the_epoch_of_the_next_leader_is_fetched_again() {
             let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
             assert_eq!(partition.last_epoch(), Some(LeaderEpoch(2)));
             partition.cut_doubtful_epoch(LeaderEpoch(2), can_refill).await.expect("cut");
-            assert_eq!(partition.offsets().log_end.0, BATCHES - i64::from(can_refill));
+            assert_eq!(partition.fetch_position().0.0, BATCHES - i64::from(can_refill));
+            assert_eq!(partition.offsets().log_end.0, BATCHES, "it may be the last copy");
+        });
+    }
+}
+
+#[test]
+fn a_doubted_last_batch_stays_only_if_the_leader_has_the_same() {
+    for (epoch, crc_flip, is_kept) in [(2, 0, true), (0, 0, false), (2, 1, false)] {
+        let (world, node, mut log) = filled(config, false);
+        flip(&world, node, BATCHES - 1, 15);
+        let mut leaders = log.split_off(((BATCHES as u64 - 1) * size()) as usize);
+        leaders[15] = epoch;
+        leaders[17] ^= crc_flip;
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
+            partition.cut_doubtful_epoch(LeaderEpoch(2), true).await.expect("kept");
+            partition.become_follower(FollowerSpec { epoch: LeaderEpoch(2) });
+            partition.compare_last_batch(LeaderEpoch(2), &leaders).await.expect("compared");
+            let end = Offset(BATCHES - i64::from(!is_kept));
+            assert_eq!((partition.offsets().log_end, partition.fetch_position().0), (end, end));
         });
     }
 }

@@ -317,13 +317,27 @@ async fn apply_partition(
     reported: Reported,
     records: ReceivedRecords,
 ) -> Applied {
+    if partition.doubts_last_batch() && reported.diverging.is_none() {
+        let is_withheld = match reported.code {
+            // A throttle or the response's size limit has left the leader's batch out.
+            ErrorCode::NONE => records.bytes().is_empty() && reported.high_watermark > sent.from,
+            ErrorCode::OFFSET_OUT_OF_RANGE | ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => false,
+            code => return Err(Failed::Rejected(code)),
+        };
+        if is_withheld || partition.fetch_position().0 != sent.from {
+            return Ok(FetchOutcome::Done);
+        }
+        if let Err(error) = partition.compare_last_batch(sent.epoch, records.bytes()).await {
+            return failed(&error);
+        }
+    }
     match reported.code {
         ErrorCode::NONE => {}
         ErrorCode::OFFSET_OUT_OF_RANGE => return Ok(FetchOutcome::OutOfRange),
         code => return Err(Failed::Rejected(code)),
     }
     if let Some(end) = reported.diverging {
-        if (partition.offsets().log_end, partition.last_epoch()) != (sent.from, sent.last_epoch) {
+        if partition.fetch_position() != (sent.from, sent.last_epoch) {
             // Ignore the response: another response has changed this log since the request was sent.
             return Ok(FetchOutcome::Done);
         }

@@ -73,14 +73,15 @@ impl Logs<Log> for LogView<'_> {
     fn state(&self, key: PartitionKey, Log(partition): &Log) -> LogState {
         let (rt, offsets) = (&self.core.rt, partition.offsets());
         rt.report(|| Fact::Synced { partition: key, end: partition.durable_end() });
+        let (log_end, last_epoch) = partition.fetch_position();
         LogState {
             log_start: offsets.log_start,
-            log_end: offsets.log_end,
+            log_end,
             synced: match rt.planted(Plant::UnsyncedFetch) {
-                true => offsets.log_end,
-                false => partition.durable_end(),
+                true => log_end,
+                false => partition.durable_end().min(log_end),
             },
-            last_epoch: partition.last_epoch(),
+            last_epoch,
             is_settled: partition.is_settled(),
         }
     }
