@@ -1,7 +1,9 @@
 //! Receives a leader's Fetch response, and applies it to the local logs.
 
+use std::ops::Range;
 use std::rc::Rc;
 
+use engine::batch::header::BatchView;
 use engine::buf::{ReceivedRecords, Slice};
 use engine::error::FollowError;
 use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
@@ -198,6 +200,9 @@ impl FetcherTask {
                 // The partition has moved meanwhile to the other fetcher for this leader, which has already
                 // reset the log.
                 _ if partition.offsets().log_end != from => Ok(FetchOutcome::Done),
+                (Ok(start), Ok(end)) if partition.doubts_last_batch() => {
+                    check_doubted(&partition, epoch, start..end).await
+                }
                 (Ok(start), Ok(end)) => match partition.fit_range(epoch, start..end).await {
                     // Without a backoff the next fetch would get the same error at once, again and again.
                     Ok(to) if to == from => Err(Failed::Other(format!(
@@ -318,14 +323,10 @@ async fn apply_partition(
     records: ReceivedRecords,
 ) -> Applied {
     if partition.doubts_last_batch() && reported.diverging.is_none() {
-        let is_withheld = match reported.code {
-            // A throttle or the response's size limit has left the leader's batch out.
-            ErrorCode::NONE => records.bytes().is_empty() && reported.high_watermark > sent.from,
-            ErrorCode::OFFSET_OUT_OF_RANGE | ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => false,
-            code => return Err(Failed::Rejected(code)),
-        };
-        if is_withheld || partition.fetch_position().0 != sent.from {
-            return Ok(FetchOutcome::Done);
+        if let Some(outcome) =
+            outcome_without_comparison(&partition, sent, reported.code, records.bytes())
+        {
+            return outcome;
         }
         if let Err(error) = partition.compare_last_batch(sent.epoch, records.bytes()).await {
             return failed(&error);
@@ -362,6 +363,42 @@ async fn apply_partition(
         }
         Err(error) => failed(&error),
     }
+}
+
+/// The outcome of a response that does not show what the leader has in place of a doubted last batch.
+fn outcome_without_comparison(
+    partition: &Partition,
+    sent: &Position,
+    code: ErrorCode,
+    records: &[u8],
+) -> Option<Applied> {
+    Some(match code {
+        _ if partition.fetch_position().0 != sent.from => Ok(FetchOutcome::Done),
+        ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => return None,
+        ErrorCode::NONE if BatchView::decode(records).is_ok_and(|it| it.checksum_holds()) => {
+            return None;
+        }
+        ErrorCode::NONE if !records.is_empty() => {
+            Err(Failed::Other(format!("the leader's batch at offset {} is damaged", sent.from)))
+        }
+        // A throttle or a size limit also empties a response, so only ListOffsets can tell.
+        ErrorCode::NONE | ErrorCode::OFFSET_OUT_OF_RANGE => Ok(FetchOutcome::OutOfRange),
+        code => Err(Failed::Rejected(code)),
+    })
+}
+
+/// Sets a doubted last batch aside unless the leader's log, which has the offsets `range`, can supply it.
+async fn check_doubted(
+    partition: &Rc<Partition>,
+    epoch: LeaderEpoch,
+    range: Range<Offset>,
+) -> Applied {
+    if !range.contains(&partition.fetch_position().0)
+        && let Err(error) = partition.compare_last_batch(epoch, &[]).await
+    {
+        return failed(&error);
+    }
+    Ok(FetchOutcome::Done)
 }
 
 /// Truncates the log where it diverges from that of the leader of `epoch`.
