@@ -36,7 +36,7 @@ class Archive(Case):
     def test_the_licences_cover_the_crates_in_the_binary_and_their_c_code(self):
         text = (archive() / "share/doc/odradek/THIRD-PARTY-LICENSES").read_text(errors="replace")
         # Panic messages hold the paths of their sources.
-        paths = re.findall(rb"/registry/src/[^/]+/([\w.+-]+)/src/", (archive() / "bin/odradek").read_bytes())
+        paths = re.findall(rb"/registry/src/[\w.:-]+-[0-9a-f]{16}/([\w.+-]+)/src/", (archive() / "bin/odradek").read_bytes())
         covered = {"-".join(crate) for crate in re.findall(r"^---- (\S+) (\S+):", text, re.MULTILINE)}
         self.assertTrue(paths)
         self.assertEqual({path.decode() for path in paths} - covered, set())
