@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
+use client::executor::note;
 use cold::BTreeSet;
 use config::listener::host_port;
 use rcgen::{
@@ -201,10 +202,14 @@ fn certify(dir: &Path, node: &str) -> Result<()> {
     write(&next, &format!("{}{}", key.serialize_pem(), certificate.pem()), false)?;
     // A service that runs as another user must be able to read the renewed file too.
     if let Ok(old) = fs::metadata(&pem) {
-        chown(&next, Some(old.uid()), Some(old.gid())).with_context(|| {
-            format!("cannot keep the owner and group of {}; renew it as root", pem.display())
-        })?;
-        fs::set_permissions(&next, old.permissions())?;
+        match chown(&next, Some(old.uid()), Some(old.gid())) {
+            Ok(()) => fs::set_permissions(&next, old.permissions())?,
+            Err(error) => note(&format!(
+                "warning: cannot keep the owner and group of {}: {error}. Only you can read it \
+                 now, so give the broker access again",
+                pem.display()
+            )),
+        }
     }
     fs::rename(&next, &pem)?;
     println!("{}: certificate and key of {node}, for two years", pem.display());
