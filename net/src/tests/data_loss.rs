@@ -343,6 +343,33 @@ fn a_follower_fetches_a_last_batch_again_whose_leader_epoch_is_damaged() {
 }
 
 #[test]
+fn a_follower_joins_the_isr_only_after_it_has_compared_a_doubted_batch() {
+    let mut cluster = Cluster::start(&[]).filled();
+    let old_leader = cluster.machines[1];
+    cluster.machines[2..].iter().for_each(|other| cluster.world.cut(old_leader, *other));
+    let record = super::batch(&["record"]);
+    let epoch_of_fifth = 4 * record.len() as u64 + 15;
+    let (code, _) = cluster.client(1, async move |mut client| {
+        super::produce_with_acks(&mut client, "t", 0, &record, 1).await
+    });
+    assert_eq!(code, ErrorCode::NONE);
+    cluster.kill(1);
+    cluster.expect(3 * SOON, |it| it.leader == Some(BrokerId(2)) && it.leader_epoch.0 == 1);
+    cluster.world.flip_bit(old_leader, Path::new(SEGMENT), epoch_of_fifth, 0).expect("there");
+    cluster.boot(1);
+    cluster.world.run_for(SECOND);
+    let log = core(1).partitions.open(key()).expect("it is open");
+    assert!(log.doubts_last_batch());
+    // Setting the batch aside now takes longer than a change of the ISR.
+    cluster.world.set_disk(old_leader, Path::new("/data"), |it| {
+        (it.latency_min, it.latency_max) = (SECOND / 50, SECOND / 50);
+    });
+    cluster.world.heal_all();
+    cluster.expect(3 * SOON, |it| it.isr.len() == 3);
+    assert_eq!(log.offsets().log_end.0, 4);
+}
+
+#[test]
 fn the_last_replica_in_sync_truncates_damaged_records_that_were_never_committed() {
     // After a clean shutdown a follower is an eligible leader. After a crash it is not.
     for take_down in [Cluster::stop, Cluster::kill] {

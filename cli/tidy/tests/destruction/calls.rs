@@ -10,8 +10,8 @@ pub(super) const PRIMITIVES: &str = "abort_upload complete_upload delete make_di
 
 /// Functions that destroy what their caller chooses, so the caller needs the proof.
 pub(super) const WRAPPERS: &str = "adopt_log_start append_group_tombstones apply_local_retention \
-    apply_retention begin_restored clean cut_doubtful_epoch cut_files delete_all delete_group \
-    delete_later delete_leftovers delete_objects delete_partition delete_records delete_segment \
+    apply_retention begin_restored clean compare_last_batch cut_doubtful_epoch cut_files delete_all \
+    delete_group delete_later delete_leftovers delete_objects delete_partition delete_records delete_segment \
     delete_share_offsets delete_state discard discard_damaged discard_future discard_holes \
     drop_uploaded expire_ids expire_offsets expire_producers fit_range forget_offsets \
     forget_unknown_share_topics housekeep put_away raise_log_start release_remote_segments \

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::ids::Offset;
 use engine::log::Drive;
 use engine::partition::Partition;
 use engine::rt::Instant;
@@ -75,7 +76,8 @@ impl Logs<Log> for LogView<'_> {
         rt.report(|| Fact::Synced { partition: key, end: partition.durable_end() });
         let (log_end, last_epoch) = partition.fetch_position();
         LogState {
-            log_start: offsets.log_start,
+            // An unknown log start keeps the replica out of the ISR, where it could be elected with a wrong batch.
+            log_start: if partition.doubts_last_batch() { Offset(-1) } else { offsets.log_start },
             log_end,
             synced: match rt.planted(Plant::UnsyncedFetch) {
                 true => log_end,
