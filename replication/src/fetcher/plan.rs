@@ -82,7 +82,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             return Step::Disconnect;
         }
         if self.connection.in_flight.is_empty() {
-            let logs = self.take_out_of_range();
+            let logs = self.take_out_of_range(now);
             if !logs.is_empty() {
                 return Step::ResetOutOfRange(logs);
             }
@@ -112,9 +112,10 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         Step::Wait { until, expects_response: timeout_at.is_some() }
     }
 
-    fn take_out_of_range(&mut self) -> Vec<(PartitionKey, L, LeaderEpoch)> {
+    fn take_out_of_range(&mut self, now: Instant) -> Vec<(PartitionKey, L, LeaderEpoch)> {
         let marked = self.partitions.iter_mut().filter_map(|(key, followed)| {
-            let is_marked = std::mem::take(&mut followed.is_out_of_range);
+            let is_marked =
+                followed.resume_at <= now && std::mem::take(&mut followed.is_out_of_range);
             is_marked.then(|| (*key, followed.log.clone(), followed.epoch))
         });
         marked.collect()

@@ -317,6 +317,16 @@ fn a_log_out_of_range_is_reset_once_when_no_request_is_in_flight() {
 }
 
 #[test]
+fn a_failed_reset_is_repeated_only_after_its_backoff() {
+    let mut rig = Rig::with_session(true);
+    rig.applied(FetchOutcome::Failed);
+    rig.applied(FetchOutcome::OutOfRange);
+    assert_eq!(rig.step(), Did::Wait(ms(5)));
+    rig.now += ms(5);
+    assert_eq!(rig.step(), Did::Reset(1));
+}
+
+#[test]
 fn the_throttle_holds_back_only_replicas_outside_the_isr() {
     for is_in_sync in [false, true] {
         let mut rig = Rig::new(is_in_sync);

@@ -135,6 +135,19 @@ fn who_has_what_was_deleted_is_not_in_sync() {
 }
 
 #[test]
+fn a_follower_without_a_log_start_neither_joins_nor_holds_the_high_watermark() {
+    let mut leader = Leader::new(&[ME], 1);
+    let effects = leader.tell(Event::Fetched(FollowerFetch {
+        replica: TWO,
+        broker_epoch: 12,
+        read: Offset(100),
+        synced: Some(Offset(100)),
+        log_start: Offset(-1),
+    }));
+    assert_eq!((effects.propose, leader.limit()), (None, ALONE));
+}
+
+#[test]
 fn a_leader_acknowledges_nothing_before_it_has_heard_of_all_members() {
     let mut leader = Leader::new(&[ME, TWO, THREE], 1);
     assert_eq!(leader.limit(), 0);

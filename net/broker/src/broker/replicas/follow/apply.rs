@@ -223,7 +223,13 @@ impl FetcherTask {
                 (Err(code), _) | (_, Err(code)) => Err(Failed::Rejected(code)),
             };
             let now = core.rt.now();
+            let must_repeat = applied.is_err() && partition.doubts_last_batch();
             self.note(core, key, applied, now, now);
+            if must_repeat {
+                // An incremental Fetch response omits an idle partition, so none would cause another check.
+                let outcome = FetchOutcome::OutOfRange;
+                self.handle(now, Event::Applied { key, outcome, sent_at: now });
+            }
         }
         Ok(())
     }
