@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{BufRead, BufReader};
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -297,17 +297,26 @@ impl Drop for Broker {
     }
 }
 
-/// A port that was free a moment ago, unique within this process. It is outside the ephemeral
+/// A port that was free a moment ago, and that no other test gets. It is outside the ephemeral
 /// range, so no outgoing connection can take it before the broker binds it.
 pub(crate) fn free_port() -> u16 {
     static NEXT: LazyLock<AtomicU16> =
         LazyLock::new(|| AtomicU16::new((RandomState::new().hash_one(0) % 10_000) as u16));
     loop {
         let port = 10_000 + NEXT.fetch_add(1, Ordering::Relaxed) % 20_000;
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+        if claim_block_of(port) && TcpListener::bind(("127.0.0.1", port)).is_ok() {
             return port;
         }
     }
+}
+
+/// Whether this process owns the 100 ports around `port`. Another test process would otherwise take the port
+/// of a broker that is down. The claim is a UDP socket, which ends with the process and blocks no TCP port.
+fn claim_block_of(port: u16) -> bool {
+    static CLAIMS: [OnceLock<Option<UdpSocket>>; 300] = [const { OnceLock::new() }; 300];
+    let block = port / 100;
+    let claim = || UdpSocket::bind(("127.0.0.1", block * 100)).ok();
+    CLAIMS[usize::from(block)].get_or_init(claim).is_some()
 }
 
 /// Like [`free_port`], and also reserves the next port, which a node uses for its controller.
