@@ -431,7 +431,7 @@ impl Isr {
 
     /// Whether a follower outside the ISR is about to join it. The high watermark then waits for this
     /// follower, which under load could otherwise never reach it. A follower that is still catching up is not
-    /// waited for, because that would delay clients. Nor is one that withholds its log start to stay outside.
+    /// waited for, because that would delay clients. A follower that reports no log start offset cannot join.
     fn is_joining(&self, at: &Moment<'_>, id: BrokerId, follower: &Follower) -> bool {
         follower.is_near
             && follower.log_start >= Offset::ZERO
