@@ -472,15 +472,15 @@ impl Partition {
         })
     }
 
-    /// If a restart had no room, adopts the leader's log start offset, so that retention deletes the old
-    /// segments and a later restart succeeds.
+    /// If an attempt had no room, adopts the leader's log start offset, so that retention deletes the old
+    /// segments and a later attempt succeeds.
     pub(super) fn make_room_for(
         self: &Rc<Self>,
-        restarted: &Result<(), FollowError>,
+        attempt: &Result<(), FollowError>,
         epoch: LeaderEpoch,
         log_start: Offset,
     ) -> Result<(), FollowError> {
-        match restarted.as_ref().is_err_and(FollowError::lacks_room) {
+        match attempt.as_ref().is_err_and(FollowError::lacks_room) {
             true => self.adopt_log_start(epoch, log_start),
             false => Ok(()),
         }

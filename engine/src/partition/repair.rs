@@ -107,6 +107,7 @@ impl Partition {
     pub fn compare_last_batch(
         self: &Rc<Self>,
         epoch: LeaderEpoch,
+        leader_start: Offset,
         records: &[u8],
     ) -> LocalBoxFuture<'_, Result<(), FollowError>> {
         let leaders = BatchHeader::decode(records).ok().map(|it| UnconfirmedBatch {
@@ -116,7 +117,9 @@ impl Partition {
         });
         Box::pin(async move {
             if let Some(own) = self.doubted_batch().filter(|own| Some(*own) != leaders) {
-                self.truncate_damaged(epoch, Offset(own.offset)).await?;
+                let truncated = self.truncate_damaged(epoch, Offset(own.offset)).await.map(drop);
+                self.make_room_for(&truncated, epoch, leader_start)?;
+                truncated?;
                 tracing::info!(
                     partition = &*self.name(),
                     "the last batch, at offset {}, is set aside: the leader has another or none",

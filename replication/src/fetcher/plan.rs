@@ -84,6 +84,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         if self.connection.in_flight.is_empty() {
             let logs = self.take_out_of_range(now);
             if !logs.is_empty() {
+                self.connection.owes_fetch = true;
                 return Step::ResetOutOfRange(logs);
             }
         } else if self.has_gained && !self.connection.reads_ahead() && !self.connection.is_new {
@@ -102,8 +103,11 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             // Ask again, because `positions` may have begun to wait for syncs.
             may_send_at = self.connection.may_send_at(now);
             (self.connection.has_news, self.has_gained) = (false, false);
-            if !positions.is_empty() && may_send_at.is_some_and(|at| at <= now) {
-                return self.send(now, positions);
+            if may_send_at.is_some_and(|at| at <= now) {
+                self.connection.owes_fetch = false;
+                if !positions.is_empty() {
+                    return self.send(now, positions);
+                }
             }
         }
         let timeout_at = self.connection.timeout_at();
@@ -113,6 +117,9 @@ impl<L: Clone + PartialEq> Fetcher<L> {
     }
 
     fn take_out_of_range(&mut self, now: Instant) -> Vec<(PartitionKey, L, LeaderEpoch)> {
+        if self.connection.owes_fetch {
+            return Vec::new();
+        }
         let marked = self.partitions.iter_mut().filter_map(|(key, followed)| {
             let is_marked =
                 followed.resume_at <= now && std::mem::take(&mut followed.is_out_of_range);

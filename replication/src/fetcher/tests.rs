@@ -327,6 +327,21 @@ fn a_failed_reset_is_repeated_only_after_its_backoff() {
 }
 
 #[test]
+fn resets_that_outlast_their_backoff_take_turns_with_fetches() {
+    let mut rig = Rig::with_session(true);
+    rig.follow(1, 1);
+    rig.applied(FetchOutcome::OutOfRange);
+    for _ in 0..3 {
+        assert_eq!(rig.step(), Did::Reset(1));
+        rig.applied(FetchOutcome::Failed);
+        rig.applied(FetchOutcome::OutOfRange);
+        rig.now += ms(2_000);
+        assert!(matches!(rig.step(), Did::Send(..)));
+        rig.handle(Event::Responded { session: Some(9), supports_synced_offset: true });
+    }
+}
+
+#[test]
 fn the_throttle_holds_back_only_replicas_outside_the_isr() {
     for is_in_sync in [false, true] {
         let mut rig = Rig::new(is_in_sync);

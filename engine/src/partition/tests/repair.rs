@@ -626,11 +626,34 @@ fn a_doubted_last_batch_stays_only_if_the_leader_has_the_same() {
             let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
             partition.cut_doubtful_epoch(LeaderEpoch(2), true).await.expect("kept");
             partition.become_follower(FollowerSpec { epoch: LeaderEpoch(2) });
-            partition.compare_last_batch(LeaderEpoch(2), &leaders).await.expect("compared");
+            partition
+                .compare_last_batch(LeaderEpoch(2), Offset(0), &leaders)
+                .await
+                .expect("compared");
             let end = Offset(BATCHES - i64::from(!is_kept));
             assert_eq!((partition.offsets().log_end, partition.fetch_position().0), (end, end));
         });
     }
+}
+
+#[test]
+fn a_follower_without_room_to_set_a_doubted_batch_aside_adopts_the_log_start() {
+    let (world, node, _) = filled(config, false);
+    flip(&world, node, BATCHES - 1, 15);
+    let world = Rc::new(world);
+    let disk = Rc::clone(&world);
+    on(&world, node, async move |rt| {
+        let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
+        partition.cut_doubtful_epoch(LeaderEpoch(2), true).await.expect("kept");
+        partition.become_follower(FollowerSpec { epoch: LeaderEpoch(2) });
+        partition.log.high_watermark.set(BATCHES - 1);
+        disk.set_disk(node, std::path::Path::new(ROOT), |disk| disk.total_bytes = 0);
+        let compared = partition.compare_last_batch(LeaderEpoch(2), Offset(4), &[]).await;
+        assert!(compared.is_err_and(|error| error.lacks_room()));
+        rt.sleep(std::time::Duration::from_millis(100)).await;
+        assert_eq!(partition.offsets().log_start, Offset(4));
+        assert!(partition.doubts_last_batch());
+    });
 }
 
 #[test]

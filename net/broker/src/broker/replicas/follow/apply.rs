@@ -223,7 +223,8 @@ impl FetcherTask {
                 (Err(code), _) | (_, Err(code)) => Err(Failed::Rejected(code)),
             };
             let now = core.rt.now();
-            let must_repeat = applied.is_err() && partition.doubts_last_batch();
+            let must_repeat =
+                applied.is_err() && partition.doubts_last_batch() && partition.failure().is_none();
             self.note(core, key, applied, now, now);
             if must_repeat {
                 // An incremental Fetch response omits an idle partition, so none would cause another check.
@@ -334,7 +335,9 @@ async fn apply_partition(
         {
             return outcome;
         }
-        if let Err(error) = partition.compare_last_batch(sent.epoch, records.bytes()).await {
+        if let Err(error) =
+            partition.compare_last_batch(sent.epoch, reported.log_start, records.bytes()).await
+        {
             return failed(&error);
         }
     }
@@ -400,7 +403,7 @@ async fn check_doubted(
     range: Range<Offset>,
 ) -> Applied {
     if !range.contains(&partition.fetch_position().0)
-        && let Err(error) = partition.compare_last_batch(epoch, &[]).await
+        && let Err(error) = partition.compare_last_batch(epoch, range.start, &[]).await
     {
         return failed(&error);
     }
