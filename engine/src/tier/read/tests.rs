@@ -1,10 +1,13 @@
-//! Lookups whose indexes are too large for the memory.
+//! Lookups that are short of memory.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use config::tier::{StoreConfig, TierConfig};
 use wire::primitives::Uuid;
 
+use super::cache::{CachedRange, IDLE, Load};
+use super::walk::Part;
 use super::{Lack, LogKey, Lookup, RemoteLog};
 use crate::batch::ReadRange;
 use crate::buf::Slice;
@@ -12,10 +15,10 @@ use crate::ids::{Offset, ProducerId, TopicId};
 use crate::producer::txn_index::AbortedTxn;
 use crate::rt::sim::{SimOptions, World};
 use crate::rt::store::{StoreError, StoreErrorKind};
-use crate::tier::Tier;
 use crate::tier::manifest::{Chunks, Indexes, Manifest};
 use crate::tier::names::ObjectNames;
 use crate::tier::record::{RemoteSegment, SegmentState};
+use crate::tier::{Purpose, Tier};
 
 /// A partition with so many remote segments of 1000 offsets.
 struct Segments(i64);
@@ -71,6 +74,13 @@ async fn store_indexes(tier: &Tier, log: &Segments, start: i64, count: i64) {
     }
 }
 
+fn small_tier(world: &World) -> Rc<Tier> {
+    let rt = world.client_rt();
+    let mut config = TierConfig::with_store(StoreConfig::Directory("/tier".into()), "");
+    config.memory_bytes = 64 << 10;
+    Tier::new(rt.clone(), rt.simulated_store().expect("simulated"), config)
+}
+
 /// Repeats `look` until it lacks no download, with 64 KiB of memory.
 fn outcome<T: 'static>(
     log: Segments,
@@ -78,10 +88,7 @@ fn outcome<T: 'static>(
     look: impl Fn(&mut Lookup<'_>) -> Result<T, Lack> + 'static,
 ) -> Result<T, StoreError> {
     let world = World::new(1, SimOptions::default());
-    let rt = world.client_rt();
-    let mut config = TierConfig::with_store(StoreConfig::Directory("/tier".into()), "");
-    config.memory_bytes = 64 << 10;
-    let tier = Tier::new(rt.clone(), rt.simulated_store().expect("simulated"), config);
+    let tier = small_tier(&world);
     let repeated = async move {
         for nth in 0..log.0 {
             store_indexes(&tier, &log, nth * 1_000, aborted_in_each).await;
@@ -115,4 +122,20 @@ fn a_transaction_may_span_more_segments_than_have_room_for_their_indexes() {
         lookup.aborted(0, 10, &mut found).map(|local| (local, found.len()))
     });
     assert_eq!(searched.expect("searched"), (Some(5_000), 10));
+}
+
+#[test]
+fn an_upload_gets_the_memory_of_ranges_whose_reader_has_left() {
+    let world = World::new(1, SimOptions::default());
+    let tier = small_tier(&world);
+    let upload = async move {
+        let memory = tier.memory.reserve(Purpose::Read, 32 << 10).await;
+        let part = Part { start: 0, bytes: Slice::empty(), checked: 0..0 };
+        let (load, used) = (Load::Done(part, memory), tier.rt.now());
+        let range = CachedRange { load, end: 1, used, is_passed: false, is_of_search: false };
+        tier.reader.cache.borrow_mut().insert_range(((Segments(1).key(), Uuid::ZERO), 0), range);
+        drop(tier.keep_swept(&mut tier.reader.cache.borrow_mut()));
+        tier.memory.reserve(Purpose::Upload, 40 << 10).await.bytes()
+    };
+    assert_eq!(world.block_on(2 * IDLE, upload).expect("the range is evicted"), 40 << 10);
 }
