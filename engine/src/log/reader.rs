@@ -336,6 +336,10 @@ impl Log {
                 let offset = offset.max(segment.base);
                 floor = segment.search_from(offset, floor).map_err(Missing::Bad)?;
             }
+            if self.site.is_metadata() {
+                let sound = segment.health.sound_from(offset.max(segment.base));
+                floor = self.confirmed_floor(&segment, sound..floor, offset, windows)?;
+            }
             let (mut position, mut passed) = (floor, i64::MIN);
             while position < segment.size() {
                 let header = self.header_at(&segment, position, windows)?;
@@ -395,7 +399,12 @@ impl Log {
     ) -> Result<u64, Missing> {
         let segment = &first.segment;
         let indexed = self.floor(segment, |i| u64::from(i.offsets.floor_position(limit)))?;
-        let mut position = indexed.max(first.position);
+        let mut position = match self.site.is_metadata() {
+            true => {
+                self.confirmed_floor(segment, first.position..indexed, self.log_end(), windows)?
+            }
+            false => indexed.max(first.position),
+        };
         loop {
             if position >= limit {
                 return Ok(position.min(limit));
@@ -516,7 +525,7 @@ impl Log {
         mine.map(|(_, chunk)| Rc::clone(chunk)).or_else(|| self.site.cx.cold.find(segment.uid, at))
     }
 
-    fn floor(
+    pub(super) fn floor(
         &self,
         segment: &Rc<Segment>,
         lookup: impl FnOnce(&super::segment::Indexes) -> u64,

@@ -32,6 +32,7 @@ mod epoch_starts;
 mod examine;
 mod fetch;
 pub(super) mod health;
+mod index_entries;
 mod intact;
 pub(super) mod lost;
 mod markers;

@@ -1,0 +1,47 @@
+//! Lets readers of the metadata log skip damaged entries of an offset index, which has no checksum.
+//!
+//! In other logs the read fails, the repair task rebuilds the index, and the client retries. The metadata log
+//! has no such task, and a failed read stops the node, after each restart again.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use crate::log::Log;
+use crate::log::reader::{Missing, Windows};
+use crate::log::segment::Segment;
+
+impl Log {
+    /// Where to begin a search for `offset`. A batch is known to start at `bytes.start`, and the index names
+    /// `bytes.end`.
+    pub(in crate::log) fn confirmed_floor(
+        &self,
+        segment: &Rc<Segment>,
+        bytes: Range<u64>,
+        offset: i64,
+        windows: &Windows,
+    ) -> Result<u64, Missing> {
+        let mut position = bytes.end;
+        while position > bytes.start && !self.is_indexed(segment, position, offset, windows)? {
+            position = self.floor(segment, |it| it.offsets.floor_position(position - 1).into())?;
+        }
+        Ok(position.max(bytes.start))
+    }
+
+    /// Whether the batch at `position` agrees with its index entry, and begins at `offset` or earlier.
+    fn is_indexed(
+        &self,
+        segment: &Rc<Segment>,
+        position: u64,
+        offset: i64,
+        windows: &Windows,
+    ) -> Result<bool, Missing> {
+        let header = match self.header_at(segment, position, windows) {
+            // If the batch itself is damaged, the search reaches it from an earlier entry and fails then.
+            Err(Missing::Bad(_)) => return Ok(false),
+            header => header?,
+        };
+        let Some(last) = segment.relative(header.last_offset().0) else { return Ok(false) };
+        Ok((segment.base..=offset).contains(&header.base_offset.0)
+            && self.floor(segment, |it| it.offsets.floor(last).into())? == position)
+    }
+}
