@@ -294,7 +294,7 @@ impl Health {
     }
 
     /// The position after the last hole that lies below `offset`.
-    pub(super) fn sound_from(&self, offset: i64) -> u64 {
+    pub(in crate::log) fn sound_from(&self, offset: i64) -> u64 {
         let holes = self.holes.borrow();
         holes.iter().rfind(|hole| hole.offsets.end <= offset).map_or(0, |hole| hole.bytes.end)
     }

@@ -6,9 +6,9 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use crate::log::Log;
 use crate::log::reader::{Missing, Windows};
 use crate::log::segment::Segment;
+use crate::log::{FileKind, Log};
 
 impl Log {
     /// Where to begin a search for `offset`. A batch is known to start at `bytes.start`, and the index names
@@ -36,12 +36,28 @@ impl Log {
         windows: &Windows,
     ) -> Result<bool, Missing> {
         let header = match self.header_at(segment, position, windows) {
+            Ok(header) if (segment.base..=offset).contains(&header.base_offset.0) => header,
             // If the batch itself is damaged, the search reaches it from an earlier entry and fails then.
-            Err(Missing::Bad(_)) => return Ok(false),
-            header => header?,
+            Ok(_) | Err(Missing::Bad(_)) => {
+                self.report_entry(segment, position);
+                return Ok(false);
+            }
+            Err(missing) => return Err(missing),
         };
+        // A mismatch need not be damage: older Kafka indexes an append of several batches by its last offset.
         let Some(last) = segment.relative(header.last_offset().0) else { return Ok(false) };
-        Ok((segment.base..=offset).contains(&header.base_offset.0)
-            && self.floor(segment, |it| it.offsets.floor(last).into())? == position)
+        Ok(self.floor(segment, |it| it.offsets.floor(last).into())? == position)
+    }
+
+    #[cold]
+    fn report_entry(&self, segment: &Segment, position: u64) {
+        if !self.repair.has_reported_entry.replace(true) {
+            self.site.cx.metrics.damage_found.inc();
+            tracing::warn!(
+                file = %segment.path(FileKind::Index).display(),
+                "the offset index does not match the batch at byte {position}, so reads skip that entry; \
+                 check this node's disk"
+            );
+        }
     }
 }

@@ -67,6 +67,8 @@ pub(crate) struct Repair {
     finished: Cell<u32>,
     /// Offsets of batches whose leader epoch has yet to be compared with the other replicas, newest first.
     doubted_epochs: RefCell<Vec<i64>>,
+    /// Whether a damaged entry of the metadata log's offset index was reported.
+    has_reported_entry: Cell<bool>,
 }
 
 /// Examines and repairs one log, at the rate of a throttle.
