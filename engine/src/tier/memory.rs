@@ -88,6 +88,13 @@ impl Memory {
         self.0.share(purpose).first.get().is_some()
     }
 
+    /// Whether a task of either purpose waits for memory that this purpose could release.
+    pub(super) fn is_held_up_by(&self, purpose: Purpose) -> bool {
+        let other = &self.0.shares[1 - purpose as usize];
+        self.is_awaited(purpose)
+            || other.first.get().is_some() && self.used(purpose) > self.0.limit / 4
+    }
+
     fn grant(&self, purpose: Purpose, bytes: usize, ticket: u64) -> Option<Reservation> {
         let budget = &self.0;
         let (own, other) = (budget.share(purpose), &budget.shares[1 - purpose as usize]);

@@ -252,8 +252,7 @@ impl Tier {
         loop {
             self.rt.sleep(SWEEP_INTERVAL).await;
             let mut cache = self.reader.cache.borrow_mut();
-            // A compressed part can need more than the quarter that is reserved for uploads.
-            cache.is_short |= self.memory.is_awaited(Purpose::Upload);
+            cache.is_short |= self.memory.is_held_up_by(Purpose::Read);
             let is_empty = cache.sweep(self.rt.now());
             cache.next_sweep = (!is_empty).then(Promise::default);
             if is_empty {

@@ -252,7 +252,8 @@ impl Upload<'_> {
         let body = Vec::from_iter(progress.rest.take());
         let (config, size) = (&self.tier.config, self.local.size());
         let (part_bytes, chunk_bytes) = (config.part_bytes as u64, config.chunk_bytes as u64);
-        let most = part_bytes + if self.is_compressed() { 3 * chunk_bytes } else { 0 };
+        // With the default sizes this fits into the uploads' own quarter, which no reader can hold.
+        let most = part_bytes + if self.is_compressed() { 2 * chunk_bytes } else { 0 };
         let wanted = crate::core::size(most.min(3 * (size - from) + bytes_of(&body)).max(1));
         let _memory = self.tier.memory.reserve(Purpose::Upload, wanted).await;
         self.check()?;
@@ -268,7 +269,10 @@ impl Upload<'_> {
             let slices = self.read(at..until).await?;
             // A chunk takes milliseconds, for which the core's requests must not wait.
             let packing = self.core.rt.blocking(move || {
-                manifest::pack(&slices.iter().map(|it| &it[..]).collect::<Vec<_>>().concat())
+                let chunk = slices.iter().map(|it| &it[..]).collect::<Vec<_>>().concat();
+                // The reservation covers only two copies of a chunk.
+                drop(slices);
+                manifest::pack(&chunk)
             });
             let packed = packing.await.map_err(|error| error.to_string())?;
             part.chunk_sizes.push(u32::try_from(packed.len()).map_err(|_| "a chunk is too large")?);
