@@ -117,6 +117,11 @@ impl Marks {
             .any(|(start, end)| *start < offsets.end && offsets.start < *end)
     }
 
+    /// Whether the producer state was computed without some batch below `offset`. A lost index does not count.
+    pub(super) fn lacks_batches_below(&self, offset: i64) -> bool {
+        self.skipped.borrow().iter().any(|(start, end)| *start < offset.min(*end))
+    }
+
     /// Whether only the batches at `offsets` can tell how a transaction ended that was open at `first`.
     pub(super) fn hides_outcome(&self, offsets: &Range<i64>, first: i64) -> bool {
         self.is_skipped(offsets) && self.unstable_from.get().is_some_and(|from| from <= first)

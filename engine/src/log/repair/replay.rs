@@ -1,7 +1,8 @@
 //! Rebuilds the transaction indexes, producer snapshots and producer state from a repaired segment on.
 //!
-//! Recovery computes them without the batches of a hole. The replay ends at the first stored snapshot that
-//! agrees with it, which usually is the one at the end of the repaired segment.
+//! The replay ends at the first stored snapshot that agrees with it, which usually is the one at the end of the
+//! repaired segment. But if they were computed without the batches of a hole, it goes on to the log's end: a
+//! snapshot that is older than the damage, or from an interrupted replay, says nothing about later segments.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -78,8 +79,9 @@ impl Repairer<'_> {
             // and the hole may have hidden one that is retried.
             let active = self.log.active();
             let is_recent = active.base == end && active.size() <= RECENT_BYTES;
-            if agrees && segment.base >= base && !self.log.repair.marks.contains(end) && !is_recent
-            {
+            let marks = &self.log.repair.marks;
+            let is_next_due = is_recent || marks.contains(end) || marks.lacks_batches_below(end);
+            if agrees && segment.base >= base && !is_next_due {
                 return Ok(());
             }
             self.log.repair.marks.insert(end);

@@ -207,6 +207,22 @@ fn a_transaction_that_is_open_at_a_hole_is_not_served_until_the_repair() {
 }
 
 #[test]
+fn a_transaction_that_began_in_a_hole_stays_aborted_although_an_older_snapshot_agrees() {
+    let steps = [Step::Large, Step::Checkpoint, Data(1), Roll, Abort(1), Roll];
+    let (world, node, log) = written(&steps, false);
+    on(&world, node, async move |rt| {
+        damage(&rt, &log, 1..2, Damage::Overwrite).await;
+        let snapshot = rt.read_file(&file(2, "snapshot"), 1 << 20).await.expect("there");
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        assert!(partition.log.check_replayed(&(1..2)).is_err(), "recovery has skipped the hole");
+        rt.replace_file(&file(2, "snapshot"), &snapshot).await.expect("written");
+        repair(&rt, &partition, &Copies::intact(&log)).await;
+        assert!(partition.offsets().last_stable.0 == 5 && !partition.needs_repair());
+        assert_eq!(committed(&partition).await, [0_i64; 0]);
+    });
+}
+
+#[test]
 fn a_truncation_does_not_let_the_next_marker_decide_a_transaction_that_ended_in_a_hole() {
     let (world, node, log) = written(&ABORT_FIRST, true);
     on(&world, node, async move |rt| {
