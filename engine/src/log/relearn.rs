@@ -177,7 +177,7 @@ impl Log {
     }
 
     /// The offsets of the producer snapshots, in order.
-    async fn snapshots(&self) -> Result<Vec<i64>, LogError> {
+    pub(super) async fn snapshots(&self) -> Result<Vec<i64>, LogError> {
         let dir = self.site.path();
         let listed = self.site.cx.rt.list_dir(&dir).await;
         let entries = listed.map_err(|e| LogError::io("list", &dir, &e))?;

@@ -30,10 +30,25 @@ impl Repairer<'_> {
             if segment.is_some_and(|segment| !segment.health.needs_repair())
                 && self.log.repair.marks.contains(base)
             {
+                self.remove_shutdown_snapshots().await?;
                 self.replay_from(base).await?;
             }
         }
         Ok(())
+    }
+
+    /// Removes the snapshots inside segments that may lack a hole's batches. The replay corrects only those between
+    /// segments, and a truncation could load one of the others later.
+    async fn remove_shutdown_snapshots(&self) -> Result<(), LogError> {
+        let (log, marks) = (self.log, &self.log.repair.marks);
+        if !marks.has_skipped() {
+            return Ok(());
+        }
+        let _files = log.side_files_lock.lock().await;
+        log.check_open()?;
+        let mut stale = log.snapshots().await?;
+        stale.retain(|at| marks.lacks_batches_below(*at) && log.segments.get(*at).is_none());
+        log.remove_snapshots(&stale).await
     }
 
     async fn replay_from(&self, base: i64) -> Result<(), LogError> {
@@ -84,7 +99,12 @@ impl Repairer<'_> {
             if agrees && segment.base >= base && !is_next_due {
                 return Ok(());
             }
-            self.log.repair.marks.insert(end);
+            if agrees && marks.lacks_batches_below(end) {
+                // The snapshot may also know producers whose batches are deleted or remote.
+                let replayed = std::mem::replace(&mut producers, stored);
+                producers.keep_batches_of(&replayed);
+            }
+            marks.insert(end);
             segment = Rc::clone(&self.log.segments.starting_at(end)[0]);
         }
     }
@@ -153,6 +173,13 @@ impl Repairer<'_> {
             }
             producers
                 .on_high_watermark(Offset(walk.next_offset().min(self.log.high_watermark.get())));
+        }
+        // A file that is cut between two batches may have lost a marker, which its index still shows.
+        let next = walk.next_offset();
+        let is_short = next < end && segment.size() > 0 && self.log.should_hold(segment, next);
+        if is_short && !segment.health.is_examined() {
+            segment.health.suspect();
+            return Ok(None);
         }
         Ok(Some(aborted))
     }

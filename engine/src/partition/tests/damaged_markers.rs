@@ -223,6 +223,28 @@ fn a_transaction_that_began_in_a_hole_stays_aborted_although_an_older_snapshot_a
 }
 
 #[test]
+fn a_snapshot_from_a_shutdown_before_the_repair_does_not_hide_a_transaction() {
+    let (world, node, log) = written(&[Step::Large, Data(1)], false);
+    let copy = log.clone();
+    on(&world, node, async move |rt| {
+        damage(&rt, &copy, 1..2, Damage::Flip).await;
+        let kit = Kit::start(&rt).await;
+        kit.lead(config(), 1).await.close().await.expect("closes");
+        kit.stop(1).await;
+    });
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    on(&world, node, async move |rt| {
+        let partition = Kit::start(&rt).await.lead(config(), 2).await;
+        produce(&partition, batch(0, 1, 10)).await;
+        repair(&rt, &partition, &Copies::intact(&log)).await;
+        partition.become_follower(FollowerSpec { epoch: LeaderEpoch(3) });
+        partition.truncate_to(LeaderEpoch(3), crate::ids::Offset(4)).await.expect("cut");
+        assert_eq!(partition.log.producers(|it| it.first_open()).map(|it| it.0), Some(1));
+    });
+}
+
+#[test]
 fn a_truncation_does_not_let_the_next_marker_decide_a_transaction_that_ended_in_a_hole() {
     let (world, node, log) = written(&ABORT_FIRST, true);
     on(&world, node, async move |rt| {
