@@ -100,12 +100,24 @@ impl Repairer<'_> {
                 return Ok(());
             }
             if agrees && marks.lacks_batches_below(end) {
-                // The snapshot may also know producers whose batches are deleted or remote.
-                let replayed = std::mem::replace(&mut producers, stored);
-                producers.keep_batches_of(&replayed);
+                self.add_older_producers(&mut producers, stored);
             }
             marks.insert(end);
             segment = Rc::clone(&self.log.segments.starting_at(end)[0]);
+        }
+    }
+
+    /// Continues from a `stored` snapshot that agrees, which may also know producers whose batches are deleted or
+    /// remote. It is not used if it would reopen a transaction, or forget a marker that is not replicated yet.
+    fn add_older_producers(&self, replayed: &mut ProducerStates, mut stored: ProducerStates) {
+        let remote = self.log.log_start()..self.log.local_start();
+        let open = |producers: &ProducerStates| {
+            let firsts = producers.active().filter_map(|it| it.current_txn_first);
+            firsts.filter(|first| !remote.contains(&first.0)).count()
+        };
+        if open(&stored) == open(replayed) && stored.end().0 <= self.log.high_watermark.get() {
+            stored.keep_batches_of(replayed);
+            *replayed = stored;
         }
     }
 
@@ -158,6 +170,7 @@ impl Repairer<'_> {
         let cx = &self.log.site.cx;
         segment.load_sidecar(cx).await?;
         let checksums = segment.checksums();
+        let is_cut = checksums.covered() > segment.size();
         let reader = RawReader::open(cx, segment, segment.size(), checksums, throttle).await?;
         let mut walk = Walk::new(reader, self.log.epochs(Clone::clone), 0, segment.base..end);
         let mut aborted = Vec::new();
@@ -176,7 +189,8 @@ impl Repairer<'_> {
         }
         // A file that is cut between two batches may have lost a marker, which its index still shows.
         let next = walk.next_offset();
-        let is_short = next < end && segment.size() > 0 && self.log.should_hold(segment, next);
+        let is_short =
+            next < end && (is_cut || segment.size() > 0 && self.log.should_hold(segment, next));
         if is_short && !segment.health.is_examined() {
             segment.health.suspect();
             return Ok(None);
