@@ -33,6 +33,8 @@ impl Recovery<'_> {
                 continue;
             }
             self.epochs = EpochCache::from_entries(entry.epochs.iter().copied());
+            // The entry still fits if an epoch without records has since given way to an older one's records.
+            self.epochs.truncate_end(entry.offset);
             return match self.load_txns(segment, entry.offset, Some(entry)).await? {
                 true => self.start_at(entry, segment).await,
                 false => self.start_at_snapshot(segments, listing, first, segment.base).await,

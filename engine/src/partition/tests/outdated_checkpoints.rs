@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use config::TopicConfig;
 
+use super::followers::{fetch, follower};
+use super::journal::crash;
 use super::kit::*;
-use super::restart::on;
+use super::restart::{on, world};
 use crate::cx::{EngineCx, EngineLimits};
 use crate::ids::{CoreId, LeaderEpoch, Offset, PartitionId};
 use crate::log::dir::{DirContents, LogDir};
@@ -83,6 +85,38 @@ fn a_truncation_below_the_high_watermark_is_no_loss_at_the_next_start() {
         });
         assert_eq!(expected, Offset(2), "from {before:?} to {after:?}");
     }
+}
+
+#[test]
+fn an_epoch_that_had_no_record_at_the_checkpoint_does_not_outlive_its_truncation() {
+    let (world, node) = world(1);
+    on(&world, node, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let leader = kit.lead_number(1, 0).await;
+        let replica = follower(&kit, 0, 0, TopicConfig::default()).await;
+        let replicate = async |offset| {
+            let (records, leader_log) = fetch(&leader, offset).await;
+            replica.append_as_follower(records, leader_log).await.expect("appended");
+            replica.durable_past(Offset(offset)).await;
+        };
+        produce(&leader, batch(0, 1, 100)).await;
+        replicate(0).await;
+        produce(&leader, batch(1, 1, 100)).await;
+        // The replica leads without the second record, until the first leader returns.
+        replica.become_leader(alone(1)).expect("a new epoch");
+        replica.settled().await;
+        kit.dir.checkpoint().await.expect("written");
+        leader.become_leader(alone(2)).expect("a new epoch");
+        leader.settled().await;
+        replica.become_follower(FollowerSpec { epoch: LeaderEpoch(2) });
+        replica.truncate_to(LeaderEpoch(2), Offset(1)).await.expect("truncated");
+        replicate(1).await;
+    });
+    crash(&world, node, Crash::PowerLoss);
+    on(&world, node, async |rt| {
+        let replica = Kit::start(&rt).await.lead(TopicConfig::default(), 3).await;
+        assert_eq!(read_all(&replica, 0).await.len(), 2);
+    });
 }
 
 #[test]
