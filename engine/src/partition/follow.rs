@@ -239,6 +239,7 @@ impl Partition {
                 {
                     break;
                 }
+                me.log.copy_log_start().await;
             }
             me.start.end_following();
         };

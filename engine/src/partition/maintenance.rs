@@ -121,7 +121,9 @@ impl Partition {
             // Persist the offset again: a concurrent DeleteRecords that was abandoned may have undone our new log
             // start offset along with its own.
             self.note_log_start_if_room(to).await?;
-            Ok(Offset(self.log.log_start()))
+            let log_start = self.log.log_start();
+            self.log.copy_log_start().await;
+            Ok(Offset(log_start))
         })
     }
 

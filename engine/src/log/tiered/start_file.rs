@@ -1,9 +1,11 @@
-//! `log-start-<offset>.odradek`: an empty file whose name is a lower bound of a tiered log's start offset.
+//! `log-start-<offset>.odradek`: an empty file whose name is a lower bound of a log's start offset.
 //!
 //! The checkpoint has that offset too, but a full disk has no room for a checkpoint, and deleting must work
 //! there. If the offset went back in a crash, it would point at records that are neither on disk nor in the
-//! store. An untiered log needs no such file, because it starts no earlier than its first segment. A rename
-//! needs no space.
+//! store. A rename needs no space.
+//!
+//! An untiered log starts no earlier than its first segment. Its file keeps the deleted records of that segment
+//! from returning if the checkpoint is damaged.
 
 use std::io;
 use std::path::Path;
@@ -51,6 +53,19 @@ impl Log {
         let _segments = self.segments.lock.lock().await;
         self.check_open()?;
         self.tiering.raise_start_file(&self.site, self.log_start()).await
+    }
+
+    /// Gives a raised log start offset a copy outside the checkpoint. A tiered log's retention does that too,
+    /// and the metadata log starts at a snapshot.
+    pub(crate) async fn copy_log_start(&self) {
+        if self.is_tiered() || self.site.is_metadata() {
+            return;
+        }
+        if let Err(error) = self.keep_log_start().await
+            && self.check_open().is_ok()
+        {
+            tracing::warn!(log = &*self.site.name, %error, "failed to store a second copy of the log start offset; check the disk");
+        }
     }
 }
 

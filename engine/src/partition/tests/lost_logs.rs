@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use config::TopicConfig;
 
+use super::followers::{fetch, follower};
 use super::kit::*;
 use super::restart::{on, world};
 use crate::error::OpenError;
@@ -34,6 +35,31 @@ fn a_deletion_is_kept_although_the_log_cannot_be_captured() {
         let partition = Kit::start(&rt).await.lead(TopicConfig::default(), 1).await;
         assert_eq!(partition.offsets().log_start, Offset(6));
         assert_eq!(read_all(&partition, 6).await.len(), 4);
+    });
+}
+
+#[test]
+fn deleted_records_do_not_return_after_a_crash_that_damages_the_checkpoint() {
+    let (world, node) = world(1);
+    on(&world, node, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let leader = kit.lead_number(0, 0).await;
+        let follower = follower(&kit, 1, 0, TopicConfig::default()).await;
+        produce(&leader, batch(0, 5, 100)).await;
+        leader.delete_records(Offset(3)).await.expect("deleted");
+        let (records, leader_log) = fetch(&leader, 3).await;
+        follower.append_as_follower(records, leader_log).await.expect("appended");
+        rt.sleep(std::time::Duration::from_secs(1)).await;
+        let checkpoint = kit.dir.path().join("odradek-core-0.checkpoint");
+        rt.replace_file(&checkpoint, b"damaged").await.expect("written");
+    });
+    world.crash(node, Crash::PowerLoss);
+    world.restart(node);
+    on(&world, node, async |rt| {
+        let kit = Kit::start(&rt).await;
+        for number in [0, 1] {
+            assert_eq!(kit.lead_number(number, 1).await.offsets().log_start, Offset(3), "{number}");
+        }
     });
 }
 
