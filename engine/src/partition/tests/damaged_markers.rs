@@ -83,7 +83,7 @@ pub(super) fn written(steps: &[Step], is_clean: bool) -> (World, NodeId, Vec<u8>
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Damage {
+pub(super) enum Damage {
     /// A bit flips in the byte that tells a marker's type.
     Flip,
     /// Nothing of the batches is left.
@@ -91,7 +91,7 @@ enum Damage {
 }
 
 /// Damages the batches at `offsets` of the first segment.
-async fn damage(rt: &Rt, log: &[u8], offsets: Range<usize>, how: Damage) {
+pub(super) async fn damage(rt: &Rt, log: &[u8], offsets: Range<usize>, how: Damage) {
     let sizes: Vec<_> = Batches::new(log).map(|it| it.expect("whole").bytes().len()).collect();
     let (from, to) = (sizes[..offsets.start].iter().sum(), sizes[..offsets.end].iter().sum());
     let mut bytes = rt.read_file(&file(0, "log"), 1 << 30).await.expect("there");

@@ -35,6 +35,7 @@ mod moving;
 mod older_reads;
 mod outdated_checkpoints;
 mod repair;
+mod replays;
 mod restart;
 mod rolls;
 mod sequences;

@@ -1,0 +1,82 @@
+//! The replay that rebuilds the producer state after a repair.
+
+use std::rc::Rc;
+
+use config::TopicConfig;
+
+use super::damaged_markers::Step::{Abort, Commit, Data, Roll};
+use super::damaged_markers::{Damage, config, damage, written};
+use super::kit::*;
+use super::repair::{Copies, file, ranges, repair, unthrottled};
+use super::restart::on;
+use crate::batch::Batches;
+use crate::ids::Offset;
+use crate::partition::*;
+use crate::rt::Rt;
+
+fn compacted() -> TopicConfig {
+    let mut config = config();
+    config.cleanup_policy.compact = true;
+    config
+}
+
+/// The size of the first `count` batches.
+fn size_of_first(log: &[u8], count: usize) -> usize {
+    Batches::new(log).take(count).map(|it| it.expect("whole").bytes().len()).sum()
+}
+
+/// Leaves the marks of a process that filled a hole at offset 0, and ended before the replay.
+async fn leave_replay(rt: &Rt) {
+    let marks = partition_dir().join("damaged.odradek");
+    rt.replace_file(&marks, b"0\nskipped 0 1\n").await.expect("written");
+}
+
+/// Repairs the marker at offset 1 from a replica that has compacted its whole transaction away.
+async fn refetched(rt: &Rt, log: &[u8]) -> Rc<Partition> {
+    damage(rt, log, 1..2, Damage::Flip).await;
+    let partition = Kit::start(rt).await.lead(compacted(), 1).await;
+    assert_eq!(partition.log.producers(|it| it.first_open()), Some(Offset(0)));
+    repair(rt, &partition, &Copies::intact(&log[size_of_first(log, 2)..])).await;
+    assert!(!partition.needs_repair());
+    partition
+}
+
+#[test]
+fn a_snapshot_that_lacks_a_marker_does_not_reopen_its_transaction() {
+    let (world, node, log) = written(&[Data(1), Abort(1)], false);
+    on(&world, node, async move |rt| {
+        assert_eq!(refetched(&rt, &log).await.offsets().last_stable, Offset(4));
+    });
+}
+
+#[test]
+fn a_transaction_stays_unstable_until_its_marker_is_replicated() {
+    let (world, node, log) = written(&[Data(1), Data(1), Data(1), Commit(1)], false);
+    on(&world, node, async move |rt| {
+        damage(&rt, &log, 1..2, Damage::Flip).await;
+        let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
+        let acks = AckLimit { high_watermark: Offset(3), shortage: None };
+        partition.become_leader(LeaderSpec { acks, ..alone(1) }).expect("a new epoch");
+        repair(&rt, &partition, &Copies::intact(&log)).await;
+        assert!(!partition.needs_repair());
+        let Offsets { last_stable, high_watermark, .. } = partition.offsets();
+        assert_eq!((last_stable.0, high_watermark.0), (0, 3));
+    });
+}
+
+#[test]
+fn a_compacted_segment_that_is_cut_short_keeps_its_aborted_transactions() {
+    let (world, node, log) = written(&[Data(1), Roll, Data(1), Abort(1), Roll], true);
+    on(&world, node, async move |rt| {
+        leave_replay(&rt).await;
+        let kept = &log[size_of_first(&log, 1)..size_of_first(&log, 2)];
+        rt.replace_file(&file(1, "log"), kept).await.expect("cut");
+        let (partition, throttle) =
+            (Kit::start(&rt).await.lead(compacted(), 1).await, unthrottled(&rt));
+        partition.examine(&throttle).await.expect("examined");
+        partition.repair(&Copies::of(&log, &[]), &throttle).await.expect("replayed");
+        assert_eq!(partition.log.aborted(0, 1).await.expect("known").len(), 1);
+        partition.examine(&throttle).await.expect("examined");
+        assert_eq!(ranges(&partition), [(2, 3)]);
+    });
+}
