@@ -12,6 +12,7 @@ use super::restart::on;
 use crate::batch::Batches;
 use crate::ids::Offset;
 use crate::partition::*;
+use crate::producer::{ProducerLimits, ProducerStates};
 use crate::rt::Rt;
 
 fn compacted() -> TopicConfig {
@@ -78,5 +79,16 @@ fn a_compacted_segment_that_is_cut_short_keeps_its_aborted_transactions() {
         assert_eq!(partition.log.aborted(0, 1).await.expect("known").len(), 1);
         partition.examine(&throttle).await.expect("examined");
         assert_eq!(ranges(&partition), [(2, 3)]);
+    });
+}
+
+#[test]
+fn a_snapshot_that_lacks_a_marker_is_replaced() {
+    let (world, node, log) = written(&[Data(1), Abort(1)], false);
+    on(&world, node, async move |rt| {
+        let _partition = refetched(&rt, &log).await;
+        let bytes = rt.read_file(&file(4, "snapshot"), 1 << 20).await.expect("there");
+        let stored = ProducerStates::load(ProducerLimits::default(), &bytes, Offset(4), 0);
+        assert_eq!(stored.expect("intact").first_open(), None);
     });
 }
