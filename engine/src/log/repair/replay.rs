@@ -84,7 +84,9 @@ impl Repairer<'_> {
             let _txns = self.set_aborted(&segment, &aborted).await?;
             self.log.save_sums(&segment).await?;
             let stored = self.stored_producers([end].into_iter(), -1).await?;
-            let agrees = stored.end().0 == end && agrees(&producers, &stored);
+            let agrees = stored.end().0 == end
+                && agrees(&producers, &stored)
+                && !self.lacks_marker(&stored, &producers);
             if !agrees && self.log.save_snapshot(end, &producers.snapshot()).await.is_err() {
                 // A missing snapshot is rebuilt when it is needed, but a wrong one would be uploaded.
                 self.log.remove_snapshots(&[end]).await?;
@@ -99,26 +101,25 @@ impl Repairer<'_> {
             if agrees && segment.base >= base && !is_next_due {
                 return Ok(());
             }
-            if agrees && marks.lacks_batches_below(end) {
-                self.add_older_producers(&mut producers, stored);
+            // The snapshot may also know producers whose batches are deleted or remote, but it does not know
+            // which markers are not replicated yet.
+            if agrees && marks.lacks_batches_below(end) && end <= self.log.high_watermark.get() {
+                let replayed = std::mem::replace(&mut producers, stored);
+                producers.keep_batches_of(&replayed);
             }
             marks.insert(end);
             segment = Rc::clone(&self.log.segments.starting_at(end)[0]);
         }
     }
 
-    /// Continues from a `stored` snapshot that agrees, which may also know producers whose batches are deleted or
-    /// remote. It is not used if it would reopen a transaction, or forget a marker that is not replicated yet.
-    fn add_older_producers(&self, replayed: &mut ProducerStates, mut stored: ProducerStates) {
+    /// Whether a transaction is open in the `stored` snapshot only because a hole has hidden its marker.
+    fn lacks_marker(&self, stored: &ProducerStates, replayed: &ProducerStates) -> bool {
         let remote = self.log.log_start()..self.log.local_start();
         let open = |producers: &ProducerStates| {
             let firsts = producers.active().filter_map(|it| it.current_txn_first);
             firsts.filter(|first| !remote.contains(&first.0)).count()
         };
-        if open(&stored) == open(replayed) && stored.end().0 <= self.log.high_watermark.get() {
-            stored.keep_batches_of(replayed);
-            *replayed = stored;
-        }
+        self.log.repair.marks.lacks_batches_below(stored.end().0) && open(stored) > open(replayed)
     }
 
     /// Replays the active segment and installs the resulting producer state. The caller holds the
