@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use config::TopicConfig;
 
-use super::damaged_markers::Step::{Abort, Commit, Data, Roll};
+use super::damaged_markers::Step::{Abort, Commit, Data, Large, Roll};
 use super::damaged_markers::{Damage, config, damage, written};
 use super::kit::*;
 use super::repair::{Copies, file, ranges, repair, unthrottled};
@@ -14,6 +14,7 @@ use crate::ids::Offset;
 use crate::partition::*;
 use crate::producer::{ProducerLimits, ProducerStates};
 use crate::rt::Rt;
+use crate::rt::sim::{Crash, DiskOp};
 
 fn compacted() -> TopicConfig {
     let mut config = config();
@@ -91,4 +92,44 @@ fn a_snapshot_that_lacks_a_marker_is_replaced() {
         let stored = ProducerStates::load(ProducerLimits::default(), &bytes, Offset(4), 0);
         assert_eq!(stored.expect("intact").first_open(), None);
     });
+}
+
+#[test]
+fn an_interrupted_replay_does_not_make_a_segment_that_kafka_emptied_count_as_lost() {
+    for is_snapshot_damaged in [false, true] {
+        let (world, node, _) = written(&[Large, Roll, Large, Roll], true);
+        let world = Rc::new(world);
+        let disk = Rc::clone(&world);
+        on(&world, node, async move |rt| {
+            for suffix in ["log", "index", "timeindex"] {
+                rt.replace_file(&file(1, suffix), b"").await.expect("emptied");
+            }
+            rt.remove_file(&file(1, "blocks.odradek")).await.expect("there");
+            match is_snapshot_damaged {
+                true => rt.replace_file(&file(2, "snapshot"), b"bad").await.expect("written"),
+                false => leave_replay(&rt).await,
+            }
+            let (partition, throttle) =
+                (Kit::start(&rt).await.lead(compacted(), 1).await, unthrottled(&rt));
+            partition.scrub(&throttle).await.expect("scrubbed");
+            partition.examine(&throttle).await.expect("examined");
+            if !is_snapshot_damaged {
+                disk.fail_always(node, &file(2, "snapshot"), DiskOp::Read);
+                assert!(partition.repair(&Copies::of(&[], &[]), &throttle).await.is_err());
+                disk.clear_faults(node);
+                partition.examine(&throttle).await.expect("the marks are saved");
+            }
+        });
+        world.crash(node, Crash::Kill);
+        world.restart(node);
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.lead(compacted(), 2).await;
+            partition.examine(&unthrottled(&rt)).await.expect("examined");
+            assert!(ranges(&partition).is_empty(), "damaged snapshot: {is_snapshot_damaged}");
+            assert!(partition.needs_repair(), "the replay is still due");
+            repair(&rt, &partition, &Copies::of(&[], &[])).await;
+            assert!(!partition.needs_repair());
+            assert!(rt.exists(&file(2, "snapshot")).await.expect("seen"));
+        });
+    }
 }
