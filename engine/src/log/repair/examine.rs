@@ -298,7 +298,7 @@ impl Repairer<'_> {
         if !loaded.is_ok_and(|producers| producers.end().0 == end) {
             self.log.repair.report_file(&self.log.site, &path);
             remove_if_there(&cx.rt, &path).await?;
-            self.log.repair.marks.insert(segment.base);
+            self.log.repair.marks.insert(self.log.markable_from(segment.base));
             cx.alarm.raise();
         }
         Ok(())

@@ -223,6 +223,14 @@ impl Log {
         })
     }
 
+    /// The first segment from `base` on that may be marked for a replay. A mark would make a closed segment that
+    /// Kafka's compaction has emptied count as lost.
+    pub(super) fn markable_from(&self, base: i64) -> i64 {
+        let mut segments = self.segments.starting_at(base).into_iter();
+        let found = segments.find(|it| it.size() > 0 || self.repair.marks.contains(it.base));
+        found.unwrap_or_else(|| self.active()).base
+    }
+
     /// The first marked segment that has records between the log start offset and `end`. The producer state at
     /// `end` may be wrong until that segment is repaired.
     pub(in crate::log) fn marked_before(&self, end: i64) -> Option<Rc<Segment>> {

@@ -57,6 +57,8 @@ impl Repairer<'_> {
         let earlier = segments.iter().map(|segment| segment.base).filter(|it| *it <= base);
         let mut producers = self.stored_producers(earlier, segments[0].base).await?;
         let mut segment = Rc::clone(&self.log.segments.starting_at(producers.end().0)[0]);
+        // An interrupted replay resumes at this segment.
+        let mut marked = segment.base;
         loop {
             let appends = self.log.append_lock.lock().await;
             self.log.check_open()?;
@@ -68,7 +70,7 @@ impl Repairer<'_> {
                 drop(appends);
                 if is_replayed {
                     self.replace_checkpoint().await?;
-                    self.log.repair.marks.remove(segment.base);
+                    self.log.repair.marks.remove(marked);
                 }
                 return Ok(());
             };
@@ -91,7 +93,6 @@ impl Repairer<'_> {
                 // A missing snapshot is rebuilt when it is needed, but a wrong one would be uploaded.
                 self.log.remove_snapshots(&[end]).await?;
             }
-            self.log.repair.marks.remove(segment.base);
             // Also replay a small active segment: a snapshot has only each producer's last batch,
             // and the hole may have hidden one that is retried.
             let active = self.log.active();
@@ -99,6 +100,7 @@ impl Repairer<'_> {
             let marks = &self.log.repair.marks;
             let is_next_due = is_recent || marks.contains(end) || marks.lacks_batches_below(end);
             if agrees && segment.base >= base && !is_next_due {
+                marks.remove(marked);
                 return Ok(());
             }
             // The snapshot may also know producers whose batches are deleted or remote, but it does not know
@@ -107,7 +109,11 @@ impl Repairer<'_> {
                 let replayed = std::mem::replace(&mut producers, stored);
                 producers.keep_batches_of(&replayed);
             }
-            marks.insert(end);
+            if self.log.markable_from(end) == end {
+                marks.remove(marked);
+                marks.insert(end);
+                marked = end;
+            }
             segment = Rc::clone(&self.log.segments.starting_at(end)[0]);
         }
     }
