@@ -13,11 +13,11 @@ use super::super::relearn::load_snapshot;
 use super::super::segment::{Indexes, Segment};
 use super::super::site::Site;
 use super::super::truncate::remove_if_there;
-use super::Repairer;
 use super::derived::{IndexCheck, TxnCheck};
 use super::health::Hole;
 use super::raw::RawReader;
 use super::walk::{Step, Walk};
+use super::{Ending, Repairer};
 use crate::error::LogError;
 use crate::formats::sidecar::Sidecar;
 use crate::producer::txn_index::AbortedTxn;
@@ -219,13 +219,8 @@ impl Repairer<'_> {
         cx.metrics.scrubbed_bytes.add(size);
         rebuilt.finish_time_index();
         segment.health.unreadable.set(walk.reader.unreadable);
-        let (next, is_cut) = (walk.next_offset(), covered > size);
-        let is_expected = self.log.should_hold(segment, next);
-        if next < end && end > self.log.log_start() && (is_cut || is_closed && is_expected) {
-            let why = if is_cut { "the file is cut short" } else { "the records are missing" };
-            let (bytes, offsets) = (size..size, next..end);
-            holes.push(Hole { bytes, offsets, is_certain: is_cut, why: why.into() });
-        }
+        let ending = Ending { is_closed, size, covered, missing: walk.next_offset()..end };
+        holes.extend(self.log.hole_at_end(segment, ending));
         Ok(Findings {
             holes,
             indexes: indexes.and_then(|check| check.finish(is_closed)),

@@ -53,6 +53,7 @@ use std::rc::Rc;
 pub use fetch::{Fetched, OtherReplicas};
 pub(crate) use health::Alarm;
 
+use health::Hole;
 use marks::Marks;
 
 use super::site::Site;
@@ -75,6 +76,16 @@ pub(crate) struct Repair {
 pub(crate) struct Repairer<'a> {
     log: &'a Rc<Log>,
     throttle: &'a Throttle,
+}
+
+/// How a segment ended when it was read.
+struct Ending {
+    is_closed: bool,
+    size: u64,
+    /// The number of bytes that its block checksums cover.
+    covered: u64,
+    /// Its offsets after the last batch.
+    missing: Range<i64>,
 }
 
 impl Repair {
@@ -158,6 +169,21 @@ impl Log {
         } else {
             !self.may_lack(offset)
         }
+    }
+
+    /// The hole after the last batch of a segment, if its file ends too early.
+    fn hole_at_end(&self, segment: &Segment, ending: Ending) -> Option<Hole> {
+        let Ending { is_closed, size, covered, missing } = ending;
+        let is_cut = covered > size;
+        let is_hole = missing.end > missing.start.max(self.log_start())
+            && (is_cut || is_closed && self.should_hold(segment, missing.start));
+        let why = if is_cut { "the file is cut short" } else { "the records are missing" };
+        is_hole.then(|| Hole {
+            bytes: size..size,
+            offsets: missing,
+            is_certain: is_cut,
+            why: why.into(),
+        })
     }
 
     /// Whether recovery would set a last batch at `base` aside, if it expected offset `next`.

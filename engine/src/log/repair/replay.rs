@@ -11,9 +11,9 @@ use super::super::relearn::{load_snapshot, replay};
 use super::super::segment::Segment;
 use super::super::truncate::remove_if_there;
 use super::super::{FileKind, Throttle};
-use super::Repairer;
 use super::raw::RawReader;
 use super::walk::{Step, Walk};
+use super::{Ending, Repairer};
 use crate::error::LogError;
 use crate::ids::Offset;
 use crate::producer::txn_index::{AbortedTxn, TxnIndex};
@@ -177,8 +177,8 @@ impl Repairer<'_> {
         let cx = &self.log.site.cx;
         segment.load_sidecar(cx).await?;
         let checksums = segment.checksums();
-        let is_cut = checksums.covered() > segment.size();
-        let reader = RawReader::open(cx, segment, segment.size(), checksums, throttle).await?;
+        let (size, covered) = (segment.size(), checksums.covered());
+        let reader = RawReader::open(cx, segment, size, checksums, throttle).await?;
         let mut walk = Walk::new(reader, self.log.epochs(Clone::clone), 0, segment.base..end);
         let mut aborted = Vec::new();
         loop {
@@ -195,10 +195,9 @@ impl Repairer<'_> {
                 .on_high_watermark(Offset(walk.next_offset().min(self.log.high_watermark.get())));
         }
         // A file that is cut between two batches may have lost a marker, which its index still shows.
-        let next = walk.next_offset();
-        let is_short =
-            next < end && (is_cut || segment.size() > 0 && self.log.should_hold(segment, next));
-        if is_short && !segment.health.is_examined() {
+        let is_closed = self.log.segments.next_base(segment).is_some();
+        let ending = Ending { is_closed, size, covered, missing: walk.next_offset()..end };
+        if self.log.hole_at_end(segment, ending).is_some() && !segment.health.is_examined() {
             segment.health.suspect();
             return Ok(None);
         }
