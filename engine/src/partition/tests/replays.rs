@@ -4,13 +4,17 @@ use std::rc::Rc;
 
 use config::TopicConfig;
 
+use super::compaction_txns::append;
 use super::damaged_markers::Step::{Abort, Commit, Data, Large, Roll};
-use super::damaged_markers::{Damage, config, damage, written};
+use super::damaged_markers::{Damage, committed, config, damage, written};
 use super::kit::*;
 use super::repair::{Copies, file, ranges, repair, unthrottled};
 use super::restart::on;
-use crate::batch::Batches;
-use crate::ids::Offset;
+use crate::batch::control::EndTxnMarker;
+use crate::batch::{BatchOptions, Batches};
+use crate::buf::Slice;
+use crate::error::LogError;
+use crate::ids::{Offset, ProducerEpoch, ProducerId};
 use crate::partition::*;
 use crate::producer::{ProducerLimits, ProducerStates};
 use crate::rt::Rt;
@@ -132,4 +136,38 @@ fn an_interrupted_replay_does_not_make_a_segment_that_kafka_emptied_count_as_los
             assert!(rt.exists(&file(2, "snapshot")).await.expect("seen"));
         });
     }
+}
+
+#[test]
+fn a_discard_waits_until_the_replay_has_reached_its_segment() {
+    let (world, node, log) = written(&[Data(1), Abort(1), Data(1)], false);
+    let world = Rc::new(world);
+    let disk = Rc::clone(&world);
+    on(&world, node, async move |rt| {
+        damage(&rt, &log, 1..2, Damage::Flip).await;
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        let (nobody, throttle) = (Copies::of(&log, &[]), unthrottled(&rt));
+        partition.examine(&throttle).await.expect("the damaged segment is closed");
+        produce(&partition, batch(0, 1, 1_000)).await;
+        partition.log.roll().await.expect("rolls");
+        let (producer_id, producer_epoch) = (ProducerId(1), ProducerEpoch(0));
+        let options = BatchOptions { producer_id, producer_epoch, ..BatchOptions::default() };
+        let marker = EndTxnMarker { commit: true, coordinator_epoch: 0, timestamp: 5 };
+        let marker = Slice::from_vec(marker.to_batch(options));
+        append(&partition, marker, Origin::Coordinator).await.expect("taken");
+        partition.log.roll().await.expect("rolls");
+        // With one flipped bit, the marker would still show its outcome.
+        for byte in [69, 70] {
+            disk.flip_bit(node, &file(6, "log"), byte, 1).expect("there");
+        }
+        repair(&rt, &partition, &nobody).await;
+        assert_eq!(ranges(&partition), [(1, 2), (6, 7)]);
+        // This stops the replay between the two holes.
+        disk.flip_bit(node, &file(5, "log"), 900, 1).expect("there");
+        let first = partition.discard_damaged(&nobody, &throttle).await;
+        partition.examine(&throttle).await.expect("examined");
+        partition.discard_damaged(&nobody, &throttle).await.expect("discarded");
+        assert_eq!(committed(&partition).await, [2]);
+        assert_eq!(first, Err(LogError::Retry));
+    });
 }
