@@ -170,6 +170,12 @@ impl Repair {
         self.marks.unstable_from.update(|from| from.filter(|from| *from < end));
     }
 
+    /// Whether the producer state at the start of the segment at `base` lacks a hole until the replay gets there.
+    pub(in crate::log) fn awaits_replay(&self, base: i64) -> bool {
+        self.marks.lacks_batches_below(base)
+            && self.marks.segments.borrow().first().is_some_and(|first| *first < base)
+    }
+
     /// The offset from which a hole may have changed the outcome of transactions.
     #[inline]
     pub(crate) fn unstable_from(&self) -> Option<i64> {

@@ -280,7 +280,7 @@ impl Repairer<'_> {
     }
 
     /// Discards the damaged records that `replicas` cannot supply, so that readers skip them.
-    /// Returns their offsets.
+    /// Returns their offsets, or `Retry` if a segment before them has to be examined first.
     pub(crate) async fn discard_damaged(
         &self,
         replicas: &dyn OtherReplicas,
@@ -293,10 +293,15 @@ impl Repairer<'_> {
         self.check_store_searched(replicas)?;
         self.log.repair.marks.set_must_refetch(false);
         let ranges = self.log.damaged_ranges();
-        for segment in self.segments_with_holes() {
+        let damaged = self.segments_with_holes();
+        self.replay_marked().await?;
+        for segment in damaged {
+            // The segment's markers depend on the state at its start.
+            if self.log.repair.awaits_replay(segment.base) {
+                return Err(LogError::Retry);
+            }
             self.discard_holes(&segment).await?;
             match self.log.repair.marks.has_skipped() {
-                // The next segment's markers depend on the state at its start.
                 true => self.replay_marked().await?,
                 // The producer state is right, and a replay would forget the discarded sequence numbers.
                 false => self.log.repair.marks.remove(segment.base),
