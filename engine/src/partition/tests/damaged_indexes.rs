@@ -104,6 +104,27 @@ fn a_scrub_adds_the_sum_that_a_segment_lacks() {
 }
 
 #[test]
+fn a_transaction_index_that_a_scrub_finds_wrong_is_not_served() {
+    for is_loaded in [false, true] {
+        let (world, node, log) = written(&history(&[Roll]), true);
+        on(&world, node, async move |rt| {
+            // A segment from Kafka has no sum that would show the loss.
+            rt.remove_file(&file(0, "blocks.odradek")).await.expect("there");
+            Damage::Missing.apply(&rt).await;
+            let (partition, throttle) =
+                (Kit::start(&rt).await.lead(config(), 1).await, unthrottled(&rt));
+            if is_loaded {
+                committed(&partition).await;
+            }
+            partition.scrub(&throttle).await.expect("scrubbed");
+            assert_eq!(committed(&partition).await, [0_i64; 0], "loaded: {is_loaded}");
+            partition.repair(&Copies::of(&log, &[]), &throttle).await.expect("repaired");
+            assert_eq!(committed(&partition).await, [2], "loaded: {is_loaded}");
+        });
+    }
+}
+
+#[test]
 fn a_truncation_waits_for_a_damaged_transaction_index() {
     let (world, node, log) = written(&history(&[Roll]), true);
     on(&world, node, async move |rt| {
