@@ -4,7 +4,9 @@
 //! offset index shows in the batch that it points to. These two would silently change the result, so the sidecar
 //! has their checksums. A segment without one is trusted until a scrub has checked it and added them.
 
+use std::cell::RefCell;
 use std::io;
+use std::rc::Rc;
 
 use super::segment::{Segment, read_index_file};
 use super::{FileKind, Log};
@@ -100,6 +102,18 @@ impl Segment {
 }
 
 impl Log {
+    /// Like [`Segment::txns`], but also fails if an examination has found them wrong.
+    pub(super) async fn trusted_txns(
+        &self,
+        segment: &Segment,
+    ) -> Result<Rc<RefCell<TxnIndex>>, LogError> {
+        let txns = segment.txns(&self.site.cx).await?;
+        match self.repair.has_wrong_txns(segment) {
+            true => Err(segment.corrupt(0, "its .txnindex file is wrong, and is being rebuilt")),
+            false => Ok(txns),
+        }
+    }
+
     /// Saves the sums of a closed segment's indexes in memory, and any unsaved block checksums. The caller holds
     /// `side_files_lock`.
     pub(super) async fn save_sums(&self, segment: &Segment) -> Result<(), LogError> {

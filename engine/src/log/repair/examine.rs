@@ -62,12 +62,17 @@ impl Repairer<'_> {
                 true => self.active_subject(segment).await?,
                 false => self.closed_subject(segment).await?,
             };
-            let is_closed = subject.is_closed;
+            let (is_closed, has_txns) = (subject.is_closed, subject.txns.is_some());
             let mut findings = self.survey(segment, subject).await?;
             let _files = self.log.side_files_lock.lock().await;
             self.log.check_open()?;
             if !self.log.segments.contains(segment) || truncations != self.log.truncations.get() {
                 return Err(LogError::Retry);
+            }
+            // No checksum keeps readers from such an index. With a hole, even a right one fails the check.
+            if has_txns && !findings.are_txns_right && findings.holes.is_empty() {
+                self.log.repair.marks.note_wrong_txns(segment.base);
+                self.log.site.cx.alarm.raise();
             }
             if !is_closed {
                 let is_sound = findings.holes.is_empty()
