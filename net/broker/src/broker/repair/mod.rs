@@ -110,9 +110,8 @@ async fn attempt(
         found = partition.damaged_ranges();
         partition.repair(&replicas, throttle).await?;
         if discards {
-            let discarded = partition.discard_damaged(&replicas, throttle).await?;
-            log_discarded(partition, &discarded);
             found.clear();
+            discard(partition, &replicas, throttle).await?;
         }
         Ok(())
     };
@@ -176,11 +175,28 @@ fn log_beyond_repair(partition: &Partition, ranges: &[Range<Offset>], replicas: 
     );
 }
 
-fn log_discarded(partition: &Partition, ranges: &[Range<Offset>]) {
-    if !ranges.is_empty() {
-        let (partition, offsets) = (&*partition.name(), format_ranges(ranges));
+/// Discards damaged records, and logs their offsets even if it fails halfway.
+async fn discard(
+    log: &Rc<Partition>,
+    replicas: &Replicas<'_>,
+    throttle: &Throttle,
+) -> Result<(), LogError> {
+    let (name, damaged) = (log.name(), log.damaged_ranges());
+    let partition = &*name;
+    let discarded = log.discard_damaged(replicas, throttle).await.inspect_err(|error| {
+        let offsets = format_ranges(&damaged);
+        logging::error!(
+            partition,
+            offsets,
+            "discarding damaged records stopped, and may have discarded some: {error}. Check what is \
+             left with `odradek scrub`, and repeat the command"
+        );
+    })?;
+    if !discarded.is_empty() {
+        let offsets = format_ranges(&discarded);
         logging::error!(partition, offsets, "discarded damaged records as an operator requested");
     }
+    Ok(())
 }
 
 /// Formats offset ranges, such as `5 to 9, 20 to 20`.
