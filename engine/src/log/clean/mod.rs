@@ -169,6 +169,12 @@ impl Log {
             Err(LogError::Corrupt { .. }) if truncations != self.truncations.get() => {
                 Err(LogError::Retry)
             }
+            // A replay rebuilds that index without the rewrite that would let compaction resume.
+            Err(LogError::Corrupt { .. })
+                if self.segments.any(|it| self.repair.has_wrong_txns(it)) =>
+            {
+                Err(LogError::Retry)
+            }
             Err(error @ LogError::Corrupt { .. }) => {
                 self.compaction.note_damage();
                 self.site.cx.metrics.damage_found.inc();
