@@ -50,6 +50,7 @@ impl Partition {
             }
             applied?;
             self.log.keep_epochs().await;
+            self.log.copy_log_start().await;
             self.log.rest_closed();
             Ok(())
         })

@@ -58,7 +58,10 @@ impl Log {
     /// Gives a raised log start offset a copy outside the checkpoint. A tiered log's retention does that too,
     /// and the metadata log starts at a snapshot.
     pub(crate) async fn copy_log_start(&self) {
-        if self.is_tiered() || self.site.is_metadata() {
+        let start = self.log_start();
+        let is_safe =
+            start <= self.segments.first_base() || self.tiering.start_file.get() == Some(start);
+        if is_safe || self.is_tiered() || self.site.is_metadata() {
             return;
         }
         if let Err(error) = self.keep_log_start().await
