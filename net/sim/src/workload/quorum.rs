@@ -62,7 +62,8 @@ impl Client {
     pub(crate) async fn wait_for_voters(&mut self, count: usize) {
         let deadline = self.scene.now() + PATIENCE;
         loop {
-            let voters = self.voters().await;
+            // A voter whose disk is lost stays listed until its node has replaced it, and never fetches.
+            let voters = self.voters_with(|directory, end| directory.is_zero() || end >= 0).await;
             if voters.len() == count {
                 return;
             }
@@ -92,6 +93,11 @@ impl Client {
 
     /// The voters' ids and directory ids; empty if there is no response.
     async fn voters(&mut self) -> Vec<(i32, Uuid)> {
+        self.voters_with(|_, _| true).await
+    }
+
+    /// The voters whose directory id and log end offset `is_wanted` accepts.
+    async fn voters_with(&mut self, is_wanted: fn(Uuid, i64) -> bool) -> Vec<(i32, Uuid)> {
         let request = describe_quorum();
         self.turn_to_any();
         let answer = self.ask(2, &request, |cur, version| {
@@ -99,6 +105,8 @@ impl Client {
             let part = answer.topics.first().and_then(|topic| topic.partitions.first());
             Ok(part.map(|part| {
                 let voters = part.current_voters.iter();
+                let voters =
+                    voters.filter(|it| is_wanted(it.replica_directory_id, it.log_end_offset));
                 voters.map(|voter| (voter.replica_id, voter.replica_directory_id)).collect()
             }))
         });
