@@ -47,7 +47,7 @@ fn has_expired(history: &History, place: Place, offset: i64, at: Duration) -> bo
 }
 
 /// The retention of a partition whose tiering was switched off before any replica reported it.
-fn retention_of(history: &History, place: Place) -> Option<Expiry> {
+pub(super) fn retention_of(history: &History, place: Place) -> Option<Expiry> {
     let name = history.events.iter().find_map(|(_, event)| match event {
         Event::Created { name, id } => (*id == place.topic).then_some(name),
         Event::Listed { topics, .. } => {

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use super::Report;
+use super::log_start::retention_of;
 use crate::history::tier::Expiry;
 use crate::history::{Event, History, Place};
 
@@ -15,7 +16,10 @@ pub(super) fn check(history: &History, report: &mut Report) {
     let mut deleted = Vec::new();
     for (at, event) in &history.events {
         // Without tiering, replicas do not report how retention moves their log start offset.
-        let is_off = |place| history.tier.expiry_of(place) == Some(Expiry::SwitchedOff);
+        let is_off = |place| match history.tier.expiry_of(place) {
+            Some(expiry) => expiry == Expiry::SwitchedOff,
+            None => retention_of(history, place).is_some(),
+        };
         match *event {
             Event::OutOfRange { place, .. } | Event::Found { place, .. } if is_off(place) => {}
             Event::DeleteSent { id } => deleted.push(id),
