@@ -1,6 +1,6 @@
 //! Listeners and streams.
 
-use std::{io, net::SocketAddr, path::PathBuf, time::Duration};
+use std::{cell::Cell, io, net::SocketAddr, path::PathBuf, rc::Rc, time::Duration};
 
 use futures_util::future::{Either, select};
 
@@ -351,23 +351,29 @@ behaviours! {
         const CONNECTIONS: usize = 40;
         let listener = rt.listen(ANY_PORT, 64).await.unwrap();
         let (own, addr) = (rt.clone(), listener.local_addr());
+        let dropped = Rc::new(Cell::new(0));
+        let seen = Rc::clone(&dropped);
         let clients = rt.spawn("connects", async move {
             let mut clients = Vec::new();
             for _ in 0..CONNECTIONS {
+                // In a slow build, every accept could otherwise find its connection in time.
+                while seen.get() <= clients.len() {
+                    own.sleep(Duration::from_micros(30)).await;
+                }
                 clients.push(own.connect(addr).await.unwrap());
                 own.sleep(Duration::from_micros(130)).await;
             }
             clients
         });
-        let (mut accepted, mut dropped) = (Vec::new(), 0);
+        let mut accepted = Vec::new();
         while accepted.len() < CONNECTIONS {
             let limit = rt.sleep(Duration::from_micros(100));
             match select(Box::pin(listener.accept()), limit).await {
                 Either::Left((connection, _)) => accepted.push(connection.unwrap()),
-                Either::Right(_) => dropped += 1,
+                Either::Right(_) => dropped.set(dropped.get() + 1),
             }
         }
-        assert!(dropped > 0);
+        assert!(dropped.get() >= CONNECTIONS);
         let clients = clients.await.unwrap();
         for (handoff, peer) in accepted {
             let server = Stream::adopt(&rt, handoff).unwrap();
