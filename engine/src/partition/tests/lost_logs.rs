@@ -12,7 +12,7 @@ use crate::error::OpenError;
 use crate::ids::Offset;
 use crate::log::dir::OwnState;
 use crate::rt::Rt;
-use crate::rt::sim::{Crash, DiskOp, SimOptions, World};
+use crate::rt::sim::{Crash, DiskOp, NodeId, SimOptions, World};
 
 #[test]
 fn a_deletion_is_kept_although_the_log_cannot_be_captured() {
@@ -219,4 +219,33 @@ fn a_segment_from_before_a_truncation_is_not_confirmed_by_its_end_offset() {
             assert_eq!(partition.is_end_confirmed(), !is_restored);
         });
     }
+}
+
+#[test]
+fn housekeeping_writes_a_start_file_that_is_missing() {
+    let (world, node) = stopped_with_log_start_3();
+    on(&world, node, async |rt| {
+        let path = partition_dir().join("log-start-3.odradek");
+        rt.remove_file(&path).await.expect("there");
+        let config = TopicConfig { retention_ms: None, ..TopicConfig::default() };
+        let partition = Kit::start(&rt).await.lead(config, 1).await;
+        partition.housekeep(rt.wall_ms()).await.expect("kept");
+        assert!(rt.exists(&path).await.expect("readable"));
+    });
+}
+
+/// A node after a clean shutdown, whose only segment has five records.
+fn stopped_with_log_start_3() -> (World, NodeId) {
+    let (world, node) = world(1);
+    on(&world, node, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead_number(0, 0).await;
+        produce(&partition, batch(0, 5, 100)).await;
+        partition.delete_records(Offset(3)).await.expect("deleted");
+        partition.close().await.expect("closes");
+        kit.stop(1).await;
+    });
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    (world, node)
 }
