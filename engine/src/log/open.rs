@@ -152,8 +152,7 @@ impl Log {
         let noted_local_start = read_local_start(cx, spec, &mut files).await?;
         let repair = Repair::resumed(files.file(marks::FILE));
         let named_start = start_file::offset_in(&files.entries);
-        // A clean shutdown has saved the offset, and Apache Kafka may have lowered it before its own.
-        let start_floor = named_start.filter(|_| !spec.had_clean_shutdown);
+        let start_floor = named_start.filter(|_| needs_start_file(spec));
         let files_start = noted_local_start.map(|noted| noted.max(start_floor.unwrap_or(0)));
         create_lost_segments(&site, spec, &mut files, &repair, files_start).await?;
         let listing = Listing::of(files);
@@ -244,6 +243,13 @@ impl Log {
             Ok(())
         })
     }
+}
+
+/// Whether the start file may know more than the checkpoints. A clean shutdown has saved the log start offset in
+/// those, and Apache Kafka may have lowered it before its own.
+fn needs_start_file(spec: &LogSpec) -> bool {
+    let has_lost_checkpoints = spec.entries.is_empty() && spec.log_start.is_none();
+    !spec.had_clean_shutdown || has_lost_checkpoints && spec.dir.is_ours()
 }
 
 /// Where the segments of a log that is or was tiered should begin. Finishes an interrupted join first.

@@ -234,6 +234,21 @@ fn housekeeping_writes_a_start_file_that_is_missing() {
     });
 }
 
+#[test]
+fn a_start_file_replaces_the_lost_checkpoints_of_our_own_clean_shutdown() {
+    for (is_ours, log_start) in [(true, 3), (false, 0)] {
+        let (world, node) = stopped_with_log_start_3();
+        on(&world, node, async move |rt| {
+            let lost = ["odradek-core-0.checkpoint", "log-start-offset-checkpoint"];
+            for name in lost.into_iter().chain((!is_ours).then_some(OwnState::FILE)) {
+                rt.remove_file(&Path::new(ROOT).join(name)).await.expect("there");
+            }
+            let partition = Kit::start(&rt).await.lead_number(0, 1).await;
+            assert_eq!(partition.offsets().log_start, Offset(log_start), "ours: {is_ours}");
+        });
+    }
+}
+
 /// A node after a clean shutdown, whose only segment has five records.
 fn stopped_with_log_start_3() -> (World, NodeId) {
     let (world, node) = world(1);
