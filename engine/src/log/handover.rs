@@ -132,6 +132,7 @@ impl Log {
             repair: self.repair.clone(),
             compaction: self.compaction.clone(),
             tiering: self.tiering.clone(),
+            start_file: self.start_file.clone(),
         }
     }
 

@@ -14,7 +14,7 @@
 //! |---|---|
 //! | records come in | `write`, `appender`, `flush`, `journal`, `epochs` |
 //! | records are read | `reader`, `time`, `segments`, `segment`, `blocks` (checksums) |
-//! | records go | `retention`, `truncate`, `restart`, `clean` (compaction) |
+//! | records go | `retention`, `start_file`, `truncate`, `restart`, `clean` (compaction) |
 //! | they are copied to an object store | `tiered` |
 //! | a log is opened | `open`, `recovery`, `scan`, `relearn`, `aside` |
 //! | it is noted and closed | `capture`, `checkpoint`, `close`, `idle` |
@@ -62,6 +62,7 @@ mod segment;
 pub(crate) mod segment_lru;
 mod segments;
 mod site;
+mod start_file;
 mod text;
 mod tiered;
 mod time;
@@ -94,6 +95,7 @@ pub use repair::{Fetched, OtherReplicas};
 pub(crate) use segment::Segment;
 pub use segment_lru::ShelfLimits;
 use segments::Segments;
+use start_file::StartFile;
 use tiered::Tiering;
 pub use tiered::{ClosedSegment, RemoteStart, SegmentFiles};
 pub(crate) use tiered::{TieredRetention, Uploaded};
@@ -143,6 +145,7 @@ pub(crate) struct Log {
     pub(crate) repair: Repair,
     pub(crate) compaction: Compaction,
     tiering: Tiering,
+    start_file: StartFile,
     pub(crate) moving: CurrentMove,
 }
 
@@ -155,6 +158,7 @@ struct Parts {
     repair: Repair,
     compaction: Compaction,
     tiering: Tiering,
+    start_file: StartFile,
 }
 
 /// Fields are ordered by use for cache locality, as in [`Log`].

@@ -23,9 +23,9 @@ use super::repair::{Repair, marks};
 use super::segment::{Indexes, Segment, read_index_file};
 use super::segments::Segments;
 use super::site::{INDEXES, Site, SiteSpec};
+use super::start_file;
 use super::tiered::join::STAGED;
 use super::tiered::note::{self, Note};
-use super::tiered::start_file;
 use super::{FileKind, Log, Parts, State, names};
 use crate::batch::legacy::stored_header;
 use crate::buf::BLOCK;
@@ -176,7 +176,7 @@ impl Log {
         log.check_segments("recovery")?;
         log.tiering.renew_note(&log.site, noted_local_start, log.segments.first_base()).await;
         if named_start > Some(log.log_start()) {
-            log.tiering.lower_start_file(&log.site, log.log_start()).await?;
+            log.start_file.lower(&log.site, log.log_start()).await?;
         }
         if stray {
             // A snapshot beyond the log end would be wrongly trusted once the log has grown.
@@ -303,7 +303,7 @@ pub(super) fn build(
     parts: Parts,
 ) -> Rc<Log> {
     let (cx, active, end) = (Rc::clone(&site.cx), Rc::clone(&appender_spec.segment), found.end);
-    let Parts { changes, side_files, repair, compaction, tiering } = parts;
+    let Parts { changes, side_files, repair, compaction, tiering, start_file } = parts;
     Rc::new_cyclic(|me: &Weak<Log>| {
         let me = me.clone();
         let on_progress = move || {
@@ -340,6 +340,7 @@ pub(super) fn build(
             repair,
             compaction,
             tiering,
+            start_file,
         }
     })
 }

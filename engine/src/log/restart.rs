@@ -17,7 +17,7 @@ impl Log {
     /// After `DiskFull` the log continues with its records below `offset`. Any other error fails
     /// the log, because its content is then unknown.
     pub(crate) async fn restart_at(self: &Rc<Self>, offset: i64) -> Result<(), LogError> {
-        self.tiering.lower_start_file(&self.site, offset).await?;
+        self.start_file.lower(&self.site, offset).await?;
         self.stop_appends_at(offset).await?;
         match self.with_room(self.begin_anew(offset, None)).await {
             Ok(()) => Ok(()),

@@ -40,7 +40,7 @@ use super::checkpoint::{Checkpoint, Entry};
 use super::idle::LongFiles;
 use super::journal::{self, Journal, JournalLimits, Leftover, OnDamage, Replayed};
 use super::names::{DirKind, dir_kind, partition_dir};
-use super::tiered::start_file;
+use super::start_file;
 use crate::error::{DirError, LogError, is_full};
 use crate::formats::own::OwnFileError;
 use crate::ids::{PartitionId, TopicId};

@@ -120,7 +120,7 @@ impl Log {
     async fn replace_by(self: &Rc<Self>, start: &RemoteStart) -> Result<(), LogError> {
         let (rt, dir) = (&self.site.cx.rt, self.site.path());
         start.stage_files(rt, &dir).await?;
-        self.tiering.lower_start_file(&self.site, start.log_start).await?;
+        self.start_file.lower(&self.site, start.log_start).await?;
         self.stop_appends_at(start.end).await?;
         let failed =
             |error| self.fail(&format!("cannot restart the log at offset {}: {error}", start.end));

@@ -12,7 +12,6 @@ pub(super) mod join;
 pub(super) mod note;
 mod restored;
 mod retention;
-pub(super) mod start_file;
 mod upload;
 
 use std::cell::Cell;
@@ -32,8 +31,6 @@ use crate::error::LogError;
 pub(super) struct Tiering {
     /// The offset in `local-start.odradek`, if it is known.
     noted_local_start: Cell<Option<i64>>,
-    /// The offset of `log-start-<offset>.odradek`, if it is known to be durable.
-    start_file: Cell<Option<i64>>,
     /// The size of the producer snapshot for which local retention last found no room, or 0.
     unsaved_snapshot_bytes: Cell<u64>,
 }

@@ -56,7 +56,7 @@ impl TieredRetention<'_> {
         let local_start = gone.last().map_or(self.log.segments.first_base(), |(_, end)| *end);
         self.log.tiering.note_local_start(&self.log.site, local_start).await?;
         let log_start = self.log.log_start();
-        self.log.tiering.raise_start_file(&self.log.site, log_start).await?;
+        self.log.start_file.raise(&self.log.site, log_start).await?;
         // Tiering may have been switched off meanwhile.
         let safe_until = uploaded().until.max(log_start);
         gone.retain(|(_, end)| *end <= safe_until);
