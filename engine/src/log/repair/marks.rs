@@ -247,7 +247,8 @@ impl Log {
     /// The first segment from `base` on that may be marked for a replay. A mark would make a closed segment that
     /// Kafka's compaction has emptied count as lost.
     pub(super) fn markable_from(&self, base: i64) -> i64 {
-        let mut segments = self.segments.starting_at(base).into_iter();
+        let next = |it: &Rc<Segment>| self.segments.get(self.segments.next_base(it)?);
+        let mut segments = std::iter::successors(self.segments.at(base), next);
         let found = segments.find(|it| it.size() > 0 || self.repair.marks.contains(it.base));
         found.unwrap_or_else(|| self.active()).base
     }

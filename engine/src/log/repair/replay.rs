@@ -114,7 +114,7 @@ impl Repairer<'_> {
                 marks.insert(end);
                 marked = end;
             }
-            segment = Rc::clone(&self.log.segments.starting_at(end)[0]);
+            segment = self.log.segments.at(end).expect("a log has a segment");
         }
     }
 
