@@ -39,15 +39,29 @@ fn has_expired(history: &History, place: Place, offset: i64, at: Duration) -> bo
         let has_time_left = now_ms + 1 < batch.timestamp + Expiry::AGE.as_millis() as i64;
         batch.place == place && batch.acks == -1 && offsets.contains(&offset) && has_time_left
     };
-    match history.tier.expiry_of(place).or_else(|| retention_of(history, place)) {
+    match deletion_of(history, place).map(|it| it.expiry) {
         None => false,
         Some(Expiry::Age) => history.tier.has_clock_jumped || !history.batches.iter().any(is_young),
         Some(Expiry::Size | Expiry::SwitchedOff) => true,
     }
 }
 
+/// How a partition's records may go without DeleteRecords.
+pub(super) struct Deletion {
+    expiry: Expiry,
+    /// Without tiering, replicas do not report how retention moves their log start offset.
+    pub(super) is_reported: bool,
+}
+
+pub(super) fn deletion_of(history: &History, place: Place) -> Option<Deletion> {
+    match history.tier.expiry_of(place) {
+        Some(expiry) => Some(Deletion { expiry, is_reported: expiry != Expiry::SwitchedOff }),
+        None => retention_of(history, place).map(|expiry| Deletion { expiry, is_reported: false }),
+    }
+}
+
 /// The retention of a partition whose tiering was switched off before any replica reported it.
-pub(super) fn retention_of(history: &History, place: Place) -> Option<Expiry> {
+fn retention_of(history: &History, place: Place) -> Option<Expiry> {
     let name = history.events.iter().find_map(|(_, event)| match event {
         Event::Created { name, id } => (*id == place.topic).then_some(name),
         Event::Listed { topics, .. } => {

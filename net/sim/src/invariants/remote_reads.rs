@@ -5,8 +5,7 @@
 use std::time::Duration;
 
 use super::Report;
-use super::log_start::retention_of;
-use crate::history::tier::Expiry;
+use super::log_start::deletion_of;
 use crate::history::{Event, History, Place};
 
 pub(super) fn check(history: &History, report: &mut Report) {
@@ -15,11 +14,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
     }
     let mut deleted = Vec::new();
     for (at, event) in &history.events {
-        // Without tiering, replicas do not report how retention moves their log start offset.
-        let is_off = |place| match history.tier.expiry_of(place) {
-            Some(expiry) => expiry == Expiry::SwitchedOff,
-            None => retention_of(history, place).is_some(),
-        };
+        let is_off = |place| deletion_of(history, place).is_some_and(|it| !it.is_reported);
         match *event {
             Event::OutOfRange { place, .. } | Event::Found { place, .. } if is_off(place) => {}
             Event::DeleteSent { id } => deleted.push(id),
