@@ -4,9 +4,7 @@
 //! offset index shows in the batch that it points to. These two would silently change the result, so the sidecar
 //! has their checksums. A segment without one is trusted until a scrub has checked it and added them.
 
-use std::cell::RefCell;
 use std::io;
-use std::rc::Rc;
 
 use super::segment::{Segment, read_index_file};
 use super::{FileKind, Log};
@@ -19,11 +17,13 @@ use crate::producer::txn_index::{AbortedTxn, TxnIndex};
 use crate::rt::OpenMode;
 
 impl Segment {
-    /// Brings the sums in `sidecar` up to date with the indexes that are in memory.
+    /// Brings the sums in `sidecar` up to date with the indexes that are in memory. A withheld index gets none,
+    /// because an upload would take that for proof.
     pub(super) fn update_sums(&self, sidecar: &mut Sidecar) {
         let (mut sums, is_closed) = (sidecar.sums(), sidecar.is_closed_at(self.size()));
         // For an active segment, its checkpoint entry already says that there are no aborted transactions.
         if let Some(txns) = self.txns_now()
+            && !self.health.withholds_txns()
             && (is_closed || sums.txns != 0 || self.txn_count() > 0)
         {
             sums.txns = txn_sums(txns.borrow().entries()).last().unwrap_or_default();
@@ -102,18 +102,6 @@ impl Segment {
 }
 
 impl Log {
-    /// Like [`Segment::txns`], but also fails if an examination has found them wrong.
-    pub(super) async fn trusted_txns(
-        &self,
-        segment: &Segment,
-    ) -> Result<Rc<RefCell<TxnIndex>>, LogError> {
-        let txns = segment.txns(&self.site.cx).await?;
-        match self.repair.has_wrong_txns(segment) {
-            true => Err(segment.corrupt(0, "its .txnindex file is wrong, and is being rebuilt")),
-            false => Ok(txns),
-        }
-    }
-
     /// Saves the sums of a closed segment's indexes in memory, and any unsaved block checksums. The caller holds
     /// `side_files_lock`.
     pub(super) async fn save_sums(&self, segment: &Segment) -> Result<(), LogError> {

@@ -270,7 +270,7 @@ impl Log {
     pub(crate) async fn aborted(&self, from: i64, until: i64) -> Result<Vec<AbortedTxn>, LogError> {
         let mut found = Vec::new();
         for segment in self.segments.starting_at(from) {
-            let txns = self.trusted_txns(&segment).await?;
+            let txns = segment.txns(&self.site.cx).await?;
             if txns.borrow().collect(Offset(from), Offset(until), &mut found) {
                 break;
             }
@@ -282,7 +282,7 @@ impl Log {
     pub(crate) fn aborted_now(&self, from: i64, until: i64) -> Option<Vec<AbortedTxn>> {
         let mut found = Vec::new();
         for segment in self.segments.starting_at(from) {
-            let txns = segment.txns_now().filter(|_| !self.repair.has_wrong_txns(&segment))?;
+            let txns = segment.txns_now().filter(|_| !segment.health.withholds_txns())?;
             if txns.borrow().collect(Offset(from), Offset(until), &mut found) {
                 break;
             }

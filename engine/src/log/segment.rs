@@ -505,6 +505,20 @@ impl Segment {
 
     /// The aborted transactions that end in this segment, reading their file if need be.
     pub(crate) async fn txns(&self, cx: &EngineCx) -> Result<Rc<RefCell<TxnIndex>>, LogError> {
+        let txns = self.load_txns(cx).await?;
+        self.check_txns().map(|()| txns)
+    }
+
+    /// Fails if an examination has found the aborted transactions wrong.
+    pub(super) fn check_txns(&self) -> Result<(), LogError> {
+        match self.health.withholds_txns() {
+            true => Err(self.corrupt(0, "its .txnindex file is wrong, and is being rebuilt")),
+            false => Ok(()),
+        }
+    }
+
+    /// Like [`Segment::txns`], even if they are withheld. A truncation only shortens them, so it need not wait.
+    pub(super) async fn load_txns(&self, cx: &EngineCx) -> Result<Rc<RefCell<TxnIndex>>, LogError> {
         if let Some(txns) = self.txns_now() {
             return Ok(txns);
         }

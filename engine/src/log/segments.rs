@@ -165,6 +165,10 @@ impl Segments {
 
     /// Replaces closed segments by the one that was written from them. The caller holds the lock.
     pub(super) fn replace(&self, closed: &[Rc<Segment>], fresh: &Rc<Segment>) {
+        // The new segment inherits the mark at its base offset, and its index is no better before the replay.
+        if self.get(fresh.base).is_some_and(|old| old.health.withholds_txns()) {
+            fresh.health.withhold_txns();
+        }
         self.change(|by_base| {
             for segment in closed {
                 by_base.remove(&segment.base);

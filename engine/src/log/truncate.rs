@@ -67,7 +67,7 @@ impl Log {
         let floor = Rc::clone(&self.segments.starting_at(end)[0]);
         // Only the whole segment's checksum can confirm them. If they are damaged, the log stays as it is
         // until they are rebuilt.
-        let _txns = floor.txns(&self.site.cx).await?;
+        let _txns = floor.load_txns(&self.site.cx).await?;
         let in_hole = floor.health.truncation_in_hole(end);
         let place = match in_hole {
             Some(_) => None,
@@ -193,7 +193,7 @@ impl Log {
             segment.health.truncated(end);
             // Load the aborted transactions first, because a closed segment may not have them in
             // memory.
-            segment.txns(&self.site.cx).await?;
+            segment.load_txns(&self.site.cx).await?;
             segment.truncate_txns(end);
             segment.resume_sidecar(&self.site.cx, position).await?;
             self.rescan_newest(segment, end).await?;

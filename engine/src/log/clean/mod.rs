@@ -170,9 +170,7 @@ impl Log {
                 Err(LogError::Retry)
             }
             // A replay rebuilds that index without the rewrite that would let compaction resume.
-            Err(LogError::Corrupt { .. })
-                if self.segments.any(|it| self.repair.has_wrong_txns(it)) =>
-            {
+            Err(LogError::Corrupt { .. }) if self.segments.any(|it| it.health.withholds_txns()) => {
                 Err(LogError::Retry)
             }
             Err(error @ LogError::Corrupt { .. }) => {

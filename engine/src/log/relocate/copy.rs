@@ -199,6 +199,8 @@ impl<'a> Copies<'a> {
             self.done.iter().map(|(base, (_, fresh))| (*base, Rc::clone(fresh))).collect();
         segments.insert(fresh.base, Rc::clone(&fresh));
         let there = log.segments.all();
+        // A scrub may have found an index wrong after it was copied.
+        there.iter().try_for_each(|segment| segment.check_txns())?;
         let same = there
             .iter()
             .map(|s| (s.base, s.size()))

@@ -71,7 +71,8 @@ impl Repairer<'_> {
             }
             // No checksum keeps readers from such an index. With a hole, even a right one fails the check.
             if has_txns && !findings.are_txns_right && findings.holes.is_empty() {
-                self.log.repair.marks.note_wrong_txns(segment.base);
+                segment.health.withhold_txns();
+                self.log.repair.marks.insert(segment.base);
                 self.log.site.cx.alarm.raise();
             }
             if !is_closed {

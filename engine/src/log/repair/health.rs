@@ -35,6 +35,9 @@ pub(crate) struct Health {
     pub(super) unreadable: Cell<Option<u64>>,
     /// Whether the last attempt to load the aborted transactions found their file wrong.
     has_wrong_txns: Cell<bool>,
+    /// Whether the batches contradict the transaction index. This is not saved, because such a segment is
+    /// marked, and a start examines all marked segments.
+    withholds_txns: Cell<bool>,
     alarm: Rc<Alarm>,
 }
 
@@ -128,8 +131,15 @@ impl Alarm {
 
 impl Health {
     pub(crate) fn new(alarm: &Rc<Alarm>, verified: Verified) -> Self {
-        let (holes, unreadable, has_wrong_txns) = Default::default();
-        Self { verified, holes, unreadable, has_wrong_txns, alarm: Rc::clone(alarm) }
+        let (holes, unreadable, has_wrong_txns, withholds_txns) = Default::default();
+        Self {
+            verified,
+            holes,
+            unreadable,
+            has_wrong_txns,
+            withholds_txns,
+            alarm: Rc::clone(alarm),
+        }
     }
 
     pub(crate) fn verified(&self) -> Verified {
@@ -154,6 +164,19 @@ impl Health {
 
     pub(crate) fn trust_txns(&self) {
         self.has_wrong_txns.set(false);
+    }
+
+    /// Keeps the transaction index from being used until a replay. The segment must be marked for one.
+    pub(crate) fn withhold_txns(&self) {
+        self.withholds_txns.set(true);
+    }
+
+    pub(super) fn note_replayed(&self) {
+        self.withholds_txns.set(false);
+    }
+
+    pub(crate) fn withholds_txns(&self) -> bool {
+        self.withholds_txns.get()
     }
 
     /// Like [`Health::suspect`], for damage that an earlier examination has not seen.

@@ -46,7 +46,7 @@ pub(super) struct Outcome {
 impl Repairer<'_> {
     /// The markers to write in place of the lost ones, in order.
     pub(super) async fn lost_markers(&self, loss: &Loss<'_>) -> Result<Vec<Vec<u8>>, LogError> {
-        let txns = self.log.trusted_txns(loss.segment).await;
+        let txns = loss.segment.txns(&self.log.site.cx).await;
         let mut listed = txns.map(|txns| txns.borrow().entries().to_vec()).unwrap_or_default();
         listed.retain(|txn| loss.offsets.contains(&txn.last.0));
         // Each with the offset before which its marker must lie.

@@ -30,9 +30,6 @@ pub(in crate::log) const FILE: &str = "damaged.odradek";
 #[derive(Clone, Default)]
 pub(super) struct Marks {
     segments: RefCell<BTreeSet<i64>>,
-    /// The marked segments whose batches contradict their transaction index. This is not saved, because a start
-    /// examines all marked segments.
-    wrong_txns: RefCell<BTreeSet<i64>>,
     must_refetch: Cell<bool>,
     /// The start and end offsets of the holes that the producer state lacks.
     skipped: RefCell<BTreeSet<(i64, i64)>>,
@@ -55,7 +52,6 @@ impl Marks {
             skipped: RefCell::new(values(SKIPPED).filter_map(range).collect()),
             unstable_from: Cell::new(values(UNSTABLE).find_map(|value| value.parse().ok())),
             segments: RefCell::new(text.lines().filter_map(|line| line.parse().ok()).collect()),
-            wrong_txns: RefCell::default(),
             must_refetch: Cell::new(text.lines().any(|line| line == REFETCH)),
             saved: RefCell::new(file.map(<[u8]>::to_vec)),
         }
@@ -92,15 +88,8 @@ impl Marks {
         self.segments.borrow_mut().insert(base);
     }
 
-    pub(super) fn remove(&self, base: i64) {
+    fn remove(&self, base: i64) {
         self.segments.borrow_mut().remove(&base);
-        self.wrong_txns.borrow_mut().remove(&base);
-    }
-
-    /// Withholds the transaction index of the segment at `base` until its replay.
-    pub(super) fn note_wrong_txns(&self, base: i64) {
-        self.insert(base);
-        self.wrong_txns.borrow_mut().insert(base);
     }
 
     /// Holds the last stable offset at `offset` until every marked segment is replayed.
@@ -187,10 +176,6 @@ impl Repair {
             && self.marks.segments.borrow().first().is_some_and(|first| *first < base)
     }
 
-    pub(in crate::log) fn has_wrong_txns(&self, segment: &Segment) -> bool {
-        self.marks.wrong_txns.borrow().contains(&segment.base)
-    }
-
     /// The offset from which a hole may have changed the outcome of transactions.
     #[inline]
     pub(crate) fn unstable_from(&self) -> Option<i64> {
@@ -244,6 +229,14 @@ impl Log {
         })
     }
 
+    /// Removes the mark of the segment at `base`, unless a scrub has withheld its transaction index meanwhile.
+    /// Only another replay releases that.
+    pub(super) fn unmark(&self, base: i64) {
+        if self.segments.get(base).is_none_or(|segment| !segment.health.withholds_txns()) {
+            self.repair.marks.remove(base);
+        }
+    }
+
     /// The first segment from `base` on that may be marked for a replay. A mark would make a closed segment that
     /// Kafka's compaction has emptied count as lost.
     pub(super) fn markable_from(&self, base: i64) -> i64 {
@@ -270,7 +263,6 @@ impl Repairer<'_> {
         let is_there = |base: &i64| self.log.segments.get(*base).is_some();
         let marks = &self.log.repair.marks;
         marks.segments.borrow_mut().retain(is_there);
-        marks.wrong_txns.borrow_mut().retain(is_there);
         if marks.segments.borrow().is_empty() {
             marks.skipped.borrow_mut().clear();
             marks.unstable_from.set(None);

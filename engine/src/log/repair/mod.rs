@@ -304,7 +304,7 @@ impl Repairer<'_> {
             match self.log.repair.marks.has_skipped() {
                 true => self.replay_marked().await?,
                 // The producer state is right, and a replay would forget the discarded sequence numbers.
-                false => self.log.repair.marks.remove(segment.base),
+                false => self.log.unmark(segment.base),
             }
         }
         self.save_marks().await?;

@@ -70,7 +70,7 @@ impl Repairer<'_> {
                 drop(appends);
                 if is_replayed {
                     self.replace_checkpoint().await?;
-                    self.log.repair.marks.remove(marked);
+                    self.log.unmark(marked);
                 }
                 return Ok(());
             };
@@ -100,7 +100,7 @@ impl Repairer<'_> {
             let marks = &self.log.repair.marks;
             let is_next_due = is_recent || marks.contains(end) || marks.lacks_batches_below(end);
             if agrees && segment.base >= base && !is_next_due {
-                marks.remove(marked);
+                self.log.unmark(marked);
                 return Ok(());
             }
             // The snapshot may also know producers whose batches are deleted or remote, but it does not know
@@ -110,7 +110,7 @@ impl Repairer<'_> {
                 producers.keep_batches_of(&replayed);
             }
             if self.log.markable_from(end) == end {
-                marks.remove(marked);
+                self.log.unmark(marked);
                 marks.insert(end);
                 marked = end;
             }
@@ -231,6 +231,7 @@ impl Repairer<'_> {
             }
             None => remove_if_there(&self.log.site.cx.rt, &path).await?,
         }
+        segment.health.note_replayed();
         Ok(txns)
     }
 }

@@ -144,7 +144,7 @@ impl Repairer<'_> {
         }
         // Keep the old aborted transactions. The replay that follows adds any that the holes had
         // hidden.
-        if let Ok(txns) = self.log.trusted_txns(old).await {
+        if let Ok(txns) = old.txns(cx).await {
             txns.borrow().entries().iter().for_each(|txn| rewrite.sink.note_aborted(*txn));
         } else {
             self.log.repair.marks.note_lost_txns(old.base, self.log.log_start());
@@ -203,7 +203,7 @@ impl Repairer<'_> {
             return Ok(true);
         };
         let offsets = rewrite.next.max(hole.offsets.start)..hole.offsets.end;
-        let has_index = match self.log.trusted_txns(segment).await {
+        let has_index = match segment.txns(&self.log.site.cx).await {
             // A segment that is lost with its block checksums may have lost this index too.
             Ok(txns) => {
                 hole.is_certain || segment.size() > 0 || !txns.borrow().entries().is_empty()

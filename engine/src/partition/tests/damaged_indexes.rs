@@ -1,6 +1,10 @@
 //! Damage in the index of aborted transactions, and in the files of an interrupted swap.
 
+use std::path::Path;
 use std::rc::Rc;
+use std::sync::Arc;
+
+use wire::primitives::Uuid;
 
 use super::damaged_markers::Step::{self, Abort, Checkpoint, Commit, Data, Large, Roll};
 use super::damaged_markers::{committed, config, written};
@@ -8,6 +12,9 @@ use super::kit::*;
 use super::repair::{Copies, file, repair, unthrottled};
 use super::restart::on;
 use crate::batch::Batches;
+use crate::error::LogError;
+use crate::log::dir::{DirContents, LogDir, MetaProperties};
+use crate::partition::MoveOutcome;
 use crate::rt::Rt;
 use crate::rt::sim::{Crash, DiskOp};
 
@@ -195,5 +202,50 @@ fn a_swap_segment_that_is_cut_after_the_old_one_is_gone_has_a_hole() {
         partition.examine(&unthrottled(&rt)).await.expect("examined");
         let damaged = partition.damaged_ranges().into_iter().map(|it| (it.start.0, it.end.0));
         assert!(damaged.eq([(1, 6)]));
+    });
+}
+
+async fn second_log_dir(rt: &Rt) -> Rc<LogDir> {
+    let (root, directory_id) = (Path::new("/second"), Some(Uuid([2; 16])));
+    let meta = MetaProperties { cluster_id: "c".to_owned(), node_id: 1, directory_id };
+    DirContents::format(rt, root, &meta).await.expect("formatted");
+    let mut contents = DirContents::read(rt, root).await.expect("readable");
+    contents.check_journals(rt).await.expect("understood");
+    contents.replay_journals(rt, true).await.expect("replayed");
+    contents.begin(rt).await.expect("begun");
+    LogDir::attach(rt, &Arc::new(contents))
+}
+
+#[test]
+fn a_move_copies_no_transaction_index_that_a_scrub_has_found_wrong() {
+    let (world, node, log) = written(&history(&[Roll]), true);
+    on(&world, node, async move |rt| {
+        rt.remove_file(&file(0, "blocks.odradek")).await.expect("there");
+        Damage::Missing.apply(&rt).await;
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        let (target, throttle) = (second_log_dir(&rt).await, unthrottled(&rt));
+        partition.scrub(&throttle).await.expect("scrubbed");
+        let first = partition.begin_move(&target).await.expect("begins").expect("a move");
+        assert!(matches!(first.run(&throttle).await, Err(LogError::Corrupt { .. })));
+        repair(&rt, &partition, &Copies::of(&log, &[])).await;
+        let second = partition.begin_move(&target).await.expect("begins").expect("a move");
+        assert!(matches!(second.run(&throttle).await, Ok(MoveOutcome::Moved { .. })));
+        assert_eq!(committed(&partition).await, [2]);
+    });
+}
+
+#[test]
+fn a_wrong_transaction_index_stays_withheld_after_a_truncation() {
+    let (world, node, log) = written(&history(&[Roll]), true);
+    on(&world, node, async move |rt| {
+        rt.remove_file(&file(0, "blocks.odradek")).await.expect("there");
+        Damage::Missing.apply(&rt).await;
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        let throttle = unthrottled(&rt);
+        partition.scrub(&throttle).await.expect("scrubbed");
+        partition.log.truncate_to(4).await.expect("cut");
+        assert!(partition.log.aborted(0, 4).await.is_err());
+        partition.log.repairer(&throttle).repair(&Copies::of(&log, &[])).await.expect("repaired");
+        assert_eq!(partition.log.aborted(0, 4).await.expect("known").len(), 1);
     });
 }
