@@ -170,7 +170,7 @@ impl Log {
                 Err(LogError::Retry)
             }
             // A replay rebuilds that index without the rewrite that would let compaction resume.
-            Err(LogError::Corrupt { .. }) if self.segments.any(|it| it.health.withholds_txns()) => {
+            Err(LogError::Corrupt { .. }) if self.segments.any(|it| it.health.lacks_txns()) => {
                 Err(LogError::Retry)
             }
             Err(error @ LogError::Corrupt { .. }) => {

@@ -179,6 +179,11 @@ impl Health {
         self.withholds_txns.get()
     }
 
+    /// Whether the transaction index is unusable until it is rebuilt.
+    pub(crate) fn lacks_txns(&self) -> bool {
+        self.has_wrong_txns.get() || self.withholds_txns()
+    }
+
     /// Like [`Health::suspect`], for damage that an earlier examination has not seen.
     pub(super) fn examine_again(&self) {
         self.suspect();

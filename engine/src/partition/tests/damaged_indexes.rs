@@ -4,6 +4,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use futures_util::future::poll_immediate;
 use wire::primitives::Uuid;
 
 use super::damaged_markers::Step::{self, Abort, Checkpoint, Commit, Data, Large, Roll};
@@ -14,6 +15,7 @@ use super::restart::on;
 use crate::batch::Batches;
 use crate::error::LogError;
 use crate::log::dir::{DirContents, LogDir, MetaProperties};
+use crate::log::{Cleaner, CleanerLimits};
 use crate::partition::MoveOutcome;
 use crate::rt::Rt;
 use crate::rt::sim::{Crash, DiskOp};
@@ -248,4 +250,31 @@ fn a_wrong_transaction_index_stays_withheld_after_a_truncation() {
         partition.log.repairer(&throttle).repair(&Copies::of(&log, &[])).await.expect("repaired");
         assert_eq!(partition.log.aborted(0, 4).await.expect("known").len(), 1);
     });
+}
+
+#[test]
+fn compaction_resumes_after_a_transaction_index_is_rebuilt() {
+    for has_sum in [true, false] {
+        let (world, node, log) = written(&history(&[Roll]), true);
+        on(&world, node, async move |rt| {
+            if !has_sum {
+                rt.remove_file(&file(0, "blocks.odradek")).await.expect("there");
+            }
+            Damage::Missing.apply(&rt).await;
+            let (mut config, now_ms) = (config(), rt.wall_ms());
+            config.cleanup_policy.compact = true;
+            let partition = Kit::start(&rt).await.lead(config, 1).await;
+            let cleaner = Cleaner::new(&rt, CleanerLimits { map_bytes: 0, bytes_per_second: 1e12 });
+            let dirty_log = partition.dirty_log(now_ms).await.expect("readable").expect("due");
+            let mut pass = partition.clean(&cleaner, dirty_log, now_ms);
+            if !has_sum {
+                // Only a scrub finds this loss, and no pass begins after that.
+                assert!(poll_immediate(&mut pass).await.is_none());
+                partition.scrub(&unthrottled(&rt)).await.expect("scrubbed");
+            }
+            assert_eq!(pass.await.err(), Some(LogError::Retry), "sum: {has_sum}");
+            repair(&rt, &partition, &Copies::of(&log, &[])).await;
+            assert!(partition.dirty_log(now_ms).await.expect("readable").is_some());
+        });
+    }
 }
