@@ -241,6 +241,11 @@ impl Repairer<'_> {
         } else {
             self.log.repair.marks.set_must_refetch(false);
             for segment in self.segments_with_holes() {
+                // A gap is accepted only after the replay has reached its segment.
+                let has_gap = segment.health.holes().iter().any(|hole| !hole.is_certain);
+                if has_gap && self.log.repair.awaits_replay(segment.base) {
+                    self.replay_marked().await?;
+                }
                 self.patch(&segment, replicas).await?;
             }
         }

@@ -60,8 +60,11 @@ impl Repairer<'_> {
         // Rewrite the segment only if at least one hole can be filled.
         for hole in segment.health.holes() {
             let wanted = self.wanted(hole.offsets.clone());
+            let may_be_empty = self.may_be_empty(&hole);
+            let keeps_gap = may_be_empty && self.log.repair.awaits_replay(segment.base);
+            let helps = |piece: Piece| !keeps_gap || piece.batches().next().is_some();
             if wanted.offsets.is_empty()
-                || wanted.fetch_from_any(replicas, self.may_be_empty(&hole)).await.is_some()
+                || wanted.fetch_from_any(replicas, may_be_empty).await.is_some_and(helps)
             {
                 return self.rewrite(segment, Some(replicas), None).await;
             }
@@ -202,6 +205,10 @@ impl Repairer<'_> {
         let (segment, Some(producers)) = (&*rewrite.old, &rewrite.producers) else {
             return Ok(true);
         };
+        // The producer state may lack a transaction that began in an earlier hole, and ended in this one.
+        if !is_discard && self.log.repair.awaits_replay(segment.base) {
+            return Ok(false);
+        }
         let offsets = rewrite.next.max(hole.offsets.start)..hole.offsets.end;
         let has_index = match segment.txns(&self.log.site.cx).await {
             // A segment that is lost with its block checksums may have lost this index too.

@@ -171,3 +171,34 @@ fn a_discard_waits_until_the_replay_has_reached_its_segment() {
         assert_eq!(first, Err(LogError::Retry));
     });
 }
+
+#[test]
+fn a_gap_is_not_accepted_before_the_replay_has_reached_its_segment() {
+    let (world, node, log) = written(&[Large, Data(1)], false);
+    let copy = log.clone();
+    on(&world, node, async move |rt| {
+        damage(&rt, &copy, 1..2, Damage::Flip).await;
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(config(), 1).await;
+        partition.examine(&unthrottled(&rt)).await.expect("the damaged segment is closed");
+        produce(&partition, batch(0, 1, 1_000)).await;
+        partition.log.roll().await.expect("rolls");
+        produce(&partition, batch(0, 1, 1_000)).await;
+        partition.close().await.expect("closes");
+        kit.stop(1).await;
+    });
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    on(&world, node, async move |rt| {
+        // This segment may have had the marker of the transaction that its snapshot lacks.
+        for suffix in ["log", "blocks.odradek"] {
+            rt.remove_file(&file(4, suffix)).await.expect("there");
+        }
+        let partition = Kit::start(&rt).await.lead(config(), 2).await;
+        let nobody = Copies::of(&log, &[]);
+        repair(&rt, &partition, &nobody).await;
+        assert_eq!(ranges(&partition), [(1, 2), (4, 5)]);
+        partition.discard_damaged(&nobody, &unthrottled(&rt)).await.expect("discarded");
+        assert!(partition.damaged_ranges().is_empty());
+    });
+}
