@@ -23,9 +23,9 @@ use super::repair::{Repair, marks};
 use super::segment::{Indexes, Segment, read_index_file};
 use super::segments::Segments;
 use super::site::{INDEXES, Site, SiteSpec};
+use super::start_file;
 use super::tiered::join::STAGED;
 use super::tiered::note::{self, Note};
-use super::tiered::start_file;
 use super::{FileKind, Log, Parts, State, names};
 use crate::batch::legacy::stored_header;
 use crate::buf::BLOCK;
@@ -152,8 +152,7 @@ impl Log {
         let noted_local_start = read_local_start(cx, spec, &mut files).await?;
         let repair = Repair::resumed(files.file(marks::FILE));
         let named_start = start_file::offset_in(&files.entries);
-        // A clean shutdown has saved the offset, and Apache Kafka may have lowered it before its own.
-        let start_floor = named_start.filter(|_| !spec.had_clean_shutdown);
+        let start_floor = named_start.filter(|_| needs_start_file(spec));
         let files_start = noted_local_start.map(|noted| noted.max(start_floor.unwrap_or(0)));
         create_lost_segments(&site, spec, &mut files, &repair, files_start).await?;
         let listing = Listing::of(files);
@@ -177,7 +176,7 @@ impl Log {
         log.check_segments("recovery")?;
         log.tiering.renew_note(&log.site, noted_local_start, log.segments.first_base()).await;
         if named_start > Some(log.log_start()) {
-            log.tiering.lower_start_file(&log.site, log.log_start()).await?;
+            log.start_file.lower(&log.site, log.log_start()).await?;
         }
         if stray {
             // A snapshot beyond the log end would be wrongly trusted once the log has grown.
@@ -246,6 +245,13 @@ impl Log {
     }
 }
 
+/// Whether the start file may know more than the checkpoints. A clean shutdown has saved the log start offset in
+/// those, and Apache Kafka may have lowered it before its own.
+fn needs_start_file(spec: &LogSpec) -> bool {
+    let has_lost_checkpoints = spec.entries.is_empty() && spec.log_start.is_none();
+    !spec.had_clean_shutdown || has_lost_checkpoints && spec.dir.is_ours()
+}
+
 /// Where the segments of a log that is or was tiered should begin. Finishes an interrupted join first.
 async fn read_local_start(
     cx: &EngineCx,
@@ -297,7 +303,7 @@ pub(super) fn build(
     parts: Parts,
 ) -> Rc<Log> {
     let (cx, active, end) = (Rc::clone(&site.cx), Rc::clone(&appender_spec.segment), found.end);
-    let Parts { changes, side_files, repair, compaction, tiering } = parts;
+    let Parts { changes, side_files, repair, compaction, tiering, start_file } = parts;
     Rc::new_cyclic(|me: &Weak<Log>| {
         let me = me.clone();
         let on_progress = move || {
@@ -334,6 +340,7 @@ pub(super) fn build(
             repair,
             compaction,
             tiering,
+            start_file,
         }
     })
 }

@@ -241,6 +241,11 @@ impl Repairer<'_> {
         } else {
             self.log.repair.marks.set_must_refetch(false);
             for segment in self.segments_with_holes() {
+                // A gap is accepted only after the replay has reached its segment.
+                let has_gap = segment.health.holes().iter().any(|hole| !hole.is_certain);
+                if has_gap && self.log.repair.awaits_replay(segment.base) {
+                    self.replay_marked().await?;
+                }
                 self.patch(&segment, replicas).await?;
             }
         }
@@ -304,7 +309,7 @@ impl Repairer<'_> {
             match self.log.repair.marks.has_skipped() {
                 true => self.replay_marked().await?,
                 // The producer state is right, and a replay would forget the discarded sequence numbers.
-                false => self.log.repair.marks.remove(segment.base),
+                false => self.log.unmark(segment.base),
             }
         }
         self.save_marks().await?;
