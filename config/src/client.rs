@@ -9,6 +9,8 @@ use crate::error::Origin;
 use crate::file::Entry;
 use crate::jaas::{self, Mistake};
 use crate::jaas_file::JaasFile;
+use crate::jvm;
+use crate::kerberos::{self, KerberosLogin};
 use crate::location::{StoreAt, path_of};
 use crate::providers::{Providers, Variables};
 pub use crate::sasl::module_of;
@@ -42,7 +44,7 @@ pub struct ClientTls {
 pub struct ClientLogin {
     /// `sasl.mechanism`.
     pub mechanism: MechanismKind,
-    /// The user.
+    /// The user. With GSSAPI it is the principal, or empty.
     pub user: String,
     /// The password; with OAUTHBEARER the token.
     pub password: Secret,
@@ -50,6 +52,15 @@ pub struct ClientLogin {
     pub token: Option<PathBuf>,
     /// With SCRAM: `user` and `password` are those of a delegation token.
     pub is_delegated: bool,
+    /// Present exactly with GSSAPI.
+    pub kerberos: Option<KerberosLogin>,
+}
+
+impl From<KerberosLogin> for ClientLogin {
+    fn from(login: KerberosLogin) -> Self {
+        let user = login.principal.clone().unwrap_or_default();
+        Self { mechanism: MechanismKind::Gssapi, user, kerberos: Some(login), ..Self::default() }
+    }
 }
 
 /// Adds what a client's properties refer to: the values of config providers, and the section
@@ -58,9 +69,7 @@ pub struct ClientLogin {
 /// # Errors
 /// A message that names the property or the file, and contains no secrets.
 pub fn resolve(properties: &mut BTreeMap<String, String>) -> Result<(), String> {
-    let variables = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    resolve_with(properties, &variables.collect())
+    resolve_with(properties, &jvm::process_variables())
 }
 
 fn resolve_with(
@@ -78,11 +87,14 @@ fn resolve_with(
     let get = |key: &str| properties.get(key).map_or("", |value| value.trim());
     if get("security.protocol").to_ascii_uppercase().starts_with("SASL_")
         && get(JAAS).is_empty()
-        && let Ok(kind) = mechanism(get("sasl.mechanism"))
+        && let Ok(kind) = any_mechanism(get("sasl.mechanism"))
         && kind != MechanismKind::OAuthBearer
         && let Some(file) = JaasFile::named_in(variables)
     {
-        properties.insert(JAAS.to_owned(), file.client_line(kind, variables)?);
+        let line = file.client_line(kind, variables);
+        let line =
+            if kind == MechanismKind::Gssapi { line.map_err(|why| of_gssapi(&why)) } else { line };
+        properties.insert(JAAS.to_owned(), line?);
     }
     Ok(())
 }
@@ -152,9 +164,12 @@ fn store(
 }
 
 fn login(get: &mut impl FnMut(&'static str) -> Option<String>) -> Result<ClientLogin, String> {
-    let name = get("sasl.mechanism").unwrap_or_else(|| "GSSAPI".to_owned());
+    let name = get("sasl.mechanism").unwrap_or_default();
     let mechanism =
-        mechanism(&name).map_err(|why| format!("sasl.mechanism = {}: {why}", redact(&name)))?;
+        any_mechanism(&name).map_err(|why| format!("sasl.mechanism = {}: {why}", redact(&name)))?;
+    if mechanism == MechanismKind::Gssapi {
+        return kerberos::of_client(get).map(ClientLogin::from).map_err(|why| of_gssapi(&why));
+    }
     if mechanism == MechanismKind::OAuthBearer {
         // The OAUTHBEARER login module holds nothing that we need, so it is read and ignored.
         get(JAAS);
@@ -176,11 +191,27 @@ fn login(get: &mut impl FnMut(&'static str) -> Option<String>) -> Result<ClientL
     from_jaas(mechanism, &line).map_err(|why| format!("{JAAS}: {why}"))
 }
 
-/// The mechanism of that name.
+/// An error in the settings for Kerberos, which the user may not have meant to use.
+fn of_gssapi(why: &str) -> String {
+    format!("{why} (sasl.mechanism = GSSAPI, which is Kerberos, is the default)")
+}
+
+/// The mechanism of that name, for a login with a user and a password.
 ///
 /// # Errors
-/// Fails if the mechanism is not supported.
+/// Fails if the mechanism is not supported, or is GSSAPI.
 pub fn mechanism(name: &str) -> Result<MechanismKind, String> {
+    match any_mechanism(name)? {
+        MechanismKind::Gssapi => {
+            Err("Kerberos takes no password; configure it with --command-config".to_owned())
+        }
+        kind => Ok(kind),
+    }
+}
+
+/// Reads the value of `sasl.mechanism`, which is empty if it is not set.
+fn any_mechanism(name: &str) -> Result<MechanismKind, String> {
+    let name = if name.is_empty() { MechanismKind::Gssapi.name() } else { name };
     let known = MechanismKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name));
     known.ok_or_else(|| {
         let names = MechanismKind::ALL.map(MechanismKind::name);
@@ -198,7 +229,7 @@ pub(crate) fn from_jaas(mechanism: MechanismKind, line: &str) -> Result<ClientLo
         value.cloned().ok_or(Mistake::MissingOption(key))
     };
     let (user, password) = (option("username")?, option("password")?.into());
-    Ok(ClientLogin { mechanism, user, password, token: None, is_delegated })
+    Ok(ClientLogin { mechanism, user, password, token: None, is_delegated, kerberos: None })
 }
 
 /// Formats as the value of `security.protocol`.

@@ -4,7 +4,7 @@
 use crate::error::ConfigError;
 use crate::keys::foreign;
 use crate::layer::{Inert, Source};
-use crate::{keys, per_listener, secret, value};
+use crate::{kerberos, keys, per_listener, secret, value};
 
 /// Which brokers a dynamic key is set for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +28,9 @@ impl Inert {
         }
         let of_listener = name.strip_prefix(per_listener::PREFIX).and_then(per_listener::key_in);
         let key = of_listener.unwrap_or(name);
-        let Some(why) = keys::why_inert(key, text) else { return Ok(None) };
+        let is_of_kerberos = [kerberos::RULES, kerberos::SERVICE].contains(&key);
+        let why = is_of_kerberos.then_some(kerberos::ONLY_AT_START);
+        let Some(why) = why.or_else(|| keys::why_inert(key, text)) else { return Ok(None) };
         let kind = foreign::type_of(key);
         if let Some(key) = foreign::defined_name(key) {
             let is_cluster_wide = match of_listener {

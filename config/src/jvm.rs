@@ -14,6 +14,13 @@ const OPTIONS: [&str; 8] = [
     "_JAVA_OPTIONS",
 ];
 
+/// The environment of this process, as far as it is UTF-8.
+pub(crate) fn process_variables() -> Variables {
+    std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect()
+}
+
 /// The variable that has `-Dname=VALUE`, and that value.
 pub(crate) fn property<'a>(
     variables: &'a Variables,

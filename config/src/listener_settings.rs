@@ -60,7 +60,9 @@ impl PerListenerSettings {
                 || store_of(theirs.key)
                     .is_some_and(|it| own.any(|own| store_of(own.key) == Some(it)))
         };
-        let has_own_login = self.find(&name, mechanism, JAAS).is_some();
+        // GSSAPI is the default, so a leftover login module must not enable it.
+        let has_own_login = mechanism != MechanismKind::Gssapi.name()
+            && self.find(&name, mechanism, JAAS).is_some();
         let mut inherited = Vec::new();
         for (place, (text, origin)) in self.0.iter().filter(|(it, _)| it.listener == beside) {
             let mut text = text.reveal().to_owned();
@@ -82,7 +84,7 @@ impl PerListenerSettings {
     }
 
     /// The credentials that this node uses to connect to the same listener on other nodes, if any
-    /// are configured.
+    /// are configured. See `kerberos_login` for GSSAPI.
     pub(crate) fn own_login(
         &self,
         listener: &str,
@@ -91,7 +93,7 @@ impl PerListenerSettings {
         if mechanism == MechanismKind::OAuthBearer.name() {
             let message = format!(
                 "nodes cannot authenticate to each other with {mechanism} on the listener \
-                 {listener}; use PLAIN, whose user is in the configuration, or SCRAM"
+                 {listener}; use PLAIN, whose user is in the configuration, SCRAM or GSSAPI"
             );
             return Err(LoadError { origin: Origin::Default, message });
         }

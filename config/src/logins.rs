@@ -9,8 +9,10 @@
 
 use cold::BTreeMap;
 
+use crate::client::ClientLogin;
 use crate::error::{LoadError, Origin};
 use crate::jaas::{self, Mistake};
+use crate::kerberos::{self, KerberosListener, RULES, SERVICE};
 use crate::keys::{self, Settings};
 use crate::listener::Listener;
 use crate::listener_settings::PerListenerSettings;
@@ -31,6 +33,8 @@ pub struct Logins {
     pub users: BTreeMap<String, Secret>,
     /// How tokens are validated, if OAUTHBEARER is offered.
     pub oauth: Option<OAuth>,
+    /// How tickets are accepted, if GSSAPI is offered.
+    pub kerberos: Option<KerberosListener>,
 }
 
 /// A SASL mechanism with its settings on one listener.
@@ -82,24 +86,14 @@ impl PerListenerSettings {
 
     fn logins_of(&self, settings: &Settings, listener: &str) -> Result<Logins, LoadError> {
         let lower = listener.to_ascii_lowercase();
-        let own = self.find(listener, "", ENABLED);
-        let names = match own {
-            Some((text, _)) => match crate::value::parse(crate::Kind::List, text.reveal()) {
-                Ok(Value::List(names)) => names,
-                _ => Vec::new(),
-            },
-            None => settings.sasl_enabled_mechanisms.clone(),
-        };
-        let mut logins = Logins { mechanisms: Vec::new(), users: BTreeMap::new(), oauth: None };
+        let names = self.list(listener, "", ENABLED, &settings.sasl_enabled_mechanisms);
+        let mut logins =
+            Logins { mechanisms: Vec::new(), users: BTreeMap::new(), oauth: None, kerberos: None };
         for name in names {
             let kind = MechanismKind::ALL.into_iter().find(|kind| kind.name() == name);
             let Some(kind) = kind else {
-                let origin = own.map_or(Origin::Default, |(_, origin)| origin.clone());
-                let message = format!(
-                    "the listener {listener} would offer {name}, which is not built yet; set \
-                     {ENABLED} to some of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER"
-                );
-                return Err(LoadError { origin, message });
+                let message = format!("{ENABLED}: the listener {listener} cannot offer {name}");
+                return Err(LoadError { origin: Origin::Default, message });
             };
             let session = self.find(listener, &name, REAUTH);
             let session_max_ms = session.and_then(|(text, _)| text.reveal().trim().parse().ok());
@@ -112,6 +106,9 @@ impl PerListenerSettings {
             return Err(LoadError { origin: Origin::Default, message });
         }
         let kinds: Vec<_> = logins.mechanisms.iter().map(|mechanism| mechanism.kind).collect();
+        if kinds.contains(&MechanismKind::Gssapi) {
+            logins.kerberos = Some(self.kerberos(settings, listener)?);
+        }
         if kinds.contains(&MechanismKind::OAuthBearer) {
             logins.oauth = Some(oauth::read(settings, self, listener)?);
         }
@@ -119,6 +116,53 @@ impl PerListenerSettings {
             logins.users = self.users(listener, &format!("listener.name.{lower}.plain.{JAAS}"))?;
         }
         Ok(logins)
+    }
+
+    /// A listener's own value of a list, or else the `common` one.
+    fn list(
+        &self,
+        listener: &str,
+        mechanism: &str,
+        key: &'static str,
+        common: &[String],
+    ) -> Vec<String> {
+        let Some((text, _)) = self.find(listener, mechanism, key) else { return common.to_vec() };
+        match crate::value::parse(crate::Kind::List, text.reveal()) {
+            Ok(Value::List(items)) => items,
+            _ => Vec::new(),
+        }
+    }
+
+    fn kerberos(&self, settings: &Settings, listener: &str) -> Result<KerberosListener, LoadError> {
+        let key = gssapi_key(listener);
+        let Some((line, origin)) = self.find(listener, "gssapi", JAAS) else {
+            let message = format!(
+                "the listener {listener} offers GSSAPI (Kerberos, the default), but has no keytab: \
+                 set {ENABLED} to some of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER, or \
+                 set {key} to {}",
+                kerberos::example()
+            );
+            return Err(LoadError { origin: Origin::Default, message });
+        };
+        let common = &settings.sasl_kerberos_principal_to_local_rules;
+        kerberos::of_listener(line.reveal(), self.list(listener, "gssapi", RULES, common))
+            .map_err(|why| LoadError { origin: origin.clone(), message: format!("{key}: {why}") })
+    }
+
+    /// How this node logs in by GSSAPI at the same listener of other nodes, if it has a JAAS line.
+    pub(crate) fn kerberos_login(
+        &self,
+        settings: &Settings,
+        listener: &str,
+    ) -> Result<Option<ClientLogin>, LoadError> {
+        let Some((line, origin)) = self.find(listener, "gssapi", JAAS) else { return Ok(None) };
+        let own = self.find(listener, "gssapi", SERVICE).map(|(text, _)| text.reveal().trim());
+        let service = own.or(settings.sasl_kerberos_service_name.as_deref());
+        let login = kerberos::of_node(line.reveal(), service).map_err(|why| LoadError {
+            origin: origin.clone(),
+            message: format!("{}: {why}", gssapi_key(listener)),
+        })?;
+        Ok(Some(login.into()))
     }
 
     /// The users of PLAIN, from the listener's JAAS line.
@@ -151,6 +195,10 @@ pub(crate) fn unsupported(name: &str) -> String {
     )
 }
 
+fn gssapi_key(listener: &str) -> String {
+    format!("listener.name.{}.gssapi.{JAAS}", listener.to_ascii_lowercase())
+}
+
 fn users_in(line: &Secret) -> Result<BTreeMap<String, Secret>, Mistake> {
     let module = jaas::parse(line.reveal())?;
     let options = module.of_class(PLAIN_MODULE)?.options.iter();
@@ -165,13 +213,20 @@ fn users_in(line: &Secret) -> Result<BTreeMap<String, Secret>, Mistake> {
 pub(crate) const ENABLED: &str = "sasl.enabled.mechanisms";
 const REAUTH: &str = "connections.max.reauth.ms";
 /// Keys that can be set for one listener.
-const KEYS: &[&str] =
-    &[JAAS, ENABLED, REAUTH, CALLBACK, "max.connections", "max.connection.creation.rate"];
+const KEYS: &[&str] = &[
+    JAAS,
+    ENABLED,
+    REAUTH,
+    CALLBACK,
+    RULES,
+    SERVICE,
+    "max.connections",
+    "max.connection.creation.rate",
+];
 const CALLBACK: &str = "sasl.server.callback.handler.class";
 /// The class name of Kafka's token validator, without the package, which differs between releases.
 const VALIDATOR: &str = "OAuthBearerValidatorCallbackHandler";
-/// The mechanisms that a per-listener key may name. This includes unsupported ones, because many
-/// configurations have lines for them.
+/// The mechanisms that a per-listener key may name.
 pub(crate) const MECHANISMS: [&str; 5] =
     ["plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi"];
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
@@ -217,7 +272,7 @@ mod tests {
         let plain = "sasl.enabled.mechanisms=PLAIN";
         let of = |rest: &str| format!("listener.name.sasl_plaintext.{rest}");
         for (sets, why) in [
-            (vec![], "offer GSSAPI, which is not built yet"),
+            (vec![], "offers GSSAPI"),
             (vec![plain.to_owned()], "nobody could log in: set listener.name.sasl_plaintext.plain"),
             (vec![plain.to_owned(), of("plain.sasl.jaas.config=a.B required x=\"secret")], "quote"),
             (vec![plain.to_owned(), of("plain.sasl.jaas.config=a.B required;")], "must be org.a"),

@@ -16,6 +16,7 @@ use crate::connections::ListenerLimits;
 use crate::dynamic::BrokerScope;
 use crate::error::{ConfigError, Origin, Problem};
 use crate::group_limits;
+use crate::kerberos::{self, ONLY_AT_START};
 use crate::keys::{self, Settings, ShareBrokerConfig, StreamsBrokerConfig, TierSettings};
 use crate::layer::{Inert, Layers, Static};
 use crate::listener::{Advertised, HostPort, Listener, Voter};
@@ -91,6 +92,10 @@ impl Config {
             let mut values = BTreeMap::new();
             let is_store = |name| scope == BrokerScope::Broker && stores::key(name).is_some();
             for (name, text) in entries.iter().filter(|(name, _)| !is_store(name)) {
+                if let Err(error) = self.check_not_kerberos(name) {
+                    errors.push(error);
+                    continue;
+                }
                 if let Ok(Some(config)) = Inert::read(scope, name, text) {
                     inert.push(config);
                     continue;
@@ -120,6 +125,14 @@ impl Config {
         let stores = self.inner.start.stores.with_dynamic(broker);
         let inner = Inner::new(layers, stores, Arc::clone(&self.inner.start));
         (Self { inner: Arc::new(inner) }, errors)
+    }
+
+    /// Rejects a dynamic setting for Kerberos where it would matter that it has no effect.
+    fn check_not_kerberos(&self, name: &str) -> Result<(), ConfigError> {
+        match kerberos::is_key(name) && self.inner.start.uses_kerberos() {
+            true => Err(ConfigError::Conflict(format!("{name}: {ONLY_AT_START}"))),
+            false => Ok(()),
+        }
     }
 
     /// A copy in which these keys have other defaults.
@@ -360,6 +373,9 @@ impl Config {
                 reasons.entry(why).or_default().push(key.name);
             }
         }
+        for key in self.inner.layers.broker.keys().copied().filter(|key| kerberos::is_key(key)) {
+            reasons.entry(ONLY_AT_START).or_default().push(key);
+        }
         let fixed = self.inner.start.notes.idle.iter().map(|(name, why)| (name, *why));
         let dynamic = self.inner.layers.inert.iter().map(|it| (&it.name, it.why));
         for (name, why) in fixed.chain(dynamic).collect::<BTreeMap<_, _>>() {
@@ -437,6 +453,7 @@ pub fn validate_broker_dynamic(
     }
     let mut layers = Layers { fixed: Arc::clone(&config.layers().fixed), ..Layers::default() };
     for (name, text) in changed() {
+        config.check_not_kerberos(name)?;
         if let Some((_, key)) = stores::key(name) {
             check_store_key(scope, name, key)?;
             continue;

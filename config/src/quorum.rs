@@ -135,8 +135,10 @@ pub(crate) fn check_login(
         let message = format!(
             "{begin} requires authentication, but no credentials are configured; set it to \
              PLAIN, and {of_plain} to {} required username=\"…\" password=\"…\" with \
-             user_NAME=\"…\" for each node that logs in here;",
-            client::module_of(MechanismKind::Plain)
+             user_NAME=\"…\" for each node that logs in here; for Kerberos, the controllers \
+             must offer GSSAPI there, and this node needs listener.name.{}.gssapi.sasl.jaas.config",
+            client::module_of(MechanismKind::Plain),
+            name.to_ascii_lowercase()
         );
         return Err((MECHANISM, message));
     }

@@ -13,12 +13,14 @@ pub enum MechanismKind {
     ScramSha512,
     /// Tokens signed by an external issuer (RFC 7628).
     OAuthBearer,
+    /// Kerberos (RFC 4752).
+    Gssapi,
 }
 
 impl MechanismKind {
     /// All supported mechanisms.
-    pub const ALL: [Self; 4] =
-        [Self::Plain, Self::ScramSha256, Self::ScramSha512, Self::OAuthBearer];
+    pub const ALL: [Self; 5] =
+        [Self::Plain, Self::ScramSha256, Self::ScramSha512, Self::OAuthBearer, Self::Gssapi];
 
     /// The mechanism's name in the protocol.
     #[must_use]
@@ -28,6 +30,7 @@ impl MechanismKind {
             Self::ScramSha256 => "SCRAM-SHA-256",
             Self::ScramSha512 => "SCRAM-SHA-512",
             Self::OAuthBearer => "OAUTHBEARER",
+            Self::Gssapi => "GSSAPI",
         }
     }
 }
@@ -43,6 +46,7 @@ pub fn module_of(mechanism: MechanismKind) -> &'static str {
         MechanismKind::OAuthBearer => {
             "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
         }
+        MechanismKind::Gssapi => "com.sun.security.auth.module.Krb5LoginModule",
     }
 }
 

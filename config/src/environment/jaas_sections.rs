@@ -18,6 +18,8 @@ pub(super) fn apply(file: &JaasFile, target: &mut Target<'_>) -> Result<(), Load
     if lacking.is_empty() {
         return Ok(());
     }
+    // It is not known yet whether GSSAPI is offered, so its problems are only noted as hints.
+    let is_only_for_gssapi = lacking.iter().all(|(_, kind)| *kind == MechanismKind::Gssapi);
     let bytes = match fs::read(&file.path) {
         Ok(bytes) => bytes,
         Err(error) => {
@@ -26,7 +28,14 @@ pub(super) fn apply(file: &JaasFile, target: &mut Target<'_>) -> Result<(), Load
             return Ok(());
         }
     };
-    let sections = file.parse(&bytes).map_err(|why| error_of(file.variable, why))?;
+    let sections = match file.parse(&bytes) {
+        Ok(sections) => sections,
+        Err(why) if is_only_for_gssapi => {
+            target.notes.login_hints.insert(why);
+            return Ok(());
+        }
+        Err(why) => return Err(error_of(file.variable, why)),
+    };
     for (name, kind) in lacking {
         let own = format!("{}.{SERVER}", name.to_ascii_lowercase());
         let section = if sections.contains_key(&own) { &own } else { SERVER };
@@ -37,6 +46,10 @@ pub(super) fn apply(file: &JaasFile, target: &mut Target<'_>) -> Result<(), Load
             target.notes.login_hints.insert(hint);
         }
         let Some((module, is_complete)) = found else { continue };
+        if !is_complete && kind == MechanismKind::Gssapi {
+            target.notes.login_hints.insert(format!("{file}: {UNSET}"));
+            continue;
+        }
         // The placeholder of a template would be a password that anyone can guess.
         let is_placeholder = |value: &String| value.starts_with("${") && value.ends_with('}');
         if !is_complete && module.options.values().any(is_placeholder) {

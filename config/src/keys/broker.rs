@@ -81,7 +81,7 @@ keys! {
         "inter.broker.listener.name" inter_broker_listener_name: OptText, fixed, example("PLAINTEXT"),
             "Name of the listener that brokers use to connect to each other. On these \
              connections the broker presents that listener's certificate, and authenticates as \
-             the `username` in that listener's `sasl.jaas.config`.";
+             the `username` or `principal` in that listener's `sasl.jaas.config`.";
         "security.inter.broker.protocol" security_inter_broker_protocol: Text = "PLAINTEXT",
             one_of(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]), fixed,
             "Alternative to `inter.broker.listener.name`: brokers connect to each other on the \
@@ -101,8 +101,18 @@ keys! {
         "sasl.enabled.mechanisms" sasl_enabled_mechanisms: List = "GSSAPI",
             one_of(&["GSSAPI", "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"]), fixed,
             "SASL mechanisms that listeners offer. It can also be set for one listener, as \
-             `listener.name.<name>.sasl.enabled.mechanisms`. The default, GSSAPI, is not built \
-             yet, so a SASL listener needs this key.";
+             `listener.name.<name>.sasl.enabled.mechanisms`. The default, GSSAPI, is Kerberos, \
+             and needs a keytab.";
+        "sasl.kerberos.service.name" sasl_kerberos_service_name: OptText, per_broker,
+            example("kafka"),
+            "First part of the other nodes' Kerberos principals. The default is the JAAS option \
+             `serviceName`, or else the first part of this node's principal. It can also be set \
+             for one listener. Only the static value takes effect.";
+        "sasl.kerberos.principal.to.local.rules" sasl_kerberos_principal_to_local_rules: List = "DEFAULT",
+            per_broker,
+            "Rules that map a Kerberos principal to a user name. `DEFAULT` gives the first part \
+             of a principal in the default realm. It can also be set for one listener. Only the \
+             static value takes effect.";
         "connections.max.reauth.ms" connections_max_reauth_ms: Millis = 0, min(0), fixed,
             "Lifetime of a SASL session: a client that does not re-authenticate in time is \
              disconnected. 0 means no limit. It can also be set for one listener, or for one \

@@ -46,6 +46,7 @@ pub(crate) fn rule(name: &str) -> Option<&'static Rule> {
 
 /// These cover only keys without a row. Older releases accepted all with these prefixes, so files have them.
 const OTHER_KEYS: &[Rule] = &[
+    idle("brokers have no such key for Kerberos", &["sasl.kerberos."]),
     idle(
         "brokers have no such key for share or streams groups",
         &["share.", "group.share.", "streams.", "group.streams.", "telemetry."],
@@ -84,8 +85,10 @@ pub(crate) fn default_of(name: &str) -> Option<&'static str> {
 pub(crate) fn is_built_in(name: &str, text: &str) -> bool {
     let classes: &[&str] = match name {
         "principal.builder.class" => &["authenticator.DefaultKafkaPrincipalBuilder"],
-        "sasl.client.callback.handler.class" => &["authenticator.SaslClientCallbackHandler"],
-        "sasl.login.class" => &["authenticator.DefaultLogin"],
+        "sasl.client.callback.handler.class" => {
+            &["authenticator.SaslClientCallbackHandler", "kerberos.KerberosClientCallbackHandler"]
+        }
+        "sasl.login.class" => &["authenticator.DefaultLogin", "kerberos.KerberosLogin"],
         // Only nodes that log in by OAUTHBEARER would use it, and that is rejected.
         "sasl.login.callback.handler.class" => &[
             "oauthbearer.OAuthBearerLoginCallbackHandler",
@@ -95,6 +98,7 @@ pub(crate) fn is_built_in(name: &str, text: &str) -> bool {
             &["oauthbearer.BrokerJwtValidator", "oauthbearer.DefaultJwtValidator"]
         }
         "sasl.server.callback.handler.class" => &[
+            "authenticator.SaslServerCallbackHandler",
             "plain.internals.PlainServerCallbackHandler",
             "scram.internals.ScramServerCallbackHandler",
         ],
@@ -301,13 +305,20 @@ pub(crate) const RULES: &[Rule] = &[
          listener.name.sasl_plaintext.plain.sasl.jaas.config",
         &["sasl.jaas.config"],
     ),
-    idle("no listener offers Kerberos (GSSAPI), which is not built yet", &["sasl.kerberos."]),
+    idle(
+        "the Kerberos library gets new tickets with the keytab when it needs them",
+        &[
+            "sasl.kerberos.kinit.cmd",
+            "sasl.kerberos.min.time.before.relogin",
+            "sasl.kerberos.ticket.renew.",
+        ],
+    ),
     idle(
         "a failed JWKS fetch is retried every ten seconds",
         &["sasl.oauthbearer.jwks.endpoint.retry."],
     ),
     idle(
-        "nodes authenticate to each other with PLAIN or SCRAM, not with OAUTHBEARER",
+        "nodes authenticate to each other with PLAIN, SCRAM or GSSAPI, not with OAUTHBEARER",
         &[
             "sasl.oauthbearer.assertion.",
             "sasl.oauthbearer.client.credentials.",

@@ -175,7 +175,7 @@ fn what_is_not_built_is_refused_by_name() {
         ("process.roles=controller", "is for clients"),
         ("zookeeper.connect=localhost:2181", "zookeeper.connect cannot be set: Kafka has no Zoo"),
         ("controller.quorum.voters=1@a:1,2@b:1", "this one has no listener for them"),
-        ("listeners=SASL_SSL://h:9092", "GSSAPI, which is not built yet"),
+        ("listeners=SASL_SSL://h:9092", "offers GSSAPI"),
         ("num.replica.fetchers=two", "num.replica.fetchers = two: Not a number of type INT"),
         ("inter.broker.listener.name=INSIDE", "listeners has no such listener"),
         ("log.dirs=~/kafka", "~/kafka is taken as it stands"),

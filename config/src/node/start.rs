@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cold::BTreeMap;
 
 use super::{Config, Inner};
-use crate::client::ClientLogin;
+use crate::client::{ClientLogin, ClientSecurity};
 use crate::connections::ListenerLimits;
 use crate::environment::Target;
 use crate::error::{LoadError, Origin};
@@ -21,9 +21,9 @@ use crate::notes::Notes;
 use crate::providers::{self, Variables};
 use crate::quorum::{self, Members};
 use crate::sasl::{JAAS, MechanismKind};
-use crate::secret::Secret;
+use crate::secret::{Secret, redact};
 use crate::stores::Stores;
-use crate::{group_limits, join, per_listener, tier, tls};
+use crate::{group_limits, join, kerberos, per_listener, tier, tls};
 
 /// Values derived from keys that are read only at startup.
 #[derive(Clone, Debug)]
@@ -63,7 +63,7 @@ impl Config {
     /// Builds the configuration and checks consistency between keys. Each value has already been
     /// validated individually.
     pub(crate) fn from_start(start: Start) -> Result<Self, LoadError> {
-        let Start { fixed, of_listeners, variables, mut notes, host_name } = start;
+        let Start { fixed, of_listeners: entries, variables, mut notes, host_name } = start;
         let (mut layers, added) = join::with_controller_listener(fixed)?;
         let settings = Settings::read(|key| layers.effective(key));
         providers::note_used(&settings, &mut notes.idle);
@@ -76,7 +76,7 @@ impl Config {
         let of_controllers =
             node_listeners::of_controllers(&settings, &controllers).map_err(fault)?;
         let used: Vec<_> = all.iter().chain([&of_controllers]).cloned().collect();
-        let mut of_listeners = per_listener::assign(&of_listeners, &settings, &used, &mut notes)?;
+        let mut of_listeners = per_listener::assign(&entries, &settings, &used, &mut notes)?;
         let target = Target {
             variables: &variables,
             settings: &settings,
@@ -92,25 +92,24 @@ impl Config {
         notes.idle.extend(used.iter().flat_map(|it| tls::overridden(it, &of_listeners, &layers)));
         let secured = tls::read_all(&all, &of_listeners, &layers).map_err(of_listener)?;
         let members = quorum::read(&settings, &controllers, &host).map_err(fault)?;
-        let mechanism = &settings.sasl_mechanism_inter_broker_protocol;
         let outgoing = |to: &Listener, by: &str| {
-            tls::outgoing(to, by, &of_listeners, &layers).map(|how| (to.name.clone(), how))
+            security_to(to, by, &settings, &of_listeners, &layers, &logins)
         };
+        let mechanism = &settings.sasl_mechanism_inter_broker_protocol;
         let to_brokers = between(&settings, &listeners).map(|to| outgoing(to, mechanism));
         let to_brokers = to_brokers.transpose()?.unwrap_or_default();
-        let mechanism = &settings.sasl_mechanism_controller_protocol;
-        let to_controllers = outgoing(&of_controllers, mechanism)?;
+        let to_controllers =
+            outgoing(&of_controllers, &settings.sasl_mechanism_controller_protocol)?;
         quorum::check_login(&settings, &members, &of_controllers, &to_controllers.1)
             .map_err(fault)?;
         let (cpus, interrupt_cpus) = cpus(&settings).map_err(fault)?;
         group_limits::check_defaults(&layers).map_err(fault)?;
-        let cordoned = settings.cordoned_log_dirs.iter().map(String::as_str);
-        settings.check_cordoned(cordoned).map_err(|why| fault((crate::cordon::KEY, why)))?;
+        check_cordoned(&settings).map_err(fault)?;
         let limits =
             |it: &Listener| (it.name.clone(), ListenerLimits::read(&of_listeners, &it.name));
         let stores = Stores { listeners: secured, to_brokers, to_controllers, dynamic: [].into() };
         let tier = members.roles.broker.then(|| tier::locate(&layers, &variables, &notes));
-        let start = AtStart {
+        let mut start = AtStart {
             tier: tier.transpose().map_err(fault)?.flatten(),
             listeners,
             advertised,
@@ -128,9 +127,56 @@ impl Config {
             initial_users,
             notes,
         };
+        start.note_unused_kerberos(&layers, &entries);
         let inner = Inner { settings, ..Inner::new(layers, stores, Arc::new(start)) };
         Ok(Self { inner: Arc::new(inner) })
     }
+}
+
+impl AtStart {
+    /// Whether a listener offers GSSAPI, or the node logs in with it.
+    pub(super) fn uses_kerberos(&self) -> bool {
+        self.logins.values().any(|it| it.kerberos.is_some())
+            || self.stores.to_controllers.1.login.as_ref().is_some_and(|it| it.kerberos.is_some())
+    }
+
+    fn note_unused_kerberos(&mut self, layers: &Layers, entries: &[Entry]) {
+        if self.uses_kerberos() {
+            return;
+        }
+        let common = layers.fixed.keys().map(|key| (*key).to_owned());
+        let keys = common.chain(entries.iter().map(|it| redact(&it.key)));
+        for key in keys.filter(|key| kerberos::is_key(key)) {
+            self.notes.idle.entry(key).or_insert("no listener offers Kerberos (GSSAPI)");
+        }
+    }
+}
+
+/// The name of a listener, and how this node connects to it on other nodes.
+fn security_to(
+    listener: &Listener,
+    mechanism: &str,
+    settings: &Settings,
+    of_listeners: &PerListenerSettings,
+    layers: &Layers,
+    logins: &BTreeMap<String, Logins>,
+) -> Result<(String, ClientSecurity), LoadError> {
+    let mut security = tls::outgoing(listener, mechanism, of_listeners, layers)?;
+    // GSSAPI is the default, so a leftover JAAS line alone must not make a node use it. A node that
+    // is only a broker cannot know what the controllers offer.
+    let is_offered = match logins.get(&listener.name) {
+        Some(own) => own.kerberos.is_some(),
+        None => listener.security.is_sasl() && settings.process_roles == ["broker"],
+    };
+    if is_offered && mechanism == MechanismKind::Gssapi.name() {
+        security.login = of_listeners.kerberos_login(settings, &listener.name)?;
+    }
+    Ok((listener.name.clone(), security))
+}
+
+fn check_cordoned(settings: &Settings) -> Result<(), Fault> {
+    let cordoned = settings.cordoned_log_dirs.iter().map(String::as_str);
+    settings.check_cordoned(cordoned).map_err(|why| (crate::cordon::KEY, why))
 }
 
 /// The HTTP ports that have TLS.

@@ -31,7 +31,7 @@ enum Rule {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Case {
+pub(crate) enum Case {
     Kept,
     Lower,
     Upper,
@@ -80,12 +80,7 @@ impl PrincipalRules {
                 return Some(subject.to_owned());
             };
             if whole.is_match(subject).ok()? {
-                let name = replace_all(pattern, subject, with)?;
-                return Some(match case {
-                    Case::Kept => name,
-                    Case::Lower => name.to_lowercase(),
-                    Case::Upper => name.to_uppercase(),
-                });
+                return Some(case.apply(replace(pattern, subject, with, true)?));
             }
         }
         None
@@ -112,9 +107,51 @@ impl PrincipalRules {
     }
 }
 
-/// Java's `replaceAll`. Unlike that of `fancy_regex`, it also finds an empty match right after
-/// another match.
-fn replace_all(pattern: &Regex, text: &str, with: &str) -> Option<String> {
+impl Case {
+    /// Reads an optional `L` or `U`. Also returns the remaining text.
+    pub(crate) fn read(text: &str) -> (Self, &str) {
+        match text.as_bytes().first() {
+            Some(b'L') => (Self::Lower, &text[1..]),
+            Some(b'U') => (Self::Upper, &text[1..]),
+            _ => (Self::Kept, text),
+        }
+    }
+
+    pub(crate) fn apply(self, name: String) -> String {
+        match self {
+            Self::Kept => name,
+            Self::Lower => name.to_lowercase(),
+            Self::Upper => name.to_uppercase(),
+        }
+    }
+}
+
+/// One of Java's regular expressions, with a limit on backtracking.
+pub(crate) struct JavaRegex {
+    /// Matches only a whole text.
+    pub(crate) whole: Box<Regex>,
+    /// Matches anywhere.
+    pub(crate) pattern: Box<Regex>,
+    /// The name of each capturing group, if it has one.
+    pub(crate) groups: Vec<Option<String>>,
+}
+
+impl JavaRegex {
+    pub(crate) fn compile(java: &str) -> Result<Self, String> {
+        let wrong = |error: String| format!("{java} is not a valid pattern: {error}");
+        let compile = |text: &str| {
+            let built = RegexBuilder::new(text).backtrack_limit(BACKTRACKS_MAX).build();
+            built.map(Box::new).map_err(|error| wrong(error.to_string()))
+        };
+        let translated = pattern::translate(java).map_err(wrong)?;
+        let whole = compile(&format!("^(?:{})$", translated.text))?;
+        Ok(Self { whole, pattern: compile(&translated.text)?, groups: translated.groups })
+    }
+}
+
+/// Java's `replaceAll` if `is_global`, and else `replaceFirst`. Unlike that of `fancy_regex`, it
+/// also finds an empty match right after another match.
+pub(crate) fn replace(pattern: &Regex, text: &str, with: &str, is_global: bool) -> Option<String> {
     let (mut replaced, mut copied, mut from) = (String::new(), 0, Some(0));
     while let Some(start) = from
         && let Some(found) = pattern.captures_from_pos(text, start).ok()?
@@ -124,6 +161,7 @@ fn replace_all(pattern: &Regex, text: &str, with: &str) -> Option<String> {
         found.expand(with, &mut replaced);
         copied = range.end;
         from = match range.is_empty() {
+            _ if !is_global => None,
             true => text[copied..].chars().next().map(|letter| copied + letter.len_utf8()),
             false => Some(copied),
         };
@@ -134,7 +172,10 @@ fn replace_all(pattern: &Regex, text: &str, with: &str) -> Option<String> {
 /// Translates a Java replacement for `fancy_regex`. A backslash escapes the next character, and
 /// a group number takes as many digits as still name a group. Kafka keeps a reference to a missing
 /// group as text.
-fn translate_replacement(java: &str, names: &[Option<String>]) -> Result<String, String> {
+pub(crate) fn translate_replacement(
+    java: &str,
+    names: &[Option<String>],
+) -> Result<String, String> {
     let groups = names.len();
     let digit = |letter: &char| letter.to_digit(10).map(|digit| digit as usize);
     let (mut with, mut letters) = (String::new(), java.chars().peekable());
@@ -182,20 +223,9 @@ fn replacing(text: &str) -> Result<(Rule, &str), WrongRule> {
     let incomplete = || WrongRule(format!("RULE:{text} needs two slashes"));
     let (pattern, rest) = until_slash(text).ok_or_else(incomplete)?;
     let (with, rest) = until_slash(rest).ok_or_else(incomplete)?;
-    let (case, rest) = match rest.as_bytes().first() {
-        Some(b'L') => (Case::Lower, &rest[1..]),
-        Some(b'U') => (Case::Upper, &rest[1..]),
-        _ => (Case::Kept, rest),
-    };
-    let wrong = |error: String| WrongRule(format!("{pattern} is not a valid pattern: {error}"));
-    let compile = |text: &str| {
-        let built = RegexBuilder::new(text).backtrack_limit(BACKTRACKS_MAX).build();
-        built.map(Box::new).map_err(|error| wrong(error.to_string()))
-    };
-    let translated = pattern::translate(pattern).map_err(wrong)?;
-    let whole = compile(&format!("^(?:{})$", translated.text))?;
-    let pattern = compile(&translated.text)?;
-    let with = translate_replacement(with, &translated.groups)
+    let (case, rest) = Case::read(rest);
+    let JavaRegex { whole, pattern, groups } = JavaRegex::compile(pattern).map_err(WrongRule)?;
+    let with = translate_replacement(with, &groups)
         .map_err(|error| WrongRule(format!("{with} is not a valid replacement: {error}")))?;
     Ok((Rule::Replace { whole, pattern, with, case }, rest))
 }

@@ -24,6 +24,7 @@ use rustls::{SupportedProtocolVersion, version};
 pub use rustls;
 
 pub use self::identity::Identity;
+pub(crate) use self::mapping::{Case, JavaRegex, replace, translate_replacement};
 pub use self::mapping::{PrincipalRules, WrongRule};
 pub use self::principal_check::principal_mistake;
 pub use self::rejection::explain;

@@ -16,6 +16,7 @@ fn offering(kind: MechanismKind) -> Arc<Authenticator> {
         mechanisms: vec![Mechanism { kind, session_max_ms: 0 }],
         users: [("a".to_owned(), Secret::from("right".to_owned()))].into(),
         oauth: None,
+        kerberos: None,
     };
     Arc::new(Authenticator::new(Arc::new(logins), None))
 }
