@@ -13,6 +13,7 @@ Release: %{package_release}
 Summary: Kafka-compatible event-streaming broker
 License: Apache-2.0
 Requires(pre): /usr/sbin/useradd /usr/sbin/groupadd
+Recommends: krb5-libs >= 1.18
 Provides: user(odradek) group(odradek)
 
 %description

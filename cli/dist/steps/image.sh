@@ -13,10 +13,11 @@ package_of() {
 # add_system ROOT: a shell, the usual commands, libraries and CAs, from this machine's packages.
 add_system() {
     local root=$1 cas=/usr/share/ca-certificates/mozilla libraries file applet package packages=(ca-certificates)
-    libraries=$(env -u LD_LIBRARY_PATH -u LD_PRELOAD ldd /bin/bash /bin/nc.openbsd "$binary" | grep -oP '/\S+(?= \(0x)')
+    libraries=$(env -u LD_LIBRARY_PATH -u LD_PRELOAD ldd /bin/bash /bin/nc.openbsd "$binary" "$gssapi" | grep -oP '/\S+(?= \(0x)')
     # ldd fails for a static busybox.
     libraries+=" $(env -u LD_LIBRARY_PATH -u LD_PRELOAD ldd /bin/busybox 2>&1 | grep -oP '/\S+(?= \(0x)' || true)"
-    for file in /bin/bash /bin/busybox /bin/nc.openbsd $libraries; do
+    # The binary loads the Kerberos library only when it needs it, so ldd does not list it.
+    for file in /bin/bash /bin/busybox /bin/nc.openbsd "$gssapi" $libraries; do
         [ ! -e "$root$file" ] || continue
         install -D "$file" "$root$file"
         packages+=("$(package_of "$file")")

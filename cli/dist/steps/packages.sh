@@ -69,6 +69,7 @@ Architecture: $architecture
 Maintainer: $maintainer
 Installed-Size: $size
 Depends: libc6 (>= $glibc), libgcc-s1, passwd
+Recommends: libgssapi-krb5-2 (>= 1.18)
 Section: net
 Priority: optional
 Description: Kafka-compatible event-streaming broker
