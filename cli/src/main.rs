@@ -26,6 +26,10 @@ use self::args::{Cli, Command};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    if let Some(path) = config::kerberos::krb5_conf() {
+        // SAFETY: no other thread has started yet.
+        unsafe { std::env::set_var("KRB5_CONFIG", path) };
+    }
     let args: Vec<_> = std::env::args_os().collect();
     if let Some(code) = scripts::run(&args, serve::run) {
         return code;

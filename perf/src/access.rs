@@ -14,7 +14,7 @@ use crate::workload::Secured;
 #[derive(Clone, Debug, Default)]
 pub struct Access {
     security: Security,
-    /// The host name behind each broker address, which the broker's certificate must match.
+    /// The host name behind each broker address, which the broker's certificate or principal must match.
     names: Arc<Mutex<HashMap<SocketAddr, String>>>,
 }
 
@@ -67,9 +67,9 @@ impl Access {
         self.security.login.clone()
     }
 
-    /// Records the host name of an address, for certificate verification.
+    /// Records the host name of an address, for TLS and Kerberos.
     pub(crate) fn learn(&self, address: SocketAddr, host: &str) {
-        if self.security.tls.is_some() {
+        if self.security.tls.is_some() || self.security.login.is_some() {
             let mut names = self.names.lock().expect("nobody panics with it");
             names.insert(address, host.to_owned());
         }
@@ -82,12 +82,14 @@ impl Access {
         Some(address)
     }
 
+    pub(crate) fn host_of(&self, address: SocketAddr) -> String {
+        let names = self.names.lock().expect("nobody panics with it");
+        names.get(&address).cloned().unwrap_or_else(|| address.ip().to_string())
+    }
+
     /// Wraps a new connection in TLS, if TLS is configured.
     pub(crate) fn over(&self, socket: TcpStream, address: SocketAddr) -> Result<ClientStream> {
-        let names = self.names.lock().expect("nobody panics with it");
-        let host = names.get(&address).cloned().unwrap_or_else(|| address.ip().to_string());
-        drop(names);
-        ClientStream::open(socket, &host, self.security.tls.as_ref())
+        ClientStream::open(socket, &self.host_of(address), self.security.tls.as_ref())
             .with_context(|| format!("TLS handshake with {address} failed"))
     }
 }

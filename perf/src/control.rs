@@ -125,7 +125,7 @@ impl Control {
         let mechanism = login.mechanism.name();
         let (answer, _) = self.call(&SaslHandshakeRequest { mechanism })?;
         check(answer.error_code, mechanism)?;
-        let (mut exchange, message) = Exchange::begin(login);
+        let (mut exchange, message) = Exchange::begin(login, &self.access.host_of(self.address))?;
         let mut next = Some(message);
         while let Some(message) = next {
             let (answer, _) = self.call(&SaslAuthenticateRequest { auth_bytes: &message })?;

@@ -59,6 +59,8 @@ pub struct Conn {
     /// When to re-authenticate and with which credentials, if the broker limits session lifetimes
     /// (KIP-368).
     renewal: Option<(Instant, ClientLogin)>,
+    /// The name that was dialled, which a Kerberos ticket is for.
+    host: String,
     /// Whether the client logs in, or has received a response that shows that it need not.
     is_admitted: bool,
 }
@@ -106,7 +108,14 @@ impl Conn {
             .with_context(|| format!("TLS handshake with {host_port} failed"))?;
         let client = Client::new(&*access.client_id);
         let is_admitted = login.is_some();
-        let mut conn = Self { stream, client, response: Vec::new(), renewal: None, is_admitted };
+        let mut conn = Self {
+            stream,
+            client,
+            response: Vec::new(),
+            renewal: None,
+            host: host.to_owned(),
+            is_admitted,
+        };
         let (greeting, sent) = conn.client.greet("odradek-cli", env!("CARGO_PKG_VERSION"))?;
         let strange = || match tls {
             Some(_) => format!("{host_port} does not answer as a Kafka broker does"),
@@ -134,7 +143,7 @@ impl Conn {
             let offered = told.mechanisms.iter().collect::<Vec<_>>().join(", ");
             bail!("the broker does not offer {mechanism}, but {offered}");
         }
-        let (mut exchange, message) = Exchange::begin(login);
+        let (mut exchange, message) = Exchange::begin(login, &self.host)?;
         let mut next = Some(message);
         while let Some(message) = next {
             let request = SaslAuthenticateRequest { auth_bytes: &message };
@@ -408,8 +417,14 @@ mod tests {
             peer.shutdown(Shutdown::Write).expect("closed");
             let stream = ClientStream::open(stream, "localhost", None).expect("plain");
             let client = Client::new("test");
-            let mut conn =
-                Conn { stream, client, response: Vec::new(), renewal: None, is_admitted };
+            let mut conn = Conn {
+                stream,
+                client,
+                response: Vec::new(),
+                host: String::new(),
+                renewal: None,
+                is_admitted,
+            };
             let error = conn.request(&[0; 4], "MetadataRequest").expect_err("closed");
             assert!(is_broken(&error));
             assert_eq!(error.to_string().contains("requires a login"), !is_admitted, "{error:#}");

@@ -11,7 +11,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("config", &[]),
     ("net/wire", &[]),
     ("net/wire/fuzz", &["wire"]),
-    ("net/security", &["config"]),
+    ("net/gssapi", &[]),
+    ("net/security", &["config", "gssapi"]),
     // The layer between glommio and the kernel.
     ("engine/ring", &[]),
     ("engine", &["config", "odradek-ring", "wire"]),
@@ -225,6 +226,7 @@ fn is_workspace_crate(name: &str) -> bool {
             | "config"
             | "coordinator"
             | "engine"
+            | "gssapi"
             | "http-server"
             | "logging"
             | "registry"

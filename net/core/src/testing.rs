@@ -45,6 +45,7 @@ pub fn bare_node(cores: usize, settings: &[&str], apis: &'static [ApiKey]) -> Ar
             tls: None,
             logins,
             token_keys: None,
+            kerberos: None,
             advertised_host: "localhost".to_owned(),
             advertised_port: 9092,
         }],

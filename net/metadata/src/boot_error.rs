@@ -50,6 +50,14 @@ pub enum BootError {
         /// Why the keys cannot be loaded.
         reason: String,
     },
+    /// The library, a keytab or a rule cannot be used.
+    #[error("{user} cannot use Kerberos: {reason}")]
+    Kerberos {
+        /// A listener, or the connections to other nodes.
+        user: String,
+        /// What is wrong, and the remedy.
+        reason: String,
+    },
     /// A listener's certificates cannot be loaded.
     #[error("the listener {listener} has no TLS: {reason}")]
     Tls {
@@ -106,7 +114,9 @@ impl BootError {
             | Self::Removed(_)
             | Self::Feature(_) => ExitCode::Data,
             Self::Stopped => ExitCode::Stopped,
-            Self::Tls { .. } | Self::TokenKeys { .. } | Self::Join(_) => ExitCode::Usage,
+            Self::Tls { .. } | Self::TokenKeys { .. } | Self::Kerberos { .. } | Self::Join(_) => {
+                ExitCode::Usage
+            }
             Self::Bind { .. } => ExitCode::Bind,
             Self::Adopt(_) | Self::Cluster(_) | Self::Unclean(_) => ExitCode::Failed,
         }

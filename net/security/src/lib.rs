@@ -1,5 +1,5 @@
-//! Authentication: the SASL mechanisms and TLS. The server side does no I/O; the client side
-//! ([`client`]) includes the blocking I/O that commands need.
+//! Authentication: the SASL mechanisms and TLS. The server side does no I/O, except for Kerberos; the
+//! client side ([`client`]) includes the blocking I/O that commands need.
 //!
 //! A mechanism gets its inputs (passwords, credentials, random bytes) as arguments and returns its
 //! decision. Errors are meant for the log. The caller decides what the client is told, which must
@@ -10,6 +10,7 @@
 pub mod client;
 #[cfg(test)]
 mod fuzz;
+pub mod kerberos;
 pub mod oauth;
 pub mod plain;
 pub mod scram;

@@ -54,4 +54,5 @@ pub(super) use self::core::Core;
 pub use check::{StartError, open_files_max, raise_open_files};
 pub use driver::Backend;
 pub use pages::SmallPages;
+pub use pool::BlockingPool;
 pub use start::{CoreExit, CoreSpec, Executors, RunningCores, start};

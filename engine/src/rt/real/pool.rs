@@ -4,13 +4,17 @@
 use std::{
     cell::RefCell,
     collections::{BTreeMap, VecDeque},
+    fmt,
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
     thread,
     time::Duration,
 };
 
 use async_task::{Runnable, Task};
+use rustix::process::getpid;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+
+use crate::rt::task::fenced_call;
 
 /// One core's pools on epoll. They are separate so that a slow disk, or a sync of a whole file system, does not
 /// hold up the writes to another disk.
@@ -55,6 +59,46 @@ struct State {
     threads: usize,
     /// The threads that wait for a job.
     idle: usize,
+}
+
+/// Threads for the calls of a library that may be slow or many, which must not hold up those of
+/// [`crate::rt::Rt::blocking`]. Cores may share it. The simulator has no such thing.
+pub struct BlockingPool {
+    pool: Arc<Pool>,
+    waiting_max: usize,
+}
+
+impl BlockingPool {
+    #[must_use]
+    pub fn new(threads_max: usize, waiting_max: usize) -> Self {
+        // The caller may be pinned, but the main thread is not.
+        Self { pool: Pool::new(threads_max, sched_getaffinity(Some(getpid())).ok()), waiting_max }
+    }
+
+    /// Dropping the future cancels a call that has not begun.
+    ///
+    /// # Errors
+    /// If too many calls are waiting, or this one panics.
+    pub async fn run<R: Send + 'static>(
+        &self,
+        call: impl FnOnce() -> R + Send + 'static,
+    ) -> Result<R, String> {
+        if self.pool.state().jobs >= self.waiting_max {
+            return Err(format!("{} others are waiting, which is the limit", self.waiting_max));
+        }
+        self.pool.run(|| fenced_call(call)).await.map_err(|panicked| panicked.to_string())
+    }
+
+    /// Makes a call that nobody waits for. It is not subject to the limit, so it must be rare.
+    pub fn detach(&self, call: impl FnOnce() + Send + 'static) {
+        self.pool.run(|| fenced_call(call)).detach();
+    }
+}
+
+impl fmt::Debug for BlockingPool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("BlockingPool")
+    }
 }
 
 impl Pools {
@@ -233,6 +277,16 @@ mod tests {
         }
         drop((release, report));
         assert_eq!(reports.iter().collect::<Vec<_>>(), [1, 0, 0, 0]);
+    }
+
+    #[test]
+    fn a_blocking_pool_rejects_calls_beyond_its_limit() {
+        use futures_util::FutureExt;
+        let (pool, (report, reports)) = (BlockingPool::new(1, 2), mpsc::sync_channel(0));
+        pool.detach(move || while report.send(()).is_ok() {});
+        reports.recv().unwrap();
+        let rejected = [(); 3].map(|()| pool.run(|| ()).now_or_never().map(|it| it.is_err()));
+        assert_eq!(rejected, [None, None, Some(true)]);
     }
 
     #[test]

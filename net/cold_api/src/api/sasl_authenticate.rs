@@ -42,6 +42,8 @@ struct Failed {
     user: String,
     mechanism: MechanismKind,
     why: String,
+    /// The connection is closed without a response, so that the client tries again.
+    is_retriable: bool,
 }
 
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
@@ -64,6 +66,7 @@ async fn authenticate(cx: &Cx, message: &[u8]) -> Reply {
     let (Some(logins), false) = (logins, matches!(exchange, Exchange::None)) else {
         return out_of_turn(cx);
     };
+    let is_kerberos = matches!(exchange, Exchange::Kerberos { .. });
     let step = steps::step(cx, &logins, exchange, message).await.and_then(|step| match step {
         Step::Done { known, message } => {
             let lifetime_ms = begin_session(cx, &known)?;
@@ -76,6 +79,10 @@ async fn authenticate(cx: &Cx, message: &[u8]) -> Reply {
         }
     });
     match step {
+        // GSSAPI ends with no message, where PLAIN has an empty one.
+        Ok((auth_bytes, _)) if cx.is_bare() && is_kerberos && auth_bytes.is_empty() => {
+            Reply::Silent
+        }
         Ok((auth_bytes, _)) if cx.is_bare() => cx.reply_bare(&auth_bytes),
         Ok((auth_bytes, session_lifetime_ms)) => cx.reply(&SaslAuthenticateResponse {
             auth_bytes: &auth_bytes,
@@ -117,7 +124,7 @@ fn begin_session(cx: &Cx, known: &Authenticated) -> Result<i64, Failed> {
                 "re-authentication cannot change the user ({}) or mechanism",
                 identity.principal
             );
-            return Err(Failed { user: user.clone(), mechanism: mechanism.kind, why });
+            return Err(Failed::new(user.clone(), *mechanism, &why));
         }
     }
     let longest = u64::try_from(mechanism.session_max_ms).ok().filter(|longest| *longest > 0);
@@ -146,7 +153,7 @@ async fn reject(cx: &Cx, failed: Failed) -> Reply {
     cx.core.rt.sleep(millis(delay)).await;
     let mechanism = failed.mechanism.name();
     let error = RequestError::LoginFailed { user: failed.user, mechanism, why: failed.why };
-    if cx.is_bare() {
+    if cx.is_bare() || failed.is_retriable {
         return Reply::Close(error);
     }
     // Kafka's messages, which do not reveal whether the user exists.
@@ -168,7 +175,7 @@ async fn reject(cx: &Cx, failed: Failed) -> Reply {
 impl Failed {
     fn new(mut user: String, mechanism: Mechanism, why: &dyn std::fmt::Display) -> Self {
         user.truncate(user.floor_char_boundary(USER_LEN_SHOWN));
-        Self { user, mechanism: mechanism.kind, why: why.to_string() }
+        Self { user, mechanism: mechanism.kind, why: why.to_string(), is_retriable: false }
     }
 }
 

@@ -1,9 +1,11 @@
 //! The state of a client's SASL authentication. It moves between cores with the connection.
 
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use config::logins::{Mechanism, MechanismKind};
 use engine::rt::Instant;
+use security::kerberos::Accepted;
 use security::scram::Challenge;
 use wire::api_key::ApiKey;
 
@@ -34,6 +36,9 @@ pub enum Exchange {
         challenge: Box<Challenge>,
         token: Option<Box<Delegated>>,
     },
+    /// The client's Kerberos ticket is valid, and it must prove that it knows the session key. The library's
+    /// state cannot be cloned, and only the connection locks it.
+    Kerberos { mechanism: Mechanism, accepted: Arc<Mutex<Accepted>> },
     /// The client's token is invalid. The error was sent, and authentication fails once the client
     /// acknowledges it.
     Disbelieved { mechanism: Mechanism, why: String },

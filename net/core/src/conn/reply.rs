@@ -266,7 +266,7 @@ impl Records {
 const WORTH_COPYING: usize = 4;
 
 const KERBEROS: &str =
-    ". Kerberos is the default of most clients and is not built; set sasl.mechanism in the client";
+    ". Kerberos is the default of most clients; set sasl.mechanism in the client";
 
 #[cfg(test)]
 mod tests {

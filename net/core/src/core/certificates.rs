@@ -13,6 +13,7 @@ use security::tls::rustls::pki_types::CertificateDer;
 use security::tls::{Certificate, ClientAuth, PrincipalRules, ServerOptions, describe};
 
 use super::expiry::{Expiry, unix_seconds};
+use super::kerberos::OwnTickets;
 
 /// TLS on one listener; all cores share it.
 #[derive(Debug)]
@@ -97,6 +98,8 @@ pub const REFRESH: Duration = Duration::from_secs(10);
 pub struct Outgoing {
     /// The settings for new connections. The lock is held only briefly.
     current: Mutex<Security>,
+    /// Present if the node logs in with Kerberos.
+    pub(crate) tickets: Option<OwnTickets>,
     pub expiry: Expiry,
     seen: Seen,
 }
@@ -108,7 +111,9 @@ impl Outgoing {
         let current = Security::load(settings).map_err(|error| error.to_string())?;
         let expiry = Expiry::default();
         expiry.set(client_certificate(settings));
-        Ok(Self { current: Mutex::new(current), expiry, seen })
+        let tickets =
+            settings.login.as_ref().and_then(|it| it.kerberos.as_ref()).map(OwnTickets::new);
+        Ok(Self { current: Mutex::new(current), tickets, expiry, seen })
     }
 
     /// The security settings for a new connection.

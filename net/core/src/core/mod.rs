@@ -12,6 +12,7 @@ pub mod descriptors;
 pub mod events;
 pub mod expiry;
 pub mod history;
+pub mod kerberos;
 pub mod log_limit;
 pub mod metrics;
 pub mod node;

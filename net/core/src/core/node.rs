@@ -19,6 +19,7 @@ use crate::core::busyness::Busyness;
 use crate::core::certificates::{Certificates, Outgoing};
 use crate::core::events::Events;
 use crate::core::history::History;
+use crate::core::kerberos::Kerberos;
 use crate::core::probes::Probes;
 use crate::core::quotas::Accounts;
 use crate::core::telemetry::Telemetry;
@@ -175,6 +176,8 @@ pub struct Listening {
     pub logins: Option<Arc<Logins>>,
     /// The keys that verify tokens, if OAUTHBEARER is offered.
     pub token_keys: Option<Arc<TokenKeys>>,
+    /// What checks tickets, if GSSAPI is offered.
+    pub kerberos: Option<Arc<Kerberos>>,
     /// The address advertised to clients of this listener.
     pub advertised_host: String,
     pub advertised_port: u16,

@@ -404,7 +404,11 @@ impl Channel {
 }
 
 /// The output of `task`; `None` if it times out.
-async fn within<T>(rt: &Rt, timeout: Duration, task: impl Future<Output = T>) -> Option<T> {
+pub(super) async fn within<T>(
+    rt: &Rt,
+    timeout: Duration,
+    task: impl Future<Output = T>,
+) -> Option<T> {
     match select(pin!(task), pin!(rt.sleep(timeout))).await {
         Either::Left((outcome, _)) => Some(outcome),
         Either::Right(_) => None,

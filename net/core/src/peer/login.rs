@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use config::client::ClientLogin;
 use engine::rt::Instant;
 use futures_util::future::LocalBoxFuture;
 use security::client::Exchange;
@@ -9,6 +10,7 @@ use wire::error_code::ErrorCode;
 use wire::msg::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use wire::msg::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 
+use super::channel::within;
 use super::{Channel, PeerError};
 
 /// The state of a connection's SASL session.
@@ -37,6 +39,18 @@ impl Channel {
         }
     }
 
+    /// The exchange and its first message.
+    async fn begin<'a>(&self, login: &'a ClientLogin) -> Result<(Exchange<'a>, Vec<u8>), String> {
+        let host = &self.endpoint().host;
+        let Some(tickets) = &self.options.way.tickets else {
+            return Exchange::begin(login, host).map_err(|error| error.to_string());
+        };
+        let late = || format!("no Kerberos ticket for {host} within {TICKET:?}; check the KDC");
+        let begun =
+            within(&self.rt, TICKET, tickets.begin(&self.rt, host)).await.ok_or_else(late)?;
+        begun.map(|(initiator, token)| (Exchange::Kerberos(initiator), token))
+    }
+
     /// Logs in with the present credentials, if the listener needs any.
     pub(super) fn log_in(&self) -> LocalBoxFuture<'_, Result<(), PeerError>> {
         Box::pin(async move {
@@ -51,12 +65,16 @@ impl Channel {
             }
             // The broker starts the session after this moment, so the expiry computed from it is never too late.
             let began = self.rt.now();
-            let (mut exchange, message) = Exchange::begin(&login);
+            let (mut exchange, message) = self.begin(&login).await.map_err(rejected)?;
             let (mut next, mut lifetime_ms) = (Some(message), 0);
             while let Some(message) = next {
                 let request = SaslAuthenticateRequest { auth_bytes: &message };
                 let response = self.exchange(&request, LOGIN_STEP).await?;
                 let step = response.read::<SaslAuthenticateResponse<'_>>()?;
+                if let Some(tickets) = &self.options.way.tickets {
+                    tickets
+                        .note_outcome(&self.endpoint().host, step.error_code != ErrorCode::NONE.0);
+                }
                 if step.error_code != ErrorCode::NONE.0 {
                     return Err(rejected(
                         step.error_message.unwrap_or("no reason given").to_owned(),
@@ -82,6 +100,9 @@ impl Channel {
 
 /// Timeout of each round trip of a login.
 const LOGIN_STEP: Duration = Duration::from_secs(10);
+/// Timeout for a Kerberos ticket. It is short, so that the log blames the KDC and not the other node. A ticket
+/// that comes later serves the next attempt.
+const TICKET: Duration = Duration::from_millis(1500);
 /// The percentage of a session's lifetime after which it is renewed. The remainder leaves time for the last
 /// request to arrive.
 const RENEWAL_PERCENT: u32 = 80;

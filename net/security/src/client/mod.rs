@@ -24,8 +24,9 @@ pub use self::options::{Options, OptionsError, PASSWORD};
 pub use self::stores::{load_identity, load_trusted, trust_warnings};
 pub use self::stream::{ClientStream, TlsStream};
 pub use self::tls::{ClientOptions, ClientTlsError, server_name};
+use crate::kerberos::{Initiator, check_login};
 use crate::oauth::Bearer;
-use crate::scram::{Hash, ScramClient, ScramError};
+use crate::scram::{Hash, ScramClient};
 
 /// A client's security settings, with all their files loaded.
 #[derive(Clone, Debug, Default)]
@@ -40,7 +41,7 @@ impl Security {
     /// Reads the stores that the settings name.
     ///
     /// # Errors
-    /// If a store or the token file cannot be read or used.
+    /// If a store, a keytab or the token file cannot be read or used.
     pub fn load(settings: &ClientSecurity) -> Result<Self, ClientTlsError> {
         let options = settings.tls.as_ref().map(ClientOptions::load).transpose()?;
         let tls = options.map(ClientOptions::build).transpose()?.map(Arc::new);
@@ -51,6 +52,10 @@ impl Security {
             let token = fs::read_to_string(path);
             let failed = |error| ClientTlsError::new(format!("{}: {error}", path.display()));
             login.password = token.map_err(failed)?.trim().to_owned().into();
+        }
+        if let Some(kerberos) = login.as_ref().and_then(|it| it.kerberos.as_ref()) {
+            let failed = |why| ClientTlsError::new(format!("cannot use Kerberos: {why}"));
+            check_login(kerberos).map_err(failed)?;
         }
         Ok(Self { tls, login })
     }
@@ -72,12 +77,28 @@ pub enum Exchange<'a> {
     Once,
     /// Both sides prove that they know the password.
     Scram(Box<ScramClient<'a>>),
+    /// Both sides prove that they know the key in a ticket.
+    Kerberos(Initiator),
 }
 
+/// Why the client has ended a login.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct LoginError(String);
+
 impl<'a> Exchange<'a> {
-    /// Starts the exchange. Also returns the first message to send.
-    #[must_use]
-    pub fn begin(login: &'a ClientLogin) -> (Self, Vec<u8>) {
+    /// Starts the exchange with the broker that was dialled as `host`. Also returns the first message to send.
+    /// Kerberos blocks here.
+    ///
+    /// # Errors
+    /// If Kerberos gets no ticket.
+    pub fn begin(login: &'a ClientLogin, host: &str) -> Result<(Self, Vec<u8>), LoginError> {
+        let Some(kerberos) = &login.kerberos else { return Ok(Self::with_secret(login)) };
+        let (initiator, token) = Initiator::begin(kerberos, host).map_err(LoginError)?;
+        Ok((Self::Kerberos(initiator), token))
+    }
+
+    fn with_secret(login: &'a ClientLogin) -> (Self, Vec<u8>) {
         let (user, password) = (&login.user, login.password.reveal());
         let scram = |hash| {
             let begin =
@@ -102,13 +123,14 @@ impl<'a> Exchange<'a> {
     /// logged in.
     ///
     /// # Errors
-    /// If the response is malformed, or the broker cannot prove that it knows the password.
-    pub fn answer(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, ScramError> {
+    /// If the response is malformed, or the broker cannot prove that it knows the password or key.
+    pub fn answer(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, LoginError> {
         match self {
             // A non-empty response means that the token was rejected. The broker sends its error
             // once we acknowledge that with 0x01.
             Self::Once => Ok((!message.is_empty()).then(|| vec![1])),
-            Self::Scram(client) => client.answer(message),
+            Self::Scram(client) => client.answer(message).map_err(|it| LoginError(it.to_string())),
+            Self::Kerberos(initiator) => initiator.step(message).map_err(LoginError),
         }
     }
 }

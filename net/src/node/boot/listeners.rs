@@ -9,9 +9,11 @@ use config::Config;
 use config::client::ClientSecurity;
 use config::listener::Advertised;
 use engine::rt::{Listener, Rt};
+use security::kerberos::{ReplayCache, check_login};
 
 use super::BootError;
 use crate::core::certificates::{Certificates, Outgoing};
+use crate::core::kerberos::Kerberos;
 use crate::core::node::Listening;
 use crate::core::token_keys::TokenKeys;
 
@@ -21,6 +23,11 @@ pub(super) async fn outgoing(
     settings: &ClientSecurity,
     to: &'static str,
 ) -> Result<Arc<Outgoing>, BootError> {
+    if let Some(login) = settings.login.as_ref().and_then(|it| it.kerberos.clone()) {
+        let checked = rt.blocking(move || check_login(&login)).await;
+        let failed = |reason| BootError::Kerberos { user: format!("connections to {to}"), reason };
+        checked.unwrap_or_else(|panicked| Err(panicked.to_string())).map_err(failed)?;
+    }
     let settings = settings.clone();
     let loaded = rt.blocking(move || Outgoing::load(&settings)).await;
     let loaded = loaded.unwrap_or_else(|panicked| Err(panicked.to_string()));
@@ -83,25 +90,39 @@ pub(super) async fn listening(
     configured: &[config::listener::Listener],
     advertised: &[Advertised],
     bound: &[Listener],
+    replays: &Arc<ReplayCache>,
 ) -> Result<Vec<Listening>, BootError> {
-    let (mut certificates, mut token_keys) = (Vec::new(), Vec::new());
-    for listener in configured {
-        token_keys.push(keys_of_tokens(rt, config, &listener.name).await?);
-        certificates.push(self::certificates(rt, config, &listener.name).await?);
+    let mut listening = Vec::new();
+    for (index, (listener, advertised)) in configured.iter().zip(advertised).enumerate() {
+        let port = bound.get(index).map_or(listener.port, |bound| bound.local_addr().port());
+        listening.push(Listening {
+            name: listener.name.clone(),
+            security: listener.security,
+            logins: config.logins(&listener.name).cloned().map(Arc::new),
+            token_keys: keys_of_tokens(rt, config, &listener.name).await?,
+            tls: certificates(rt, config, &listener.name).await?,
+            kerberos: kerberos(rt, config, &listener.name, replays).await?,
+            advertised_host: advertised.host.clone(),
+            advertised_port: advertised.port_or(port),
+        });
     }
-    let secured = certificates.into_iter().zip(token_keys);
-    let all = configured.iter().zip(advertised).zip(secured).enumerate();
-    let listening = all.map(|(index, ((listener, advertised), (tls, token_keys)))| Listening {
-        name: listener.name.clone(),
-        security: listener.security,
-        tls,
-        logins: config.logins(&listener.name).cloned().map(Arc::new),
-        token_keys,
-        advertised_host: advertised.host.clone(),
-        advertised_port: advertised
-            .port_or(bound.get(index).map_or(listener.port, |bound| bound.local_addr().port())),
-    });
-    Ok(listening.collect())
+    Ok(listening)
+}
+
+/// Loads the library and checks the keytab, if a listener offers GSSAPI.
+async fn kerberos(
+    rt: &Rt,
+    config: &Config,
+    listener: &str,
+    replays: &Arc<ReplayCache>,
+) -> Result<Option<Arc<Kerberos>>, BootError> {
+    let settings = config.logins(listener).and_then(|logins| logins.kerberos.clone());
+    let Some(settings) = settings else { return Ok(None) };
+    let replays = Arc::clone(replays);
+    let loaded = rt.blocking(move || Kerberos::load(&settings, replays)).await;
+    let loaded = loaded.unwrap_or_else(|panicked| Err(panicked.to_string()));
+    let failed = |reason| BootError::Kerberos { user: format!("the listener {listener}"), reason };
+    Ok(Some(Arc::new(loaded.map_err(failed)?)))
 }
 
 /// Loads a listener's certificates, if it has TLS.

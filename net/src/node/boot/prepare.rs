@@ -37,10 +37,12 @@ pub(super) async fn prepare(
     };
     crate::node::report::own_voter_entry(&config);
     let (clients, controllers) = listeners.split_at(listeners.len().min(config.listeners().len()));
+    let replays = crate::core::kerberos::replay_cache(config.metadata_log_dir());
     let listening =
-        listening(rt, &config, config.listeners(), config.advertised(), clients).await?;
+        listening(rt, &config, config.listeners(), config.advertised(), clients, &replays).await?;
     let (own, advertised) = (config.controller_listeners(), config.controller_advertised());
-    let controller_listeners = self::listening(rt, &config, own, advertised, controllers).await?;
+    let controller_listeners =
+        self::listening(rt, &config, own, advertised, controllers, &replays).await?;
     let to_brokers = outgoing(rt, config.to_brokers(), "other brokers").await?;
     let to_controllers = outgoing(rt, config.to_controllers(), "controllers").await?;
     let (dirs, checked) =

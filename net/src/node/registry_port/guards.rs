@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use config::Config;
 use config::listener::Listener;
+use config::logins::MechanismKind;
 use config::tls::{REGISTRY_LISTENER, Tls};
 
 /// The named listener, or else the strictest one of the clients. If any listener identifies its clients, an
@@ -40,6 +41,14 @@ pub(super) fn choose_listener(config: &Config) -> Result<&Listener, String> {
 /// Whether a port at `ip` can be as strict as `listener`, and is safe for the machines that reach it.
 pub(super) fn check(config: &Config, listener: &Listener, ip: IpAddr) -> Result<(), String> {
     let (name, own) = (&listener.name, config.tls(REGISTRY_LISTENER));
+    if let Some(logins) = config.logins(name)
+        && logins.mechanisms.iter().all(|it| it.kind == MechanismKind::Gssapi)
+    {
+        return Err(format!(
+            "the listener {name} offers only GSSAPI, and the registry takes no Kerberos tickets; \
+             add SCRAM, PLAIN or OAUTHBEARER to it, or name another listener in {NAME_KEY}"
+        ));
+    }
     if let Some(inherited) = config.tls(name).filter(|it| it.client_auth != "none") {
         let Some(own) = own else {
             return Err(format!(

@@ -1,8 +1,10 @@
 //! The steps of each SASL mechanism.
 
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use config::logins::{Logins, Mechanism, MechanismKind};
+use security::kerberos::Accepted;
 use security::oauth::{Bearer, OAuthError};
 use security::plain::{Credentials, PlainError};
 use security::scram::{Challenge, ClientFirst, Credential, Hash, ScramError};
@@ -26,6 +28,7 @@ pub(super) async fn step(
             MechanismKind::ScramSha256 => challenge(cx, mechanism, Hash::Sha256, message).await,
             MechanismKind::ScramSha512 => challenge(cx, mechanism, Hash::Sha512, message).await,
             MechanismKind::OAuthBearer => bearer(cx, mechanism, message),
+            MechanismKind::Gssapi => ticket(cx, mechanism, message).await,
             _ => plain(logins, mechanism, message),
         },
         Exchange::Challenged { mechanism, user, challenge, token } => {
@@ -40,8 +43,9 @@ pub(super) async fn step(
             };
             Ok(Step::Done { known, message })
         }
+        Exchange::Kerberos { mechanism, accepted } => after_ticket(mechanism, &accepted, message),
         Exchange::Disbelieved { mechanism, why } => {
-            Err(Failed { user: String::new(), mechanism: mechanism.kind, why })
+            Err(Failed::new(String::new(), mechanism, &why))
         }
     }
 }
@@ -67,6 +71,38 @@ fn bearer(cx: &Cx, mechanism: Mechanism, message: &[u8]) -> Result<Step, Failed>
             let exchange = Exchange::Disbelieved { mechanism, why: error.to_string() };
             Ok(Step::Ask { exchange, message: INVALID_TOKEN.to_vec() })
         }
+    }
+}
+
+/// GSSAPI: checks the client's Kerberos ticket.
+async fn ticket(cx: &Cx, mechanism: Mechanism, token: &[u8]) -> Result<Step, Failed> {
+    let kerberos = cx.listener().kerberos.as_ref().expect("a listener with GSSAPI has a keytab");
+    let (accepted, message) = kerberos.accept(token).await.map_err(|it| Failed {
+        is_retriable: it.is_retriable,
+        ..Failed::new(it.principal, mechanism, &it.why)
+    })?;
+    let accepted = Arc::new(Mutex::new(accepted));
+    Ok(Step::Ask { exchange: Exchange::Kerberos { mechanism, accepted }, message })
+}
+
+/// As in Kafka, the session does not end with the ticket.
+fn after_ticket(
+    mechanism: Mechanism,
+    accepted: &Arc<Mutex<Accepted>>,
+    message: &[u8],
+) -> Result<Step, Failed> {
+    let mut client = accepted.lock().unwrap_or_else(PoisonError::into_inner);
+    let user = client.user.clone();
+    match client.step(message) {
+        Ok(Some(message)) => {
+            let exchange = Exchange::Kerberos { mechanism, accepted: Arc::clone(accepted) };
+            Ok(Step::Ask { exchange, message })
+        }
+        Ok(None) => {
+            let known = Authenticated { user, mechanism, rest: None, by_token: false };
+            Ok(Step::Done { known, message: Vec::new() })
+        }
+        Err(why) => Err(Failed::new(user, mechanism, &why)),
     }
 }
 

@@ -97,7 +97,8 @@ impl Authenticator {
     pub(super) fn add_challenges(&self, headers: &mut HeaderMap) {
         let offered = &self.verifier.logins.mechanisms;
         for (is_token, challenge) in [(false, "Basic realm=\"Odradek\""), (true, "Bearer")] {
-            if offered.iter().any(|it| (it.kind == MechanismKind::OAuthBearer) == is_token) {
+            let mut usable = offered.iter().filter(|it| it.kind != MechanismKind::Gssapi);
+            if usable.any(|it| (it.kind == MechanismKind::OAuthBearer) == is_token) {
                 headers.append(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
             }
         }

@@ -1,0 +1,106 @@
+//! The broker's side of a login.
+
+use std::sync::Arc;
+
+use config::kerberos::KerberosListener;
+use gssapi::{Context, Credentials, Library, Usage};
+
+use super::{
+    NO_PROTECTION, NameRules, ReplayCache, causes, check_keytab, check_protection, located,
+};
+
+/// Checks the tickets of one listener's clients. It never needs the KDC.
+#[derive(Debug)]
+pub struct Acceptor {
+    library: Arc<Library>,
+    settings: KerberosListener,
+    rules: NameRules,
+    default_realm: String,
+}
+
+/// A client whose ticket is valid. It is not logged in before [`Accepted::step`] says so.
+#[derive(Debug)]
+pub struct Accepted {
+    /// The name that the rules give to its principal.
+    pub user: String,
+    context: Context,
+    /// Our offer, while the client checks our proof.
+    unsent_offer: Option<Vec<u8>>,
+}
+
+/// Why a ticket was not accepted, for the log.
+#[derive(Debug)]
+pub struct Rejection {
+    /// The client's principal; empty unless the ticket was valid.
+    pub principal: String,
+    pub why: String,
+    /// Clients give up after an error response, so this one should get none.
+    pub is_retriable: bool,
+}
+
+impl Rejection {
+    /// Of a client that is not known.
+    #[must_use]
+    pub fn new(why: String, is_retriable: bool) -> Self {
+        Self { principal: String::new(), why, is_retriable }
+    }
+}
+
+impl Acceptor {
+    /// Loads the library. Blocks.
+    ///
+    /// # Errors
+    /// If the library, the principal's key or a rule cannot be used.
+    pub fn load(settings: &KerberosListener) -> Result<Self, String> {
+        let (rules, library) = (NameRules::read(&settings.rules)?, Library::load()?);
+        check_keytab(&library, &settings.keytab, &settings.principal)?;
+        let default_realm = library.default_realm().unwrap_or_default();
+        Ok(Self { library, settings: settings.clone(), rules, default_realm })
+    }
+
+    /// Checks a client's first message against the keytab as it is now, and also returns the response. Blocks.
+    ///
+    /// # Errors
+    /// If the ticket is not valid, or no rule gives its principal a name.
+    pub fn accept(
+        &self,
+        token: &[u8],
+        replays: &ReplayCache,
+    ) -> Result<(Accepted, Vec<u8>), Rejection> {
+        let KerberosListener { principal: own, keytab, .. } = &self.settings;
+        if token.is_empty() {
+            return Err(Rejection::new("the token is empty".to_owned(), false));
+        }
+        let accepted = replays.with(|replays| {
+            let store = [(c"keytab", &*located("FILE", keytab)), (c"rcache", replays)];
+            match Credentials::acquire(&self.library, Some(own), Usage::Accept, &store) {
+                Ok(keys) => Context::accept(&keys, token).map(Ok),
+                // The keytab was right at the start, so somebody may just be replacing it.
+                Err(error) => Ok(Err(Rejection::new(causes::of_keytab(&error, keytab, own), true))),
+            }
+        });
+        let invalid =
+            |error| Rejection::new(causes::of_token(&error, own), causes::is_retriable(&error));
+        let (mut context, principal, proof) = accepted.map_err(invalid)??;
+        let user = self.rules.apply(&principal, &self.default_realm);
+        let user = user.map_err(|why| Rejection { principal, why, is_retriable: false })?;
+        let offer = context.sign(&NO_PROTECTION).map_err(invalid)?;
+        let (response, unsent_offer) =
+            if proof.is_empty() { (offer, None) } else { (proof, Some(offer)) };
+        Ok((Accepted { user, context, unsent_offer }, response))
+    }
+}
+
+impl Accepted {
+    /// Returns the response to the client's next message, or `None` once it is logged in.
+    ///
+    /// # Errors
+    /// If the message is out of turn, or not signed with the ticket's session key.
+    pub fn step(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, String> {
+        match self.unsent_offer.take() {
+            Some(offer) if message.is_empty() => Ok(Some(offer)),
+            Some(_) => Err("the message after the broker's proof must be empty".to_owned()),
+            None => check_protection(&mut self.context, message).map(|()| None),
+        }
+    }
+}
