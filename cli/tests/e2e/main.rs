@@ -44,6 +44,7 @@ mod lost_disk;
 mod maintain;
 mod measured_clusters;
 mod migration;
+mod mirror_maker;
 mod misconfigured;
 mod older_clusters;
 mod openmessaging;

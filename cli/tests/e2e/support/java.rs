@@ -95,6 +95,20 @@ impl Java {
         Some(process::run(command, input, 3 * TOOL_LIMIT).expect_success())
     }
 
+    /// A JVM that runs MirrorMaker 2. Its jars have their own folder, so that no other test fetches
+    /// or loads them. `None` as for `get`.
+    pub(crate) fn mirror_maker() -> Option<Command> {
+        if Need::Java.is_missing() {
+            return None;
+        }
+        let (folder, _lock) = locked_folder(&format!("kafka-mirror-{VERSION}"));
+        let libs = fetch(&folder, &[["org.apache.kafka", "connect-mirror", VERSION]]);
+        let mut command = Command::new("java");
+        command.arg("-Xmx512m").args(SHORT_LIFE).arg(log_level("warn"));
+        command.arg("-cp").arg(libs.join("*")).arg("org.apache.kafka.connect.mirror.MirrorMaker");
+        Some(command)
+    }
+
     /// A JVM that runs a class that [`Self::compile`] has put into `classes`.
     pub(crate) fn own_command(&self, class: &str, classes: &Path, arguments: &[&str]) -> Command {
         // The archive is used only if the class path begins with the jars that it was made of.
