@@ -158,7 +158,8 @@ fn a_mechanism_that_is_not_offered_is_answered_with_those_that_are() {
         assert!(String::from_utf8_lossy(&answer).contains("SCRAM-SHA-512"));
     }
     eventually("the log has a hint", raw::LIMIT, || {
-        broker.log().contains("Kerberos").then_some(())
+        let hint = "Kerberos is the default of most clients; set sasl.mechanism in the client";
+        broker.log().contains(hint).then_some(())
     });
 }
 

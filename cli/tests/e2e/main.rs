@@ -36,6 +36,7 @@ mod join_cluster;
 mod kafka_only_data;
 mod kafka_programs;
 mod kcat;
+mod kerberos;
 mod kill_brokers;
 mod kill_controllers;
 mod kill_nine;

@@ -37,7 +37,7 @@ use crate::support::java::Java;
 use crate::support::kafka::Kafka;
 use crate::support::needs::is_left_to_slow_run;
 
-const TOPIC: &str = "moved";
+pub(crate) const TOPIC: &str = "moved";
 
 fn member(address: &str) -> BaseConsumer {
     client::consumer(address, &[("group.id", "movers")])
@@ -49,12 +49,21 @@ fn position(offset: Offset) -> TopicPartitionList {
     list
 }
 
-/// Runs `config/migrate.sh` under load. Its per-node command calls back `replace` with the node's
-/// index.
-fn migrate(all: &str, load: &mut Load, mut replace: impl FnMut(usize, &mut Load)) {
+/// `config/migrate.sh` for the cluster at `servers`, not yet started.
+pub(crate) fn script(servers: &str) -> Command {
     let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../config/migrate.sh"));
-    command.args([all, "1,2,3", "sh", "-c", "echo $0 && read replaced"]);
+    command.args([servers, "1,2,3", "sh", "-c", "echo $0 && read replaced"]);
     command.env("ODRADEK", binary()).env("PATIENCE", "60");
+    command
+}
+
+/// Runs a [`script`] under load. Its per-node command calls back `replace` with the node's index.
+pub(crate) fn migrate(
+    mut command: Command,
+    all: &str,
+    load: &mut Load,
+    mut replace: impl FnMut(usize, &mut Load),
+) {
     let mut script = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("bash");
     let mut answers = script.stdin.take().expect("piped");
     let mut places = Vec::new();
@@ -96,7 +105,8 @@ impl Nodes {
     }
 
     fn migrate_to_ours(&mut self, load: &mut Load, round: usize) {
-        migrate(&self.voters.bootstrap(), load, |place, load| {
+        let all = self.voters.bootstrap();
+        migrate(script(&all), &all, load, |place, load| {
             let (kafka, home) = self.kafkas.remove(&place).expect("it runs");
             assert_runs(&kafka);
             kafka.stop();
@@ -117,7 +127,8 @@ impl Nodes {
     }
 
     fn migrate_to_kafka(&mut self, load: &mut Load) {
-        migrate(&self.voters.bootstrap(), load, |place, load| {
+        let all = self.voters.bootstrap();
+        migrate(script(&all), &all, load, |place, load| {
             let mut broker = self.ours.remove(&place).expect("it runs");
             assert!(broker.is_running(), "node {} has stopped by itself", place + 1);
             let home = broker.stop_for_home();

@@ -211,7 +211,7 @@ fn brokers_that_are_started_to_be_measured_use_tls() {
 }
 
 /// Writes a workload file whose requests and responses span several TLS records.
-fn little_workload(dir: &Path) -> String {
+pub(crate) fn little_workload(dir: &Path) -> String {
     let path = dir.join("little.toml");
     fs::write(&path, LITTLE).expect("a writable directory");
     path.display().to_string()

@@ -37,6 +37,8 @@ pub(crate) struct Broker {
     program: Option<PathBuf>,
     /// Further options of `odradek serve`.
     options: Vec<String>,
+    /// Further environment variables.
+    variables: Vec<(&'static str, PathBuf)>,
 }
 
 impl Broker {
@@ -83,6 +85,7 @@ impl Broker {
             namespace: None,
             program: None,
             options: vec![],
+            variables: vec![],
         }
     }
 
@@ -91,6 +94,18 @@ impl Broker {
         let address = format!("127.0.0.1:{}", free_port_pair());
         let mut broker = Self::stopped(home(), &address, &[]);
         broker.options = options.iter().map(|&it| it.to_owned()).collect();
+        broker.restart();
+        broker
+    }
+
+    /// Like `on`, with further environment variables.
+    pub(crate) fn with_variables(
+        home: TempDir,
+        settings: &[&str],
+        variables: &[(&'static str, PathBuf)],
+    ) -> Self {
+        let mut broker = Self::stopped(home, "127.0.0.1:0", settings);
+        broker.variables = variables.to_vec();
         broker.restart();
         broker
     }
@@ -153,6 +168,7 @@ impl Broker {
         if let Some(namespace) = &self.namespace {
             command = network::inside(namespace, &command);
         }
+        command.envs(self.variables.clone());
         let log = File::options().append(true).create(true).open(self.log_path());
         command.stderr(log.expect("the home is writable")).stdout(Stdio::piped());
         let mut child = command.spawn().expect("a binary that can be run");

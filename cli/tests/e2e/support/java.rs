@@ -28,6 +28,8 @@ pub(crate) struct Java {
     classes: PathBuf,
     /// The JVM that runs several programs in turn works only with the reference release.
     is_reference: bool,
+    /// A further option of every JVM.
+    option: Option<String>,
 }
 
 impl Java {
@@ -47,6 +49,12 @@ impl Java {
         (!Need::Java.is_missing()).then(|| java.get_or_init(|| Self::prepare(version)))
     }
 
+    /// The same programs, each in a JVM of its own that has this option.
+    pub(crate) fn with_option(&self, option: String) -> Self {
+        let (libs, classes) = (self.libs.clone(), self.classes.clone());
+        Self { libs, classes, is_reference: self.is_reference, option: Some(option) }
+    }
+
     /// Runs a program, asserts that it succeeds, and returns its standard output.
     pub(crate) fn run(&self, class: &str, arguments: &[&str]) -> String {
         self.finish(class, arguments, b"").expect_success()
@@ -54,7 +62,7 @@ impl Java {
 
     /// Runs a program to its end with `input` on its standard input.
     pub(crate) fn finish(&self, class: &str, arguments: &[&str], input: &[u8]) -> Finished {
-        if self.is_reference && !ALONE.contains(&class) {
+        if self.is_reference && self.option.is_none() && !ALONE.contains(&class) {
             let start = || self.command(runner::SOURCE, "off");
             return runner::run(start, &[&[class], arguments].concat(), input, TOOL_LIMIT);
         }
@@ -117,7 +125,7 @@ impl Java {
         // The JVM ignores an archive that is missing or from another version.
         let classes = format!("-XX:SharedArchiveFile={}", self.classes.display());
         command.args(["-Xmx512m", "-Xlog:disable", &classes]).args(SHORT_LIFE);
-        command.arg(log_level(level)).arg("-cp");
+        command.args(&self.option).arg(log_level(level)).arg("-cp");
         command
     }
 
@@ -128,7 +136,7 @@ impl Java {
             .map(|artifact| ["org.apache.kafka", artifact, version]);
         let is_reference = version == VERSION;
         let classes = folder.join("programs.jsa");
-        let java = Self { libs: fetch(&folder, &artifacts), classes, is_reference };
+        let java = Self { libs: fetch(&folder, &artifacts), classes, is_reference, option: None };
         // The archive pays off only for the reference release, which runs many programs.
         if is_reference && !java.classes.exists() {
             java.keep_classes();

@@ -12,6 +12,7 @@ pub(crate) mod far_server;
 pub(crate) mod fetched;
 pub(crate) mod java;
 pub(crate) mod kafka;
+pub(crate) mod kdc;
 pub(crate) mod minio;
 pub(crate) mod needs;
 pub(crate) mod network;

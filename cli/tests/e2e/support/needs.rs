@@ -22,6 +22,7 @@ pub(crate) enum Need {
     Go,
     Java,
     Kcat,
+    Kerberos,
     Minio,
     Npm,
     Promtool,
@@ -48,6 +49,7 @@ impl Need {
             Self::Go => go_minor().is_some_and(|minor| minor >= 24),
             Self::Java => ["java", "javac", "mvn"].iter().all(|it| available(it, "-version")),
             Self::Kcat => available("kcat", "-V"),
+            Self::Kerberos => super::kdc::is_installed(),
             Self::Minio => minio::program().is_some(),
             Self::Npm => available("npm", "--version"),
             Self::Promtool => available("promtool", "--version"),
@@ -63,6 +65,11 @@ impl Need {
             Self::Go => ("Go 1.26 or newer", "Install it from https://go.dev/dl."),
             Self::Java => ("a JDK and Maven", "Run `apt-get install default-jdk-headless maven`."),
             Self::Kcat => ("kcat", "Run `apt-get install kcat`."),
+            Self::Kerberos => (
+                "MIT Kerberos",
+                "Run `apt-get install krb5-kdc krb5-admin-server krb5-user \
+                 libsasl2-modules-gssapi-mit`.",
+            ),
             Self::Minio => (
                 "MinIO",
                 "Run `micromamba create -p ~/.odradek-minio -c conda-forge minio-server`.",
