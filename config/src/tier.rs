@@ -1,5 +1,9 @@
 //! The configuration of tiered storage, from Odradek's keys or from those of Aiven's plug-in for Kafka.
 
+mod azure;
+mod gcs;
+mod reader;
+mod s3;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -57,25 +61,46 @@ pub struct MetadataTopic {
 pub enum StoreConfig {
     /// A directory with one file for each object.
     Directory(PathBuf),
-    S3(Box<S3Config>),
+    Cloud(Box<CloudConfig>),
 }
 
-/// A bucket on a server that speaks S3.
+/// A bucket on a server. Azure calls it a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct S3Config {
+pub struct CloudConfig {
+    pub service: Service,
     pub bucket: String,
-    pub region: String,
-    /// Scheme, host and perhaps a port. Unless the style is by path, the host begins with the bucket's name.
+    /// Scheme, host and perhaps a port. On S3 the host begins with the bucket's name, unless the style is by
+    /// path. On Azure the account may follow as a path.
     pub endpoint: String,
-    pub is_path_style: bool,
     pub credentials: Credentials,
     /// The authorities to trust instead of the system's.
     pub ca_file: Option<PathBuf>,
+    /// The name of the key with which the store encrypts new objects. It is no secret.
+    pub encryption_key: Option<String>,
+    pub request_timeout_ms: i64,
+}
+
+/// The protocol that a server speaks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Service {
+    S3(S3Config),
+    /// Google Cloud Storage.
+    Gcs,
+    /// Azure Blob Storage. The account may be empty if no account key is used.
+    Azure {
+        account: String,
+    },
+}
+
+/// The settings that only S3 has.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct S3Config {
+    pub region: String,
+    pub is_path_style: bool,
     /// `None` for the bucket's default.
     pub storage_class: Option<String>,
     /// Whether writes have a checksum header.
     pub sends_checksums: bool,
-    pub request_timeout_ms: i64,
 }
 
 /// The only source that is used for credentials.
@@ -89,8 +114,56 @@ pub enum Credentials {
     Task { path: String },
     /// EKS Pod Identity.
     Pod { url: String, token_file: String },
-    /// The metadata address of an EC2 instance.
+    /// The metadata address of an instance at Amazon or Google.
     Instance,
+    /// A file that may change; see [`Service::credentials_in`].
+    File(PathBuf),
+    /// Google's JSON, with a service account's key or an access token.
+    Json(Secret),
+    /// None, for an emulator of Google's store.
+    Anonymous,
+    /// The key of a storage account on Azure.
+    AccountKey(Secret),
+    /// A shared access signature for Azure.
+    SasToken(Secret),
+    /// A token in a file, which Microsoft Entra ID exchanges at this URL.
+    WorkloadIdentity { url: String, client: String, token_file: String },
+    /// The metadata address of a machine on Azure. `client` chooses among several identities.
+    ManagedIdentity { client: Option<String> },
+}
+
+impl Service {
+    /// The credentials in the content of a file.
+    ///
+    /// # Errors
+    /// If it has none. The text cannot hold any of the content.
+    pub fn credentials_in(&self, content: &[u8]) -> Result<Credentials, &'static str> {
+        let properties = || crate::properties::parse(content).or(Err("it is no properties file"));
+        match self {
+            Self::S3(_) => s3::credentials_in(&properties()?),
+            Self::Gcs => {
+                Ok(Credentials::Json(String::from_utf8_lossy(content).into_owned().into()))
+            }
+            Self::Azure { .. } => azure::credentials_in(&properties()?),
+        }
+    }
+
+    fn part_bytes(&self, settings: &TierSettings) -> u64 {
+        let own = match self {
+            Self::S3(_) => settings.part_bytes,
+            Self::Gcs => settings.gcs_part_bytes,
+            Self::Azure { .. } => settings.azure_part_bytes,
+        };
+        self.part_bytes_min().max(if own == 0 { settings.part_bytes } else { own })
+    }
+
+    fn part_bytes_min(&self) -> u64 {
+        match self {
+            Self::S3(_) | Self::Gcs => s3::S3_PART_BYTES_MIN,
+            // The largest segment then needs less than Azure's 50 000 blocks.
+            Self::Azure { .. } => 100 << 10,
+        }
+    }
 }
 
 impl TierConfig {
@@ -112,8 +185,12 @@ impl TierConfig {
 
     pub(crate) fn new(settings: &TierSettings, location: &Location) -> Self {
         let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+        let wanted = match &location.store {
+            StoreConfig::Directory(_) => settings.part_bytes,
+            StoreConfig::Cloud(cloud) => cloud.service.part_bytes(settings),
+        };
         // A part must fit into the memory that is reserved for uploads.
-        let part_bytes = settings.part_bytes.min(settings.memory_bytes / 4);
+        let part_bytes = wanted.min(settings.memory_bytes / 4);
         Self {
             store: location.store.clone(),
             prefix: location.prefix.clone(),
@@ -154,7 +231,11 @@ impl std::fmt::Display for StoreConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Directory(root) => write!(f, "the directory {}", root.display()),
-            Self::S3(s3) => write!(f, "the bucket {} at {}", s3.bucket, s3.endpoint),
+            Self::Cloud(cloud) => {
+                let is_azure = matches!(cloud.service, Service::Azure { .. });
+                let noun = if is_azure { "container" } else { "bucket" };
+                write!(f, "the {noun} {} at {}", cloud.bucket, cloud.endpoint)
+            }
         }
     }
 }

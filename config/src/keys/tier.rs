@@ -13,25 +13,33 @@ keys! {
 
     "Tiered storage" {
         "odradek.tier.url" url: Text = "", fixed,
-            "The object store of tiered topics: `file:///DIRECTORY`, or `s3://BUCKET` with an \
-             optional `/FOLDER`. Setting it switches tiered storage on. All brokers need the same \
-             store, so a directory must be shared between them.";
+            "The object store of tiered topics: `file:///DIRECTORY`, or `s3://BUCKET`, `gs://BUCKET` or \
+             `az://CONTAINER` with an optional `/FOLDER`. Setting it switches tiered storage on. All \
+             brokers need the same store, so a directory must be shared between them.";
         "odradek.tier.endpoint" endpoint: Text = "", fixed,
-            "Address of the S3 server, such as `https://minio.example.com:9000`. If it is empty, \
-             it is Amazon's for the region.";
+            "Address of the store's server, such as `https://minio.example.com:9000`. If it is empty, \
+             it is Amazon's for the region, Google's, or Azure's for the account.";
+        "odradek.tier.account.name" account: Text = "", fixed,
+            "The storage account on Azure.";
         "odradek.tier.region" region: Text = "", fixed,
             "Region of the S3 bucket. If it is empty, it is `us-east-1`.";
         "odradek.tier.credentials" credentials: Text = "keys", one_of(SOURCES), fixed,
-            "Where the credentials for S3 come from: `keys` (the two keys for them), `environment` \
-             (`AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`), `web-identity` (`AWS_ROLE_ARN` and \
-             `AWS_WEB_IDENTITY_TOKEN_FILE`), `container` (ECS, or EKS Pod Identity) or `instance` \
-             (the metadata address of EC2). No other source is tried.";
+            "Where the store's credentials come from: `keys` (the settings for them), `environment` \
+             (such as `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`), `web-identity` (a service \
+             account on EKS or AKS), `container` (ECS, or EKS Pod Identity) or `instance` (the \
+             cloud's metadata address, also on GKE). No other source is tried.";
+        "odradek.tier.credentials.file" credentials_file: Text = "", fixed,
+            "File with the store's credentials, which may change while the broker runs. It is JSON \
+             for Google, and otherwise a properties file with the settings for the keys.";
+        "odradek.tier.encryption.key" encryption_key: Text = "", fixed,
+            "Name of the key with which the store encrypts new objects: a KMS key on S3 or Google, \
+             or an encryption scope on Azure. If it is empty, the bucket's default applies.";
         "odradek.tier.ca.file" ca_file: Text = "", fixed,
-            "PEM file with the authorities that may sign the S3 server's certificate. If it is \
+            "PEM file with the authorities that may sign the store's certificate. If it is \
              empty, the system's are used.";
         "odradek.tier.request.timeout.ms" request_timeout_ms: IntMillis = 30_000, min(1), fixed,
             "How long a request to the object store may take before it is retried. A transfer to \
-             or from S3 is retried only after it has made no progress for that long.";
+             or from a server is retried only after it has made no progress for that long.";
         "odradek.tier.threads" threads: Count = 0, range(0, 256), fixed,
             "Threads that send requests to the object store. 0 is one for every four cores.";
         "odradek.tier.memory.bytes" memory_bytes: Bytes = 67_108_864, min(65_536), fixed,
@@ -111,15 +119,16 @@ keys! {
         "rsm.config.compression.enabled" compression: Bool = false, fixed,
             "Whether uploads are compressed with zstd. Compressed objects are read either way.";
         "rsm.config.encryption.enabled" encryption: Bool = false, fixed,
-            "Whether the broker encrypts objects. That is not built, so only `false` works.";
+            "Whether the broker encrypts objects. That is not built, so only `false` works; \
+             see `odradek.tier.encryption.key`.";
         "rsm.config.segment.format" segment_format: Text = "kafka", fixed,
             "Format of the objects. Only `kafka` works.";
         "rsm.config.upload.rate.limit.bytes.per.second" upload_bytes_per_second: Bytes = 9_223_372_036_854_775_807,
             min(1), fixed,
             "A second limit like `remote.log.manager.copy.max.bytes.per.second`. The lower one applies.";
         "rsm.config.storage.backend.class" backend_class: Text = "", fixed,
-            "The kind of store: the plug-in's `S3Storage` or `FileSystemStorage`, with its package. \
-             Google Cloud Storage and Azure are not built.";
+            "The kind of store: the plug-in's `S3Storage`, `GcsStorage`, `AzureBlobStorage` or \
+             `FileSystemStorage`, with its package.";
         "rsm.config.storage.root" root: Text = "", fixed,
             "The directory of `FileSystemStorage`. It must exist.";
         "rsm.config.storage.s3.bucket.name" s3_bucket: Text = "", fixed,
@@ -144,6 +153,27 @@ keys! {
              `software.amazon.awssdk.auth.credentials.InstanceProfileCredentialsProvider`.";
         "rsm.config.storage.aws.certificate.check.enabled" aws_checks_certificate: Bool = true, fixed,
             "Whether the server's certificate is checked. Only `true` works; see `odradek.tier.ca.file`.";
+        "rsm.config.storage.aws.credentials.file" aws_credentials_file: Text = "", fixed,
+            "Used for S3 if `odradek.tier.credentials.file` is empty.";
+        "rsm.config.storage.gcs.bucket.name" gcs_bucket: Text = "", fixed,
+            "The bucket of `GcsStorage`.";
+        "rsm.config.storage.gcs.endpoint.url" gcs_endpoint: Text = "", fixed,
+            "Used for Google if `odradek.tier.endpoint` is empty.";
+        "rsm.config.storage.gcs.credentials.path" gcs_credentials_file: Text = "", fixed,
+            "Used for Google if `odradek.tier.credentials.file` is empty.";
+        "rsm.config.storage.gcs.credentials.default" gcs_searches_credentials: Bool, fixed, example("false"),
+            "The broker does not search for credentials, so `true` needs a source in \
+             `odradek.tier.credentials`. With `false` and no source, requests have no credentials.";
+        "rsm.config.storage.gcs.resumable.upload.chunk.size" gcs_part_bytes: IntBytes = 0, min(0), fixed,
+            "Size of the parts of an upload to Google, raised to at least 5 MiB. 0 is the size for S3.";
+        "rsm.config.storage.azure.container.name" azure_container: Text = "", fixed,
+            "The container of `AzureBlobStorage`.";
+        "rsm.config.storage.azure.account.name" azure_account: Text = "", fixed,
+            "Used if `odradek.tier.account.name` is empty.";
+        "rsm.config.storage.azure.endpoint.url" azure_endpoint: Text = "", fixed,
+            "Used for Azure if `odradek.tier.endpoint` is empty.";
+        "rsm.config.storage.azure.upload.block.size" azure_part_bytes: IntBytes = 0, min(0), fixed,
+            "Size of the parts of an upload to Azure, raised to at least 100 KiB. 0 is the size for S3.";
     }
 }
 
@@ -162,6 +192,18 @@ keys! {
             "Used if `odradek.tier.secret.access.key` is not set.";
         "rsm.config.storage.aws.session.token": Password, fixed,
             "The session token of a temporary access key.";
+        "rsm.config.storage.gcs.credentials.json": Password, fixed,
+            "The key of a Google service account, as JSON.";
+        "odradek.tier.account.key": Password, fixed,
+            "The key of the storage account on Azure.";
+        "odradek.tier.sas.token": Password, fixed,
+            "A shared access signature for Azure, instead of the account's key.";
+        "rsm.config.storage.azure.account.key": Password, fixed,
+            "Used if `odradek.tier.account.key` is not set.";
+        "rsm.config.storage.azure.sas.token": Password, fixed,
+            "Used if `odradek.tier.sas.token` is not set.";
+        "rsm.config.storage.azure.connection.string": Password, fixed,
+            "Azure's account, endpoint and credentials in one value, instead of their own settings.";
     }
 }
 

@@ -3,8 +3,8 @@
 //! Cores send requests through [`engine::rt::store`]. The threads of this crate carry them out, so that TLS,
 //! hashing and unpacking stay off the cores. Each request is one attempt, because the engine retries.
 
+mod cloud;
 mod directory;
-mod s3;
 
 use std::io;
 use std::os::fd::AsFd;
@@ -19,14 +19,14 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::Semaphore;
 
+use self::cloud::Cloud;
 use self::directory::Directory;
-use self::s3::S3;
 
 /// Starts the store threads, and returns a port for each core. The threads avoid the `pinned` CPUs if there
 /// are others, and end when all ports are dropped. No request is sent yet.
 ///
 /// # Errors
-/// If the trusted certificates cannot be read, or a thread cannot be started.
+/// If the trusted certificates or the credentials cannot be read, or a thread cannot be started.
 pub fn start(
     config: &TierConfig,
     cores: usize,
@@ -46,7 +46,7 @@ pub fn start(
                     timeout,
                 }
             }
-            StoreConfig::S3(s3) => Backend::S3(Arc::new(S3::new(s3)?)),
+            StoreConfig::Cloud(cloud) => Backend::Cloud(Arc::new(Cloud::new(cloud)?)),
         };
         let served = cores / threads + usize::from(thread < cores % threads);
         let started = spawn(thread, backend, served, pinned.to_vec());
@@ -62,7 +62,7 @@ enum Backend {
         threads: Arc<Semaphore>,
         timeout: Duration,
     },
-    S3(Arc<S3>),
+    Cloud(Arc<Cloud>),
 }
 
 fn spawn(
@@ -82,6 +82,9 @@ fn spawn(
         if let (0, Backend::Directory { directory, .. }) = (index, &backend) {
             let directory = Arc::clone(directory);
             drop(runtime.spawn_blocking(move || directory.delete_stale_uploads()));
+        }
+        if let Backend::Cloud(cloud) = &backend {
+            drop(runtime.spawn(Arc::clone(cloud).keep_renewing(index == 0)));
         }
         if let Err(error) = runtime.block_on(serve(&intake, &backend)) {
             let what = "a thread for the object store has failed; restart the node";
@@ -126,9 +129,9 @@ impl Backend {
                     call_within(*timeout, Arc::clone(directory), Arc::clone(threads), request);
                 drop(tokio::spawn(async move { reply.send(call.await) }));
             }
-            Self::S3(s3) => {
-                let s3 = Arc::clone(s3);
-                drop(tokio::spawn(async move { reply.send(s3.call(request).await) }));
+            Self::Cloud(cloud) => {
+                let cloud = Arc::clone(cloud);
+                drop(tokio::spawn(async move { reply.send(cloud.call(request).await) }));
             }
         }
     }
@@ -159,7 +162,7 @@ async fn call_within(
     }
 }
 
-/// For each store thread. They do a directory's file calls, and resolve host names.
+/// For each store thread. They do a directory's file calls, read credentials, and resolve host names.
 const BLOCKING_THREADS_MAX: usize = 16;
 
 #[cfg(test)]

@@ -1,3 +1,5 @@
+mod clouds;
+
 use cold::BTreeMap;
 
 use super::*;
@@ -24,8 +26,8 @@ fn tier(settings: &str) -> TierConfig {
     load(settings).expect(settings).tier().expect("it is on").clone()
 }
 
-fn s3(settings: &str) -> S3Config {
-    let StoreConfig::S3(s3) = tier(settings).store else { panic!("{settings}") };
+fn s3(settings: &str) -> CloudConfig {
+    let StoreConfig::Cloud(s3) = tier(settings).store else { panic!("{settings}") };
     *s3
 }
 
@@ -97,7 +99,7 @@ fn mistakes_and_missing_features_are_named_without_secrets() {
     let directory = "odradek.tier.url=file:///d";
     for (settings, why) in [
         (PLUG_IN.to_owned(), "no object store is named"),
-        (format!("{PLUG_IN} {BACKEND}.gcs.GcsStorage"), "Google Cloud Storage is not built"),
+        (format!("{PLUG_IN} {BACKEND}.gcs.GcsStorage"), "GcsStorage needs a bucket"),
         (
             format!(
                 "{PLUG_IN} {BACKEND}.azure.AzureBlobStorage rsm.config.storage.azure.account.key=zebra7"

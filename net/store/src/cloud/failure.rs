@@ -39,6 +39,7 @@ impl Failure {
         let code = field(body, "Code").unwrap_or_default();
         let (kind, remedy) = match (status.as_u16(), code) {
             (_, "NoSuchBucket") => (NoBucket, "create the bucket, or correct its name"),
+            (_, "kms:KeyNotFound" | "KMS.NotFoundException") => (Denied, CHECK_KEY),
             (404, "") => (NoBucket, "this is no response of S3; check odradek.tier.endpoint"),
             (404, _) | (_, "NoSuchKey" | "NoSuchUpload") => (NotFound, ""),
             (300..=399, _) | (_, "AuthorizationHeaderMalformed") => (
@@ -55,6 +56,8 @@ impl Failure {
                 "check the credentials, and their permissions for the bucket. Without s3:ListBucket, \
                  Amazon also denies the read of a missing object",
             ),
+            (_, "KMS.ThrottlingException") => (Transient, ""),
+            (400 | 403, _) if code.starts_with("KMS.") => (Denied, CHECK_KEY),
             (400, _) if body.contains("Object Lock") => {
                 (Other, "Object Lock needs rsm.config.storage.aws.checksum.check.enabled=true")
             }
@@ -77,6 +80,18 @@ impl Failure {
             ("", Some(text)) => Self::new(kind, format!("{message}: {text:.300}")),
             (remedy, _) => Self::new(kind, format!("{message}; {remedy}")),
         }
+    }
+
+    /// An error response of Google or Azure. Their texts may repeat a token, so only the code is shown.
+    pub(super) fn of_code(kind: StoreErrorKind, status: u16, code: &str, remedy: &str) -> Self {
+        let mut message = format!("the server responded with {status}");
+        if !code.is_empty() && code.bytes().all(|it| it.is_ascii_alphanumeric()) {
+            message += &format!(" {code:.100}");
+        }
+        if !remedy.is_empty() {
+            message += &format!("; {remedy}");
+        }
+        Self { kind, message }
     }
 
     /// An error response of the source of credentials. It never means that an object is missing.
@@ -106,6 +121,13 @@ impl From<object_store::Error> for Failure {
     }
 }
 
+impl From<HttpError> for Failure {
+    fn from(error: HttpError) -> Self {
+        let ours = chain(&error).find_map(|it| it.downcast_ref::<Self>()).cloned();
+        ours.unwrap_or_else(|| Self::transient("the request failed"))
+    }
+}
+
 impl From<Failure> for HttpError {
     fn from(failure: Failure) -> Self {
         Self::new(HttpErrorKind::Unknown, failure)
@@ -125,8 +147,11 @@ fn chain<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn 
 }
 
 /// The text of an XML element, if it fits into a line of the log.
-fn field<'a>(body: &'a str, name: &str) -> Option<&'a str> {
+pub(super) fn field<'a>(body: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = body.split_once(&format!("<{name}>"))?;
     let (text, _) = rest.split_once('<')?;
     Some(text.trim()).filter(|it| !it.is_empty() && !it.contains(char::is_control))
 }
+
+pub(super) const CHECK_KEY: &str =
+    "check odradek.tier.encryption.key, and that the key is enabled and may be used";

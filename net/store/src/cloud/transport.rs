@@ -77,12 +77,14 @@ fn trusting(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
             let system =
                 ClientTls { trusted: None, identity: None, key_password: None, checks_names: true };
             ClientOptions::load(&system).map_err(|_| {
-                "the system has no list of trusted certificates; install one, or name the S3 \
+                "the system has no list of trusted certificates; install one, or name the \
                  server's authority in odradek.tier.ca.file"
             })?
         }
     };
-    options.build().map_err(|it| format!("the authorities for the S3 server cannot be used: {it}"))
+    options
+        .build()
+        .map_err(|it| format!("the authorities for the object store cannot be used: {it}"))
 }
 
 /// For plain HTTP, which must work on a system without certificates.

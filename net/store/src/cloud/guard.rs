@@ -6,6 +6,7 @@ use engine::rt::store::StoreErrorKind;
 use futures_util::TryStreamExt;
 use hyper::Uri;
 use hyper::header::RANGE;
+use hyper::http::response::Parts;
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
@@ -17,6 +18,20 @@ use super::failure::Failure;
 pub(super) struct Guard {
     pub(super) endpoint: Route,
     pub(super) source: Option<Route>,
+    pub(super) explain: Explain,
+}
+
+/// Says what an error response of the endpoint means, given its head and its body.
+pub(super) type Explain = fn(&Parts, &str) -> Failure;
+
+/// Gives the library a service that prepares each request for the [`Guard`].
+#[derive(Debug)]
+pub(super) struct Through(pub(super) HttpClient);
+
+impl HttpConnector for Through {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(self.0.clone())
+    }
 }
 
 /// An allowed server, and the way to it.
@@ -29,7 +44,7 @@ pub(super) struct Route {
 impl Route {
     pub(super) fn new(url: &str, transport: HttpClient) -> Result<Self, String> {
         let origin = url.parse::<Uri>().ok().as_ref().and_then(origin);
-        let wrong = "the address of the S3 server or of the source of credentials is no HTTP URL";
+        let wrong = "the address of the store or of the source of credentials is no HTTP URL";
         Ok(Self { origin: origin.ok_or(wrong)?, transport })
     }
 }
@@ -60,7 +75,7 @@ impl HttpService for Guard {
         let body = collect(body).await?;
         let failure = match route.origin == self.endpoint.origin {
             _ if status.is_success() => return Ok(HttpResponse::from_parts(head, body.into())),
-            true => Failure::of_response(status, &String::from_utf8_lossy(&body)),
+            true => (self.explain)(&head, &String::from_utf8_lossy(&body)),
             false => Failure::of_source(&route.origin, status),
         };
         Err(failure.into())

@@ -1,13 +1,14 @@
-//! The transport is a mock here, so no test opens a socket.
+//! S3's failures and sources of credentials, and the guard.
 
 use std::sync::{Arc, Mutex};
 
 use StoreErrorKind::{Archived, Denied, NoBucket, NotFound, Other, Transient};
 use async_trait::async_trait;
+use config::tier::S3Config;
 use hyper::header::{HeaderValue, LOCATION};
 use object_store::client::{HttpError, HttpRequest, HttpRequestBody, HttpResponse, HttpService};
 
-use super::*;
+use crate::cloud::*;
 
 /// Gives every request the same response, and notes its URL.
 #[derive(Clone, Debug)]
@@ -45,18 +46,21 @@ impl Mock {
     }
 
     async fn fail(&self, credentials: Credentials, action: Action) -> StoreError {
-        let config = S3Config {
+        let config = CloudConfig {
+            service: Service::S3(S3Config {
+                region: "us-east-1".to_owned(),
+                is_path_style: true,
+                storage_class: None,
+                sends_checksums: self.is_locked,
+            }),
             bucket: "tier".to_owned(),
-            region: "us-east-1".to_owned(),
             endpoint: ENDPOINT.to_owned(),
-            is_path_style: true,
             credentials,
             ca_file: None,
-            storage_class: None,
-            sends_checksums: self.is_locked,
+            encryption_key: None,
             request_timeout_ms: if self.status == 0 { 1 } else { 60_000 },
         };
-        let s3 = S3::with_transport(&config, |_, _, _| Ok(HttpClient::new(self.clone())));
+        let s3 = Cloud::with_transport(&config, |_, _, _| Ok(HttpClient::new(self.clone())));
         let request = Request { key: "t/a".to_owned(), action, pace: None };
         s3.expect("a client").call(request).await.expect_err("a failure")
     }
@@ -76,6 +80,7 @@ async fn a_failure_has_its_kind_and_no_secret_and_is_neither_retried_nor_redirec
         (307, "TemporaryRedirect", NoBucket),
         (403, "SignatureDoesNotMatch", Denied),
         (400, "ExpiredToken", Denied),
+        (400, "KMS.DisabledException", Denied),
         (403, "InvalidObjectState", Archived),
         (400, "RequestTimeout", Transient),
         (429, "", Transient),
@@ -140,7 +145,7 @@ async fn the_guard_passes_only_the_endpoint_and_limits_responses() {
         let endpoint = Route::new(ENDPOINT, HttpClient::new(mock.clone())).expect("a URL");
         let mut request = HttpRequest::new(HttpRequestBody::empty());
         *request.uri_mut() = url.parse().expect("a URL");
-        Guard { endpoint, source: None }.call(request).await.is_ok()
+        Guard { endpoint, source: None, explain: s3::explain }.call(request).await.is_ok()
     };
     for url in [
         "https://other.invalid/tier",

@@ -1,0 +1,65 @@
+//! Files with credentials, which another program may be writing at any moment.
+
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+/// A file's bytes, or why it cannot be read.
+type Content = Result<Vec<u8>, String>;
+
+/// Notices the changes of a file.
+#[derive(Clone)]
+pub(super) struct Watch {
+    pub(super) path: PathBuf,
+    last_read: Content,
+    last_reported: Content,
+    /// Only a missing line end shows that a properties file stops within a secret.
+    needs_line_end: bool,
+}
+
+impl Watch {
+    pub(super) fn new(path: &Path, content: Vec<u8>, needs_line_end: bool) -> Self {
+        let (last_read, last_reported) = (Ok(content.clone()), Ok(content));
+        Self { path: path.to_owned(), last_read, last_reported, needs_line_end }
+    }
+
+    /// Reads the file. A change is returned once, when two reads in a row agree.
+    pub(super) async fn next_change(&mut self) -> Option<Content> {
+        let content = read(self.path.clone()).await;
+        if content != self.last_read {
+            self.last_read = content;
+            return None;
+        }
+        if content == self.last_reported {
+            return None;
+        }
+        self.last_reported.clone_from(&content);
+        if self.needs_line_end && content.as_ref().is_ok_and(|it| !it.ends_with(b"\n")) {
+            return Some(
+                Err("it seems half written, as it does not end with a newline".to_owned()),
+            );
+        }
+        Some(content)
+    }
+}
+
+/// Reads on another thread, because a file system can hang.
+pub(super) async fn read(path: PathBuf) -> Content {
+    let reading = tokio::task::spawn_blocking(move || read_now(&path));
+    reading.await.unwrap_or_else(|error| Err(error.to_string()))
+}
+
+pub(super) fn read_now(path: &Path) -> Content {
+    let text = |error: io::Error| error.to_string();
+    // To open a pipe would wait for its writer.
+    if !std::fs::metadata(path).map_err(text)?.is_file() {
+        return Err("it is no regular file".to_owned());
+    }
+    let (file, mut bytes) = (std::fs::File::open(path).map_err(text)?, Vec::new());
+    if file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(text)? > BYTES_MAX {
+        return Err(format!("it has more than {BYTES_MAX} bytes"));
+    }
+    Ok(bytes)
+}
+
+/// Keys and tokens have a few thousand bytes.
+const BYTES_MAX: usize = 64 << 10;

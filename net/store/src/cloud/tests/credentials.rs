@@ -1,0 +1,94 @@
+//! Credentials that change, that are malformed, or that come from a token service.
+
+use engine::rt::store::StoreErrorKind;
+
+use super::*;
+
+#[tokio::test]
+async fn a_file_renews_the_credentials_and_a_bad_one_keeps_them() {
+    for (config, old) in [
+        (amazon(), "aws.access.key.id=hush1\naws.secret.access.key=secret\n"),
+        (google(), r#"{"access_token":"hush1"}"#),
+        (azure(), "odradek.tier.sas.token=sig=hush1&sv=123\n"),
+    ] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("keys");
+        std::fs::write(&path, old).expect("a file");
+        let script = Script::new(&[(204, "")]);
+        let cloud =
+            script.open(&CloudConfig { credentials: Credentials::File(path.clone()), ..config });
+        let mut watch = cloud.file.clone().expect("a file");
+        let new = old.replace("hush1", "hush2");
+        let huge = format!("{new}{}", "\n".repeat(1 << 16));
+        for (content, used) in [
+            (Some(&new[..new.len() - 2]), "hush1"),
+            (None, "hush1"),
+            (Some("\n"), "hush1"),
+            (Some(huge.as_str()), "hush1"),
+            (Some(new.as_str()), "hush2"),
+        ] {
+            match content {
+                Some(content) => std::fs::write(&path, content).expect("a file"),
+                None => std::fs::remove_file(&path).expect("a file"),
+            }
+            assert_eq!(cloud.renew(&mut watch).await, None, "it may still be written");
+            let outcome = cloud.renew(&mut watch).await.expect("a change");
+            assert_eq!(outcome.is_ok(), used == "hush2", "{outcome:?}");
+            assert!(!format!("{outcome:?}").contains("hush"));
+            assert_eq!(cloud.renew(&mut watch).await, None, "it is reported once");
+            call(&cloud, "t/a", Action::Delete).await.expect("deleted");
+            assert!(script.sent()[0].contains(used), "{old}");
+        }
+    }
+}
+
+#[test]
+fn malformed_credentials_are_named_and_not_shown() {
+    let json = |text: &str| Credentials::Json(text.to_owned().into());
+    let key =
+        r#"{"client_email":"a","private_key":"hush","private_key_id":"b","disable_oauth":true}"#;
+    for (config, credentials, why) in [
+        (google(), json("hush"), "no JSON"),
+        (google(), json(r#"{"refresh_token":"hush"}"#), "authorized_user"),
+        (google(), json(key), "no RSA key"),
+        (azure(), Credentials::AccountKey("hush!".to_owned().into()), "no Base64"),
+        (azure(), Credentials::SasToken("hush".to_owned().into()), "signature"),
+        (azure(), Credentials::Anonymous, "another kind"),
+        (amazon(), Credentials::Anonymous, "another kind"),
+    ] {
+        let opened = Script::new(&[]).try_open(&CloudConfig { credentials, ..config });
+        let error = opened.map(drop).expect_err(why);
+        assert!(error.contains(why) && !error.contains("hush"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_token_is_kept_and_a_failure_of_its_source_is_no_missing_object() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(file.path(), "hush\n").expect("a file");
+    let credentials = Credentials::WorkloadIdentity {
+        url: "https://login.invalid/t".to_owned(),
+        client: "c".to_owned(),
+        token_file: file.path().display().to_string(),
+    };
+    let config = CloudConfig { credentials, ..azure() };
+    for (token, requests) in [
+        (r#"{"access_token":"T","expires_in":"3600"}"#, 3),
+        (r#"{"access_token":"T","expires_in":0}"#, 4),
+    ] {
+        let script = Script::new(&[(200, token)]);
+        let cloud = script.open(&config);
+        for key in ["a", "b"] {
+            call(&cloud, key, Action::Delete).await.expect("deleted");
+        }
+        let sent = script.sent();
+        assert!(sent[0].starts_with("POST https://login.invalid/t") && sent[0].ends_with("=hush"));
+        assert!(sent.len() == requests && sent[1].contains("Bearer T"), "{sent:?}");
+    }
+    for response in [(404, "<Code>BlobNotFound</Code>"), (200, "hush")] {
+        let script = Script::new(&[response]);
+        let error = call(&script.open(&config), "a", Action::Head).await.expect_err("no token");
+        assert!(error.kind == StoreErrorKind::Denied && !error.message.contains("hush"), "{error}");
+        assert_eq!(script.sent().len(), 1);
+    }
+}
