@@ -2,6 +2,7 @@
 
 pub(crate) mod applied;
 pub(crate) mod broker;
+pub(crate) mod bucket;
 pub(crate) mod client;
 pub(crate) mod cluster;
 pub(crate) mod damage;
@@ -12,7 +13,6 @@ pub(crate) mod far_server;
 pub(crate) mod fetched;
 pub(crate) mod java;
 pub(crate) mod kafka;
-pub(crate) mod minio;
 pub(crate) mod needs;
 pub(crate) mod network;
 pub(crate) mod process;

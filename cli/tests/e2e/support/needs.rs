@@ -9,7 +9,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 use std::{env, thread};
 
-use super::minio;
+use super::bucket::server::minio_program;
 use super::process::available;
 
 const LIST: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/skipped.tsv");
@@ -48,7 +48,7 @@ impl Need {
             Self::Go => go_minor().is_some_and(|minor| minor >= 24),
             Self::Java => ["java", "javac", "mvn"].iter().all(|it| available(it, "-version")),
             Self::Kcat => available("kcat", "-V"),
-            Self::Minio => minio::program().is_some(),
+            Self::Minio => minio_program().is_some(),
             Self::Npm => available("npm", "--version"),
             Self::Promtool => available("promtool", "--version"),
             // Debian's Python cannot make a virtual environment without another package.

@@ -1,24 +1,22 @@
 //! The backup holds the compacted topics that a setting names, and a restore brings them back.
 
-use std::path::Path;
-
 use rdkafka::consumer::{CommitMode, Consumer as _};
 use rdkafka::message::{Message as _, OwnedMessage};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use rdkafka::topic_partition_list::Offset;
 
+use super::any_store::Store;
 use super::restore::{ACLS, BACKUPS, assert_rejected, kinds, position, set_default, tier};
-use super::{PROMPT, odradek, value_at, watermarks};
-use crate::support::broker::{Broker, home};
+use super::{odradek, value_at, watermarks};
+use crate::support::broker::Broker;
 use crate::support::client::{self, LIMIT, Record, create_topic};
 use crate::support::eventually;
 
 const COMPACT: (&str, &str) = ("cleanup.policy", "compact");
 
-fn node_on(store: &Path) -> Broker {
-    let url = format!("odradek.tier.url=file://{}", store.display());
+fn node_on(store: &Store) -> Broker {
     let few = ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"];
-    Broker::own(&[&PROMPT[..], &ACLS, &few, &[BACKUPS, &*url]].concat())
+    store.node(&[&ACLS[..], &few, &[BACKUPS]].concat())
 }
 
 /// Writes records with headers. Every tenth is a tombstone.
@@ -64,8 +62,8 @@ fn transact(address: &str) -> BaseProducer {
 
 #[test]
 fn the_committed_records_come_back_once_although_the_restore_is_interrupted() {
-    let store = home();
-    let [old, new] = [(); 2].map(|()| node_on(store.path()));
+    let store = Store::start();
+    let [old, new] = [(); 2].map(|()| node_on(&store));
     let (from, to) = (old.address(), new.address());
     create_topic(from, "history", 3, &[COMPACT, ("max.message.bytes", "5000")]);
     create_topic(from, "stamped", 1, &[COMPACT, ("message.timestamp.type", "LogAppendTime")]);
@@ -100,8 +98,8 @@ fn the_committed_records_come_back_once_although_the_restore_is_interrupted() {
 
 #[test]
 fn a_topic_that_cannot_be_saved_is_reported_and_keeps_its_earlier_records() {
-    let store = home();
-    let [old, new] = [(); 2].map(|()| node_on(store.path()));
+    let store = Store::start();
+    let [old, new] = [(); 2].map(|()| node_on(&store));
     let from = old.address();
     for topic in ["denied", "grown", "small", "unnamed"] {
         create_topic(from, topic, 1, &[COMPACT]);
@@ -130,8 +128,8 @@ fn a_topic_that_cannot_be_saved_is_reported_and_keeps_its_earlier_records() {
 
 #[test]
 fn a_drill_reads_a_deleted_topic_from_a_backup_that_newer_ones_have_replaced() {
-    let store = home();
-    let [old, new] = [(); 2].map(|()| node_on(store.path()));
+    let store = Store::start();
+    let [old, new] = [(); 2].map(|()| node_on(&store));
     let (from, to) = (old.address(), new.address());
     create_topic(from, "history", 1, &[COMPACT]);
     write(from, "history", 0, 2);
@@ -153,8 +151,8 @@ fn a_drill_reads_a_deleted_topic_from_a_backup_that_newer_ones_have_replaced() {
 
 #[test]
 fn adding_a_topic_to_the_backup_needs_alter_on_the_cluster() {
-    let store = home();
-    let node = node_on(store.path());
+    let store = Store::start();
+    let node = node_on(&store);
     let address = node.address();
     set_default(address, "odradek.tier.backup.topics=[a,b]");
     odradek(address, "acl allow ANONYMOUS all cluster").expect_success();

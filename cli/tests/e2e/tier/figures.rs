@@ -18,11 +18,11 @@ use super::{PROMPT, TIERED, await_offload, borrowed, metric, odradek, settings, 
 use crate::figures::is_wanted;
 use crate::kill_brokers::number;
 use crate::support::broker::{Broker, home};
+use crate::support::bucket::Bucket;
 use crate::support::client::{self, ENDLESS, LIMIT, Producer, Record, create_topic};
 use crate::support::cluster::Cluster;
 use crate::support::eventually;
 use crate::support::far_server::FarServer;
-use crate::support::minio::Minio;
 use crate::support::raw::{self, Bytes};
 
 const PATIENCE: Duration = Duration::from_secs(1_800);
@@ -55,14 +55,13 @@ fn a_replica_joins_a_long_history() {
 
 #[test]
 fn a_store_100_ms_away_is_replayed() {
-    if !is_wanted() || !Minio::is_available() {
+    if !is_wanted() || !Bucket::is_available() {
         return;
     }
-    let minio = Minio::start();
-    let far = FarServer::start(minio.address());
-    let mut settings = settings(&minio, &[]);
-    settings.retain(|it| !it.starts_with("odradek.tier.endpoint"));
-    settings.push(format!("odradek.tier.endpoint=http://{}", far.address));
+    let bucket = Bucket::start();
+    let far = FarServer::start(&bucket.address());
+    let through_proxy = |it: String| it.replace(&bucket.address(), &far.address.to_string());
+    let settings: Vec<_> = settings(&bucket, &[]).into_iter().map(through_proxy).collect();
     let mut broker = Broker::own(&borrowed(&settings));
     // 1 GiB in one partition, and 8 MiB in each of 200.
     for (topic, partitions, each) in [("one", 1, 16_384), ("many", 200, 128)] {
@@ -139,11 +138,11 @@ fn a_broker_with_many_remote_segments_restarts() {
 
 #[test]
 fn a_hundred_partitions_are_restored() {
-    if !is_wanted() || !Minio::is_available() {
+    if !is_wanted() || !Bucket::is_available() {
         return;
     }
-    let (minio, each) = (Minio::start(), 100);
-    let settings = settings(&minio, &[BACKUPS]);
+    let (bucket, each) = (Bucket::start(), 100);
+    let settings = settings(&bucket, &[BACKUPS]);
     let mut old = Broker::own(&borrowed(&settings));
     create_topic(old.address(), "history", 100, &SMALL_SEGMENTS);
     fill_segments(&old, 0..each);

@@ -2,8 +2,9 @@
 
 use std::cell::RefCell;
 
+use super::any_store::Store;
 use super::{
-    PROMPT, TIERED, assert_records, await_offload, fill, local_segments, metric, odradek,
+    PROMPT, TIERED, assert_records, await_offload, borrowed, fill, local_segments, metric, odradek,
     watermarks,
 };
 use crate::support::broker::{Broker, data_of, home};
@@ -15,12 +16,11 @@ use crate::support::small_disk::SmallDisk;
 
 #[test]
 fn uploads_resume_on_a_full_disk() {
-    let (home, store) = (home(), home());
+    let (home, store) = (home(), Store::start());
     let data = data_of(&home);
     std::fs::create_dir(&data).expect("writable");
     let Some(mounted) = SmallDisk::mount(&data, 128) else { return skip_without_root() };
-    let url = format!("odradek.tier.url=file://{}", store.path().display());
-    let broker = Broker::on(home, &[PROMPT[0], PROMPT[1], &url, "odradek.journal.bytes=4194304"]);
+    let broker = Broker::on(home, &borrowed(&store.settings(&["odradek.journal.bytes=4194304"])));
     // Declared after the broker, so that it is unmounted before the broker's home is removed.
     let disk = mounted;
     let address = broker.address();
@@ -79,8 +79,7 @@ fn a_store_that_rejects_writes_does_not_make_the_metadata_topic_grow() {
 
 #[test]
 fn a_follower_that_has_resigned_on_a_full_disk_deletes_what_its_leader_deletes() {
-    let (store, mounted) = (home(), RefCell::new(None));
-    let url = format!("odradek.tier.url=file://{}", store.path().display());
+    let (store, mounted) = (Store::start(), RefCell::new(None));
     let third_is_small = |number| {
         let home = home();
         if number == 3 {
@@ -89,8 +88,8 @@ fn a_follower_that_has_resigned_on_a_full_disk_deletes_what_its_leader_deletes()
         }
         home
     };
-    let settings = [PROMPT[0], PROMPT[1], &url, "odradek.journal.bytes=4194304"];
-    let cluster = Cluster::on(third_is_small, &settings);
+    let settings = store.settings(&["odradek.journal.bytes=4194304"]);
+    let cluster = Cluster::on(third_is_small, &borrowed(&settings));
     // Declared after the cluster, so that it is unmounted before the broker's home is removed.
     let Some(disk) = mounted.take() else { return skip_without_root() };
     let addresses = cluster.addresses();

@@ -10,6 +10,7 @@ use rdkafka::message::Message;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use tempfile::TempDir;
 
+use super::any_store::on_a_store;
 use super::replay::transact;
 use super::{PROMPT, TIERED, assert_records, await_offload, fill, local_segments, metric, odradek};
 use crate::support::broker::{Broker, home};
@@ -19,7 +20,7 @@ use crate::support::eventually;
 const METADATA: &str = "__remote_log_metadata";
 
 /// A broker with a directory as its store, and that directory.
-pub(super) fn on_a_directory() -> (Broker, TempDir) {
+fn on_a_directory() -> (Broker, TempDir) {
     on_a_directory_with(&[])
 }
 
@@ -37,7 +38,7 @@ pub(super) fn folder_of_history(bucket: &TempDir) -> PathBuf {
 
 #[test]
 fn clients_cannot_create_grow_or_delete_the_metadata_topic_by_accident() {
-    let (broker, _bucket) = on_a_directory_with(&[
+    let (broker, _store) = on_a_store(&[
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "allow.everyone.if.no.acl.found=true",
     ]);
@@ -73,7 +74,7 @@ fn clients_cannot_create_grow_or_delete_the_metadata_topic_by_accident() {
 
 #[test]
 fn uploads_go_on_when_a_low_quota_is_removed() {
-    let (broker, _bucket) = on_a_directory();
+    let (broker, _store) = on_a_store(&[]);
     let address = broker.address();
     let alter = "kafka-configs --entity-type brokers --entity-default --alter";
     let key = "remote.log.manager.copy.max.bytes.per.second";
@@ -87,7 +88,7 @@ fn uploads_go_on_when_a_low_quota_is_removed() {
 
 #[test]
 fn a_lost_transaction_index_is_rebuilt_before_the_upload() {
-    let (mut broker, _bucket) = on_a_directory();
+    let (mut broker, _store) = on_a_store(&[]);
     let address = broker.address().to_owned();
     create_topic(&address, "transfers", 1, &TIERED[1..]);
     let committed = transact(&address, "transfers");
@@ -127,12 +128,12 @@ fn nothing_is_uploaded_to_a_store_that_lacks_the_earlier_segments() {
 
 #[test]
 fn nothing_is_deleted_from_a_store_that_lacks_the_segments_until_the_operator_allows_it() {
-    let (broker, bucket) = on_a_directory();
+    let (broker, store) = on_a_store(&[]);
     let address = broker.address();
     create_topic(address, "history", 1, &TIERED);
     fill(address, "history", 0..250);
     await_offload(&broker, "history");
-    fs::remove_dir_all(folder_of_history(&bucket)).expect("it is there");
+    store.delete_folder("history-");
     odradek(address, "topic alter history --config retention.bytes=1").expect_success();
     let deleted = || metric(&broker, "odradek_tier_deleted_segments_total");
     eventually("the broker names the remedy", LIMIT, || {
@@ -146,7 +147,7 @@ fn nothing_is_deleted_from_a_store_that_lacks_the_segments_until_the_operator_al
 
 #[test]
 fn a_gap_in_what_was_never_uploaded_is_accepted_as_without_tiering() {
-    let (mut broker, _bucket) = on_a_directory();
+    let (mut broker, _store) = on_a_store(&[]);
     create_topic(broker.address(), "history", 1, &[TIERED[0], TIERED[1], TIERED[3]]);
     fill(broker.address(), "history", 0..150);
     eventually("the first segment is uploaded", LIMIT, || {
@@ -201,7 +202,7 @@ fn the_only_replica_repairs_a_damaged_segment_from_the_store_and_discards_nothin
 
 #[test]
 fn a_check_reads_every_segment_of_the_metadata_topic() {
-    let (broker, _bucket) = on_a_directory();
+    let (broker, _store) = on_a_store(&[]);
     let address = broker.address();
     create_topic(address, METADATA, 1, &[("retention.ms", "-1"), ("segment.ms", "1")]);
     create_topic(address, "history", 1, &TIERED);

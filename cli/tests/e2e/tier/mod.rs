@@ -1,5 +1,9 @@
-//! Tiered storage against MinIO, and beside Apache Kafka on a shared directory.
+//! Tiered storage against MinIO and a directory, and beside Apache Kafka on a shared directory.
+//!
+//! `ODRADEK_TEST_STORE=s3|gcs|azure` moves the tests to that store, except those that work on the
+//! directory's files.
 
+mod any_store;
 mod compacted;
 mod failing_store;
 mod figures;
@@ -12,6 +16,7 @@ mod replicas;
 mod restore;
 mod seen;
 mod slips;
+mod stores;
 mod sweeper;
 mod undelete;
 
@@ -27,8 +32,8 @@ use rdkafka::topic_partition_list::Offset;
 
 use crate::admin_port::scrape;
 use crate::support::broker::{Broker, binary};
+use crate::support::bucket::Bucket;
 use crate::support::client::{self, ENDLESS, LIMIT, Record};
-use crate::support::minio::Minio;
 use crate::support::process::Finished;
 use crate::support::{eventually, process};
 
@@ -49,9 +54,9 @@ const TIERED: [(&str, &str); 4] = [
 /// About a hundred records fill a segment.
 const RECORD_BYTES: usize = 10_000;
 
-/// The settings of a node that uses `minio` and deletes a deleted topic's objects at once, and `more`.
-fn settings(minio: &Minio, more: &[&str]) -> Vec<String> {
-    let store = minio.settings().into_iter().map(|(key, value)| format!("{key}={value}"));
+/// The settings of a node that uses `bucket` and deletes a deleted topic's objects at once, and `more`.
+fn settings(bucket: &Bucket, more: &[&str]) -> Vec<String> {
+    let store = bucket.settings().into_iter();
     let own = PROMPT.iter().chain(&["odradek.tier.delete.grace.ms=0"]).chain(more);
     store.chain(own.map(|it| (*it).to_owned())).collect()
 }
@@ -123,8 +128,8 @@ fn await_offload(broker: &Broker, topic: &str) -> i64 {
 }
 
 /// The keys of a topic's objects that end in `suffix`, by offset.
-fn objects(minio: &Minio, topic: &str, suffix: &str) -> Vec<String> {
-    let mut keys = minio.objects();
+fn objects(bucket: &Bucket, topic: &str, suffix: &str) -> Vec<String> {
+    let mut keys = bucket.objects();
     keys.retain(|key| key.starts_with(&format!("{topic}-")) && key.ends_with(suffix));
     keys
 }

@@ -6,13 +6,14 @@ use rdkafka::consumer::Consumer as _;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
+use super::any_store::on_a_store;
 use super::{
     TIERED, assert_records, await_offload, borrowed, fill, objects, odradek, settings, time_at,
     value_at, watermarks,
 };
 use crate::support::broker::Broker;
+use crate::support::bucket::Bucket;
 use crate::support::client::{self, LIMIT, create_topic};
-use crate::support::minio::Minio;
 use crate::support::needs::Need;
 use crate::support::{eventually, process};
 
@@ -25,18 +26,18 @@ pub(super) fn offset_at(addresses: &str, topic: &str, time: i64) -> Offset {
 
 #[test]
 fn records_move_to_the_bucket_and_are_read_by_offset_and_by_time() {
-    if !Minio::is_available() {
+    if !Bucket::is_available() {
         return;
     }
-    let minio = Minio::start();
-    let mut broker = Broker::own(&borrowed(&settings(&minio, &[])));
+    let bucket = Bucket::start();
+    let mut broker = Broker::own(&borrowed(&settings(&bucket, &[])));
     let address = broker.address().to_owned();
     create_topic(&address, "history", 1, &TIERED);
     fill(&address, "history", 0..500);
     let local_start = await_offload(&broker, "history");
-    let segments = objects(&minio, "history", ".log").len();
+    let segments = objects(&bucket, "history", ".log").len();
     assert!(segments >= 4, "{segments} segments");
-    assert_eq!(objects(&minio, "history", "").len(), 3 * segments);
+    assert_eq!(objects(&bucket, "history", "").len(), 3 * segments);
     for restart in [Broker::kill, |broker: &mut Broker| assert!(broker.stop().success())] {
         restart(&mut broker);
         broker.restart();
@@ -64,31 +65,31 @@ fn records_move_to_the_bucket_and_are_read_by_offset_and_by_time() {
     // Retention counts remote bytes, and deletes the oldest objects.
     odradek(&address, "topic alter history --config retention.bytes=2200000").expect_success();
     eventually("retention deletes objects", LIMIT, || {
-        (objects(&minio, "history", "").len() <= 3 * (segments - 2)).then_some(())
+        (objects(&bucket, "history", "").len() <= 3 * (segments - 2)).then_some(())
     });
     let (log_start, _) = watermarks(&address, "history", 0);
     assert!((1..=280).contains(&log_start), "the log starts at {log_start}");
     assert_records(&address, "history", log_start..500);
     odradek(&address, "topic delete history").expect_success();
     eventually("the topic's objects are deleted", LIMIT, || {
-        objects(&minio, "history", "").is_empty().then_some(())
+        objects(&bucket, "history", "").is_empty().then_some(())
     });
 }
 
 #[test]
 fn a_large_segment_is_uploaded_in_parts_and_may_be_compressed() {
-    if !Minio::is_available() {
+    if !Bucket::is_available() {
         return;
     }
-    let minio = Minio::start();
+    let bucket = Bucket::start();
     for (topic, compression) in [("plain", false), ("compressed", true)] {
         let compress = format!("rsm.config.compression.enabled={compression}");
-        let broker = Broker::own(&borrowed(&settings(&minio, &[&compress])));
+        let broker = Broker::own(&borrowed(&settings(&bucket, &[&compress])));
         let configs = [TIERED[0], ("segment.bytes", "10000000"), TIERED[2], TIERED[3]];
         create_topic(broker.address(), topic, 1, &configs);
         fill(broker.address(), topic, 0..1100);
         await_offload(&broker, topic);
-        let stored = minio.get(&objects(&minio, topic, ".log")[0]).len();
+        let stored = bucket.get(&objects(&bucket, topic, ".log")[0]).len();
         assert_eq!(stored > 9_000_000, !compression, "{stored} bytes");
         assert_records(broker.address(), topic, 0..1100);
         assert_records(broker.address(), topic, 900..901);
@@ -117,7 +118,7 @@ pub(super) fn transact(address: &str, topic: &str) -> Vec<Vec<u8>> {
 
 #[test]
 fn aborted_records_stay_hidden_from_consumers_and_queues() {
-    let (broker, _bucket) = super::guards::on_a_directory();
+    let (broker, _store) = on_a_store(&[]);
     let address = broker.address();
     create_topic(address, "transfers", 1, &TIERED);
     let committed = transact(address, "transfers");

@@ -3,15 +3,15 @@
 use rdkafka::admin::{NewTopic, TopicReplication};
 use rdkafka::consumer::Consumer as _;
 
+use super::any_store::Store;
 use super::{
     RECORD_BYTES, TIERED, assert_records, await_offload, borrowed, fill, local_segments, metric,
     odradek, settings,
 };
-use crate::support::broker::home;
+use crate::support::bucket::Bucket;
 use crate::support::client::{self, ENDLESS, LIMIT, Record};
 use crate::support::cluster::Cluster;
 use crate::support::eventually;
-use crate::support::minio::Minio;
 
 pub(super) fn create_on_first(cluster: &Cluster, configs: &[(&str, &str)]) {
     let topic = NewTopic::new("history", 1, TopicReplication::Variable(&[&[1]]));
@@ -21,11 +21,11 @@ pub(super) fn create_on_first(cluster: &Cluster, configs: &[(&str, &str)]) {
 
 #[test]
 fn a_new_or_returning_replica_copies_only_the_tail() {
-    if !Minio::is_available() {
+    if !Bucket::is_available() {
         return;
     }
-    let minio = Minio::start();
-    let mut cluster = Cluster::start(&borrowed(&settings(&minio, &[])));
+    let bucket = Bucket::start();
+    let mut cluster = Cluster::start(&borrowed(&settings(&bucket, &[])));
     let addresses = cluster.addresses();
     create_on_first(&cluster, &TIERED);
     fill(&addresses, "history", 0..400);
@@ -56,10 +56,9 @@ fn a_new_or_returning_replica_copies_only_the_tail() {
 
 #[test]
 fn remote_segments_that_an_unclean_election_has_lost_stay_invisible() {
-    let store = home();
-    let url = format!("odradek.tier.url=file://{}", store.path().display());
+    let store = Store::start();
     let sweeps = "odradek.tier.sweep.interval.ms=500";
-    let mut cluster = Cluster::start(&[&super::PROMPT[..], &[&*url, sweeps]].concat());
+    let mut cluster = Cluster::start(&borrowed(&store.settings(&[sweeps])));
     let addresses = cluster.addresses();
     let topic = NewTopic::new("history", 1, TopicReplication::Variable(&[&[1, 2]]));
     let topic = TIERED.iter().fold(topic, |topic, (key, value)| topic.set(key, value));

@@ -1,23 +1,20 @@
 //! A lost cluster comes back from its store, and neither it nor its copy harms the other.
 
-use std::fs;
-use std::path::Path;
-
 use rdkafka::consumer::{CommitMode, Consumer as _};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use serde_json::Value;
 
+use super::any_store::Store;
 use super::{
-    PROMPT, TIERED, assert_records, await_offload, borrowed, fill, objects, odradek, settings,
-    value_at, watermarks,
+    TIERED, assert_records, await_offload, borrowed, fill, objects, odradek, settings, value_at,
+    watermarks,
 };
-use crate::support::broker::{Broker, home};
+use crate::support::broker::Broker;
+use crate::support::bucket::Bucket;
 use crate::support::client::{self, ENDLESS, LIMIT, Record, create_topic};
 use crate::support::cluster::Cluster;
-use crate::support::directory::contents;
 use crate::support::eventually;
-use crate::support::minio::Minio;
 
 /// With this a cluster counts as stopped after two and a half seconds.
 pub(super) const BACKUPS: &str = "odradek.tier.backup.interval.ms=500";
@@ -100,16 +97,16 @@ fn populate(old: &Broker) -> i64 {
 
 #[test]
 fn a_cluster_whose_disks_were_deleted_is_restored() {
-    if !Minio::is_available() {
+    if !Bucket::is_available() {
         return;
     }
-    let minio = Minio::start();
-    let settings = settings(&minio, &[BACKUPS, "offsets.topic.num.partitions=3"]);
+    let bucket = Bucket::start();
+    let settings = settings(&bucket, &[BACKUPS, "offsets.topic.num.partitions=3"]);
     let mut old = Broker::own(&borrowed(&settings));
     let end = populate(&old);
     let mut new = Cluster::start(&borrowed(&settings));
     let address = &new.addresses();
-    let segments = || [objects(&minio, "history", ""), objects(&minio, "transfers", "")].concat();
+    let segments = || [objects(&bucket, "history", ""), objects(&bucket, "transfers", "")].concat();
     let before = segments();
     assert_rejected(address, "tier restore", "still writes");
     let (is_ok, planned) = tier(address, "restore --dry-run");
@@ -167,23 +164,18 @@ fn a_cluster_whose_disks_were_deleted_is_restored() {
     odradek(address, "tier check").expect_success();
 }
 
-fn node_on(store: &Path) -> Broker {
-    let url = format!("odradek.tier.url=file://{}", store.display());
-    Broker::own(&[&PROMPT[..], &[BACKUPS, &*url]].concat())
-}
-
 #[test]
 fn only_one_of_a_cluster_and_its_copies_changes_the_store() {
-    let store = home();
-    let segments = || contents(store.path()).into_keys().filter(|it| it.ends_with(".log")).count();
-    let mut old = node_on(store.path());
+    let store = Store::start();
+    let segments = || store.objects().into_iter().filter(|it| it.ends_with(".log")).count();
+    let mut old = store.node(&[BACKUPS]);
     let address = &old.address().to_owned();
     create_topic(address, "history", 1, &TIERED);
     fill(address, "history", 0..250);
     let end = await_offload(&old, "history");
     odradek(address, "tier backup").expect_success();
 
-    let drill = node_on(store.path());
+    let drill = store.node(&[BACKUPS]);
     odradek(drill.address(), "tier restore --drill").expect_success();
     assert_records(drill.address(), "history", 0..end);
     assert_rejected(drill.address(), "tier confirm", "a drill cannot be confirmed");
@@ -193,7 +185,7 @@ fn only_one_of_a_cluster_and_its_copies_changes_the_store() {
 
     // The original was only down, and comes back after the restore.
     old.kill();
-    let copy = node_on(store.path());
+    let copy = store.node(&[BACKUPS]);
     odradek(copy.address(), "tier restore").expect_success();
     old.restart();
     fill(address, "history", 250..400);
@@ -207,7 +199,7 @@ fn only_one_of_a_cluster_and_its_copies_changes_the_store() {
     assert_records(address, "history", 0..400);
 
     old.kill();
-    let heir = node_on(store.path());
+    let heir = store.node(&[BACKUPS]);
     odradek(heir.address(), "tier restore").expect_success();
     odradek(heir.address(), "tier confirm").expect_success();
     old.restart();
@@ -217,21 +209,20 @@ fn only_one_of_a_cluster_and_its_copies_changes_the_store() {
 
 #[test]
 fn segments_without_a_backup_are_restored_after_their_last_gap() {
-    let store = home();
-    let old = node_on(store.path());
+    let store = Store::start();
+    let old = store.node(&[BACKUPS]);
     create_topic(old.address(), "history", 1, &TIERED);
     fill(old.address(), "history", 0..450);
     let end = await_offload(&old, "history");
     drop(old);
     // That is what Apache Kafka leaves.
-    fs::remove_dir_all(store.path().join("odradek")).expect("the cluster's own folder");
-    let logs: Vec<_> =
-        contents(store.path()).into_keys().filter(|it| it.ends_with(".log")).collect();
-    fs::remove_file(store.path().join(&logs[1])).expect("the second segment");
+    store.delete_folder("odradek");
+    let logs: Vec<_> = store.objects().into_iter().filter(|it| it.ends_with(".log")).collect();
+    store.delete(&logs[1]);
     let third: i64 =
         logs[2].rsplit('/').next().and_then(|it| it[..20].parse().ok()).expect("an offset");
 
-    let new = node_on(store.path());
+    let new = store.node(&[BACKUPS]);
     let (is_ok, report) = tier(new.address(), "restore");
     assert_eq!((is_ok, kinds(&report)), (false, vec!["damaged_segment", "gap", "no_backup"]));
     assert_eq!(watermarks(new.address(), "history", 0), (third, end));
@@ -243,16 +234,14 @@ fn segments_without_a_backup_are_restored_after_their_last_gap() {
 
 #[test]
 fn users_and_acls_come_back_and_damaged_segments_are_named_and_kept() {
-    let store = home();
-    let url = format!("odradek.tier.url=file://{}", store.path().display());
+    let store = Store::start();
     let more = [
         BACKUPS,
-        &url,
         "odradek.tier.backup.credentials=true",
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users=User:ANONYMOUS",
     ];
-    let [old, new] = [(); 2].map(|()| Broker::own(&[&PROMPT[..], &more].concat()));
+    let [old, new] = [(); 2].map(|()| store.node(&more));
     let users = "kafka-configs --entity-type users";
     for (node, user, bits) in [(&old, "alice", 256), (&old, "bob", 256), (&new, "bob", 512)] {
         let password = format!("--add-config SCRAM-SHA-{bits}=[password=secret]");
@@ -265,10 +254,10 @@ fn users_and_acls_come_back_and_damaged_segments_are_named_and_kept() {
     await_offload(&old, "history");
     odradek(old.address(), "tier backup").expect_success();
     drop(old);
-    let logs = || contents(store.path()).into_keys().filter(|it| it.ends_with(".log"));
+    let logs = || store.objects().into_iter().filter(|it| it.ends_with(".log"));
     let before: Vec<_> = logs().collect();
     let last = before.last().expect("a segment");
-    fs::remove_file(store.path().join(last.replace(".log", ".indexes"))).expect("it is there");
+    store.delete(&last.replace(".log", ".indexes"));
     let end = last.rsplit('/').next().and_then(|it| it[..20].parse().ok()).expect("an offset");
 
     let address = new.address();
@@ -288,14 +277,14 @@ fn users_and_acls_come_back_and_damaged_segments_are_named_and_kept() {
     assert_eq!(kinds(&tier(address, "check --delete-unknown").1), ["unknown_object"; 2]);
     assert_eq!(logs().collect::<Vec<_>>(), before);
     // The manifest stays too, because the operator may find the records again.
-    fs::remove_file(store.path().join(last)).expect("it is there");
+    store.delete(last);
     assert_eq!(kinds(&tier(address, "check --delete-unknown").1), ["unknown_object"]);
 }
 
 #[test]
 fn a_restore_fails_for_missing_records_that_a_limited_retention_would_have_kept() {
-    let store = home();
-    let [old, new] = [(); 2].map(|()| node_on(store.path()));
+    let store = Store::start();
+    let [old, new] = [(); 2].map(|()| store.node(&[BACKUPS]));
     let limits = [("retention.ms", "86400000"), ("retention.bytes", "100000000")];
     create_topic(old.address(), "history", 1, &[&TIERED[..3], &limits].concat());
     fill(old.address(), "history", 0..250);
@@ -303,9 +292,9 @@ fn a_restore_fails_for_missing_records_that_a_limited_retention_would_have_kept(
     odradek(old.address(), "tier backup").expect_success();
     drop(old);
     let is_object = |key: &String| key.starts_with("history-") && key.contains('.');
-    let keys: Vec<_> = contents(store.path()).into_keys().filter(is_object).collect();
+    let keys: Vec<_> = store.objects().into_iter().filter(is_object).collect();
     for (lost, kind) in [(&keys[..3], "later_start"), (&keys[3..], "earlier_end")] {
-        lost.iter().for_each(|key| fs::remove_file(store.path().join(key)).expect("it is there"));
+        lost.iter().for_each(|key| store.delete(key));
         let (is_ok, report) = tier(new.address(), "restore --drill --dry-run");
         assert!(!is_ok && kinds(&report).contains(&kind), "{report}");
     }

@@ -10,6 +10,7 @@ use rdkafka::message::Message as _;
 use rdkafka::topic_partition_list::Offset;
 use wire::primitives::Uuid;
 
+use super::any_store::on_a_store;
 use super::guards::{folder_of_history, on_a_directory_with};
 use super::restore::{BACKUPS, assert_rejected, kinds, tier};
 use super::{
@@ -58,7 +59,7 @@ const SETTINGS: [&str; 3] =
 #[test]
 fn only_a_switch_off_after_a_recovery_gives_remote_records_up() {
     const KEY: &str = "remote.log.delete.on.disable";
-    let (mut broker, _bucket) = on_a_directory_with(&SETTINGS);
+    let (mut broker, _store) = on_a_store(&SETTINGS);
     let address = &broker.address().to_owned();
     create_topic(address, METADATA_TOPIC, 1, &TIERED[3..]);
     lose_tiering(&mut broker, &[(KEY, "true")], |_| ());
@@ -72,7 +73,7 @@ fn only_a_switch_off_after_a_recovery_gives_remote_records_up() {
 
 #[test]
 fn a_topic_that_has_lost_its_tiering_is_served_until_the_operator_gives_its_records_up() {
-    let (mut broker, _bucket) = on_a_directory_with(&SETTINGS);
+    let (mut broker, _store) = on_a_store(&SETTINGS);
     create_topic(broker.address(), "__remote_log_metadata", 1, &[("retention.ms", "-1")]);
     lose_tiering(&mut broker, &[], |broker| {
         create_topic(broker.address(), "later", 1, &TIERED);
@@ -95,7 +96,7 @@ fn a_topic_that_has_lost_its_tiering_is_served_until_the_operator_gives_its_reco
 
 #[test]
 fn lost_remote_metadata_is_rebuilt_from_the_store() {
-    let (mut broker, _bucket) = on_a_directory_with(&SETTINGS);
+    let (mut broker, _store) = on_a_store(&SETTINGS);
     lose_tiering(&mut broker, &[], |_| ());
     let address = broker.address();
     odradek(address, "topic alter history --config remote.storage.enable=true").expect_success();
@@ -248,7 +249,7 @@ fn a_check_keeps_the_duplicate_of_a_damaged_segment() {
 
 #[test]
 fn a_rebuild_records_the_segments_that_match_the_log() {
-    let (mut broker, _bucket) = on_a_directory_with(&[]);
+    let (mut broker, _store) = on_a_store(&[]);
     let address = &broker.address().to_owned();
     create_topic(address, METADATA_TOPIC, 1, &TIERED[3..]);
     create_topic(address, "history", 1, &[TIERED[0], TIERED[1], TIERED[3]]);
@@ -360,7 +361,7 @@ fn retention_makes_room_in_a_store_that_lacks_the_other_brokers_objects() {
 
 #[test]
 fn a_topic_that_only_the_store_has_comes_back_by_its_id_and_keeps_its_objects() {
-    let (mut broker, bucket) = on_a_directory_with(&SETTINGS);
+    let (mut broker, store) = on_a_store(&SETTINGS);
     let (address, mut end) = (&broker.address().to_owned(), 0);
     create_topic(address, METADATA_TOPIC, 1, &TIERED[3..]);
     lose_tiering(&mut broker, &[], |broker| {
@@ -382,8 +383,7 @@ fn a_topic_that_only_the_store_has_comes_back_by_its_id_and_keeps_its_objects() 
     odradek(address, &format!("tier undelete later --id {id}")).expect_success();
     assert_records(address, "later", 0..end);
     assert_rejected(address, &format!("tier purge {id}"), "no deleted topic");
-    let objects = fs::read_dir(bucket.path().join(format!("later-{id}/0")));
-    assert_eq!(objects.expect("it is there").count(), 3);
+    assert_eq!(store.count("later", id), 3);
 }
 
 #[test]
@@ -408,7 +408,7 @@ fn an_unclean_election_of_remote_metadata_names_the_tiered_topics_and_the_remedy
 
 #[test]
 fn a_single_node_rebuilds_a_partition_of_remote_metadata_that_it_has_lost() {
-    let (mut broker, _bucket) = on_a_directory_with(&[]);
+    let (mut broker, _store) = on_a_store(&[]);
     let address = &broker.address().to_owned();
     create_topic(address, METADATA_TOPIC, 1, &TIERED[3..]);
     create_topic(address, "history", 1, &TIERED);
@@ -431,7 +431,7 @@ fn a_single_node_rebuilds_a_partition_of_remote_metadata_that_it_has_lost() {
 
 #[test]
 fn a_rebuild_covers_a_deleted_topic_and_fails_for_a_partition_that_the_store_lacks() {
-    let (mut broker, bucket) = on_a_directory_with(&[]);
+    let (mut broker, store) = on_a_store(&[]);
     let address = &broker.address().to_owned();
     create_topic(address, METADATA_TOPIC, 1, &TIERED[3..]);
     let [end, _] = ["deleted", "history"].map(|topic| {
@@ -441,9 +441,8 @@ fn a_rebuild_covers_a_deleted_topic_and_fails_for_a_partition_that_the_store_lac
     });
     odradek(address, "topic delete deleted").expect_success();
     assert!(broker.stop().success());
-    for lost in [broker.data().join(format!("{METADATA_TOPIC}-0")), folder_of_history(&bucket)] {
-        fs::remove_dir_all(lost).expect("it is there");
-    }
+    fs::remove_dir_all(broker.data().join(format!("{METADATA_TOPIC}-0"))).expect("it is there");
+    store.delete_folder("history-");
     broker.restart();
     await_status(address, &["if its records are lost: odradek tier rebuild"]);
     let (is_ok, report) = tier(address, "rebuild");
@@ -454,18 +453,16 @@ fn a_rebuild_covers_a_deleted_topic_and_fails_for_a_partition_that_the_store_lac
 
 #[test]
 fn a_restarted_broker_keeps_an_older_segment_that_the_store_has_lost() {
-    let (mut broker, bucket) = on_a_directory_with(&[]);
+    let (mut broker, store) = on_a_store(&[]);
     let address = &broker.address().to_owned();
     create_topic(address, "history", 1, &[TIERED[0], TIERED[1], TIERED[3]]);
     fill(address, "history", 0..350);
     await_status(address, &["3 segments uploaded"]);
     assert!(broker.stop().success());
     let second = local_segments(&broker.data(), "history")[1];
-    let objects =
-        fs::read_dir(folder_of_history(&bucket).join("0")).expect("it is there").flatten();
-    let name = format!("{second:020}-");
-    for object in objects.filter(|it| it.file_name().to_string_lossy().starts_with(&name)) {
-        fs::remove_file(object.path()).expect("it is there");
+    let name = format!("/0/{second:020}-");
+    for key in store.objects().iter().filter(|it| it.contains(&name)) {
+        store.delete(key);
     }
     broker.restart();
     odradek(address, "topic alter history --config local.retention.bytes=1").expect_success();

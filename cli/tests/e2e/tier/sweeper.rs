@@ -10,13 +10,13 @@ use wire::primitives::Uuid;
 use super::restore::{BACKUPS, kinds, tier};
 use super::{TIERED, assert_records, await_offload, borrowed, fill, objects, odradek, settings};
 use crate::support::broker::Broker;
+use crate::support::bucket::Bucket;
 use crate::support::client::{self, LIMIT, Record, create_topic};
 use crate::support::eventually;
-use crate::support::minio::Minio;
 
 /// Writes the records of two old segments of a topic that is gone: a deleted one, and an unfinished copy,
 /// which gets an object.
-fn plant_old_segments(address: &str, minio: &Minio) {
+fn plant_old_segments(address: &str, bucket: &Bucket) {
     create_topic(address, METADATA_TOPIC, 2, &[("retention.ms", "-1")]);
     let mut records = Vec::new();
     let deleted =
@@ -39,7 +39,7 @@ fn plant_old_segments(address: &str, minio: &Minio) {
             upload: None,
         };
         if updates.is_empty() {
-            minio.put(&ObjectNames::of_id("", &id, &segment).log, b"half");
+            bucket.put(&ObjectNames::of_id("", &id, &segment).log, b"half");
         }
         records.push(MetadataRecord::Segment { id: id.clone(), segment: segment.clone() });
         records.extend(updates.iter().map(|state| segment.update(&id, *state, 1, 0)));
@@ -55,36 +55,36 @@ fn planted() -> i32 {
 
 #[test]
 fn a_deleted_topic_leaks_no_object_and_a_neighbour_loses_none() {
-    if !Minio::is_available() {
+    if !Bucket::is_available() {
         return;
     }
-    let minio = Minio::start();
-    let settings = settings(&minio, &[BACKUPS, "odradek.tier.sweep.interval.ms=200"]);
+    let bucket = Bucket::start();
+    let settings = settings(&bucket, &[BACKUPS, "odradek.tier.sweep.interval.ms=200"]);
     let [mut broker, neighbour] = [(); 2].map(|()| Broker::own(&borrowed(&settings)));
     let address = &broker.address().to_owned();
-    plant_old_segments(address, &minio);
+    plant_old_segments(address, &bucket);
     for (node, topic) in [(&broker, "deleted"), (&broker, "off"), (&neighbour, "theirs")] {
         create_topic(node.address(), topic, 1, &TIERED);
         fill(node.address(), topic, 0..250);
         await_offload(node, topic);
     }
     // The leader dies before it has deleted anything.
-    minio.pause();
+    bucket.pause();
     odradek(address, "topic delete deleted").expect_success();
     let off = "--config remote.storage.enable=false --config remote.log.delete.on.disable=true";
     odradek(address, &format!("topic alter off {off}")).expect_success();
     broker.kill();
-    minio.resume();
-    assert_eq!(objects(&minio, "deleted", ".log").len(), 2);
+    bucket.resume();
+    assert_eq!(objects(&bucket, "deleted", ".log").len(), 2);
     broker.restart();
     eventually("the sweeper deletes the objects", LIMIT, || {
-        ["deleted", "off"].iter().all(|it| objects(&minio, it, "").is_empty()).then_some(())
+        ["deleted", "off"].iter().all(|it| objects(&bucket, it, "").is_empty()).then_some(())
     });
     // No deletion of this one is recorded.
-    assert_eq!(objects(&minio, "gone", "").len(), 1);
+    assert_eq!(objects(&bucket, "gone", "").len(), 1);
     assert!(odradek(address, "status").expect_success().contains("1 segment of topic gone"));
     odradek(address, "tier purge gone").expect_success();
-    assert_eq!(objects(&minio, "gone", ""), [""; 0]);
+    assert_eq!(objects(&bucket, "gone", ""), [""; 0]);
     let (log_start, _) =
         client::watermarks(&client::consumer(address, &[]), METADATA_TOPIC, planted());
     assert_eq!(
@@ -94,7 +94,7 @@ fn a_deleted_topic_leaks_no_object_and_a_neighbour_loses_none() {
 
     let (is_ok, report) = tier(address, "check --delete-unknown");
     assert_eq!((is_ok, kinds(&report)), (true, vec!["other_cluster"]));
-    assert_eq!(objects(&minio, "theirs", "").len(), 6);
+    assert_eq!(objects(&bucket, "theirs", "").len(), 6);
     assert_records(neighbour.address(), "theirs", 0..250);
     assert_eq!(kinds(&tier(neighbour.address(), "status").1), ["other_cluster"]);
     assert!(neighbour.log().contains("uses the same store and prefix"));
@@ -102,15 +102,15 @@ fn a_deleted_topic_leaks_no_object_and_a_neighbour_loses_none() {
 
 #[test]
 fn a_check_finds_missing_and_unknown_objects() {
-    if !Minio::is_available() {
+    if !Bucket::is_available() {
         return;
     }
-    let minio = Minio::start();
+    let bucket = Bucket::start();
     let authorizer = [
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "allow.everyone.if.no.acl.found=true",
     ];
-    let broker = Broker::own(&borrowed(&settings(&minio, &authorizer)));
+    let broker = Broker::own(&borrowed(&settings(&bucket, &authorizer)));
     let address = broker.address();
     create_topic(address, "history", 1, &TIERED);
     fill(address, "history", 0..350);
@@ -125,13 +125,13 @@ fn a_check_finds_missing_and_unknown_objects() {
         "{status}"
     );
 
-    let logs = objects(&minio, "history", ".log");
+    let logs = objects(&bucket, "history", ".log");
     let stray = format!("{}{}.log", &logs[0][..logs[0].len() - 26], Uuid([5; 16]));
     let foreign = format!("other-{}/0/{:020}-{}.log", Uuid([6; 16]), 0, Uuid([7; 16]));
     for key in [&stray, &foreign, "notes.txt", &logs[2]] {
-        minio.put(key, b"some bytes");
+        bucket.put(key, b"some bytes");
     }
-    minio.delete(&logs[1]);
+    bucket.delete(&logs[1]);
     let (is_ok, report) = tier(address, "check");
     let found =
         ["foreign_objects", "missing_object", "unknown_object", "unknown_topic", "wrong_size"];
@@ -140,7 +140,7 @@ fn a_check_finds_missing_and_unknown_objects() {
         [&logs[1], &logs[2], &stray].iter().all(|key| report.to_string().contains(*key)),
         "{report}"
     );
-    let listed = || minio.objects().into_iter().filter(|it| !it.starts_with("odradek/"));
+    let listed = || bucket.objects().into_iter().filter(|it| !it.starts_with("odradek/"));
     let others: Vec<_> = listed().filter(|it| *it != stray).collect();
     assert!(kinds(&tier(address, "check --delete-unknown").1).contains(&"deleted_object"));
     assert_eq!(listed().collect::<Vec<_>>(), others);

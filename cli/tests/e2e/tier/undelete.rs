@@ -1,14 +1,14 @@
 //! A deleted topic comes back from the store, while its cluster runs.
 
-use std::path::Path;
 use std::thread;
 
 use rdkafka::topic_partition_list::Offset;
 
-use super::guards::on_a_directory_with;
+use super::any_store::{Store, on_a_store};
 use super::restore::{ACLS, assert_rejected, kinds, set_default, tier, write_transactions};
-use super::{PROMPT, TIERED, assert_records, await_offload, fill, odradek, value_at, watermarks};
-use crate::support::broker::{Broker, home};
+use super::{TIERED, assert_records, await_offload, borrowed, fill, odradek, value_at, watermarks};
+use crate::support::broker::Broker;
+use crate::support::bucket::Kind;
 use crate::support::client::{self, ENDLESS, LIMIT, Record, create_topic};
 use crate::support::cluster::Cluster;
 use crate::support::eventually;
@@ -36,15 +36,13 @@ fn listed_id(address: &str, text: &str) -> String {
     })
 }
 
-/// The number of objects of a topic's first partition.
-fn stored(store: &Path, topic: &str, id: &str) -> usize {
-    store.join(format!("{topic}-{id}/0")).read_dir().map_or(0, Iterator::count)
-}
-
 #[test]
 fn one_of_two_namesakes_comes_back_with_its_configs_and_for_no_new_reader() {
-    let parts = "rsm.config.storage.s3.multipart.upload.part.size=400000";
-    let (broker, store) = on_a_directory_with(&[SWEEPS, parts, ACLS[0], ACLS[1]]);
+    // These two take no smaller parts. A test in `stores` copies a segment that has several.
+    let bytes =
+        if matches!(Kind::chosen(), Some(Kind::S3 | Kind::Gcs)) { 5 << 20 } else { 400_000 };
+    let parts = format!("rsm.config.storage.s3.multipart.upload.part.size={bytes}");
+    let (broker, store) = on_a_store(&[SWEEPS, &parts, ACLS[0], ACLS[1]]);
     let address = broker.address();
     let end = deleted(&broker, "history", 250);
     let id = listed_id(address, "odradek tier undelete history --id");
@@ -72,7 +70,7 @@ fn one_of_two_namesakes_comes_back_with_its_configs_and_for_no_new_reader() {
     assert_eq!(report["topics"], planned["topics"]);
     assert_eq!(report["counts"]["lost_records"], 250 - end);
     odradek(address, &format!("tier purge {id}")).expect_success();
-    assert_eq!(stored(store.path(), "history", &id), 0);
+    assert_eq!(store.count("history", &id), 0);
     assert_eq!([0, 1].map(|it| watermarks(address, "back", it)), [(0, end), (0, 0)]);
     let configs = odradek(address, "kafka-configs --topic back --describe").expect_success();
     assert!(
@@ -88,7 +86,7 @@ fn one_of_two_namesakes_comes_back_with_its_configs_and_for_no_new_reader() {
 #[test]
 fn an_interrupted_undelete_outlasts_the_grace_period_and_is_finished_by_a_repetition() {
     const RATE: &str = "remote.log.manager.copy.max.bytes.per.second";
-    let (mut broker, store) = on_a_directory_with(&[SWEEPS]);
+    let (mut broker, store) = on_a_store(&[SWEEPS]);
     let address = &broker.address().to_owned();
     let [end, _] = ["history", "other"].map(|it| deleted(&broker, it, 250));
     let [id, other] = ["history", "other"].map(|it| listed_id(address, &format!("topic {it}")));
@@ -102,9 +100,9 @@ fn an_interrupted_undelete_outlasts_the_grace_period_and_is_finished_by_a_repeti
     broker.restart();
     set_default(address, "odradek.tier.delete.grace.ms=0");
     eventually("the other topic's segments go", LIMIT, || {
-        (stored(store.path(), "other", &other) == 0).then_some(())
+        (store.count("other", &other) == 0).then_some(())
     });
-    assert_eq!(stored(store.path(), "history", &id), 6);
+    assert_eq!(store.count("history", &id), 6);
     thread::scope(|scope| {
         let second = scope.spawn(undelete);
         listed_id(address, "4 segments of topic back for an undelete");
@@ -121,10 +119,9 @@ fn an_interrupted_undelete_outlasts_the_grace_period_and_is_finished_by_a_repeti
 
 #[test]
 fn a_topic_comes_back_under_its_name_although_a_broker_has_missed_its_deletion() {
-    let store = home();
-    let url = format!("odradek.tier.url=file://{}", store.path().display());
+    let store = Store::start();
     let few = "transaction.state.log.num.partitions=1";
-    let mut cluster = Cluster::start(&[PROMPT[0], PROMPT[1], few, &url]);
+    let mut cluster = Cluster::start(&borrowed(&store.settings(&[few])));
     cluster.create_topic("transfers", 1, &TIERED);
     let address = &cluster.brokers[1].address().to_owned();
     write_transactions(address, "transfers");
