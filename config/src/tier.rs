@@ -141,9 +141,7 @@ impl Service {
         let properties = || crate::properties::parse(content).or(Err("it is no properties file"));
         match self {
             Self::S3(_) => s3::credentials_in(&properties()?),
-            Self::Gcs => {
-                Ok(Credentials::Json(String::from_utf8_lossy(content).into_owned().into()))
-            }
+            Self::Gcs => Ok(Credentials::Json(crate::text::decode_or_latin1(content).into())),
             Self::Azure { .. } => azure::credentials_in(&properties()?),
         }
     }

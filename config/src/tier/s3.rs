@@ -9,10 +9,6 @@ use crate::secret::Secret;
 
 pub(super) fn read(bucket: &str, reader: &Reader<'_>) -> Result<CloudConfig, Fault> {
     let Reader { settings, layers, .. } = *reader;
-    reader.reject_unknown(
-        |key| key.split('.').any(|word| matches!(word, "sse" | "kms" | "encryption")),
-        "name the store's key in odradek.tier.encryption.key",
-    )?;
     let (key, region) = match (&*settings.region, &*settings.s3_region) {
         ("", "") => (URL, "us-east-1"),
         ("", region) => ("rsm.config.storage.s3.region", region),

@@ -1,7 +1,7 @@
 //! The settings for Google and Azure, files with credentials, and encryption.
 
 use super::{BACKEND, KEYS, PLUG_IN, S3, load, tier};
-use crate::tier::{Credentials, StoreConfig};
+use crate::tier::{Credentials, Service, StoreConfig};
 
 const R: &str = "rsm.config.storage";
 const GCS: &str = "odradek.tier.url=gs://b";
@@ -65,6 +65,18 @@ fn the_environment_counts_only_if_it_is_named() {
 }
 
 #[test]
+fn an_unknown_key_for_s3_does_not_prevent_the_start() {
+    let known = format!("{S3} {KEYS}");
+    assert_eq!(tier(&format!("{known} {R}.s3.sse.kms.key.id=k")), tier(&known));
+}
+
+#[test]
+fn googles_file_may_have_a_byte_order_mark() {
+    let found = Service::Gcs.credentials_in(b"\xef\xbb\xbf{}");
+    assert_eq!(found, Ok(Credentials::Json("{}".to_owned().into())));
+}
+
+#[test]
 fn mistakes_are_named_without_secrets() {
     for (settings, why) in [
         (format!("{GCS} {R}.gcs.credentials.default=true"), "does not search"),
@@ -79,7 +91,6 @@ fn mistakes_are_named_without_secrets() {
         (format!("{STRING}=AccountKey=zebra"), "account's name"),
         (format!("{STRING}=UseDevelopmentStorage=true"), "BlobEndpoint"),
         (format!("{S3} {KEYS} {FILE}"), "remove one"),
-        (format!("{S3} {KEYS} {R}.s3.sse.kms.key.id=k"), "odradek.tier.encryption.key"),
         ("odradek.tier.url=file:///d odradek.tier.encryption.key=k".to_owned(), "cannot encrypt"),
     ] {
         let error = load(&settings).expect_err(&settings);

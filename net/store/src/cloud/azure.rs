@@ -127,8 +127,12 @@ fn identity(credentials: &Credentials, guard: &Guard) -> Result<Identity, &'stat
         }
         Credentials::SasToken(token) => {
             let pairs = split_sas(token.reveal()).unwrap_or_default();
+            // `az` prints a token in quotes.
+            if token.reveal().contains(['"', '\'']) {
+                return Err("Azure's SAS token must not be in quotes");
+            }
             let is_url = pairs.iter().any(|(name, _)| name.contains('?'));
-            if is_url || pairs.iter().all(|(name, _)| name != "sig") {
+            if is_url || pairs.iter().all(|(name, value)| name != "sig" || value.is_empty()) {
                 return Err(
                     "Azure's SAS token must be only the query of a URL, with its signature",
                 );

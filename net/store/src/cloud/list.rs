@@ -94,6 +94,11 @@ impl Pager {
             let mut objects = Vec::new();
             for found in page.result.objects {
                 let key = found.location.to_string();
+                // A console's folder `a/` follows `a-b`, but the library drops its slash.
+                let is_folder = found.size == 0 && key < previous && format!("{key}/") > previous;
+                if is_folder && !self.trusts_start {
+                    continue;
+                }
                 if skips_to.is_some() && key < previous {
                     let why = "the server does not sort its keys, so a listing cannot continue";
                     return Err(Failure::new(StoreErrorKind::Other, why));

@@ -53,6 +53,8 @@ fn malformed_credentials_are_named_and_not_shown() {
         (google(), json(key), "no RSA key"),
         (azure(), Credentials::AccountKey("hush!".to_owned().into()), "no Base64"),
         (azure(), Credentials::SasToken("hush".to_owned().into()), "signature"),
+        (azure(), Credentials::SasToken("sv=hush&sig=".to_owned().into()), "signature"),
+        (azure(), Credentials::SasToken(r#""sv=1&sig=hush""#.to_owned().into()), "quotes"),
         (azure(), Credentials::Anonymous, "another kind"),
         (amazon(), Credentials::Anonymous, "another kind"),
     ] {

@@ -121,6 +121,13 @@ async fn azure_lists_the_key_that_equals_the_prefix() {
 }
 
 #[tokio::test]
+async fn a_folder_does_not_break_the_order_of_a_listing() {
+    let page = blobs("t-1/a t/ u", "").replace("Length>1<", "Length>0<");
+    let cloud = Script::new(&[(200, page.as_str())]).open(&azure());
+    assert_eq!(listed(&cloud, "", Some("a")).await, "t-1/a u");
+}
+
+#[tokio::test]
 async fn a_listing_that_may_lack_keys_fails() {
     let cut = "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>";
     let unsorted = blobs("c a", "");
