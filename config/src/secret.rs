@@ -115,7 +115,7 @@ fn end_of_name(text: &str) -> Option<usize> {
 }
 
 /// The suffixes of secret keys, for both brokers and clients.
-const NAMES: [&str; 21] = [
+const NAMES: [&str; 22] = [
     "password",
     "passphrase",
     "jaas.config",
@@ -137,6 +137,8 @@ const NAMES: [&str; 21] = [
     "sas.token",
     "connection.string",
     "credentials.json",
+    // Begins a key in PEM, which people paste where the name of its file belongs.
+    "private key-----",
 ];
 
 #[cfg(test)]
@@ -158,6 +160,7 @@ mod tests {
         for (text, why) in [
             ("ssl.keystore.password=zebra7 # old", ":1: ssl.keystore.password = [hidden]: a comm"),
             ("ssl.keystore.pasword=zebra7 # old", ":1: ssl.keystore.pasword = [hidden]: a comment"),
+            ("odradek.tier.credentials=-----BEGIN PRIVATE KEY-----zebra7", "must be one of"),
             ("ssl.keystore.passwordzebra7", "did you mean ssl.keystore.password?"),
             ("ssl.keystore.password=\nzebra7", ":2: this line (not shown"),
             ("ssl.keystore.password=\nzebra7 a # b", ":2: this line (not shown"),

@@ -84,8 +84,10 @@ fn with_json(
     builder: GoogleCloudStorageBuilder,
     json: &str,
 ) -> Result<GoogleCloudStorageBuilder, &'static str> {
-    let json: Value =
-        serde_json::from_slice(json.as_bytes()).map_err(|_| "Google's credentials are no JSON")?;
+    let parse = |text: &str| serde_json::from_slice::<Value>(text.as_bytes());
+    // A properties file turns each `\n` in the private key into a line end.
+    let json = parse(json).or_else(|_| parse(&json.trim().replace('\n', "\\n")));
+    let json = json.map_err(|_| "Google's credentials are no JSON")?;
     if let Some(token) = access_token(&json) {
         return Ok(builder.with_bearer_token(token));
     }

@@ -77,7 +77,9 @@ impl Cloud {
         let guard = Guard { endpoint: route(&config.endpoint, true)?, source, explain };
         let (client, file) = match credentials {
             Credentials::File(path) => {
-                let wrong = |why: String| format!("{UNUSABLE}: {}: {why}", path.display());
+                let name = path.to_string_lossy();
+                let name = if name.contains(['{', '=', '\n']) { NO_PATH } else { &*name };
+                let wrong = |why: String| format!("{UNUSABLE}: {name}: {why}");
                 let content = file::read_now(path).map_err(wrong)?;
                 let client = connect_with(config, &content, guard.clone()).map_err(wrong)?;
                 let needs_line_end = config.service != Service::Gcs && content.ends_with(b"\n");
@@ -220,5 +222,6 @@ fn payload(body: Vec<Slice>) -> PutPayload {
 
 /// The engine records an id for each upload, and Azure has none.
 const AZURE_UPLOAD: &str = "blocks";
+const NO_PATH: &str = "its path, which looks like its content and is not shown";
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 const UNUSABLE: &str = "the file with the object store's credentials cannot be used";

@@ -51,6 +51,8 @@ fn malformed_credentials_are_named_and_not_shown() {
         (google(), json("hush"), "no JSON"),
         (google(), json(r#"{"refresh_token":"hush"}"#), "authorized_user"),
         (google(), json(key), "no RSA key"),
+        (google(), json(&key.replace("hush", "hush\n")), "no RSA key"),
+        (google(), Credentials::File(key.into()), "not shown"),
         (azure(), Credentials::AccountKey("hush!".to_owned().into()), "no Base64"),
         (azure(), Credentials::SasToken("hush".to_owned().into()), "signature"),
         (azure(), Credentials::SasToken("sv=hush&sig=".to_owned().into()), "signature"),
