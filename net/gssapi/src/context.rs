@@ -4,6 +4,7 @@ use std::ffi::{CStr, CString, OsStr, c_int};
 use std::os::unix::ffi::OsStrExt;
 use std::ptr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::error::Error;
 use crate::ffi::{Handle, Input, Library, Oid, OidSet, Output, Store};
@@ -15,8 +16,10 @@ struct Owned {
     handle: Handle,
 }
 
-// SAFETY: the library lets any thread use an object, one at a time. `Owned` is not `Sync`.
+// SAFETY: the library lets any thread use an object, one at a time.
 unsafe impl Send for Owned {}
+// SAFETY: the library locks names and credentials while it uses them, and every use of a context takes `&mut`.
+unsafe impl Sync for Owned {}
 
 impl Owned {
     fn null(library: &Arc<Library>) -> Self {
@@ -155,12 +158,25 @@ impl Context {
     /// Makes a token for a service, which must then prove itself. Waits for the KDC unless the ticket is cached.
     pub fn initiate(tickets: &Credentials, service: &Name) -> Result<(Self, Vec<u8>), Error> {
         let mut context = Self(Owned::null(&tickets.0.library));
-        let (major, minor, token) = context.step(tickets, service, &[]);
+        let (major, minor, token) = context.step(tickets, service, MUTUAL | INTEGRITY, &[]);
         context.0.library.check(major & !CONTINUE_NEEDED, minor)?;
         Ok((context, token))
     }
 
-    /// Checks the service's proof. Does no I/O.
+    /// Gets the ticket for a service into the cache, and returns how long it is valid. Waits for the KDC.
+    pub fn fetch_ticket(tickets: &Credentials, service: &Name) -> Result<Duration, Error> {
+        let (mut context, mut seconds) = (Self(Owned::null(&tickets.0.library)), 0);
+        // Only a complete context has a lifetime, so this one requests no proof.
+        let (major, minor, _) = context.step(tickets, service, INTEGRITY, &[]);
+        let (library, mut status) = (&context.0.library, 0);
+        library.check(major, minor)?;
+        // SAFETY: the handle is a context.
+        let major =
+            unsafe { (library.gss_context_time)(&mut status, context.0.handle, &mut seconds) };
+        library.check(major, status).map(|()| Duration::from_secs(seconds.into()))
+    }
+
+    /// Checks the service's proof. Reads `krb5.conf`, as does dropping a name or credentials.
     pub fn confirm(
         &mut self,
         tickets: &Credentials,
@@ -171,11 +187,17 @@ impl Context {
         if self.0.handle.is_null() {
             return Err(Error::new("the login has failed before"));
         }
-        let (major, minor, _) = self.step(tickets, service, proof);
+        let (major, minor, _) = self.step(tickets, service, MUTUAL | INTEGRITY, proof);
         self.0.library.check(major, minor)
     }
 
-    fn step(&mut self, tickets: &Credentials, service: &Name, input: &[u8]) -> (u32, u32, Vec<u8>) {
+    fn step(
+        &mut self,
+        tickets: &Credentials,
+        service: &Name,
+        flags: u32,
+        input: &[u8],
+    ) -> (u32, u32, Vec<u8>) {
         let (library, mut minor, mut token) = (&self.0.library, 0, Output::EMPTY);
         // SAFETY: each handle is of its kind, and the context's is null or from an earlier step.
         let major = unsafe {
@@ -185,7 +207,7 @@ impl Context {
                 &mut self.0.handle,
                 service.0.handle,
                 Oid::KERBEROS,
-                MUTUAL | INTEGRITY,
+                flags,
                 0,
                 None,
                 &Input::of(input),

@@ -43,7 +43,11 @@ impl Library {
             return Ok(());
         }
         let mut error = Error { minor, text: self.describe(minor, MINOR) };
-        if error.kerberos_code().is_none() && error.os_code().is_none() && major != FAILURE {
+        if minor == 0
+            || error.kerberos_code().is_none()
+                && error.os_code().is_none()
+                && ![FAILURE, NO_CREDENTIALS].contains(&major)
+        {
             error.text = self.describe(major, MAJOR);
         }
         Err(error)
@@ -63,8 +67,9 @@ impl Library {
 }
 
 const KERBEROS_ERRORS: i32 = -1_765_328_384;
-/// The major status that only refers to the minor one.
+// The major statuses that say less than their minor one.
 const FAILURE: u32 = 13 << 16;
+const NO_CREDENTIALS: u32 = 7 << 16;
 const MAJOR: c_int = 1;
 const MINOR: c_int = 2;
 const TEXT_LEN_MAX: usize = 600;

@@ -92,6 +92,7 @@ functions! {
         Unused<'_>, Unused<'_>, Unused<'_>
     ) -> u32;
     gss_delete_sec_context(&mut u32, &mut Handle, Unused<'_>) -> u32;
+    gss_context_time(&mut u32, Handle, &mut u32) -> u32;
     gss_wrap(&mut u32, Handle, c_int, u32, &Input<'_>, Unused<'_>, &mut Output) -> u32;
     gss_unwrap(&mut u32, Handle, &Input<'_>, &mut Output, Unused<'_>, Unused<'_>) -> u32;
     gss_display_status(&mut u32, u32, c_int, &Oid, &mut u32, &mut Output) -> u32;

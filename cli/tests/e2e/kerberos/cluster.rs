@@ -1,6 +1,7 @@
 //! Three nodes whose brokers and controllers log in to each other with Kerberos.
 
 use std::thread;
+use std::time::Duration;
 
 use tempfile::TempDir;
 
@@ -101,6 +102,36 @@ fn nodes_and_clients_with_tickets_go_on_while_the_kdc_hangs_or_is_down() {
     go_on(&kdc, "down");
     load.finish();
     verify(&open, "kept", &load);
+}
+
+#[test]
+fn tickets_serve_while_their_renewal_hangs_and_are_replaced_before_they_expire() {
+    if is_left_to_slow_run() {
+        return;
+    }
+    let Some(mut kdc) = Kdc::start(&[]) else { return };
+    let (ports, half_life) = (Ports::new(), Duration::from_secs(60));
+    kdc.limit_tickets(SERVICE, 2 * half_life.as_secs());
+    let nodes = together(|at| ports.start(&kdc, at, home(), &["connections.max.reauth.ms=3000"]));
+    let write = |topic: &str| {
+        let open = ports.open_servers();
+        create(&open, topic, 3);
+        let mut load = Load::new(&open, topic, "16384");
+        longest_silence(&mut load, 100);
+        load.finish();
+        in_sync(&open, topic, 3);
+    };
+    let failed_logins = || nodes.each_ref().map(|it| it.log().matches("cannot log in at").count());
+    write("first");
+    let before = failed_logins();
+    kdc.hang();
+    thread::sleep(half_life);
+    write("hanging");
+    kdc.kill();
+    kdc.restart();
+    thread::sleep(half_life);
+    write("renewed");
+    assert_eq!(failed_logins(), before);
 }
 
 #[test]

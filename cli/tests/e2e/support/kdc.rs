@@ -85,6 +85,11 @@ impl Kdc {
         fs::rename(new, self.keytab(principal)).expect("a new keytab");
     }
 
+    /// Shortens the lifetime of the tickets that a principal gets from now on.
+    pub(crate) fn limit_tickets(&self, principal: &str, seconds: u64) {
+        self.administer(&["modprinc", "-maxlife", &format!("{seconds}sec")], principal);
+    }
+
     /// Fills a user's ticket cache anew, also with a ticket for [`SERVICE`].
     pub(crate) fn kinit(&self, user: &str) {
         self.run(user, "kinit", &["-k", "-t", &self.keytab(user), user]);

@@ -89,7 +89,7 @@ impl BlockingPool {
         self.pool.run(|| fenced_call(call)).await.map_err(|panicked| panicked.to_string())
     }
 
-    /// Makes a call that nobody waits for. It is not subject to the limit, so it must be rare.
+    /// Makes a call that nobody waits for. It is not subject to the limit, so the caller needs its own.
     pub fn detach(&self, call: impl FnOnce() + Send + 'static) {
         self.pool.run(|| fenced_call(call)).detach();
     }

@@ -13,7 +13,7 @@ use security::tls::rustls::pki_types::CertificateDer;
 use security::tls::{Certificate, ClientAuth, PrincipalRules, ServerOptions, describe};
 
 use super::expiry::{Expiry, unix_seconds};
-use super::kerberos::OwnTickets;
+use super::own_tickets::OwnTickets;
 
 /// TLS on one listener; all cores share it.
 #[derive(Debug)]

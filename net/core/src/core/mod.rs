@@ -16,6 +16,7 @@ pub mod kerberos;
 pub mod log_limit;
 pub mod metrics;
 pub mod node;
+pub(crate) mod own_tickets;
 pub mod partitions;
 pub mod probes;
 pub mod quotas;

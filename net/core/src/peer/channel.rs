@@ -404,11 +404,7 @@ impl Channel {
 }
 
 /// The output of `task`; `None` if it times out.
-pub(super) async fn within<T>(
-    rt: &Rt,
-    timeout: Duration,
-    task: impl Future<Output = T>,
-) -> Option<T> {
+async fn within<T>(rt: &Rt, timeout: Duration, task: impl Future<Output = T>) -> Option<T> {
     match select(pin!(task), pin!(rt.sleep(timeout))).await {
         Either::Left((outcome, _)) => Some(outcome),
         Either::Right(_) => None,

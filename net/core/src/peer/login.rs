@@ -10,7 +10,6 @@ use wire::error_code::ErrorCode;
 use wire::msg::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use wire::msg::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 
-use super::channel::within;
 use super::{Channel, PeerError};
 
 /// The state of a connection's SASL session.
@@ -45,10 +44,26 @@ impl Channel {
         let Some(tickets) = &self.options.way.tickets else {
             return Exchange::begin(login, host).map_err(|error| error.to_string());
         };
-        let late = || format!("no Kerberos ticket for {host} within {TICKET:?}; check the KDC");
-        let begun =
-            within(&self.rt, TICKET, tickets.begin(&self.rt, host)).await.ok_or_else(late)?;
-        begun.map(|(initiator, token)| (Exchange::Kerberos(initiator), token))
+        let (initiator, token) = tickets.begin(&self.rt, host).await?;
+        Ok((Exchange::Kerberos(initiator), token))
+    }
+
+    /// The exchange and its next message.
+    async fn step<'a>(
+        &self,
+        exchange: Exchange<'a>,
+        response: &[u8],
+    ) -> Result<(Exchange<'a>, Option<Vec<u8>>), String> {
+        match (exchange, &self.options.way.tickets) {
+            (Exchange::Kerberos(initiator), Some(tickets)) => {
+                let (initiator, next) = tickets.step(initiator, response).await?;
+                Ok((Exchange::Kerberos(initiator), next))
+            }
+            (mut exchange, _) => {
+                let next = exchange.answer(response).map_err(|error| error.to_string())?;
+                Ok((exchange, next))
+            }
+        }
     }
 
     /// Logs in with the present credentials, if the listener needs any.
@@ -81,9 +96,7 @@ impl Channel {
                     ));
                 }
                 lifetime_ms = step.session_lifetime_ms;
-                next = exchange
-                    .answer(step.auth_bytes)
-                    .map_err(|error| rejected(error.to_string()))?;
+                (exchange, next) = self.step(exchange, step.auth_bytes).await.map_err(rejected)?;
             }
             self.login.set(match u64::try_from(lifetime_ms) {
                 Ok(ms @ 1..) => Login::Limited {
@@ -100,9 +113,6 @@ impl Channel {
 
 /// Timeout of each round trip of a login.
 const LOGIN_STEP: Duration = Duration::from_secs(10);
-/// Timeout for a Kerberos ticket. It is short, so that the log blames the KDC and not the other node. A ticket
-/// that comes later serves the next attempt.
-const TICKET: Duration = Duration::from_millis(1500);
 /// The percentage of a session's lifetime after which it is renewed. The remainder leaves time for the last
 /// request to arrive.
 const RENEWAL_PERCENT: u32 = 80;

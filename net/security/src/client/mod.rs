@@ -24,7 +24,7 @@ pub use self::options::{Options, OptionsError, PASSWORD};
 pub use self::stores::{load_identity, load_trusted, trust_warnings};
 pub use self::stream::{ClientStream, TlsStream};
 pub use self::tls::{ClientOptions, ClientTlsError, server_name};
-use crate::kerberos::{Initiator, check_login};
+use crate::kerberos::{Initiator, Ticket, check_login};
 use crate::oauth::Bearer;
 use crate::scram::{Hash, ScramClient};
 
@@ -94,7 +94,8 @@ impl<'a> Exchange<'a> {
     /// If Kerberos gets no ticket.
     pub fn begin(login: &'a ClientLogin, host: &str) -> Result<(Self, Vec<u8>), LoginError> {
         let Some(kerberos) = &login.kerberos else { return Ok(Self::with_secret(login)) };
-        let (initiator, token) = Initiator::begin(kerberos, host).map_err(LoginError)?;
+        let ticket = Ticket::cached(kerberos, host).map_err(LoginError)?;
+        let (initiator, token) = Initiator::begin(Arc::new(ticket)).map_err(LoginError)?;
         Ok((Self::Kerberos(initiator), token))
     }
 

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use config::kerberos::KerberosListener;
 use gssapi::{Context, Credentials, Library, Usage};
 
+use super::rules::KEY as RULES;
 use super::{
-    NO_PROTECTION, NameRules, ReplayCache, causes, check_keytab, check_protection, located,
+    NO_PROTECTION, NameRules, ReplayCache, causes, check_keytab, check_protection, load_library,
+    located,
 };
 
 /// Checks the tickets of one listener's clients. It never needs the KDC.
@@ -52,13 +54,22 @@ impl Acceptor {
     /// # Errors
     /// If the library, the principal's key or a rule cannot be used.
     pub fn load(settings: &KerberosListener) -> Result<Self, String> {
-        let (rules, library) = (NameRules::read(&settings.rules)?, Library::load()?);
+        let (rules, library) = (NameRules::read(&settings.rules)?, load_library()?);
         check_keytab(&library, &settings.keytab, &settings.principal)?;
         let default_realm = library.default_realm().unwrap_or_default();
+        if default_realm.is_empty() && settings.rules == ["DEFAULT"] {
+            return Err(format!(
+                "krb5.conf has no default_realm, so the rule DEFAULT admits nobody; set it, or {RULES}"
+            ));
+        }
+        if settings.rules.is_empty() {
+            return Err(format!("{RULES} is empty, which admits nobody; set it to DEFAULT"));
+        }
         Ok(Self { library, settings: settings.clone(), rules, default_realm })
     }
 
     /// Checks a client's first message against the keytab as it is now, and also returns the response. Blocks.
+    /// `stored_rules` are those in the metadata, which replace the static ones.
     ///
     /// # Errors
     /// If the ticket is not valid, or no rule gives its principal a name.
@@ -66,6 +77,7 @@ impl Acceptor {
         &self,
         token: &[u8],
         replays: &ReplayCache,
+        stored_rules: Option<&[String]>,
     ) -> Result<(Accepted, Vec<u8>), Rejection> {
         let KerberosListener { principal: own, keytab, .. } = &self.settings;
         if token.is_empty() {
@@ -82,7 +94,9 @@ impl Acceptor {
         let invalid =
             |error| Rejection::new(causes::of_token(&error, own), causes::is_retriable(&error));
         let (mut context, principal, proof) = accepted.map_err(invalid)??;
-        let user = self.rules.apply(&principal, &self.default_realm);
+        let user = stored_rules.map(NameRules::read).transpose().and_then(|stored| {
+            stored.as_ref().unwrap_or(&self.rules).apply(&principal, &self.default_realm)
+        });
         let user = user.map_err(|why| Rejection { principal, why, is_retriable: false })?;
         let offer = context.sign(&NO_PROTECTION).map_err(invalid)?;
         let (response, unsent_offer) =

@@ -8,8 +8,8 @@ use rustix::io::Errno;
 pub(super) fn of_keytab(error: &Error, keytab: &Path, principal: &str) -> String {
     let keytab = keytab.display();
     format!(
-        "cannot read a key of {principal} from the keytab {keytab}: {error}; compare keyTab and \
-         principal in the JAAS line with `klist -k {keytab}`, and check krb5.conf"
+        "cannot read a key of {principal} from the keytab {keytab}: {error}; compare the \
+         principal with `klist -k {keytab}`, and check krb5.conf"
     )
 }
 

@@ -9,24 +9,39 @@
 //!   its choice, signed               ──▶
 //! ```
 //!
-//! The first step blocks on both sides. The others only compute a checksum.
+//! The client's steps block, and so does the broker's first. Its others only compute a checksum.
 
 mod acceptor;
 mod causes;
 mod initiator;
 mod replay_cache;
 mod rules;
+mod ticket;
 
 pub use self::acceptor::{Accepted, Acceptor, Rejection};
-pub use self::initiator::{Initiator, check_login, forget_tickets};
+pub use self::initiator::Initiator;
 pub use self::replay_cache::ReplayCache;
 pub use self::rules::NameRules;
+pub use self::ticket::{Ticket, check_login};
 
 use std::ffi::OsString;
 use std::path::Path;
 use std::sync::Arc;
 
 use gssapi::{Context, Credentials, Library, Usage};
+
+/// The library would take a `krb5.conf` that it cannot read for an empty one.
+fn load_library() -> Result<Arc<Library>, String> {
+    if let Some(path) = config::kerberos::krb5_conf()
+        && let Err(error) = std::fs::File::open(&path)
+    {
+        return Err(format!(
+            "cannot read {}: {error}; correct -Djava.security.krb5.conf",
+            path.display()
+        ));
+    }
+    Library::load()
+}
 
 /// The library's name for a file. Without the `kind`, it would take a colon in the path for the end of one.
 fn located(kind: &str, path: &Path) -> OsString {
@@ -54,7 +69,7 @@ fn check_protection(context: &mut Context, token: &[u8]) -> Result<(), String> {
     }
 }
 
-/// The steps after the ticket run on a core, so their work is limited.
+/// A broker's steps after the ticket run on a core, so their work is limited.
 fn check_len(token: &[u8]) -> Result<(), String> {
     match token.len() {
         ..=STEP_BYTES_MAX => Ok(()),

@@ -197,7 +197,7 @@ fn leading_number(text: &str) -> Option<(usize, &str)> {
     Some((digits.parse().ok()?, rest))
 }
 
-const KEY: &str = "sasl.kerberos.principal.to.local.rules";
+pub(super) const KEY: &str = "sasl.kerberos.principal.to.local.rules";
 const SEPARATORS: [char; 2] = ['/', '@'];
 const BACKTRACKS: &str = "backtracks too much; simplify its patterns";
 

@@ -77,7 +77,9 @@ fn bearer(cx: &Cx, mechanism: Mechanism, message: &[u8]) -> Result<Step, Failed>
 /// GSSAPI: checks the client's Kerberos ticket.
 async fn ticket(cx: &Cx, mechanism: Mechanism, token: &[u8]) -> Result<Step, Failed> {
     let kerberos = cx.listener().kerberos.as_ref().expect("a listener with GSSAPI has a keytab");
-    let (accepted, message) = kerberos.accept(token).await.map_err(|it| Failed {
+    let rules = cx.core.config().stored_kerberos_rules(&cx.listener().name);
+    let outcome = kerberos.accept(&cx.core.rt, token, rules).await;
+    let (accepted, message) = outcome.map_err(|it| Failed {
         is_retriable: it.is_retriable,
         ..Failed::new(it.principal, mechanism, &it.why)
     })?;
