@@ -226,7 +226,9 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
 
     fn may_start(&mut self, cx: &mut Context<'_>) -> bool {
         if self.next.is_none() {
-            if self.reader.as_deref().is_none_or(|reader| reader.pending().is_empty()) {
+            if self.reader.as_deref().is_none_or(|reader| reader.pending().is_empty())
+                || self.awaits_bare_step()
+            {
                 return false;
             }
             self.next = self.arrived();
@@ -236,6 +238,12 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         }
         let Some(next) = &mut self.next else { return false };
         self.lane.admits(next.order()) && next.poll_admission(cx).is_ready()
+    }
+
+    /// Whether a SASL message without a header is being processed. Only its outcome says how to read the next
+    /// frame, which a client with Kerberos sends without waiting.
+    fn awaits_bare_step(&self) -> bool {
+        !self.lane.is_empty() && self.conn.is_bare()
     }
 
     /// Whether the client is throttled by a quota. What it sends meanwhile stays in the socket.
@@ -295,7 +303,11 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
     {
         let watch = &self.conn.watch;
         if self.reader.is_some() {
-            if self.ended.is_some() || self.settled_to_move() || self.is_muted(cx) {
+            if self.ended.is_some()
+                || self.settled_to_move()
+                || self.awaits_bare_step()
+                || self.is_muted(cx)
+            {
                 return Poll::Pending;
             }
             let has_next = self.next.is_some();
