@@ -1,7 +1,7 @@
 //! Connects to brokers, with TLS and SASL if they require it.
 
 use std::collections::HashMap;
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -69,7 +69,9 @@ impl Access {
 
     /// Records the host name of an address, for TLS and Kerberos.
     pub(crate) fn learn(&self, address: SocketAddr, host: &str) {
-        if self.security.tls.is_some() || self.security.login.is_some() {
+        // Loads reconnect by address, which must not replace the name.
+        let is_name = host.parse::<IpAddr>().is_err();
+        if is_name && (self.security.tls.is_some() || self.security.login.is_some()) {
             let mut names = self.names.lock().expect("nobody panics with it");
             names.insert(address, host.to_owned());
         }
