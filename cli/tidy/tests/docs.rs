@@ -40,8 +40,12 @@ pub(super) fn links(tree: &Tree) -> Vec<Finding> {
     };
     let mut findings = Vec::new();
     for (path, text) in documents(tree) {
+        let mut is_code = false;
         for (index, line) in text.lines().enumerate() {
-            for link in line.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
+            // Code has no links, although a principal rule looks like one.
+            is_code ^= line.trim_start().starts_with("```");
+            let prose: String = line.split('`').step_by(2).filter(|_| !is_code).collect();
+            for link in prose.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
                 let target = link.split('#').next().unwrap_or_default();
                 let outside = target.is_empty() || target.contains("://");
                 if !outside && !exists(&resolve(path, target)) {

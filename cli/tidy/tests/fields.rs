@@ -10,7 +10,8 @@ use super::source::{Source, Token, Tree};
 const FIELDS_MAX: usize = 20;
 
 /// The macros of the tables, each with the file that defines it.
-const TABLES: [(&str, &str); 3] = [
+const TABLES: [(&str, &str); 4] = [
+    ("functions", "net/gssapi/src/ffi.rs"),
     ("keys", "config/src/keys.rs"),
     ("metrics", "engine/src/meter.rs"),
     ("wire", "net/wire/src/schema/declare.rs"),
