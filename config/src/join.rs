@@ -26,6 +26,7 @@ impl Settings {
 }
 
 /// A controller listener that the node opens by itself.
+#[derive(Clone, Debug)]
 pub(crate) struct Added {
     pub(crate) name: String,
     /// The inter-broker listener, whose `listener.name.…` keys it inherits.

@@ -23,6 +23,24 @@ pub struct KerberosListener {
     pub rules: Vec<String>,
 }
 
+impl KerberosListener {
+    /// How the principal differs from `SERVICE/HOST`, which clients ask for.
+    pub(crate) fn mismatch(&self, service: Option<&str>, host: &str) -> Option<String> {
+        let name = self.principal.split('@').next().unwrap_or_default();
+        let (first, second) = name.split_once('/').unwrap_or((name, ""));
+        let service = service.unwrap_or(first);
+        let key = match second.eq_ignore_ascii_case(host.trim_end_matches('.')) {
+            true if service == first => return None,
+            true => SERVICE,
+            false => "advertised.listeners",
+        };
+        Some(format!(
+            "clients ask for a ticket for {service}/{host}, but its principal is {name}; correct \
+             {key} or the principal"
+        ))
+    }
+}
+
 /// How a client or a node logs in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KerberosLogin {
@@ -176,7 +194,7 @@ fn missing_service() -> String {
 
 pub(crate) const RULES: &str = "sasl.kerberos.principal.to.local.rules";
 pub(crate) const SERVICE: &str = "sasl.kerberos.service.name";
-/// Why a dynamic value of these two keys has no effect.
+/// Why a dynamic value of these two keys is rejected, or has no effect.
 pub(crate) const ONLY_AT_START: &str =
     "Kerberos is configured only at the start; set the key in the node's file and restart it";
 const KEYTAB: &str = "sasl.kerberos.keytab";

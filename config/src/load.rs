@@ -143,6 +143,11 @@ impl ConfigBuilder {
     }
 }
 
+const UNSET_IF_EMPTY: [&str; 3] = [
+    "rsm.config.storage.gcs.credentials.default",
+    "rsm.config.storage.gcs.resumable.upload.chunk.size",
+    "rsm.config.storage.azure.upload.block.size",
+];
 const ZOOKEEPER: &str = "zookeeper.connect";
 const MULTIBYTE: &str = "the value has characters beyond ASCII, which are read as UTF-8 here and as \
     ISO-8859-1 by Kafka and its tools, so a name or password differs; write them as \\uXXXX for both";
@@ -217,6 +222,10 @@ fn accept(name: &str, text: &str) -> Result<Accepted, String> {
     // Templates leave these empty where nodes do not use SASL, and Kafka then never reads them.
     if name.starts_with("sasl.mechanism.") && text.trim().is_empty() {
         return Ok(Accepted::Value(key, key.default_value()));
+    }
+    // Templates also leave the numbers and switches of the stores that they do not use empty.
+    if UNSET_IF_EMPTY.contains(&name) && text.trim().is_empty() {
+        return Ok(Accepted::Default);
     }
     let refused = |problem: Problem| {
         let allowed = key.allowed();

@@ -1,6 +1,7 @@
 //! A broker's configuration, and how it changes while the broker runs.
 
 mod start;
+mod stored_rules;
 
 use std::fmt;
 use std::ops::Deref;
@@ -92,7 +93,9 @@ impl Config {
             let mut values = BTreeMap::new();
             let is_store = |name| scope == BrokerScope::Broker && stores::key(name).is_some();
             for (name, text) in entries.iter().filter(|(name, _)| !is_store(name)) {
-                if let Err(error) = self.check_not_kerberos(name) {
+                if !self.applies_stored_rules(name)
+                    && let Err(error) = self.check_not_kerberos(name)
+                {
                     errors.push(error);
                     continue;
                 }
@@ -127,7 +130,8 @@ impl Config {
         (Self { inner: Arc::new(inner) }, errors)
     }
 
-    /// Rejects a dynamic setting for Kerberos where it would matter that it has no effect.
+    /// Rejects a dynamic setting on a node that uses Kerberos: a service name would have no effect,
+    /// and new rules could lock everyone out.
     fn check_not_kerberos(&self, name: &str) -> Result<(), ConfigError> {
         match kerberos::is_key(name) && self.inner.start.uses_kerberos() {
             true => Err(ConfigError::Conflict(format!("{name}: {ONLY_AT_START}"))),
@@ -373,11 +377,14 @@ impl Config {
                 reasons.entry(why).or_default().push(key.name);
             }
         }
-        for key in self.inner.layers.broker.keys().copied().filter(|key| kerberos::is_key(key)) {
+        let stored = self.inner.layers.broker.keys().copied();
+        for key in stored.filter(|key| kerberos::is_key(key) && !self.applies_stored_rules(key)) {
             reasons.entry(ONLY_AT_START).or_default().push(key);
         }
         let fixed = self.inner.start.notes.idle.iter().map(|(name, why)| (name, *why));
-        let dynamic = self.inner.layers.inert.iter().map(|it| (&it.name, it.why));
+        let dynamic =
+            self.inner.layers.inert.iter().filter(|it| !self.applies_stored_rules(&it.name));
+        let dynamic = dynamic.map(|it| (&it.name, it.why));
         for (name, why) in fixed.chain(dynamic).collect::<BTreeMap<_, _>>() {
             reasons.entry(why).or_default().push(name);
         }

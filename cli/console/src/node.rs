@@ -234,8 +234,9 @@ fn choose_listener(config: &Config) -> Result<(&listener::Listener, Vec<Mechanis
     match (stricter, guarded.iter().find(|it| is_usable(&it.name))) {
         (None, Some(usable)) => Ok((*usable, mechanisms(&usable.name))),
         _ => bail!(
-            "clients of the listener {} need certificates or tokens, which it cannot pass on; if a \
-             password is to be enough, name a listener with SCRAM or PLAIN in {TARGET_KEY}",
+            "clients of the listener {} need certificates, tokens or Kerberos tickets, which it \
+             cannot pass on; if a password is to be enough, name a listener with SCRAM or PLAIN \
+             in {TARGET_KEY}",
             stricter.unwrap_or(&guarded[0]).name
         ),
     }

@@ -38,6 +38,10 @@ pub(super) fn apply(file: &JaasFile, target: &mut Target<'_>) -> Result<(), Load
     };
     for (name, kind) in lacking {
         let own = format!("{}.{SERVER}", name.to_ascii_lowercase());
+        // It inherits from the listener beside it, which may admit fewer than the general section.
+        if target.added.is_some_and(|it| it.name == *name) && !sections.contains_key(&own) {
+            continue;
+        }
         let section = if sections.contains_key(&own) { &own } else { SERVER };
         let found = sections.get(section).and_then(|it| merged(it, kind, target.variables));
         let mut options = found.iter().flat_map(|(module, _)| module.options.keys());

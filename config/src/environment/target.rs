@@ -6,6 +6,7 @@ use super::{bitnami, error_of, jaas_sections, secrets};
 use crate::client::ClientLogin;
 use crate::error::{LoadError, Origin};
 use crate::jaas_file::JaasFile;
+use crate::join::Added;
 use crate::keys::{self, Settings};
 use crate::layer::{Layers, Static};
 use crate::listener::Listener;
@@ -19,6 +20,7 @@ pub(crate) struct Target<'a> {
     pub(crate) settings: &'a Settings,
     /// The listeners that this node opens or connects to.
     pub(crate) listeners: &'a [Listener],
+    pub(crate) added: Option<&'a Added>,
     pub(crate) layers: &'a mut Layers,
     pub(crate) of_listeners: &'a mut PerListenerSettings,
     pub(crate) notes: &'a mut Notes,

@@ -55,6 +55,56 @@ fn an_added_controller_listener_inherits_the_rules() {
 }
 
 #[test]
+fn an_added_controller_listener_uses_its_own_section_or_that_of_the_listener_beside_it() {
+    let section = |prefix: &str, keytab: &str| {
+        format!("{prefix}KafkaServer {{ {MODULE} {OPTIONS} keyTab=\"{keytab}\"; }};")
+    };
+    let (general, line) = (section("", "/general"), line(OPTIONS));
+    for (more, set, keytab) in [
+        (String::new(), "num.partitions=1", "/general"),
+        (section("sasl_plaintext.", "/beside"), "num.partitions=1", "/beside"),
+        (String::new(), line.as_str(), "/k"),
+        (section("controller.", "/own"), line.as_str(), "/own"),
+    ] {
+        let config =
+            load(&format!("{general} {more}"), &["odradek.cluster=true", set]).expect("valid");
+        assert_eq!(listener(&config, "CONTROLLER").keytab.to_str(), Some(keytab));
+        let login = config.to_controllers().login.clone().and_then(|it| it.kerberos);
+        assert_eq!(login.expect("a login").tickets, Tickets::Keytab(keytab.into()));
+    }
+}
+
+#[test]
+fn stored_rules_have_kafkas_precedence() {
+    let (beside, own) = ("listener.name.sasl_plaintext.", "listener.name.controller.");
+    for (fixed, dynamic, expected) in [
+        ("", "", [true, true]),
+        (beside, "", [false, false]),
+        (beside, beside, [true, true]),
+        (own, beside, [true, false]),
+        (own, own, [false, true]),
+    ] {
+        let rules = format!("{fixed}{RULES}=DEFAULT");
+        let config = load("", &["odradek.cluster=true", &line(OPTIONS), &rules]).expect("valid");
+        let set: BTreeMap<String, String> =
+            [(format!("{dynamic}{RULES}"), "wrong".to_owned())].into();
+        let (config, _) = config.with_dynamic(&BTreeMap::new(), &set);
+        let found =
+            ["SASL_PLAINTEXT", "CONTROLLER"].map(|it| config.stored_kerberos_rules(it).is_some());
+        assert_eq!(found, expected, "static {fixed}, dynamic {dynamic}");
+    }
+}
+
+#[test]
+fn a_principal_that_clients_do_not_ask_for_is_warned_of() {
+    let warnings =
+        |set: &str| load("", &[&line(OPTIONS), set]).expect("valid").warnings().collect::<String>();
+    assert_eq!(warnings("advertised.listeners=SASL_PLAINTEXT://H:1"), "");
+    assert!(warnings("advertised.listeners=SASL_PLAINTEXT://other:1").contains("kafka/other"));
+    assert!(warnings("sasl.kerberos.service.name=other").contains("other/h"));
+}
+
+#[test]
 fn leftover_settings_do_not_enable_kerberos() {
     let section = format!("KafkaServer {{ {MODULE} keyTab=\"${{unset}}\"; }};");
     for config in [
@@ -93,7 +143,20 @@ fn dynamic_rules_are_never_ignored_silently() {
             validate_broker_dynamic(config, BrokerScope::Broker, false, &none, &set)
         };
         assert!(check(&with).is_err());
-        assert_eq!(with.with_dynamic(&none, &set).1.len(), 1);
+        let (stored, errors) = with.with_dynamic(&none, &set);
+        assert!(errors.is_empty() && !stored.inert().contains_key(ONLY_AT_START));
+        assert_eq!(
+            stored.stored_kerberos_rules("SASL_PLAINTEXT").expect("stored"),
+            ["RULE:[1:$1]"]
+        );
+        assert_eq!(
+            validate_broker_dynamic(&stored, BrokerScope::Broker, false, &set, &none),
+            Ok(())
+        );
+        assert_eq!(
+            stored.with_dynamic(&none, &none).0.stored_kerberos_rules("SASL_PLAINTEXT"),
+            None
+        );
         assert_eq!(check(&without), Ok(()));
         assert!(without.with_dynamic(&none, &set).0.inert().contains_key(ONLY_AT_START));
     }

@@ -111,8 +111,9 @@ keys! {
         "sasl.kerberos.principal.to.local.rules" sasl_kerberos_principal_to_local_rules: List = "DEFAULT",
             per_broker,
             "Rules that map a Kerberos principal to a user name. `DEFAULT` gives the first part \
-             of a principal in the default realm. It can also be set for one listener. Only the \
-             static value takes effect.";
+             of a principal in the default realm. It can also be set for one listener. A dynamic \
+             value that the metadata already has applies, and can be deleted. A node that uses \
+             Kerberos rejects a new one.";
         "connections.max.reauth.ms" connections_max_reauth_ms: Millis = 0, min(0), fixed,
             "Lifetime of a SASL session: a client that does not re-authenticate in time is \
              disconnected. 0 means no limit. It can also be set for one listener, or for one \

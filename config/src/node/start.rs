@@ -33,6 +33,9 @@ pub(super) struct AtStart {
     pub(super) controller_listeners: Vec<Listener>,
     /// The SASL settings by listener name, for listeners with SASL.
     pub(super) logins: BTreeMap<String, Logins>,
+    /// The listeners that set static Kerberos rules under their own prefix.
+    pub(super) with_own_rules: Vec<String>,
+    pub(super) added: Option<join::Added>,
     pub(super) controller_advertised: Vec<Advertised>,
     pub(super) members: Members,
     pub(super) stores: Stores,
@@ -73,19 +76,20 @@ impl Config {
             node_listeners::read(&settings, &host).map_err(fault)?;
         check_between(&settings, &listeners).map_err(fault)?;
         let all = [&*listeners, &controllers, &https_listeners(&settings)].concat();
-        let of_controllers =
-            node_listeners::of_controllers(&settings, &controllers).map_err(fault)?;
-        let used: Vec<_> = all.iter().chain([&of_controllers]).cloned().collect();
+        let of_quorum = node_listeners::of_controllers(&settings, &controllers).map_err(fault)?;
+        let used: Vec<_> = all.iter().chain([&of_quorum]).cloned().collect();
         let mut of_listeners = per_listener::assign(&entries, &settings, &used, &mut notes)?;
         let target = Target {
             variables: &variables,
             settings: &settings,
             listeners: &used,
+            added: added.as_ref(),
             layers: &mut layers,
             of_listeners: &mut of_listeners,
             notes: &mut notes,
         };
         let initial_users = target.derive()?;
+        let with_own_rules = with_own_rules(&all, &of_listeners);
         added.iter().for_each(|it| of_listeners.inherit(&it.name, &it.beside, &settings));
         let (fault, of_listener) = (|it| located(&layers, it), |it| at_listeners(&layers, it));
         let logins = logins(&settings, &all, &of_listeners, &mut notes).map_err(of_listener)?;
@@ -98,15 +102,10 @@ impl Config {
         let mechanism = &settings.sasl_mechanism_inter_broker_protocol;
         let to_brokers = between(&settings, &listeners).map(|to| outgoing(to, mechanism));
         let to_brokers = to_brokers.transpose()?.unwrap_or_default();
-        let to_controllers =
-            outgoing(&of_controllers, &settings.sasl_mechanism_controller_protocol)?;
-        quorum::check_login(&settings, &members, &of_controllers, &to_controllers.1)
-            .map_err(fault)?;
+        let to_controllers = outgoing(&of_quorum, &settings.sasl_mechanism_controller_protocol)?;
+        quorum::check_login(&settings, &members, &of_quorum, &to_controllers.1).map_err(fault)?;
         let (cpus, interrupt_cpus) = cpus(&settings).map_err(fault)?;
-        group_limits::check_defaults(&layers).map_err(fault)?;
-        check_cordoned(&settings).map_err(fault)?;
-        let limits =
-            |it: &Listener| (it.name.clone(), ListenerLimits::read(&of_listeners, &it.name));
+        check_groups_and_cordon(&layers, &settings).map_err(fault)?;
         let stores = Stores { listeners: secured, to_brokers, to_controllers, dynamic: [].into() };
         let tier = members.roles.broker.then(|| tier::locate(&layers, &variables, &notes));
         let mut start = AtStart {
@@ -115,10 +114,12 @@ impl Config {
             advertised,
             controller_listeners: controllers,
             logins,
+            with_own_rules,
+            added,
             controller_advertised: controllers_advertised,
             members,
-            stores: stores.clone(),
-            limits: all.iter().map(limits).collect(),
+            stores,
+            limits: limits(&all, &of_listeners),
             token_secret: secret(&layers, "delegation.token.secret.key"),
             admin_token: secret(&layers, "odradek.admin.token"),
             log_dirs: settings.log_dirs.iter().map(PathBuf::from).collect(),
@@ -128,8 +129,14 @@ impl Config {
             notes,
         };
         start.note_unused_kerberos(&layers, &entries);
+        start.warn_of_principals(&settings, &of_listeners);
+        Ok(Self::from_parts(settings, layers, start))
+    }
+
+    fn from_parts(settings: Settings, layers: Layers, start: AtStart) -> Self {
+        let stores = start.stores.clone();
         let inner = Inner { settings, ..Inner::new(layers, stores, Arc::new(start)) };
-        Ok(Self { inner: Arc::new(inner) })
+        Self { inner: Arc::new(inner) }
     }
 }
 
@@ -138,6 +145,24 @@ impl AtStart {
     pub(super) fn uses_kerberos(&self) -> bool {
         self.logins.values().any(|it| it.kerberos.is_some())
             || self.stores.to_controllers.1.login.as_ref().is_some_and(|it| it.kerberos.is_some())
+    }
+
+    /// Warns of listeners whose principal is not the one for which clients get their tickets.
+    fn warn_of_principals(&mut self, settings: &Settings, of_listeners: &PerListenerSettings) {
+        for Advertised { name, host, .. } in
+            self.advertised.iter().chain(&self.controller_advertised)
+        {
+            let Some(own) = self.logins.get(name).and_then(|it| it.kerberos.as_ref()) else {
+                continue;
+            };
+            let login = of_listeners.kerberos_login(settings, name).ok().flatten();
+            let service = login.and_then(|it| it.kerberos).map(|it| it.service);
+            if let Some(why) = own.mismatch(service.as_deref(), host) {
+                self.notes
+                    .warnings
+                    .insert(format!("Kerberos logins at the listener {name} may fail: {why}"));
+            }
+        }
     }
 
     fn note_unused_kerberos(&mut self, layers: &Layers, entries: &[Entry]) {
@@ -174,7 +199,21 @@ fn security_to(
     Ok((listener.name.clone(), security))
 }
 
-fn check_cordoned(settings: &Settings) -> Result<(), Fault> {
+fn with_own_rules(listeners: &[Listener], of_listeners: &PerListenerSettings) -> Vec<String> {
+    let names = listeners.iter().map(|it| &it.name);
+    names.filter(|it| of_listeners.find(it, "gssapi", kerberos::RULES).is_some()).cloned().collect()
+}
+
+fn limits(
+    listeners: &[Listener],
+    of_listeners: &PerListenerSettings,
+) -> BTreeMap<String, ListenerLimits> {
+    let read = |it: &Listener| (it.name.clone(), ListenerLimits::read(of_listeners, &it.name));
+    listeners.iter().map(read).collect()
+}
+
+fn check_groups_and_cordon(layers: &Layers, settings: &Settings) -> Result<(), Fault> {
+    group_limits::check_defaults(layers)?;
     let cordoned = settings.cordoned_log_dirs.iter().map(String::as_str);
     settings.check_cordoned(cordoned).map_err(|why| (crate::cordon::KEY, why))
 }

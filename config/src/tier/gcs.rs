@@ -1,6 +1,6 @@
 //! The settings of a bucket on Google Cloud Storage.
 
-use super::reader::{Reader, SOURCE, URL, fault, server};
+use super::reader::{ENCRYPTION_KEY, Reader, SOURCE, URL, fault, server};
 use super::{CloudConfig, Credentials, Service};
 use crate::listener::Fault;
 
@@ -14,7 +14,16 @@ pub(super) fn read(bucket: &str, reader: &Reader<'_>) -> Result<CloudConfig, Fau
     let Some((scheme, authority, _)) = server(endpoint) else {
         return fault(key, "write https://HOST or http://HOST, with an optional :PORT and no path");
     };
+    if !reader.settings.encryption_key.is_empty() && !is_kms_key(&reader.settings.encryption_key) {
+        return fault(ENCRYPTION_KEY, "write projects/P/locations/L/keyRings/R/cryptoKeys/K");
+    }
     reader.finish(Service::Gcs, bucket, format!("{scheme}://{authority}"), credentials(reader)?)
+}
+
+fn is_kms_key(name: &str) -> bool {
+    let parts: Vec<_> = name.split('/').collect();
+    matches!(parts[..], ["projects", _, "locations", _, "keyRings", _, "cryptoKeys", _])
+        && !parts.contains(&"")
 }
 
 fn credentials(reader: &Reader<'_>) -> Result<Credentials, Fault> {

@@ -83,9 +83,15 @@ impl Outage {
             format!("but this node follows no leader: {last_error}")
         } else {
             let why = reach.unreachable.iter().map(|(id, why)| format!("voter {id}: {why}"));
+            // A voter at which a login fails is running, so it is not lost.
+            let advice = match reach.unreachable.iter().any(|(_, why)| why.contains(LOGIN_FAILED)) {
+                true => "repair this node's login at the other voters",
+                false => {
+                    "start the other voters, or run `odradek quorum recover` if they are lost for good"
+                }
+            };
             format!(
-                "so the metadata cannot change; start the other voters, or run `odradek quorum recover` \
-                 if they are lost for good ({})",
+                "so the metadata cannot change; {advice} ({})",
                 why.collect::<Vec<_>>().join("; ")
             )
         };
@@ -93,6 +99,8 @@ impl Outage {
     }
 }
 
+/// How the error of a failed login at another node begins.
+const LOGIN_FAILED: &str = "cannot log in at ";
 /// How long a node may be without a controller before it checks why.
 const FAILOVER: Duration = Duration::from_secs(3);
 /// How long a majority may take to elect a leader, split votes included.
@@ -115,6 +123,13 @@ mod tests {
 
     fn at(second: u64) -> Instant {
         Instant::ZERO + Duration::from_secs(second)
+    }
+
+    #[test]
+    fn a_failed_login_is_no_reason_for_a_recovery() {
+        let unreachable = vec![(BrokerId(2), "cannot log in at h:1: no KDC".to_owned())];
+        let line = Outage::default().probed(at(9), &Reach { voters: 2, unreachable }, "");
+        assert!(line.is_some_and(|it| it.contains("repair") && !it.contains("recover")));
     }
 
     #[test]

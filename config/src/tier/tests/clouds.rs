@@ -77,11 +77,19 @@ fn googles_file_may_have_a_byte_order_mark() {
 }
 
 #[test]
+fn an_empty_number_or_switch_is_not_set() {
+    let empty = format!("{R}.gcs.credentials.default= {R}.azure.upload.block.size=");
+    load(&format!("{S3} {KEYS} {empty}")).expect("valid");
+    assert!(load(&format!("{GCS} {empty}")).expect_err("no source").contains("no credentials"));
+}
+
+#[test]
 fn mistakes_are_named_without_secrets() {
     for (settings, why) in [
         (format!("{GCS} {R}.gcs.credentials.default=true"), "does not search"),
         (format!("{GCS} {FILE} {R}.gcs.credentials.json=zebra"), "remove one"),
         (format!("{GCS} {FILE} {R}.gcs.other=zebra"), "gcs.other cannot be set"),
+        (format!("{GCS} {FILE} odradek.tier.encryption.key=zebra"), "cryptoKeys/K"),
         (format!("{GCS} {SOURCE}=container"), "no source"),
         (format!("{AZURE} {SOURCE}=web-identity"), "needs $AZURE_TENANT_ID"),
         (format!("{AZURE} {FILE} odradek.tier.endpoint=https://h/?sig=zebra"), "SAS token"),

@@ -143,7 +143,8 @@ fn failing_store(survey: &Survey) -> Option<Problem> {
         text += &format!("; {}", totals.waiting());
     }
     let is_needed = failing.iter().flat_map(|it| &it.replicas).any(|it| it.tier.is_some());
-    let fix = "repair the store, or correct the broker's settings for it and restart the broker. \
+    let fix = "repair the store or renew the credentials file, which needs no restart; or correct \
+               the broker's settings for the store and restart the broker. \
                Until then segments stay on disk, and remote records cannot be read";
     Some(if is_needed { Level::AtRisk } else { Level::Warning }.problem("store-failing", text, fix))
 }

@@ -122,7 +122,7 @@ fn identity(credentials: &Credentials, guard: &Guard) -> Result<Identity, &'stat
     let grant = match credentials {
         Credentials::AccountKey(key) => {
             let key = AzureAccessKey::try_new(key.reveal())
-                .map_err(|_| "Azure's account key is no Base64")?;
+                .map_err(|_| "Azure's account key is not Base64")?;
             return Ok(Identity::Fixed(Arc::new(AzureCredential::AccessKey(key))));
         }
         Credentials::SasToken(token) => {

@@ -87,7 +87,7 @@ fn with_json(
     let parse = |text: &str| serde_json::from_slice::<Value>(text.as_bytes());
     // A properties file turns each `\n` in the private key into a line end.
     let json = parse(json).or_else(|_| parse(&json.trim().replace('\n', "\\n")));
-    let json = json.map_err(|_| "Google's credentials are no JSON")?;
+    let json = json.map_err(|_| "Google's credentials are not JSON")?;
     if let Some(token) = access_token(&json) {
         return Ok(builder.with_bearer_token(token));
     }

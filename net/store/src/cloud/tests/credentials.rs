@@ -48,12 +48,12 @@ fn malformed_credentials_are_named_and_not_shown() {
     let key =
         r#"{"client_email":"a","private_key":"hush","private_key_id":"b","disable_oauth":true}"#;
     for (config, credentials, why) in [
-        (google(), json("hush"), "no JSON"),
+        (google(), json("hush"), "not JSON"),
         (google(), json(r#"{"refresh_token":"hush"}"#), "authorized_user"),
         (google(), json(key), "no RSA key"),
         (google(), json(&key.replace("hush", "hush\n")), "no RSA key"),
         (google(), Credentials::File(key.into()), "not shown"),
-        (azure(), Credentials::AccountKey("hush!".to_owned().into()), "no Base64"),
+        (azure(), Credentials::AccountKey("hush!".to_owned().into()), "not Base64"),
         (azure(), Credentials::SasToken("hush".to_owned().into()), "signature"),
         (azure(), Credentials::SasToken("sv=hush&sig=".to_owned().into()), "signature"),
         (azure(), Credentials::SasToken(r#""sv=1&sig=hush""#.to_owned().into()), "quotes"),
