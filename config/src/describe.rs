@@ -203,7 +203,10 @@ fn describe_inert<'a>(set: impl Iterator<Item = &'a Inert>) -> Vec<Described> {
             sensitive: it.kind.is_none(),
             kind: it.kind.unwrap_or(Kind::String),
             synonyms: Vec::new(),
-            doc: "This key of Kafka's has no effect here.",
+            doc: match it.name.ends_with(crate::kerberos::RULES) {
+                true => "Rules that map a Kerberos principal to a user name on this listener.",
+                false => "This key of Kafka's has no effect here.",
+            },
         });
         let synonym = |name| DescribedSynonym { name, value: it.shown(), source: it.source };
         described.synonyms.extend(foreign::defined_name(&it.name).map(synonym));
