@@ -10,9 +10,11 @@ use engine::ids::{BrokerId, PartitionId, TopicId};
 use engine::tier::catalog::Catalog;
 use engine::tier::record::{MetadataRecord, RemoteSegment, SegmentId, SegmentState};
 use replication::cores::PartitionKey;
+use wire::msg::describe_facts::kept::UNDELETING;
 use wire::primitives::Uuid;
 
 use super::TierCore;
+use super::kept::Fate;
 use super::metadata_log::{Read, Reader};
 
 #[cfg(test)]
@@ -152,11 +154,11 @@ impl Ledger {
     /// Up to `count` segments that the sweeper should delete. It leaves the others to the partitions'
     /// leaders, which have `grace_ms` for their work.
     ///
-    /// `is_released` tells the topics whose segments may all go. It must come from metadata that the controller
+    /// `fate` tells the topics whose segments may all go. It must come from metadata that the controller
     /// has confirmed since the records were read. As a deposed controller may have done that, it must hold twice.
     pub(super) fn doomed(
         &mut self,
-        is_released: impl Fn(TopicId) -> bool,
+        fate: impl Fn(TopicId) -> Fate,
         now_ms: i64,
         grace_ms: i64,
         count: usize,
@@ -165,7 +167,8 @@ impl Ledger {
         let mut doomed = Vec::new();
         for (key, (name, catalog)) in &self.partitions {
             let since = before.get(&key.topic).copied().unwrap_or((now_ms, self.next));
-            let is_untiered = is_released(key.topic);
+            let fate = fate(key.topic);
+            let is_untiered = fate == Fate::Released;
             let is_old = |it: &RemoteSegment| {
                 is_untiered && self.first_offsets.get(&it.id).is_some_and(|first| *first < since.1)
             };
@@ -179,6 +182,8 @@ impl Ledger {
                 let is_stale = age_ms(it.event_ms, now_ms) >= wait_ms;
                 match it.state {
                     _ if is_old(it) && now_ms - since.0 >= grace_ms.max(DEPOSED_MS) => true,
+                    // An undelete copies several at once, so the oldest finished one is not the log's start.
+                    SegmentState::CopyStarted if fate == Fate::Undecided(UNDELETING) => false,
                     SegmentState::CopyStarted => is_stale && is_covered(it, catalog),
                     SegmentState::DeleteStarted => is_stale,
                     _ => false,

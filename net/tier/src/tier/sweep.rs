@@ -118,8 +118,7 @@ impl Sweeper {
             let (now_ms, config) = (core.rt.wall_ms(), core.config());
             let fate = |topic| Fate::of(&image, &config, topic, now_ms);
             self.kept = Kept::of(&self.ledger, fate);
-            let (is_released, count) = (|it| fate(it) == Fate::Released, BATCH_MAX + failed.len());
-            let mut doomed = self.ledger.doomed(is_released, now_ms, grace_ms, count);
+            let mut doomed = self.ledger.doomed(fate, now_ms, grace_ms, BATCH_MAX + failed.len());
             doomed.retain(|(id, _)| !failed.contains_key(&id.id));
             doomed.truncate(BATCH_MAX);
             if doomed.is_empty() || core.is_draining() {

@@ -50,7 +50,8 @@ impl Ledger {
     }
 
     fn doomed_ids(&mut self, is_tiered: bool, now_ms: i64) -> Vec<u8> {
-        self.doomed(|_| !is_tiered, now_ms, GRACE_MS, 10).iter().map(|(id, _)| id.id.0[0]).collect()
+        let fate = if is_tiered { Fate::Tiered } else { Fate::Released };
+        self.doomed(|_| fate, now_ms, GRACE_MS, 10).iter().map(|(id, _)| id.id.0[0]).collect()
     }
 }
 
@@ -82,6 +83,15 @@ fn an_unfinished_copy_goes_only_if_finished_ones_have_its_offsets_in_its_epochs(
     ledger.append(finished(&segment(4, 12..25, &[(2, 12)]), 0));
     assert_eq!(ledger.doomed_ids(true, GRACE_MS - 1), [0; 0], "its uploader may be at work");
     assert_eq!(ledger.doomed_ids(true, GRACE_MS), [1], "and finished duplicates stay");
+}
+
+#[test]
+fn the_copy_of_an_undelete_stays_although_a_later_one_has_finished_first() {
+    let mut ledger = Ledger::default();
+    ledger.append(records(&segment(1, 0..10, &[(0, 0)]), &[CopyStarted], 0));
+    ledger.append(finished(&segment(2, 10..20, &[(0, 10)]), 0));
+    assert!(ledger.doomed(|_| Fate::Undecided(UNDELETING), DAY_MS, GRACE_MS, 10).is_empty());
+    assert_eq!(ledger.doomed_ids(true, DAY_MS), [1]);
 }
 
 #[test]
