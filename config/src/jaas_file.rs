@@ -128,6 +128,29 @@ mod tests {
     }
 
     #[test]
+    fn an_added_controller_listener_keeps_the_general_users_with_a_warning() {
+        let section = |prefix: &str, user: &str| {
+            format!("{prefix}KafkaServer {{ {PLAIN} username={user} password=x user_{user}=x; }};")
+        };
+        let sets = [
+            "odradek.cluster=true",
+            "listeners=A://localhost:9092",
+            "inter.broker.listener.name=A",
+            "sasl.mechanism.inter.broker.protocol=PLAIN",
+            "sasl.mechanism.controller.protocol=PLAIN",
+        ];
+        let two = section("", "all") + &section("a.", "own");
+        let three = format!("{two}{}", section("controller.", "node"));
+        for (text, user, warns) in
+            [(section("", "all"), "all", false), (two, "all", true), (three, "node", false)]
+        {
+            let config = load(&text, &sets).expect("valid");
+            assert_eq!(config.to_controllers().login.as_ref().map(|it| &*it.user), Some(user));
+            assert_eq!(config.warnings().any(|it| it.contains("controller.KafkaServer")), warns);
+        }
+    }
+
+    #[test]
     fn a_missing_file_stops_only_a_node_that_needs_it() {
         let load = |mechanism: &str| {
             let options = "-Djava.security.auth.login.config=/no/such/file".to_owned();
