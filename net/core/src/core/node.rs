@@ -20,6 +20,7 @@ use crate::core::certificates::{Certificates, Outgoing};
 use crate::core::events::Events;
 use crate::core::history::History;
 use crate::core::kerberos::Kerberos;
+use crate::core::own_tickets::OwnTickets;
 use crate::core::probes::Probes;
 use crate::core::quotas::Accounts;
 use crate::core::telemetry::Telemetry;
@@ -114,7 +115,7 @@ impl Node {
         *last = Some(published.clone());
     }
 
-    /// Reloads changed certificate files, and refreshes the OAuth token keys. Blocks.
+    /// Reloads changed certificate files, and refreshes OAuth token keys and Kerberos tickets. Blocks.
     pub fn renew_certificates(&self, config: &Config, now: Instant) {
         for listener in self.listeners.iter().chain(&self.controller_listeners) {
             if let (Some(certificates), Some(tls)) = (&listener.tls, config.tls(&listener.name)) {
@@ -122,6 +123,7 @@ impl Node {
             }
             listener.token_keys.iter().for_each(|it| it.refresh_in_background(now));
         }
+        self.own_tickets().for_each(|it| it.renew_all(now));
         self.to_brokers.refresh(config.to_brokers());
         self.to_controllers.refresh(config.to_controllers());
         // With a controller listener, this certificate's expiry is already logged for that
@@ -140,11 +142,16 @@ impl Node {
         all.filter_map(|(name, expiry)| Some((name.to_owned(), expiry.until()?))).collect()
     }
 
-    /// Whether any listener or outgoing connection has certificates or OAuth token keys to refresh.
+    /// Whether any listener or outgoing connection has certificates, OAuth token keys or tickets to refresh.
     pub fn has_certificates(&self) -> bool {
         let mut listeners = self.listeners.iter().chain(&self.controller_listeners);
         listeners.any(|listener| listener.tls.is_some() || listener.token_keys.is_some())
             || self.config.to_controllers().tls.is_some()
+            || self.own_tickets().next().is_some()
+    }
+
+    fn own_tickets(&self) -> impl Iterator<Item = &OwnTickets> {
+        self.to_brokers.tickets.iter().chain(&self.to_controllers.tickets)
     }
 
     /// Whether this node is the quorum's only voter.

@@ -91,6 +91,16 @@ impl OwnTickets {
         }
     }
 
+    /// Renews the valid tickets that are due, so that the next login needs no KDC, however late it comes.
+    pub(super) fn renew_all(&self, now: Instant) {
+        let hosts = lock(&self.hosts).clone();
+        for (name, host) in &hosts {
+            if lock(host).younger_than(USABLE_PERCENT, now).is_some() {
+                self.renew(host, name, now);
+            }
+        }
+    }
+
     /// Fetches a ticket if that is due. Returns the fetch if a login should wait for it.
     fn renew(
         &self,

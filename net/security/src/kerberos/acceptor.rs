@@ -97,7 +97,9 @@ impl Acceptor {
         let user = stored_rules.map(NameRules::read).transpose().and_then(|stored| {
             stored.as_ref().unwrap_or(&self.rules).apply(&principal, &self.default_realm)
         });
-        let user = user.map_err(|why| Rejection { principal, why, is_retriable: false })?;
+        let origin = stored_rules.map_or("", |_| STORED);
+        let user =
+            user.map_err(|why| Rejection { principal, why: why + origin, is_retriable: false })?;
         let offer = context.sign(&NO_PROTECTION).map_err(invalid)?;
         let (response, unsent_offer) =
             if proof.is_empty() { (offer, None) } else { (proof, Some(offer)) };
@@ -118,3 +120,6 @@ impl Accepted {
         }
     }
 }
+
+const STORED: &str =
+    " (these rules are a dynamic setting of this broker, which kafka-configs can delete)";

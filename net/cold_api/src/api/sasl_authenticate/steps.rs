@@ -43,7 +43,9 @@ pub(super) async fn step(
             };
             Ok(Step::Done { known, message })
         }
-        Exchange::Kerberos { mechanism, accepted } => after_ticket(mechanism, &accepted, message),
+        Exchange::Kerberos { mechanism, accepted, rest } => {
+            after_ticket(mechanism, &accepted, rest, message)
+        }
         Exchange::Disbelieved { mechanism, why } => {
             Err(Failed::new(String::new(), mechanism, &why))
         }
@@ -77,6 +79,8 @@ fn bearer(cx: &Cx, mechanism: Mechanism, message: &[u8]) -> Result<Step, Failed>
 /// GSSAPI: checks the client's Kerberos ticket.
 async fn ticket(cx: &Cx, mechanism: Mechanism, token: &[u8]) -> Result<Step, Failed> {
     let kerberos = cx.listener().kerberos.as_ref().expect("a listener with GSSAPI has a keytab");
+    // Voters must log in before there is metadata, whose rules might then reject the same principal.
+    let rest = cx.image().needs_bootstrap().then_some(SESSION_WITHOUT_METADATA);
     let rules = cx.core.config().stored_kerberos_rules(&cx.listener().name);
     let outcome = kerberos.accept(&cx.core.rt, token, rules).await;
     let (accepted, message) = outcome.map_err(|it| Failed {
@@ -84,24 +88,25 @@ async fn ticket(cx: &Cx, mechanism: Mechanism, token: &[u8]) -> Result<Step, Fai
         ..Failed::new(it.principal, mechanism, &it.why)
     })?;
     let accepted = Arc::new(Mutex::new(accepted));
-    Ok(Step::Ask { exchange: Exchange::Kerberos { mechanism, accepted }, message })
+    Ok(Step::Ask { exchange: Exchange::Kerberos { mechanism, accepted, rest }, message })
 }
 
 /// As in Kafka, the session does not end with the ticket.
 fn after_ticket(
     mechanism: Mechanism,
     accepted: &Arc<Mutex<Accepted>>,
+    rest: Option<Duration>,
     message: &[u8],
 ) -> Result<Step, Failed> {
     let mut client = accepted.lock().unwrap_or_else(PoisonError::into_inner);
     let user = client.user.clone();
     match client.step(message) {
         Ok(Some(message)) => {
-            let exchange = Exchange::Kerberos { mechanism, accepted: Arc::clone(accepted) };
+            let exchange = Exchange::Kerberos { mechanism, accepted: Arc::clone(accepted), rest };
             Ok(Step::Ask { exchange, message })
         }
         Ok(None) => {
-            let known = Authenticated { user, mechanism, rest: None, by_token: false };
+            let known = Authenticated { user, mechanism, rest, by_token: false };
             Ok(Step::Done { known, message: Vec::new() })
         }
         Err(why) => Err(Failed::new(user, mechanism, &why)),
@@ -189,4 +194,5 @@ async fn delegated(
 
 /// Kafka's error challenge for an invalid OAUTHBEARER token.
 const INVALID_TOKEN: &[u8] = br#"{"status":"invalid_token"}"#;
+const SESSION_WITHOUT_METADATA: Duration = Duration::from_secs(10);
 const SALT_LEN: usize = 16;
