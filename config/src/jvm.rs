@@ -14,7 +14,7 @@ const OPTIONS: [&str; 8] = [
     "_JAVA_OPTIONS",
 ];
 
-/// The environment of this process, as far as it is UTF-8.
+/// The environment variables of this process. Variables that are not UTF-8 are skipped.
 pub(crate) fn process_variables() -> Variables {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))

@@ -17,7 +17,7 @@ impl Error {
         Self { minor: 0, text: text.to_owned() }
     }
 
-    /// The number in the library's table of Kerberos errors. Below 128, it is that of RFC 4120, 7.5.9.
+    /// The number in the library's table of Kerberos errors. RFC 4120, 7.5.9, defines the numbers below 128.
     #[must_use]
     pub fn kerberos_code(&self) -> Option<u8> {
         u8::try_from(self.minor.cast_signed().wrapping_sub(KERBEROS_ERRORS)).ok()

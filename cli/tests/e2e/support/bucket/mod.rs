@@ -25,7 +25,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// The one that `ODRADEK_TEST_STORE` names.
+    /// The store that `ODRADEK_TEST_STORE` selects.
     pub(crate) fn chosen() -> Option<Self> {
         match std::env::var("ODRADEK_TEST_STORE").ok()?.as_str() {
             "s3" => Some(Self::S3),
