@@ -3,11 +3,14 @@
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use config::client::ClientLogin;
+use connection::{Conn, Greeting};
 use security::client::{ClientStream, Options, PASSWORD, Security};
 
+use crate::link::{Link, connect};
 use crate::workload::Secured;
 
 /// The security settings shared by all connections to a cluster.
@@ -63,10 +66,6 @@ impl Access {
         Ok(())
     }
 
-    pub(crate) fn login(&self) -> Option<ClientLogin> {
-        self.security.login.clone()
-    }
-
     /// Records the host name of an address, for TLS and Kerberos.
     pub(crate) fn learn(&self, address: SocketAddr, host: &str) {
         // Loads reconnect by address, which must not replace the name.
@@ -84,7 +83,7 @@ impl Access {
         Some(address)
     }
 
-    pub(crate) fn host_of(&self, address: SocketAddr) -> String {
+    fn host_of(&self, address: SocketAddr) -> String {
         let names = self.names.lock().expect("nobody panics with it");
         names.get(&address).cloned().unwrap_or_else(|| address.ip().to_string())
     }
@@ -94,4 +93,29 @@ impl Access {
         ClientStream::open(socket, &self.host_of(address), self.security.tls.as_ref())
             .with_context(|| format!("TLS handshake with {address} failed"))
     }
+
+    /// Negotiates API versions, and authenticates if credentials are configured.
+    pub(crate) fn greet(&self, stream: ClientStream, address: SocketAddr) -> Result<Conn> {
+        stream.socket().set_read_timeout(Some(ANSWER_LIMIT))?;
+        let (host_port, host) = (&address.to_string(), &self.host_of(address));
+        let (client_id, login) = (CLIENT, self.security.login.as_ref());
+        Conn::greet(stream, Greeting { host_port, host, client_id, software: CLIENT, login })
+    }
+
+    /// Opens and authenticates a connection for a load.
+    pub(crate) fn link(&self, address: SocketAddr) -> Result<Link> {
+        let open = || {
+            let mut stream = self.over(connect(address)?, address)?;
+            if self.security.login.is_some() {
+                stream = self.greet(stream, address)?.into_stream();
+            }
+            anyhow::Ok(Link::over(stream)?)
+        };
+        open().with_context(|| format!("connecting to {address}"))
+    }
 }
+
+/// The client id and software name of this program.
+pub(crate) const CLIENT: &str = "odradek-perf";
+/// The response timeout. It is long, because some brokers are slow to create ten thousand partitions.
+const ANSWER_LIMIT: Duration = Duration::from_secs(120);

@@ -1,14 +1,12 @@
 //! The control connection, which creates and looks up topics, one request at a time.
 
 use std::collections::HashMap;
-use std::io::{Read, Write};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use config::client::ClientLogin;
-use security::client::{ClientStream, Exchange};
-use wire::client::{Client, Versions, response_length};
+use connection::Conn;
+use wire::client::Versions;
 use wire::error_code::ErrorCode;
 use wire::header::RequestHeader;
 use wire::msg::Request;
@@ -19,25 +17,20 @@ use wire::msg::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use wire::msg::find_coordinator::FindCoordinatorRequest;
 use wire::msg::init_producer_id::InitProducerIdRequest;
 use wire::msg::metadata::{MetadataRequest, MetadataRequestTopic};
-use wire::msg::sasl_authenticate::SaslAuthenticateRequest;
-use wire::msg::sasl_handshake::SaslHandshakeRequest;
 use wire::primitives::Uuid;
-use wire::schema;
-use wire::writer::{Encoded, Writer};
+use wire::writer::Encoded;
 
-use crate::access::Access;
+use crate::access::{Access, CLIENT};
 use crate::batch::Identity;
-use crate::link::{Link, connect};
+use crate::link::connect;
 use crate::workload::Topic;
 
 /// A blocking connection with one request in flight.
 #[derive(Debug)]
 pub(crate) struct Control {
-    stream: ClientStream,
+    conn: Conn,
     access: Access,
     address: SocketAddr,
-    client: Client,
-    answer: Vec<u8>,
 }
 
 /// The start and end offset of each partition when the loads were built.
@@ -75,69 +68,21 @@ fn addresses(bootstrap: &str, access: &Access) -> Result<Vec<SocketAddr>> {
     Ok(found)
 }
 
-impl Access {
-    /// Opens and authenticates a connection for a load.
-    pub(crate) fn link(&self, address: SocketAddr) -> Result<Link> {
-        let open = || {
-            let mut stream = self.over(connect(address)?, address)?;
-            if self.login().is_some() {
-                stream = Control::greet(stream, address, self)?.into_stream();
-            }
-            anyhow::Ok(Link::over(stream)?)
-        };
-        open().with_context(|| format!("connecting to {address}"))
-    }
-}
-
 impl Control {
     /// Connects to the first address that responds, and negotiates API versions.
     pub(crate) fn open(bootstrap: &str, access: &Access) -> Result<Self> {
         let mut last = None;
         for address in addresses(bootstrap, access)? {
             match connect(address) {
-                Ok(socket) => return Self::greet(access.over(socket, address)?, address, access),
+                Ok(socket) => {
+                    let conn = access.greet(access.over(socket, address)?, address)?;
+                    return Ok(Self { conn, access: access.clone(), address });
+                }
                 Err(e) => last = Some(e),
             }
         }
         let why = last.map_or_else(|| "the name has no address".to_owned(), |e| e.to_string());
         bail!("no broker at {bootstrap}: {why}")
-    }
-
-    /// Negotiates API versions, and authenticates if credentials are configured.
-    pub(crate) fn greet(
-        stream: ClientStream,
-        address: SocketAddr,
-        access: &Access,
-    ) -> Result<Self> {
-        stream.socket().set_read_timeout(Some(ANSWER_LIMIT))?;
-        let (client, answer, access) = (Client::new(CLIENT), Vec::new(), access.clone());
-        let mut control = Self { stream, access, address, client, answer };
-        let (greeting, sent) = control.client.greet(CLIENT, env!("CARGO_PKG_VERSION"))?;
-        control.exchange(&greeting).context("no response to ApiVersions")?;
-        control.client.learn(&sent.read(&control.answer)?)?;
-        if let Some(login) = &control.access.login() {
-            control.log_in(login).with_context(|| format!("logging in at {address}"))?;
-        }
-        Ok(control)
-    }
-
-    fn log_in(&mut self, login: &ClientLogin) -> Result<()> {
-        let mechanism = login.mechanism.name();
-        let (answer, _) = self.call(&SaslHandshakeRequest { mechanism })?;
-        check(answer.error_code, mechanism)?;
-        let (mut exchange, message) = Exchange::begin(login, &self.access.host_of(self.address))?;
-        let mut next = Some(message);
-        while let Some(message) = next {
-            let (answer, _) = self.call(&SaslAuthenticateRequest { auth_bytes: &message })?;
-            check(answer.error_code, &login.user)?;
-            next = exchange.answer(answer.auth_bytes)?;
-        }
-        Ok(())
-    }
-
-    /// Releases the underlying stream, so that a load can use it.
-    pub(crate) fn into_stream(self) -> ClientStream {
-        self.stream
     }
 
     /// The security settings, for opening more connections.
@@ -146,45 +91,32 @@ impl Control {
     }
 
     pub(crate) fn versions(&self) -> &Versions {
-        self.client.versions()
+        self.conn.versions()
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Sends a request and waits. Returns the response and its version.
+    /// Sends a request and waits for the response.
     pub(crate) fn call<'q, 'r, Q: Request<'q>>(
         &'r mut self,
         request: &Q,
-    ) -> Result<(Q::Response<'r>, i16)> {
-        let (frame, sent) = self.client.request(request)?;
-        self.exchange(&frame).with_context(|| format!("no response to {}", Q::NAME))?;
-        Ok((sent.read(&self.answer)?, sent.version()))
-    }
-
-    /// Sends a frame and receives the next one.
-    fn exchange(&mut self, frame: &[u8]) -> Result<()> {
-        self.stream.write_all(frame)?;
-        self.stream.flush()?;
-        let mut prefix = [0; 4];
-        self.stream.read_exact(&mut prefix)?;
-        self.answer.resize(response_length(prefix, ANSWER_MAX)?, 0);
-        self.stream.read_exact(&mut self.answer)?;
-        Ok(())
+    ) -> Result<Q::Response<'r>> {
+        self.conn.call(request)
     }
 
     /// Whether the broker's metadata lists at least `brokers` brokers, including itself.
     pub(crate) fn knows(&mut self, brokers: usize) -> Result<bool> {
         let topics: [MetadataRequestTopic<'_>; 0] = [];
         let request = MetadataRequest { topics: Some((&topics).into()), ..Default::default() };
-        let (answer, _) = self.call(&request)?;
+        let answer = self.call(&request)?;
         Ok(answer.brokers.len() >= brokers)
     }
 
     /// Whether all replicas of all partitions are in sync.
     pub(crate) fn is_in_sync(&mut self) -> Result<bool> {
-        let (answer, _) = self.call(&MetadataRequest { topics: None, ..Default::default() })?;
+        let answer = self.call(&MetadataRequest { topics: None, ..Default::default() })?;
         Ok(answer.topics.iter().all(|topic| {
             topic.partitions.iter().all(|it| it.isr_nodes.len() == it.replica_nodes.len())
         }))
@@ -217,7 +149,7 @@ impl Control {
             timeout_ms: 60_000,
             validate_only: false,
         };
-        let (answer, _) = self.call(&request)?;
+        let answer = self.call(&request)?;
         let made =
             answer.topics.first().context("the broker's response has no entry for the topic")?;
         if !ErrorCode(made.error_code).is_ok() {
@@ -251,7 +183,7 @@ impl Control {
             allow_auto_topic_creation: false,
             ..Default::default()
         };
-        let (answer, _) = self.call(&request)?;
+        let answer = self.call(&request)?;
         let mut brokers = HashMap::new();
         for broker in &answer.brokers {
             let address = access.resolve(broker.host, u16::try_from(broker.port)?);
@@ -282,38 +214,32 @@ impl Control {
             topic_names: if by_state { Default::default() } else { (&names).into() },
             timeout_ms: 60_000,
         };
-        let (answer, _) = self.call(&request)?;
+        let answer = self.call(&request)?;
         let code = answer.responses.first().map_or(0, |topic| topic.error_code);
         check(code, &format!("deleting {}", topic.name))
     }
 
     /// The broker that coordinates a group.
     pub(crate) fn find_coordinator(&mut self, group: &str) -> Result<SocketAddr> {
+        self.coordinator(group, GROUP)
+    }
+
+    fn coordinator(&mut self, key: &str, key_type: i8) -> Result<SocketAddr> {
         let several = self.versions().of::<FindCoordinatorRequest<'_>>()? >= 4;
-        let keys = [group];
+        let keys = [key];
         let request = FindCoordinatorRequest {
-            key: if several { "" } else { group },
+            key: if several { "" } else { key },
+            key_type,
             coordinator_keys: if several { (&keys).into() } else { Default::default() },
-            ..Default::default()
         };
-        let (access, deadline) = (self.access.clone(), Instant::now() + LEADERS_LIMIT);
-        loop {
-            let (answer, _) = self.call(&request)?;
-            let (code, host, port) = match answer.coordinators.first() {
-                Some(found) => (found.error_code, found.host, found.port),
-                None => (answer.error_code, answer.host, answer.port),
-            };
-            match ErrorCode(code) {
-                code if code.is_ok() => {
-                    let address = access.resolve(host, u16::try_from(port)?);
-                    return address.context("the coordinator has no usable address");
-                }
-                code if code.is_retriable() && Instant::now() < deadline => {
-                    std::thread::sleep(Duration::from_millis(100));
-                }
-                code => bail!("the coordinator of {group}: {}", code.name()),
-            }
-        }
+        let (host, port) = retry(&format!("the coordinator of {key}"), || {
+            let answer = self.call(&request)?;
+            let found = answer.coordinators.first().map(|it| (it.error_code, it.host, it.port));
+            let (code, host, port) = found.unwrap_or((answer.error_code, answer.host, answer.port));
+            Ok((code, (host.to_owned(), port)))
+        })?;
+        let address = self.access.resolve(&host, u16::try_from(port)?);
+        address.context("the coordinator has no usable address")
     }
 
     /// Gets a producer id for an idempotent producer.
@@ -323,15 +249,8 @@ impl Control {
 
     /// Initializes a transactional id, retrying while the coordinator is not ready.
     pub(crate) fn transactional_identity(&mut self, id: &str) -> Result<Identity> {
-        let keys = [id];
-        let several = self.versions().of::<FindCoordinatorRequest<'_>>()? >= 4;
-        let request = FindCoordinatorRequest {
-            key: if several { "" } else { id },
-            key_type: TRANSACTION,
-            coordinator_keys: if several { (&keys).into() } else { Default::default() },
-        };
         // FindCoordinator creates the transaction state topic if it is missing.
-        self.call(&request)?;
+        self.coordinator(id, TRANSACTION)?;
         self.identity(Some(id), 60_000)
     }
 
@@ -341,17 +260,22 @@ impl Control {
             transaction_timeout_ms: timeout_ms,
             ..Default::default()
         };
-        let deadline = Instant::now() + LEADERS_LIMIT;
-        loop {
-            let (answer, _) = self.call(&request)?;
-            match ErrorCode(answer.error_code) {
-                code if code.is_ok() => return Ok((answer.producer_id, answer.producer_epoch)),
-                code if code.is_retriable() && Instant::now() < deadline => {
-                    std::thread::sleep(Duration::from_millis(100));
-                }
-                code => bail!("a producer id: {}", code.name()),
-            }
+        retry("a producer id", || {
+            let answer = self.call(&request)?;
+            Ok((answer.error_code, (answer.producer_id, answer.producer_epoch)))
+        })
+    }
+}
+
+/// Repeats a request while the error code that it returns is retriable.
+fn retry<T>(what: &str, mut request: impl FnMut() -> Result<(i16, T)>) -> Result<T> {
+    let deadline = Instant::now() + LEADERS_LIMIT;
+    loop {
+        let (code, value) = request()?;
+        if !ErrorCode(code).is_retriable() || Instant::now() >= deadline {
+            return check(code, what).map(|()| value);
         }
+        std::thread::sleep(Duration::from_millis(100));
     }
 }
 
@@ -361,18 +285,13 @@ pub(crate) fn encode_frame<'q, Q: Request<'q>>(
     version: i16,
     correlation: i32,
 ) -> Result<Encoded> {
-    let mut w = Writer::new();
-    let frame = w.begin_frame();
     let header = RequestHeader {
         api: Q::API,
         api_version: version,
         correlation_id: correlation,
         client_id: Some(CLIENT),
     };
-    header.encode(&mut w)?;
-    schema::encode(request, &mut w, version)?;
-    w.end_frame(frame)?;
-    Ok(w.finish())
+    Ok(header.frame(request)?.finish())
 }
 
 /// Fails for any error code other than NONE.
@@ -386,14 +305,10 @@ pub(crate) fn code_name(code: i16) -> &'static str {
     ErrorCode(code).name()
 }
 
-/// The client id and software name of this program.
-const CLIENT: &str = "odradek-perf";
-/// FindCoordinator's key type of transactional ids.
+/// FindCoordinator's key types.
+const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
-/// The response timeout. It is long, because some brokers are slow to create ten thousand partitions.
-const ANSWER_LIMIT: Duration = Duration::from_secs(120);
 const LEADERS_LIMIT: Duration = Duration::from_secs(120);
-const ANSWER_MAX: usize = 512 << 20;
 
 #[cfg(test)]
 mod tests {

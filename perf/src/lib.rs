@@ -1,8 +1,8 @@
 //! A load harness for anything that speaks Kafka's protocol.
 //!
 //! It treats the broker as a black box, except that `scale` reads Odradek's metrics. Of this project's
-//! crates it uses only `wire` for the protocol's schemas and `security` for TLS and SASL. `README.md`
-//! explains how to use it.
+//! crates it uses only `wire` for the protocol's schemas, and `connection` and `security` to connect and
+//! log in. `README.md` explains how to use it.
 //!
 //! ```text
 //! workload ─ setup ─▶ loads on threads ─ intervals ─▶ measure ─▶ result ─▶ report

@@ -138,7 +138,7 @@ fn register(control: &mut Control, id: u8, port: u16) -> Result<i64> {
         client_software_version: "1",
         ..Default::default()
     };
-    let (versions, _) = control.call(&hello)?;
+    let versions = control.call(&hello)?;
     let features = versions.supported_features.iter();
     let features: Vec<_> =
         features.map(|it| (it.name.to_owned(), it.min_version, it.max_version)).collect();
@@ -157,7 +157,7 @@ fn register(control: &mut Control, id: u8, port: u16) -> Result<i64> {
         log_dirs: vec![Uuid([id; 16])].into(),
         ..Default::default()
     };
-    let (answer, _) = control.call(&request)?;
+    let answer = control.call(&request)?;
     check(answer.error_code, "registering a broker")?;
     Ok(answer.broker_epoch)
 }
@@ -172,7 +172,7 @@ fn heartbeat(control: &mut Control, id: u8, epoch: i64, want_fence: bool) -> Res
         want_fence,
         ..Default::default()
     };
-    let (answer, _) = control.call(&request)?;
+    let answer = control.call(&request)?;
     check(answer.error_code, "a broker's heartbeat")?;
     ensure!(
         answer.is_fenced == want_fence,
@@ -184,7 +184,7 @@ fn heartbeat(control: &mut Control, id: u8, epoch: i64, want_fence: bool) -> Res
 fn has_caught_up(control: &mut Control, place: usize) -> Result<()> {
     let partitions = vec![PartitionRequest { partition_index: 0 }].into();
     let topic = TopicRequest { topic_name: "__cluster_metadata", partitions };
-    let (answer, _) = control.call(&DescribeQuorumRequest { topics: vec![topic].into() })?;
+    let answer = control.call(&DescribeQuorumRequest { topics: vec![topic].into() })?;
     let log = answer.topics.first().and_then(|topic| topic.partitions.first());
     let log = log.context("the controller's response has no entry for the metadata log")?;
     check(log.error_code, "describing the quorum")?;

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use anyhow::{Context, Result, ensure};
 use wire::error_code::ErrorCode;
-use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+use wire::msg::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use wire::primitives::{Records, Uuid};
 
 use crate::batch::next_batch;
@@ -164,7 +164,7 @@ fn fetch(control: &mut Control, topic: &TopicView, open: &mut [Reader]) -> Resul
         topics: (&topics).into(),
         ..Default::default()
     };
-    let (answer, _): (FetchResponse<'_>, _) = control.call(&request)?;
+    let answer = control.call(&request)?;
     check(answer.error_code, "Fetch")?;
     let (mut bytes, mut moved) = (0, false);
     open.iter_mut().for_each(|reader| (reader.got, reader.from) = (0, reader.next));

@@ -328,7 +328,7 @@ fn list_offsets(
             timeout_ms: 30_000,
             ..Default::default()
         };
-        let (answer, _) = control.call(&request)?;
+        let answer = control.call(&request)?;
         for part in answer.topics.iter().flat_map(|topic| topic.partitions.to_vec()) {
             if part.error_code != 0 {
                 return Ok(Err(ErrorCode(part.error_code)));

@@ -29,7 +29,7 @@ pub(crate) fn delete(control: &mut Control, topic: &str) -> Result<()> {
 fn call(control: &mut Control, method: &str, target: &str, body: &[u8]) -> Result<String> {
     let deadline = Instant::now() + START_TIMEOUT;
     loop {
-        let (response, _) = control.call(&SchemaRegistryRequest { method, target, body })?;
+        let response = control.call(&SchemaRegistryRequest { method, target, body })?;
         ensure!(response.error_code == 0, "{}", response.error_message.unwrap_or("it is off"));
         let text = String::from_utf8_lossy(response.body).into_owned();
         if response.status == 200 {

@@ -116,7 +116,7 @@ fn set(control: &mut Control, topic: &TopicView, name: &str, value: &str) -> Res
     }];
     let request =
         IncrementalAlterConfigsRequest { resources: (&resources).into(), validate_only: false };
-    let (response, _) = control.call(&request)?;
+    let response = control.call(&request)?;
     let changed = response.responses.first().context("the response has no entry for the topic")?;
     let (code, message) = (ErrorCode(changed.error_code), changed.error_message.unwrap_or(""));
     ensure!(code.is_ok(), "setting {name}: {} ({message})", code.name());

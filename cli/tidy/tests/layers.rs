@@ -55,10 +55,12 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("net/sim", &["config", "coordinator", "engine", "operations", "replication", "net", "wire"]),
     // None of these knows the broker, so an edit there does not compile them again.
+    ("cli/connection", &["config", "security", "wire"]),
     (
         "cli/client",
         &[
             "config",
+            "connection",
             "coordinator",
             "engine",
             "operations",
@@ -121,7 +123,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cli/wrap-up", &[]),
     ("benches", &["config", "engine", "replication", "net", "wire"]),
     // The load generator uses only the protocol, TLS and SASL, so it cannot favour our broker.
-    ("perf", &["config", "security", "wire"]),
+    ("perf", &["config", "connection", "security", "wire"]),
 ];
 
 /// The crates that `net` is cut into, from the lowest up, as folder and name.
@@ -162,6 +164,7 @@ const HOMES: &[(&str, &[&str])] = &[
             "cli",
             "cli/client",
             "cli/commands",
+            "cli/connection",
             "cli/console",
             "cli/files",
             "cli/scripts",
@@ -241,6 +244,7 @@ fn is_workspace_crate(name: &str) -> bool {
             | "operations"
             | "client"
             | "commands"
+            | "connection"
             | "console"
             | "files"
             | "scripts"

@@ -86,7 +86,7 @@ impl Setup<'_> {
         loop {
             let coordinator = self.control.find_coordinator(group_id)?.to_string();
             let mut control = Control::open(&coordinator, self.control.access())?;
-            let (response, _) = control.call(&request)?;
+            let response = control.call(&request)?;
             let partitions = response.responses.iter().flat_map(|topic| topic.partitions.to_vec());
             let mut codes = partitions.map(|it| it.error_code).chain([response.error_code]);
             let Some(code) = codes.find(|code| *code != 0).map(ErrorCode) else { return Ok(()) };

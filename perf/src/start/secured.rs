@@ -60,7 +60,7 @@ fn set_quotas(control: &mut Control) -> Result<()> {
     let ops = QUOTAS.map(|(key, value)| OpData { key, value, remove: false });
     let entries = [EntryData { entity: (&entity).into(), ops: (&ops).into() }];
     let request = AlterClientQuotasRequest { entries: (&entries).into(), validate_only: false };
-    let (response, _) = control.call(&request)?;
+    let response = control.call(&request)?;
     for entry in &response.entries {
         check(entry.error_code, "setting the load's quotas")?;
     }
@@ -82,7 +82,7 @@ fn create_acls(control: &mut Control) -> Result<()> {
             permission_type: ALLOW,
         });
     let request = CreateAclsRequest { creations: (&creations).into() };
-    let (response, _) = control.call(&request)?;
+    let response = control.call(&request)?;
     for result in &response.results {
         check(result.error_code, "creating the load's ACLs")?;
     }
@@ -98,7 +98,7 @@ fn await_acls(control: &mut Control) -> Result<()> {
     };
     let started = Instant::now();
     loop {
-        let (response, _) = control.call(&request)?;
+        let response = control.call(&request)?;
         let code = response.topics.first().map(|topic| topic.error_code);
         if code != Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED.0) {
             return Ok(());
