@@ -26,5 +26,6 @@ pub mod plant;
 pub mod primitives;
 pub mod record;
 pub mod schema;
+pub mod subscription;
 mod uuid;
 pub mod writer;

@@ -124,7 +124,7 @@ impl Member<'_> {
             true => (self.has.clone(), self.generation),
             false => (Vec::new(), -1),
         };
-        let metadata = encode_subscription(&Subscription { topics, owned, generation });
+        let metadata = encode_subscription(&Subscription { topics, owned, generation })?;
         let offered = |strategy: &Strategy| JoinGroupRequestProtocol {
             name: strategy.name(),
             metadata: &metadata,

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cold::BTreeSet;
+use wire::subscription::read_assignment;
 
-use super::subscription::read_assignment;
 use super::{Now, Shard};
 
 /// A member of a group of any type.
@@ -31,7 +31,7 @@ impl Shard {
         let silent_for = |renewed: Option<Duration>| renewed.map(|at| now.at.saturating_sub(at));
         let mut members = Vec::new();
         if let Some(classic) = &group.classic {
-            let is_consumer = classic.protocol_type() == super::subscription::CONSUMER;
+            let is_consumer = classic.protocol_type() == wire::subscription::CONSUMER;
             for (it, renewed) in classic.describe().1.into_iter().zip(classic.renewals()) {
                 let assigned = read_assignment(&it.assignment).filter(|_| is_consumer);
                 let topics = assigned.map(|(topics, _)| topics).unwrap_or_default().into_iter();

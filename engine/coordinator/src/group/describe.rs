@@ -189,7 +189,7 @@ impl Group {
     fn protocol_type(&self) -> &str {
         match (&self.classic, &self.consumer) {
             (Some(classic), _) => classic.protocol_type(),
-            (None, Some(_)) => super::subscription::CONSUMER,
+            (None, Some(_)) => wire::subscription::CONSUMER,
             (None, None) => self.kind.as_ref().map_or("", |kind| kind.type_name()),
         }
     }

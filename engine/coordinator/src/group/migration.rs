@@ -14,10 +14,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use wire::subscription::ByTopic;
+
 use super::classic::{Classic, Protocols};
 use super::consumer::{Consumer, Key};
 use super::out::{AfterAppend, Answer, entries};
-use super::subscription::ByTopic;
 use super::{Group, GroupCx, GroupError, Ticket};
 
 /// Which groups with members may change their protocol: `group.consumer.migration.policy`.

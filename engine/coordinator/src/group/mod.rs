@@ -30,7 +30,6 @@ mod pattern;
 mod share;
 mod store;
 pub mod streams;
-mod subscription;
 #[cfg(test)]
 mod tests;
 mod txn;

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
-use wire::cursor::Cursor;
 use wire::error_code::ErrorCode;
 use wire::msg::heartbeat::HeartbeatRequest;
 use wire::msg::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
 use wire::msg::leave_group::{LeaveGroupRequest, MemberIdentity};
 use wire::msg::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
+use wire::subscription::{CONSUMER, Subscription, read_partitions, write_assignment};
 
 use super::{Member, MemberPlan, Next, Op, decode};
 use crate::control::encode_frame;
@@ -17,14 +17,14 @@ impl Member {
     pub(super) fn join(&mut self, plan: &MemberPlan, correlation: i32) -> Result<Vec<u8>> {
         plan.owners[self.group as usize].release(self.number, &self.partitions);
         self.partitions.clear();
-        let metadata = subscription(&plan.topic.name);
+        let metadata = subscription(&plan.topic.name)?;
         let protocols = [JoinGroupRequestProtocol { name: STRATEGY, metadata: &metadata }];
         let request = JoinGroupRequest {
             group_id: &self.name,
             session_timeout_ms: 45_000,
             rebalance_timeout_ms: 60_000,
             member_id: &self.id,
-            protocol_type: PROTOCOL,
+            protocol_type: CONSUMER,
             protocols: (&protocols).into(),
             ..Default::default()
         };
@@ -63,7 +63,7 @@ impl Member {
             group_id: &self.name,
             generation_id: self.epoch,
             member_id: &self.id,
-            protocol_type: Some(PROTOCOL),
+            protocol_type: Some(CONSUMER),
             protocol_name: Some(STRATEGY),
             assignments: (&assignments).into(),
             ..Default::default()
@@ -78,7 +78,7 @@ impl Member {
             ErrorCode::REBALANCE_IN_PROGRESS => return Ok(Next::Send(Op::Join)),
             _ => return Ok(self.forgotten(answer.error_code)),
         }
-        self.partitions = assigned(answer.assignment).context("an assignment")?;
+        self.partitions = assigned(answer.assignment)?;
         plan.owners[self.group as usize].take(self.number, &self.partitions);
         Ok(Next::Settled)
     }
@@ -133,47 +133,21 @@ impl Member {
 }
 
 /// Encodes a subscription to one topic in the consumer protocol.
-fn subscription(topic: &str) -> Vec<u8> {
-    let mut out = vec![0, 0];
-    out.extend(1_i32.to_be_bytes());
-    text(&mut out, topic);
-    out.extend((-1_i32).to_be_bytes());
-    out
+fn subscription(topic: &str) -> Result<Vec<u8>> {
+    Ok(Subscription { topics: vec![topic.to_owned()], ..Default::default() }.write(0)?)
 }
 
 /// Encodes an assignment of one topic's partitions in the consumer protocol.
-fn assignment(topic: &str, partitions: impl ExactSizeIterator<Item = usize>) -> Vec<u8> {
-    let mut out = vec![0, 0];
-    out.extend(1_i32.to_be_bytes());
-    text(&mut out, topic);
-    out.extend((partitions.len() as i32).to_be_bytes());
-    partitions.for_each(|partition| out.extend((partition as i32).to_be_bytes()));
-    out.extend((-1_i32).to_be_bytes());
-    out
-}
-
-fn text(out: &mut Vec<u8>, text: &str) {
-    out.extend((text.len() as i16).to_be_bytes());
-    out.extend(text.as_bytes());
+fn assignment(topic: &str, partitions: impl Iterator<Item = usize>) -> Vec<u8> {
+    write_assignment(&[], &vec![(topic.to_owned(), partitions.map(|it| it as i32).collect())])
 }
 
 /// Decodes the partitions of an [`assignment`].
 fn assigned(bytes: &[u8]) -> Result<BTreeSet<i32>> {
-    let mut cursor = Cursor::new(bytes);
-    let mut partitions = BTreeSet::new();
-    cursor.i16()?;
-    for _ in 0..cursor.i32()? {
-        let len = usize::try_from(cursor.i16()?)?;
-        cursor.take(len)?;
-        for _ in 0..cursor.i32()? {
-            partitions.insert(cursor.i32()?);
-        }
-    }
-    Ok(partitions)
+    let topics = read_partitions(bytes).context("an assignment is malformed")?;
+    Ok(topics.into_iter().flat_map(|(_, partitions)| partitions).collect())
 }
 
-/// The protocol type of the group.
-const PROTOCOL: &str = "consumer";
 /// The name of the assignment strategy.
 const STRATEGY: &str = "roundrobin";
 
@@ -186,6 +160,7 @@ mod tests {
         let bytes = assignment("a topic", (1..10).step_by(4));
         assert_eq!(assigned(&bytes).expect("whole"), BTreeSet::from([1, 5, 9]));
         assert!(assigned(&bytes[..bytes.len() - 9]).is_err());
-        assert_eq!(subscription("t"), [0, 0, 0, 0, 0, 1, 0, 1, b't', 255, 255, 255, 255]);
+        let bytes = subscription("t").expect("a short name");
+        assert_eq!(bytes, [0, 0, 0, 0, 0, 1, 0, 1, b't', 255, 255, 255, 255]);
     }
 }

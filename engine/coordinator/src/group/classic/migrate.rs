@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use wire::record::group::{GroupMetadataKey, GroupRecord};
+use wire::subscription::{CONSUMER, read_assignment};
 
 use super::join::Joined;
 use super::member::{Member, Protocols};
@@ -10,7 +11,6 @@ use super::{Classic, State};
 use crate::group::cause::RebalanceCause;
 use crate::group::migration::{CUSTOM_ASSIGNOR, MALFORMED, MigratingMember};
 use crate::group::out::entries;
-use crate::group::subscription::{CONSUMER, read_assignment};
 use crate::group::{GroupCx, GroupError, Ticket};
 use crate::host::Entry;
 

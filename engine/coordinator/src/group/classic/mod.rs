@@ -27,6 +27,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cold::{BTreeMap, BTreeSet};
+use wire::subscription::{CONSUMER, read_topics};
 
 pub(super) use self::join::timeouts;
 pub use self::join::{JoinRequest, Joined, JoinedMember};
@@ -38,7 +39,6 @@ use self::member::Member;
 pub(super) use self::member::Protocols;
 use super::describe::MemberDescription;
 use super::out::{Answer, Out};
-use super::subscription::{CONSUMER, read_topics};
 use super::{GroupCx, GroupError, Now, Shard};
 use crate::memory::Charge;
 
@@ -258,7 +258,7 @@ impl Classic {
             // During a rebalance any of the member's protocols may be selected, so read them all.
             let all_metadata = member.protocols.iter().map(|(_, metadata)| metadata);
             for metadata in all_metadata {
-                if read_topics(metadata, &mut topics).is_none() {
+                if read_topics(metadata, &mut |topic| _ = topics.insert(topic)).is_none() {
                     return TopicsRead::Any;
                 }
             }

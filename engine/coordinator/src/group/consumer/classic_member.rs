@@ -9,6 +9,7 @@
 use std::rc::Rc;
 
 use cold::Sort;
+use wire::subscription::{ByTopic, CONSUMER, Subscription, write_assignment};
 
 use super::heartbeat::MemberIdentity;
 use super::member::{ClassicMember, Phase, Profile};
@@ -17,7 +18,6 @@ use crate::group::assign::Partitions;
 use crate::group::cause::RebalanceCause;
 use crate::group::classic::{Caller, Protocols, timeouts};
 use crate::group::out::Answer;
-use crate::group::subscription::{ByTopic, CONSUMER, Subscription, write_assignment};
 use crate::group::{
     GroupError, JoinRequest, Joined, LeavingMember, SyncRequest, Synced, TopicSource,
 };

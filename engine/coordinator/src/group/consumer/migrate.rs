@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cold::{BTreeSet, Sort};
+use wire::subscription::Subscription;
 
 use super::classic_member::{by_id, by_name};
 use super::member::{ClassicMember, CurrentAssignment, Member, PartitionEpochs, Profile};
@@ -13,7 +14,6 @@ use crate::group::assign::Partitions;
 use crate::group::classic::Classic;
 use crate::group::migration::{Batch, MALFORMED, MigratingMember};
 use crate::group::out::entries;
-use crate::group::subscription::Subscription;
 
 impl Consumer {
     pub(in crate::group) fn len(&self) -> usize {
@@ -142,7 +142,7 @@ impl Consumer {
             let claim = self.claim_of(id, member).into_iter();
             let claim = claim.map(|(topic, ids)| (topic, ids.into_iter().collect()));
             let assigned = by_name(cx.topics, claim);
-            let assignment = crate::group::subscription::write_assignment(metadata, &assigned);
+            let assignment = wire::subscription::write_assignment(metadata, &assigned);
             Some((migrating(id, member, classic_member), assignment))
         });
         let classic = Classic::of_migrating_members(

@@ -1,9 +1,10 @@
 //! Tests of groups with members of both protocols, and of upgrades and downgrades.
 
+use wire::subscription::{read_assignment, write_assignment};
+
 use super::consumers::{first, next};
 use super::*;
 use crate::group::migration::{CUSTOM_ASSIGNOR, MALFORMED};
-use crate::group::subscription::{read_assignment, write_assignment};
 
 const TOPIC: Uuid = Uuid([b't'; 16]);
 

@@ -11,11 +11,11 @@
 //! A failure prints the seed that reproduces it.
 
 use cold::BTreeSet;
+use wire::subscription::{Subscription, read_assignment, write_assignment};
 
 use super::commits::{Commits, FLEETING};
 use super::consumers::{first, next};
 use super::*;
-use crate::group::subscription::{Subscription, read_assignment, write_assignment};
 use crate::testing::{Choices, for_seeds};
 
 #[derive(Clone, Debug)]

@@ -5,78 +5,105 @@
 //! the owned partitions, from 2 their generation, from 3 the rack. An assignment is: version (i16),
 //! partitions by topic, user data (bytes). Newer versions only add fields at the end.
 
-use cold::BTreeSet;
-use wire::cursor::Cursor;
+use crate::cursor::Cursor;
+use crate::error::EncodeError;
+use crate::schema::{At, Value};
+use crate::writer::Writer;
 
 /// The protocol type of groups whose member metadata are subscriptions.
-pub(super) const CONSUMER: &str = "consumer";
+pub const CONSUMER: &str = "consumer";
 
-/// Adds the topics of a subscription to `topics`. Returns `None` if it is malformed.
-pub(super) fn read_topics(metadata: &[u8], topics: &mut BTreeSet<String>) -> Option<()> {
+/// Visits the topics of a subscription, whatever follows them. Returns `None` if they are malformed.
+pub fn read_topics(metadata: &[u8], visit: &mut dyn FnMut(String)) -> Option<()> {
     let mut cur = Cursor::new(metadata);
-    let version = cur.i16().ok()?;
-    let count = cur.i32().ok()?;
-    if version < 0 || count < 0 {
-        return None;
-    }
-    for _ in 0..count {
-        let len = usize::try_from(cur.i16().ok()?).ok()?;
-        let name = cur.sub(len).ok()?;
-        topics.insert(std::str::from_utf8(name.rest()).ok()?.to_owned());
+    read_version(&mut cur)?;
+    for _ in 0..u32::try_from(cur.i32().ok()?).ok()? {
+        visit(text(&mut cur)??);
     }
     Some(())
 }
 
 /// A member's parsed subscription.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Subscription {
-    pub(super) topics: Vec<String>,
+pub struct Subscription {
+    pub topics: Vec<String>,
     /// The owned partitions by topic; empty in version 0.
-    pub(super) owned: ByTopic,
-    pub(super) rack: Option<String>,
+    pub owned: ByTopic,
+    /// The generation in which `owned` was assigned.
+    pub generation: Option<i32>,
+    pub rack: Option<String>,
 }
 
 /// Partitions by the name of their topic.
-pub(super) type ByTopic = Vec<(String, Vec<i32>)>;
+pub type ByTopic = Vec<(String, Vec<i32>)>;
 
 impl Subscription {
     /// Parses a subscription. Returns `None` if it is malformed.
-    pub(super) fn read(metadata: &[u8]) -> Option<Self> {
+    pub fn read(metadata: &[u8]) -> Option<Self> {
         let mut cur = Cursor::new(metadata);
         let version = read_version(&mut cur)?;
         let topics = array(&mut cur, |cur| text(cur)?)?;
-        bytes(&mut cur)?;
+        let user_data = bytes(&mut cur)?;
         let owned = if version >= 1 { array(&mut cur, topic)? } else { Vec::new() };
-        if version >= 2 {
-            cur.i32().ok()?;
-        }
+        let generation = match version {
+            2.. => Some(cur.i32().ok()?),
+            // Kafka's `cooperative-sticky` put it in the user data.
+            _ => <[u8; 4]>::try_from(user_data).ok().map(i32::from_be_bytes),
+        };
         let rack = if version >= 3 { text(&mut cur)? } else { None };
-        Some(Self { topics, owned, rack })
+        Some(Self { topics, owned, generation, rack })
+    }
+
+    /// Encodes the fields that `version` has, without user data.
+    pub fn write(&self, version: i16) -> Result<Vec<u8>, EncodeError> {
+        let (mut w, at) = (Writer::new(), At { version, flexible: false });
+        w.i16(version);
+        self.topics.write(&mut w, at)?;
+        w.i32(NONE);
+        if version >= 1 {
+            write_partitions(&mut w, &self.owned)?;
+        }
+        if version >= 2 {
+            w.i32(self.generation.unwrap_or(-1));
+        }
+        if version >= 3 {
+            self.rack.write(&mut w, at)?;
+        }
+        Ok(w.into_bytes())
     }
 }
 
 /// Parses an assignment: its partitions, and whether it has user data.
-pub(super) fn read_assignment(assignment: &[u8]) -> Option<(ByTopic, bool)> {
+pub fn read_assignment(assignment: &[u8]) -> Option<(ByTopic, bool)> {
     let mut cur = Cursor::new(assignment);
     read_version(&mut cur)?;
     let partitions = array(&mut cur, topic)?;
-    Some((partitions, bytes(&mut cur)? > 0))
+    Some((partitions, !bytes(&mut cur)?.is_empty()))
 }
 
-/// Encodes an assignment in the version of the member's subscription `metadata`.
-pub(super) fn write_assignment(metadata: &[u8], partitions: &ByTopic) -> Vec<u8> {
+/// Parses the partitions of an assignment, whatever follows them.
+pub fn read_partitions(assignment: &[u8]) -> Option<ByTopic> {
+    array(&mut Cursor::new(assignment.get(2..)?), topic)
+}
+
+/// Encodes an assignment in the version of the member's subscription `metadata`, or else in version 0.
+pub fn write_assignment(metadata: &[u8], partitions: &ByTopic) -> Vec<u8> {
     let version = read_version(&mut Cursor::new(metadata)).unwrap_or(0).min(VERSION_MAX);
-    let count = |len: usize| i32::try_from(len).expect("few enough to be in memory").to_be_bytes();
-    let mut out = version.to_be_bytes().to_vec();
-    out.extend(count(partitions.len()));
+    let mut w = Writer::new();
+    w.i16(version);
+    write_partitions(&mut w, partitions).expect("topics that exist have short names");
+    w.i32(NONE);
+    w.into_bytes()
+}
+
+fn write_partitions(w: &mut Writer, partitions: &ByTopic) -> Result<(), EncodeError> {
+    let at = At { version: 0, flexible: false };
+    w.long_len(partitions.len(), at.flexible)?;
     for (topic, ids) in partitions {
-        out.extend(u16::try_from(topic.len()).expect("topics have short names").to_be_bytes());
-        out.extend(topic.as_bytes());
-        out.extend(count(ids.len()));
-        out.extend(ids.iter().flat_map(|id| id.to_be_bytes()));
+        topic.write(w, at)?;
+        ids.write(w, at)?;
     }
-    out.extend(NONE.to_be_bytes());
-    out
+    Ok(())
 }
 
 fn read_version(cur: &mut Cursor<'_>) -> Option<i16> {
@@ -107,11 +134,10 @@ fn text(cur: &mut Cursor<'_>) -> Option<Option<String>> {
     Some(Some(std::str::from_utf8(text.rest()).ok()?.to_owned()))
 }
 
-/// Skips a nullable byte array and returns its length. Null counts as 0.
-fn bytes(cur: &mut Cursor<'_>) -> Option<usize> {
-    let Ok(len) = usize::try_from(cur.i32().ok()?) else { return Some(0) };
-    cur.sub(len).ok()?;
-    Some(len)
+/// Reads a nullable byte array. Null counts as empty.
+fn bytes<'a>(cur: &mut Cursor<'a>) -> Option<&'a [u8]> {
+    let len = usize::try_from(cur.i32().ok()?).unwrap_or(0);
+    cur.take(len).ok()
 }
 
 /// The newest version of subscriptions and assignments.
@@ -120,7 +146,10 @@ const VERSION_MAX: i16 = 3;
 const NONE: i32 = -1;
 
 #[cfg(test)]
+#[allow(clippy::indexing_slicing)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
@@ -134,6 +163,9 @@ mod tests {
         let read = Subscription::read(&v3).expect("valid");
         assert_eq!(read.owned, [("a".to_owned(), vec![3, 4])]);
         assert_eq!(read.rack.as_deref(), Some("r"));
+        assert_eq!(read.write(3).expect("short names"), v3);
+        let sticky = Subscription::read(b"\0\x01\0\0\0\0\0\0\0\x04\0\0\0\x07\0\0\0\0");
+        assert_eq!(sticky.expect("valid").generation, Some(7));
         for len in 0..v3.len() {
             assert_eq!(Subscription::read(&v3[..len]), None, "{len} bytes");
         }
@@ -154,8 +186,8 @@ mod tests {
     }
 
     fn read(metadata: &[u8]) -> Option<Vec<String>> {
-        let mut topics = BTreeSet::new();
-        read_topics(metadata, &mut topics)?;
+        let mut topics = BTreeSet::<String>::new();
+        read_topics(metadata, &mut |topic| topics.extend([topic]))?;
         Some(topics.into_iter().collect())
     }
 
