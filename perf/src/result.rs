@@ -116,7 +116,10 @@ impl RunResult {
                 faults.push(format!("{}: {count} × {what}", load.name));
             }
             if load.unanswered > 0 {
-                faults.push(format!("{}: {} requests without answer", load.name, load.unanswered));
+                faults.push(format!(
+                    "{}: {} requests without a response",
+                    load.name, load.unanswered
+                ));
             }
             if let Some(tally) = &load.seen {
                 faults.extend(lies(&load.name, tally));

@@ -411,7 +411,7 @@ impl Produce {
         ensure!(self.depth != Some(0), "a depth of 0 sends nothing");
         ensure!(self.rate.is_none_or(|rate| rate > 0.0), "the rate must be above 0");
         if self.rate.is_none() && self.depth.is_none() {
-            bail!("say how much to send: a depth (closed loop) or a rate (open loop)");
+            bail!("set how much to send: a depth (closed loop) or a rate (open loop)");
         }
         ensure!(
             self.record.len() >= STAMP_BYTES,

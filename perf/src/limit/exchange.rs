@@ -2,9 +2,9 @@
 //! against threads that only receive and respond.
 //!
 //! ```text
-//! load thread: raw produce ── requests ─▶ one receive of all there is ─┐ answering thread
+//! load thread: raw produce ── requests ─▶ one receive of all there is ─┐ responding thread
 //!                    ▲                                                 │
-//!                    └───────── one send of all answers ◀──────────────┘
+//!                    └───────── one send of all responses ◀────────────┘
 //! ```
 //!
 //! Small requests are limited by how many messages the CPUs can pass, not by bandwidth. If the
@@ -194,7 +194,7 @@ impl Exchange {
         // Check the responding threads' results first: if one failed, the load saw only a closed connection.
         let mut all = Answered::default();
         for thread in answering {
-            let one = thread.join().map_err(|_| anyhow!("an answering thread panicked"))??;
+            let one = thread.join().map_err(|_| anyhow!("a responding thread panicked"))??;
             all = Answered { requests: all.requests + one.requests, cpu_s: all.cpu_s + one.cpu_s };
         }
         for outcome in outcomes? {
@@ -202,7 +202,7 @@ impl Exchange {
                 ensure!(errors.is_empty(), "the load had errors: {errors:?}");
             }
             let unanswered: u64 = outcome.unanswered.iter().map(|(_, count)| count).sum();
-            ensure!(unanswered == 0, "{unanswered} requests were not answered in time");
+            ensure!(unanswered == 0, "{unanswered} requests had no response in time");
         }
         let (counts, latency) = series.total()?;
         let per_s = counts.requests as f64 / span.as_secs_f64();

@@ -2,7 +2,7 @@
 //! batch, which is compressed and sent when it is full or its linger time is over.
 //!
 //! ```text
-//! arrival ─▶ link ─▶ partition by key ─▶ open batch ── full, or linger over ─▶ request ─▶ answer
+//! arrival ─▶ link ─▶ partition by key ─▶ open batch ── full, or linger over ─▶ request ─▶ response
 //! intended time ───────────────────────────── latency of each record ──────────────────────┘
 //! ```
 //!
@@ -294,7 +294,7 @@ impl Load for Client {
         answer: &[u8],
         now: u64,
     ) -> Result<()> {
-        let closed = self.producers[number].sent.pop_front().expect("sent before it is answered");
+        let closed = self.producers[number].sent.pop_front().expect("sent before its response");
         let mut code = 0;
         read_answer(answer, self.plan.version, |_, error| code = error)?;
         let records = closed.intended.len() as u64;

@@ -1,7 +1,7 @@
 //! The load generators. Each runs on a worker thread with its own connections.
 //!
 //! ```text
-//! worker (a thread): epoll ── links ── answers ─┐
+//! worker (a thread): epoll ── links ─ responses ┐
 //!                      │                        ▼
 //!                      └── due times ──▶ a Load: produce | client | java | fetch | member | queue | transact ── requests ─▶ links
 //! ```

@@ -1,7 +1,7 @@
 //! Transactions: each producer writes to its partitions in one request, commits, and begins the next.
 //!
 //! ```text
-//! begin ── Produce ─▶ answer ── EndTxn ─▶ answer: the next epoch ─▶ begin
+//! begin ── Produce ─▶ response ── EndTxn ─▶ response: the next epoch ─▶ begin
 //! └───────────────── latency of the transaction ─────┘
 //! ```
 //!

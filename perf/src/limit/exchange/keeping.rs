@@ -1,4 +1,4 @@
-//! Writes requests to disk before they are answered. Requests that arrive while the disk is busy
+//! Writes requests to disk before their responses. Requests that arrive while the disk is busy
 //! are written together.
 //!
 //! This is the minimum that a durable broker does: it checksums incoming data, keeps it in memory
@@ -85,7 +85,7 @@ impl Keeper {
     /// The buffer for the next received bytes, at most `most` long.
     pub(super) fn room(&mut self, most: usize) -> Result<&mut [u8]> {
         let left = self.most - self.came.len();
-        ensure!(left > 0, "more unanswered requests arrived than the load may have in flight");
+        ensure!(left > 0, "more requests await a response than the load may have in flight");
         Ok(&mut self.memory.as_mut_slice()[self.came.end..][..most.min(left)])
     }
 
@@ -138,7 +138,7 @@ impl Keeper {
         Ok(true)
     }
 
-    /// How many of the oldest writes have completed, so that their requests can be answered.
+    /// How many of the oldest writes have completed, so that their responses can be sent.
     pub(super) fn written(&mut self) -> Result<usize> {
         while let Some(done) = self.ring.completion().next() {
             let error = std::io::Error::from_raw_os_error(-done.result());
