@@ -5,16 +5,11 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use connection::Conn;
+use connection::{Conn, KeyType, NewTopic};
 use wire::client::Versions;
 use wire::error_code::ErrorCode;
 use wire::header::RequestHeader;
 use wire::msg::Request;
-use wire::msg::create_topics::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-};
-use wire::msg::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
-use wire::msg::find_coordinator::FindCoordinatorRequest;
 use wire::msg::init_producer_id::InitProducerIdRequest;
 use wire::msg::metadata::{MetadataRequest, MetadataRequestTopic};
 use wire::primitives::Uuid;
@@ -130,36 +125,13 @@ impl Control {
 
     /// Creates a topic in the metadata. Brokers may not know of it yet.
     pub(crate) fn commit_topic(&mut self, name: &str, topic: &Topic) -> Result<()> {
-        let configs: Vec<_> = topic
-            .config
-            .iter()
-            .map(|(name, value)| CreatableTopicConfig { name, value: Some(value) })
-            .collect();
-        let assignments: [CreatableReplicaAssignment<'_>; 0] = [];
-        let partitions = i32::try_from(topic.partitions).context("too many partitions")?;
-        let wanted = [CreatableTopic {
-            name,
-            num_partitions: partitions,
-            replication_factor: topic.replication,
-            assignments: (&assignments).into(),
-            configs: (&configs).into(),
-        }];
-        let request = CreateTopicsRequest {
-            topics: (&wanted).into(),
-            timeout_ms: 60_000,
-            validate_only: false,
-        };
-        let answer = self.call(&request)?;
-        let made =
-            answer.topics.first().context("the broker's response has no entry for the topic")?;
-        if !ErrorCode(made.error_code).is_ok() {
-            bail!(
-                "topic {name}: {} ({})",
-                code_name(made.error_code),
-                made.error_message.unwrap_or("")
-            );
-        }
-        Ok(())
+        let configs: Vec<_> =
+            topic.config.iter().map(|it| (it.0.as_str(), it.1.as_str())).collect();
+        let partitions = Some(i32::try_from(topic.partitions).context("too many partitions")?);
+        let replication_factor = Some(topic.replication);
+        let new =
+            NewTopic { name, partitions, replication_factor, assignment: &[], configs: &configs };
+        self.conn.create_topic(&new, ADMIN_TIMEOUT_MS)
     }
 
     /// Waits until a topic has `partitions` partitions, each with a leader.
@@ -206,37 +178,19 @@ impl Control {
 
     /// Deletes a topic.
     pub(crate) fn delete_topic(&mut self, topic: &TopicView) -> Result<()> {
-        let names = [topic.name.as_str()];
-        let states = [DeleteTopicState { name: Some(&topic.name), topic_id: Uuid::ZERO }];
-        let by_state = self.versions().of::<DeleteTopicsRequest<'_>>()? >= 6;
-        let request = DeleteTopicsRequest {
-            topics: if by_state { (&states).into() } else { Default::default() },
-            topic_names: if by_state { Default::default() } else { (&names).into() },
-            timeout_ms: 60_000,
-        };
-        let answer = self.call(&request)?;
-        let code = answer.responses.first().map_or(0, |topic| topic.error_code);
-        check(code, &format!("deleting {}", topic.name))
+        let deleted = self.conn.delete_topic(&topic.name, Uuid::ZERO, ADMIN_TIMEOUT_MS);
+        deleted.context("deleting a topic")
     }
 
     /// The broker that coordinates a group.
     pub(crate) fn find_coordinator(&mut self, group: &str) -> Result<SocketAddr> {
-        self.coordinator(group, GROUP)
+        self.coordinator(group, KeyType::Group)
     }
 
-    fn coordinator(&mut self, key: &str, key_type: i8) -> Result<SocketAddr> {
-        let several = self.versions().of::<FindCoordinatorRequest<'_>>()? >= 4;
-        let keys = [key];
-        let request = FindCoordinatorRequest {
-            key: if several { "" } else { key },
-            key_type,
-            coordinator_keys: if several { (&keys).into() } else { Default::default() },
-        };
+    fn coordinator(&mut self, key: &str, key_type: KeyType) -> Result<SocketAddr> {
         let (host, port) = retry(&format!("the coordinator of {key}"), || {
-            let answer = self.call(&request)?;
-            let found = answer.coordinators.first().map(|it| (it.error_code, it.host, it.port));
-            let (code, host, port) = found.unwrap_or((answer.error_code, answer.host, answer.port));
-            Ok((code, (host.to_owned(), port)))
+            let found = self.conn.find_coordinator(key, key_type)?;
+            Ok((found.error_code, (found.host.to_owned(), found.port)))
         })?;
         let address = self.access.resolve(&host, u16::try_from(port)?);
         address.context("the coordinator has no usable address")
@@ -250,7 +204,7 @@ impl Control {
     /// Initializes a transactional id, retrying while the coordinator is not ready.
     pub(crate) fn transactional_identity(&mut self, id: &str) -> Result<Identity> {
         // FindCoordinator creates the transaction state topic if it is missing.
-        self.coordinator(id, TRANSACTION)?;
+        self.coordinator(id, KeyType::Transaction)?;
         self.identity(Some(id), 60_000)
     }
 
@@ -305,9 +259,7 @@ pub(crate) fn code_name(code: i16) -> &'static str {
     ErrorCode(code).name()
 }
 
-/// FindCoordinator's key types.
-const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
+const ADMIN_TIMEOUT_MS: i32 = 60_000;
 const LEADERS_LIMIT: Duration = Duration::from_secs(120);
 
 #[cfg(test)]

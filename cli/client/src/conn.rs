@@ -1,10 +1,9 @@
 //! The connection to one broker, and the errors of requests on it.
 
-use anyhow::{Context, Result};
 use wire::error_code::ErrorCode;
 
 pub(crate) use connection::{ANSWER_TIMEOUT, is_timeout};
-pub use connection::{Access, Conn, LocalBroker, Refusal, is_broken, refused};
+pub use connection::{Access, Conn, LocalBroker, Refusal, check, check_with, is_broken, refused};
 
 /// A topic that the cluster does not have.
 #[derive(Debug, thiserror::Error)]
@@ -26,14 +25,4 @@ pub fn refusal(error: &anyhow::Error) -> Option<&Refusal> {
 /// The Kafka error code behind `error`; NONE if no broker error caused it.
 pub fn code_of(error: &anyhow::Error) -> ErrorCode {
     refusal(error).map_or(ErrorCode::NONE, |refusal| refusal.code)
-}
-
-/// Turns an error code into an error that says what failed.
-pub fn check(code: i16, what: &str) -> Result<()> {
-    check_with(code, None, what)
-}
-
-/// Like [`check`], but uses the broker's error message if it sent one.
-pub fn check_with(code: i16, message: Option<&str>, what: &str) -> Result<()> {
-    refused(code, message).with_context(|| what.to_owned())
 }

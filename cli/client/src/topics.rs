@@ -7,15 +7,12 @@ use wire::msg::create_partitions::{
     CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsResponse,
     CreatePartitionsTopic,
 };
-use wire::msg::create_topics::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-    CreateTopicsResponse,
-};
 use wire::msg::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopic,
 };
-use wire::msg::delete_topics::{DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse};
 use wire::primitives::Uuid;
+
+pub use connection::NewTopic;
 
 use crate::cluster::Cluster;
 use crate::conn::{Refusal, check_with};
@@ -30,41 +27,9 @@ pub fn schema_loss(topic: &str) -> Option<&'static str> {
     )
 }
 
-/// A topic to create.
-#[derive(Debug, Clone, Copy)]
-pub struct NewTopic<'a> {
-    pub name: &'a str,
-    /// None for the broker's own default (KIP-464).
-    pub partitions: Option<i32>,
-    /// None for the broker's own default.
-    pub replication_factor: Option<i16>,
-    /// The replicas of each partition, instead of a partition count and a replication factor.
-    pub assignment: &'a [Vec<i32>],
-    pub configs: &'a [(&'a str, &'a str)],
-}
-
 /// Creates a topic.
 pub fn create(cluster: &mut Cluster, new: &NewTopic<'_>) -> Result<()> {
-    let configs = new.configs.iter();
-    let configs = configs.map(|&(name, value)| CreatableTopicConfig { name, value: Some(value) });
-    let assignments = (0..).zip(new.assignment).map(|(partition_index, brokers)| {
-        CreatableReplicaAssignment { partition_index, broker_ids: brokers.into() }
-    });
-    let topics = [CreatableTopic {
-        name: new.name,
-        num_partitions: new.partitions.unwrap_or(BROKERS_DEFAULT),
-        replication_factor: new.replication_factor.unwrap_or(BROKERS_DEFAULT as i16),
-        assignments: assignments.collect::<Vec<_>>().into(),
-        configs: configs.collect::<Vec<_>>().into(),
-    }];
-    let request = CreateTopicsRequest {
-        topics: (&topics).into(),
-        timeout_ms: TIMEOUT_MS,
-        ..Default::default()
-    };
-    let answer: CreateTopicsResponse<'_> = cluster.any().call(&request)?;
-    let result = answer.topics.first().context(SILENCE)?;
-    check_with(result.error_code, result.error_message, &format!("topic {}", new.name))
+    cluster.any().create_topic(new, TIMEOUT_MS)
 }
 
 /// Deletes a topic and all its records.
@@ -74,18 +39,7 @@ pub fn delete(cluster: &mut Cluster, name: &str) -> Result<()> {
 
 /// Like [`delete`], but spares a newer topic of the same name, unless `topic_id` is zero.
 pub fn delete_exactly(cluster: &mut Cluster, name: &str, topic_id: Uuid) -> Result<()> {
-    let topics = [DeleteTopicState { name: (topic_id == Uuid::ZERO).then_some(name), topic_id }];
-    let plain = [name];
-    let mut request = DeleteTopicsRequest { timeout_ms: TIMEOUT_MS, ..Default::default() };
-    // Version 6 replaced the names by pairs of name and id.
-    if cluster.any().version::<DeleteTopicsRequest<'_>>()? >= 6 {
-        request.topics = (&topics).into();
-    } else {
-        request.topic_names = (&plain).into();
-    }
-    let answer: DeleteTopicsResponse<'_> = cluster.any().call(&request)?;
-    let result = answer.responses.first().context(SILENCE)?;
-    check_with(result.error_code, result.error_message, &format!("topic {name}"))
+    cluster.any().delete_topic(name, topic_id, TIMEOUT_MS)
 }
 
 /// Adds partitions until there are `count`. `brokers_of_new`, unless empty, gives their replicas.
@@ -161,8 +115,5 @@ pub fn delete_records(
 }
 
 const SILENCE: &str = "the broker's response has no entry for the topic";
-
-/// The partition count or replication factor that selects the broker's default.
-const BROKERS_DEFAULT: i32 = -1;
 
 const TIMEOUT_MS: i32 = 30_000;

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use cold::Sort as _;
+use connection::KeyType;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionState,
 };
-use wire::msg::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use wire::msg::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use wire::msg::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
 
@@ -178,11 +178,7 @@ fn ask<T>(
 
 /// The broker that coordinates an id, and its address.
 fn coordinator(cluster: &mut Cluster, id: &str) -> Result<(i32, String)> {
-    let keys = [id];
-    let (key_type, coordinator_keys) = (1, (&keys).into());
-    let request = FindCoordinatorRequest { key_type, coordinator_keys, ..Default::default() };
-    let answer: FindCoordinatorResponse<'_> = cluster.any().call(&request)?;
-    let found = answer.coordinators.first().context(SILENCE)?;
+    let found = cluster.any().find_coordinator(id, KeyType::Transaction)?;
     check_with(found.error_code, found.error_message, &format!("coordinator of {id}"))?;
     Ok((found.node_id, host_port(found.host, found.port)))
 }

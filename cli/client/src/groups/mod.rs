@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use cold::{BTreeMap, BTreeSet, Sort as _};
+use connection::KeyType;
 use wire::error_code::ErrorCode;
 use wire::msg::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
-use wire::msg::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use wire::msg::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity};
 use wire::msg::list_groups::{ListGroupsRequest, ListGroupsResponse};
 
@@ -307,26 +307,10 @@ impl Groups {
         if let Some(known) = self.coordinators.get(group) {
             return Ok(known.clone());
         }
-        let any = self.cluster.any();
-        let keys = [group];
-        let request = match any.version::<FindCoordinatorRequest<'_>>()? {
-            4.. => {
-                FindCoordinatorRequest { coordinator_keys: (&keys).into(), ..Default::default() }
-            }
-            _ => FindCoordinatorRequest { key: group, ..Default::default() },
-        };
-        let answer: FindCoordinatorResponse<'_> = any.call(&request)?;
+        let found = self.cluster.any().find_coordinator(group, KeyType::Group)?;
         let what = format!("coordinator of group {group}");
-        let found = match answer.coordinators.first() {
-            Some(found) => {
-                check_with(found.error_code, found.error_message, &what)?;
-                Coordinator { id: found.node_id, host_port: host_port(found.host, found.port) }
-            }
-            None => {
-                check_with(answer.error_code, answer.error_message, &what)?;
-                Coordinator { id: answer.node_id, host_port: host_port(answer.host, answer.port) }
-            }
-        };
+        check_with(found.error_code, found.error_message, &what)?;
+        let found = Coordinator { id: found.node_id, host_port: host_port(found.host, found.port) };
         self.coordinators.insert(group.to_owned(), found.clone());
         Ok(found)
     }
