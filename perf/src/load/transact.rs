@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! begin ── Produce ─▶ response ── EndTxn ─▶ response: the next epoch ─▶ begin
-//! └───────────────── latency of the transaction ─────┘
+//! └───────────────── latency of the transaction ─────────┘
 //! ```
 //!
 //! This is transaction protocol version 2 (KIP-890): each transaction has its own producer epoch,
