@@ -11,6 +11,7 @@
 //! batch       Kafka's record batches: read, check, build; `compress` and `checksum` for them
 //! buf         memory that crosses cores without being copied
 //! meter       metrics
+//! waiters     how a task waits for another task of its core
 //! rt          clocks, random numbers, files, sockets and cores, real (io_uring or epoll) or simulated
 //! ```
 //!
@@ -35,7 +36,7 @@ pub mod rt;
 mod testing;
 pub mod tier;
 pub mod volume;
-mod waiters;
+pub mod waiters;
 
 pub use log::cx;
 pub use waiters::{FifoGuard, FifoLock, FifoWait};

@@ -1,5 +1,8 @@
 //! Wait queues, a FIFO lock and a signal, for the tasks of one core.
 //!
+//! Use [`Waiters`] for a condition, and wake them wherever one of its inputs is written. Use a [`Signal`] to
+//! notify one background task of new work. Between threads, use a channel.
+//!
 //! Nothing here is shared between cores or holds a borrow while it wakes. A waiting future owns
 //! one entry and takes it out again when it is dropped, so a disconnect costs nothing later.
 
@@ -20,14 +23,14 @@ use self::queue::Queue;
 ///
 /// Usually there are no waiters, and with thousands of partitions, checking the queue would cost each append
 /// a CPU cache miss. So the field `lowest` alone shows whether any waiter must be woken.
-pub(crate) struct Waiters {
+pub struct Waiters {
     /// The lowest threshold of any waiter; `i64::MAX` if there is none.
     lowest: Cell<i64>,
     queue: OnceCell<Box<RefCell<Queue>>>,
 }
 
 /// One registration: the threshold, and a counter that orders equal thresholds by arrival.
-pub(crate) type Ticket = (i64, u64);
+pub type Ticket = (i64, u64);
 
 impl Default for Waiters {
     fn default() -> Self {
@@ -37,7 +40,7 @@ impl Default for Waiters {
 
 impl Waiters {
     /// Registers the caller, or renews its waker when `ticket` says it is registered already.
-    pub(crate) fn wait(&self, ticket: &mut Option<Ticket>, passes: i64, cx: &Context<'_>) {
+    pub fn wait(&self, ticket: &mut Option<Ticket>, passes: i64, cx: &Context<'_>) {
         let mut queue = self.queue.get_or_init(Box::default).borrow_mut();
         if let Some(key) = *ticket {
             queue.renew(key, cx.waker());
@@ -92,13 +95,13 @@ impl Waiters {
 
     /// Wakes all waiters regardless of their thresholds, because something other than the watched number
     /// changed.
-    pub(crate) fn wake_all(&self) {
+    pub fn wake_all(&self) {
         self.wake_below(i64::MAX);
     }
 
     /// Waits until `done` returns a value. `done` is called again after each wake-up: when the watched number
     /// exceeds the threshold `passes`, or when all waiters are woken.
-    pub(crate) async fn until<T>(&self, passes: i64, mut done: impl FnMut() -> Option<T>) -> T {
+    pub async fn until<T>(&self, passes: i64, mut done: impl FnMut() -> Option<T>) -> T {
         let mut entry = Entry { waiters: self, ticket: None };
         poll_fn(|cx| match done() {
             Some(value) => Poll::Ready(value),
@@ -108,6 +111,11 @@ impl Waiters {
             }
         })
         .await
+    }
+
+    /// Waits for a condition without a threshold. Each of its writers must call [`Self::wake_all`].
+    pub fn until_true(&self, holds: impl Fn() -> bool) -> impl Future<Output = ()> {
+        self.until(0, move || holds().then_some(()))
     }
 
     /// The number of waiters.
@@ -244,32 +252,54 @@ impl Drop for OwnedFifoGuard {
 
 /// Wakes a single background task. A signal raised before the task waits is not lost.
 #[derive(Default)]
-pub(crate) struct Signal {
+pub struct Signal {
     raised: Cell<bool>,
-    waker: RefCell<Option<Waker>>,
+    waker: Cell<Option<Waker>>,
 }
 
 impl Signal {
     /// Wakes the task, or lets its next wait return at once.
-    pub(crate) fn raise(&self) {
+    #[inline]
+    pub fn raise(&self) {
         self.raised.set(true);
-        let waker = self.waker.borrow_mut().take();
-        if let Some(waker) = waker {
+        if let Some(waker) = self.waker.take() {
             waker.wake();
         }
     }
 
+    /// Discards the signals so far, and the registration of [`Self::poll_raised`].
+    #[inline]
+    pub fn reset(&self) {
+        self.raised.set(false);
+        self.waker.set(None);
+    }
+
+    /// Waits for a signal, and consumes it. Cancel-safe. Only one such wait may be pending at a time.
+    pub async fn raised(&self) {
+        let _registration = Registration(self);
+        poll_fn(|cx| self.poll_raised(cx)).await;
+    }
+
     /// Ready once after one or more calls of [`Signal::raise`].
     #[inline(always)]
-    pub(crate) fn poll_raised(&self, cx: &Context<'_>) -> Poll<()> {
+    pub fn poll_raised(&self, cx: &Context<'_>) -> Poll<()> {
         if self.raised.replace(false) {
             return Poll::Ready(());
         }
-        match &mut *self.waker.borrow_mut() {
-            Some(known) => known.clone_from(cx.waker()),
-            none => *none = Some(cx.waker().clone()),
+        match self.waker.take() {
+            Some(known) if known.will_wake(cx.waker()) => self.waker.set(Some(known)),
+            _ => self.waker.set(Some(cx.waker().clone())),
         }
         Poll::Pending
+    }
+}
+
+/// Keeps a [`Signal`] from waking a task that no longer waits for it.
+struct Registration<'a>(&'a Signal);
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        self.0.waker.set(None);
     }
 }
 
@@ -360,14 +390,37 @@ mod tests {
         assert_eq!(waiters.len(), 0);
     }
 
+    /// Counts its wake-ups.
+    struct Task(AtomicUsize);
+
+    impl Wake for Task {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    #[test]
+    fn a_cancelled_wait_loses_no_signal_and_is_not_woken() {
+        let task = Arc::new(Task(AtomicUsize::new(0)));
+        let waker = Waker::from(Arc::clone(&task));
+        let mut cx = Context::from_waker(&waker);
+        let signal = Signal::default();
+        for is_cancelled_first in [false, true] {
+            let mut wait = Box::pin(signal.raised());
+            assert!(wait.as_mut().poll(&mut cx).is_pending());
+            let wait = (!is_cancelled_first).then_some(wait);
+            signal.raise();
+            drop(wait);
+            assert_eq!(task.0.load(Ordering::Relaxed), 1);
+            assert!(signal.poll_raised(&cx).is_ready());
+        }
+        signal.raise();
+        signal.reset();
+        assert!(signal.poll_raised(&cx).is_pending());
+    }
+
     #[test]
     fn adjacent_waiters_of_one_task_wake_it_once() {
-        struct Task(AtomicUsize);
-        impl Wake for Task {
-            fn wake(self: Arc<Self>) {
-                self.0.fetch_add(1, Ordering::Relaxed);
-            }
-        }
         let tasks = [0, 0].map(|count| Arc::new(Task(AtomicUsize::new(count))));
         let wakers = tasks.clone().map(Waker::from);
         let wakeups = || tasks.each_ref().map(|task| task.0.load(Ordering::Relaxed));

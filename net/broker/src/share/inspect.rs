@@ -27,7 +27,7 @@ impl Serve<ShareCore> for InspectSharePartition {
             let commit = owner.commit();
             // Without members it must end at once, because the group may be reset at any time.
             owner.evict(Duration::ZERO);
-            owner.task.notify();
+            owner.task.wake_all();
             let view = view?;
             if view.changed > 0 {
                 owner.committed(commit).await?;
@@ -69,7 +69,7 @@ async fn loaded(owner: &Owner) -> Result<(), Failure> {
         true => Some(Ok(())),
         false => owner.writes.failure.borrow().clone().map(Err),
     };
-    owner.writes.ended.until(outcome).await
+    owner.writes.ended.until(0, outcome).await
 }
 
 fn view(owner: &Owner, change: Option<RangeChange>) -> Result<SharePartitionView, Failure> {

@@ -22,7 +22,6 @@ mod owner;
 mod resets;
 mod serve;
 pub mod settings;
-mod signal;
 mod state;
 mod store;
 mod task;

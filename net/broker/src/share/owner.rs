@@ -12,12 +12,12 @@ use engine::ids::LeaderEpoch;
 use engine::partition::{Partition, ReadBound};
 use engine::rt::Instant;
 use engine::tier::Arrival;
+use engine::waiters::Waiters;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
 
 use super::ShareCore;
 use super::settings::{self, settings_of};
-use super::signal::Signal;
 use super::store::Writes;
 use super::wait::Waiter;
 use crate::broker::leadership::{self, Access};
@@ -44,7 +44,7 @@ pub(super) struct Owner {
     /// Until then no second waiter is woken, unless a fetch comes.
     pub(super) promised_until: Cell<Instant>,
     /// Wakes the share partition's task.
-    pub(super) task: Signal,
+    pub(super) task: Waiters,
     pub(super) metrics: Rc<ShareGroupMetrics>,
     /// The [`settings::version`] of the settings in effect.
     settings_version: Cell<Option<i64>>,
@@ -99,7 +99,7 @@ impl Owner {
             },
             waiters: RefCell::default(),
             promised_until: Cell::new(Instant::ZERO),
-            task: Signal::default(),
+            task: Waiters::default(),
             metrics: core.group_metrics(group, key.topic),
             settings_version: Cell::new(None),
         }
@@ -149,7 +149,7 @@ impl Owner {
                 let mut members = self.members.borrow_mut();
                 if members.holder(&member.id).is_none() && self.state.borrow().is_some() {
                     self.needs_check.set(true);
-                    self.task.notify();
+                    self.task.wake_all();
                 }
                 return Some(members.attach(self.now(), &member.id, member.session));
             }
@@ -171,8 +171,8 @@ impl Owner {
     /// Ends the share partition. Its locks and its unconfirmed acknowledgements are lost.
     pub(super) fn close(&self) {
         self.phase.set(Phase::Closed);
-        self.writes.ended.notify();
+        self.writes.ended.wake_all();
         self.wake_all();
-        self.task.notify();
+        self.task.wake_all();
     }
 }

@@ -15,7 +15,7 @@ use crate::coordinator::share_state;
 pub(super) async fn run(owner: &Owner) {
     loop {
         let is_due = || owner.needs_check.get() || owner.needs_idle_check.get();
-        owner.task.until(|| is_due().then_some(())).await;
+        owner.task.until_true(is_due).await;
         // A member that arrives during a periodic check gets a check of its own.
         let is_for_member = owner.needs_check.get();
         if Box::pin(is_outdated(owner)).await {
@@ -24,7 +24,7 @@ pub(super) async fn run(owner: &Owner) {
         owner.needs_idle_check.set(false);
         if is_for_member {
             owner.needs_check.set(false);
-            owner.writes.ended.notify();
+            owner.writes.ended.wake_all();
         }
     }
 }
@@ -32,7 +32,7 @@ pub(super) async fn run(owner: &Owner) {
 /// Waits for the check that a new member has caused, if there is one.
 pub(super) async fn checked(owner: &Owner) {
     let is_over = || !owner.needs_check.get() || owner.is_closed();
-    owner.writes.ended.until(|| is_over().then_some(())).await;
+    owner.writes.ended.until_true(is_over).await;
 }
 
 /// Whether the share coordinator has another state than the one that was loaded. False if it does not respond.

@@ -128,7 +128,7 @@ fn visit(
         }
     }
     if !list.is_empty() || visit.holder.is_none() {
-        owner.task.notify();
+        owner.task.wake_all();
     }
     Some(visit)
 }
@@ -167,7 +167,7 @@ async fn acquire(visits: &[Option<Visit>], limits: ShareLimits, outcomes: &mut [
         if outcome.withheld_bytes == 0 && owner.visible_end(&visit.log) > owner.awaited_offset() {
             owner.acquire(&visit.log, holder, &mut allowance, outcome).await;
             // The task has new locks to time, and may wake the next waiter.
-            owner.task.notify();
+            owner.task.wake_all();
         }
         owner.promised_until.set(Instant::ZERO);
     }

@@ -17,13 +17,13 @@ use cold::BTreeMap;
 use coordinator::share_partition::{Acknowledgement, Changes, SharePartition};
 use coordinator::share_state::{TopicPartition, Write};
 use engine::partition::{OffsetQuery, ReadBound};
+use engine::waiters::Waiters;
 use futures_util::future::select;
 use wire::error_code::ErrorCode;
 use wire::plant::Plant;
 
 use super::owner::Owner;
 use super::settings::{config_of, settings_of};
-use super::signal::Signal;
 use crate::calls::Failure;
 use crate::coordinator::share_state;
 use crate::error_codes::Coded;
@@ -45,7 +45,7 @@ pub(super) struct Writes {
     /// The last write with an unknown outcome, unless a later one was committed. It covers all earlier ones.
     in_doubt: RefCell<Option<Write>>,
     /// Notified when a write ends.
-    pub(super) ended: Signal,
+    pub(super) ended: Waiters,
 }
 
 /// Stands for the changes up to some moment.
@@ -76,7 +76,7 @@ impl Owner {
                 None
             }
         };
-        writes.ended.until(outcome).await
+        writes.ended.until(0, outcome).await
     }
 
     pub(super) fn has_changes(&self) -> bool {
@@ -88,19 +88,19 @@ impl Owner {
         while !self.is_closed() {
             let is_loaded = self.state.borrow().is_some();
             let is_due = || (!is_loaded || self.has_changes() || self.is_closed()).then_some(());
-            self.task.until(is_due).await;
+            self.task.until(0, is_due).await;
             if self.is_closed() {
                 break;
             }
             self.writes.is_busy.set(true);
             let outcome = if is_loaded { self.store().await } else { Box::pin(self.load()).await };
             self.writes.is_busy.set(false);
-            self.writes.ended.notify();
+            self.writes.ended.wake_all();
             match outcome {
                 Ok(()) => drop(self.writes.failure.take()),
                 Err(failure) => {
                     self.failed(is_loaded, &failure);
-                    let closed = self.task.until(|| self.is_closed().then_some(()));
+                    let closed = self.task.until_true(|| self.is_closed());
                     select(pin!(closed), self.core.rt.sleep(RETRY_BACKOFF)).await;
                 }
             }

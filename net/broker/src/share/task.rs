@@ -10,6 +10,7 @@ use std::time::Duration;
 use engine::ids::Offset;
 use engine::partition::{Partition, ReadableFuture};
 use engine::rt::{Instant, Timer};
+use engine::waiters::Ticket;
 use futures_util::FutureExt;
 use futures_util::future::{join, join3, select};
 
@@ -39,9 +40,10 @@ impl Drop for Running {
 async fn run(running: Running) {
     let owner = &*running.0;
     let sweep_at = owner.core.rt.now() + SWEEP_INTERVAL;
-    let mut upkeep = Upkeep { owner, sweep_at, writes_at_sweep: 0, timer: None, readable: None };
+    let mut upkeep =
+        Upkeep { owner, sweep_at, writes_at_sweep: 0, timer: None, readable: None, ticket: None };
     let while_open = async {
-        let closed = pin!(owner.task.until(|| owner.is_closed().then_some(())));
+        let closed = pin!(owner.task.until_true(|| owner.is_closed()));
         let work = pin!(join(dead_letters::run(owner), resets::run(owner)));
         select(work, closed).await;
     };
@@ -57,6 +59,8 @@ struct Upkeep<'a> {
     timer: Option<(Instant, Timer)>,
     /// Set only while fetches wait, because it keeps the partition on this core.
     readable: Option<ReadableFuture>,
+    /// The registration with `owner.task`. Closing the share partition removes it.
+    ticket: Option<Ticket>,
 }
 
 impl Upkeep<'_> {
@@ -64,7 +68,7 @@ impl Upkeep<'_> {
         let owner = self.owner;
         loop {
             self.readable = None;
-            owner.task.register(task);
+            owner.task.wait(&mut self.ticket, 0, task);
             let log = owner.log().ok().filter(|_| !owner.is_closed() && !self.is_retired());
             let Some(log) = log else {
                 owner.close();
@@ -113,7 +117,7 @@ impl Upkeep<'_> {
             owner.evict(if is_polled { Duration::ZERO } else { clock.saturating_sub(IDLE_MAX) });
         }
         if is_sweep || timed_out > 0 {
-            owner.task.notify();
+            owner.task.wake_all();
         }
         let deadline = owner.with(|state| state.deadline()).flatten();
         deadline.map_or(self.sweep_at, |deadline| self.sweep_at.min(Instant::ZERO + deadline))

@@ -6,11 +6,11 @@ use std::rc::Rc;
 use std::task::Context;
 
 use engine::partition::Partition;
+use engine::waiters::Signal;
 use futures_util::FutureExt;
 
 use super::ShareCore;
 use super::owner::{Owner, Phase};
-use super::signal::Signal;
 use crate::calls::fetch::end_of;
 use crate::calls::share_partitions::ShareWait;
 use crate::core::Serve;
@@ -25,7 +25,7 @@ pub(super) struct Waiter {
 impl Waiter {
     /// Returns false if another share partition has woken it already.
     fn wake(&self) -> bool {
-        self.signal.notify();
+        self.signal.raise();
         !self.is_woken.replace(true)
     }
 }
@@ -97,11 +97,10 @@ impl Serve<ShareCore> for ShareWait {
             }
             owner.waiters.borrow_mut().push_back(Rc::clone(&queued.waiter));
             if is_first {
-                owner.task.notify();
+                owner.task.wake_all();
             }
             queued.owners.push(owner);
         }
-        let waiter = &queued.waiter;
-        waiter.signal.until(|| waiter.is_woken.get().then_some(())).await;
+        queued.waiter.signal.raised().await;
     }
 }

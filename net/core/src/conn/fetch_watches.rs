@@ -5,12 +5,13 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
 
 use cold::BTreeMap;
 use engine::ids::{BrokerId, CoreId};
 use engine::partition::{Offsets, ReadBound};
 use engine::rt::Instant;
+use engine::waiters::Signal;
 use replication::cores::PartitionKey;
 
 use super::ConnCore;
@@ -23,6 +24,7 @@ pub struct FetchWatches {
     pub reader: WatchReader,
     /// The owner cores of the last request.
     pub cores: BTreeMap<CoreId, WatchedCore>,
+    /// Wakes a long poll when one of the watches ends.
     signal: Rc<Signal>,
 }
 
@@ -84,13 +86,6 @@ struct View {
     signal: Rc<Signal>,
 }
 
-/// Wakes a long poll when one of its connection's watches ends.
-#[derive(Default)]
-struct Signal {
-    is_raised: Cell<bool>,
-    waker: Cell<Option<Waker>>,
-}
-
 /// The watches of all connections of one core, by their numbers, so that notices can find them.
 #[derive(Default)]
 pub struct WatchViews {
@@ -127,17 +122,12 @@ impl FetchWatches {
 
     /// Makes [`Self::poll_ended`] ignore the watches that have ended so far.
     pub fn reset(&self) {
-        self.signal.is_raised.set(false);
-        self.signal.waker.set(None);
+        self.signal.reset();
     }
 
-    /// Ready if a watch has ended since the last [`Self::reset`].
+    /// Ready once if a watch has ended since the last [`Self::reset`].
     pub fn poll_ended(&self, cx: &Context<'_>) -> Poll<()> {
-        if self.signal.is_raised.get() {
-            return Poll::Ready(());
-        }
-        self.signal.waker.set(Some(cx.waker().clone()));
-        Poll::Pending
+        self.signal.poll_raised(cx)
     }
 }
 
@@ -211,9 +201,6 @@ impl WatchViews {
         let mut view = view.borrow_mut();
         // Only the owner cores limit the watches, so an idle connection must not keep this memory.
         (view.parts, view.offsets, view.has_ended) = (Vec::new(), None, true);
-        view.signal.is_raised.set(true);
-        if let Some(waker) = view.signal.waker.take() {
-            waker.wake();
-        }
+        view.signal.raise();
     }
 }

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use coordinator::share_partition::DeadLetter;
 use engine::rt::Instant;
+use engine::waiters::Waiters;
 use replication::backoff::Backoff;
 use wire::error_code::ErrorCode;
 
@@ -26,7 +27,6 @@ use self::batch::{Batch, Limits};
 use self::target::Target;
 use super::owner::Owner;
 use super::settings::config_of;
-use super::signal::Signal;
 use crate::calls::Failure;
 use crate::core::log_limit::LogLimit;
 
@@ -35,7 +35,7 @@ use crate::core::log_limit::LogLimit;
 pub(super) struct Writers {
     /// The number of batches that are being built or sent.
     busy: Cell<usize>,
-    freed: Signal,
+    freed: Waiters,
     log_limit: LogLimit,
     /// When to warn again that `share.version` allows no letters.
     pub(super) level_warning_at: Cell<Instant>,
@@ -46,7 +46,7 @@ struct Turn<'a>(&'a Writers);
 
 impl Writers {
     async fn turn(&self) -> Turn<'_> {
-        self.freed.until(|| (self.busy.get() < BATCHES_MAX).then_some(())).await;
+        self.freed.until_true(|| self.busy.get() < BATCHES_MAX).await;
         self.busy.update(|count| count + 1);
         Turn(self)
     }
@@ -55,7 +55,7 @@ impl Writers {
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
         self.0.busy.update(|count| count - 1);
-        self.0.freed.notify();
+        self.0.freed.wake_all();
     }
 }
 
@@ -137,7 +137,8 @@ impl Owner {
                 Some(true) => self.with(|state| state.dead_letters().collect::<Vec<_>>()),
                 _ => self.is_closed().then(Vec::new),
             };
-            let letters = self.task.until(|| due().filter(|it| !it.is_empty() || self.is_closed()));
+            let letters =
+                self.task.until(0, || due().filter(|it| !it.is_empty() || self.is_closed()));
             let letters = letters.await;
             // They may be in the write that is under way.
             let outcome = self.committed(self.commit()).await;
@@ -155,7 +156,7 @@ impl Owner {
         for range in due.iter().take_while(|range| range.first <= last) {
             self.with(|state| state.archive_dead_letters(range.first, range.last.min(last)));
         }
-        self.task.notify();
+        self.task.wake_all();
     }
 
     fn warn(&self, what: std::fmt::Arguments<'_>) {
