@@ -91,7 +91,7 @@ fn impairment(core: &BrokerCore, key: PartitionKey, owned: &Owned) -> Option<Imp
 pub async fn watch(core: Rc<BrokerCore>) {
     let mut failures = (0, 0);
     while !core.is_draining() {
-        let changed = pin!(core.availability.changed.1.recv_async());
+        let changed = pin!(core.availability.changed.raised());
         let is_signalled = matches!(select(changed, core.rt.sleep(POLL)).await, Either::Left(_));
         let now = (core.engine.metrics.logs_failed.get(), core.engine.rejected_appends());
         let has_failed = std::mem::replace(&mut failures, now) != now;

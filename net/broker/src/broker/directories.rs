@@ -37,7 +37,7 @@ pub(super) async fn run(broker: Rc<Broker>) {
         match broker.send_assignments().await {
             Ok(()) => {
                 failures.end();
-                let _ = broker.assignments.grown.1.recv_async().await;
+                broker.assignments.grown.raised().await;
             }
             Err(failure) => {
                 if broker.replica.is_worth_a_warning(&mut failures) {

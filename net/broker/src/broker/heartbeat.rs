@@ -41,7 +41,7 @@ impl Broker {
     /// Sends the next heartbeat without waiting for the interval, because an election may depend on
     /// it.
     pub(super) fn heartbeat_soon(&self) {
-        let _ = self.heartbeat_due.0.try_send(());
+        self.heartbeat_due.raise();
     }
 
     fn failed_directories(&self) -> Vec<Uuid> {
@@ -153,7 +153,7 @@ pub(super) async fn run(broker: Rc<Broker>) {
         let interval = broker.core.node.config.broker_heartbeat_interval_ms;
         // Retry quickly, because the session expires soon after a lost heartbeat.
         let pause = if failures.is_failing() { AGAIN } else { millis(interval) };
-        select(broker.core.rt.sleep(pause), pin!(broker.heartbeat_due.1.recv_async())).await;
+        select(broker.core.rt.sleep(pause), pin!(broker.heartbeat_due.raised())).await;
         if broker.core.is_draining() || broker.is_leaving.get() {
             return;
         }

@@ -41,6 +41,7 @@ mod unsupported;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use engine::waiters::Signal;
 use futures_util::lock::Mutex;
 use replication::image::{ConfigMap, Image};
 use wire::primitives::Uuid;
@@ -85,7 +86,7 @@ pub struct Broker {
     /// The image for which `held_back` is right.
     held_back_for: RefCell<Image>,
     /// Signals that the next heartbeat should be sent at once. Holds one signal at most.
-    heartbeat_due: (flume::Sender<()>, flume::Receiver<()>),
+    heartbeat_due: Signal,
 }
 
 impl Broker {
@@ -152,7 +153,7 @@ impl Broker {
             is_past_start: Cell::new(false),
             assignments: Assignments::new(),
             leaderless: RefCell::default(),
-            heartbeat_due: flume::bounded(1),
+            heartbeat_due: Signal::default(),
         })
     }
 

@@ -6,6 +6,7 @@ use std::ops::Bound;
 
 use cold::{BTreeMap, BTreeSet};
 use engine::ids::CoreId;
+use engine::waiters::Signal;
 use replication::cores::PartitionKey;
 use replication::image;
 
@@ -16,19 +17,19 @@ pub(super) struct Assignments {
     /// Partitions whose directory assignment at the controller may be out of date.
     pub(super) queue: RefCell<BTreeSet<PartitionKey>>,
     pub(super) impaired: RefCell<BTreeMap<PartitionKey, (CoreId, Impairment)>>,
-    /// Signals that the queue has grown. Holds one signal at most.
-    pub(super) grown: (flume::Sender<()>, flume::Receiver<()>),
+    /// Signals that the queue has grown.
+    pub(super) grown: Signal,
 }
 
 impl Assignments {
     pub(super) fn new() -> Self {
-        Self { queue: RefCell::default(), impaired: RefCell::default(), grown: flume::bounded(1) }
+        Self { queue: RefCell::default(), impaired: RefCell::default(), grown: Signal::default() }
     }
 
     /// Queues a check of a partition's directory assignment.
     pub(super) fn push(&self, key: PartitionKey) {
         self.queue.borrow_mut().insert(key);
-        let _ = self.grown.0.try_send(());
+        self.grown.raise();
     }
 }
 

@@ -13,6 +13,7 @@ use engine::compress::Compression;
 use engine::ids::LeaderEpoch;
 use engine::partition::Partition;
 use engine::rt::{Instant, Rt};
+use engine::waiters::Signal;
 use futures_channel::oneshot;
 use futures_util::future::{Either, select};
 use replication::backoff::Backoff;
@@ -79,9 +80,9 @@ pub struct Host<S: Hosted = group::Shard> {
     readers: RefCell<VecDeque<(AppendId, oneshot::Sender<AppendsOutcome>)>>,
     /// Appends waiting to be written, in order.
     pub(super) appends: RefCell<VecDeque<Append>>,
-    /// Wakes the writer task. Holds one signal at most.
-    to_write: flume::Sender<()>,
-    wake_timer: flume::Sender<()>,
+    /// Wakes the writer task.
+    pub(super) to_write: Signal,
+    wake_timer: Signal,
     /// When the timer task wakes next.
     wakes_at: Cell<Option<Instant>>,
 }
@@ -112,8 +113,6 @@ impl<S: Hosted> Host<S> {
         shard: S,
         outside: S::Outside,
     ) -> Rc<Self> {
-        let (to_write, write) = flume::bounded(1);
-        let (wake_timer, wakeup) = flume::bounded(1);
         let host = Rc::new_cyclic(|me| Self {
             me: Weak::clone(me),
             rt: rt.clone(),
@@ -127,28 +126,28 @@ impl<S: Hosted> Host<S> {
             next_ticket: Cell::new(0),
             readers: RefCell::default(),
             appends: RefCell::default(),
-            to_write,
-            wake_timer,
+            to_write: Signal::default(),
+            wake_timer: Signal::default(),
             wakes_at: Cell::new(None),
         });
-        rt.spawn(S::WHAT, Rc::clone(&host).live(write, wakeup)).detach();
+        rt.spawn(S::WHAT, Rc::clone(&host).live()).detach();
         host
     }
 
-    async fn live(self: Rc<Self>, write: flume::Receiver<()>, wakeup: flume::Receiver<()>) {
-        self.load_at_last(&wakeup).await;
+    async fn live(self: Rc<Self>) {
+        self.load_at_last().await;
         if self.is_gone() {
             return;
         }
         self.state.set(State::Serving);
         self.with(|shard, now| shard.loaded(now));
-        self.rt.spawn("coordinator-writer", Rc::clone(&self).write(write)).detach();
-        self.keep_time(wakeup).await;
+        self.rt.spawn("coordinator-writer", Rc::clone(&self).write()).detach();
+        self.keep_time().await;
     }
 
     /// Loads the log, retrying until it succeeds or the host ends. A read error may be temporary,
     /// and no other broker can serve the partition meanwhile.
-    async fn load_at_last(&self, wakeup: &flume::Receiver<()>) {
+    async fn load_at_last(&self) {
         let (mut backoff, mut logged) =
             (Backoff::new(LOAD_AGAIN_MIN, LOAD_AGAIN_MAX), String::new());
         while let Err(reason) = S::load(self).await {
@@ -167,7 +166,7 @@ impl<S: Hosted> Host<S> {
             self.state.set(State::Unreadable);
             // Drop the partial state, so that the next attempt starts empty.
             self.with(|shard, _| shard.unload());
-            let ended = std::pin::pin!(wakeup.recv_async());
+            let ended = std::pin::pin!(self.wake_timer.raised());
             select(self.rt.sleep(backoff.pause()), ended).await;
             if self.is_gone() {
                 return;
@@ -177,7 +176,7 @@ impl<S: Hosted> Host<S> {
     }
 
     /// Runs the coordinator's timers.
-    async fn keep_time(&self, wakeup: flume::Receiver<()>) {
+    async fn keep_time(&self) {
         let expire_every = self.settings.expire_every;
         let mut expire_at = self.rt.now() + expire_every;
         while self.state.get() == State::Serving {
@@ -185,7 +184,7 @@ impl<S: Hosted> Host<S> {
             let next = next.map_or(expire_at, |next| next.min(expire_at));
             self.wakes_at.set(Some(next));
             let sleep = self.rt.sleep_until(next);
-            let woken = std::pin::pin!(wakeup.recv_async());
+            let woken = std::pin::pin!(self.wake_timer.raised());
             if let Either::Right(_) = select(sleep, woken).await {
                 continue;
             }
@@ -205,8 +204,8 @@ impl<S: Hosted> Host<S> {
         // Fail the requests that are still waiting because they never reached the coordinator.
         self.waiting.borrow_mut().clear();
         self.readers.borrow_mut().clear();
-        let _ = self.to_write.try_send(());
-        let _ = self.wake_timer.try_send(());
+        self.to_write.raise();
+        self.wake_timer.raise();
     }
 
     pub fn is_gone(&self) -> bool {
@@ -262,7 +261,7 @@ impl<S: Hosted> Host<S> {
             && self.wakes_at.get().is_some_and(|wakes_at| next < wakes_at)
         {
             // If the channel is full, the timer task is about to wake anyway.
-            let _ = self.wake_timer.try_send(());
+            self.wake_timer.raise();
         }
         result
     }
@@ -346,7 +345,7 @@ impl<S: Hosted> Host<S> {
                 }
                 Some(Effect::Append(append)) if !self.is_gone() => {
                     self.appends.borrow_mut().push_back(append);
-                    let _ = self.to_write.try_send(());
+                    self.to_write.raise();
                 }
                 Some(Effect::Append(_)) => {}
                 Some(Effect::Ask(query)) => {

@@ -54,12 +54,13 @@ struct Next {
 
 impl<S: Hosted> Host<S> {
     /// Writes for as long as the host serves.
-    pub(super) async fn write(self: Rc<Self>, wanted: flume::Receiver<()>) {
+    pub(super) async fn write(self: Rc<Self>) {
         let (batches, to_settle) = flume::bounded(BATCHES_MAX);
         let (to_go_on, settled) = flume::bounded(1);
         let settler = Rc::clone(&self).settle(to_settle, to_go_on);
         self.rt.spawn("coordinator-settler", settler).detach();
-        while let Ok(()) = wanted.recv_async().await {
+        loop {
+            self.to_write.raised().await;
             while let Some(Next { ids, bytes, in_txn }) = self.next_batch() {
                 let done = match self.append(bytes, in_txn).await {
                     Ok(done) => done,

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use cold::{BTreeMap, BTreeSet};
 use engine::rt::Instant;
+use engine::waiters::Signal;
 use replication::backoff::Backoff;
 use replication::controller::recovery::Integrity;
 use replication::cores::PartitionKey;
 
 /// The health of one core's replicas. Each map has at most one entry per replica.
+#[derive(Default)]
 pub(crate) struct Availability {
     pub damaged: RefCell<BTreeSet<PartitionKey>>,
     /// Logs whose disk rejected an append.
@@ -21,8 +23,8 @@ pub(crate) struct Availability {
     pub integrity: RefCell<BTreeMap<PartitionKey, Integrity>>,
     /// Whether the last report to core 0 listed any impaired replica.
     pub(crate) has_impaired: Cell<bool>,
-    /// Signals that core 0 needs a new report. Holds one signal at most.
-    pub changed: (flume::Sender<()>, flume::Receiver<()>),
+    /// Signals that core 0 needs a new report.
+    pub changed: Signal,
 }
 
 #[derive(Clone, Copy)]
@@ -34,7 +36,7 @@ struct Retry {
 impl Availability {
     /// Schedules a new report to core 0.
     pub(crate) fn note_change(&self) {
-        let _ = self.changed.0.try_send(());
+        self.changed.raise();
     }
 
     /// Whether a replica is damaged or unwritable, or has not been in the ISR since its check at startup.
@@ -67,13 +69,6 @@ impl Availability {
 
     pub(crate) fn forget_backoff(&self, key: PartitionKey) {
         self.backoffs.borrow_mut().remove(&key);
-    }
-}
-
-impl Default for Availability {
-    fn default() -> Self {
-        let (damaged, unwritable, backoffs, integrity, has_impaired) = Default::default();
-        Self { damaged, unwritable, backoffs, integrity, has_impaired, changed: flume::bounded(1) }
     }
 }
 

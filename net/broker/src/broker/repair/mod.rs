@@ -62,7 +62,7 @@ async fn run(core: Rc<BrokerCore>) {
             }
         });
         let found = pin!(core.engine.damage_found());
-        select(select(found, retry), pin!(repairs.repair_requested.1.recv_async())).await;
+        select(select(found, retry), pin!(repairs.repair_requested.raised())).await;
     }
 }
 

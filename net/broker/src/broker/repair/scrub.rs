@@ -92,7 +92,7 @@ async fn by_request(core: Rc<BrokerCore>) {
     while !core.is_draining() {
         let next = repairs.scrubs.borrow().keys().next().copied();
         let Some(key) = next else {
-            let _ = repairs.scrub_requested.1.recv_async().await;
+            repairs.scrub_requested.raised().await;
             continue;
         };
         repairs.scrubs.borrow_mut().insert(key, 0);

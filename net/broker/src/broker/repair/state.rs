@@ -10,12 +10,14 @@ use engine::ids::Offset;
 use engine::log::dir::LogDir;
 use engine::partition::Partition;
 use engine::rt::Instant;
+use engine::waiters::Signal;
 use replication::backoff::Backoff;
 use replication::cores::PartitionKey;
 
 use crate::calls::logs::DamageReport;
 
 /// The scrubs and repairs of one core. Each map has at most one entry per replica.
+#[derive(Default)]
 pub struct Repairs {
     pub(crate) unfinished: RefCell<BTreeMap<PartitionKey, Unfinished>>,
     /// Replicas that an operator wants scrubbed, and how often that was requested since the scrub began.
@@ -26,9 +28,9 @@ pub struct Repairs {
     pub(crate) failed_scrubs: RefCell<BTreeMap<PartitionKey, String>>,
     /// Replicas whose log end is withheld from elections, each with a deadline.
     pub withheld: RefCell<BTreeMap<PartitionKey, Instant>>,
-    /// Signals of a new repair or scrub request. Each holds one signal at most.
-    pub(crate) repair_requested: (flume::Sender<()>, flume::Receiver<()>),
-    pub(crate) scrub_requested: (flume::Sender<()>, flume::Receiver<()>),
+    /// Signals of a new repair or scrub request.
+    pub(crate) repair_requested: Signal,
+    pub(crate) scrub_requested: Signal,
 }
 
 /// A repair that has not succeeded yet.
@@ -45,22 +47,6 @@ pub(crate) struct Unfinished {
     /// Whether this replica has given up leadership for this damage. It does so only once, or
     /// leadership would rotate forever if all replicas are damaged.
     pub(crate) has_stepped_back: bool,
-}
-
-impl Default for Repairs {
-    fn default() -> Self {
-        let (unfinished, scrubs, scrubs_due, failed_scrubs, withheld) = Default::default();
-        let (repair_requested, scrub_requested) = (flume::bounded(1), flume::bounded(1));
-        Self {
-            unfinished,
-            scrubs,
-            scrubs_due,
-            failed_scrubs,
-            withheld,
-            repair_requested,
-            scrub_requested,
-        }
-    }
 }
 
 impl Repairs {
@@ -82,14 +68,14 @@ impl Repairs {
 
     pub fn request_scrub(&self, key: PartitionKey) {
         self.scrubs.borrow_mut().entry(key).and_modify(|again| *again = 1).or_default();
-        let _ = self.scrub_requested.0.try_send(());
+        self.scrub_requested.raise();
     }
 
     pub fn request_discard(&self, key: PartitionKey, now: Instant) {
         let mut unfinished = self.unfinished.borrow_mut();
         let repair = unfinished.entry(key).or_insert_with(|| Unfinished::new(now));
         (repair.discards, repair.retry_at, repair.error) = (true, now, None);
-        let _ = self.repair_requested.0.try_send(());
+        self.repair_requested.raise();
     }
 
     /// The scrub and damage report of a replica; `None` if there is nothing to report.

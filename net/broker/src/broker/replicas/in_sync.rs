@@ -10,6 +10,7 @@ use std::time::Duration;
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::partition::{LeaderSpec, Partition};
 use engine::rt::{Instant, Map, Rt};
+use engine::waiters::Signal;
 use replication::cores::PartitionKey;
 use replication::image::{self, Image};
 use replication::isr::outbox::Outbox;
@@ -25,16 +26,14 @@ use crate::core::deadlines::millis;
 pub struct IsrTable {
     by_partition: RefCell<Map<PartitionKey, Isr>>,
     pub(super) outbox: RefCell<Outbox>,
-    /// Signals that an ISR change was proposed. Holds one signal at most.
-    proposed: flume::Sender<()>,
-    pub(super) to_propose: flume::Receiver<()>,
+    /// Signals that an ISR change was proposed.
+    pub(super) proposed: Signal,
 }
 
 impl IsrTable {
     pub fn new(rt: &Rt) -> Self {
-        let (proposed, to_propose) = flume::bounded(1);
         let by_partition = RefCell::new(Map::with_hasher(rt.hash_state()));
-        Self { by_partition, outbox: RefCell::default(), proposed, to_propose }
+        Self { by_partition, outbox: RefCell::default(), proposed: Signal::default() }
     }
 
     /// Becomes the partition's leader, or updates an existing leadership, from the partition's state in the
@@ -248,7 +247,7 @@ impl IsrTable {
         }
         if let Some(proposal) = effects.propose {
             self.outbox.borrow_mut().propose(proposal);
-            let _ = self.proposed.try_send(());
+            self.proposed.raise();
         }
     }
 

@@ -41,7 +41,7 @@ pub async fn run(core: Rc<BrokerCore>) {
                 tick_at
             }
         };
-        let proposed = std::pin::pin!(sets.to_propose.recv_async());
+        let proposed = std::pin::pin!(sets.proposed.raised());
         select(core.rt.sleep_until(wake_at), proposed).await;
     }
 }

@@ -6,6 +6,7 @@ use std::pin::pin;
 
 use engine::ids::CoreId;
 use engine::rt::Instant;
+use engine::waiters::Waiters;
 use futures_util::future::select;
 use replication::cores::PartitionKey;
 
@@ -22,6 +23,7 @@ pub(super) struct Pauses {
     ended: Cell<MoveId>,
     /// Counts the beginnings and ends of pauses.
     changes: Cell<u64>,
+    changed: Waiters,
 }
 
 struct Pause {
@@ -29,8 +31,13 @@ struct Pause {
     /// The core that owned the partition when the pause began.
     owner: CoreId,
     includes_fetches: bool,
-    /// Nothing is sent. Dropping the pause disconnects the channel, which wakes the waiting tasks.
-    signal: (flume::Sender<()>, flume::Receiver<()>),
+}
+
+impl Pauses {
+    fn note_change(&self) {
+        self.changes.update(|count| count + 1);
+        self.changed.wake_all();
+    }
 }
 
 impl Core {
@@ -43,9 +50,8 @@ impl Core {
         }
         self.mesh.hold();
         self.partitions.set_owner(key, HELD);
-        let signal = flume::bounded(0);
-        drop(pauses.current.replace(Some(Pause { key, owner, includes_fetches, signal })));
-        pauses.changes.update(|count| count + 1);
+        *pauses.current.borrow_mut() = Some(Pause { key, owner, includes_fetches });
+        pauses.note_change();
     }
 
     /// Runs `gather`, which asks all cores for their partitions, again if a move overlapped it: the partition
@@ -82,7 +88,7 @@ impl Partitions {
     pub fn resume(&self, owner: CoreId) {
         if let Some(pause) = self.pauses.current.take() {
             self.set_owner(pause.key, owner);
-            self.pauses.changes.update(|count| count + 1);
+            self.pauses.note_change();
         }
     }
 
@@ -112,9 +118,9 @@ impl Partitions {
 
     /// Waits until the current pause, if there is one, changes or ends.
     pub async fn pause_changed(&self) {
-        let signal = self.pauses.current.borrow().as_ref().map(|pause| pause.signal.1.clone());
-        if let Some(signal) = signal {
-            let _ = signal.recv_async().await;
+        if self.pauses_seen().is_none() {
+            let seen = self.pauses.changes.get();
+            self.pauses.changed.until_true(|| self.pauses.changes.get() != seen).await;
         }
     }
 

@@ -53,9 +53,7 @@ impl FetcherTask {
     pub(super) async fn run(&self, core: Rc<BrokerCore>) {
         loop {
             if self.state.borrow().is_idle() {
-                if self.wakeups.recv_async().await.is_err() {
-                    return;
-                }
+                self.changed.raised().await;
                 continue;
             }
             if core.image().brokers().get(self.leader).is_none() {
@@ -78,7 +76,7 @@ impl FetcherTask {
                     );
                 }
                 if let Some(pause) = effects.reconnect_after {
-                    let changed = pin!(self.wakeups.recv_async());
+                    let changed = pin!(self.changed.raised());
                     select(core.rt.sleep(pause), changed).await;
                 }
             }
@@ -200,7 +198,7 @@ impl FetcherTask {
                     self.handle(core.rt.now(), Event::Synced(id));
                 }
             };
-            select(pin!(synced), pin!(self.wakeups.recv_async())).await;
+            select(pin!(synced), pin!(self.changed.raised())).await;
             // Report syncs that finished together in one request.
             while let Some(id) = syncs.next().now_or_never().flatten() {
                 self.handle(core.rt.now(), Event::Synced(id));

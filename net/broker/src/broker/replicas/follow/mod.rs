@@ -31,6 +31,7 @@ use cold::BTreeMap;
 use engine::ids::BrokerId;
 use engine::partition::{FollowerSpec, Partition};
 use engine::rt::Instant;
+use engine::waiters::Signal;
 use replication::cores::PartitionKey;
 use replication::fetcher::{Effects, Event, Fetcher, FetcherSettings};
 use replication::image;
@@ -71,9 +72,8 @@ struct FetcherTask {
     /// Whether this fetcher's partitions have this broker in their ISR.
     is_in_sync: bool,
     state: RefCell<Fetcher<Log>>,
-    /// Signals that the set of partitions has changed. Holds one signal at most.
-    wake: flume::Sender<()>,
-    wakeups: flume::Receiver<()>,
+    /// Signals that the set of partitions has changed.
+    changed: Signal,
     /// Whether a partition was served on the present connection, which then has reached the leader.
     was_served: Cell<bool>,
     /// Whether the last response has rejected a partition as a broker would that does not lead it.
@@ -133,10 +133,10 @@ impl FetcherTask {
             wait_ms_max: i32::try_from(config.replica_fetch_wait_max_ms).unwrap_or(i32::MAX),
             backoff_max: millis(config.replica_fetch_backoff_ms),
         }));
-        let (wake, wakeups) = flume::bounded(1);
+        let changed = Signal::default();
         let (was_served, was_rejected) = (Cell::new(false), Cell::new(false));
         let fetcher =
-            Rc::new(Self { leader, is_in_sync, state, wake, wakeups, was_served, was_rejected });
+            Rc::new(Self { leader, is_in_sync, state, changed, was_served, was_rejected });
         let (me, core) = (Rc::clone(&fetcher), Rc::clone(core));
         let rt = core.rt.clone();
         rt.spawn("replica fetcher", async move { me.run(core).await }).detach();
@@ -148,7 +148,7 @@ impl FetcherTask {
     fn handle(&self, now: Instant, event: Event<Log>) -> Effects {
         let effects = self.state.borrow_mut().handle(now, event);
         if effects.wake {
-            let _ = self.wake.try_send(());
+            self.changed.raise();
         }
         effects
     }
