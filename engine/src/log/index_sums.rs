@@ -41,7 +41,7 @@ impl Segment {
             match read_index_file(cx, &path).await? {
                 Some(bytes) => break bytes,
                 // The directory was renamed, so the file may exist at the new path.
-                None if self.has_moved(cx, FileKind::TxnIndex, &path).await => {}
+                None if self.has_moved(FileKind::TxnIndex, &path).await => {}
                 None => break Vec::new(),
             }
         };
@@ -89,7 +89,7 @@ impl Segment {
             match read.await {
                 Ok(page) => break Sidecar::sums_in(&page, self.page_owner(), size),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    if !self.has_moved(cx, FileKind::Sidecar, &path).await {
+                    if !self.has_moved(FileKind::Sidecar, &path).await {
                         break None;
                     }
                 }

@@ -24,6 +24,7 @@ use crate::formats::sidecar::Sidecar;
 use crate::ids::Offset;
 use crate::producer::txn_index::{AbortedTxn, TxnIndex};
 use crate::rt::{File, Instant, OpenMode};
+use crate::waiters::Waiters;
 
 /// The current path of a log's directory, shared because a delete or move renames it while it is in
 /// use.
@@ -32,11 +33,16 @@ pub(crate) struct CurrentPath {
     /// Whether the directory is being renamed, so that a file that is not found may be at the new
     /// path.
     moving: Cell<bool>,
+    moved: Waiters,
 }
 
 impl CurrentPath {
     pub(crate) fn new(path: PathBuf) -> Rc<Self> {
-        Rc::new(Self { path: RefCell::new(path), moving: Cell::new(false) })
+        Rc::new(Self {
+            path: RefCell::new(path),
+            moving: Cell::new(false),
+            moved: Waiters::default(),
+        })
     }
 
     pub(crate) fn get(&self) -> PathBuf {
@@ -49,6 +55,7 @@ impl CurrentPath {
 
     pub(crate) fn set_moving(&self, moving: bool) {
         self.moving.set(moving);
+        self.moved.wake_all();
     }
 }
 
@@ -276,7 +283,7 @@ impl Segment {
                 Ok(file) => break file,
                 Err(error)
                     if error.kind() == io::ErrorKind::NotFound
-                        && self.has_moved(cx, FileKind::Log, &path).await => {}
+                        && self.has_moved(FileKind::Log, &path).await => {}
                 Err(error) if is_short(&error) => {
                     cx.open_files.make_room();
                     let wait = wait.get_or_insert_with(|| Box::new(cx.rt.wait_in(&path)));
@@ -322,10 +329,8 @@ impl Segment {
 
     /// Whether a file that was not found at `path` has moved because its directory was renamed.
     /// Waits for a rename in progress.
-    pub(super) async fn has_moved(&self, cx: &EngineCx, kind: FileKind, path: &Path) -> bool {
-        while self.place.moving.get() {
-            cx.rt.sleep(RENAME_POLL_INTERVAL).await;
-        }
+    pub(super) async fn has_moved(&self, kind: FileKind, path: &Path) -> bool {
+        self.place.moved.until_true(|| !self.place.moving.get()).await;
         self.path(kind) != path
     }
 
@@ -679,8 +684,6 @@ pub(crate) async fn read_index_file(
     }
 }
 
-/// How often a reader polls for a directory rename to finish.
-const RENAME_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The number of sequential readers that are tracked per segment.
 const READERS: usize = 4;
 /// The maximum size of an index file. Kafka preallocates it to `segment.index.bytes`, which is an i32.

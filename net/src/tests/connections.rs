@@ -1,6 +1,8 @@
 //! Tests of connections with hostile or slow clients.
 
+use std::cell::Cell;
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::time::Duration;
 
 use engine::rt::Rt;
@@ -377,6 +379,32 @@ fn draining_responds_to_received_requests_and_closes() {
     shell.cores.iter().for_each(|core| core.conns.start_draining());
     shell.run(MINUTE, |_, _| async move { assert!(client.is_closed().await) });
     assert_eq!(shell.connections(), 0);
+}
+
+#[test]
+fn new_metadata_and_a_shutdown_wake_the_tasks_that_wait_on_a_core() {
+    let shell = Shell::start(11, 1, &[]);
+    let (core, checks) = (&shell.cores[0], Rc::new(Cell::new(0)));
+    let (own, counted) = (Rc::clone(core), Rc::clone(&checks));
+    let waiting = async move {
+        let holds = || {
+            counted.set(counted.get() + 1);
+            own.is_draining()
+        };
+        own.wait_for(holds).await;
+    };
+    core.rt.spawn("waiting", waiting).detach();
+    let checks_in_a_second = || {
+        shell.run(MINUTE, |rt, _| async move { rt.sleep(Duration::from_secs(1)).await });
+        checks.take()
+    };
+    assert_eq!(checks_in_a_second(), 1);
+    core.set_published(core.published());
+    assert_eq!(checks_in_a_second(), 1);
+    core.give_up();
+    assert_eq!(checks_in_a_second(), 1);
+    core.conns.start_draining();
+    assert_eq!(checks_in_a_second(), 1);
 }
 
 #[test]

@@ -110,7 +110,7 @@ impl Repairer<'_> {
         let path = segment.path(FileKind::Log);
         !self.log.site.is_metadata()
             && self.log.site.cx.rt.exists(&path).await.is_ok_and(|exists| !exists)
-            && !segment.has_moved(&self.log.site.cx, FileKind::Log, &path).await
+            && !segment.has_moved(FileKind::Log, &path).await
     }
 
     /// Writes a deleted segment file again from its open descriptor, which may be the only copy of

@@ -32,6 +32,11 @@ impl BrokerCore {
     pub fn is_handing_over(&self) -> bool {
         self.hands_over_until.get().is_some_and(|until| self.rt.now() < until)
     }
+
+    /// When [`Self::is_handing_over`] ends; `None` before a shutdown.
+    pub fn handover_deadline(&self) -> Option<Instant> {
+        self.hands_over_until.get()
+    }
 }
 
 impl Serve<BrokerCore> for FinishAppends {

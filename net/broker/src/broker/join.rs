@@ -6,12 +6,14 @@
 //! a log incomplete, the broker registers again without the claim. It stays fenced throughout, so
 //! the controller learns of any loss before it can elect the broker.
 
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use config::Durability;
 use engine::ids::PartitionId;
+use futures_util::future::select;
 use replication::controller::agreement;
 use replication::controller::brokers::RegisterBroker;
 use replication::fact::Fact;
@@ -63,7 +65,7 @@ impl Broker {
         }
         self.unfence().await?;
         let serves = |image: &Image| image.brokers().get(id).is_some_and(|broker| !broker.fenced);
-        self.wait_for("that it is unfenced", |image| serves(image) || core.gives_up()).await?;
+        self.wait_for("that it is unfenced", serves).await?;
         self.publish(|| ()).await;
         if let Some(why) = agreement::why_barred(&core.image(), id) {
             logging::warn!("{why}");
@@ -85,7 +87,7 @@ impl Broker {
         // disk look like strays.
         let is_registered =
             |image: &Image| image.brokers().get(id).is_some_and(|broker| broker.epoch == epoch);
-        self.wait_for("its registration", |image| is_registered(image) || core.gives_up()).await?;
+        self.wait_for("its registration", is_registered).await?;
         if !is_registered(&self.replica.image()) {
             return Err(BootError::Stopped);
         }
@@ -123,8 +125,14 @@ impl Broker {
         Some(image.brokers().get(self.core.node.id)?)
     }
 
+    /// Also succeeds if the node is stopped during its startup.
     async fn wait_for(&self, what: &str, so: impl Fn(&Image) -> bool) -> Result<(), BootError> {
-        match self.replica.until(so, METADATA_TIMEOUT).await {
+        let stopped = pin!(async {
+            self.core.wait_for(|| self.core.gives_up()).await;
+            true
+        });
+        let shown = pin!(self.replica.until(so, METADATA_TIMEOUT));
+        match select(stopped, shown).await.factor_first().0 {
             true => Ok(()),
             false => Err(BootError::Cluster(format!(
                 "the controller has registered this broker, but the metadata does not show {what}"

@@ -3,7 +3,6 @@
 
 use std::pin::pin;
 use std::rc::{Rc, Weak};
-use std::time::Duration;
 
 use cold::BTreeSet;
 use coordinator::group::{Ask, ChangeShareState, Pattern, Rebalance, Resolve, Shard, StateChange};
@@ -65,11 +64,7 @@ async fn change_share_state(host: &Host, ChangeShareState { group, change }: Cha
         }
     });
     // A late retry could undo what the next coordinator has done: a deletion has no epoch that would fence it.
-    let moved = pin!(async {
-        while !host.is_gone() {
-            host.rt.sleep(MOVED_INTERVAL).await;
-        }
-    });
+    let moved = pin!(host.ended.until_true(|| host.is_gone()));
     let Either::Right((results, _)) = select(moved, changing).await else { return };
     let results: Vec<_> =
         results.into_iter().map(|it| it.map_err(share_state::for_group)).collect();
@@ -119,7 +114,5 @@ async fn resolve(host: &Host, query: Resolve) {
     host.with(|shard, now| shard.resolved(now, &group, version, found));
 }
 
-/// How often a change of share state checks that this node still coordinates the group.
-const MOVED_INTERVAL: Duration = Duration::from_millis(20);
 /// Topics to match before yielding to other tasks; this takes microseconds.
 const TOPICS_A_TURN: usize = 256;

@@ -13,7 +13,7 @@ use engine::compress::Compression;
 use engine::ids::LeaderEpoch;
 use engine::partition::Partition;
 use engine::rt::{Instant, Rt};
-use engine::waiters::Signal;
+use engine::waiters::{Signal, Waiters};
 use futures_channel::oneshot;
 use futures_util::future::{Either, select};
 use replication::backoff::Backoff;
@@ -72,6 +72,8 @@ pub struct Host<S: Hosted = group::Shard> {
     pub(super) epoch: LeaderEpoch,
     pub(super) settings: HostSettings,
     state: Cell<State>,
+    /// Woken when the state becomes [`State::Gone`].
+    pub(super) ended: Waiters,
     shard: RefCell<S>,
     waiting: RefCell<BTreeMap<Ticket, oneshot::Sender<S::Answer>>>,
     next_ticket: Cell<u64>,
@@ -121,6 +123,7 @@ impl<S: Hosted> Host<S> {
             epoch: partition.leader_epoch(),
             settings,
             state: Cell::new(State::Loading),
+            ended: Waiters::default(),
             shard: RefCell::new(shard),
             waiting: RefCell::default(),
             next_ticket: Cell::new(0),
@@ -199,6 +202,7 @@ impl<S: Hosted> Host<S> {
     /// Stops serving: waiting clients look for another coordinator.
     pub(super) fn end(&self) {
         self.state.set(State::Gone);
+        self.ended.wake_all();
         self.appends.borrow_mut().clear();
         self.with(|shard, _| shard.unload());
         // Fail the requests that are still waiting because they never reached the coordinator.

@@ -217,6 +217,7 @@ impl Drop for Registered {
         self.core.watches.borrow_mut().remove(self.entry);
         self.core.open.borrow_mut().remove(self.open);
         self.core.metrics.connections.dec();
+        self.core.closed.wake_all();
     }
 }
 

@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::rc::{Rc, Weak};
 
 use engine::buf::FramePool;
+use engine::waiters::Waiters;
 use slab::Slab;
 
 use super::Conn;
@@ -37,6 +38,8 @@ pub struct ConnCore {
     pub tls_buffer: TlsBuffer,
     /// The timeout state of each connection of this core, which `sweep` checks every second.
     pub watches: RefCell<Slab<Rc<Watch>>>,
+    /// Woken when a connection leaves `watches`.
+    pub closed: Waiters,
     /// The connections of this core, for DescribeFacts.
     pub open: RefCell<Slab<Weak<Conn>>>,
     /// What this core's connections know from their fetch watches.
@@ -69,6 +72,7 @@ impl ConnCore {
             writers: Writers::default(),
             tls_buffer: TlsBuffer::default(),
             watches: RefCell::default(),
+            closed: Waiters::default(),
             open: RefCell::default(),
             fetch_views: WatchViews::default(),
             slots: ConnectionSlots::new(node.cores),

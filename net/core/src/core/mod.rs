@@ -39,6 +39,7 @@ use engine::log::dir::{DirContents, LogDir};
 use engine::log::journal::JournalLimits;
 use engine::producer::ProducerLimits;
 use engine::rt::{MeshPort, Rt};
+use engine::waiters::Waiters;
 use replication::image::Image;
 
 use self::authorizer::Authorizer;
@@ -76,6 +77,8 @@ pub struct Core {
     image: RefCell<Arc<Image>>,
     config: RefCell<Rc<Config>>,
     stopping: Stopping,
+    /// Woken when `image`, `config` or `stopping` changes.
+    changed: Waiters,
 }
 
 /// The progress of the node's shutdown.
@@ -105,6 +108,7 @@ impl Core {
             image: RefCell::default(),
             config: RefCell::new(Rc::new(node.config.clone())),
             stopping: Stopping::default(),
+            changed: Waiters::default(),
             node,
             rt,
         })
@@ -154,6 +158,13 @@ impl Core {
         // The copy is shallow: it shares all parts of the image.
         drop(self.image.replace(Arc::new(Image::clone(&published.image))));
         drop(self.config.replace(Rc::new(published.config)));
+        self.changed.wake_all();
+    }
+
+    /// Waits for a condition on [`Self::image`], [`Self::config`], [`Self::gives_up`] or [`Self::is_draining`].
+    /// No other change wakes the caller.
+    pub fn wait_for(&self, holds: impl Fn() -> bool) -> impl Future<Output = ()> {
+        self.changed.until_true(holds)
     }
 
     /// The number of active segments that each core keeps open.
@@ -164,6 +175,7 @@ impl Core {
     /// Aborts the startup after a shutdown request: the node stops waiting for other nodes.
     pub fn give_up(&self) {
         self.stopping.gives_up.set(true);
+        self.changed.wake_all();
     }
 
     /// Whether a shutdown was requested during startup.
@@ -176,9 +188,10 @@ impl Core {
         self.stopping.is_draining.get()
     }
 
-    /// Makes [`Self::is_draining`] true. It wakes no waiting task.
+    /// Makes [`Self::is_draining`] true. The caller must wake the connections.
     pub(crate) fn set_draining(&self) {
         self.stopping.is_draining.set(true);
+        self.changed.wake_all();
     }
 }
 

@@ -49,7 +49,7 @@ impl PeerCore {
             while let Err(PeerError::Closed { .. } | PeerError::Unreachable { refused: true, .. }) =
                 self.send_probe(id).await
             {
-                self.rt.sleep(POLL_INTERVAL).await;
+                self.rt.sleep(RETRY_PAUSE).await;
             }
         };
         let began = self.rt.now();
@@ -64,9 +64,7 @@ impl PeerCore {
     /// Resolves when this core's metadata shows that the broker is no longer unfenced with this
     /// epoch.
     async fn replaced(&self, id: BrokerId, epoch: i64) {
-        while self.serving_epoch(id) == Some(epoch) {
-            self.rt.sleep(POLL_INTERVAL).await;
-        }
+        self.wait_for(|| self.serving_epoch(id) != Some(epoch)).await;
     }
 
     async fn send_probe(&self, id: BrokerId) -> Result<(), PeerError> {
@@ -97,7 +95,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(200);
 const TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a core waits for metadata that another core already has.
 const IMAGE_LAG: Duration = Duration::from_millis(50);
-/// Delay between two checks of the metadata, or two attempts of a probe.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Delay between two attempts of a probe.
+const RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// Maximum number of leaders probed for one response.
 const LEADERS_MAX: usize = 32;

@@ -1,10 +1,12 @@
 //! Applies committed records of the metadata log to the image.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use engine::batch::header::{BatchView, Batches};
 use engine::ids::Offset;
 use engine::partition::{ReadBound, ReadSpec};
+use futures_util::future::select;
 use replication::fact::Fact;
 use replication::features;
 use replication::image::Image;
@@ -102,16 +104,12 @@ impl MetadataReplica {
         self.removed.borrow_mut().take().unwrap_or_default()
     }
 
-    /// Waits until the committed metadata satisfies the predicate. Returns false on timeout.
+    /// Waits until the committed metadata satisfies the predicate. Returns false on timeout. The predicate
+    /// must depend on nothing but the image.
     pub async fn until(&self, so: impl Fn(&Image) -> bool, timeout: Duration) -> bool {
-        let deadline = self.core.rt.now() + timeout;
-        while !self.committed(|loader| so(loader.image())) {
-            if self.core.rt.now() >= deadline {
-                return false;
-            }
-            self.core.rt.sleep(POLL_INTERVAL).await;
-        }
-        true
+        let holds = || self.committed(|loader| so(loader.image()));
+        select(pin!(self.progress.until(holds)), self.core.rt.sleep(timeout)).await;
+        holds()
     }
 }
 
@@ -129,5 +127,3 @@ impl MetadataReplica {
 }
 
 const READ_BYTES: usize = 1 << 20;
-/// The polling interval while waiting for a metadata change.
-const POLL_INTERVAL: Duration = Duration::from_millis(2);

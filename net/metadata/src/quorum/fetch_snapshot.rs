@@ -69,6 +69,7 @@ impl MetadataReplica {
         self.applied.set(id.end);
         self.follower_state.snapshot_end.set(Some(id.end));
         self.snapshots.borrow_mut().begin_at(id.end);
+        self.progress.note();
         self.waiting.want(Vec::new());
         logging::info!(%id, bytes = bytes.len(), "fetched and loaded a metadata snapshot from the leader");
         Ok(())

@@ -39,11 +39,14 @@ pub mod uncommitted;
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
+use engine::waiters::Waiters;
+use futures_util::future::select;
 use futures_util::lock::Mutex;
 use replication::controller::leave::is_removed;
 use replication::fact::Fact;
@@ -106,8 +109,7 @@ pub struct MetadataReplica {
     /// This node's state as a follower.
     follower_state: FollowerState,
     contact: Contact,
-    /// The number of requests to other voters that are in flight.
-    sending: Cell<usize>,
+    sending: InFlight,
     /// Whether the marker file that keeps this voter from voting is on disk.
     is_marked_blank: Cell<bool>,
     /// Whether an effect of the quorum's state machine has failed; see [`Self::execute`].
@@ -115,6 +117,13 @@ pub struct MetadataReplica {
     /// Carries the error that stops the node, for example when an essential metadata task has
     /// ended.
     failed: (flume::Sender<BootError>, flume::Receiver<BootError>),
+}
+
+/// The requests to other voters that are in flight.
+#[derive(Default)]
+struct InFlight {
+    count: Cell<usize>,
+    ended: Waiters,
 }
 
 impl MetadataReplica {
@@ -176,7 +185,7 @@ impl MetadataReplica {
             clock: Clock::default(),
             follower_state: FollowerState::default(),
             contact: Contact::default(),
-            sending: Cell::default(),
+            sending: InFlight::default(),
             is_marked_blank: Cell::new(replayed.quorum.was_blank || replayed.quorum.loss.is_some()),
             is_broken: Cell::default(),
             failed: flume::bounded(1),
@@ -264,10 +273,8 @@ impl MetadataReplica {
             logging::warn!("could not resign cleanly as the quorum's leader: {reason}");
         }
         // Wait until the other voters are notified, so that one of them starts an election at once.
-        let give_up = self.core.rt.now() + FAREWELL;
-        while self.sending.get() > 0 && self.core.rt.now() < give_up {
-            self.core.rt.sleep(POLL_INTERVAL).await;
-        }
+        let sent = pin!(self.sending.ended.until_true(|| self.sending.count.get() == 0));
+        select(sent, self.core.rt.sleep(FAREWELL)).await;
     }
 
     /// Shares `kraft.version`, and whether this node is the only voter, with all cores.
@@ -570,5 +577,4 @@ pub fn monotonic(core: &Core) -> Duration {
 
 /// How long a resigning leader waits for the other voters to be notified.
 const FAREWELL: Duration = Duration::from_millis(500);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const HOUSEKEEPING: Duration = Duration::from_secs(300);

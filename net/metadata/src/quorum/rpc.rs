@@ -30,7 +30,7 @@ impl MetadataReplica {
         };
         self.report_vote(&request);
         let replica = Rc::clone(self);
-        self.sending.set(self.sending.get() + 1);
+        self.sending.count.update(|count| count + 1);
         let sending = async move {
             let (peers, node) = (&replica.core.peers.heartbeats, &replica.core.node);
             let voter = Voter { peers, endpoint: &endpoint, node, id: to };
@@ -59,7 +59,8 @@ impl MetadataReplica {
                     logging::debug!(controller = to.0, "a voter did not respond: {error}")
                 }
             }
-            replica.sending.set(replica.sending.get() - 1);
+            replica.sending.count.update(|count| count - 1);
+            replica.sending.ended.wake_all();
         };
         self.core.rt.spawn("voter", sending).detach();
     }

@@ -184,9 +184,8 @@ impl Shell {
         work: LocalBoxFuture<'_, Result<T, String>>,
     ) -> Result<T, String> {
         let changed = pin!(async {
-            while self.leadership() == led {
-                self.core.rt.sleep(LEADER_CHECK).await;
-            }
+            self.core.wait_for(|| self.leadership() != led).await;
+            self.core.rt.sleep(OLD_LEADER_GRACE).await;
         });
         match select(work, changed).await {
             Either::Left((outcome, _)) => outcome,
@@ -384,7 +383,8 @@ pub(super) fn leader_changed() -> String {
 /// The pauses between attempts.
 pub(super) const BACKOFF: Backoff =
     Backoff::new(Duration::from_millis(10), Duration::from_millis(250));
-const LEADER_CHECK: Duration = Duration::from_millis(250);
+/// Lets the response of a replaced leader arrive, so that the outcome of a write is known.
+const OLD_LEADER_GRACE: Duration = Duration::from_millis(250);
 /// Leaves a read the time to turn to another replica.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longer than a long poll or an election, which must not cause a reload however short the retention is.

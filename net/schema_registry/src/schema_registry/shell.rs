@@ -93,9 +93,8 @@ impl Shell {
         let serving = messages.for_each_concurrent(None, |(it, permit)| self.serve(it, permit));
         let working = pin!(join3(self.follow(), self.reserve_lost_ids(), serving));
         let stopped = pin!(async {
-            while !self.core.is_draining() {
-                self.core.rt.sleep(STOP_CHECK).await;
-            }
+            self.core.wait_for(|| self.core.is_draining()).await;
+            self.core.rt.sleep(STOP_GRACE).await;
             // Before the requests are dropped, so that their callers find the reason.
             self.close();
         });
@@ -194,4 +193,4 @@ const READ_TIMEOUT: Duration = Duration::from_secs(4);
 /// Outlasts the session of a replica that hangs.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long waiting requests can delay a clean shutdown.
-const STOP_CHECK: Duration = Duration::from_millis(250);
+const STOP_GRACE: Duration = Duration::from_millis(250);

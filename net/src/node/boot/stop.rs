@@ -103,15 +103,10 @@ impl Serve<ApiCore, NodeCalls> for DrainConnections {
             core.conns.start_draining();
             core.rt.end_waits();
             let timeout = core.node.config.odradek_drain_timeout_ms;
-            let timeout = millis(timeout);
-            let deadline = core.rt.now() + timeout;
-            loop {
-                let left = core.conns.watches.borrow().len();
-                if left == 0 || core.rt.now() >= deadline {
-                    return left;
-                }
-                core.rt.sleep(POLL_INTERVAL).await;
-            }
+            let left = || core.conns.watches.borrow().len();
+            let drained = pin!(core.conns.closed.until_true(|| left() == 0));
+            select(drained, core.rt.sleep(millis(timeout))).await;
+            left()
         })
     }
 }
@@ -143,6 +138,5 @@ impl Serve<ApiCore, NodeCalls> for ClosePartitions {
 
 /// How long requests may take to finish before the node resigns as the quorum's leader.
 const HANDOVER: Duration = Duration::from_millis(500);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Partitions closed at a time on one core: each may have files open.
 const CLOSING_MAX: usize = 32;

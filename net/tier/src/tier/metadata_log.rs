@@ -1,6 +1,7 @@
 //! `__remote_log_metadata`: creates it, writes to it and reads it, as an ordinary client would. Its leaders
 //! may be Apache Kafka's.
 
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use engine::compress::Codecs;
 use engine::ids::{BrokerId, PartitionId, TopicId};
 use engine::tier::fact::TierFact;
 use engine::tier::record::{METADATA_TOPIC, MetadataRecord, metadata_partition};
+use futures_util::future::select;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
 
@@ -39,10 +41,7 @@ pub(super) async fn partition_for(
         let created = core.broker.create_topic(new).await;
         created.map_err(|failure| format!("cannot create {METADATA_TOPIC}: {failure}"))?;
     }
-    let give_up = core.rt.now() + PUBLISH_TIMEOUT;
-    while find().is_none() && core.rt.now() < give_up {
-        core.rt.sleep(PUBLISH_POLL).await;
-    }
+    select(pin!(core.wait_for(|| find().is_some())), core.rt.sleep(PUBLISH_TIMEOUT)).await;
     find().ok_or_else(|| format!("{METADATA_TOPIC} is not in this broker's metadata yet"))
 }
 
@@ -168,6 +167,5 @@ fn decode(
     Ok((found, until))
 }
 
-/// How long a new topic may take to reach this core's metadata, and how often that is checked.
+/// How long a new topic may take to reach this core's metadata.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
-const PUBLISH_POLL: Duration = Duration::from_millis(10);

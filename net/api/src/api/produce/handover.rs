@@ -3,9 +3,11 @@
 //! A client that is rejected earlier finds this broker in the metadata again. It backs off for much longer
 //! than the handover takes, and may use up its retries.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use engine::ids::{PartitionId, TopicId};
+use futures_util::future::select;
 use wire::error_code::ErrorCode;
 
 use super::plan::Plan;
@@ -14,15 +16,10 @@ use crate::api::Cx;
 /// Waits until the rejected partitions have other leaders, or this broker accepts batches again.
 pub(super) async fn wait(cx: &Cx, plan: &Plan<'_>, timeout: Duration) {
     let rt = &cx.core.rt;
-    let began = rt.now();
-    while cx.core.broker.is_handing_over() && leads_rejected(cx, plan) {
-        let waited = rt.now().since(began);
-        // The response must arrive before the client's own timeout.
-        if waited >= timeout / 2 {
-            return;
-        }
-        rt.sleep(CHECK_INTERVAL_MIN.max(waited / 8)).await;
-    }
+    let Some(resumes_at) = cx.core.broker.handover_deadline() else { return };
+    // The response must arrive before the client's own timeout.
+    let deadline = resumes_at.min(rt.now() + timeout / 2);
+    select(pin!(cx.core.wait_for(|| !leads_rejected(cx, plan))), rt.sleep_until(deadline)).await;
 }
 
 /// Whether the metadata names this broker as the leader of a partition that got NOT_LEADER_OR_FOLLOWER.
@@ -43,6 +40,3 @@ fn leads_rejected(cx: &Cx, plan: &Plan<'_>) -> bool {
         })
     })
 }
-
-/// About the time of one commit. The interval grows, so that many requests can wait cheaply.
-const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(1);

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use cold::BTreeMap;
 use engine::partition::CatalogUpdate;
+use engine::waiters::Signal;
 use futures_util::StreamExt;
 use futures_util::future::{Either, select};
 use futures_util::stream;
@@ -34,8 +35,8 @@ pub(super) struct Feeds {
 struct Feed {
     key: PartitionKey,
     subscribers: RefCell<Subscribers>,
-    /// Signals a new subscriber. Holds one signal at most.
-    joined: (flume::Sender<()>, flume::Receiver<()>),
+    /// Signals a new subscriber.
+    joined: Signal,
 }
 
 impl Feeds {
@@ -65,14 +66,14 @@ impl Serve<TierCore> for SubscribeCatalog {
             let mut running = core.feeds.running.borrow_mut();
             let feed = running.entry(key).or_insert_with(|| {
                 let subscribers = RefCell::new(Subscribers::new(key.topic));
-                let feed = Rc::new(Feed { key, subscribers, joined: flume::bounded(1) });
+                let feed = Rc::new(Feed { key, subscribers, joined: Signal::default() });
                 core.rt
                     .spawn("remote log metadata", Rc::clone(&feed).run(Rc::clone(&core)))
                     .detach();
                 feed
             });
             feed.subscribers.borrow_mut().add(replica, subscription);
-            let _ = feed.joined.0.try_send(());
+            feed.joined.raise();
             Ok(())
         })
     }
@@ -129,18 +130,14 @@ impl Feed {
         from: i64,
         waits: bool,
     ) -> Result<bool, String> {
-        self.joined.1.drain();
+        self.joined.reset();
         let leader = metadata_log::leader_of(core, self.key);
         let is_outdated = async {
-            while metadata_log::leader_of(core, self.key) == leader {
-                let checked = core.rt.sleep(LEADER_CHECK);
-                match waits {
-                    true => match select(self.joined.1.recv_async(), checked).await {
-                        Either::Left(_) => return,
-                        Either::Right(_) => {}
-                    },
-                    false => checked.await,
-                }
+            let moved = core.wait_for(|| metadata_log::leader_of(core, self.key) != leader);
+            if waits {
+                select(pin!(self.joined.raised()), pin!(moved)).await;
+            } else {
+                moved.await;
             }
         };
         let read = match select(pin!(reader.read(core, from, waits)), pin!(is_outdated)).await {
@@ -178,6 +175,4 @@ impl Feed {
 /// The pauses after a read that brought nothing, or failed.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// How often a waiting read checks whether its partition has another leader.
-const LEADER_CHECK: Duration = Duration::from_secs(1);
 const DELIVERIES_MAX: usize = 64;

@@ -56,10 +56,11 @@ impl FetcherTask {
                 self.changed.raised().await;
                 continue;
             }
-            if core.image().brokers().get(self.leader).is_none() {
+            let knows_leader = || core.image().brokers().get(self.leader).is_some();
+            if !knows_leader() {
                 // The leader is not in this core's metadata yet. That image is published once all new
                 // partitions are open.
-                core.rt.sleep(METADATA_POLL).await;
+                core.wait_for(knows_leader).await;
                 continue;
             }
             let began = core.rt.now();
@@ -213,8 +214,6 @@ impl FetcherTask {
     }
 }
 
-/// How often the task checks whether the leader has appeared in this core's metadata.
-const METADATA_POLL: Duration = Duration::from_millis(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a new connection may get only rejections. A new leader learns of its role much sooner.
 const UNSERVED_MAX: Duration = Duration::from_secs(5);
