@@ -156,6 +156,7 @@ impl Log {
             let _counted = Counted::new(&self.site.stalled_changes);
             let gives_up = pin!(async {
                 while self.check_open().is_ok() || !rt.is_stalled(self.site.dir().path()) {
+                    // Polls, because the operations of any core can stall the directory.
                     rt.sleep(Wait::PAUSE_MAX).await;
                 }
                 Err(appender.disk_full())

@@ -68,6 +68,7 @@ impl Journal {
         for (number, part) in owners.chunks(WRITES_MAX).enumerate() {
             let written = number * WRITES_MAX;
             while !self.is_due((index, bytes), written, &owners, self.rt.now() - began) {
+                // Polls, because the pace depends on the time and on every append.
                 self.rt.sleep(PAUSE).await;
             }
             write_through(part).await;

@@ -151,6 +151,7 @@ async fn delete(
         if core.rt.now() >= give_up {
             return Err(ErrorCode::REQUEST_TIMED_OUT);
         }
+        // Polls, so that the followers' Fetch requests need not check for a waiter.
         core.rt.sleep(POLL_INTERVAL).await;
     }
     Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)

@@ -208,6 +208,8 @@ impl MetadataReplica {
                          ms: {last}"
                     )));
                 }
+                // Polls, at startup only: `progress` covers neither the follower's errors, nor the leader's
+                // high watermark, nor the known controllers.
                 _ => self.core.rt.sleep(POLL_INTERVAL).await,
             }
         }

@@ -294,6 +294,7 @@ impl MetaLog {
                 let kept = self.partition.housekeep(self.files.rt.wall_ms()).await;
                 return kept.map_err(|error| error.to_string());
             }
+            // Polls briefly, once for each snapshot: a partition has no wait for its log start offset alone.
             self.files.rt.sleep(START_POLL_INTERVAL).await;
         }
         Err(format!("the log does not start at {start} yet"))

@@ -77,6 +77,7 @@ async fn append_in_turn(
         if core.rt.now() >= deadline || core.is_draining() {
             return Err(Failure::bare(ErrorCode::REQUEST_TIMED_OUT));
         }
+        // Polls, because all cores share the turns, and an entry expires unless it is renewed.
         core.rt.sleep(POLL).await;
     }
     let appended = match core.partitions.home(call.key) {

@@ -161,6 +161,7 @@ impl Shell {
 
     async fn loaded(&self) {
         while !self.registry.position().is_loaded {
+            // Polls, because the table's thread sets the position, and waiters belong to one core.
             self.core.rt.sleep(LOAD_CHECK).await;
         }
     }

@@ -210,4 +210,6 @@ impl Serve<BrokerCore> for DropCheckpointEntry {
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The longest that fetches wait at a time. Their other partitions wait with them.
 const FETCH_PAUSE_MAX: Duration = Duration::from_millis(10);
+/// A move polls, for at most [`PAUSE_MAX`]. To wake it, every Produce and Fetch would have to check for a
+/// waiter when it releases the partition.
 const POLL_INTERVAL: Duration = Duration::from_micros(500);

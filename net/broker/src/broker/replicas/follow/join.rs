@@ -154,6 +154,7 @@ impl Join {
                 }
                 checked.push(segment.id);
             }
+            // Polls, because a new leader epoch does not wake the catalog's waiters.
             rt.sleep(CATALOG_POLL).await;
         }
         Err(format!("the metadata topic lists no segment of the leader's log with offset {offset}"))
