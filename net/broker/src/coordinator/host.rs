@@ -264,7 +264,6 @@ impl<S: Hosted> Host<S> {
         if let Some(next) = next
             && self.wakes_at.get().is_some_and(|wakes_at| next < wakes_at)
         {
-            // If the channel is full, the timer task is about to wake anyway.
             self.wake_timer.raise();
         }
         result
