@@ -167,7 +167,10 @@ impl HttpService for Signer {
         AzureAuthorizer::new(&credential, &self.account)
             .try_authorize(&mut request)
             .map_err(|_| Failure::new(StoreErrorKind::Denied, "the request cannot be signed"))?;
-        self.guard.call(request).await
+        match &self.identity {
+            Identity::Fixed(_) => self.guard.call(request).await,
+            Identity::Tokens(tokens) => tokens.send(request).await,
+        }
     }
 }
 

@@ -12,12 +12,14 @@ use object_store::client::{HttpError, HttpErrorKind};
 #[derive(Clone, Debug)]
 pub(super) struct Failure {
     pub(super) kind: StoreErrorKind,
+    /// That of an error response of Google or Azure.
+    pub(super) status: Option<u16>,
     message: String,
 }
 
 impl Failure {
     pub(super) fn new(kind: StoreErrorKind, message: impl fmt::Display) -> Self {
-        Self { kind, message: message.to_string() }
+        Self { kind, status: None, message: message.to_string() }
     }
 
     pub(super) fn transient(message: impl fmt::Display) -> Self {
@@ -91,7 +93,7 @@ impl Failure {
         if !remedy.is_empty() {
             message += &format!("; {remedy}");
         }
-        Self { kind, message }
+        Self { kind, status: Some(status), message }
     }
 
     /// An error response of the source of credentials. It never means that an object is missing.

@@ -21,6 +21,7 @@ use super::token::{Grant, Tokens, access_token};
 #[derive(Debug)]
 struct Google {
     guard: Guard,
+    tokens: Option<Arc<Tokens>>,
     key_name: Option<HeaderValue>,
 }
 
@@ -34,18 +35,17 @@ pub(super) fn client(
         .with_base_url(&config.endpoint)
         .with_disable_bulk_delete(true)
         .with_retry(no_retries());
+    let grant = Grant::Metadata { name: "metadata-flavor", value: "Google" };
+    let tokens = source(credentials).map(|url| Arc::new(Tokens::new(url, grant, guard.clone())));
     // Without credentials, the library would read gcloud's files and then try the metadata address.
-    let builder = match (credentials, source(credentials)) {
+    let builder = match (credentials, tokens.clone()) {
         (Credentials::Json(json), _) => with_json(builder, json.reveal())?,
         (Credentials::Anonymous, _) => builder.with_bearer_token("").with_skip_signature(true),
-        (_, Some(url)) => {
-            let grant = Grant::Metadata { name: "metadata-flavor", value: "Google" };
-            builder.with_credentials(Arc::new(Tokens::new(url, grant, guard.clone())))
-        }
+        (_, Some(tokens)) => builder.with_credentials(tokens),
         _ => return Err(FOREIGN.to_owned()),
     };
     let key_name = config.encryption_key.as_deref().map(HeaderValue::from_str).transpose();
-    let google = Google { guard, key_name: key_name.map_err(|_| CHECK_KEY)? };
+    let google = Google { guard, tokens, key_name: key_name.map_err(|_| CHECK_KEY)? };
     let library = builder.with_http_connector(Through(HttpClient::new(google))).build();
     // The library's error may quote the key.
     let library = library.map_err(|_| "the service account's private_key is no RSA key in PEM")?;
@@ -112,7 +112,10 @@ impl HttpService for Google {
         if let Some(name) = self.key_name.as_ref().filter(|_| creates) {
             request.headers_mut().insert("x-goog-encryption-kms-key-name", name.clone());
         }
-        let response = self.guard.call(request).await?;
+        let response = match &self.tokens {
+            Some(tokens) => tokens.send(request).await?,
+            None => self.guard.call(request).await?,
+        };
         if !is_listing {
             return Ok(response);
         }

@@ -66,8 +66,7 @@ fn malformed_credentials_are_named_and_not_shown() {
     }
 }
 
-#[tokio::test]
-async fn a_token_is_kept_and_a_failure_of_its_source_is_no_missing_object() {
+fn with_token_service() -> (CloudConfig, tempfile::NamedTempFile) {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(file.path(), "hush\n").expect("a file");
     let credentials = Credentials::WorkloadIdentity {
@@ -75,7 +74,12 @@ async fn a_token_is_kept_and_a_failure_of_its_source_is_no_missing_object() {
         client: "c".to_owned(),
         token_file: file.path().display().to_string(),
     };
-    let config = CloudConfig { credentials, ..azure() };
+    (CloudConfig { credentials, ..azure() }, file)
+}
+
+#[tokio::test]
+async fn a_token_is_kept_and_a_failure_of_its_source_is_no_missing_object() {
+    let (config, _file) = with_token_service();
     for (token, requests) in [
         (r#"{"access_token":"T","expires_in":"3600"}"#, 3),
         (r#"{"access_token":"T","expires_in":0}"#, 4),
@@ -94,5 +98,19 @@ async fn a_token_is_kept_and_a_failure_of_its_source_is_no_missing_object() {
         let error = call(&script.open(&config), "a", Action::Head).await.expect_err("no token");
         assert!(error.kind == StoreErrorKind::Denied && !error.message.contains("hush"), "{error}");
         assert_eq!(script.sent().len(), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_token_is_replaced_if_it_is_rejected_but_not_if_it_lacks_a_permission() {
+    let (config, _file) = with_token_service();
+    let first = r#"{"access_token":"T1","expires_in":3600}"#;
+    let second = r#"{"access_token":"T2","expires_in":3600}"#;
+    for (status, used) in [(401, "Bearer T2"), (403, "Bearer T1")] {
+        let script = Script::new(&[(200, first), (status, ""), (200, second)]);
+        let cloud = script.open(&config);
+        call(&cloud, "a", Action::Delete).await.expect_err("denied");
+        call(&cloud, "a", Action::Delete).await.expect("deleted");
+        assert!(script.sent().last().is_some_and(|it| it.contains(used)), "{status}");
     }
 }
