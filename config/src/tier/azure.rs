@@ -36,6 +36,15 @@ pub(super) fn read(container: &str, reader: &Reader<'_>) -> Result<CloudConfig, 
              /ACCOUNT; a SAS token belongs in odradek.tier.sas.token",
         );
     }
+    // Azure's portal shows a container's URL. With that, writes would land in a folder that no listing finds.
+    if let Some((host, path)) = with_path.filter(|_| server(endpoint).is_none())
+        && (host.contains(".blob.") || (path == container && path != account))
+    {
+        return reader.wrong(
+            "remove the container from the end of Azure's endpoint; only an emulator has a path \
+             there, which is the account in odradek.tier.account.name",
+        );
+    }
     reader.finish(Service::Azure { account }, container, endpoint.to_owned(), credentials)
 }
 

@@ -93,6 +93,11 @@ fn mistakes_are_named_without_secrets() {
         (format!("{GCS} {SOURCE}=container"), "no source"),
         (format!("{AZURE} {SOURCE}=web-identity"), "needs $AZURE_TENANT_ID"),
         (format!("{AZURE} {FILE} odradek.tier.endpoint=https://h/?sig=zebra"), "SAS token"),
+        (format!("{AZURE} {FILE} odradek.tier.endpoint=https://h/c/"), "remove the container"),
+        (
+            format!("{AZURE} {FILE} odradek.tier.endpoint=https://a.blob.h/a"),
+            "remove the container",
+        ),
         (format!("{AZURE} odradek.tier.url=az://c?sig=zebra"), "SAS token"),
         (format!("{AZURE} {STRING}=AccountKey=zebra"), "remove one"),
         (format!("{STRING}=zebra=="), "NAME=VALUE"),

@@ -21,6 +21,8 @@ use object_store::client::{
 };
 use object_store::path::Path;
 use object_store::{Attributes, StaticCredentialProvider};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 use super::client::{Client, Deletes, FOREIGN, INSTANCE_URL, no_retries};
 use super::failure::{CHECK_KEY, Failure, field};
@@ -168,10 +170,34 @@ impl HttpService for Signer {
             .try_authorize(&mut request)
             .map_err(|_| Failure::new(StoreErrorKind::Denied, "the request cannot be signed"))?;
         match &self.identity {
-            Identity::Fixed(_) => self.guard.call(request).await,
+            Identity::Fixed(_) => self
+                .guard
+                .call(request)
+                .await
+                .map_err(|it| with_expiry(it.into(), &credential).into()),
             Identity::Tokens(tokens) => tokens.send(request).await,
         }
     }
+}
+
+/// Azure has the same code for an expired SAS token as for a wrong signature.
+fn with_expiry(failure: Failure, credential: &AzureCredential) -> Failure {
+    if let AzureCredential::SASToken(pairs) = credential
+        && matches!(failure.status, Some(401 | 403))
+        && let Some((_, expiry)) = pairs.iter().find(|(name, _)| name == "se")
+        && is_past(expiry)
+    {
+        let why = format!("the SAS token expired at {expiry}, so replace it: {failure}");
+        return Failure::new(failure.kind, why);
+    }
+    failure
+}
+
+/// Azure's times may end after the day or the minute.
+fn is_past(expiry: &str) -> bool {
+    let forms = [expiry.to_owned(), expiry.replace('Z', ":00Z"), format!("{expiry}T00:00:00Z")];
+    let parsed = forms.iter().find_map(|it| OffsetDateTime::parse(it, &Rfc3339).ok());
+    parsed.is_some_and(|it| it < OffsetDateTime::now_utc())
 }
 
 /// The library completes an upload from uncommitted blocks only, which would fail the second time.

@@ -114,3 +114,21 @@ async fn a_token_is_replaced_if_it_is_rejected_but_not_if_it_lacks_a_permission(
         assert!(script.sent().last().is_some_and(|it| it.contains(used)), "{status}");
     }
 }
+
+#[tokio::test]
+async fn a_denial_says_when_the_sas_token_expired() {
+    for (expiry, status, is_named) in [
+        ("2020-01-02", 403, true),
+        ("2020-01-02T03:04Z", 403, true),
+        ("2020-01-02T03%3A04%3A05Z", 403, true),
+        ("2020-01-02", 503, false),
+        ("2999-01-02", 403, false),
+        ("hush", 403, false),
+    ] {
+        let credentials = Credentials::SasToken(format!("se={expiry}&sig=hush").into());
+        let cloud = Script::new(&[(status, "")]).open(&CloudConfig { credentials, ..azure() });
+        let error = call(&cloud, "a", Action::Delete).await.expect_err("it fails");
+        assert_eq!(error.message.contains("expired at 2"), is_named, "{error}");
+        assert!(!error.message.contains("hush"), "{error}");
+    }
+}
