@@ -151,8 +151,8 @@ impl Log {
         let (mut files, fresh) = list_or_create(cx, spec).await?;
         let noted_local_start = read_local_start(cx, spec, &mut files).await?;
         let repair = Repair::resumed(files.file(marks::FILE));
-        let named_start = start_file::offset_in(&files.entries);
-        let start_floor = named_start.filter(|_| needs_start_file(spec));
+        let start_files = start_file::Found::among(&site, &files.entries);
+        let start_floor = start_files.offset.filter(|_| needs_start_file(spec));
         let files_start = noted_local_start.map(|noted| noted.max(start_floor.unwrap_or(0)));
         create_lost_segments(&site, spec, &mut files, &repair, files_start).await?;
         let listing = Listing::of(files);
@@ -175,9 +175,7 @@ impl Log {
         let log = assemble(site, spec, found, repair).await?;
         log.check_segments("recovery")?;
         log.tiering.renew_note(&log.site, noted_local_start, log.segments.first_base()).await;
-        if named_start > Some(log.log_start()) {
-            log.start_file.lower(&log.site, log.log_start()).await?;
-        }
+        log.start_file.correct(&log.site, &start_files, log.log_start()).await?;
         if stray {
             // A snapshot beyond the log end would be wrongly trusted once the log has grown.
             log.rebuild_producers(log.log_end()).await?;

@@ -1,4 +1,4 @@
-//! `log-start-<offset>.odradek`: an empty file whose name is a lower bound of a log's start offset.
+//! `log-start-<offset>-<checksum>.odradek`: an empty file whose name is a lower bound of a log's start offset.
 //!
 //! The checkpoint has that offset too, but a full disk has no room for a checkpoint, and deleting must work
 //! there. If a tiered log's offset went back in a crash, it would point at records that are neither on disk nor
@@ -6,6 +6,9 @@
 //!
 //! An untiered log starts no earlier than its first segment. Its file keeps the deleted records of that segment
 //! from returning if the checkpoint is damaged.
+//!
+//! Retention deletes the records below the offset, so a name counts only if its checksum shows that this
+//! partition wrote it. Older builds wrote names without a checksum, which cannot be told from a renamed file.
 
 use std::cell::Cell;
 use std::io;
@@ -15,6 +18,7 @@ use futures_util::future::LocalBoxFuture;
 
 use super::Log;
 use super::site::Site;
+use super::truncate::remove_if_there;
 use crate::error::LogError;
 use crate::rt::{DirEntry, OpenMode, Rt};
 
@@ -25,33 +29,54 @@ pub(super) struct StartFile {
     durable: Cell<Option<i64>>,
 }
 
-/// The offset of the file among the `entries` of a log's directory.
-pub(super) fn offset_in(entries: &[DirEntry]) -> Option<i64> {
-    let offset = |entry: &DirEntry| {
-        let text = entry.name.to_str()?.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?;
-        text.parse().ok().filter(|offset| *name(*offset) == *entry.name)
-    };
-    entries.iter().filter_map(offset).max()
+/// The start files in a log's directory. The log itself writes only one.
+pub(super) struct Found {
+    names: Vec<String>,
+    /// The lowest offset that has the right checksum.
+    pub(super) offset: Option<i64>,
+}
+
+impl Found {
+    pub(super) fn among(site: &Site, entries: &[DirEntry]) -> Self {
+        let names = names_in(entries);
+        let checked = |found: &String| offset_in(found).filter(|it| name(site, *it) == *found);
+        let offset = names.iter().filter_map(checked).min();
+        Self { names, offset }
+    }
 }
 
 /// Removes the file from a partition's directory, durably. A directory that cannot be listed fails later,
 /// when its log is opened.
 pub(super) async fn remove(rt: &Rt, dir: &Path) -> io::Result<()> {
-    let Some(offset) = offset_in(&rt.list_dir(dir).await.unwrap_or_default()) else {
-        return Ok(());
-    };
-    rt.remove_file(&dir.join(name(offset))).await?;
-    rt.sync_dir(dir).await
+    for name in names_in(&rt.list_dir(dir).await.unwrap_or_default()) {
+        rt.remove_file(&dir.join(name)).await?;
+        rt.sync_dir(dir).await?;
+    }
+    Ok(())
 }
 
-async fn find(site: &Site) -> Result<Option<i64>, LogError> {
+async fn find(site: &Site) -> Result<Found, LogError> {
     let dir = site.path();
     let listed = site.cx.rt.list_dir(&dir).await;
-    Ok(offset_in(&listed.map_err(|error| LogError::io("list", &dir, &error))?))
+    Ok(Found::among(site, &listed.map_err(|error| LogError::io("list", &dir, &error))?))
 }
 
-fn name(offset: i64) -> String {
-    format!("{PREFIX}{offset}{SUFFIX}")
+fn names_in(entries: &[DirEntry]) -> Vec<String> {
+    let names = entries.iter().filter(|it| !it.is_dir).filter_map(|it| it.name.to_str());
+    names.filter(|name| offset_in(name).is_some()).map(str::to_owned).collect()
+}
+
+/// The offset in a start file's name, whatever its checksum.
+fn offset_in(name: &str) -> Option<i64> {
+    name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.split('-').next()?.parse().ok()
+}
+
+fn name(site: &Site, offset: i64) -> String {
+    let mut hasher = crc32fast::Hasher::new();
+    hasher.update(&site.topic_id.0.0);
+    hasher.update(&site.partition.to_be_bytes());
+    hasher.update(&offset.to_be_bytes());
+    format!("{PREFIX}{offset}-{:08x}{SUFFIX}", hasher.finalize())
 }
 
 impl Log {
@@ -90,7 +115,7 @@ impl StartFile {
             if self.durable.get() == Some(offset) {
                 return Ok(());
             }
-            match self.set_offset(site, find(site).await?, offset).await {
+            match self.set_offset(site, &find(site).await?, offset).await {
                 Err(error) if error.lacks_room() => {
                     tracing::debug!(log = &*site.name, %error, "the log start offset is not durable yet");
                     Ok(())
@@ -101,24 +126,63 @@ impl StartFile {
     }
 
     /// Lowers the file's offset before the log starts earlier, or a crash would hide the records in between.
-    /// The caller holds the segments lock, or is opening the log.
+    /// The caller holds the segments lock.
     pub(super) async fn lower(&self, site: &Site, offset: i64) -> Result<(), LogError> {
-        match find(site).await? {
-            Some(old) if old > offset => self.set_offset(site, Some(old), offset).await,
-            _ => Ok(()),
+        let found = find(site).await?;
+        match found.offset > Some(offset) {
+            true => self.set_offset(site, &found, offset).await,
+            false => Ok(()),
         }
     }
 
-    async fn set_offset(&self, site: &Site, old: Option<i64>, offset: i64) -> Result<(), LogError> {
-        let (rt, dir) = (&site.cx.rt, site.path());
-        let path = dir.join(name(offset));
+    /// Replaces the files that were `found` when the log was opened, unless they agree with its `log_start`.
+    pub(super) async fn correct(
+        &self,
+        site: &Site,
+        found: &Found,
+        log_start: i64,
+    ) -> Result<(), LogError> {
+        let trusted = found.offset.map(|offset| name(site, offset));
+        let mut has_others = false;
+        for file in found.names.iter().filter(|it| Some(*it) != trusted.as_ref()) {
+            has_others = true;
+            if let Some(offset) = offset_in(file).filter(|offset| *offset > log_start) {
+                site.cx.metrics.damage_found.inc();
+                tracing::warn!(
+                    log = &*site.name,
+                    %file,
+                    "ignoring a log start offset that nothing confirms: the partition starts at {log_start}, not at \
+                     {offset}. If the records in between were deleted, delete them again with kafka-delete-records"
+                );
+            }
+        }
+        if found.offset > Some(log_start) {
+            return self.set_offset(site, found, log_start).await;
+        }
+        // The next start ignores them too, so the log can open in any case.
+        if has_others && let Err(error) = self.set_offset(site, found, log_start).await {
+            tracing::warn!(log = &*site.name, %error, "failed to replace the file with the log start offset; check the disk");
+        }
+        Ok(())
+    }
+
+    /// Leaves one file, with this `offset`. After a crash at any step, the trusted file has its old name or the new one.
+    async fn set_offset(&self, site: &Site, found: &Found, offset: i64) -> Result<(), LogError> {
+        let (rt, dir, new) = (&site.cx.rt, site.path(), name(site, offset));
+        let old = found.offset.map(|old| name(site, old)).or_else(|| found.names.first().cloned());
+        let path = dir.join(&new);
         self.durable.set(None);
-        let named = match old {
-            Some(old) if old == offset => Ok(()),
-            Some(old) => rt.rename(&dir.join(name(old)), &path).await,
+        let named = match &old {
+            Some(old) if *old == new => Ok(()),
+            Some(old) => rt.rename(&dir.join(old), &path).await,
             None => rt.open(&path, OpenMode::Create).await.map(drop),
         };
         named.map_err(|error| LogError::io("create", &path, &error))?;
+        for other in &found.names {
+            if *other != new && Some(other) != old.as_ref() {
+                remove_if_there(rt, &dir.join(other)).await?;
+            }
+        }
         rt.sync_dir(&dir).await.map_err(|error| LogError::io("sync", &dir, &error))?;
         self.durable.set(Some(offset));
         Ok(())

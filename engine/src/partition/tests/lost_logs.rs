@@ -6,6 +6,7 @@ use std::rc::Rc;
 use config::TopicConfig;
 
 use super::followers::{fetch, follower};
+use super::journal::crash;
 use super::kit::*;
 use super::restart::{on, world};
 use crate::error::OpenError;
@@ -225,7 +226,7 @@ fn a_segment_from_before_a_truncation_is_not_confirmed_by_its_end_offset() {
 fn housekeeping_writes_a_start_file_that_is_missing() {
     let (world, node) = stopped_with_log_start_3();
     on(&world, node, async |rt| {
-        let path = partition_dir().join("log-start-3.odradek");
+        let path = partition_dir().join(START_FILE);
         rt.remove_file(&path).await.expect("there");
         let config = TopicConfig { retention_ms: None, ..TopicConfig::default() };
         let partition = Kit::start(&rt).await.lead(config, 1).await;
@@ -248,6 +249,52 @@ fn a_start_file_replaces_the_lost_checkpoints_of_our_own_clean_shutdown() {
         });
     }
 }
+
+#[test]
+fn a_start_file_with_a_wrong_name_hides_no_records() {
+    let (of_other_partition, of_other_topic) =
+        ("log-start-4-0f368229.odradek", "log-start-4-cfecd741.odradek");
+    let renamed = ["log-start-4-862903c9.odradek", "log-start-4.odradek", "log-start-400.odradek"];
+    for name in renamed.into_iter().chain([of_other_partition, of_other_topic]) {
+        for keeps_own in [false, true] {
+            let (world, node) = stopped_with_log_start_3();
+            on(&world, node, async |rt| drop(Kit::start(&rt).await));
+            crash(&world, node, Crash::Kill);
+            on(&world, node, async move |rt| {
+                let (own, wrong) = (partition_dir().join(START_FILE), partition_dir().join(name));
+                rt.write_file(&wrong, &[]).await.expect("written");
+                if !keeps_own {
+                    rt.remove_file(&own).await.expect("there");
+                }
+                let kit = Kit::start(&rt).await;
+                let offsets = kit.lead_number(0, 1).await.offsets();
+                assert_eq!((offsets.log_start, offsets.log_end), (Offset(3), Offset(5)), "{name}");
+                assert_eq!(kit.cx.metrics.damage_found.get(), 1, "{name}");
+                assert!(rt.exists(&own).await.expect("readable"), "{name}");
+                assert!(!rt.exists(&wrong).await.expect("readable"), "{name}");
+            });
+        }
+    }
+}
+
+#[test]
+fn the_start_file_of_an_older_build_gets_a_checksum() {
+    let (world, node) = stopped_with_log_start_3();
+    on(&world, node, async |rt| {
+        let old = partition_dir().join("log-start-3.odradek");
+        rt.rename(&partition_dir().join(START_FILE), &old).await.expect("there");
+        let kit = Kit::start(&rt).await;
+        assert_eq!(kit.lead_number(0, 1).await.offsets().log_start, Offset(3));
+        assert_eq!(kit.cx.metrics.damage_found.get(), 0);
+    });
+    crash(&world, node, Crash::PowerLoss);
+    on(&world, node, async |rt| {
+        assert!(rt.exists(&partition_dir().join(START_FILE)).await.expect("readable"));
+    });
+}
+
+/// The released name for offset 3 of the tests' partition.
+const START_FILE: &str = "log-start-3-862903c9.odradek";
 
 /// A node after a clean shutdown, whose only segment has five records.
 fn stopped_with_log_start_3() -> (World, NodeId) {

@@ -488,7 +488,9 @@ fn a_start_file_is_not_trusted_after_kafka_has_run() {
         five_segments(&kit, tiered()).await.close().await.expect("closed");
         kit.stop(1).await;
         // As if the log had started there, and Kafka had restarted it at 0 before it was killed.
-        rt.write_file(&partition_dir().join("log-start-7.odradek"), &[]).await.expect("written");
+        rt.write_file(&partition_dir().join("log-start-7-8144c7d0.odradek"), &[])
+            .await
+            .expect("written");
         rt.remove_file(&Path::new(ROOT).join(".kafka_cleanshutdown")).await.expect("removed");
     });
     crash(&world, node, Crash::Kill);
