@@ -8,7 +8,7 @@ metrics! {
         store_attempts: Counter "Attempts to read or write in the object store, including retries",
         store_errors: Counter "Attempts that failed because the object store was down, throttled or denied them",
         store_time: Histogram "Duration of such an attempt",
-        store_failing: Gauge "Cores whose last request to the object store failed in spite of retries",
+        store_failing: Gauge "Cores whose last request to the object store failed in spite of retries, or whose last write was denied",
         backup_failing: Gauge "1 if this broker writes the backup of the cluster's metadata, and keeps failing",
         uploaded_segments: Counter "Segments that were copied to the object store",
         uploaded_bytes: Counter "Bytes of records that were sent to the object store",

@@ -102,6 +102,13 @@ impl Tier {
     }
 
     fn note_outcome(&self, failure: Option<&StoreError>) {
+        // Reads succeed in a read-only store too, so they do not end the denial of a write.
+        if failure.is_none()
+            && self.store.denies_writes()
+            && self.store_failure().is_some_and(|it| it.kind == StoreErrorKind::Denied)
+        {
+            return;
+        }
         let (health, now, store) = (&self.health, self.rt.now(), &self.config.store);
         health.failure.replace(failure.map(|error| (now, error.clone())));
         self.metrics.store_failing.set(failure.is_some().into());
@@ -112,7 +119,7 @@ impl Tier {
                 health.is_reported.set(true);
                 tracing::warn!(
                     "tiered storage cannot use {store}: {error}. Requests are retried; until then \
-                     segments stay on disk, and remote records cannot be read"
+                     segments stay on disk, and remote records may be unreadable"
                 );
             }
             None if health.is_reported.take() => tracing::info!("{store} responds again"),
@@ -155,6 +162,28 @@ mod tests {
         }
         world.run_for(FAILURE_LASTS * 2);
         assert_eq!((tier.store_failure(), tier.metrics.store_errors.get()), (None, 5));
+    }
+
+    #[test]
+    fn a_denied_write_is_reported_until_a_write_succeeds() {
+        let world = World::new(1, SimOptions::default());
+        let (rt, bucket) = (world.client_rt(), world.bucket());
+        let config = TierConfig::with_store(StoreConfig::Directory("/tier".into()), "");
+        let tier = Tier::new(rt.clone(), rt.simulated_store().expect("simulated"), config);
+        let denied = Some(StoreErrorKind::Denied);
+        for (is_write, outage, reported) in
+            [(true, denied, denied), (false, None, denied), (true, None, None)]
+        {
+            bucket.set(|options| options.outage = outage);
+            let own = tier.clone();
+            let request = async move |store: &Store| match is_write {
+                true => store.put("a", Vec::new()).await,
+                false => store.head("a").await.map(drop),
+            };
+            let sent = async move { drop(own.retry(1, request).await) };
+            world.block_on(Duration::from_secs(60), sent).expect("it ends");
+            assert_eq!(tier.store_failure().map(|it| it.kind), reported);
+        }
     }
 
     #[test]

@@ -71,7 +71,12 @@ fn spawn(
     cores: usize,
     pinned: Vec<usize>,
 ) -> io::Result<Vec<StorePort>> {
-    let (ports, intake) = queues(cores)?;
+    let (mut ports, intake) = queues(cores)?;
+    if let Backend::Cloud(cloud) = &backend {
+        for port in &mut ports {
+            port.credentials_failure = cloud.file_failure.clone();
+        }
+    }
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .max_blocking_threads(BLOCKING_THREADS_MAX)

@@ -155,6 +155,10 @@ fn credentials_in_a_file_are_renewed_without_a_restart() {
         // The last good credentials outlast a file that is cut off.
         replace(&valid[..valid.len() / 3]);
         await_log(&broker, "credentials cannot be used");
+        eventually("the status has it", LIMIT, || {
+            let status = odradek(broker.address(), "status --json").out;
+            status.contains("credentials-unusable").then_some(())
+        });
         fill(broker.address(), "history", 250..400);
         assert!(await_offload(&broker, "history") > 250);
         assert_records(broker.address(), "history", 0..400);

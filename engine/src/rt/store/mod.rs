@@ -8,15 +8,18 @@
 //! Each call is one attempt; [`crate::tier::Tier::retry`] repeats it. Dropping a future does not recall its
 //! request, and a write that failed or was dropped may still take effect later.
 
+mod notice;
 mod pace;
 mod queue;
 
+use std::cell::Cell;
 use std::fmt;
 use std::ops::Range;
 use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
 
+pub use self::notice::Notice;
 pub use self::pace::Pace;
 pub use self::queue::{Intake, Reply, StorePort, queues};
 use super::{Rt, RtForm, sim};
@@ -27,6 +30,8 @@ use crate::rt::slice::Slice;
 pub struct Store {
     form: StoreForm,
     pace: Option<Pace>,
+    denies_writes: Rc<Cell<bool>>,
+    credentials_failure: Notice,
 }
 
 #[derive(Clone)]
@@ -144,13 +149,29 @@ impl Store {
     /// The handle of the core that `port` was made for. It needs no runtime, so a command can use it too.
     #[must_use]
     pub fn real(port: StorePort) -> Self {
-        Self { form: StoreForm::Real(Rc::new(queue::Sender::new(port))), pace: None }
+        let credentials_failure = port.credentials_failure.clone();
+        Self::new(StoreForm::Real(Rc::new(queue::Sender::new(port))), credentials_failure)
+    }
+
+    fn new(form: StoreForm, credentials_failure: Notice) -> Self {
+        Self { form, pace: None, denies_writes: Rc::default(), credentials_failure }
     }
 
     /// A handle whose writes follow `pace`.
     #[must_use]
     pub fn paced(&self, pace: Option<Pace>) -> Self {
-        Self { form: self.form.clone(), pace }
+        Self { pace, ..self.clone() }
+    }
+
+    /// Whether this core's last write of an object or a part was denied.
+    pub(crate) fn denies_writes(&self) -> bool {
+        self.denies_writes.get()
+    }
+
+    /// Why the file with the credentials cannot be used. The previous ones stay in use.
+    #[must_use]
+    pub fn credentials_failure(&self) -> Option<String> {
+        self.credentials_failure.get()
     }
 
     /// Stores an object whole or not at all.
@@ -243,11 +264,17 @@ impl Store {
     ) -> LocalBoxFuture<'a, Result<Response, StoreError>> {
         Box::pin(async move {
             check_key(key, matches!(action, Action::List { .. }))?;
+            let is_write = matches!(action, Action::Put { .. } | Action::PutPart { .. });
             let request = Request { key: key.to_owned(), action, pace: self.pace.clone() };
-            match &self.form {
+            let outcome = match &self.form {
                 StoreForm::Real(sender) => sender.call(request).await,
                 StoreForm::Sim(core) => core.call_bucket(request).await,
+            };
+            if is_write {
+                let is_denied = outcome.as_ref().is_err_and(|it| it.kind == StoreErrorKind::Denied);
+                self.denies_writes.set(is_denied);
             }
+            outcome
         })
     }
 }
@@ -258,7 +285,9 @@ impl Rt {
     pub fn simulated_store(&self) -> Option<Store> {
         match &self.0 {
             RtForm::Real(_) => None,
-            RtForm::Sim(core) => Some(Store { form: StoreForm::Sim(Rc::clone(core)), pace: None }),
+            RtForm::Sim(core) => {
+                Some(Store::new(StoreForm::Sim(Rc::clone(core)), Notice::default()))
+            }
         }
     }
 }

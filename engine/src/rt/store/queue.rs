@@ -14,11 +14,13 @@ use crossbeam_queue::ArrayQueue;
 use futures_util::task::AtomicWaker;
 use rustix::event::{EventfdFlags, eventfd};
 
-use super::{Request, Response, StoreError, StoreErrorKind};
+use super::{Notice, Request, Response, StoreError, StoreErrorKind};
 use crate::waiters::FifoLock;
 
 /// One core's end of the queue to a store thread. Made before the cores start, and moved to its core.
 pub struct StorePort {
+    /// See [`super::Store::credentials_failure`].
+    pub credentials_failure: Notice,
     shared: Arc<Shared>,
 }
 
@@ -80,7 +82,9 @@ pub fn queues(cores: usize) -> io::Result<(Vec<StorePort>, Intake)> {
         ports: AtomicUsize::new(cores),
         closed: AtomicBool::new(false),
     });
-    let ports = (0..cores).map(|_| StorePort { shared: Arc::clone(&shared) }).collect();
+    let ports = (0..cores)
+        .map(|_| StorePort { credentials_failure: Notice::default(), shared: Arc::clone(&shared) })
+        .collect();
     Ok((ports, Intake { shared }))
 }
 

@@ -723,6 +723,15 @@ fn a_retention_of_the_remote_metadata_is_a_risk_if_a_broker_may_apply_it() {
 }
 
 #[test]
+fn an_unusable_credentials_file_is_a_warning() {
+    let mut survey = tiered(&waiting(0, hold::NONE));
+    facts_of(&mut survey, 2).credentials_failure = Some("it is no regular file".into());
+    let status = judge(&survey);
+    assert_eq!((status.verdict(), kinds(&status)), ("well", vec!["credentials-unusable"]));
+    assert!(status.problems[0].text.starts_with("broker 2 cannot"));
+}
+
+#[test]
 fn a_failing_backup_is_a_warning_unless_the_store_explains_it() {
     let mut survey = tiered(&waiting(0, hold::NONE));
     facts_of(&mut survey, 2).backup_failure = Some("it is too large".into());

@@ -103,6 +103,7 @@ pub fn why_waiting(tier: &TierFacts) -> Option<&str> {
 pub(super) fn problems(survey: &Survey) -> Vec<Problem> {
     let mut problems = Vec::from_iter(unreadable(survey));
     problems.extend(failing_store(survey));
+    problems.extend(unusable_credentials(survey));
     problems.extend(failing_replicas(survey));
     problems.extend(failing_backup(survey));
     problems.extend(different_stores(survey));
@@ -145,8 +146,22 @@ fn failing_store(survey: &Survey) -> Option<Problem> {
     let is_needed = failing.iter().flat_map(|it| &it.replicas).any(|it| it.tier.is_some());
     let fix = "repair the store or renew the credentials file, which needs no restart; or correct \
                the broker's settings for the store and restart the broker. \
-               Until then segments stay on disk, and remote records cannot be read";
+               Until then segments stay on disk, and remote records may be unreadable";
     Some(if is_needed { Level::AtRisk } else { Level::Warning }.problem("store-failing", text, fix))
+}
+
+fn unusable_credentials(survey: &Survey) -> Option<Problem> {
+    let nodes = survey.nodes.values().flatten();
+    let failing: Vec<_> = nodes.filter(|it| it.credentials_failure.is_some()).collect();
+    let why = failing.first()?.credentials_failure.as_deref()?;
+    let text = format!(
+        "{} {} cannot use the file with the object store's credentials: {why}",
+        if failing.len() == 1 { "broker" } else { "brokers" },
+        some(failing.iter().map(|it| it.node_id)),
+    );
+    let fix = "correct the file, which the broker's log names. Until then the broker uses the previous \
+               credentials, and would not start again";
+    Some(Level::Warning.problem("credentials-unusable", text, fix))
 }
 
 /// The failures that a failing store does not explain.

@@ -26,7 +26,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use config::tier::{CloudConfig, Credentials, Service};
 use engine::buf::Slice;
-use engine::rt::store::{Action, Request, Response, StoreError, StoreErrorKind};
+use engine::rt::store::{Action, Notice, Request, Response, StoreError, StoreErrorKind};
 use object_store::PutPayload;
 use object_store::client::HttpClient;
 use object_store::multipart::PartId;
@@ -45,6 +45,8 @@ pub(crate) struct Cloud {
     client: Mutex<Arc<Client>>,
     /// The file with the credentials, as it was at the start.
     file: Option<Watch>,
+    /// Why that file cannot be used now.
+    pub(crate) file_failure: Notice,
     guard: Guard,
     pager: Pager,
     link: Arc<Link>,
@@ -88,7 +90,8 @@ impl Cloud {
             _ => (connect(config, credentials, guard.clone())?, None),
         };
         let (client, pager) = (Mutex::new(Arc::new(client)), Pager::new(&config.service));
-        Ok(Self { config: config.clone(), client, file, guard, pager, link })
+        let file_failure = Notice::default();
+        Ok(Self { config: config.clone(), client, file, file_failure, guard, pager, link })
     }
 
     /// Follows the file with the credentials, if there is one. Every store thread does, and one `logs`.
@@ -111,11 +114,13 @@ impl Cloud {
     /// `None` if the file has no news.
     async fn renew(&self, watch: &mut Watch) -> Option<Result<(), String>> {
         let content = watch.next_change().await?;
-        Some(content.and_then(|content| {
+        let outcome = content.and_then(|content| {
             let client = connect_with(&self.config, &content, self.guard.clone())?;
             *self.client.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(client);
             Ok(())
-        }))
+        });
+        self.file_failure.set(outcome.as_ref().err().cloned());
+        Some(outcome)
     }
 
     pub(crate) async fn call(&self, request: Request) -> Result<Response, StoreError> {

@@ -148,6 +148,8 @@ wire! {
         /// `_schemas` and one validated topic, if Kafka or an older release leads them. It comes with
         /// `dirs` or `replicas`.
         older_leaders: Vec<OlderLeader> [0.., tag 12],
+        /// Why the file with the store's credentials cannot be used. It comes with `store`.
+        credentials_failure: Option<String> [0.., tag 13] = None,
     }
 
     /// A leader that neither appends schemas nor validates their ids.

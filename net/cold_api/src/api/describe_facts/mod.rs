@@ -102,6 +102,8 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
     }
     if wants(section::DIRS | section::REPLICAS) {
         response.store = cx.core.engine.tier().map(|tier| tier.config.place());
+        response.credentials_failure =
+            cx.core.engine.tier().and_then(|tier| tier.store.credentials_failure());
         response.remote_metadata_expiry = cx.core.tier.metadata_expiry();
         response.registry_failure = cx.core.registry.failure();
         response.older_leaders = older_leaders::of(&viewer);

@@ -36,6 +36,7 @@ async fn a_file_renews_the_credentials_and_a_bad_one_keeps_them() {
             assert_eq!(outcome.is_ok(), used == "hush2", "{outcome:?}");
             assert!(!format!("{outcome:?}").contains("hush"));
             assert_eq!(cloud.renew(&mut watch).await, None, "it is reported once");
+            assert_eq!(cloud.file_failure.get(), outcome.err(), "the status keeps it");
             call(&cloud, "t/a", Action::Delete).await.expect("deleted");
             assert!(script.sent()[0].contains(used), "{old}");
         }
