@@ -11,19 +11,20 @@ use super::{FileKind, Log};
 use crate::cx::EngineCx;
 use crate::error::{LogError, is_bad_sector};
 use crate::formats::index::TimeIndex;
-use crate::formats::sidecar::{IndexSums, Sidecar};
+use crate::formats::sidecar::{BLOCK_BYTES, IndexSums, Sidecar};
 use crate::ids::Offset;
 use crate::producer::txn_index::{AbortedTxn, TxnIndex};
 use crate::rt::OpenMode;
 
 impl Segment {
-    /// Brings the sums in `sidecar` up to date with the indexes that are in memory. A withheld index gets none,
-    /// because an upload would take that for proof.
+    /// Brings the sums in `sidecar` up to date with the indexes that are in memory. A withheld or unconfirmed
+    /// index gets none, because an upload would take that for proof.
     pub(super) fn update_sums(&self, sidecar: &mut Sidecar) {
         let (mut sums, is_closed) = (sidecar.sums(), sidecar.is_closed_at(self.size()));
         // For an active segment, its checkpoint entry already says that there are no aborted transactions.
         if let Some(txns) = self.txns_now()
             && !self.health.withholds_txns()
+            && (sums.txns != 0 || !self.health.has_unconfirmed_txns())
             && (is_closed || sums.txns != 0 || self.txn_count() > 0)
         {
             sums.txns = txn_sums(txns.borrow().entries()).last().unwrap_or_default();
@@ -32,6 +33,25 @@ impl Segment {
             sums.times = self.with_indexes(|it| time_sum(&it.times)).unwrap_or(sums.times);
         }
         sidecar.set_sums(sums);
+    }
+
+    /// Whether Odradek has written the aborted transactions, or has compared them with the batches.
+    pub(super) async fn has_confirmed_txns(
+        &self,
+        cx: &EngineCx,
+        is_closed: bool,
+    ) -> Result<bool, LogError> {
+        if self.health.is_examined() {
+            return Ok(true);
+        }
+        if is_closed {
+            return Ok(self.closed_sums(cx).await?.txns != 0);
+        }
+        // An active segment may have no sum yet, but block checksums show that Odradek wrote or recovered it.
+        self.load_sidecar(cx).await?;
+        let covered = self.sidecar.borrow().as_ref().map_or(0, Sidecar::covered);
+        Ok(covered / BLOCK_BYTES >= self.size() / BLOCK_BYTES
+            && !self.health.has_unconfirmed_txns())
     }
 
     /// Reads the aborted transactions without a check. `None` if the file cannot be decoded.

@@ -171,6 +171,8 @@ impl<'a> Copies<'a> {
         if sink.segment.size() != original.size() {
             return Err(LogError::Retry);
         }
+        // A roll or a replay may still be writing the side files.
+        drop(log.side_files_lock.lock().await);
         copy_txns(log, &original, &sink).await?;
         let fresh = sink.finish().await?;
         self.put(log, &original, &fresh).await?;
@@ -246,6 +248,10 @@ impl<'a> Copies<'a> {
 }
 
 async fn copy_txns(log: &Log, original: &Rc<Segment>, sink: &Sink<'_>) -> Result<(), LogError> {
+    let is_closed = log.segments.next_base(original).is_some();
+    if !original.has_confirmed_txns(&log.site.cx, is_closed).await? {
+        sink.segment.health.note_unconfirmed_txns();
+    }
     let txns = original.txns(&log.site.cx).await?;
     let txns = txns.borrow().entries().to_vec();
     sink.segment.note_aborted(&txns);

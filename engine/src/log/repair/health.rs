@@ -56,6 +56,8 @@ pub(crate) struct Verified {
     resumed: Cell<Option<(u64, u64)>>,
     /// The largest timestamp, once the batches have confirmed it.
     confirmed_ms: Cell<i64>,
+    /// Whether the transaction index is a copy of one that nothing had confirmed.
+    copies_unconfirmed_txns: Cell<bool>,
 }
 
 /// Whether this process has read the whole segment, and whether the repair task should.
@@ -113,6 +115,7 @@ impl Default for Verified {
             unchecked: Cell::new((u64::MAX, 0)),
             resumed: Cell::new(None),
             confirmed_ms: Cell::new(-1),
+            copies_unconfirmed_txns: Cell::new(false),
         }
     }
 }
@@ -177,6 +180,15 @@ impl Health {
 
     pub(crate) fn withholds_txns(&self) -> bool {
         self.withholds_txns.get()
+    }
+
+    /// Keeps a copied transaction index from getting a checksum before the segment is examined.
+    pub(crate) fn note_unconfirmed_txns(&self) {
+        self.verified.copies_unconfirmed_txns.set(true);
+    }
+
+    pub(crate) fn has_unconfirmed_txns(&self) -> bool {
+        self.verified.copies_unconfirmed_txns.get() && !self.is_examined()
     }
 
     /// Whether the transaction index is unusable until it is rebuilt.

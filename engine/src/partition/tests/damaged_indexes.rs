@@ -222,8 +222,7 @@ async fn second_log_dir(rt: &Rt) -> Rc<LogDir> {
 fn a_move_copies_no_transaction_index_that_a_scrub_has_found_wrong() {
     let (world, node, log) = written(&history(&[Roll]), true);
     on(&world, node, async move |rt| {
-        rt.remove_file(&file(0, "blocks.odradek")).await.expect("there");
-        Damage::Missing.apply(&rt).await;
+        lose_index_unnoticed(&rt).await;
         let partition = Kit::start(&rt).await.lead(config(), 1).await;
         let (target, throttle) = (second_log_dir(&rt).await, unthrottled(&rt));
         partition.scrub(&throttle).await.expect("scrubbed");
@@ -240,8 +239,7 @@ fn a_move_copies_no_transaction_index_that_a_scrub_has_found_wrong() {
 fn a_wrong_transaction_index_stays_withheld_after_a_truncation() {
     let (world, node, log) = written(&history(&[Roll]), true);
     on(&world, node, async move |rt| {
-        rt.remove_file(&file(0, "blocks.odradek")).await.expect("there");
-        Damage::Missing.apply(&rt).await;
+        lose_index_unnoticed(&rt).await;
         let partition = Kit::start(&rt).await.lead(config(), 1).await;
         let throttle = unthrottled(&rt);
         partition.scrub(&throttle).await.expect("scrubbed");
@@ -277,4 +275,24 @@ fn compaction_resumes_after_a_transaction_index_is_rebuilt() {
             assert!(partition.dirty_log(now_ms).await.expect("readable").is_some());
         });
     }
+}
+
+/// Leaves the first segment as from Kafka, without checksums, and without its transaction index.
+async fn lose_index_unnoticed(rt: &Rt) {
+    rt.remove_file(&file(0, "blocks.odradek")).await.expect("there");
+    Damage::Missing.apply(rt).await;
+}
+
+#[test]
+fn a_move_does_not_confirm_a_transaction_index_for_an_upload() {
+    let (world, node, _) = written(&history(&[Roll]), true);
+    on(&world, node, async move |rt| {
+        lose_index_unnoticed(&rt).await;
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        let (target, throttle) = (second_log_dir(&rt).await, unthrottled(&rt));
+        let begun = partition.begin_move(&target).await.expect("begins").expect("a move");
+        assert!(matches!(begun.run(&throttle).await, Ok(MoveOutcome::Moved { .. })));
+        let segment = partition.log.closed_segment(0).expect("closed");
+        assert!(matches!(segment.files().await, Err(LogError::Corrupt { .. })));
+    });
 }
