@@ -10,14 +10,15 @@ pub(super) fn glommio(tree: &Tree) -> Vec<Finding> {
     named(outside, &["glommio"], "glommio is engine::rt's: use the seam")
 }
 
-/// Tokio and the crates built on it may be used only on the side thread, the store threads and the HTTP ports,
-/// not on the cores.
+/// Tokio and the crates built on it may be used only on the side thread, the store threads, the HTTP ports and
+/// the HTTP client, not on the cores.
 pub(super) fn tokio(tree: &Tree) -> Vec<Finding> {
     let users = [
         "net/src/node/registry_port",
         "net/src/node/side",
         "net/admin",
         "net/http",
+        "net/security/src/client/http",
         "net/store",
         "cli/console/src/server",
         "cli/console/src/claim",

@@ -156,7 +156,7 @@ const FOR_ALL: &str = "cold";
 /// Restricted third-party crates, each with the folders whose manifest may depend on it.
 const HOMES: &[(&str, &[&str])] = &[
     ("glommio", &["engine", "engine/ring"]),
-    ("tokio", &["net", "net/admin", "net/http", "net/store", "cli/console"]),
+    ("tokio", &["net", "net/admin", "net/http", "net/security", "net/store", "cli/console"]),
     ("object_store", &["net/store"]),
     (
         "anyhow",

@@ -1,8 +1,7 @@
-//! The client side of TLS and SASL, for our commands and for nodes that connect to other nodes.
+//! The client side of TLS, SASL and HTTP, for our commands and for nodes that connect to other nodes.
 
 mod common_name;
 mod http;
-mod https;
 #[cfg(feature = "options")]
 mod options;
 mod stores;
@@ -18,7 +17,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 
-pub use self::http::{RestClient, fetch};
+pub use self::http::{HttpClient, RestClient, fetch};
 #[cfg(feature = "options")]
 pub use self::options::{Options, OptionsError, PASSWORD};
 pub use self::stores::{load_identity, load_trusted, trust_warnings};

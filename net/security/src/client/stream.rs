@@ -65,11 +65,6 @@ impl<S: Read + Write> TlsStream<S> {
         Ok(Self { tls, below: BufReader::with_capacity(AHEAD_BYTES, below) })
     }
 
-    /// The underlying stream, for setting timeouts.
-    pub(super) fn below_mut(&mut self) -> &mut S {
-        self.below.get_mut()
-    }
-
     /// Sends the encrypted bytes that are pending.
     fn drain(&mut self) -> io::Result<()> {
         while self.tls.wants_write() {
@@ -79,23 +74,24 @@ impl<S: Read + Write> TlsStream<S> {
     }
 }
 
-/// Rewords common handshake errors so that they name the remedy.
 fn explained(error: io::Error) -> io::Error {
-    use CertificateError::UnknownIssuer;
     let cause = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-    let text = match cause {
-        Some(rustls::Error::InvalidCertificate(UnknownIssuer)) => {
+    let Some(text) = cause.and_then(with_remedy) else { return error };
+    io::Error::new(error.kind(), text)
+}
+
+/// Rewords common handshake errors so that they name the remedy.
+pub(super) fn with_remedy(error: &rustls::Error) -> Option<String> {
+    Some(match error {
+        rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
             "the server's certificate is not signed by a trusted CA; set ssl.truststore.location \
              to its CA"
                 .to_owned()
         }
-        Some(cause @ rustls::Error::InvalidCertificate(_)) => explain(cause),
-        Some(rustls::Error::InvalidMessage(_)) => {
-            "the server does not use TLS on this port".to_owned()
-        }
-        _ => return error,
-    };
-    io::Error::new(error.kind(), text)
+        rustls::Error::InvalidCertificate(_) => explain(error),
+        rustls::Error::InvalidMessage(_) => "the server does not use TLS on this port".to_owned(),
+        _ => return None,
+    })
 }
 
 impl<S: Read + Write> Read for TlsStream<S> {
