@@ -31,6 +31,8 @@ pub(super) struct Copies<'a> {
     open: Option<Open<'a>>,
     /// The log's truncation count when the copy began.
     truncations: u64,
+    /// Its count of replayed segments then. A replay corrects side files that may already be copied.
+    replayed: u32,
 }
 
 struct Open<'a> {
@@ -40,16 +42,23 @@ struct Open<'a> {
 
 impl<'a> Copies<'a> {
     pub(super) fn new(log: &Log, to: &'a Relocation) -> Self {
-        Self { to, done: BTreeMap::new(), open: None, truncations: log.truncations.get() }
+        Self {
+            to,
+            done: BTreeMap::new(),
+            open: None,
+            truncations: log.truncations.get(),
+            replayed: log.repair.replayed(),
+        }
     }
 
     /// Removes the copies of segments that the log no longer has.
     pub(super) async fn reconcile(&mut self, log: &Log) -> Result<(), LogError> {
-        let cut = log.truncations.get() != self.truncations;
+        let is_outdated = self.are_of_cut_log(log) || log.repair.replayed() != self.replayed;
+        self.replayed = log.repair.replayed();
         self.truncations = log.truncations.get();
         let there: BTreeMap<i64, SegmentUid> =
             log.segments.all().iter().map(|segment| (segment.base, segment.uid)).collect();
-        let is_there = |base: i64, uid| !cut && there.get(&base) == Some(&uid);
+        let is_there = |base: i64, uid| !is_outdated && there.get(&base) == Some(&uid);
         let open = self.open.take();
         let rt = &log.site.cx.rt;
         match open {
@@ -190,6 +199,9 @@ impl<'a> Copies<'a> {
         &mut self,
         log: &Log,
     ) -> Result<(Rc<Segment>, BTreeMap<i64, Rc<Segment>>), LogError> {
+        if log.repair.replayed() != self.replayed {
+            return Err(LogError::Retry);
+        }
         let Some(Open { original, sink }) = self.open.take() else { return Err(LogError::Retry) };
         if !Rc::ptr_eq(&original, &log.active()) || sink.segment.size() != original.size() {
             return Err(LogError::Retry);

@@ -16,8 +16,8 @@
 //! can never mistake the older log for the current one.
 //!
 //! Every batch is checked as it is copied. Segments that retention or compaction removes meanwhile
-//! are also removed from the copy. A truncation of the log starts the copy again. A failure leaves
-//! the log where it is.
+//! are also removed from the copy. A truncation or a repair's replay starts the copy again. A failure
+//! leaves the log where it is.
 
 mod copy;
 mod note;

@@ -66,6 +66,7 @@ use crate::ids::Offset;
 pub(crate) struct Repair {
     marks: Marks,
     finished: Cell<u32>,
+    replayed: Cell<u32>,
     /// Offsets of batches whose leader epoch has yet to be compared with the other replicas, newest first.
     doubted_epochs: RefCell<Vec<i64>>,
     /// Whether a damaged entry of the metadata log's offset index was reported.
@@ -97,6 +98,11 @@ impl Repair {
     /// How many segments and files were repaired since the log was opened.
     pub(crate) fn finished(&self) -> u32 {
         self.finished.get()
+    }
+
+    /// Changes whenever a replay replaces the side files of a closed segment.
+    pub(super) fn replayed(&self) -> u32 {
+        self.replayed.get()
     }
 
     /// Whether `segment` may be damaged, or its producer state and transaction index wrong until a replay.

@@ -84,6 +84,7 @@ impl Repairer<'_> {
                 return Err(LogError::Retry);
             }
             let _txns = self.set_aborted(&segment, &aborted).await?;
+            self.log.repair.replayed.update(|count| count.wrapping_add(1));
             self.log.save_sums(&segment).await?;
             let stored = self.stored_producers([end].into_iter(), -1).await?;
             let agrees = stored.end().0 == end

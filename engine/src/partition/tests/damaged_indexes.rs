@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::poll_immediate;
 use wire::primitives::Uuid;
@@ -294,5 +295,26 @@ fn a_move_does_not_confirm_a_transaction_index_for_an_upload() {
         assert!(matches!(begun.run(&throttle).await, Ok(MoveOutcome::Moved { .. })));
         let segment = partition.log.closed_segment(0).expect("closed");
         assert!(matches!(segment.files().await, Err(LogError::Corrupt { .. })));
+    });
+}
+
+#[test]
+fn a_move_copies_a_transaction_index_again_that_was_rebuilt_meanwhile() {
+    let (world, node, log) = written(&history(&[Roll]), true);
+    on(&world, node, async move |rt| {
+        lose_index_unnoticed(&rt).await;
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        let (target, throttle) = (second_log_dir(&rt).await, unthrottled(&rt));
+        let begun = partition.begin_move(&target).await.expect("begins").expect("a move");
+        let mut moving = begun.run(&throttle);
+        // Pause the move in the second segment.
+        while partition.log.moving.get().expect("a move").end() <= 6 {
+            assert!(poll_immediate(&mut moving).await.is_none());
+            rt.sleep(Duration::from_millis(1)).await;
+        }
+        partition.scrub(&unthrottled(&rt)).await.expect("scrubbed");
+        repair(&rt, &partition, &Copies::of(&log, &[])).await;
+        assert!(matches!(moving.await, Ok(MoveOutcome::Moved { .. })));
+        assert_eq!(committed(&partition).await, [2]);
     });
 }
