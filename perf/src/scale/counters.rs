@@ -1,12 +1,11 @@
 //! Reads the brokers' counters, and turns their growth into costs per request.
 
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use security::client::{RestClient, Security};
 
 use super::Costs;
 use crate::cost::process_cpu_s;
@@ -68,17 +67,12 @@ impl Meter {
     }
 }
 
-/// Requests the page with HTTP/1.0, whose response is not chunked and ends with the connection.
 fn page(address: &str) -> Result<String> {
-    let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(PAGE_TIMEOUT))?;
-    stream.write_all(format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
-    let mut response = String::new();
-    stream.take(PAGE_BYTES_MAX).read_to_string(&mut response)?;
-    let (head, body) = response.split_once("\r\n\r\n").context("the response is not HTTP")?;
-    let status = head.lines().next().unwrap_or_default();
-    ensure!(status.split(' ').nth(1) == Some("200"), "the broker responded with {status}");
-    Ok(body.to_owned())
+    let mut client = RestClient::new(&Security::default(), Vec::new(), PAGE_TIMEOUT);
+    let response = client.send("GET", &format!("http://{address}/metrics"), "", PAGE_BYTES_MAX);
+    let (status, body) = response.map_err(anyhow::Error::msg)?;
+    ensure!(status == 200, "the broker responded with {status}");
+    Ok(String::from_utf8(body)?)
 }
 
 impl Counters {
@@ -172,7 +166,7 @@ const PAGE_BYTES_MAX: u64 = 64 << 20;
 
 #[cfg(test)]
 mod tests {
-    use std::io::{BufRead, BufReader};
+    use std::io::{BufRead, BufReader, Write};
     use std::net::TcpListener;
 
     use super::*;
