@@ -220,6 +220,10 @@ impl<'a> Pass<'a> {
             return Ok(false);
         }
         let fresh = sink.finish().await?;
+        // A scrub may have found an index wrong meanwhile, so that aborted records have superseded committed ones.
+        if self.log.segments.any(|segment| segment.health.withholds_txns()) {
+            return Err(LogError::Retry);
+        }
         self.log.swap(&fresh, group, self.truncations).await?;
         Ok(true)
     }

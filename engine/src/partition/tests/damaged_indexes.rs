@@ -318,3 +318,25 @@ fn a_move_copies_a_transaction_index_again_that_was_rebuilt_meanwhile() {
         assert_eq!(committed(&partition).await, [2]);
     });
 }
+
+#[test]
+fn compaction_swaps_nothing_in_after_a_scrub_has_found_a_transaction_index_wrong() {
+    let (world, node, log) = written(&history(&[Roll]), true);
+    on(&world, node, async move |rt| {
+        lose_index_unnoticed(&rt).await;
+        let (kit, mut config, now_ms) = (Kit::start(&rt).await, config(), rt.wall_ms());
+        config.cleanup_policy.compact = true;
+        let partition = kit.lead(config, 1).await;
+        let cleaner = Cleaner::new(&rt, CleanerLimits { map_bytes: 0, bytes_per_second: 1e12 });
+        let dirty_log = partition.dirty_log(now_ms).await.expect("readable").expect("due");
+        let mut pass = partition.clean(&cleaner, dirty_log, now_ms);
+        while kit.cx.metrics.cleaner_written_bytes.get() == 0 {
+            assert!(poll_immediate(&mut pass).await.is_none());
+            rt.sleep(Duration::from_millis(1)).await;
+        }
+        partition.scrub(&unthrottled(&rt)).await.expect("scrubbed");
+        assert_eq!(pass.await.err(), Some(LogError::Retry));
+        repair(&rt, &partition, &Copies::of(&log, &[])).await;
+        assert_eq!(committed(&partition).await, [2]);
+    });
+}
