@@ -140,8 +140,12 @@ impl Control {
         loop {
             match self.find_topic(name) {
                 Ok(view) if view.leaders.len() == partitions as usize => return Ok(view),
-                Err(e) if Instant::now() > deadline => return Err(e),
-                _ => std::thread::sleep(Duration::from_millis(20)),
+                _ if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(20)),
+                Ok(view) => bail!(
+                    "topic {name} has {} partitions, but the workload needs {partitions}; delete the topic",
+                    view.leaders.len()
+                ),
+                Err(e) => return Err(e),
             }
         }
     }
