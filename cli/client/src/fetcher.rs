@@ -10,12 +10,11 @@ use anyhow::Result;
 use cold::{BTreeMap, BTreeSet};
 use engine::compress::Codecs;
 use wire::error_code::ErrorCode;
-use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
-use wire::primitives::{Records, Uuid};
 
-use crate::batches::{Aborted, OPENED_BYTES_MAX, Source, read_batches};
+use crate::batches::{OPENED_BYTES_MAX, Source, read_batches};
 use crate::cluster::{Cluster, Topic, missing};
 use crate::conn::{check, code_of, is_broken};
+use crate::fetch::{self, Fetch};
 use crate::format::Visit;
 use crate::offsets::{EARLIEST, LATEST, all_at};
 use crate::partitions::{TopicPartition, by_topic};
@@ -217,62 +216,30 @@ impl Fetcher {
     ) -> Result<ControlFlow<()>> {
         let is_brief = self.cluster.is_brief();
         let opened_bytes_max = if is_brief { BRIEF_OPENED_BYTES_MAX } else { OPENED_BYTES_MAX };
-        let conn = self.cluster.broker(leader)?;
-        // Version 13 identifies topics only by id, and older versions only by name.
-        let by_id = conn.version::<FetchRequest<'_>>()? >= 13;
-        let partition = |(partition, fetch_offset)| FetchPartition {
-            partition,
-            fetch_offset,
-            partition_max_bytes: PARTITION_BYTES_MAX,
-            ..Default::default()
-        };
-        let names = by_topic(wanted.iter().map(|(at, offset)| (at, *offset)));
-        let topics = names.into_iter().map(|(name, of)| FetchTopic {
-            topic: if by_id { "" } else { name },
-            topic_id: if by_id { self.topics[name].id } else { Uuid::ZERO },
-            partitions: of.into_iter().map(partition).collect::<Vec<_>>().into(),
-        });
-        let request = FetchRequest {
-            max_wait_ms: wait_ms,
-            min_bytes: 1,
-            max_bytes: RESPONSE_BYTES_MAX,
-            session_epoch: -1,
-            isolation_level: i8::from(self.read_committed),
-            topics: topics.collect::<Vec<_>>().into(),
-            ..Default::default()
-        };
-        let answer: FetchResponse<'_> = conn.call(&request)?;
-        check(answer.error_code, "Fetch")?;
+        let partition = |(index, offset)| fetch::partition(index, offset, PARTITION_BYTES_MAX);
+        let mut topics = Vec::new();
+        for (name, offsets) in by_topic(wanted.iter().map(|(at, offset)| (at, *offset))) {
+            topics.push((&self.topics[name], offsets.into_iter().map(partition).collect()));
+        }
+        let read_committed = self.read_committed;
+        let fetch = Fetch { topics, wait_ms, bytes_max: RESPONSE_BYTES_MAX, read_committed };
         let (mut outside, mut unreadable) = (Vec::new(), Vec::new());
-        for topic in &answer.responses {
-            let known = match by_id {
-                true => self.topics.values().find(|known| known.id == topic.topic_id),
-                false => self.topics.get(topic.topic),
-            };
-            let Some(name) = known.map(|known| &*known.name) else { continue };
-            for data in &topic.partitions {
-                let at = TopicPartition::new(name, data.partition_index);
-                let code = ErrorCode(data.error_code);
-                if code == ErrorCode::OFFSET_OUT_OF_RANGE {
-                    outside.push(at);
-                    continue;
-                }
-                if code.is_retriable() {
-                    let is_shown = code == ErrorCode::KAFKA_STORAGE_ERROR && !is_brief;
-                    unreadable.extend(is_shown.then_some(at));
-                    self.stale = true;
-                    continue;
-                }
-                check(code.0, &format!("partition {at}"))?;
-                let Some(Records::Inline(bytes)) = data.records else { continue };
-                let Some(position) = self.positions.get_mut(&at) else { continue };
-                let aborted = data.aborted_transactions.iter().flat_map(|list| list.to_vec());
-                let aborted = aborted.map(|it| (it.first_offset, it.producer_id));
-                let aborted = Aborted::new(aborted.filter(|_| self.read_committed));
-                let source = Source { at: &at, aborted, opened_bytes_max };
-                if read_batches(&mut self.codecs, bytes, source, position, visit)?.is_break() {
-                    return Ok(ControlFlow::Break(()));
-                }
+        for (at, code, fetched) in fetch.send(self.cluster.broker(leader)?)? {
+            if code == ErrorCode::OFFSET_OUT_OF_RANGE {
+                outside.push(at);
+                continue;
+            }
+            if code.is_retriable() {
+                let is_shown = code == ErrorCode::KAFKA_STORAGE_ERROR && !is_brief;
+                unreadable.extend(is_shown.then_some(at));
+                self.stale = true;
+                continue;
+            }
+            check(code.0, &format!("partition {at}"))?;
+            let Some(position) = self.positions.get_mut(&at) else { continue };
+            let source = Source { at: &at, aborted: fetched.aborted, opened_bytes_max };
+            if read_batches(&mut self.codecs, fetched.bytes, source, position, visit)?.is_break() {
+                return Ok(ControlFlow::Break(()));
             }
         }
         self.report_unreadable(unreadable);

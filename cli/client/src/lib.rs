@@ -25,6 +25,7 @@ pub mod drain;
 pub mod escape;
 pub mod executor;
 pub mod facts;
+pub mod fetch;
 pub mod fetcher;
 pub mod format;
 pub mod gaps;

@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use anyhow::{Result, ensure};
 use client::batches::{Aborted, open_within};
+use client::fetch::Fetched;
 use client::fetcher::BRIEF_OPENED_BYTES_MAX;
 use cold::BTreeMap;
 use engine::batch::control::EndTxnMarker;
@@ -38,14 +39,6 @@ pub(super) struct Lane {
     is_backward: bool,
     last_stable: i64,
     step: i64,
-}
-
-/// A partition's part of a Fetch response.
-pub(super) struct Fetched<'a> {
-    pub(super) bytes: &'a [u8],
-    pub(super) aborted: Aborted,
-    pub(super) last_stable: i64,
-    pub(super) high_watermark: i64,
 }
 
 impl Lane {

@@ -3,18 +3,16 @@
 use std::ops::Range;
 
 use anyhow::{Result, bail};
-use client::batches::Aborted;
 use client::cluster::{Cluster, Topic};
 use client::conn::{Conn, check, code_of, is_broken};
+use client::fetch::{self, Fetch};
 use client::fetcher::UNREADABLE;
 use client::offsets::{self, EARLIEST, LATEST};
 use cold::BTreeMap;
 use wire::error_code::ErrorCode;
-use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
-use wire::primitives::{Records, Uuid};
 
 use super::filter::Filter;
-use super::lane::{FETCH_BYTES_MAX, Fetched, Lane};
+use super::lane::{FETCH_BYTES_MAX, Lane};
 use super::row::Row;
 use super::scan::Scan;
 use crate::decoding::Decoder;
@@ -168,49 +166,21 @@ impl Log {
 
 /// Sends one Fetch for lanes with the same isolation level. Returns whether any has advanced.
 fn fetch(conn: &mut Conn, topic: &Topic, scan: &mut Scan, lanes: &mut [&mut Lane]) -> Result<bool> {
-    // Version 13 identifies topics only by id, and older versions only by name.
-    let by_id = conn.version::<FetchRequest<'_>>()? >= 13;
-    let partitions = lanes.iter().map(|lane| FetchPartition {
-        partition: lane.partition,
-        fetch_offset: lane.fetch_offset(),
-        partition_max_bytes: lane.fetch_bytes,
-        ..Default::default()
-    });
-    let topics = vec![FetchTopic {
-        topic: if by_id { "" } else { &topic.name },
-        topic_id: if by_id { topic.id } else { Uuid::ZERO },
-        partitions: partitions.collect::<Vec<_>>().into(),
-    }];
-    let request = FetchRequest {
-        max_wait_ms: 50,
-        min_bytes: 1,
-        max_bytes: FETCH_BYTES_MAX,
-        session_epoch: -1,
-        isolation_level: i8::from(lanes.iter().all(|lane| lane.reads_committed())),
-        topics: topics.into(),
-        ..Default::default()
-    };
-    let response: FetchResponse<'_> = conn.call(&request)?;
-    check(response.error_code, "Fetch")?;
+    let wanted =
+        lanes.iter().map(|it| fetch::partition(it.partition, it.fetch_offset(), it.fetch_bytes));
+    let topics = vec![(topic, wanted.collect())];
+    let read_committed = lanes.iter().all(|lane| lane.reads_committed());
+    let request = Fetch { topics, wait_ms: 50, bytes_max: FETCH_BYTES_MAX, read_committed };
     let mut has_advanced = false;
-    for data in response.responses.iter().flat_map(|it| it.partitions.to_vec()) {
-        let index = data.partition_index;
-        let Some(lane) = lanes.iter_mut().find(|it| it.partition == index) else { continue };
-        let code = ErrorCode(data.error_code);
+    for (at, code, fetched) in request.send(conn)? {
+        let Some(lane) = lanes.iter_mut().find(|it| it.partition == at.partition) else { continue };
         if code.is_retriable() || code == ErrorCode::OFFSET_OUT_OF_RANGE {
             let why =
                 if code == ErrorCode::KAFKA_STORAGE_ERROR { UNREADABLE } else { code.message() };
             (lane.error, has_advanced) = (Some(why.to_owned()), true);
             continue;
         }
-        check(code.0, &format!("{}-{index}", topic.name))?;
-        let aborted = data.aborted_transactions.iter().flat_map(|list| list.to_vec());
-        let fetched = Fetched {
-            bytes: if let Some(Records::Inline(bytes)) = data.records { bytes } else { &[] },
-            aborted: Aborted::new(aborted.map(|it| (it.first_offset, it.producer_id))),
-            last_stable: data.last_stable_offset,
-            high_watermark: data.high_watermark,
-        };
+        check(code.0, &at.to_string())?;
         has_advanced |= lane.accept(scan, fetched)?;
         if scan.is_spent() {
             return Ok(true);

@@ -1,4 +1,5 @@
 use client::batches::Aborted;
+use client::fetch::Fetched;
 use client::fetcher::BRIEF_OPENED_BYTES_MAX;
 use client::lines::Content;
 use engine::batch::control::EndTxnMarker;
@@ -8,7 +9,7 @@ use engine::ids::{Offset, ProducerEpoch, ProducerId};
 
 use super::download::Download;
 use super::filter::Filter;
-use super::lane::{Fetched, Lane};
+use super::lane::Lane;
 use super::query::Query;
 use super::row::{Field, Row, State};
 use super::scan::Scan;
